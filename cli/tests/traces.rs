@@ -141,7 +141,7 @@ impl Receiver {
                 });
             }
         }
-        stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").expect("answered");
+        stream.write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 0\r\n\r\n").expect("answered");
     }
 
     fn trace(&self, id: &str) -> Vec<Span> {
@@ -177,7 +177,7 @@ fn is_whole(trace: &[Span]) -> bool {
 )]
 fn traced(receiver: &Receiver, copies: usize, request: impl Fn(&str)) -> (String, Vec<Span>) {
     for attempt in 0..20u32 {
-        let number = u128::from_be_bytes([0x77; 16]) >> 32 << 32 | u128::from(attempt);
+        let number = u128::from_be_bytes([0x77; 16]) >> 32 << 32 | (copies as u128) << 16 | u128::from(attempt);
         let id = format!("{number:032x}");
         request(&format!("Ot:{}", STANDARD_NO_PAD.encode(number.to_be_bytes())));
         for _ in 0..100 {
@@ -236,6 +236,8 @@ fn a_request_at_quorum_arrives_whole_from_all_nodes() {
     );
     let marked = |span: &Span| span.trace.starts_with(&"7".repeat(24));
     assert!(receiver.0.lock().iter().all(marked), "nothing else is traced");
+    let has_counted = || !first.ask("/metrics").contains("memring_trace_spans_total{outcome=\"sent\"} 0");
+    eventually("spans count as sent, though the receiver closes behind its answer", || has_counted().then_some(()));
 }
 
 #[test]

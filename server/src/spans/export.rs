@@ -143,10 +143,13 @@ async fn send(to: &TraceReceiver, body: Bytes) -> Result<(), Failure> {
         .header(header::CONTENT_TYPE, "application/x-protobuf")
         .body(Body::from(body))
         .map_err(|error| failed(&error))?;
-    let status = tokio::select! {
-        answer = sender.send_request(request) => answer.map_err(|error| failed(&error))?.status(),
-        ended = connection => return Err(ended.map_or_else(|error| failed(&error), |()| failed(&"it closed the connection"))),
+    let mut answer = std::pin::pin!(sender.send_request(request));
+    let answer = tokio::select! {
+        answer = &mut answer => answer,
+        // An answer and the end behind it may be read at once.
+        _ = connection => answer.await,
     };
+    let status = answer.map_err(|error| failed(&error))?.status();
     match status {
         status if status.is_success() => Ok(()),
         // What OTLP says may be sent again.
