@@ -178,11 +178,11 @@ mutant lease_answered_at_once leases engine/src/worker/write/spread.rs \
   'let (answered, outdated, fenced, again) = (false, false, false, 0);' \
   'let (answered, outdated, fenced, again) = (false, false, false, 0); let me = turn.topology.me().expect("a home"); let mut alone = Quorum::of_writes(&[me], None, 1); alone.yes(me, true); let quorum = if matches!(outcome, Outcome::Item(_)) { alone } else { quorum };'
 mutant stale_lost_on_copy leases engine/src/replica/mod.rs \
-  'match shared.store.apply(now, replicate.key, replicate.fence, *entry) {' \
-  'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::Marks::STALE); } match shared.store.apply(now, replicate.key, replicate.fence, entry) {'
+  'let applied = shared.store.apply(now, replicate.key, replicate.fence, *entry);' \
+  'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::Marks::STALE); } let applied = shared.store.apply(now, replicate.key, replicate.fence, entry);'
 mutant won_lost_on_copy leases engine/src/replica/mod.rs \
-  'match shared.store.apply(now, replicate.key, replicate.fence, *entry) {' \
-  'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::Marks::WON); } match shared.store.apply(now, replicate.key, replicate.fence, entry) {'
+  'let applied = shared.store.apply(now, replicate.key, replicate.fence, *entry);' \
+  'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::Marks::WON); } let applied = shared.store.apply(now, replicate.key, replicate.fence, entry);'
 mutant stale_read_does_not_ask leases engine/src/worker/command/meta.rs \
   'call.takes_lease && marked(&item)' \
   'false && marked(&item)'
@@ -240,8 +240,8 @@ mutant dead_leaver_waited_for a_leaver_that_dies engine/src/control/layout.rs \
 
 # What must not come back.
 mutant copies_count_down_themselves rules/an_item_ends engine/src/replica/mod.rs \
-  'match shared.store.apply(now, replicate.key, replicate.fence, *entry) {' \
-  'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { if item.expiry.unix_seconds().is_some() { item.expiry = memring_protocol::entry::Expiry::from_exptime(6, now); } } match shared.store.apply(now, replicate.key, replicate.fence, entry) {'
+  'let applied = shared.store.apply(now, replicate.key, replicate.fence, *entry);' \
+  'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { if item.expiry.unix_seconds().is_some() { item.expiry = memring_protocol::entry::Expiry::from_exptime(6, now); } } let applied = shared.store.apply(now, replicate.key, replicate.fence, entry);'
 mutant tombstones_by_age rules/what_was_deleted_is_remembered engine/src/store/tombstones.rs \
   'age_ms > TOMBSTONE_LIFE_MS && self.is_settled(tombstone)' \
   'age_ms > TOMBSTONE_LIFE_MS'
@@ -273,8 +273,8 @@ mutant disk_hints_not_read hint_disk/a_holder_that_was_stopped engine/src/cluste
 
 # A hint is no copy, and who has another ring config has no say.
 mutant hints_count_as_copies rules/a_hint engine/src/worker/write/spread.rs \
-  'turn.shared.keep_hint(from, &order.request.key, entry.version);' \
-  'self.shared.keep_hint(from, &order.request.key, entry.version); spread.quorum.yes(from, true);'
+  'turn.shared.keep_hint(from, &order.request.key, version);' \
+  'turn.shared.keep_hint(from, &order.request.key, version); spread.quorum.yes(from, true);'
 
 mutant shares_change_at_once a_node_that_comes_back_with_another_weight engine/src/cluster/ring/change.rs \
   'member.standing = Standing::Changing(share.clone());' \

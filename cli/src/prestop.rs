@@ -36,7 +36,7 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 const REPORT_MAX: Duration = Duration::from_secs(1);
 
 /// Where a node's admin HTTP is unless told otherwise.
-const ADMIN_PORT: u16 = 11_213;
+pub(crate) const ADMIN_PORT: u16 = 11_213;
 
 /// The longest name of an object, as in RFC 1123.
 const NAME_BYTES_MAX: usize = 253;

@@ -4,11 +4,12 @@
 
 use std::process::ExitCode;
 
-use clap::{ArgMatches, Command};
+use clap::{Arg, ArgMatches, Command};
 use memring_client::{Connection, Error};
 
 use crate::members::ClusterState;
 use crate::outcome::{self, FAILED, Failure};
+use crate::prestop::ADMIN_PORT;
 use crate::servers::{self, Servers};
 use crate::{json, say};
 
@@ -17,6 +18,7 @@ pub(crate) fn command() -> Command {
         .about("Show the members of a cluster")
         .args(servers::arguments())
         .arg(json::argument("Print the JSON of /api/cluster, with the items and operations of each node"))
+        .arg(Arg::new("admin").long("admin").value_name("HOST:PORT").help("Ask this admin port instead: it answers while a node restores its items"))
         .after_help(
             "SYNCED is how much of its share of the data a node holds. HITS is the share of gets that found a value.\n\
              OPERATIONS is the number of client requests since the node started. The exit code is 1 if a member has failed,\n\
@@ -29,7 +31,12 @@ pub(crate) fn command() -> Command {
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     outcome::of(async {
         let servers = Servers::of(matches)?;
-        let body = servers.first(async |server| ask(&servers, server).await).await?;
+        let body = match matches.get_one::<String>("admin") {
+            Some(address) => {
+                ask_admin(&servers, memring_client::with_port_or(address, ADMIN_PORT)).await.map_err(Failure::Failed)?
+            }
+            None => servers.first(async |server| ask(&servers, server).await).await?,
+        };
         let state: ClusterState = serde_json::from_str(&body)
             .map_err(|error| Failure::Failed(format!("cannot parse the answer: {error}")))?;
         say(&if json::is_wanted(matches) { format!("{body}\n") } else { state.table() });
@@ -43,13 +50,17 @@ async fn ask(servers: &Servers, server: &str) -> Result<String, String> {
     match connection.status().await {
         // A node of an earlier release tells it on its admin port.
         Err(Error::Refused(words)) if words == "ERROR" => {
-            let admin = servers.admin(admin_address(&mut connection, server).await?, None);
-            let body = admin.get("/api/cluster").await;
-            let body = body.map_err(|error| format!("admin port at {}: {error}", admin.address()))?;
-            Ok(String::from_utf8_lossy(&body).into_owned())
+            ask_admin(servers, admin_address(&mut connection, server).await?).await
         }
         told => told.map_err(servers::told),
     }
+}
+
+async fn ask_admin(servers: &Servers, address: String) -> Result<String, String> {
+    let admin = servers.admin(address, None);
+    let body = admin.get("/api/cluster").await;
+    let body = body.map_err(|error| format!("admin port at {}: {error}", admin.address()))?;
+    Ok(String::from_utf8_lossy(&body).into_owned())
 }
 
 /// Where a server's admin HTTP is: it tells the port.

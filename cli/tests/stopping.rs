@@ -68,3 +68,37 @@ fn memcached_s_graceful_stop_keeps_the_items() {
     let node = start();
     assert_eq!(item(&node, &["get", "k"]).1.trim_end(), "kept");
 }
+
+/// Sends requests, and counts the lines of the answers that begin so.
+fn count(node: &Node, requests: &str, begin: &str) -> usize {
+    let (mut client, mut answers) = (TcpStream::connect(&node.address).expect("it listens"), String::new());
+    client.write_all(format!("{requests}quit\r\n").as_bytes()).expect("sent");
+    client.read_to_string(&mut answers).expect("answered");
+    answers.lines().filter(|line| line.starts_with(begin)).count()
+}
+
+#[test]
+fn values_on_disks_outlast_a_planned_stop_and_no_crash_of_a_node_that_is_alone() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [one, two, data] = ["one:64m", "two:128m", "data"].map(|name| folder.path().join(name).display().to_string());
+    let start =
+        |disks: &str, more: &[&str]| Node::start(&[&["--replicas", "1", "-m", "4", "--disk", disks], more].concat());
+    let stop = |mut node: Node| {
+        signal("TERM", node.process.0.id());
+        assert_eq!(node.process.0.wait().expect("it ends").code(), Some(0));
+    };
+    // One after the other: a busy machine is a slow disk.
+    let hits = |node: &Node| (0..1500).map(|key| count(node, &format!("mg k{key} v\r\n"), "VA 9000")).sum::<usize>();
+    let (disks, swapped) = (format!("{one},{two}"), format!("{two},{one}"));
+    let node = start(&disks, &["--data-dir", &data]);
+    let sets: String = (0..1500).map(|key| format!("ms k{key} 9000\r\n{key:9000}\r\n")).collect();
+    assert_eq!(count(&node, &(sets + "md k0\r\n"), "HD"), 1501);
+    stop(node);
+    let node = start(&swapped, &["--data-dir", &data]);
+    assert_eq!(hits(&node), 1499);
+    assert_eq!(ended(&mut memring(&["status", "--admin", &node.admin])).0, Some(0));
+    drop(node);
+    assert_eq!(hits(&start(&disks, &[])), 0);
+    std::fs::write(folder.path().join("one"), "something else".repeat(1 << 20)).expect("written");
+    assert_eq!(count(&start(&disks, &[]), "ms k 1\r\nx\r\nmg k\r\nmg k1\r\n", "HD"), 2);
+}

@@ -50,7 +50,7 @@ pub enum Effect {
     HintDisk(DiskCall),
     /// End the process for this reason: another one has the node's name. Control thread only.
     End(String),
-    /// Read this from a disk, and report the result.
+    /// Read this from a disk, and report the result once, within a second: as late if the disk does not answer.
     ReadDisk(DiskRead),
     /// Use this cluster time on all threads from now on. Control thread only.
     Time(ClusterTime),

@@ -10,7 +10,7 @@
 //!   worker/   one client's request from start to end; one a thread ────┤
 //!   control/  gossip, ring, recovery, repair; one a process ───────────┘
 //!                │
-//!   replica/  what a home answers at once     report/  what a node tells of itself
+//!   replica/  what a home answers at once     report/  what a node tells of itself     disk/  files of values
 //!                │                               │
 //!   state/    what all threads share ────────────┘
 //!                │
@@ -28,6 +28,7 @@
 pub mod clock;
 pub mod cluster;
 pub mod control;
+pub mod disk;
 pub mod effect;
 pub mod event;
 pub mod now;

@@ -117,7 +117,7 @@ impl<'a> Teller<'a> {
                         self.tell(format_args!("asks {peer} ({:x}): replicate {key}", id.0));
                     }
                 }
-                Effect::ReadDisk(read) => self.tell(format_args!("reads {} bytes from disk", read.len)),
+                Effect::ReadDisk(read) => self.tell(format_args!("reads {} bytes from disk", read.value_len())),
                 Effect::Send(..)
                 | Effect::Answer(..)
                 | Effect::Packet(..)
@@ -148,6 +148,8 @@ impl<'a> Teller<'a> {
             }
             Request::Replicate(replicate) => format!("replicate {}", self.keys([replicate.key.as_bytes()].into_iter())),
             Request::Fetch(fetch) => format!("fetch from {} partitions", fetch.wants.len()),
+            Request::Refetch(refetch) => format!("fetch all but {} values", refetch.known.len()),
+            Request::Touch(_) => "keep a new expiry".to_owned(),
             Request::Survey(_) => "survey".to_owned(),
             Request::Control(control) => match control {
                 ControlRequest::Ping(_) => "ping".to_owned(),

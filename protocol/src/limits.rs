@@ -12,6 +12,9 @@ pub const PREPARE_PARTITIONS_MAX: usize = 1024;
 /// Partitions in one fetch.
 pub const FETCH_PARTITIONS_MAX: usize = 256;
 
+/// Entries that a refetch names: some 27 KB, a tenth of the page that it may bring.
+pub const KNOWN_ENTRIES_MAX: usize = 1024;
+
 /// Partitions in one survey of digests: a sixteenth of all, some 20 KB.
 pub const SURVEYED_PARTITIONS_MAX: usize = 1024;
 

@@ -15,9 +15,9 @@ use memring_protocol::limits::WHOLE_BYTES_MAX;
 use memring_protocol::message::{
     Acknowledgement, Agreed, CompareRequest, ControlReply, ControlRequest, CopyDigest, Count, Counted, Difference,
     Fetch, FetchReply, FetchRequest, FetchWant, Fetched, FetchedPartition, Holdings, Invalidate, List, Message,
-    Mutation, NewValue, NodeStatus, Outcome, PartitionState, PromiseReply, ReadRequest, ReadResult, Refusal, Remove,
-    Replicate, Reply, Request, RequestId, Step, Store, StoreMode, Survey, SurveyReply, SurveyRequest, Surveyed, Want,
-    WriteReply, WriteRequest,
+    Mutation, NewValue, NodeStatus, Outcome, PartitionState, PromiseReply, ReadRequest, ReadResult, RefetchRequest,
+    Refusal, Remove, Replicate, Reply, Request, RequestId, Step, Store, StoreMode, Survey, SurveyReply, SurveyRequest,
+    Surveyed, TouchRequest, Want, WriteReply, WriteRequest,
 };
 use memring_protocol::ring::{Epoch, NodeName};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
@@ -479,4 +479,16 @@ fn status() -> NodeStatus {
         wall: None,
         flush: flush(),
     }
+}
+
+#[test]
+fn requests_without_values() {
+    let (epoch, version) = (Epoch(9), |stamp| Version { ballot: Ballot(3), stamp: Stamp(stamp) });
+    let (fetch, known) = (FetchRequest { epoch, wants: Vec::new() }, vec![(7, version(4))]);
+    check_request(
+        Request::Refetch(Box::new(RefetchRequest { fetch, known, until: Some(8) })),
+        "08000000010c0000 0900010703040108",
+    );
+    let touch = TouchRequest { epoch, key: key("k"), from: version(4), to: version(5), expiry: Expiry::at_millis(6) };
+    check_request(Request::Touch(Box::new(touch)), "09000000010d0000 016b09030403050106");
 }

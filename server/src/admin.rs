@@ -33,6 +33,7 @@ use tokio::sync::{Notify, Semaphore};
 
 use crate::acceptor::Guard;
 use crate::admin_door::{AdminDoor, Visitor};
+use crate::attending::Progress;
 use crate::clock::Clock;
 use crate::health;
 use crate::inspect::STEP;
@@ -40,7 +41,6 @@ use crate::joining::Findings;
 use crate::metrics::Metrics;
 use crate::profile::Profiler;
 use crate::security::Security;
-use crate::snapshot::Progress;
 
 pub(crate) use self::others::rounds;
 
@@ -180,7 +180,8 @@ async fn metrics(State(admin): State<Arc<Admin>>, headers: HeaderMap) -> Respons
 }
 
 async fn cluster(State(admin): State<Arc<Admin>>) -> Response {
-    let waiting = admin.findings.waiting(&admin.shared);
+    let restoring = health::has_items(admin.reading_back.percent()).err();
+    let waiting = restoring.or_else(|| admin.findings.waiting(&admin.shared));
     Json(ClusterView { waiting, ..cluster_view(&admin.shared) }).into_response()
 }
 

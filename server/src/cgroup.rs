@@ -14,6 +14,9 @@ const MIB: u64 = 1 << 20;
 /// What a node takes besides items and hints: 15 MB when idle, and 4 KB for each of some thousand connections.
 const BASE_BYTES: u64 = 32 * MIB;
 
+/// Values on their way to and from one disk.
+const DISK_BYTES: u64 = 64 * MIB;
+
 /// Items of so many bytes take a twentieth more of resident memory.
 const RESIDENT_PART: u64 = 20;
 
@@ -26,7 +29,8 @@ const UNLIMITED_ABOVE: u64 = 1 << 60;
 /// The configuration with a memory limit that fits into the control group's; `None` if it does.
 pub(crate) fn fit(config: &Config) -> Option<Config> {
     let limit = limit_bytes()?;
-    let (memory, hints) = fitting(config.memory_limit_bytes as u64, config.hint_memory_bytes as u64, limit)?;
+    let room = limit.saturating_sub(config.disks.len() as u64 * DISK_BYTES);
+    let (memory, hints) = fitting(config.memory_limit_bytes as u64, config.hint_memory_bytes as u64, room)?;
     tracing::warn!(
         "--memory-limit {} MB and --hint-memory {} MB do not fit into the control group's {} MB; using {} MB and {} MB",
         config.memory_limit_bytes as u64 / MIB,

@@ -120,12 +120,15 @@ pub(crate) async fn receive_values(thread: Rc<ControlLoop>, context: Arc<ServerC
     let (number, called) = (usize::from(context.shared.settings().workers), Arc::new(Notify::new()));
     let call = Arc::clone(&called);
     disks.connect(number, Box::new(move || call.notify_one()));
-    loop {
-        for (read, bytes) in disks.take(number) {
-            thread.call(|control, _now, fx| control.on_disk_read(read, bytes.as_ref(), fx));
+    let receive = async {
+        loop {
+            for (read, loaded) in disks.take(number) {
+                thread.call(|control, now, fx| control.on_disk_read(now, read, &loaded, fx));
+            }
+            called.notified().await;
         }
-        called.notified().await;
-    }
+    };
+    tokio::join!(receive, disks.watch());
 }
 
 /// Leaves the ring when the admin port is told to.

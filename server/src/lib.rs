@@ -32,6 +32,7 @@
 mod acceptor;
 mod admin;
 mod admin_door;
+mod attending;
 mod backlog;
 mod budget;
 mod cgroup;

@@ -26,6 +26,7 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use self::workers::{control_loop, may_use_ring, start_workers};
 use crate::acceptor::{self, Dealer, Guard, PeerDoor, Reception};
 use crate::admin::{self, Admin};
+use crate::attending::{Progress, Waiting};
 use crate::backlog::Backlog;
 use crate::client_socket::ClientListener;
 use crate::clock::Clock;
@@ -47,12 +48,11 @@ use crate::reactor::Remote;
 use crate::security::Security;
 use crate::security::gossip::Gossip;
 use crate::signals::{self, Signals, Stop};
-use crate::snapshot::{self, Progress, Waiting};
 use crate::spans::Traces;
 use crate::stopwatch::Latencies;
 use crate::value_disks::ValueDisks;
 use crate::worker::Phase;
-use crate::{cgroup, hello, log, process, sockets, threads};
+use crate::{cgroup, hello, log, process, snapshot, sockets, threads};
 
 /// Clients that connect right after the start wait for the ring this long, instead of being told that there is none.
 const ACCEPT_WAIT: Duration = Duration::from_secs(2);
@@ -138,7 +138,7 @@ async fn run(config: &Config, dir: Option<DataDir>, listens: impl FnOnce(), door
     let security = Arc::new(Security::new(config, &settings.name, clock)?);
     let guard = Rc::new(Guard::new(&security).map_err(|error| format!("cannot start a thread: {error}"))?);
     let shared = Shared::new(settings);
-    let disks = ValueDisks::start(config, &shared)?;
+    let disks = ValueDisks::start(config, &shared, clock)?;
     let process = Process::new(config, clock, shared, stops, &security, disks);
     let drain = Arc::new(Notify::new());
     tokio::task::spawn_local(admin::serve(sockets.admin, process.admin(config, &drain), Rc::clone(&guard)));
@@ -247,17 +247,27 @@ impl Process {
         self.remotes.borrow().iter().for_each(|remote| remote.call());
     }
 
-    /// For the next start, if there is a folder.
+    /// For the next start, if there is a folder or a disk.
     async fn keep_items(&self, dir: Option<&DataDir>, until: Mono, signals: &mut Signals) {
         if let Some(dir) = dir {
             snapshot::keep(dir, &self.shared, until, self.waiting(signals)).await;
+        }
+        if let Some(disks) = &self.context.disks {
+            let has_snapshot = dir.is_some() && self.shared.is_only_member();
+            disks.keep(until, !has_snapshot, self.waiting(signals)).await;
         }
     }
 
     /// Before anybody is let in. False if the node is to stop instead.
     async fn take_items_back(&self, data_dir: Option<&DataDir>, signals: &mut Signals) -> Result<bool, String> {
-        let Some(data_dir) = data_dir else { return Ok(true) };
-        let taken = snapshot::take_back(data_dir, &self.shared, &self.reading_back, self.waiting(signals)).await;
+        let mut taken = Ok(true);
+        // Disks come first: a stop after the snapshot is read would lose that.
+        if let Some(disks) = &self.context.disks {
+            taken = disks.take_back(&self.reading_back, self.waiting(signals)).await;
+        }
+        if let (Ok(true), Some(data_dir)) = (&taken, data_dir) {
+            taken = snapshot::take_back(data_dir, &self.shared, &self.reading_back, self.waiting(signals)).await;
+        }
         taken.map_err(|error| format!("cannot start a thread: {error}"))
     }
 

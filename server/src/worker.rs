@@ -104,8 +104,8 @@ impl Worker {
     /// Hands over what was read from disks.
     fn take_read(&self, thread: &Rc<WorkerLoop>) {
         let Some(disks) = &self.context.disks else { return };
-        for (read, bytes) in disks.take(self.number.into()) {
-            thread.call(|node, now, fx| node.on_disk_read(now, read, bytes.as_ref(), fx));
+        for (read, loaded) in disks.take(self.number.into()) {
+            thread.call(|node, now, fx| node.on_disk_read(now, read, &loaded, fx));
         }
     }
 

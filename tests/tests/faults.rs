@@ -66,3 +66,9 @@ fn real_nodes_keep_their_promises_over_links_that_fail_one_way_in_part_or_now_an
 fn real_nodes_keep_their_promises_over_links_that_delay_reorder_and_double() {
     tell("relay");
 }
+
+#[test]
+#[ignore = "real processes: scripts/faults.sh"]
+fn real_nodes_keep_their_disks_through_a_restart_and_a_kill() {
+    tell("disks");
+}

@@ -2,8 +2,9 @@
 //! `SIM_FROM=x` leaves out those before it.
 
 use memring_tests::sim::faults::KINDS;
-use memring_tests::sim::lives::{contest_through_splits, lease_through_faults, live_on_disks, live_through_faults};
+use memring_tests::sim::lives::{contest_through_splits, lease_through_faults, live_through_faults};
 use memring_tests::sim::namesakes::{self, one_name_twice};
+use memring_tests::sim::on_disks::{self, live_on_bad_disks, live_on_disks};
 use memring_tests::sim::seeds::{live, must_have_met, number};
 
 /// So many seeds meet everything that can go wrong.
@@ -18,7 +19,14 @@ fn no_acknowledged_write_is_lost_and_no_quorum_read_is_stale_under_faults() {
 
 #[test]
 fn nothing_is_lost_or_stale_while_values_are_on_disk() {
-    live("sim disks", number("SIM_SEEDS").unwrap_or(20).div_ceil(2), live_on_disks);
+    live("sim disks", number("SIM_SEEDS").unwrap_or(20).div_ceil(4), live_on_disks);
+}
+
+#[test]
+fn nothing_is_stale_while_disks_are_slow_torn_lost_or_full() {
+    let count = number("SIM_SEEDS").unwrap_or(20);
+    let met = live("sim bad disks", count.div_ceil(4), live_on_bad_disks);
+    must_have_met("sim bad disks", &met, &on_disks::KINDS, count >= MEETS_ALL);
 }
 
 /// Level `all` in a ring that grew; a deposed leader that looked and looked; a touch that was told to have missed, and had

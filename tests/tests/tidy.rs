@@ -266,12 +266,13 @@ fn no_function_has_more_than_70_lines() {
 }
 
 /// The engine's rooms, each with those that it may know: imports go one way.
-const ENGINE_ROOMS: [(&str, &[&str]); 7] = [
+const ENGINE_ROOMS: [(&str, &[&str]); 8] = [
     ("cluster", &[]),
     ("store", &[]),
     ("state", &["cluster", "store"]),
     ("replica", &["state", "cluster", "store"]),
     ("report", &["state", "cluster", "store"]),
+    ("disk", &["state", "store"]),
     ("control", &["replica", "report", "state", "cluster", "store"]),
     ("worker", &["replica", "report", "state", "cluster", "store"]),
 ];

@@ -3,6 +3,8 @@
 //! All are known, and their values are checked as memcached checks them, so that errors show here too. Few have an
 //! effect. Must not know the other options: `limits` checks what goes together.
 
+use memring_server::config::DISK_BYTES;
+
 use super::UsageError;
 use super::numbers::{leading_decimal, leading_integer, signed, unsigned};
 use super::tls::Tls;
@@ -110,8 +112,10 @@ pub(super) fn names() -> (Vec<&'static str>, Vec<&'static str>) {
 }
 
 /// `maxconns_fast` and `ssl_session_cache` because memring does so anyway.
-const HONOURED: [&str; 9] = [
+const HONOURED: [&str; 11] = [
     "ext_path",
+    "ext_item_size",
+    "ext_threads",
     "idle_timeout",
     "maxconns_fast",
     "ssl_chain_cert",
@@ -139,6 +143,8 @@ pub(super) struct Extended {
     /// Storage files, as `FILE:SIZE`, and the bytes of each.
     pub(super) storage_files: Vec<String>,
     pub(super) storage_bytes: Vec<u128>,
+    pub(super) storage_value_bytes_min: Option<u64>,
+    pub(super) storage_threads: Option<u64>,
     pub(super) storage_page_mb: u64,
     pub(super) storage_buffer_mb: u64,
     pub(super) tls: Tls,
@@ -158,6 +164,8 @@ impl Default for Extended {
             lru_maintainer: true,
             storage_files: Vec::new(),
             storage_bytes: Vec::new(),
+            storage_value_bytes_min: None,
+            storage_threads: None,
             storage_page_mb: 64,
             storage_buffer_mb: 4,
             tls: Tls::default(),
@@ -207,10 +215,19 @@ impl Extended {
             "lru_maintainer" => self.lru_maintainer = true,
             "no_lru_maintainer" => self.lru_maintainer = false,
             "ext_path" => {
-                self.storage_bytes.extend(storage_bytes(value));
-                let parts: Vec<&str> = value.split(':').filter(|part| !part.is_empty()).take(2).collect();
-                self.storage_files.push(parts.join(":"));
+                let bytes = storage_bytes(value).unwrap_or_default();
+                self.storage_bytes.push(bytes);
+                // What memcached takes must start here, too.
+                let megabytes = bytes.min((*DISK_BYTES.end()).into()) >> 20;
+                match value.split(':').find(|part| !part.is_empty()) {
+                    Some(path) if bytes >= (*DISK_BYTES.start()).into() => {
+                        self.storage_files.push(format!("{path}:{megabytes}m"))
+                    }
+                    _ => self.ignored.push("ext_path below 64m"),
+                }
             }
+            "ext_item_size" => self.storage_value_bytes_min = unsigned(value),
+            "ext_threads" => self.storage_threads = unsigned(value),
             "ext_page_size" => self.storage_page_mb = unsigned(value).unwrap_or_default(),
             "ext_wbuf_size" => self.storage_buffer_mb = unsigned(value).unwrap_or_default(),
             _ => {}

@@ -163,7 +163,7 @@ fn lists_of_charts() {
             ("conn-limit", "16384"),
             ("threads", "4"),
             ("verbose", "1"),
-            ("disk", "/data/file:9G"),
+            ("disk", "/data/file:9216m"),
         ],
         &["ignored options: -o modern, track_sizes, ext_wbuf_size"],
     );

@@ -245,6 +245,12 @@ impl Reading {
         if !self.extended.storage_files.is_empty() {
             let files = self.extended.storage_files.join(",");
             self.put("disk", files.clone(), format!("-o ext_path={files}"));
+            if let Some(bytes) = self.extended.storage_value_bytes_min {
+                self.put("disk-min-value", bytes.max(1).to_string(), format!("-o ext_item_size={bytes}"));
+            }
+            if let Some(threads) = self.extended.storage_threads {
+                self.put("disk-threads", threads.clamp(1, 256).to_string(), format!("-o ext_threads={threads}"));
+            }
         }
         let (options, warnings) = self.extended.tls.options()?;
         options.into_iter().for_each(|meant| self.put(meant.option, meant.value, meant.written));

@@ -152,6 +152,11 @@ impl Recovery {
         self.pending.remove(&partition);
     }
 
+    /// Whether the copy of a partition is being made.
+    pub fn awaits(&self, partition: Partition) -> bool {
+        self.pending.contains_key(&partition)
+    }
+
     /// How many copies are incomplete.
     pub fn len(&self) -> usize {
         self.pending.len()

@@ -12,7 +12,7 @@ use memring_protocol::gossip::NodeId;
 use memring_protocol::key::{PARTITIONS, Partition};
 use memring_protocol::message::{Message, Request, RequestId};
 use memring_protocol::ring::{Epoch, NodeName, RingConfig, Share};
-use memring_protocol::version::Slot;
+use memring_protocol::version::{Slot, Version};
 
 use crate::cluster::clocks::Clocks;
 use crate::cluster::departure::OtherCopies;
@@ -106,6 +106,8 @@ pub(super) struct Fetching {
     pub(super) room: i64,
     pub(super) paced_at: Mono,
     pub(super) prefer_at: Mono,
+    /// Homes that have refused a refetch, and until when they get fetches.
+    pub(super) plain_until: BTreeMap<Slot, Mono>,
 }
 
 /// A question to a home that has no answer yet.
@@ -143,21 +145,22 @@ const CALLS_FROM: u64 = 0xffff << 48;
 const CALLS_MAX: usize = 4096;
 
 /// The subject of an open request.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(super) enum Asked {
     /// With the number of this node's news that it carried.
     Ping {
         sent: Mono,
         news: u64,
     },
-    Fetch(Slot),
+    /// With token and version of the entries that come without their values.
+    Fetch(Slot, Vec<(u64, Version)>),
     Survey(Slot),
     Copies(Slot),
     Start,
     Ring,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(super) struct ControlCall {
     pub(super) peer: SocketAddr,
     pub(super) asked: Asked,

@@ -19,6 +19,7 @@ mod machine;
 mod naming;
 mod pinging;
 mod recovering;
+mod refetching;
 mod repairing;
 mod ring;
 mod tick;
@@ -27,9 +28,8 @@ mod waiting;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
 use memring_protocol::message::{
-    ControlReply, ControlRequest, Message, NodeStatus, Refusal, Reply, Request, RequestId,
+    ControlReply, ControlRequest, FetchRequest, Message, NodeStatus, Refusal, Reply, Request, RequestId,
 };
 
 pub use self::machine::Control;
@@ -40,7 +40,7 @@ use crate::replica;
 use crate::replica::plausible::{is_plausible_reply, is_plausible_request};
 use crate::report::stats;
 use crate::state::peers::CALL_PATIENCE;
-use crate::store::DiskRead;
+use crate::store::{DiskRead, Known, Loaded};
 use crate::trace::{self, Teller};
 
 impl Control {
@@ -92,10 +92,10 @@ impl Control {
             Request::Control(ControlRequest::Stats) => {
                 Reply::Control(ControlReply::Stats(stats::counts(&self.shared, now.cluster)))
             }
-            Request::Fetch(fetch) => {
-                let (page, holes) = replica::answer_fetch(&self.shared, &self.shared.topology(), now.cluster, &fetch);
-                self.pages.send((link, id), page, &holes, effects);
-                return self.settle(now, effects);
+            Request::Fetch(fetch) => return self.send_page(now, (link, id), &fetch, Known::default(), effects),
+            Request::Refetch(again) => {
+                let known = Known { versions: &again.known, until: again.until };
+                return self.send_page(now, (link, id), &again.fetch, known, effects);
             }
             request => {
                 let topology = self.shared.topology();
@@ -107,9 +107,22 @@ impl Control {
         self.settle(now, effects);
     }
 
-    /// What was read from a disk; `None` if it could not be.
-    pub fn on_disk_read(&mut self, read: DiskRead, bytes: Option<&Bytes>, effects: &mut Vec<Effect>) {
-        self.pages.on_read(read, bytes, effects);
+    fn send_page(
+        &mut self,
+        now: Now,
+        to: (LinkId, RequestId),
+        fetch: &FetchRequest,
+        known: Known<'_>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let page = replica::answer_fetch(&self.shared, &self.shared.topology(), now.cluster, fetch, known);
+        self.pages.send(to, page, effects);
+        self.settle(now, effects);
+    }
+
+    /// What has come of a read from a disk.
+    pub fn on_disk_read(&mut self, now: Now, read: DiskRead, loaded: &Loaded, effects: &mut Vec<Effect>) {
+        self.pages.on_read(now.mono, read, loaded, effects);
     }
 
     /// A peer's reply, from the control link to `from`.
@@ -124,16 +137,18 @@ impl Control {
         if trace::is_on() {
             self.teller().reply(from, id, &reply);
         }
-        let Some(call) = self.calls.get(&id).copied().filter(|call| call.peer == from) else { return };
-        self.calls.remove(&id);
+        let Some(call) = self.calls.extract_if(id..=id, |_, call| call.peer == from).next().map(|(_, call)| call)
+        else {
+            return;
+        };
         let reply = Some(reply).filter(|reply| is_plausible_reply(self.judges_by(now, reply), reply));
         match (call.asked, reply) {
             (Asked::Ping { sent, news }, Some(Reply::Control(ControlReply::Pong(status)))) => {
                 self.watch.note_exchange(from, news);
                 self.on_pong(now, from, sent, &status);
             }
-            (Asked::Fetch(slot), Some(Reply::Fetch(page))) => self.on_page(now, slot, page, effects),
-            (Asked::Fetch(slot), _) => self.recovery.on_lost(now.mono, slot),
+            (Asked::Fetch(slot, known), Some(Reply::Fetch(page))) => self.on_page(now, slot, page, &known, effects),
+            (Asked::Fetch(slot, known), _) => self.on_fetch_refused(now, slot, !known.is_empty()),
             (Asked::Copies(slot), Some(Reply::Survey(reply))) => self.on_copies(now, slot, Some(reply), effects),
             (Asked::Copies(slot), _) => self.on_copies(now, slot, None, effects),
             (Asked::Survey(slot), Some(Reply::Survey(reply))) => self.on_surveyed(now, slot, Some(reply), effects),
@@ -148,7 +163,7 @@ impl Control {
     pub fn on_peer_moved(&mut self, now: Now, from: SocketAddr, id: RequestId, _effects: &mut Vec<Effect>) {
         let Some(call) = self.calls.get_mut(&id).filter(|call| call.peer == from) else { return };
         call.expires = now.mono.after(CALL_PATIENCE);
-        if let Asked::Fetch(slot) = call.asked {
+        if let Asked::Fetch(slot, _) = call.asked {
             self.recovery.on_moved(now.mono, slot);
         }
     }
@@ -159,7 +174,7 @@ impl Control {
             self.calls.extract_if(.., |_, call| call.peer == peer).map(|(_, call)| call).collect();
         for call in lost {
             match call.asked {
-                Asked::Fetch(slot) => self.recovery.on_lost(now.mono, slot),
+                Asked::Fetch(slot, _) => self.recovery.on_lost(now.mono, slot),
                 Asked::Survey(slot) => self.on_survey_lost(now, slot),
                 Asked::Copies(slot) => self.on_copies(now, slot, None, effects),
                 Asked::Ping { .. } | Asked::Start | Asked::Ring => {}

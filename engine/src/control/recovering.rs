@@ -9,9 +9,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use memring_protocol::entry::EntryRef;
-use memring_protocol::message::{FetchReply, FetchRequest, FetchWant, FetchedPartition, Request};
+use memring_protocol::message::{FetchReply, FetchRequest, FetchWant, FetchedPartition};
 use memring_protocol::ring::Epoch;
-use memring_protocol::version::{Slot, Stamp};
+use memring_protocol::version::{Slot, Stamp, Version};
 
 use super::machine::{Asked, Control, Fetching};
 use crate::cluster::recovery::SourceStanding;
@@ -31,7 +31,7 @@ const PREFER_EVERY: Duration = Duration::from_secs(1);
 impl Control {
     /// Adds the bytes that the passed time allows, and moves the partitions that clients want most to the front.
     fn pace_fetches(&mut self, now: Now) {
-        let Fetching { room, paced_at, prefer_at } = &mut self.fetching;
+        let Fetching { room, paced_at, prefer_at, .. } = &mut self.fetching;
         let elapsed = now.mono.since(*paced_at).min(FETCH_BURST);
         *paced_at = now.mono;
         let allowed = |time: Duration| (u128::from(FETCH_BYTES_A_SECOND) * time.as_micros() / 1_000_000) as i64;
@@ -61,16 +61,25 @@ impl Control {
                 .into_iter()
                 .map(|(partition, cursor)| FetchWant { partition, digest: self.shared.store.digest(partition), cursor })
                 .collect();
-            let request = Request::Fetch(FetchRequest { epoch: topology.epoch(), wants });
-            self.call(now, peer.address, Asked::Fetch(slot), request, effects);
+            let (request, known) = self.naming_known(now, slot, FetchRequest { epoch: topology.epoch(), wants });
+            self.call(now, peer.address, Asked::Fetch(slot, known), request, effects);
         }
     }
 
     /// Stores a page, by versions alone because this copy does not count yet. Asks for the next page.
-    pub(super) fn on_page(&mut self, now: Now, from: Slot, page: FetchReply, effects: &mut Vec<Effect>) {
+    pub(super) fn on_page(
+        &mut self,
+        now: Now,
+        from: Slot,
+        mut page: FetchReply,
+        known: &[(u64, Version)],
+        effects: &mut Vec<Effect>,
+    ) {
         self.shared.take_flush(page.flush);
         let bytes: usize = page.entries.iter().map(|(key, entry)| key.len() + entry.value_len()).sum();
         self.fetching.room -= bytes as i64;
+        self.shared.counters.control.recovery_bytes.add(bytes as u64);
+        self.take_known(now, &mut page, known);
         for (key, entry) in &page.entries {
             if self.owned[key.partition().index()] {
                 self.shared.clock.observe(entry.version.stamp);

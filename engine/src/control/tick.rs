@@ -46,6 +46,7 @@ impl Control {
         self.note_isolation(now);
         self.fetch(now, effects);
         self.settle_recovery(now, effects);
+        self.drop_leftovers();
         self.repair(now, effects);
         self.tend_hints(now, effects);
         self.go_on_departing(now, effects);

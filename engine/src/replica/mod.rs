@@ -15,19 +15,21 @@ use memring_protocol::limits::{FETCH_REPLY_BYTES, FRAME_BYTES_MAX};
 use memring_protocol::message::{
     Acknowledgement, CompareRequest, ControlReply, ControlRequest, FetchReply, FetchRequest, FetchWant,
     FetchedPartition, PartitionState, PromiseReply, ReadRequest, ReadResult, Refusal, ReplicateRef, Reply, Request,
-    Want,
+    TouchRequest, Want,
 };
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::Ballot;
 use smallvec::SmallVec;
 
 use self::compare::holds_the_same;
-use self::pages::Hole;
 use crate::state::{Shared, Topology};
-use crate::store::{Applied, Paged, Store, WARMED_MAX};
+use crate::store::{Applied, Hole, Known, Look, Paged, Store, WARMED_MAX};
 
 /// A reply to a read ends after this many bytes of values, and the rest is asked for again. One value may exceed it.
-const READ_REPLY_BYTES: usize = FRAME_BYTES_MAX / 4;
+pub(crate) const READ_REPLY_BYTES: usize = FRAME_BYTES_MAX / 4;
+
+/// The result for a value that is on disk alone. It is not absent: an older copy elsewhere would then be the newest.
+pub(crate) const ON_DISK: ReadResult = ReadResult::Refused(Refusal::Busy);
 
 /// What all keys of one message have in common.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -60,10 +62,11 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
         }
         Request::Read(read) => Some(Reply::Read(answer_read(shared, topology, now, &read))),
         Request::Replicate(replicate) => Some(Reply::Replicate(keep(shared, topology, now, &(&replicate).into()))),
+        Request::Touch(request) => Some(Reply::Replicate(touch(shared, topology, now, &request))),
         // Peers that copy a partition ask the control thread, which waits for disks.
         Request::Fetch(fetch) => {
-            let (page, holes) = answer_fetch(shared, topology, now, &fetch);
-            Some(Reply::Fetch(pages::without(page, holes.iter().map(|hole| hole.entry).collect())))
+            let (page, holes) = answer_fetch(shared, topology, now, &fetch, Known::default());
+            holes.is_empty().then_some(Reply::Fetch(page))
         }
         Request::Survey(survey) => Some(Reply::Survey(survey::answer(shared, topology, now, survey))),
         Request::Control(ControlRequest::Prepare { epoch, proposals }) => {
@@ -79,11 +82,17 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
             Some(Reply::Control(ControlReply::Done))
         }
         Request::Write(_)
+        | Request::Refetch(_)
         | Request::Control(ControlRequest::Stats | ControlRequest::Ping(_) | ControlRequest::Ring { .. }) => None,
     }
 }
 
-fn answer_read(shared: &Shared, topology: &Topology, now: UnixMillis, read: &ReadRequest) -> Vec<ReadResult> {
+pub(crate) fn answer_read(
+    shared: &Shared,
+    topology: &Topology,
+    now: UnixMillis,
+    read: &ReadRequest,
+) -> Vec<ReadResult> {
     let how = How { epoch: read.epoch, want: read.want, noticed: read.noticed };
     let mut results = Vec::with_capacity(read.keys.len());
     let mut room = READ_REPLY_BYTES;
@@ -126,10 +135,11 @@ pub(crate) fn read_key(shared: &Shared, topology: &Topology, now: UnixMillis, ho
         shared.store.raise_promised(key.partition(), ballot);
     }
     match how.want {
-        Want::Value | Want::Look(_) => {
-            let found = shared.store.read(now, key, how.noticed);
-            found.map_or(ReadResult::Absent, |(entry, seen)| ReadResult::Found(entry, seen))
-        }
+        Want::Value | Want::Look(_) => match shared.store.read_here(now, key, how.noticed) {
+            Look::Found((entry, seen)) => ReadResult::Found(entry, seen),
+            Look::Absent => ReadResult::Absent,
+            Look::Declined => ON_DISK,
+        },
         Want::Digest => shared.store.version(now, key, how.noticed).map_or(ReadResult::Absent, ReadResult::Digest),
     }
 }
@@ -156,7 +166,26 @@ pub(crate) fn keep(
         return held;
     };
     shared.clock.observe(entry.version.stamp);
-    match shared.store.apply(now, replicate.key, replicate.fence, *entry) {
+    let applied = shared.store.apply(now, replicate.key, replicate.fence, *entry);
+    acknowledge(shared, topology, applied, held)
+}
+
+/// Stores a touch from the leader, if this copy has what was touched.
+#[cold]
+fn touch(shared: &Shared, topology: &Topology, now: UnixMillis, request: &TouchRequest) -> Acknowledgement {
+    let TouchRequest { epoch, key, from, to, expiry } = request;
+    if let Err(refusal) = admit(topology, *epoch, key.partition()) {
+        return Acknowledgement::Refused(refusal);
+    }
+    let held = Acknowledgement::Held { synced: shared.is_counted(topology, key.partition()) };
+    shared.clock.observe(to.stamp);
+    let applied = shared.store.touch(now, key, *from, *to, *expiry);
+    applied.map_or(Acknowledgement::Refused(Refusal::Busy), |applied| acknowledge(shared, topology, applied, held))
+}
+
+#[inline(always)]
+fn acknowledge(shared: &Shared, topology: &Topology, applied: Applied, held: Acknowledgement) -> Acknowledgement {
+    match applied {
         // A node that has copied from here since this view was taken may lack the entry.
         Applied::Stored | Applied::Superseded if !shared.is_current(topology) => {
             Acknowledgement::Refused(Refusal::Epoch(shared.epoch()))
@@ -187,6 +216,7 @@ pub(crate) fn answer_fetch(
     topology: &Topology,
     now: UnixMillis,
     fetch: &FetchRequest,
+    known: Known<'_>,
 ) -> (FetchReply, Vec<Hole>) {
     let mut holes = Vec::new();
     let mut reply = FetchReply { partitions: Vec::new(), entries: Vec::new(), flush: shared.store.flush() };
@@ -194,10 +224,10 @@ pub(crate) fn answer_fetch(
     for want in &fetch.wants {
         let before = (reply.entries.len(), holes.len());
         let place = (&mut reply.entries, &mut holes);
-        reply.partitions.push(fetch_partition(shared, topology, now, fetch.epoch, want, room, place));
+        reply.partitions.push(fetch_partition(shared, topology, now, fetch.epoch, (want, known), room, place));
         let bytes: usize =
             reply.entries[before.0..].iter().map(|(key, entry)| key.len() + entry.value_len() + 64).sum();
-        let bytes = bytes + holes[before.1..].iter().map(|hole| hole.read.len).sum::<usize>();
+        let bytes = bytes + holes[before.1..].iter().map(|hole| hole.read.value_len()).sum::<usize>();
         room = room.saturating_sub(bytes);
         if room == 0 {
             break;
@@ -211,7 +241,7 @@ fn fetch_partition(
     topology: &Topology,
     now: UnixMillis,
     epoch: Epoch,
-    want: &FetchWant,
+    (want, known): (&FetchWant, Known<'_>),
     room: usize,
     (entries, holes): (&mut Vec<(Key, memring_protocol::entry::Entry)>, &mut Vec<Hole>),
 ) -> FetchedPartition {
@@ -234,8 +264,9 @@ fn fetch_partition(
     if want.cursor == 0 && want.digest == state.digest {
         return FetchedPartition { partition, state: Ok(state), cursor: None };
     }
-    let Paged { entries: page, next: cursor, away } = shared.store.page_with_away(now, partition, want.cursor, room);
-    holes.extend(away.into_iter().map(|(at, read)| Hole { entry: entries.len() + at, read }));
+    let Paged { entries: page, next: cursor, away } =
+        shared.store.page_with_away(now, partition, want.cursor, room, known);
+    holes.extend(away.into_iter().map(|hole| Hole { entry: entries.len() + hole.entry, ..hole }));
     entries.extend(page);
     FetchedPartition { partition, state: Ok(state), cursor }
 }

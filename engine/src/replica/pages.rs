@@ -3,24 +3,21 @@
 //! Must not know why somebody copies a partition.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use bytes::Bytes;
 use memring_protocol::entry::Body;
-use memring_protocol::message::{FetchReply, Message, Reply, RequestId};
+use memring_protocol::message::{FetchReply, Message, Refusal, Reply, RequestId};
 
 use crate::effect::{Effect, LinkId};
-use crate::store::DiskRead;
+use crate::now::Mono;
+use crate::store::{DiskRead, Hole, Loaded};
 
-/// The most pages that wait: a disk may hang. Above it what is on disk counts as evicted.
-const PAGES_MAX: usize = 8;
+/// The most pages that wait. Each home asks for one at a time; further ones ask again.
+const PAGES_MAX: usize = 64;
 
-/// An entry of a page whose value is to be read.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Hole {
-    /// Its place among the entries.
-    pub(crate) entry: usize,
-    pub(crate) read: DiskRead,
-}
+/// When the disk was late for all pages of this time, they go without its values: a disk that hangs must not keep other homes
+/// incomplete.
+const LATE_MAX: Duration = Duration::from_secs(10);
 
 struct Page {
     link: LinkId,
@@ -28,15 +25,17 @@ struct Page {
     reply: FetchReply,
     missing: usize,
     /// Entries whose values could not be read.
-    lost: Vec<usize>,
+    lost: Vec<Hole>,
+    is_late: bool,
 }
 
 /// See the top of the file.
 #[derive(Default)]
 pub(crate) struct Pages {
     pages: BTreeMap<u64, Page>,
-    holes: BTreeMap<DiskRead, Vec<(u64, usize)>>,
+    holes: BTreeMap<DiskRead, Vec<(u64, Hole)>>,
     next: u64,
+    late_since: Option<Mono>,
 }
 
 impl Pages {
@@ -44,55 +43,68 @@ impl Pages {
     pub(crate) fn send(
         &mut self,
         (link, id): (LinkId, RequestId),
-        reply: FetchReply,
-        holes: &[Hole],
+        (reply, holes): (FetchReply, Vec<Hole>),
         effects: &mut Vec<Effect>,
     ) {
-        if holes.is_empty() || self.pages.len() >= PAGES_MAX {
-            let lost = holes.iter().map(|hole| hole.entry).collect();
-            return answer(Page { link, id, reply, missing: 0, lost }, effects);
+        let page = Page { link, id, reply, missing: holes.len(), lost: Vec::new(), is_late: false };
+        if holes.is_empty() {
+            return effects.push(page.answer());
         }
-        let number = self.next;
+        if self.pages.len() >= PAGES_MAX {
+            return effects.push(page.refuse());
+        }
         self.next += 1;
         for hole in holes {
             let waiting = self.holes.entry(hole.read).or_default();
-            waiting.push((number, hole.entry));
+            waiting.push((self.next, hole));
             if waiting.len() == 1 {
                 effects.push(Effect::ReadDisk(hole.read));
             }
         }
-        self.pages.insert(number, Page { link, id, reply, missing: holes.len(), lost: Vec::new() });
+        self.pages.insert(self.next, page);
     }
 
-    /// What was read; `None` if it could not be.
-    pub(crate) fn on_read(&mut self, read: DiskRead, bytes: Option<&Bytes>, effects: &mut Vec<Effect>) {
-        for (number, at) in self.holes.remove(&read).unwrap_or_default() {
+    pub(crate) fn on_read(&mut self, now: Mono, read: DiskRead, loaded: &Loaded, effects: &mut Vec<Effect>) {
+        for (number, hole) in self.holes.remove(&read).unwrap_or_default() {
             let Some(page) = self.pages.get_mut(&number) else { continue };
-            let (key, entry) = &mut page.reply.entries[at];
-            let value = bytes.and_then(|bytes| read.value(bytes, key, entry.version.stamp));
-            match (&mut entry.body, value) {
-                (Body::Item(item), Some(value)) => item.value = value,
-                _ => page.lost.push(at),
+            match (&mut page.reply.entries[hole.entry].1.body, loaded) {
+                (Body::Item(item), Loaded::Value(value)) => item.value = value.clone(),
+                _ => page.lost.push(hole),
             }
+            page.is_late |= matches!(loaded, Loaded::Late);
             page.missing -= 1;
             if page.missing == 0
                 && let Some(page) = self.pages.remove(&number)
             {
-                answer(page, effects);
+                self.late_since = page.is_late.then(|| self.late_since.unwrap_or(now));
+                let may_recover = self.late_since.is_some_and(|since| now.since(since) < LATE_MAX);
+                effects.push(if may_recover { page.refuse() } else { page.answer() });
             }
         }
     }
 }
 
-fn answer(Page { link, id, reply, lost, .. }: Page, effects: &mut Vec<Effect>) {
-    effects.push(Effect::Answer(link, Message::Reply(id, Reply::Fetch(without(reply, lost)))));
-}
-
-/// A page without these entries, whose values are not to be had: as if they had been evicted.
-pub(super) fn without(mut reply: FetchReply, mut lost: Vec<usize>) -> FetchReply {
-    lost.sort_unstable();
-    for at in lost.into_iter().rev() {
-        reply.entries.remove(at);
+impl Page {
+    /// Lost values count as evicted. Where another home may still have the version before, a tombstone stands for them.
+    fn answer(mut self) -> Effect {
+        self.lost.sort_unstable_by_key(|hole| hole.entry);
+        for hole in self.lost.iter().rev() {
+            if hole.is_settled {
+                self.reply.entries.remove(hole.entry);
+            } else {
+                self.reply.entries[hole.entry].1.body = Body::Tombstone;
+            }
+        }
+        Effect::Answer(self.link, Message::Reply(self.id, Reply::Fetch(self.reply)))
     }
-    reply
+
+    fn refuse(mut self) -> Effect {
+        self.reply.entries.clear();
+        self.lost.clear();
+        self.reply
+            .partitions
+            .iter_mut()
+            .for_each(|fetched| (fetched.state, fetched.cursor) = (Err(Refusal::Busy), None));
+        self.answer()
+    }
 }

@@ -77,6 +77,7 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
         Request::Control(ControlRequest::Prepare { proposals, .. }) => {
             proposals.iter().all(|(_, ballot)| horizon.ballot(*ballot))
         }
+        Request::Touch(touch) => horizon.version(touch.to),
         Request::Write(write) => horizon.ballot(write.above),
         Request::Control(ControlRequest::FlushCommit(flush)) => horizon.flush(*flush),
         Request::Control(ControlRequest::Ping(status)) => horizon.flush(status.flush),
@@ -94,6 +95,7 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
         Request::Control(ControlRequest::FlushProbe | ControlRequest::Ring { .. } | ControlRequest::Stats)
         // These versions are only compared, and not stored.
         | Request::Compare(_)
+        | Request::Refetch(_)
         | Request::Fetch(_) => true,
     }
 }

@@ -12,7 +12,7 @@ use memring_protocol::version::Slot;
 use super::cluster_view;
 use crate::cluster::health::Trust;
 use crate::state::{Counters, DrainView, NamespaceFigures, ProcessFacts, REPAIR_QUEUE_BYTES_MAX, Shared, Topology};
-use crate::store::{DiskTotals, HotKey, StoreStats};
+use crate::store::{DiskStats, HotKey, StoreStats};
 
 /// The states that a member can be in: those of [`MemberRow::state`](super::MemberRow::state).
 const MEMBER_STATES: [&str; 6] = ["alive", "suspect", "failed", "joining", "leaving", "restarting"];
@@ -25,7 +25,7 @@ pub struct Figures {
     /// The store.
     pub store: StoreStats,
     /// Disks for values, if there are any.
-    pub disks: Option<DiskTotals>,
+    pub disks: Option<DiskStats>,
     /// The process, as the server last reported it.
     pub process: ProcessFacts,
     /// Writes kept for homes that have missed them.
@@ -120,7 +120,7 @@ pub fn figures(shared: &Shared, now: UnixMillis) -> Figures {
         namespaces: shared.namespace_figures(total),
         counters,
         store: shared.store.stats(),
-        disks: shared.store.disk_totals(),
+        disks: shared.store.disk_stats(),
         process: **shared.process.load(),
         hints: hint_figures(shared, now),
         repairs,

@@ -139,6 +139,8 @@ counters! {
         partitions_differing,
         /// Copies emptied after a return, because others had dropped tombstones for want of room.
         partitions_emptied,
+        /// Bytes of keys and values that were copied from other homes.
+        recovery_bytes,
         /// Entries sent to homes that were found to lack them.
         repairs_sent,
         /// Bytes of their keys and values.

@@ -3,20 +3,36 @@
 //! Must not know how values get there.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use memring_protocol::entry::UnixMillis;
+use memring_protocol::entry::{Body, Entry, UnixMillis};
+use memring_protocol::key::KeyRef;
+use memring_protocol::version::{Ballot, Version};
 
 use super::Shared;
-use crate::store::DiskTier;
+use crate::store::disk::Stub;
+use crate::store::{DiskConfig, DiskTier};
 
 impl Shared {
-    /// Has values that memory has no room for go to these disks from now on.
-    pub fn use_disks(&self, disks: &[Arc<DiskTier>]) {
-        self.store.use_disks(disks);
+    /// Has values that memory has no room for go to these disks, 1 to 16, once their writers have started.
+    pub fn use_disks(&self, configs: &[DiskConfig]) -> Vec<Arc<DiskTier>> {
+        self.store.use_disks(configs)
     }
 
-    /// Leaves on disk what is in memory, as far as there is room.
+    /// Leaves on disk what is in memory, as far as the disks take it: simulated nodes hold too little to evict.
     pub fn put_away(&self, now: UnixMillis) {
         self.store.put_away(now);
+    }
+
+    /// As [`Shared::restore`], for items whose values are on disk.
+    pub(crate) fn restore_stubs(&self, now: UnixMillis, stubs: Vec<Stub>) {
+        self.restored.store(true, Ordering::Relaxed);
+        for Stub { key, version, item, at } in stubs {
+            self.clock.observe(version.stamp);
+            if let (Ok(key), false) = (KeyRef::new(&key), item.expiry.is_past(now)) {
+                let entry = Entry { version: Version { ballot: Ballot::NONE, ..version }, body: Body::Item(item) };
+                self.store.restore_stub(now, &key, &entry, at);
+            }
+        }
     }
 }

@@ -81,9 +81,9 @@ impl Shared {
         topology.me().is_some() && topology.layout().is_some_and(|layout| layout.config.members.len() == 1)
     }
 
-    /// The number of items held, with expired ones that are not removed yet.
+    /// The number of items held in memory, with expired ones that are not removed yet.
     pub fn items_held(&self) -> u64 {
-        self.store.stats().curr_items
+        self.store.stats().curr_items.saturating_sub(self.store.disk_stats().map_or(0, |disks| disks.items))
     }
 
     /// The flushes that the node knows, by the wall clock.

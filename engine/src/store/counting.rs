@@ -15,7 +15,7 @@ const AGES_MAX: usize = 64;
 impl Shard {
     pub(super) fn stats(&self) -> StoreStats {
         StoreStats {
-            curr_items: (self.items() + self.log(Queue::STUBS).len()) as u64,
+            curr_items: self.keys() as u64,
             tombstones: self.log(Queue::TOMBSTONES).len() as u64,
             used_bytes: self.used() as u64,
             index_bytes: self.index.bytes() as u64,

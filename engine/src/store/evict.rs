@@ -91,7 +91,7 @@ impl Shard {
         if !self.evicts && self.clean(moment, work) {
             return true;
         }
-        if self.disk.is_some() && self.gives_stub() {
+        if self.disks.is_some() && self.has_too_many_stubs() {
             work.changed = true;
             return self.give_up_stub(moment);
         }
@@ -252,26 +252,10 @@ impl Shard {
 
     /// What goes from memory: to the disk, if there is one that it is worth a place on.
     fn evict(&mut self, moment: Moment, place: u32, queue: Queue) {
-        if self.disk.is_none() || !self.leave_on_disk(moment, place) {
-            self.lose(moment, place, queue);
+        if self.disks.is_none() || !self.leave_on_disk(moment, place) {
+            self.note_loss(moment, place, queue);
+            self.remove(place);
         }
-    }
-
-    /// Drops a live item.
-    pub(super) fn lose(&mut self, moment: Moment, place: u32, queue: Queue) {
-        if moment.notes_evictions {
-            let listing = self.listing_of(place);
-            self.evictions.note(listing);
-        }
-        let record = self.record(place);
-        let (stamp, token, was_fetched) = (record.stamp(), record.token(), record.was_fetched());
-        self.evicted_upto = self.evicted_upto.max(stamp);
-        self.count_eviction(moment, place, queue);
-        // What nobody has read in the main queue either need not come back to it.
-        if !queue.is_main() || was_fetched {
-            self.ghost.remember(self.index.hash(token));
-        }
-        self.remove(place);
     }
 
     /// Drops the oldest tombstone, or passes over dead bytes before it. False when there is none.

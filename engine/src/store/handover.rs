@@ -74,11 +74,7 @@ impl Store {
 
     /// Takes an item that an earlier store has handed over, unless there is a newer one.
     pub fn inherit(&self, now: UnixMillis, key: &KeyRef<'_>, entry: &EntryRef<'_>, reads: Reads) -> Applied {
-        let moment = self.moment(now);
-        let mut shard = self.lock(key.partition());
-        let applied = shard.inherit(moment, key, entry, reads);
-        self.let_go(moment, key.partition(), shard);
-        applied
+        self.with_shard(now, key.partition(), |shard, moment| shard.inherit(moment, key, entry, reads))
     }
 }
 
@@ -110,6 +106,10 @@ impl Shard {
     }
 
     fn inherit(&mut self, moment: Moment, key: &KeyRef<'_>, entry: &EntryRef<'_>, reads: Reads) -> Applied {
+        // A value that was in memory and on disk returns to memory.
+        if let Some((stub, _)) = self.stub_of(moment, key).filter(|(stub, _)| self.version(*stub) <= entry.version) {
+            self.remove(stub);
+        }
         if self.find(key).is_some() || moment.flushes(key.partition(), entry.version.stamp) {
             return Applied::Superseded;
         }

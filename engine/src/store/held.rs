@@ -6,7 +6,7 @@ use std::cell::Cell;
 
 use memring_protocol::entry::{Entry, Seen};
 use memring_protocol::key::Partition;
-use memring_protocol::version::{Ballot, Version};
+use memring_protocol::version::{Ballot, Stamp, Version};
 
 use super::shard::{Moment, Shard};
 
@@ -28,26 +28,24 @@ impl Held<'_> {
         self.place.map(|place| self.shard.version(place))
     }
 
-    /// The entry, its value copied: a live item or a tombstone. `None` when it is absent, expired or flushed, or its value on
-    /// disk alone.
+    /// The entry, its value copied: a live item or a tombstone. `None` when it is absent, expired or flushed. The value is
+    /// empty if it [is away](Held::is_away).
     pub fn entry(&self) -> Option<Entry> {
-        self.place.filter(|_| !self.is_away()).and_then(|place| self.live_entry(place))
-    }
-
-    /// The same, for somebody who does not look at the value: it may be missing.
-    pub fn entry_without_value(&self) -> Option<Entry> {
-        self.place.and_then(|place| self.live_entry(place))
-    }
-
-    fn live_entry(&self, place: u32) -> Option<Entry> {
+        let place = self.place?;
         let dead = self.moment.is_dead(self.shard.record(place));
         self.met_dead.set(dead);
         (!dead).then(|| self.shard.entry(place))
     }
 
-    /// Whether the value is on disk alone.
+    /// Whether it is a live item whose value is on disk alone.
     pub fn is_away(&self) -> bool {
-        self.place.is_some_and(|place| self.shard.record(place).is_away())
+        let record = self.place.map(|place| self.shard.record(place));
+        record.is_some_and(|record| record.is_away() && !self.moment.is_dead(record))
+    }
+
+    /// Whether an item that is not here may have been evicted, or lost by a disk.
+    pub fn may_be_evicted(&self) -> bool {
+        self.shard.evicted_upto > Stamp::ZERO || self.shard.disks.is_some()
     }
 
     /// How the entry has been read.

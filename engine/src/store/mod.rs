@@ -7,9 +7,10 @@
 //! Store ── flush register
 //!   ├─ commons       memory that no shard holds: they share the limit
 //!   ├─ shares        what each namespace holds and is entitled to
+//!   ├─ disks         where values lie that memory has no room for
 //!   └─ Shard (partition mod S, one lock each)
 //!        ├─ index     key -> place of its record; digests; promised ballots of partitions
-//!        ├─ logs      a small and a main queue for each pool of items, and one of tombstones: records one after another, in …
+//!        ├─ logs      a small and a main queue for each pool of items, one of tombstones and one of stubs: records in …
 //!        ├─ segments  … equal pieces of memory, each in one of the queues, or free
 //!        ├─ larges    values too large for the log
 //!        └─ ghost     fingerprints of what was evicted
@@ -26,7 +27,8 @@ mod classes;
 mod commons;
 mod config;
 mod counting;
-mod disk;
+pub(crate) mod disk;
+mod disks;
 mod evict;
 mod expiries;
 mod flush;
@@ -58,6 +60,7 @@ mod shard;
 mod shards;
 mod shares;
 mod stats;
+mod stubs;
 mod sweep;
 mod sync;
 mod terms;
@@ -75,12 +78,11 @@ use memring_protocol::flush::FlushState;
 use memring_protocol::key::{Key, KeyRef, Partition};
 use memring_protocol::version::{Ballot, Stamp, Version};
 
-pub use self::away::DiskRead;
 pub use self::background::HotKey;
 pub use self::changes::{Applied, Change, Look, Updated};
 pub use self::classes::{CLASSES, ClassStats, class_bytes, class_of, item_size};
 pub use self::config::{MEMORY_LIMIT_MIN_BYTES, StoreConfig};
-pub use self::disk::{CHUNK_BYTES, DiskLog, DiskStats, DiskTier, DiskTotals, DiskWrite};
+pub use self::disk::{DiskConfig, DiskRead, DiskStats, DiskTier, Loaded};
 pub use self::handover::{Handed, Handover, Reads};
 pub use self::held::Held;
 pub use self::listed::{Evictions, Listing, Missing};
@@ -92,6 +94,7 @@ pub use self::shards::Store;
 pub use self::shares::Share;
 pub use self::stats::StoreStats;
 pub use self::tombstones::TOMBSTONE_LIFE_MS;
+pub use self::walk::{Hole, Known};
 pub use self::warm::WARMED_MAX;
 
 impl Store {
@@ -133,7 +136,7 @@ impl Store {
         let (moment, key) = (self.moment(now), key.into());
         let mut shard = self.lock(key.partition());
         let Some(place) = shard.fetch(moment, &key) else {
-            return if shard.disk.is_some() && shard.is_away(moment, &key) { Look::Declined } else { Look::Absent };
+            return if shard.disks.is_some() && shard.is_away(moment, &key) { Look::Declined } else { Look::Absent };
         };
         let view = ItemView::new(&shard, place, now);
         let (found, size) = (look(&view), view.size());
@@ -148,17 +151,22 @@ impl Store {
     /// What is held, a tombstone too, for a peer's read: no count. Expired and flushed entries are `None`. With it, how
     /// it had been read before; bumps the frequency only if the read is to be noticed.
     pub fn read(&self, now: UnixMillis, key: &Key, noticed: bool) -> Option<(Entry, Seen)> {
+        if let Look::Found(found) = self.read_here(now, key, noticed) { Some(found) } else { None }
+    }
+
+    /// As [`Store::read`], but declines an item whose value is on disk alone.
+    pub fn read_here(&self, now: UnixMillis, key: &Key, noticed: bool) -> Look<(Entry, Seen)> {
         let moment = self.moment(now);
         let mut shard = self.lock(key.partition());
-        let place = shard.find_live(moment, &key.into(), noticed)?;
+        let Some(place) = shard.find_live(moment, &key.into(), noticed) else { return Look::Absent };
         if shard.record(place).is_away() {
-            return None;
+            return Look::Declined;
         }
         let found = (shard.entry(place), shard.record(place).seen(now));
         if noticed {
             shard.notice(moment, place);
         }
-        Some(found)
+        Look::Found(found)
     }
 
     /// What [`Store::read`] finds, unnoticed.

@@ -9,9 +9,8 @@ use memring_protocol::limits::BUCKETS;
 use memring_protocol::version::{Ballot, Stamp, Version};
 
 use super::Store;
-use super::away::DiskRead;
 use super::hash::digest_share;
-use super::walk::Page;
+use super::walk::{Hole, Known, Page};
 
 impl Store {
     /// Promises a term: lower ballots are refused from now on. Returns the partition's digest at this moment, also when
@@ -49,17 +48,25 @@ impl Store {
         cursor: u64,
         limit_bytes: usize,
     ) -> (Vec<(Key, Entry)>, Option<u64>) {
-        let Paged { mut entries, next, away } = self.page_with_away(now, partition, cursor, limit_bytes);
-        for (at, _) in away.into_iter().rev() {
-            entries.remove(at);
+        let Paged { mut entries, next, away } =
+            self.page_with_away(now, partition, cursor, limit_bytes, Known::default());
+        for hole in away.into_iter().rev() {
+            entries.remove(hole.entry);
         }
         (entries, next)
     }
 
     /// The same, with those whose values are on disk alone, which come without them.
-    pub fn page_with_away(&self, now: UnixMillis, partition: Partition, cursor: u64, limit_bytes: usize) -> Paged {
+    pub fn page_with_away(
+        &self,
+        now: UnixMillis,
+        partition: Partition,
+        cursor: u64,
+        limit_bytes: usize,
+        known: Known<'_>,
+    ) -> Paged {
         let moment = self.moment(now);
-        let page = self.lock(partition).page(moment, partition, None, cursor, limit_bytes);
+        let page = self.lock(partition).page(moment, partition, None, cursor, limit_bytes, known);
         with_keys(page)
     }
 
@@ -138,7 +145,7 @@ impl Store {
         limit_bytes: usize,
     ) -> (Vec<(Key, Entry)>, Option<u64>) {
         let moment = self.moment(now);
-        let page = self.lock(partition).page(moment, partition, Some(heat), cursor, limit_bytes);
+        let page = self.lock(partition).page(moment, partition, Some(heat), cursor, limit_bytes, Known::default());
         let Paged { entries, next, .. } = with_keys(page);
         (entries, next)
     }
@@ -151,8 +158,8 @@ pub struct Paged {
     pub entries: Vec<(Key, Entry)>,
     /// Where to go on; `None` at the end.
     pub next: Option<u64>,
-    /// Which of them have no value here, by their places, and what is to be read from a disk for it.
-    pub away: Vec<(usize, DiskRead)>,
+    /// Those whose values are to be read from a disk.
+    pub away: Vec<Hole>,
 }
 
 /// What a replica holds of some buckets of a partition, without keys and values.

@@ -33,7 +33,7 @@ impl Shard {
     pub(super) fn whole(&self) -> NamespaceStats {
         let evicted_age_s = self.classes.all().iter().map(|class| class.evicted_time_s).max().unwrap_or_default();
         NamespaceStats {
-            items: self.items() as u64,
+            items: self.keys() as u64,
             bytes: self.stats.bytes,
             evictions: self.stats.evictions,
             evicted_age_s,

@@ -63,11 +63,9 @@ impl Shard {
 
     /// The entry of an item, with a value that was found elsewhere.
     pub(super) fn entry_with(&self, place: u32, value: Bytes) -> Entry {
-        let mut entry = self.entry(place);
-        if let Body::Item(item) = &mut entry.body {
-            item.value = value;
-        }
-        entry
+        let record = self.record(place);
+        let item = |cas| Item { value, flags: record.flags(), cas, expiry: record.expiry(), marks: record.marks() };
+        Entry { version: self.version(place), body: record.cas().map(item).map_or(Body::Tombstone, Body::Item) }
     }
 
     /// All that can be told of an item without its value; `None` for a tombstone.
@@ -85,7 +83,7 @@ impl Shard {
         })
     }
 
-    fn value(&self, place: u32) -> Bytes {
+    pub(super) fn value(&self, place: u32) -> Bytes {
         if let Some(number) = self.record(place).large() {
             return self.larges.get(number).clone();
         }

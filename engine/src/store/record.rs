@@ -18,6 +18,8 @@ use memring_protocol::entry::{Expiry, Marks, Seen, UnixMillis};
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::version::{Ballot, Stamp};
 
+use super::disk::{OnDisk, Place};
+
 pub(super) const KEY_LEN_AT: usize = 2;
 pub(super) const VALUE_LEN_AT: usize = 3;
 pub(super) const ACCESS_AT: usize = 5;
@@ -81,23 +83,6 @@ pub(super) enum Term {
     Number(u16),
     /// As it is: the shard has no number left.
     Whole(Ballot),
-}
-
-/// Where the bytes of a value are.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Home {
-    /// Behind the head.
-    Log,
-    /// Beside the log, under this number.
-    Large(u32),
-}
-
-/// Where a value is on disk.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct OnDisk {
-    /// Its place in the log there.
-    pub(super) place: u64,
-    pub(super) value_len: u32,
 }
 
 /// How a record was read, to be handed on to the record that takes its place.
@@ -210,6 +195,12 @@ impl<'a> Record<'a> {
         self.tag() & (HAS_LARGE | AWAY) == 0
     }
 
+    /// Whether it is an item whose value is in the log and nowhere else.
+    #[inline]
+    pub(super) fn is_plain(self) -> bool {
+        self.tag() & (TOMBSTONE | HAS_LARGE | HAS_DISK) == 0
+    }
+
     /// The number of its value, if that is beside the log.
     #[inline]
     pub(super) fn large(self) -> Option<u32> {
@@ -220,7 +211,7 @@ impl<'a> Record<'a> {
     pub(super) fn disk(self) -> Option<OnDisk> {
         (self.tag() & HAS_DISK != 0).then(|| {
             let at = self.rare(HAS_DISK);
-            OnDisk { place: self.word(at), value_len: self.half(at + 8) }
+            OnDisk { place: Place(self.word(at)), value_len: self.half(at + 8) }
         })
     }
 
@@ -380,6 +371,12 @@ pub(super) fn set_history(bytes: &mut [u8], history: History) {
     bytes[ACCESS_AT..TOKEN_AT].copy_from_slice(&history.accessed_s.to_le_bytes());
 }
 
+/// The value of the stub that begins here has another place on disk.
+pub(super) fn set_disk(bytes: &mut [u8], place: Place) {
+    let at = Record::new(bytes).rare(HAS_DISK);
+    bytes[at..at + 8].copy_from_slice(&place.0.to_le_bytes());
+}
+
 /// Notes that the record that begins here is no more.
 pub(super) fn set_dead(bytes: &mut [u8]) {
     set_tag(bytes, Record::new(bytes).tag() | DEAD);
@@ -405,7 +402,7 @@ mod tests {
     use memring_protocol::key::Key;
     use memring_protocol::version::Version;
 
-    use super::super::shape::{Shape, Written};
+    use super::super::shape::{Home, Shape, Written};
     use super::*;
 
     const NOW: UnixMillis = UnixMillis(1_800_000_000_000);

@@ -157,6 +157,23 @@ impl Shard {
         None
     }
 
+    /// Takes note that a live item is about to be dropped.
+    #[inline(always)]
+    pub(super) fn note_loss(&mut self, moment: Moment, place: u32, queue: Queue) {
+        if moment.notes_evictions {
+            let listing = self.listing_of(place);
+            self.evictions.note(listing);
+        }
+        let record = self.record(place);
+        let (stamp, token, was_fetched) = (record.stamp(), record.token(), record.was_fetched());
+        self.evicted_upto = self.evicted_upto.max(stamp);
+        self.count_eviction(moment, place, queue);
+        // What nobody has read in the main queue either need not come back to it.
+        if !queue.is_main() || was_fetched {
+            self.ghost.remember(self.index.hash(token));
+        }
+    }
+
     /// Removes a record, whatever it is.
     pub(super) fn remove(&mut self, place: u32) {
         self.count_out(place);
@@ -196,12 +213,23 @@ impl Shard {
     /// Gives up the bytes of a record that the index does not know any more.
     pub(super) fn bury(&mut self, place: u32) {
         let queue = self.queue(place);
+        if !self.record(place).is_plain() {
+            self.release_value(place, queue);
+        }
+        self.leave_term(place);
+        self.logs[queue].kill(&mut self.segments, place);
+    }
+
+    /// Gives up what a record has outside of the log.
+    #[inline(never)]
+    fn release_value(&mut self, place: u32, queue: Queue) {
         if let Some(number) = self.record(place).large() {
             self.logs[queue].large -= self.larges.weight(number);
             self.larges.remove(number);
         }
-        self.leave_term(place);
-        self.logs[queue].kill(&mut self.segments, place);
+        if let Some(at) = self.record(place).disk() {
+            self.disks().with(at).lock().space.release(at);
+        }
     }
 
     /// A record is about to leave the term that it was written in.

@@ -48,7 +48,7 @@ impl Shard {
         let quota = if self.evicts { WORK_FACTOR * need.len + WORK_BYTES_MIN } else { SEARCH_BYTES_MAX };
         let mut work = Work { quota, wanted: need.len, for_tombstone, ..Work::default() };
         let beside = need.extra + need.large;
-        let items = self.items() + 1;
+        let items = self.keys() + 1;
         let extra = beside + self.ghost.growth(items);
         self.provide(need, extra);
         // What can never be had is not tried for at the expense of all the others.
@@ -65,7 +65,7 @@ impl Shard {
         while self.evicts && !work.is_exhausted() && self.work_ahead(moment, &mut work, extra) {}
         // What was moved ahead of need is no reason to drop something hot now.
         (work.is_ahead, work.bytes, work.moves) = (false, 0, 0);
-        if !self.has_one_pool() && self.evicts && !for_tombstone {
+        if !self.has_one_pool() && self.evicts && !for_tombstone && need.queue != Queue::STUBS {
             self.keep_to_maximum(moment, &mut work, need);
         }
         loop {
@@ -102,7 +102,7 @@ impl Shard {
             if self.used() <= budget {
                 break;
             }
-            self.ghost.fit(self.items());
+            self.ghost.fit(self.keys());
             if self.segments.free() > RESERVE_SEGMENTS {
                 self.segments.unmap();
                 continue;

@@ -2,6 +2,7 @@
 //!
 //! Must not hold two of their locks.
 
+use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Partition;
 
 use super::shard::{Moment, Shard};
@@ -12,6 +13,19 @@ use super::sync::MutexGuard;
 const GIVE_WAY_RECORDS: usize = 256;
 
 impl Store {
+    /// Does work that may take or free memory under the lock of a partition's shard.
+    pub(super) fn with_shard<R>(
+        &self,
+        now: UnixMillis,
+        partition: Partition,
+        work: impl FnOnce(&mut Shard, Moment) -> R,
+    ) -> R {
+        let (moment, mut shard) = (self.moment(now), self.lock(partition));
+        let result = work(&mut shard, moment);
+        self.let_go(moment, partition, shard);
+        result
+    }
+
     /// What is to be done when a shard's lock is free again: large values that were removed are dropped now, for freeing a
     /// gigabyte takes its time; and where a write took more memory than there was, others give way.
     #[inline]

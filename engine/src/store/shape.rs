@@ -5,11 +5,21 @@
 use memring_protocol::entry::{BodyRef, EntryRef, Expiry, Marks};
 use memring_protocol::key::KeyRef;
 
+use super::disk::OnDisk;
 use super::record::{
     ACCESS_AT, AWAY, EXPIRY_BYTES, FETCHED, FIXED_BYTES, FREQUENCY_SHIFT, HAS_BALLOT, HAS_CAS, HAS_DISK, HAS_EXPIRY,
-    HAS_FLAGS, HAS_LARGE, HAS_LONG, HAS_MARKS, History, Home, KEY_LEN_AT, OnDisk, RARE_BITS, STAMP_AT, TERM_AT,
-    TOKEN_AT, TOMBSTONE, Term, VALUE_LEN_AT, rare_len,
+    HAS_FLAGS, HAS_LARGE, HAS_LONG, HAS_MARKS, History, KEY_LEN_AT, RARE_BITS, STAMP_AT, TERM_AT, TOKEN_AT, TOMBSTONE,
+    Term, VALUE_LEN_AT, rare_len,
 };
+
+/// Where the bytes of a value are.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Home {
+    /// Behind the head.
+    Log,
+    /// Beside the log, under this number.
+    Large(u32),
+}
 
 /// What a record will take up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,6 +61,11 @@ impl Shape {
         Self { tag, head_len: FIXED_BYTES + rare_len(tag) + key.len(), value_len }
     }
 
+    /// Whether it is an item whose value is in memory.
+    pub(super) fn has_value(&self) -> bool {
+        self.tag & (TOMBSTONE | AWAY) == 0
+    }
+
     /// Whether it ends.
     pub(super) fn expires(&self) -> bool {
         self.tag & HAS_EXPIRY != 0
@@ -63,7 +78,7 @@ impl Shape {
 
     /// Writes the head of a record over the first [`Shape::head_len`] bytes. The entry is the one that the shape was
     /// taken of.
-    pub(super) fn write_head(&self, into: &mut [u8], key: &KeyRef<'_>, entry: &EntryRef<'_>, written: &Written) {
+    pub(super) fn write_head(&self, into: &mut [u8], key: &KeyRef<'_>, entry: &EntryRef<'_>, written: &Written<'_>) {
         let into = &mut into[..self.head_len];
         let (fixed, mut rest) = into.split_first_chunk_mut::<FIXED_BYTES>().expect("a head has the fixed fields");
         let History { fetched, frequency, accessed_s } = written.history;
@@ -83,7 +98,7 @@ impl Shape {
     }
 
     #[cold]
-    fn write_rare<'a>(&self, mut into: &'a mut [u8], entry: &EntryRef<'_>, written: &Written) -> &'a mut [u8] {
+    fn write_rare<'a>(&self, mut into: &'a mut [u8], entry: &EntryRef<'_>, written: &Written<'_>) -> &'a mut [u8] {
         let mut put = |field: &[u8]| {
             let (at, rest) = std::mem::take(&mut into).split_at_mut(field.len());
             at.copy_from_slice(field);
@@ -114,7 +129,7 @@ impl Shape {
                 put(&number.to_le_bytes());
             }
             if let Some(OnDisk { place, value_len }) = written.disk {
-                put(&place.to_le_bytes());
+                put(&place.0.to_le_bytes());
                 put(&value_len.to_le_bytes());
             }
         }
@@ -124,10 +139,10 @@ impl Shape {
 
 /// What a record says beside its entry.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Written {
+pub(super) struct Written<'a> {
     pub(super) term: Term,
     pub(super) home: Home,
     /// Only of a shape that is on disk.
-    pub(super) disk: Option<OnDisk>,
+    pub(super) disk: Option<&'a OnDisk>,
     pub(super) history: History,
 }

@@ -12,7 +12,7 @@ use memring_protocol::version::Stamp;
 use super::classes::Classes;
 use super::commons::Commons;
 use super::config::StoreConfig;
-use super::disk::DiskTier;
+use super::disk::Disks;
 use super::flush::Floors;
 use super::ghost::Ghost;
 use super::hot::{HOT_SAMPLE, HotKeys};
@@ -124,8 +124,8 @@ pub(super) struct Shard {
     /// Whether live items are dropped for room.
     pub(super) evicts: bool,
     pub(super) item_bytes_max: usize,
-    /// The disk for values that memory has no room for, with its number.
-    pub(super) disk: Option<(u16, Arc<DiskTier>)>,
+    /// For values that memory has no room for.
+    pub(super) disks: Option<Arc<Disks>>,
     /// What it holds of each namespace, if there are any.
     pub(super) namespaces: Option<Box<Namespaces>>,
     /// See [`Shard::fixed`].
@@ -166,7 +166,7 @@ impl Shard {
             owes: false,
             evicts: config.evict,
             item_bytes_max: config.item_bytes_max,
-            disk: None,
+            disks: None,
             namespaces: None,
             fixed_bytes,
             log_value_max: (share / LOG_VALUE_SHARE).clamp(LOG_VALUE_BYTES.start, LOG_VALUE_BYTES.end),
@@ -196,6 +196,15 @@ impl Shard {
     /// Items held: not tombstones.
     pub(super) fn items(&self) -> usize {
         self.logs.sum_of_items(Log::len)
+    }
+
+    /// Items whose keys are held: with those whose values are on disk.
+    pub(super) fn keys(&self) -> usize {
+        self.items() + self.log(Queue::STUBS).len()
+    }
+
+    pub(super) fn disks(&self) -> &Disks {
+        self.disks.as_ref().expect("only a store with disks has anything on them")
     }
 
     pub(super) fn queue(&self, place: u32) -> Queue {

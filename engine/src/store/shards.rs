@@ -1,12 +1,13 @@
 //! A store's shards, and what they share.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Partition;
 
 use super::commons::Commons;
 use super::config::{MEMORY_LIMIT_MIN_BYTES, StoreConfig};
+use super::disk::Disks;
 use super::flush::FlushRegister;
 use super::namespaces::Namespaces;
 use super::shard::{Moment, Shard};
@@ -53,8 +54,8 @@ pub struct Store {
     pub(super) tidy_from: AtomicUsize,
     /// How often sweeps have come past the last shard.
     pub(super) laps: AtomicU64,
-    /// Whether values may be on disk.
-    pub(super) has_disks: AtomicBool,
+    /// For values that memory has no room for.
+    pub(super) disks: OnceLock<Arc<Disks>>,
     /// Whether evicted items are noted.
     pub(super) notes_evictions: AtomicBool,
     /// Whether a shard has noted one since they were last taken.
@@ -91,10 +92,16 @@ impl Store {
             sweep_from: AtomicUsize::new(0),
             tidy_from: AtomicUsize::new(0),
             laps: AtomicU64::new(0),
-            has_disks: AtomicBool::new(false),
+            disks: OnceLock::new(),
             notes_evictions: AtomicBool::new(false),
             has_evictions: AtomicBool::new(false),
         }
+    }
+
+    /// Whether values may be on disk.
+    #[inline]
+    pub fn has_disks(&self) -> bool {
+        self.disks.get().is_some()
     }
 
     pub(super) fn moment(&self, now: UnixMillis) -> Moment {

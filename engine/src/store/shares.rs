@@ -17,6 +17,12 @@ pub struct Share {
 impl Share {
     /// What a namespace without a share has.
     pub const NONE: Self = Self { min: 0, max: usize::MAX };
+
+    /// The same part of `to` that it is of `from`.
+    pub(super) fn scaled(self, from: usize, to: usize) -> Self {
+        let part = |bytes: usize| (bytes.min(from) as u128 * to as u128 / from as u128) as usize;
+        Self { min: part(self.min), max: if self.max < from { part(self.max) } else { usize::MAX } }
+    }
 }
 
 /// The place of the keys that are in no namespace.
@@ -55,6 +61,11 @@ impl Shares {
     /// The place of a key.
     pub(super) fn place_of(&self, key: &[u8]) -> usize {
         self.prefixes.iter().find(|(prefix, _)| key.starts_with(prefix)).map_or(OTHERS, |(_, place)| *place)
+    }
+
+    pub(super) fn of(&self, place: usize) -> Share {
+        let Account { min, max, .. } = &self.accounts[place];
+        Share { min: min.load(Ordering::Relaxed), max: max.load(Ordering::Relaxed) }
     }
 
     pub(super) fn set(&self, place: usize, share: Share) {

@@ -6,8 +6,8 @@ use memring_protocol::version::{Ballot, Stamp};
 
 use super::log::Tail;
 use super::queue::Queue;
-use super::record::{FIXED_BYTES, History, Home, Record, Term};
-use super::shape::{Shape, Written};
+use super::record::{FIXED_BYTES, History, Record, Term};
+use super::shape::{Home, Shape, Written};
 use super::shard::{Moment, Shard};
 use super::shards::Store;
 

@@ -4,10 +4,10 @@
 
 use bytes::Bytes;
 use memring_protocol::entry::Entry;
-use memring_protocol::key::Partition;
-use memring_protocol::version::Ballot;
+use memring_protocol::key::{Partition, Token};
+use memring_protocol::version::{Ballot, Version};
 
-use super::away::DiskRead;
+use super::disk::DiskRead;
 use super::listed::Listing;
 use super::partitions::Heat;
 use super::record::Record;
@@ -25,8 +25,27 @@ pub(super) struct Page {
     pub(super) entries: Vec<(Bytes, Entry)>,
     /// Where the next one begins.
     pub(super) next: Option<u64>,
-    /// Places of entries whose values are missing, and where they are.
-    pub(super) away: Vec<(usize, DiskRead)>,
+    pub(super) away: Vec<Hole>,
+}
+
+/// An entry of a page whose value is to be read from a disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Hole {
+    /// Its place among the entries.
+    pub entry: usize,
+    /// Where the value is.
+    pub read: DiskRead,
+    /// Whether every replica is known to have the entry, or a newer one.
+    pub is_settled: bool,
+}
+
+/// The values that the reader of a page has already.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Known<'a> {
+    /// Token and version of each, in order: these entries come without their values.
+    pub versions: &'a [(u64, Version)],
+    /// It has not said what it has from this token to the end of its partition: a page ends there.
+    pub until: Option<u64>,
 }
 
 impl Shard {
@@ -38,7 +57,9 @@ impl Shard {
         heat: Option<Heat>,
         cursor: u64,
         limit_bytes: usize,
+        known: Known<'_>,
     ) -> Page {
+        let until = known.until.filter(|until| *until > cursor && Token(*until).partition() == partition);
         self.reclaim_dead_of(moment, partition);
         let token = |place| self.record(place).token().0;
         let mut members = self.members_where(partition, |record| record.token().0 >= cursor);
@@ -48,16 +69,17 @@ impl Shard {
         let (mut bytes, mut last) = (0, cursor);
         for &place in &members {
             // A page ends between tokens only: the next one starts at a token.
-            if bytes > limit_bytes && token(place) != last {
+            if (bytes > limit_bytes && token(place) != last) || until.is_some_and(|until| token(place) >= until) {
                 return Page { entries, next: Some(token(place)), away };
             }
             let key = self.record(place).key();
-            bytes += key.len() + self.value_len(self.record(place)) + PAGE_ENTRY_BYTES;
+            let is_known = known.versions.binary_search(&(token(place), self.version(place))).is_ok();
+            bytes += key.len() + PAGE_ENTRY_BYTES + if is_known { 0 } else { self.value_len(self.record(place)) };
             last = token(place);
-            let entry = match self.where_away(place) {
+            let entry = match if is_known { Some(Ok(Bytes::new())) } else { self.where_away(place) } {
                 Some(Ok(value)) => self.entry_with(place, value),
                 Some(Err(read)) => {
-                    away.push((entries.len(), read));
+                    away.push(Hole { entry: entries.len(), read, is_settled: self.is_settled(self.record(place)) });
                     self.entry_with(place, Bytes::new())
                 }
                 None => self.entry(place),

@@ -8,11 +8,12 @@ use memring_protocol::key::KeyRef;
 use memring_protocol::version::{Stamp, Version};
 
 use super::counting::Counted;
+use super::disk::OnDisk;
 use super::queue::Queue;
-use super::record::{History, Home, OnDisk, Record, Term, second_of};
+use super::record::{History, Record, Term, second_of};
 use super::room::Need;
 use super::segments::EXPIRIES_BYTES;
-use super::shape::{Shape, Written};
+use super::shape::{Home, Shape, Written};
 use super::shard::{Moment, NoRoom, Shard};
 
 /// An entry about to be written.
@@ -25,7 +26,7 @@ struct Draft<'a> {
     /// Whether it is the held item changed in place.
     amends: bool,
     /// Where the value is on disk too.
-    disk: Option<OnDisk>,
+    disk: Option<&'a OnDisk>,
     history: History,
 }
 
@@ -96,7 +97,7 @@ impl Shard {
         let (is_large, term) = (item.value.len() > self.log_value_max, record.term());
         let shape = Shape::of(key, entry, term, is_large);
         let fits = shape.len() <= record.len() && shape.head_len <= record.bytes().len();
-        let is_alike = record.has_value() && !is_large && record.large().is_none();
+        let is_alike = record.is_plain() && !is_large;
         if !is_alike || !fits || version.ballot != entry.version.ballot {
             return None;
         }
@@ -119,7 +120,7 @@ impl Shard {
         Some(place)
     }
 
-    /// Writes a record at the head of its queue. `disk` says where the value is too.
+    /// Writes a record at the head of its queue. `disk` says where the value is too, or alone if the entry has none.
     #[inline(never)]
     pub(super) fn append(
         &mut self,
@@ -128,7 +129,7 @@ impl Shard {
         held: Option<u32>,
         entry: &EntryRef<'_>,
         amends: bool,
-        disk: Option<OnDisk>,
+        disk: Option<&OnDisk>,
     ) -> Result<u32, NoRoom> {
         let is_item = matches!(entry.body, BodyRef::Item(_));
         let held_item = held.map(|place| self.record(place)).filter(|held| is_item && !held.is_tombstone());
@@ -138,7 +139,7 @@ impl Shard {
         let ballot = entry.version.ballot;
         let term = self.terms.enter(ballot).map_or(Term::Whole(ballot), Term::Number);
         let shape = Shape::of(key, entry, term, is_large);
-        let shape = if disk.is_some() { shape.on_disk(key, false) } else { shape };
+        let shape = if disk.is_some() { shape.on_disk(key, entry.value_len() == 0) } else { shape };
         let mut draft = Draft { key, entry, term, shape, is_large, amends, disk, history };
         let place = self.append_draft(moment, held, &mut draft).ok_or_else(|| self.refuse(&draft))?;
         self.stats.total_items += u64::from(is_item && !amends);
@@ -193,8 +194,8 @@ impl Shard {
     /// Where a record starts: an item in the queue that it is in already; a new one on probation, unless the ghost queue
     /// remembers its key.
     fn queue_for(&mut self, held: Option<u32>, draft: &Draft<'_>) -> Queue {
-        if matches!(draft.entry.body, BodyRef::Tombstone) {
-            return Queue::TOMBSTONES;
+        if !draft.shape.has_value() {
+            return if draft.disk.is_some() { Queue::STUBS } else { Queue::TOMBSTONES };
         }
         match held.map(|place| self.queue(place)) {
             Some(queue) if queue.is_small() || queue.is_main() => queue,

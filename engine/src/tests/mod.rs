@@ -1,5 +1,6 @@
 //! Tests of a node that is alone: a ring of one, without sockets, in virtual time.
 
+mod disks;
 mod events;
 mod figures;
 mod lists;
@@ -67,7 +68,10 @@ impl Alone {
 
 /// Founds a ring of one and waits, in virtual time from `cluster` on, until every partition is synced.
 pub(super) fn found(settings: Settings, cluster: UnixMillis) -> (Arc<Shared>, Control, Now) {
-    let shared = Shared::new(settings);
+    found_on(Shared::new(settings), cluster)
+}
+
+fn found_on(shared: Arc<Shared>, cluster: UnixMillis) -> (Arc<Shared>, Control, Now) {
     let mut control = Control::new(Arc::clone(&shared));
     let mut now = Now { mono: Mono(0), cluster };
     while !shared.is_synced() {

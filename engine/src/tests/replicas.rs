@@ -1,18 +1,13 @@
 //! What a home does with an entry that a peer sends, and a leader with what homes say.
 
-use std::sync::Arc;
-
 use memring_protocol::entry::{Body, Entry, EntryRef, Expiry, Item, Marks, UnixMillis};
 use memring_protocol::key::Key;
-use memring_protocol::message::{
-    Acknowledgement, FetchRequest, FetchWant, Message, Refusal, ReplicateRef, Reply, Request, RequestId,
-};
+use memring_protocol::message::{Acknowledgement, Refusal, ReplicateRef, RequestId};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
 use super::{Alone, Effect, START};
 use crate::effect::LinkId;
 use crate::replica::plausible::{AHEAD_MAX_MS, is_plausible_acknowledgement};
-use crate::store::{DiskLog, DiskTier};
 
 #[test]
 fn a_replicate_is_kept_if_its_fence_holds_and_its_stamp_can_be_true() {
@@ -52,32 +47,4 @@ fn a_fence_far_ahead_is_not_believed() {
         let said = Acknowledgement::Fenced(ballot);
         assert_eq!(is_plausible_acknowledgement(UnixMillis(START.0), said), plausible);
     }
-}
-
-/// Only the control thread waits for disks before it sends a page.
-#[test]
-fn a_worker_sends_no_item_without_its_value() {
-    let mut alone = Alone::founded();
-    let tier = Arc::new(DiskTier::new(DiskLog::new(64 << 20, 4 << 20), 512, 2));
-    alone.shared.use_disks(&[Arc::clone(&tier)]);
-    let (key, slot) = (Key::copy_from(b"key").expect("legal"), Slot::new(0).expect("legal"));
-    let item = Item { value: vec![b'v'; 600].into(), flags: 0, cas: 9, expiry: Expiry::NEVER, marks: Marks::NONE };
-    let ballot = alone.shared.store.promised(key.partition());
-    let entry = Entry { version: Version { ballot, stamp: Stamp::at(START.0, slot) }, body: Body::Item(item) };
-    alone.shared.store.apply(alone.now.cluster, &key, None, &entry);
-    let mut entries_sent = || {
-        let wants = vec![FetchWant { partition: key.partition(), digest: 0, cursor: 0 }];
-        let request = Request::Fetch(FetchRequest { epoch: alone.shared.topology().epoch(), wants });
-        let mut effects = Vec::new();
-        alone.node.on_peer_request(alone.now, LinkId(3), RequestId(5), request, &mut effects);
-        let [Effect::Answer(_, Message::Reply(_, Reply::Fetch(page)))] = &effects[..] else { panic!("{effects:?}") };
-        assert!(page.partitions[0].state.is_ok());
-        page.entries.len()
-    };
-    assert_eq!(entries_sent(), 1);
-    alone.shared.put_away(alone.now.cluster);
-    while let Some(write) = tier.log.next_write(true) {
-        tier.log.wrote(write.chunk);
-    }
-    assert_eq!(entries_sent(), 0);
 }

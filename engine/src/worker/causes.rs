@@ -35,11 +35,13 @@ impl Node {
             }
             Some(Purpose::Compare(op)) => commands.reads.compared_for(*op).map(Cause::Client),
             Some(Purpose::Write(attempt)) => self.cause_of_write(*attempt),
-            Some(Purpose::Replicate(op) | Purpose::Look(op, _)) => match commands.writes.orders.origin(*op) {
-                Some(Origin::Remote(link, request)) => Some(Cause::Peer(link, request)),
-                Some(Origin::Local(attempt)) => self.cause_of_write(attempt),
-                None => None,
-            },
+            Some(Purpose::Replicate(op) | Purpose::Touch(op) | Purpose::Look(op, _)) => {
+                match commands.writes.orders.origin(*op) {
+                    Some(Origin::Remote(link, request)) => Some(Cause::Peer(link, request)),
+                    Some(Origin::Local(attempt)) => self.cause_of_write(attempt),
+                    None => None,
+                }
+            }
             _ => None,
         };
         found.into_iter().collect()

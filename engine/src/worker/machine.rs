@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use memring_protocol::limits::FRAME_BYTES_MAX;
 use memring_protocol::message::{Acknowledgement, ControlReply, Message, Mutation, Refusal, Reply};
 use memring_protocol::version::Slot;
@@ -23,7 +22,7 @@ use super::write::Target;
 use super::write::order::Origin;
 use super::write::replay::Replays;
 use crate::effect::Effect;
-use crate::store::DiskRead;
+use crate::store::{DiskRead, Loaded};
 
 /// A read whose large value has stopped for this long asks one more home.
 const HEDGE_STOPPED_AFTER: Duration = Duration::from_millis(500);
@@ -69,19 +68,25 @@ impl Machine {
     }
 
     /// A value is here again, or will not come: whoever waits goes on.
-    pub(super) fn on_disk_read(&mut self, turn: &mut Turn<'_>, read: DiskRead, bytes: Option<&Bytes>) {
+    pub(super) fn on_disk_read(&mut self, turn: &mut Turn<'_>, read: DiskRead, loaded: &Loaded) {
         let Some((key, waiters)) = turn.loads.end(read) else { return };
-        turn.shared.store.bring_back(turn.cluster(), &key, read, bytes);
+        // A write cannot ask another home instead: rather than fail, it finds the item evicted.
+        let stays = matches!(loaded, Loaded::Late) && !waiters.iter().any(|waiter| matches!(waiter, Waiter::Order(_)));
+        if !stays {
+            let value = if let Loaded::Value(value) = loaded { Some(value) } else { None };
+            turn.shared.store.bring_back(turn.cluster(), &key, read, value);
+        }
         for waiter in waiters {
+            // The value may have moved meanwhile, or a newer one have gone there.
+            if !stays && turn.load(&key, waiter.clone()) {
+                continue;
+            }
             match waiter {
                 Waiter::Read(asker) => self.commands.reads.on_loaded(turn, asker),
                 Waiter::Order(id) => self.commands.writes.orders.on_loaded(turn, id),
+                Waiter::Touch(id, to) => self.commands.writes.orders.send_touched(turn, id, to),
                 Waiter::Replay(missed) => self.replays.replay(turn, missed),
-                Waiter::Peer(number) => {
-                    if let Some(arrived) = turn.loads.arrived(number) {
-                        serving::answer(turn, arrived);
-                    }
-                }
+                Waiter::Peer { read, index } => serving::on_loaded(turn, read, index, &key),
             }
         }
     }
@@ -146,6 +151,7 @@ impl Machine {
                 Some(Reply::Replicate(said)) => writes.orders.on_acknowledgement(turn, op, from, said),
                 _ => writes.orders.on_acknowledgement(turn, op, from, Acknowledgement::Refused(Refusal::Busy)),
             },
+            (Purpose::Touch(op), reply) => writes.orders.on_touch_reply(turn, op, from, reply),
             (Purpose::Prepare(partition, ballot), reply) => {
                 writes.orders.on_promise(turn, partition, ballot, from, reply);
             }
@@ -170,6 +176,7 @@ impl Machine {
             // These messages and their answers are short.
             Purpose::Compare(_)
             | Purpose::Fetch(_)
+            | Purpose::Touch(_)
             | Purpose::Prepare(..)
             | Purpose::Contact(_)
             | Purpose::FlushProbe(_)

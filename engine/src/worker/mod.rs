@@ -51,7 +51,7 @@ use crate::now::{Mono, Now};
 use crate::report::StatusText;
 use crate::state::topology::TopologyView;
 use crate::state::{Counters, NamespaceReads, Shared};
-use crate::store::DiskRead;
+use crate::store::{DiskRead, Loaded};
 use crate::trace::{self, Teller};
 
 /// The machine of one worker.
@@ -169,9 +169,9 @@ impl Node {
         self.turn(now, effects, |machine, turn| machine.commands.refuse_value(turn, ticket, key, removes, why));
     }
 
-    /// What was read from a disk; `None` if it could not be.
-    pub fn on_disk_read(&mut self, now: Now, read: DiskRead, bytes: Option<&Bytes>, effects: &mut Vec<Effect>) {
-        self.turn(now, effects, |machine, turn| machine.on_disk_read(turn, read, bytes));
+    /// What has come of a read from a disk.
+    pub fn on_disk_read(&mut self, now: Now, read: DiskRead, loaded: &Loaded, effects: &mut Vec<Effect>) {
+        self.turn(now, effects, |machine, turn| machine.on_disk_read(turn, read, loaded));
     }
 
     /// Runs the timers that are due.

@@ -42,7 +42,7 @@ impl Node {
                 let counts = Reply::Control(ControlReply::Stats(stats::counts(turn.shared, turn.cluster())));
                 turn.effects.push(Effect::Answer(link, Message::Reply(id, counts)));
             }
-            request => serving::answer(turn, (link, id, request, 0)),
+            request => serving::answer(turn, link, id, request),
         });
     }
 

@@ -2,43 +2,67 @@
 
 use memring_protocol::key::Key;
 use memring_protocol::message::{
-    Acknowledgement, ControlReply, Holding, Message, ReadRequest, Refusal, ReplicateRef, Reply, Request, RequestId,
-    Want,
+    Acknowledgement, ControlReply, Holding, Message, ReadRequest, ReadResult, Refusal, ReplicateRef, Reply, Request,
+    RequestId,
 };
 use memring_protocol::ring::Epoch;
 use memring_protocol::text::WatchKinds;
 
 use super::Node;
-use super::runtime::loads::Arrived;
+use super::runtime::loads::{PeerRead, Waiter};
 use super::runtime::turn::Turn;
 use crate::effect::{Effect, LinkId};
 use crate::now::Now;
 use crate::replica::compare::holds_the_same;
 use crate::replica::plausible::is_plausible_replicate;
-use crate::replica::{self, keep};
+use crate::replica::{self, How, ON_DISK, READ_REPLY_BYTES, keep};
 use crate::trace;
 
-/// Answers a request from what this node holds, once that is in memory.
-pub(super) fn answer(turn: &mut Turn<'_>, arrived: Arrived) {
-    let (link, id) = (arrived.0, arrived.1);
-    let Some(request) = load_first(turn, arrived) else { return };
+/// Answers a request from what this node holds.
+pub(super) fn answer(turn: &mut Turn<'_>, link: LinkId, id: RequestId, request: Request) {
+    if let (Request::Read(read), true) = (&request, turn.shared.store.has_disks()) {
+        return answer_with_disks(turn, link, id, read);
+    }
     let answer = replica::answer(turn.shared, turn.topology, turn.cluster(), request);
     let reply = answer.unwrap_or(Reply::Control(ControlReply::Refused(Refusal::Busy)));
     turn.effects.push(Effect::Answer(link, Message::Reply(id, reply)));
 }
 
-/// Keeps a request for values until those that are on disk alone are here. Gives it back if there are none.
-fn load_first(turn: &mut Turn<'_>, (link, id, request, round): Arrived) -> Option<Request> {
-    let Request::Read(ReadRequest { want, keys, .. }) = &request else { return Some(request) };
-    if !turn.shared.store.has_disks() || *want == Want::Digest {
-        return Some(request);
+/// The keys of a message are those of many clients. So what memory can answer goes at once, and the rest is asked for again.
+#[inline(never)]
+fn answer_with_disks(turn: &mut Turn<'_>, link: LinkId, id: RequestId, request: &ReadRequest) {
+    let mut results = replica::answer_read(turn.shared, turn.topology, turn.cluster(), request);
+    results.iter_mut().filter(|result| **result == ON_DISK).for_each(|result| *result = ReadResult::Later);
+    if results.iter().any(|result| *result != ReadResult::Later) {
+        return turn.effects.push(Effect::Answer(link, Message::Reply(id, Reply::Read(results))));
     }
-    let away = |key: &Key| Some((turn.shared.store.away(turn.now.cluster, key)?, key.clone()));
-    let wanted: Vec<_> = keys.iter().filter_map(away).collect();
-    if wanted.is_empty() {
-        return Some(request);
+    let mut bytes = 0;
+    let fits = |key: &&Key| {
+        let before = bytes;
+        bytes += turn.shared.store.version_away(turn.cluster(), key).map_or(0, |(_, len)| len);
+        before < READ_REPLY_BYTES
+    };
+    let missing = request.keys.iter().take_while(fits).count();
+    let how = How { epoch: request.epoch, want: request.want, noticed: request.noticed };
+    let read = turn.loads.peer_reads.last_key_value().map_or(0, |(last, _)| last + 1);
+    turn.loads.peer_reads.insert(read, PeerRead { link, id, how, results, missing });
+    for (index, key) in request.keys[..missing].iter().enumerate() {
+        if !turn.load(key, Waiter::Peer { read, index }) {
+            on_loaded(turn, read, index, key);
+        }
     }
-    turn.loads.keep((link, id, request, round), wanted, turn.effects)
+}
+
+/// One value of a peer's read is here, or will not come. It is taken at once: the next ones may push it out again.
+pub(super) fn on_loaded(turn: &mut Turn<'_>, number: u64, index: usize, key: &Key) {
+    let Some(read) = turn.loads.peer_reads.get_mut(&number) else { return };
+    read.results[index] = replica::read_key(turn.shared, turn.topology, turn.now.cluster, read.how, key);
+    read.missing -= 1;
+    if read.missing == 0
+        && let Some(PeerRead { link, id, results, .. }) = turn.loads.peer_reads.remove(&number)
+    {
+        turn.effects.push(Effect::Answer(link, Message::Reply(id, Reply::Read(results))));
+    }
 }
 
 impl Node {

@@ -49,6 +49,8 @@ pub(super) enum Kind {
     ControlRequest = 0x05,
     CompareRequest = 0x08,
     SurveyRequest = 0x0a,
+    RefetchRequest = 0x0c,
+    TouchRequest = 0x0d,
     ExactWriteRequest = 0x42,
     ExactReplicate = 0x43,
     ReadReply = 0x81,
@@ -65,7 +67,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    const ALL: [Self; 20] = [
+    const ALL: [Self; 22] = [
         Self::ReadRequest,
         Self::WriteRequest,
         Self::Replicate,
@@ -86,6 +88,8 @@ impl Kind {
         Self::ExactWriteReply,
         Self::ExactFetchReply,
         Self::ExactControlReply,
+        Self::RefetchRequest,
+        Self::TouchRequest,
     ];
 
     /// The kind of this number.
@@ -124,6 +128,8 @@ impl Kind {
             Request::Write(_) => Self::WriteRequest,
             Request::Replicate(_) => Self::Replicate,
             Request::Fetch(_) => Self::FetchRequest,
+            Request::Refetch(_) => Self::RefetchRequest,
+            Request::Touch(_) => Self::TouchRequest,
             Request::Survey(_) => Self::SurveyRequest,
             Request::Control(_) => Self::ControlRequest,
         }

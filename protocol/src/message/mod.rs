@@ -7,6 +7,7 @@
 mod compare;
 mod mutation;
 mod survey;
+mod valueless;
 
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +16,7 @@ pub use self::mutation::{
     Count, Counted, Fetch, Fetched, Invalidate, Mutation, NewValue, Outcome, Remove, Step, Store, StoreMode,
 };
 pub use self::survey::{Agreed, CopyDigest, Difference, List, Survey, SurveyReply, SurveyRequest, Surveyed};
+pub use self::valueless::{RefetchRequest, TouchRequest};
 
 use crate::entry::{Entry, EntryRef, Seen, UnixMillis};
 use crate::flush::FlushState;
@@ -49,6 +51,10 @@ pub enum Request {
     Replicate(Replicate),
     /// Send the entries of these partitions: sent by a recovering or joining home.
     Fetch(FetchRequest),
+    /// The same, without the values that I have. Answered as a fetch is.
+    Refetch(Box<RefetchRequest>),
+    /// Give this item another expiry: sent by a leader that has its value on disk. Answered as a replicate is.
+    Touch(Box<TouchRequest>),
     /// Where do our copies differ?
     Survey(SurveyRequest),
     /// Everything rare.
@@ -110,7 +116,7 @@ pub enum ReadResult {
     Found(Entry, Seen),
     /// It cannot say.
     Refused(Refusal),
-    /// The reply was full: ask again. Never the first of its results.
+    /// The reply was full, or is not to wait for a disk: ask again. Never all of its results.
     Later,
 }
 

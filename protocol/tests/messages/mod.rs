@@ -10,9 +10,9 @@ use memring_protocol::key::{KEY_BYTES_MAX, Key, PARTITIONS, Partition};
 use memring_protocol::message::{
     Acknowledgement, Agreed, CompareRequest, ControlReply, ControlRequest, CopyDigest, Count, Counted, Difference,
     Fetch, FetchReply, FetchRequest, FetchWant, Fetched, FetchedPartition, Holdings, Invalidate, List, Message,
-    Mutation, NewValue, NodeStatus, Outcome, PartitionState, PromiseReply, ReadRequest, ReadResult, Refusal, Remove,
-    Replicate, Reply, Request, RequestId, Step, Store, StoreMode, Survey, SurveyReply, SurveyRequest, Surveyed, Want,
-    WriteReply, WriteRequest,
+    Mutation, NewValue, NodeStatus, Outcome, PartitionState, PromiseReply, ReadRequest, ReadResult, RefetchRequest,
+    Refusal, Remove, Replicate, Reply, Request, RequestId, Step, Store, StoreMode, Survey, SurveyReply, SurveyRequest,
+    Surveyed, TouchRequest, Want, WriteReply, WriteRequest,
 };
 use memring_protocol::ring::{Epoch, NODE_NAME_BYTES_MAX, NodeName};
 use memring_protocol::version::{Ballot, SLOTS_MAX, Slot, Stamp, Version};
@@ -62,6 +62,11 @@ fn request() -> impl Strategy<Value = Request> {
         write_request().prop_map(Request::Write),
         replicate().prop_map(Request::Replicate),
         fetch_request().prop_map(Request::Fetch),
+        (fetch_request(), vec((any::<u64>(), version()), 0..LIST_MAX), option::of(any::<u64>()))
+            .prop_map(|(fetch, known, until)| Request::Refetch(Box::new(RefetchRequest { fetch, known, until }))),
+        (epoch(), key(), version(), version(), expiry()).prop_map(|(epoch, key, from, to, expiry)| Request::Touch(
+            Box::new(TouchRequest { epoch, key, from, to, expiry })
+        )),
         survey_request().prop_map(Request::Survey),
         control_request().prop_map(Request::Control),
     ]

@@ -3,12 +3,13 @@
 //! Must not open anything: the running node does.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use super::units::bytes;
 
-/// The smallest file: room for what is being written, and for some that can be read.
-const BYTES_MIN: u64 = 64 << 20;
+/// The sizes of a file: from eight segments, to so many that looking through them takes milliseconds.
+pub const DISK_BYTES: RangeInclusive<u64> = 64 << 20..=8 << 40;
 
 /// The most files: each has threads of its own.
 const DISKS_MAX: usize = 16;
@@ -47,15 +48,15 @@ fn disk(text: &str) -> Result<DiskFile, String> {
     let (path, size) = text.rsplit_once(':').ok_or_else(expected)?;
     // Disks are large: memcached has t too.
     let large = [("t", 40), ("p", 50)].iter().find_map(|(unit, bits)| {
-        let number = size.to_ascii_lowercase().strip_suffix(unit)?.parse::<u64>().ok()?;
+        let number = size.to_ascii_lowercase().trim_end_matches(['i', 'b']).strip_suffix(unit)?.parse::<u64>().ok()?;
         number.checked_mul(1 << bits)
     });
     let bytes = large.or_else(|| bytes(size, 1 << 20).ok()).ok_or_else(expected)?;
     if path.is_empty() || path.ends_with('/') {
         return Err(expected());
     }
-    if bytes < BYTES_MIN {
-        return Err(format!("{size} is less than {}m", BYTES_MIN >> 20));
+    if !DISK_BYTES.contains(&bytes) {
+        return Err(format!("a file has {}m to {}t, not {size}", DISK_BYTES.start() >> 20, DISK_BYTES.end() >> 40));
     }
     Ok(DiskFile { path: path.into(), bytes })
 }
@@ -80,7 +81,8 @@ mod tests {
             ("/data:", expected("/data:")),
             ("/data/:1g", expected("/data/:1g")),
             (":1g", expected(":1g")),
-            ("/a:63m", "63m is less than 64m".to_owned()),
+            ("/a:63m", "a file has 64m to 8t, not 63m".to_owned()),
+            ("/a:9Ti", "a file has 64m to 8t, not 9Ti".to_owned()),
             ("/a:1g,/a:2g", "/a is there twice".to_owned()),
         ] {
             assert_eq!(disks(text), Err(error), "{text}");

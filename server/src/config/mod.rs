@@ -38,7 +38,7 @@ use memring_protocol::level::Level;
 use memring_protocol::ring::NodeName;
 
 pub use self::accounts::{Accounts, Rights, Role};
-pub use self::disks::DiskFile;
+pub use self::disks::{DISK_BYTES, DiskFile};
 pub use self::effective::{Effective, EffectiveOption, Origin, effective};
 pub use self::join::JoinTarget;
 pub use self::layers::{command, config_file_argument, from_arguments, given_flags};
@@ -143,6 +143,10 @@ pub struct Config {
     pub disks: Vec<DiskFile>,
     /// Whether to go on without such a file that cannot be used.
     pub disks_may_fail: bool,
+    /// The smallest value that goes there.
+    pub disk_value_bytes_min: usize,
+    /// Threads that read each of them.
+    pub disk_threads: u16,
     /// Whether to drop everything when a different ring is met.
     pub rejoin_empty: bool,
     /// The cluster's name.
@@ -226,16 +230,15 @@ pub struct Whereabouts {
     pub admin_port: u16,
 }
 
+fn loopback() -> ListenAddress {
+    ListenAddress { host: "127.0.0.1".to_owned(), port: None, tls: ListenTls::AsOthers, prefix: String::new() }
+}
+
 impl Default for Config {
     fn default() -> Self {
         Self {
             port: 11_211,
-            listen: vec![ListenAddress {
-                host: "127.0.0.1".to_owned(),
-                port: None,
-                tls: ListenTls::AsOthers,
-                prefix: String::new(),
-            }],
+            listen: vec![loopback()],
             tcp_for_clients: true,
             socket: None,
             socket_mode: 0o700,
@@ -278,6 +281,8 @@ impl Default for Config {
             hint_rate_bytes: 64 * 1024 * 1024,
             disks: Vec::new(),
             disks_may_fail: false,
+            disk_value_bytes_min: 512,
+            disk_threads: 4,
             rejoin_empty: false,
             cluster_name: "memring".to_owned(),
             file: None,

@@ -3,34 +3,59 @@
 //! Must not know how values get there.
 
 use Kind::{Counter, Gauge};
-use memring_engine::store::DiskTotals;
+use memring_engine::store::DiskStats;
 
 use super::families::{Families, Kind};
 use super::own::{label, whole};
 
 /// Tells all of them.
-pub(super) fn tell(totals: Option<DiskTotals>, families: &mut Families) {
-    let Some(DiskTotals { log, items, reads, read_bytes, failed_reads, failed_writes, damaged }) = totals else {
-        return;
+pub(super) fn tell(disks: Option<DiskStats>, families: &mut Families) {
+    let Some(disks) = disks else { return };
+    families.add_one(("memring_disk_limit_bytes", Gauge, "Size of the disk files."), whole(disks.capacity_bytes));
+    families.add_one(("memring_disk_items", Gauge, "Items whose values are only on disk."), whole(disks.items));
+    families.add_one(("memring_disks_failing", Gauge, "Disk files that take no writes."), whole(disks.failing));
+    let mut add = |family, name, series: &[(&'static str, u64)]| {
+        families.add(family, series.iter().map(|(value, count)| (label(name, *value), whole(*count))));
     };
-    families.add(
-        ("memring_disk_bytes", Gauge, "Bytes of values on disk, and on the way there."),
-        [("used", log.used_bytes), ("waiting", log.waiting_bytes)]
-            .map(|(part, bytes)| (label("part", part), whole(bytes))),
+    add(
+        ("memring_disk_bytes", Gauge, "Bytes of segments in use, of live values in them, and on the way there."),
+        "part",
+        &[("used", disks.used_bytes), ("live", disks.live_bytes), ("waiting", disks.waiting_bytes)],
     );
-    families.add_one(("memring_disk_limit_bytes", Gauge, "Size of the disk files."), whole(log.capacity_bytes));
-    families.add_one(("memring_disk_items", Gauge, "Items whose values are only on disk."), whole(items));
-    families.add(
-        ("memring_disk_operations_total", Counter, "Values read from disk and written there."),
-        [("read", reads), ("write", log.written)].map(|(kind, count)| (label("kind", kind), whole(count))),
+    add(
+        ("memring_disk_values_total", Counter, "What became of values on disk, and of those that came for it."),
+        "event",
+        &[
+            ("admitted", disks.admitted),
+            ("declined", disks.declined),
+            ("read", disks.reads),
+            ("moved", disks.moved),
+            ("evicted", disks.evicted),
+        ],
     );
-    families.add(
-        ("memring_disk_transferred_bytes_total", Counter, "Bytes read from disk and written there."),
-        [("read", read_bytes), ("write", log.written_bytes)].map(|(kind, count)| (label("kind", kind), whole(count))),
+    add(
+        (
+            "memring_disk_transferred_bytes_total",
+            Counter,
+            "Bytes that were admitted, written, read, and kept of the last run.",
+        ),
+        "kind",
+        &[
+            ("admitted", disks.admitted_bytes),
+            ("written", disks.written_bytes),
+            ("read", disks.read_bytes),
+            ("restored", disks.restored_bytes),
+        ],
     );
-    let lost = [("slow", log.refused), ("read", failed_reads), ("write", failed_writes), ("damaged", damaged)];
-    families.add(
+    add(
         ("memring_disk_failures_total", Counter, "What the disk could not do: each costs hits."),
-        lost.map(|(reason, count)| (label("reason", reason), whole(count))),
+        "reason",
+        &[
+            ("slow_read", disks.late_reads),
+            ("slow_write", disks.refused),
+            ("read", disks.failed_reads),
+            ("write", disks.failed_writes),
+            ("damaged", disks.damaged),
+        ],
     );
 }

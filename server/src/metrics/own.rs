@@ -163,6 +163,7 @@ fn tell_counters(figures: &Figures, families: &mut Families) {
         ),
         ("memring_partitions_differing_total", &counters.partitions_differing, "Compared partitions that differed."),
         ("memring_repairs_sent_total", &counters.repairs_sent, "Entries sent to replicas that lacked them."),
+        ("memring_recovery_bytes_total", &counters.recovery_bytes, "Bytes of keys and values copied from other nodes."),
         ("memring_repair_sent_bytes_total", &counters.repair_bytes, "Bytes of keys and values sent as repairs."),
         ("memring_hints_replayed_total", &counters.hints_replayed, "Hints delivered."),
     ] {

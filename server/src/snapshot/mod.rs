@@ -27,17 +27,13 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
-use std::time::Duration;
 
 use memring_engine::now::Mono;
 use memring_engine::state::Shared;
-use tokio::sync::mpsc;
 
 use self::read::{Found, Reading};
-use crate::clock::Clock;
+use crate::attending::{Attempt, Progress, Waiting};
 use crate::data_dir::DataDir;
-use crate::signals::Signals;
 use crate::threads;
 
 /// The file's name in the data directory.
@@ -49,124 +45,13 @@ const RETIRED: &str = "items.snapshot.tmp";
 /// More threads would wait for the disk, or for each other.
 const READERS_MAX: u16 = 8;
 
-/// How often the event loops are said to turn while they have nothing to do.
-const BEAT: Duration = Duration::from_millis(500);
-
-/// How often a long read or write says how far it is, in beats.
-const TOLD_EVERY: u32 = 10;
-
-/// How much of the items is back, for those who ask whether the node has started.
-#[derive(Debug)]
-pub(crate) struct Progress(AtomicU8);
-
-impl Progress {
-    /// Nothing is being read.
-    const NONE: u8 = u8::MAX;
-
-    pub(crate) fn new() -> Self {
-        Self(AtomicU8::new(Self::NONE))
-    }
-
-    /// In hundredths, while items are being read back.
-    pub(crate) fn percent(&self) -> Option<u8> {
-        Some(self.0.load(Ordering::Relaxed)).filter(|&percent| percent != Self::NONE)
-    }
-}
-
-/// One writing or reading, as its threads and the one that waits for them see it.
-struct Attempt {
-    clock: Clock,
-    begun: Mono,
-    called_off: AtomicBool,
-    done: AtomicU64,
-    total: AtomicU64,
-}
-
-impl Attempt {
-    fn new(clock: Clock) -> Self {
-        let (done, total) = (AtomicU64::new(0), AtomicU64::new(0));
-        Self { clock, begun: clock.mono(), called_off: AtomicBool::new(false), done, total }
-    }
-
-    fn took(&self) -> Duration {
-        self.clock.mono().since(self.begun)
-    }
-
-    fn is_called_off(&self) -> bool {
-        self.called_off.load(Ordering::Relaxed)
-    }
-
-    /// Notes how far it is.
-    fn tell(&self, done: u64, total: u64) {
-        self.total.store(total, Ordering::Relaxed);
-        self.done.fetch_max(done, Ordering::Relaxed);
-    }
-
-    fn percent(&self) -> u8 {
-        let total = self.total.load(Ordering::Relaxed).max(1);
-        (self.done.load(Ordering::Relaxed).min(total) * 100 / total) as u8
-    }
-}
-
-/// The thread that waits, and what it does meanwhile.
-pub(crate) struct Waiting<'a> {
-    pub(crate) clock: Clock,
-    /// Of loops that do not run: this thread turns in their place.
-    pub(crate) heartbeats: &'a [Arc<AtomicU64>],
-    pub(crate) signals: &'a mut Signals,
-}
-
-impl Waiting<'_> {
-    /// Has a thread work, and waits for it. It is called off at a reason to stop; false if it was.
-    async fn attend(
-        &mut self,
-        work: impl FnOnce(&Attempt) + Send + 'static,
-        tell: impl Fn(u8, bool),
-    ) -> io::Result<bool> {
-        let attempt = Arc::new(Attempt::new(self.clock));
-        let (working, mut ended) = mpsc::channel::<()>(1);
-        let theirs = Arc::clone(&attempt);
-        threads::spawn("snapshot".to_owned(), move || {
-            work(&theirs);
-            drop(working);
-        })?;
-        let (mut beats, mut beat) = (0, tokio::time::interval(BEAT));
-        loop {
-            tokio::select! {
-                _ = ended.recv() => return Ok(!attempt.is_called_off()),
-                stop = self.signals.next() => {
-                    tracing::info!("{stop}");
-                    // Whoever asks twice does not wait for a disk that hangs.
-                    if attempt.called_off.swap(true, Ordering::Relaxed) {
-                        return Ok(false);
-                    }
-                }
-                _ = beat.tick() => {
-                    let now = self.clock.mono().0;
-                    self.heartbeats.iter().for_each(|heartbeat| heartbeat.store(now, Ordering::Relaxed));
-                    beats += 1;
-                    tell(attempt.percent(), beats % TOLD_EVERY == 0);
-                }
-            }
-        }
-    }
-}
-
 /// Keeps what the node holds, if it is the only member of its ring: until a moment at most, or the next reason to stop.
 pub(crate) async fn keep(dir: &DataDir, shared: &Arc<Shared>, until: Mono, mut waiting: Waiting<'_>) {
     if !shared.is_only_member() {
         return;
     }
     let (path, shared) = (dir.path().join(NAME), Arc::clone(shared));
-    let tell = |percent, is_time: bool| {
-        if is_time {
-            tracing::info!("saving items: {percent} %")
-        }
-    };
-    let work = move |attempt: &Attempt| write::write(&path, &shared, attempt, until);
-    if let Err(error) = waiting.attend(work, tell).await {
-        tracing::error!("cannot save items: {error}");
-    }
+    waiting.save(move |attempt| write::write(&path, &shared, attempt, until)).await;
 }
 
 /// Takes back what a former life has kept, if it may, and removes the file. False if the node is to stop instead.
@@ -176,13 +61,6 @@ pub(crate) async fn take_back(
     progress: &Progress,
     mut waiting: Waiting<'_>,
 ) -> io::Result<bool> {
-    let tell = |percent, is_time: bool| {
-        progress.0.store(percent, Ordering::Relaxed);
-        if is_time {
-            tracing::info!("restoring items: {percent} %");
-        }
-    };
-    tell(0, false);
     let (folder, shared) = (dir.path().to_owned(), Arc::clone(shared));
     let is_first = dir.is_new();
     let work = move |attempt: &Attempt| {
@@ -201,12 +79,11 @@ pub(crate) async fn take_back(
             Found::Nothing | Found::Useless => {}
         }
     };
-    let outcome = waiting.attend(work, tell).await;
+    let outcome = waiting.restore(progress, work).await;
     if matches!(outcome, Ok(true)) {
         // Here, where signals are seen: a stop before this line leaves the file, a later one finds a node to be kept anew.
         retire(dir.path());
     }
-    progress.0.store(Progress::NONE, Ordering::Relaxed);
     outcome
 }
 

@@ -260,7 +260,8 @@ fn name_of(request: &Request) -> &'static str {
         Request::Compare(_) => "compare",
         Request::Write(_) => "write",
         Request::Replicate(_) => REPLICATE,
-        Request::Fetch(_) => "fetch",
+        Request::Fetch(_) | Request::Refetch(_) => "fetch",
+        Request::Touch(_) => "touch",
         Request::Survey(_) => "survey",
         Request::Control(_) => "control",
     }

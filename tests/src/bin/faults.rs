@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use memring_tests::real::disks;
 use memring_tests::real::kills;
 use memring_tests::real::namespaces::{Namespaces, Owned};
 use memring_tests::real::own_writes;
@@ -19,12 +20,13 @@ use memring_tests::real::stories::{self, Options};
 use memring_tests::real::upgrade;
 
 /// The stories in their order, and whether each needs namespaces.
-const STORIES: [(&str, bool); 10] = [
+const STORIES: [(&str, bool); 11] = [
     ("calm", false),
     ("weak", false),
     ("own", false),
     ("kills", false),
     ("restarts", false),
+    ("disks", false),
     ("tls", false),
     ("minority", true),
     ("partitions", true),
@@ -33,7 +35,7 @@ const STORIES: [(&str, bool); 10] = [
 ];
 
 /// Those that run where none is named.
-const BY_DEFAULT: std::ops::Range<usize> = 1..9;
+const BY_DEFAULT: std::ops::Range<usize> = 1..10;
 
 struct Arguments {
     options: Options,
@@ -124,6 +126,7 @@ fn tell(story: &str, options: &Options, namespaces: Option<&Namespaces>) -> Resu
         ("own", _) => own_writes::own_writes(options),
         ("kills", _) => kills::kills(options),
         ("upgrade", _) => upgrade::upgrade(options),
+        ("disks", _) => disks::disks(options),
         ("restarts", _) => restarts::restarts(options),
         ("tls", _) => securing::securing(options),
         ("relay", _) => stories::relayed(options),

@@ -20,6 +20,7 @@ pub mod clock;
 pub mod cluster;
 pub mod contest;
 pub mod copies;
+pub mod disks;
 pub mod gauges;
 pub mod history;
 pub mod kills;

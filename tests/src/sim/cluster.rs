@@ -12,7 +12,7 @@ use memring_engine::effect::{Effect, LinkId, Ticket};
 use memring_engine::now::{ClusterTime, Mono, Now, OwnClock};
 use memring_engine::report::{ClusterView, DumpCursor, cluster_view, dump};
 use memring_engine::state::{Namespace, Settings, Shared, Unmet};
-use memring_engine::store::DiskRead;
+use memring_engine::store::{DiskRead, Loaded};
 use memring_engine::worker::Node;
 use memring_protocol::entry::{Expiry, Item, Marks, UnixMillis};
 use memring_protocol::frame::{self, Batch, Ends, InPlace};
@@ -28,7 +28,7 @@ use rand::{RngExt, SeedableRng};
 use super::disk::Disk;
 use super::network::{Fate, Network};
 use super::trace;
-use super::value_disk::ValueDisk;
+use super::value_disk::{ValueDisk, ValueFile};
 
 /// The wall clock when a simulation begins: 2026-01-01.
 const WALL_MS: u64 = 1_767_225_600_000;
@@ -75,8 +75,8 @@ pub struct ClusterOptions {
     pub hint_memory_bytes: usize,
     /// `--hint-disk` in bytes, for nodes that have a disk; none has one if 0.
     pub hint_disk_bytes: u64,
-    /// Whether values may be on disk.
-    pub value_disks: bool,
+    /// Segments of each node's disk for values, if they have one.
+    pub value_segments: Option<u32>,
     /// What else they are told.
     pub adjust: fn(&mut Settings),
 }
@@ -92,7 +92,7 @@ impl Default for ClusterOptions {
             memory_limit_bytes: 4 << 20,
             hint_memory_bytes: 1 << 20,
             hint_disk_bytes: 0,
-            value_disks: false,
+            value_segments: None,
             adjust: |_| {},
         }
     }
@@ -149,7 +149,7 @@ enum Event {
     Join { node: usize, life: u64 },
     Clock { node: usize, life: u64 },
     HintDisk { node: usize, life: u64, answer: DiskAnswer },
-    DiskRead { to: Thread, read: DiskRead, bytes: Option<Bytes> },
+    DiskRead { to: Thread, read: DiskRead, loaded: Loaded },
     Depart { node: usize, life: u64 },
     End { node: usize, life: u64 },
     GiveWay { node: usize, life: u64 },
@@ -200,6 +200,8 @@ pub struct Cluster {
     pub weights: Vec<u32>,
     /// What nodes keep from one life to the next; without one a node is told of none, from its next start on.
     pub disks: Vec<Option<Disk>>,
+    /// Their files for values.
+    pub value_files: Vec<Arc<ValueFile>>,
     /// The number in each place's name: two places may run processes of one name.
     pub names: Vec<usize>,
     /// Places that no client reaches.
@@ -246,6 +248,7 @@ impl Cluster {
             moves: vec![0; options.nodes],
             weights: vec![100; options.nodes],
             disks: (0..options.nodes as u64).map(|node| disk(&options, seed, node)).collect(),
+            value_files: (0..options.nodes as u64).map(|node| ValueFile::new(seed << 8 | node)).collect(),
             names: (1..=options.nodes).collect(),
             unreachable: BTreeSet::new(),
             gave_way: Vec::new(),
@@ -302,10 +305,8 @@ impl Cluster {
         let drift_ppm = self.drift_ppm[node];
         let place = &mut self.places[node];
         let time = ClusterTime::of_base(wall_ms);
-        let values = self.options.value_disks.then(|| ValueDisk::new(wall_ms));
-        if let Some(disk) = &values {
-            shared.use_disks(&[Arc::clone(&disk.tier)]);
-        }
+        let (now, file) = (Now { mono: Mono(0), cluster: UnixMillis(wall_ms) }, &self.value_files[node]);
+        let values = self.options.value_segments.map(|segments| ValueDisk::open(now, &shared, file, segments));
         place.running = Some(Running { shared, values, control, workers, started_us: now_us, time, drift_ppm });
         let life = place.life;
         self.push(CLOCK_READ_US, Event::Clock { node, life });
@@ -366,10 +367,10 @@ impl Cluster {
 
     /// Has a node leave all values on its disk.
     pub fn put_away(&mut self, node: usize) {
-        let now = self.node_now(node).cluster;
+        let now = self.node_now(node);
         if let Some(Running { shared, values: Some(disk), .. }) = &mut self.places[node].running {
-            shared.put_away(now);
-            disk.write();
+            shared.put_away(now.cluster);
+            disk.write(now);
         }
     }
 
@@ -383,6 +384,9 @@ impl Cluster {
         });
         let saved = |cluster: &Self| cluster.shared(node).is_none_or(|shared| !shared.has_unsaved_hints());
         self.run_until(Duration::from_secs(5), saved);
+        if let Some(disk) = self.places[node].running.as_mut().and_then(|running| running.values.take()) {
+            disk.close(self.node_now(node));
+        }
         self.end(node);
     }
 
@@ -783,10 +787,10 @@ impl Cluster {
                     }
                 });
             }
-            Event::DiskRead { to, read, bytes } => {
+            Event::DiskRead { to, read, loaded } => {
                 self.on_thread(to, |machine, now, effects| match machine {
-                    Machine::Control(control) => control.on_disk_read(read, bytes.as_ref(), effects),
-                    Machine::Worker(node) => node.on_disk_read(now, read, bytes.as_ref(), effects),
+                    Machine::Control(control) => control.on_disk_read(now, read, &loaded, effects),
+                    Machine::Worker(node) => node.on_disk_read(now, read, &loaded, effects),
                 });
             }
             Event::Depart { node, life } => self.on_depart(node, life),
@@ -982,8 +986,8 @@ impl Cluster {
                 }
                 Effect::ReadDisk(read) => {
                     let disk = self.places[node].running.as_mut().and_then(|running| running.values.as_mut());
-                    let (takes, bytes) = disk.expect("a node without a disk reads none").read(read);
-                    self.push(takes, Event::DiskRead { to: from, read, bytes });
+                    let (takes, loaded) = disk.expect("a node without a disk reads none").read(read);
+                    self.push(takes, Event::DiskRead { to: from, read, loaded });
                 }
                 Effect::Time(time) => {
                     if let Some(running) = &mut self.places[node].running {

@@ -72,14 +72,14 @@ pub(super) struct Ending {
 }
 
 impl Ending {
-    fn of(troubles: &Troubles) -> Self {
+    pub(super) fn of(troubles: &Troubles) -> Self {
         let (members, past) = (troubles.members(), format!("{:?}", troubles.past));
         Self { members, with_tombstones: true, past, met: troubles.met.clone() }
     }
 }
 
 /// A cluster of a size and with limits that `random` chooses.
-fn begin(random: &mut StdRng, seed: u64, value_disks: bool) -> (Cluster, Troubles) {
+pub(super) fn begin(random: &mut StdRng, seed: u64, value_segments: Option<u32>) -> (Cluster, Troubles) {
     // A larger one takes longer to simulate.
     let (nodes, replicas) = [(3, 3), (3, 3), (4, 3), (5, 3), (5, 5)][random.random_range(0..5)];
     let hint_memory_bytes = if random.random_bool(0.3) { FEW_HINTS_BYTES } else { 1 << 20 };
@@ -94,7 +94,7 @@ fn begin(random: &mut StdRng, seed: u64, value_disks: bool) -> (Cluster, Trouble
         expect: Some(members),
         hint_memory_bytes,
         hint_disk_bytes,
-        value_disks,
+        value_segments,
         ..ClusterOptions::default()
     };
     let mut cluster = Cluster::new(options, seed);
@@ -115,29 +115,10 @@ fn begin(random: &mut StdRng, seed: u64, value_disks: bool) -> (Cluster, Trouble
 /// Runs a cluster through a handful of faults chosen by `seed`, with clients at work all the time.
 pub fn live_through_faults(seed: u64) -> Report {
     let mut random = StdRng::seed_from_u64(seed ^ 0x0066_6175_6c74);
-    let (mut cluster, mut troubles) = begin(&mut random, seed, false);
+    let (mut cluster, mut troubles) = begin(&mut random, seed, None);
     let mut clients = Clients::new(seed);
     clients.workload.create_counters(&mut cluster);
     live(&mut cluster, &mut troubles, &mut random, &mut |cluster, time| clients.run(cluster, time));
-    conclude(seed, &mut cluster, &Ending::of(&troubles), &mut clients)
-}
-
-/// The same, while nodes leave all values on disk time and again.
-pub fn live_on_disks(seed: u64) -> Report {
-    let mut random = StdRng::seed_from_u64(seed ^ 0x6469_736b_7321);
-    let (mut cluster, mut troubles) = begin(&mut random, seed, true);
-    let mut clients = Clients::new(seed);
-    clients.workload.create_counters(&mut cluster);
-    let mut disks = StdRng::seed_from_u64(seed ^ 0x6177_6179);
-    live(&mut cluster, &mut troubles, &mut random, &mut |cluster, time| {
-        let mut left = time;
-        while !left.is_zero() {
-            cluster.put_away(disks.random_range(0..cluster.size()));
-            let part = Duration::from_millis(disks.random_range(1..80)).min(left);
-            clients.run(cluster, part);
-            left -= part;
-        }
-    });
     conclude(seed, &mut cluster, &Ending::of(&troubles), &mut clients)
 }
 
@@ -176,7 +157,7 @@ impl Clients {
 /// The same with clients of leases.
 pub fn lease_through_faults(seed: u64) -> Report {
     let mut random = StdRng::seed_from_u64(seed ^ 0x006c_6561_7365);
-    let (mut cluster, mut troubles) = begin(&mut random, seed, false);
+    let (mut cluster, mut troubles) = begin(&mut random, seed, None);
     let mut leases = Leases::new(seed ^ 0x776f_726b);
     live(&mut cluster, &mut troubles, &mut random, &mut |cluster, time| leases.run(cluster, time));
     conclude_leases(seed, &mut cluster, &Ending::of(&troubles), &mut leases)
@@ -240,7 +221,7 @@ fn undecided(contest: &Contest, first: usize, place: &str) -> Vec<Violation> {
     doubtful.map(|operation| Violation(format!("{place} did not answer: {operation:?}"))).collect()
 }
 
-fn live(cluster: &mut Cluster, troubles: &mut Troubles, random: &mut StdRng, work: &mut Work<'_>) {
+pub(super) fn live(cluster: &mut Cluster, troubles: &mut Troubles, random: &mut StdRng, work: &mut Work<'_>) {
     for _ in 0..random.random_range(1..4) {
         work(cluster, Duration::from_millis(random.random_range(200..1500)));
         troubles.suffer(cluster, random, work);
@@ -261,7 +242,7 @@ pub(super) fn conclude(seed: u64, cluster: &mut Cluster, ending: &Ending, client
     let (disordered, unjudged) = check_keys(&contest.history, contest.keys());
     violations.extend(disordered);
     violations.extend(check_bounds(cluster, &ending.members));
-    let within = if cluster.options().value_disks { CONVERGES_ON_DISKS_WITHIN } else { CONVERGES_WITHIN };
+    let within = if cluster.options().value_segments.is_some() { CONVERGES_ON_DISKS_WITHIN } else { CONVERGES_WITHIN };
     violations.extend(check_convergence(cluster, ending, within));
     for operation in &workload.history[before..] {
         match operation.outcome {
@@ -324,7 +305,7 @@ fn check_convergence(cluster: &mut Cluster, ending: &Ending, within: Duration) -
 }
 
 /// After some quiet no node has anything under way, and each keeps within its limits.
-fn check_bounds(cluster: &mut Cluster, members: &[usize]) -> Vec<Violation> {
+pub(super) fn check_bounds(cluster: &mut Cluster, members: &[usize]) -> Vec<Violation> {
     cluster.run_for(QUIET);
     let left: Vec<usize> = members.iter().map(|node| cluster.operations(*node)).collect();
     let mut violations = Vec::new();
@@ -346,7 +327,7 @@ fn check_bounds(cluster: &mut Cluster, members: &[usize]) -> Vec<Violation> {
     violations
 }
 
-fn tell(seed: u64, violations: &[Violation], ending: &Ending) {
+pub(super) fn tell(seed: u64, violations: &[Violation], ending: &Ending) {
     if !violations.is_empty() {
         eprintln!("seed {seed} met {}", ending.past);
     }

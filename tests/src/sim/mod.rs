@@ -25,10 +25,11 @@ pub mod lives;
 pub mod meta;
 pub mod namesakes;
 pub mod network;
+pub mod on_disks;
 pub mod seeds;
 pub mod stories;
 mod trace;
-mod value_disk;
+pub mod value_disk;
 pub mod workload;
 
 pub use self::cluster::{Cluster, ClusterOptions};

@@ -1,49 +1,136 @@
-//! A node's disk for values in the simulator: what went there comes back, after a while.
+//! A node's disk for values in the simulator: a file that outlives the node, and has faults.
 //!
-//! Must not know what values are. It ends with the life of its node.
+//! Must not know what values are.
 
 use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
-use bytes::Bytes;
-use memring_engine::store::{CHUNK_BYTES, DiskLog, DiskRead, DiskTier};
+use memring_engine::disk::{self, DiskFile, DiskWriter};
+use memring_engine::now::Now;
+use memring_engine::state::Shared;
+use memring_engine::store::{DiskConfig, DiskRead, DiskTier, Loaded};
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-/// Never full: nothing that clients rely on is overwritten.
-const CAPACITY_BYTES: u64 = 1 << 40;
+const SEGMENT_BYTES: usize = 16 << 10;
 
-/// How long a read takes, in microseconds: less than anybody waits for.
-const TAKES_US: std::ops::Range<u64> = 20..20_000;
+/// When the server gives a read up, in microseconds.
+const PATIENCE_US: u64 = 500_000;
 
-/// See the top of the file.
-pub(super) struct ValueDisk {
+/// What is wrong with a disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DiskFault {
+    /// Reads take long, many too long, and nothing is written.
+    Slow,
+    /// Writes seem to succeed, but only their beginnings do.
+    Torn,
+    /// Nothing can be read or written.
+    Lost,
+    /// There is room for one segment.
+    Full,
+}
+
+/// The file.
+pub struct ValueFile(Mutex<Platter>);
+
+struct Platter {
     random: StdRng,
-    pub(super) tier: Arc<DiskTier>,
-    chunks: BTreeMap<u64, Bytes>,
+    fault: Option<DiskFault>,
+    /// Those that were written to. Nothing is read or written across two.
+    segments: BTreeMap<u64, Vec<u8>>,
+}
+
+impl ValueFile {
+    pub(super) fn new(seed: u64) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(Platter {
+            random: StdRng::seed_from_u64(seed),
+            fault: None,
+            segments: BTreeMap::new(),
+        })))
+    }
+
+    /// From now on it has this fault, or none.
+    pub fn suffer(&self, fault: Option<DiskFault>) {
+        self.0.lock().fault = fault;
+    }
+}
+
+impl DiskFile for ValueFile {
+    fn name(&self) -> &str {
+        "the simulated disk"
+    }
+
+    fn read(&self, offset: u64, len: usize, into: &mut Vec<u8>) -> io::Result<()> {
+        let platter = self.0.lock();
+        match platter.segments.get(&(offset / SEGMENT_BYTES as u64)) {
+            _ if platter.fault == Some(DiskFault::Lost) => return Err(ErrorKind::Other.into()),
+            Some(segment) => into.extend_from_slice(&segment[offset as usize % SEGMENT_BYTES..][..len]),
+            None => into.resize(len, 0),
+        }
+        Ok(())
+    }
+
+    fn write(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+        let (platter, mut bytes, slot) = (&mut *self.0.lock(), parts.concat(), offset / SEGMENT_BYTES as u64);
+        match platter.fault {
+            Some(DiskFault::Lost) => return Err(ErrorKind::Other.into()),
+            Some(DiskFault::Full) if slot > 0 => return Err(ErrorKind::StorageFull.into()),
+            Some(DiskFault::Torn) => bytes.truncate(platter.random.random_range(0..2 * bytes.len())),
+            _ => {}
+        }
+        let segment = platter.segments.entry(slot).or_insert_with(|| vec![0; SEGMENT_BYTES]);
+        segment[offset as usize % SEGMENT_BYTES..][..bytes.len()].copy_from_slice(&bytes);
+        Ok(())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The file in one life of its node.
+pub(super) struct ValueDisk {
+    file: Arc<ValueFile>,
+    tier: Arc<DiskTier>,
+    writer: DiskWriter,
 }
 
 impl ValueDisk {
-    pub(super) fn new(seed: u64) -> Self {
-        let log = DiskLog::new(CAPACITY_BYTES, 8 * CHUNK_BYTES);
-        let tier = Arc::new(DiskTier::new(log, 1, 0));
-        Self { random: StdRng::seed_from_u64(seed), tier, chunks: BTreeMap::new() }
+    pub(super) fn open(now: Now, shared: &Arc<Shared>, file: &Arc<ValueFile>, segments: u32) -> Self {
+        let config = DiskConfig {
+            segment_bytes: SEGMENT_BYTES,
+            segments,
+            value_bytes_min: 1,
+            ttl_min_s: 0,
+            waiting_bytes_max: 4 << 20,
+        };
+        let tier = shared.use_disks(&[config]).remove(0);
+        let mut writer = DiskWriter::new(Arc::clone(shared), Arc::clone(&tier), file.clone());
+        writer.open(now, |_, _| true);
+        Self { file: Arc::clone(file), tier, writer }
     }
 
     /// Writes all that waits.
-    pub(super) fn write(&mut self) {
-        while let Some(write) = self.tier.log.next_write(true) {
-            self.chunks.insert(write.offset, Bytes::copy_from_slice(&write.bytes));
-            self.tier.log.wrote(write.chunk);
+    pub(super) fn write(&mut self, now: Now) {
+        if self.file.0.lock().fault != Some(DiskFault::Slow) {
+            self.writer.work(now);
         }
     }
 
-    /// What a read finds, and how many microseconds that takes.
-    pub(super) fn read(&mut self, read: DiskRead) -> (u64, Option<Bytes>) {
-        let [(offset, len), _] = self.tier.log.parts(read.place, read.len);
-        let chunk = self.chunks.range(..=offset).next_back();
-        let start = chunk.map_or(0, |(at, _)| (offset - at) as usize);
-        let found = chunk.and_then(|(_, chunk)| chunk.get(start..start + len)).map(Bytes::copy_from_slice);
-        (self.random.random_range(TAKES_US), found)
+    /// A planned stop. Its faults are the next life's to find.
+    pub(super) fn close(mut self, now: Now) {
+        self.writer.write_out(now, |_, _| true);
+        let _ = self.writer.close(now, |_, _| true);
+    }
+
+    /// How many microseconds a read takes, and what it finds.
+    pub(super) fn read(&self, read: DiskRead) -> (u64, Loaded) {
+        let loaded = disk::read(&self.tier, &*self.file, read);
+        let mut platter = self.file.0.lock();
+        let most = if platter.fault == Some(DiskFault::Slow) { 2 * PATIENCE_US } else { 20_000 };
+        let takes = platter.random.random_range(20..most);
+        if takes < PATIENCE_US { (takes, loaded) } else { (PATIENCE_US, Loaded::Late) }
     }
 }

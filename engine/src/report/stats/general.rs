@@ -257,6 +257,7 @@ fn own_lines(shared: &Shared, store: &StoreStats, lines: &mut Lines) {
     put(lines, "repairs", shared.repairs.lock().len());
     put(lines, "repairs_pending", shared.repairs_pending.load(Ordering::Relaxed));
     put(lines, "repairs_sent", counters.repairs_sent.value());
+    put(lines, "recovery_bytes", counters.recovery_bytes.value());
     put(lines, "repair_bytes", counters.repair_bytes.value());
     let (process, before) = (shared.process.load(), shared.process_at_reset.load());
     put(lines, "large_bytes_in", process.large_bytes_in);

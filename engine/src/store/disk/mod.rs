@@ -1,12 +1,23 @@
-//! Values on disk: their log, and how one looks there.
+//! Disks as the store sees them: where values lie, what waits to be written, and what an earlier run has left.
 //!
-//! Must not know shards: they keep the places.
+//! ```text
+//! file     [ segment | segment | … ]                       equal slots, used in any order
+//! segment  [ head | value value … →      ← … footer ]      only the first slot uses its head
+//! ```
+//!
+//! Must not know shards, which keep the places, nor files: `crate::disk` writes them.
 
-mod log;
-mod record;
+pub(crate) mod footer;
+mod left;
+mod place;
+mod space;
+mod stats;
 mod tier;
 
-pub(super) use self::log::Whereabouts;
-pub use self::log::{CHUNK_BYTES, DiskLog, DiskStats, DiskWrite};
-pub(super) use self::record::{Owner, len_of, value_of};
-pub use self::tier::{DiskTier, DiskTotals};
+pub(crate) use self::left::Left;
+pub use self::place::{DiskRead, Loaded};
+pub(crate) use self::place::{OnDisk, Place, Stub};
+pub(crate) use self::space::{HEAD_BYTES, Stream, Victim};
+pub use self::stats::DiskStats;
+pub use self::tier::{DiskConfig, DiskTier};
+pub(crate) use self::tier::{Disks, Reason, Whereabouts};

@@ -1,61 +1,242 @@
-//! A disk as the store sees it: the log on it, what is worth going there, and what is counted.
+//! One disk between the shards and its own threads: what is worth going there, and what waits to be written.
+//!
+//! Its lock is taken under a shard's, never the other way round, and nobody holds it while the disk works. A value that waits
+//! is read from memory. If the disk is slower than what comes, values are refused. Must not know files or threads.
 
-use std::sync::atomic::AtomicU64;
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 
-use super::log::{DiskLog, DiskStats};
+use bytes::Bytes;
+use memring_protocol::key::{PARTITIONS, Partition};
 
-/// A disk for values that memory has no room for.
-pub struct DiskTier {
-    /// Where they go.
-    pub log: DiskLog,
-    /// The smallest value that goes there.
+use super::footer;
+use super::left::Leftovers;
+use super::place::{OFFSET_BITS, OnDisk, Place, Stub, TRAILER_BYTES};
+use super::space::{HEAD_BYTES, Space, Stream};
+use super::stats::DiskStats;
+use crate::store::sync::{Mutex, MutexGuard};
+
+/// The part of what may wait that is worth a write: 1 MiB.
+const WRITE_SHARE: usize = 32;
+
+/// A file has so many segments, unless they would be smaller or larger than allowed: about four are free or not full.
+const SEGMENTS: u64 = 128;
+
+/// The smallest segment has room for the values of Loki's chart (5 MiB).
+const SEGMENT_BYTES_MIN: u64 = 8 << 20;
+
+/// What a disk is made with.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DiskConfig {
+    /// Bytes of a segment, up to 64 MiB. No larger value goes there.
+    pub segment_bytes: usize,
+    /// Segments of the file.
+    pub segments: u32,
+    /// The smallest value that goes there; at least 1.
     pub value_bytes_min: usize,
     /// Items that end within so many seconds do not go there.
     pub ttl_min_s: u32,
-    /// Values read from it, and their bytes.
-    pub reads: AtomicU64,
-    /// See `reads`.
-    pub read_bytes: AtomicU64,
-    /// Reads that the disk has failed.
-    pub failed_reads: AtomicU64,
-    /// Writes that it has failed.
-    pub failed_writes: AtomicU64,
-    /// Values read that were not what was written.
-    pub damaged: AtomicU64,
+    /// While so many bytes wait to be written, values are refused.
+    pub waiting_bytes_max: usize,
+}
+
+impl DiskConfig {
+    /// For a file of up to so many bytes.
+    pub fn new(file_bytes: u64, value_bytes_min: usize) -> Self {
+        let segment_bytes = 1 << (file_bytes / SEGMENTS).clamp(SEGMENT_BYTES_MIN, 1 << OFFSET_BITS).ilog2();
+        let segments = (file_bytes / segment_bytes as u64) as u32;
+        Self { segment_bytes, segments, value_bytes_min, ttl_min_s: 10, waiting_bytes_max: 32 << 20 }
+    }
+
+    /// Bytes of the file.
+    pub fn file_bytes(&self) -> u64 {
+        self.start_of(self.segments)
+    }
+
+    pub(crate) fn start_of(&self, slot: u32) -> u64 {
+        u64::from(slot) * self.segment_bytes as u64
+    }
+}
+
+/// Where a value is.
+pub(crate) enum Whereabouts {
+    /// In memory still.
+    Here(Bytes),
+    /// On the disk.
+    There,
+    /// Its segment has gone.
+    Nowhere,
+}
+
+/// Why a value is written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reason {
+    /// It leaves memory.
+    Evicted,
+    /// Its segment goes.
+    Moved,
+}
+
+/// See the top of the file.
+pub struct DiskTier {
+    pub(crate) number: u8,
+    pub(crate) config: DiskConfig,
+    state: Mutex<State>,
+    call: OnceLock<Box<dyn Fn() + Send + Sync>>,
+}
+
+pub(crate) struct State {
+    pub(crate) space: Space,
+    pub(crate) stats: DiskStats,
+    waiting: BTreeMap<Place, Stub>,
+    write_bytes: u64,
 }
 
 impl DiskTier {
-    /// One that nothing is on yet.
-    pub fn new(log: DiskLog, value_bytes_min: usize, ttl_min_s: u32) -> Self {
-        let zero = || AtomicU64::new(0);
-        Self {
-            log,
-            value_bytes_min,
-            ttl_min_s,
-            reads: zero(),
-            read_bytes: zero(),
-            failed_reads: zero(),
-            failed_writes: zero(),
-            damaged: zero(),
+    /// Has `call` called whenever enough waits to be written. It must not block.
+    pub fn on_work(&self, call: impl Fn() + Send + Sync + 'static) {
+        assert!(self.call.set(Box::new(call)).is_ok(), "a disk has one writer");
+    }
+
+    /// Counts a read that was answered as late.
+    pub fn count_late(&self) {
+        self.lock().stats.late_reads += 1;
+    }
+
+    /// How many reads and writes were left out so far because it was too slow.
+    pub fn missed_for_slowness(&self) -> u64 {
+        let stats = &self.lock().stats;
+        stats.late_reads + stats.refused
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+
+    /// Whether it would take a value now: asked before the value is copied.
+    pub(crate) fn admits(&self, stream: Stream, key_len: usize, value_len: usize) -> bool {
+        let State { space, stats, .. } = &mut *self.lock();
+        if value_len + TRAILER_BYTES + footer::room_for(key_len) > space.room() || stats.failing > 0 {
+            return false;
+        }
+        let (is_worth_it, is_behind) =
+            (space.admits(stream), stats.waiting_bytes >= self.config.waiting_bytes_max as u64);
+        stats.declined += u64::from(!is_worth_it);
+        stats.refused += u64::from(is_worth_it && is_behind);
+        is_worth_it && !is_behind
+    }
+
+    /// Takes a stub with its value, and gives it a place, which counts as held once. `None` if no segment is free.
+    pub(crate) fn append(&self, stream: Stream, mut stub: Stub, reason: Reason, now_s: u32) -> Option<OnDisk> {
+        let mut state = self.lock();
+        let State { space, stats, waiting, .. } = &mut *state;
+        let (key_len, value_len) = (stub.key.len(), stub.item.value.len());
+        let Some((segment, offset)) = space.take(stream, value_len + TRAILER_BYTES, footer::room_for(key_len), now_s)
+        else {
+            stats.refused += 1;
+            return None;
+        };
+        let (count, bytes) = match reason {
+            Reason::Evicted => (&mut stats.admitted, &mut stats.admitted_bytes),
+            Reason::Moved => (&mut stats.moved, &mut stats.moved_bytes),
+        };
+        (*count, *bytes) = (*count + 1, *bytes + (key_len + value_len) as u64);
+        stats.opened_segments += u64::from(offset as usize == HEAD_BYTES);
+        stats.waiting_bytes += value_len as u64;
+        let at = OnDisk { place: Place::new(self.number, segment, offset), value_len: value_len as u32 };
+        stub.at = at;
+        waiting.insert(at.place, stub);
+        let has_work = state.has_work();
+        drop(state);
+        if let Some(call) = self.call.get().filter(|_| has_work) {
+            call();
+        }
+        Some(at)
+    }
+
+    /// Finds a value; `read_at_s`: for a client.
+    pub(crate) fn find(&self, at: OnDisk, read_at_s: Option<u32>) -> Whereabouts {
+        let mut state = self.lock();
+        let Some(segment) = state.space.segments.get_mut(&at.place.segment()) else { return Whereabouts::Nowhere };
+        segment.used_at_s = read_at_s.unwrap_or(segment.used_at_s);
+        state.waiting.get(&at.place).map_or(Whereabouts::There, |stub| Whereabouts::Here(stub.item.value.clone()))
+    }
+
+    /// What it holds and has done, but for [`DiskStats::items`].
+    pub(crate) fn stats(&self) -> DiskStats {
+        let state = self.lock();
+        let used = state.space.segments.len();
+        let live = state.space.segments.values().map(|segment| segment.live.min(state.space.room()) as u64);
+        DiskStats {
+            capacity_bytes: self.config.file_bytes(),
+            segments: self.config.segments.into(),
+            used_segments: used as u64,
+            used_bytes: self.config.start_of(used as u32),
+            live_bytes: live.sum(),
+            waiting: state.waiting.len() as u64,
+            ..state.stats
         }
     }
 }
 
-/// What all disks of a store hold and have done.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct DiskTotals {
-    /// Their logs.
-    pub log: DiskStats,
-    /// Items whose values are on disk alone.
-    pub items: u64,
-    /// Values read.
-    pub reads: u64,
-    /// Their bytes.
-    pub read_bytes: u64,
-    /// Reads that a disk has failed.
-    pub failed_reads: u64,
-    /// Writes that a disk has failed.
-    pub failed_writes: u64,
-    /// Values read that were not what was written.
-    pub damaged: u64,
+impl State {
+    /// Whether enough waits for a write.
+    pub(crate) fn has_work(&self) -> bool {
+        self.stats.waiting_bytes >= self.write_bytes
+    }
+
+    /// All that waits, in the order of its places.
+    pub(crate) fn waiting(&self) -> Vec<Stub> {
+        self.waiting.values().cloned().collect()
+    }
+
+    /// These values are written, or never will be.
+    pub(crate) fn wrote(&mut self, stubs: &[Stub]) {
+        for stub in stubs {
+            self.waiting.remove(&stub.at.place);
+            self.stats.waiting_bytes -= u64::from(stub.at.value_len);
+        }
+    }
+}
+
+/// All disks of a store.
+pub(crate) struct Disks {
+    pub(crate) tiers: Vec<Arc<DiskTier>>,
+    pub(crate) leftovers: Mutex<Leftovers>,
+}
+
+impl Disks {
+    pub(crate) fn new(configs: &[DiskConfig]) -> Self {
+        assert!((1..=16).contains(&configs.len()), "a place has four bits for its disk");
+        let tier = |(number, config): (u8, &DiskConfig)| {
+            let state = State {
+                space: Space::new(config.segment_bytes),
+                stats: DiskStats::default(),
+                waiting: BTreeMap::new(),
+                write_bytes: (config.waiting_bytes_max / WRITE_SHARE) as u64,
+            };
+            Arc::new(DiskTier { number, config: *config, state: Mutex::new(state), call: OnceLock::new() })
+        };
+        Self { tiers: (0..).zip(configs).map(tier).collect(), leftovers: Mutex::new(Leftovers::default()) }
+    }
+
+    /// The disk that a value is on.
+    pub(crate) fn with(&self, at: OnDisk) -> &DiskTier {
+        &self.tiers[at.place.disk()]
+    }
+
+    /// The disk that takes a partition's values: each has partitions in proportion to its size.
+    pub(crate) fn of(&self, partition: Partition) -> &DiskTier {
+        let point = self.file_bytes() / u64::from(PARTITIONS) * partition.index() as u64;
+        let mut end = 0;
+        let covers = |tier: &&Arc<DiskTier>| {
+            end += tier.config.file_bytes();
+            point < end
+        };
+        self.tiers.iter().find(covers).expect("the point is below the sum")
+    }
+
+    pub(crate) fn file_bytes(&self) -> u64 {
+        self.tiers.iter().map(|tier| tier.config.file_bytes()).sum()
+    }
 }

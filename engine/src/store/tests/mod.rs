@@ -1,7 +1,6 @@
 //! Tests of the store as others see it, and the words they are told in. Must not know how records lie in memory.
 
 mod behaviour;
-mod disk;
 mod eviction;
 mod full;
 mod handover;
@@ -96,7 +95,7 @@ fn check_sound(store: &Store, now: UnixMillis) {
         (stats.curr_items + stats.tombstones, stats.tombstones),
         (all.len() as u64, (held.len() - items) as u64)
     );
-    assert!(store.has_disks() || all.len() == held.len(), "only what is on disk is in no page");
+    assert_eq!(all.len(), held.len());
     let classes = store.class_stats(now);
     assert_eq!(classes.iter().map(|class| class.number).sum::<u64>(), stats.curr_items);
     assert_eq!(classes.iter().map(|class| class.bytes).sum::<u64>(), stats.bytes);

@@ -20,6 +20,7 @@ const HELD_MAX: usize = 4 * READ_KEYS_MAX;
 struct Batch {
     slot: Slot,
     how: How,
+    is_again: bool,
     keys: Vec<Key>,
     askers: Askers,
 }
@@ -43,9 +44,24 @@ impl Asks {
     }
 
     pub(crate) fn push(&mut self, slot: Slot, how: How, asker: Asker, key: &Key) {
+        self.add(slot, how, false, asker, key);
+    }
+
+    /// For a key that a home has put off. It shares no message with new ones, or it would be put off for these again.
+    #[cold]
+    pub(crate) fn push_again(&mut self, slot: Slot, how: How, asker: Asker, key: &Key) {
+        self.add(slot, how, true, asker, key);
+    }
+
+    #[inline(always)]
+    fn add(&mut self, slot: Slot, how: How, is_again: bool, asker: Asker, key: &Key) {
         self.waiting += 1;
         // The last batch of its kind: the batches before it are full.
-        let batch = self.batches.iter_mut().rev().find(|batch| batch.slot == slot && batch.how == how);
+        let batch = self
+            .batches
+            .iter_mut()
+            .rev()
+            .find(|batch| batch.slot == slot && batch.how == how && batch.is_again == is_again);
         match batch.filter(|batch| batch.keys.len() < READ_KEYS_MAX) {
             Some(batch) => {
                 batch.keys.push(key.clone());
@@ -53,7 +69,7 @@ impl Asks {
             }
             None => {
                 let askers = Askers::from_slice(&[asker]);
-                self.batches.push(Batch { slot, how, keys: vec![key.clone()], askers });
+                self.batches.push(Batch { slot, how, is_again, keys: vec![key.clone()], askers });
             }
         }
     }
@@ -73,7 +89,7 @@ impl<M> Reads<M> {
     pub(crate) fn send_asks(&mut self, turn: &mut Turn<'_>) {
         self.asks.waiting = 0;
         let mut batches = std::mem::take(&mut self.asks.batches);
-        for Batch { slot, how: How { epoch, want, noticed }, keys, askers } in batches.drain(..) {
+        for Batch { slot, how: How { epoch, want, noticed }, keys, askers, .. } in batches.drain(..) {
             let request = Request::Read(ReadRequest { epoch, want, noticed, keys });
             if let Err(Purpose::Read(askers)) = turn.call_or_give_back(slot, Purpose::Read(askers), request) {
                 for asker in askers {

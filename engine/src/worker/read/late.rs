@@ -5,7 +5,6 @@ use std::time::Duration;
 use super::gather::{NEVER, Next, Progress, Reader};
 use super::hedging::HEDGE_AFTER_MAX;
 use super::{READ_PATIENCE, Reads};
-use crate::worker::runtime::loads::Waiter;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Asker;
 use crate::worker::runtime::turn::Turn;
@@ -36,18 +35,8 @@ impl<M> Reads<M> {
                     }
                     wake_at = wake_at.min(read.hedge_at);
                 }
-                // The disk is late.
-                Progress::Loading if read.hedge_at <= now => {
-                    let asker = Asker { gather: id, index: index as u32 };
-                    read.hedge_at = now.after(HEDGE_AFTER_MAX);
-                    match reader.begin(asker, read, gather.level, counters) {
-                        Next::Wait => {}
-                        next => decided.push((asker, next)),
-                    }
-                    wake_at = wake_at.min(read.hedge_at);
-                }
-                Progress::Asking(_) | Progress::Loading => wake_at = wake_at.min(read.hedge_at),
-                Progress::Confirming(_) | Progress::Written | Progress::Done(_) => {}
+                Progress::Asking(_) => wake_at = wake_at.min(read.hedge_at),
+                Progress::Loading | Progress::Confirming(_) | Progress::Written | Progress::Done(_) => {}
             }
         }
         self.gathers.set_timer(wake_at, id, turn);
@@ -76,13 +65,10 @@ impl<M> Reads<M> {
         if !matches!(read.progress, Progress::Loading) {
             return;
         }
-        // A newer one may have gone there meanwhile.
-        if turn.load(&read.key, Waiter::Read(asker)) {
-            return;
-        }
         read.hedge_at = turn.mono().after(HEDGE_AFTER_MAX);
         let mut reader = Reader { shared: turn.shared, topology: turn.topology, now: turn.now, noticed, asks };
         let next = reader.begin(asker, read, level, turn.counters);
-        self.after_steps(turn, asker, next);
+        let look_at = read.hedge_at;
+        self.wait_or_end(turn, asker, next, look_at);
     }
 }

@@ -44,6 +44,9 @@ use crate::store::WARMED_MAX;
 /// A read that too few homes have answered after this time is unmet.
 pub(crate) const READ_PATIENCE: Duration = Duration::from_millis(1500);
 
+/// One request reads so many bytes from this node's disks, or an eighth of the memory limit: it holds them until it is answered.
+const LOADED_BYTES_MIN: usize = 64 << 20;
+
 /// The form of the answer.
 #[derive(Clone, Debug)]
 pub(crate) enum Shape<M> {
@@ -148,18 +151,19 @@ impl<M> Reads<M> {
         let Some(gather) = gathers.get_mut(id) else { return };
         let mut reader = Reader { shared, topology: turn.topology, now: turn.now, noticed, asks };
         let mut disputed = Vec::new();
-        let (has_disks, disk_late_at) = (shared.store.has_disks(), turn.mono().after(HEDGE_AFTER_MAX));
+        let mut load_room =
+            if shared.store.has_disks() { LOADED_BYTES_MIN.max(shared.store.limit_bytes() / 8) } else { 0 };
         for index in 0..gather.reads.len() {
             if index % WARMED_MAX == 0 {
                 warm(&shared.store, gather.reads[index..].iter().map(|read| &read.key));
             }
             let (asker, read) = (Asker { gather: id, index: index as u32 }, &mut gather.reads[index]);
             read.hedge_at = hedge_at;
-            if has_disks
+            if load_room > 0
                 && let Some(away) = shared.store.away(turn.now.cluster, &read.key)
                 && turn.loads.start(away, &read.key, Waiter::Read(asker), turn.effects)
             {
-                (read.progress, read.hedge_at) = (Progress::Loading, disk_late_at);
+                (read.progress, load_room) = (Progress::Loading, load_room.saturating_sub(away.value_len()));
                 continue;
             }
             match reader.begin(asker, read, level, counters) {
@@ -215,7 +219,10 @@ impl<M> Reads<M> {
 
     pub(crate) fn on_reply(&mut self, turn: &mut Turn<'_>, askers: &[Asker], from: Slot, reply: Reply) {
         match reply {
-            Reply::Read(results) if results.len() == askers.len() && results[0] != ReadResult::Later => {
+            Reply::Read(results)
+                if results.len() == askers.len()
+                    && results.iter().any(|result| !matches!(result, ReadResult::Later)) =>
+            {
                 for (asker, result) in askers.iter().zip(results) {
                     self.on_read_result(turn, *asker, from, result);
                 }
@@ -240,16 +247,21 @@ impl<M> Reads<M> {
         let Some(read) = gather.reads.get_mut(asker.index as usize) else { return };
         let Progress::Asking(op) = &mut read.progress else { return };
         if result == ReadResult::Later {
-            // Other keys' values filled the reply. So the home is not slow.
+            // Other keys' values filled the reply, or were nearer than its disk. So the home is not slow.
             gather.deadline = gather.deadline.max(turn.mono().after(READ_PATIENCE));
             read.hedge_at = turn.mono().after(HEDGE_AFTER_MAX);
             let how = How { epoch: turn.topology.epoch(), want: Want::Value, noticed };
-            return asks.push(from, how, asker, &read.key);
+            return asks.push_again(from, how, asker, &read.key);
         }
         op.on_result(from, result);
         let mut reader = Reader { shared, topology: turn.topology, now: turn.now, noticed, asks };
         let next = reader.go_on(asker, read);
         let look_at = read.hedge_at;
+        self.wait_or_end(turn, asker, next, look_at);
+    }
+
+    #[inline(always)]
+    fn wait_or_end(&mut self, turn: &mut Turn<'_>, asker: Asker, next: Next, look_at: Mono) {
         if matches!(next, Next::Wait) && self.gathers.wake_at(asker.gather).is_some_and(|at| at > look_at) {
             self.gathers.set_timer(look_at, asker.gather, turn);
         }

@@ -21,6 +21,8 @@ pub(crate) enum Purpose {
     /// One key, for this node's own copy.
     Fetch(OpId),
     Replicate(OpId),
+    /// A touch that goes without its value.
+    Touch(OpId),
     Prepare(Partition, Ballot),
     /// To renew the contact with a home, asked at this moment: see `contact`.
     Contact(Mono),
@@ -80,6 +82,7 @@ impl Purpose {
             | Self::Look(..)
             | Self::Fetch(_)
             | Self::Replicate(_)
+            | Self::Touch(_)
             | Self::Prepare(..)
             | Self::Contact(_)
             | Self::Replay(..) => true,
@@ -101,7 +104,7 @@ pub(crate) fn hops_of<'a>(counters: &'a Counters, purpose: &Purpose) -> &'a Coun
         Purpose::Compare(_) => &counters.hops_compare,
         Purpose::Look(..) => &counters.hops_look,
         Purpose::Write(_) => &counters.hops_forward,
-        Purpose::Replicate(_) => &counters.hops_replicate,
+        Purpose::Replicate(_) | Purpose::Touch(_) => &counters.hops_replicate,
         Purpose::Prepare(..) => &counters.hops_promise,
         Purpose::Contact(_) => &counters.hops_touch,
         Purpose::FlushProbe(_) | Purpose::FlushCommit(_) => &counters.hops_flush,

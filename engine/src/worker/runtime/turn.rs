@@ -35,7 +35,7 @@ impl Turn<'_> {
         self.now.mono
     }
 
-    /// Has the value of a key read from disk, if it is there alone. False: it is here, or counts as evicted.
+    /// Has the value of a key read from disk, if it is there alone. False: it is here or nowhere, or too many wait.
     pub(crate) fn load(&mut self, key: &Key, waiter: Waiter) -> bool {
         self.shared.store.has_disks() && self.load_away(key, waiter)
     }

@@ -4,7 +4,7 @@
 
 use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
 use memring_protocol::key::Key;
-use memring_protocol::message::{Mutation, Outcome, WriteRequest};
+use memring_protocol::message::{Mutation, Outcome, Remove, WriteRequest};
 use memring_protocol::version::{Slot, Stamp, Version};
 
 use super::order::Order;
@@ -19,6 +19,8 @@ pub(crate) enum Applied {
     Deposed,
     /// This term has not seen the key: the leader must look at the other homes first.
     Look,
+    /// The value is needed, and on disk.
+    Away,
     /// Ordered: the outcome, the entry that the other homes must hold, and whether anything changed.
     Ordered(Outcome, Option<Entry>, bool),
 }
@@ -37,15 +39,18 @@ pub(crate) fn apply_order(turn: &Turn<'_>, order: &Order, lead: Lead) -> Applied
         if !seen && !blind && looked.is_none() {
             return (store::Change::Keep, Applied::Look);
         }
-        let held_entry = if blind { None } else { held_for(held, &request.mutation) };
+        // A plain delete does not look at the value.
+        if !blind && held.is_away() && !is_unordered_at_one(&request.mutation) {
+            return (store::Change::Keep, Applied::Away);
+        }
+        let held_entry = if blind { None } else { held.entry() };
         // What has expired here may be newer than what another home still has.
-        // Or it has left memory meanwhile.
-        let is_newer = |entry: &Entry| held.version() < Some(entry.version) || held.is_away();
-        let looked = looked.cloned().flatten().filter(|entry| !seen && is_newer(entry));
+        let looked = looked.cloned().flatten().filter(|entry| !seen && held.version() < Some(entry.version));
         let base = newest(held_entry, looked);
         let item = base.as_ref().and_then(|entry| entry.live_item(now));
         let (outcome, change) = mutate(&request.mutation, item, held.seen(), value_bytes_max(turn, request));
         turn.tally.count_order(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
+        let change = if !blind && may_live_elsewhere(turn, request, held) { Change::Delete } else { change };
         let floor = held.version().max(base.as_ref().map(|entry| entry.version)).unwrap_or_default().stamp;
         let noticed = change == Change::Notice;
         let version = |stamp| Version { ballot: lead.ballot, stamp };
@@ -78,7 +83,7 @@ pub(crate) fn apply_order(turn: &Turn<'_>, order: &Order, lead: Lead) -> Applied
 pub(crate) fn apply_unordered(turn: &Turn<'_>, request: &WriteRequest) -> (Outcome, Option<Entry>) {
     let (shared, now, me) = (turn.shared, turn.cluster(), member(turn));
     let decide = |held: &Held<'_>| {
-        let entry = if is_blind(&request.mutation) { None } else { held_for(held, &request.mutation) };
+        let entry = if is_blind(&request.mutation) { None } else { held.entry() };
         let item = entry.as_ref().and_then(|entry| entry.live_item(now));
         let (outcome, change) = mutate(&request.mutation, item, held.seen(), value_bytes_max(turn, request));
         turn.tally.count_order(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
@@ -117,9 +122,11 @@ pub(crate) fn apply_alike(turn: &Turn<'_>, key: &Key, mutation: &Mutation, stamp
     matches!(updated, Updated::Kept | Updated::Put)
 }
 
-/// The entry that a mutation works on. A plain delete does not look at the value, which may be on disk.
-fn held_for(held: &Held<'_>, mutation: &Mutation) -> Option<Entry> {
-    if is_unordered_at_one(mutation) { held.entry_without_value() } else { held.entry() }
+/// Whether this is a plain delete of what other homes may hold, even if it is not found here. It needs a tombstone in any case.
+fn may_live_elsewhere(turn: &Turn<'_>, request: &WriteRequest, held: &Held<'_>) -> bool {
+    request.mutation == Mutation::Remove(Remove::default())
+        && held.may_be_evicted()
+        && turn.topology.layout().is_some_and(|layout| layout.all_homes(request.key.partition()).len() > 1)
 }
 
 fn value_bytes_max(turn: &Turn<'_>, request: &WriteRequest) -> usize {

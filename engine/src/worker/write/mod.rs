@@ -9,6 +9,7 @@
 //! order writes: see `order`.
 
 mod apply;
+mod away;
 mod contact;
 mod operation;
 pub(crate) mod order;

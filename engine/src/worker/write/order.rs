@@ -24,7 +24,6 @@ use crate::cluster::mutation::is_unordered_at_one;
 use crate::cluster::quorum::{Quorum, Verdict};
 use crate::effect::{Effect, LinkId};
 use crate::now::Mono;
-use crate::worker::runtime::loads::Waiter;
 use crate::worker::runtime::ops::{OpId, Ops};
 use crate::worker::runtime::purpose::{Attempt, Purpose};
 use crate::worker::runtime::timers::Timer;
@@ -65,6 +64,8 @@ pub(crate) enum Stage {
     Touch,
     /// Waiting until this node leads the partition.
     Lead,
+    /// Its value is being read from disk.
+    Load,
     /// Looking at the key on a majority of the homes: this term has not seen it yet.
     Look { ballot: Ballot, quorum: Quorum, newest: Option<Entry> },
     /// Waiting for acknowledgements.
@@ -84,8 +85,6 @@ pub(crate) struct Order {
     pub(crate) moved_at: Option<Mono>,
     /// When its coordinator last heard that it goes on.
     pub(crate) told_at: Mono,
-    /// Whether what it depends on is being read from disk.
-    pub(crate) loading: bool,
 }
 
 /// The writes that a thread orders, and the takeovers that they wait for.
@@ -143,7 +142,7 @@ impl Orders {
         }
         let unordered = is_unordered(&request);
         let (stage, told_at) = (Stage::Lead, turn.mono());
-        let order = Order { origin, request, stage, looked: None, deadline, moved_at: None, told_at, loading: false };
+        let order = Order { origin, request, stage, looked: None, deadline, moved_at: None, told_at };
         let id = self.orders.insert(order);
         if unordered {
             self.order_at_one(turn, id)
@@ -167,9 +166,6 @@ impl Orders {
         if !turn.shared.is_in_touch(turn.mono(), turn.topology, partition) {
             return self.await_touch(turn, partition, id);
         }
-        if self.waits_for_disk(turn, id) {
-            return;
-        }
         for _ in 0..2 {
             let Some(lead) = turn.shared.standings.lead(partition) else { break };
             let Some(order) = self.orders.get(id) else { return };
@@ -181,6 +177,7 @@ impl Orders {
             }
             match apply_order(turn, order, lead) {
                 Applied::Deposed => turn.shared.standings.end_lead(partition, lead.ballot),
+                Applied::Away => return self.on_away(turn, id, lead),
                 Applied::Look => return self.start_look(turn, id, lead.ballot),
                 Applied::Ordered(outcome, entry, changed) => {
                     let fence = Some(lead.ballot);
@@ -189,23 +186,6 @@ impl Orders {
             }
         }
         self.gain_lead(turn, id);
-    }
-
-    /// Whether the value that an order depends on comes from disk.
-    fn waits_for_disk(&mut self, turn: &mut Turn<'_>, id: OpId) -> bool {
-        let Some(order) = self.orders.get_mut(id) else { return false };
-        if !order.loading && !is_unordered_at_one(&order.request.mutation) {
-            order.loading = turn.load(&order.request.key, Waiter::Order(id));
-        }
-        order.loading
-    }
-
-    /// The value is here, or will not come.
-    pub(crate) fn on_loaded(&mut self, turn: &mut Turn<'_>, id: OpId) {
-        if let Some(order) = self.orders.get_mut(id) {
-            order.loading = false;
-            self.advance(turn, id);
-        }
     }
 
     pub(crate) fn refuse(&mut self, turn: &mut Turn<'_>, id: OpId, refusal: Refusal) {
@@ -353,13 +333,13 @@ impl Orders {
         let overdue = turn.mono() >= order.deadline;
         let (origin, partition) = (order.origin, order.request.key.partition());
         match &mut order.stage {
-            Stage::Touch | Stage::Lead | Stage::Look { .. } if overdue => {
+            Stage::Touch | Stage::Lead | Stage::Load | Stage::Look { .. } if overdue => {
                 self.orders.discard(id, turn);
                 self.answer(turn, origin, WriteReply::Refused(Refusal::Busy));
             }
             Stage::Touch => self.on_touch_timer(turn, partition, id),
             Stage::Lead => self.advance(turn, id),
-            Stage::Look { .. } => {}
+            Stage::Load | Stage::Look { .. } => {}
             Stage::Spread(_) => self.on_spread_timer(turn, id, overdue),
         }
     }

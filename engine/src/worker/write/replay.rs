@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use crate::cluster::hints::{Hint, Hints};
 use crate::now::Mono;
 use crate::state::Shared;
+use crate::store::Look;
 use crate::worker::runtime::loads::Waiter;
 use crate::worker::runtime::purpose::{Missed, Purpose, ReplayKind};
 use crate::worker::runtime::timers::Timer;
@@ -136,15 +137,20 @@ impl Replays {
         }
         let after = self.replaying.get(&(kind, target)).and_then(|replaying| replaying.after.as_ref());
         let batch = queue(kind, turn.shared).lock().batch(target, after, room);
-        let found = batch.len();
+        let (found, mut loading) = (batch.len(), 0);
         for Hint { key, version, inherited } in batch {
-            if self.must_wait(kind, target) {
+            if self.must_wait(kind, target) || loading > REPLAY_BYTES_IN_FLIGHT {
                 break;
             }
             let replaying = self.replaying.entry((kind, target)).or_default();
             replaying.after = Some(key.clone());
             if replaying.keys.insert(key.clone()) {
-                self.replay(turn, Missed { kind, target, key, version, inherited });
+                let missed = Missed { kind, target, key, version, inherited };
+                let away = turn.shared.store.version_away(turn.cluster(), &missed.key);
+                match away.filter(|_| turn.load(&missed.key, Waiter::Replay(missed.clone()))) {
+                    Some((_, bytes)) => loading += bytes,
+                    None => self.replay(turn, missed),
+                }
             }
         }
         found
@@ -170,10 +176,12 @@ impl Replays {
             // This node's own copy is incomplete: the hint waits until it says more.
             return self.end(turn, &missed, false);
         }
-        if turn.load(&missed.key, Waiter::Replay(missed.clone())) {
-            return;
-        }
-        let held = turn.shared.store.peek(turn.cluster(), &missed.key);
+        let held = match turn.shared.store.read_here(turn.cluster(), &missed.key, false) {
+            Look::Found((entry, _)) => Some(entry),
+            Look::Absent => None,
+            // The disk is late.
+            Look::Declined => return self.end(turn, &missed, false),
+        };
         // These bytes count in both cases: a confirmation also sends the value to all homes.
         let bytes = missed.key.len() + held.as_ref().map_or(0, Entry::value_len);
         self.replaying.entry((missed.kind, missed.target)).or_default().pace.room -= bytes as i64;

@@ -8,8 +8,10 @@
 use std::time::Duration;
 
 use memring_protocol::entry::Entry;
-use memring_protocol::message::{Acknowledgement, Outcome, Refusal, Replicate, WriteReply, WriteRequest};
-use memring_protocol::version::{Ballot, Slot};
+use memring_protocol::message::{
+    Acknowledgement, Mutation, Outcome, Refusal, Replicate, Request, TouchRequest, WriteReply, WriteRequest,
+};
+use memring_protocol::version::{Ballot, Slot, Version};
 
 use super::order::{Order, Orders, Stage};
 use crate::cluster::mutation::is_repeatable;
@@ -38,6 +40,8 @@ pub(crate) struct Spread {
     fence: Option<Ballot>,
     outcome: Outcome,
     entry: Option<Entry>,
+    /// In the place of the entry: the old and the new version of a touch whose value is on disk.
+    touched: Option<Box<(Version, Version)>>,
     changed: bool,
     answered: bool,
     /// A home has another ring config, or this node's has changed: send again when both have the same.
@@ -46,6 +50,13 @@ pub(crate) struct Spread {
     fenced: bool,
     /// How often the write was sent again.
     again: u8,
+}
+
+impl Spread {
+    /// The version that the other homes must hold.
+    pub(super) fn version(&self) -> Option<Version> {
+        self.entry.as_ref().map(|entry| entry.version).or(self.touched.as_deref().map(|(_, to)| *to))
+    }
 }
 
 impl Orders {
@@ -62,7 +73,8 @@ impl Orders {
         let Some(order) = self.orders.get(id) else { return };
         let Some(quorum) = quorum_of(turn.topology, &order.request) else { return };
         let (answered, outdated, fenced, again) = (false, false, false, 0);
-        let spread = Spread { quorum, fence, outcome, entry, changed, answered, outdated, fenced, again };
+        let spread =
+            Spread { quorum, fence, outcome, entry, touched: None, changed, answered, outdated, fenced, again };
         self.send_spread(turn, id, spread);
     }
 
@@ -79,8 +91,37 @@ impl Orders {
         let Some(quorum) = quorum_of(turn.topology, &order.request) else { return };
         let (fence, entry, changed) = (None, Some(entry), true);
         let (outdated, fenced, again) = (false, false, 0);
-        let spread = Spread { quorum, fence, outcome, entry, changed, answered, outdated, fenced, again };
+        let spread =
+            Spread { quorum, fence, outcome, entry, touched: None, changed, answered, outdated, fenced, again };
         self.send_spread(turn, id, spread);
+    }
+
+    /// Does the same for a touch, without its value.
+    pub(super) fn spread_touch(&mut self, turn: &mut Turn<'_>, id: OpId, from: Version, to: Version) {
+        let Some(quorum) = self.orders.get(id).and_then(|order| quorum_of(turn.topology, &order.request)) else {
+            return;
+        };
+        let (fence, outcome, touched) = (Some(to.ballot), Outcome::Touched, Some(Box::new((from, to))));
+        let (changed, answered, outdated, fenced, again) = (true, false, false, false, 0);
+        let spread =
+            Spread { quorum, fence, outcome, entry: None, touched, changed, answered, outdated, fenced, again };
+        self.send_spread(turn, id, spread);
+    }
+
+    #[cold]
+    fn send_touch(&mut self, turn: &mut Turn<'_>, id: OpId, homes: &[Slot]) {
+        let Some(Order { request, stage: Stage::Spread(spread), .. }) = self.orders.get(id) else { return };
+        let (&Mutation::Touch(expiry), Some(&(from, to))) = (&request.mutation, spread.touched.as_deref()) else {
+            return;
+        };
+        let touch = Box::new(TouchRequest { epoch: turn.topology.epoch(), key: request.key.clone(), from, to, expiry });
+        for &slot in homes.iter().filter(|slot| Some(**slot) != turn.topology.me()) {
+            let can_answer = turn.shared.can_answer(turn.topology, slot);
+            if !can_answer || !turn.call(slot, Purpose::Touch(id), Request::Touch(touch.clone())) {
+                self.on_replicate_lost(turn, id, slot);
+            }
+        }
+        self.judge_spread(turn, id);
     }
 
     /// Sends the write to all other homes of this view. This node may no longer be a home.
@@ -94,7 +135,7 @@ impl Orders {
         // The entry was stored before this check. If the placement is still the same, a new home copies the entry.
         spread.outdated = !turn.shared.is_current(turn.topology);
         let (homes, answered, outdated) = (spread.quorum.homes(), spread.answered, spread.outdated);
-        let epoch = turn.topology.epoch();
+        let (epoch, is_touch) = (turn.topology.epoch(), spread.touched.is_some());
         let replicate = Replicate { epoch, fence: spread.fence, key, entry: spread.entry.clone() };
         order.stage = Stage::Spread(spread);
         let wait = if outdated { SPREAD_AGAIN_AFTER } else { HINT_AFTER };
@@ -103,6 +144,9 @@ impl Orders {
         self.orders.set_timer(timer, id, turn);
         if outdated {
             return;
+        }
+        if is_touch {
+            return self.send_touch(turn, id, &homes);
         }
         let (mut receivers, mut avoided) = (Receivers::new(), Slots::new());
         for slot in homes.into_iter().filter(|slot| Some(*slot) != me) {
@@ -187,8 +231,8 @@ impl Orders {
             return;
         }
         spread.quorum.no(from);
-        if let Some(entry) = &spread.entry {
-            turn.shared.keep_hint(from, &order.request.key, entry.version);
+        if let Some(version) = spread.version() {
+            turn.shared.keep_hint(from, &order.request.key, version);
         }
         self.judge_spread(turn, id);
     }
@@ -239,12 +283,12 @@ impl Orders {
         if let Some(hint_at) = hint_at {
             return self.orders.set_timer(hint_at, id, turn);
         }
-        if let Some(entry) = &spread.entry {
+        if let Some(version) = spread.version() {
             let Spread { quorum, fenced, .. } = spread;
             // Lost homes have a hint already. A second one would take room on disk.
             let has_none = |slot: &Slot| !quorum.is_held_by(*slot) && (*fenced || !quorum.is_refused_by(*slot));
             for slot in quorum.homes().into_iter().filter(has_none) {
-                turn.shared.keep_hint(slot, &order.request.key, entry.version);
+                turn.shared.keep_hint(slot, &order.request.key, version);
             }
         }
         if spread.answered {

@@ -1,0 +1,49 @@
+//! What the engine needs of a file, and the reading of one value.
+//!
+//! Must not know who wants it.
+
+use std::io;
+
+use crate::passing;
+use crate::store::{DiskRead, DiskTier, Loaded};
+
+/// A file of a fixed length. What was never written reads as zeros.
+pub trait DiskFile: Send + Sync {
+    /// What the log calls it.
+    fn name(&self) -> &str;
+
+    /// Appends `len` bytes from an offset on to an empty buffer that has room for them.
+    fn read(&self, offset: u64, len: usize, into: &mut Vec<u8>) -> io::Result<()>;
+
+    /// Writes all of these, one behind the other.
+    fn write(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()>;
+
+    /// Waits until what was written would outlast a power failure.
+    fn sync(&self) -> io::Result<()>;
+}
+
+/// Reads a value and checks it.
+pub fn read(tier: &DiskTier, file: &dyn DiskFile, read: DiskRead) -> Loaded {
+    let place = read.at.place;
+    let Some(segment) = tier.lock().space.segment(place.segment()) else { return Loaded::Lost };
+    let Some(mut bytes) = passing::buffer(read.at.len()) else { return Loaded::Late };
+    let offset = tier.config.start_of(segment.slot) + u64::from(place.offset());
+    let outcome = file.read(offset, read.at.len(), &mut bytes).map(|()| read.is_met_by(&bytes));
+    let mut state = tier.lock();
+    state.stats.reads += 1;
+    state.stats.read_bytes += read.at.len() as u64;
+    let (count, why) = match outcome {
+        Ok(true) => {
+            bytes.truncate(read.value_len());
+            return Loaded::Value(passing::share(bytes));
+        }
+        // Its slot has another segment by now.
+        Ok(false) if state.space.segment(place.segment()).is_none() => return Loaded::Lost,
+        Ok(false) => (&mut state.stats.damaged, "wrong checksum".to_owned()),
+        Err(error) => (&mut state.stats.failed_reads, error.to_string()),
+    };
+    *count += 1;
+    drop(state);
+    tracing::warn!("cannot read a value from {}: {why}; it is a miss", file.name());
+    Loaded::Lost
+}

@@ -1,0 +1,88 @@
+//! The head of a disk's file: whose it is, and how its last run has ended.
+//!
+//! ```text
+//! "memring values" 14 bytes, version u16, owner u32 (crc32 of cluster and node name), segment bytes u32,
+//! crc32 u32 of all other bytes, closed (codec: an option of run, unix milliseconds, flushes), zeros up to 512 bytes
+//! ```
+//!
+//! All numbers are little-endian. Footers do not depend on it, so a damaged head costs a member of a ring nothing.
+
+use bytes::BufMut;
+use memring_protocol::codec;
+use memring_protocol::entry::UnixMillis;
+use memring_protocol::flush::FlushState;
+
+use crate::state::Settings;
+use crate::store::disk::HEAD_BYTES;
+
+/// One sector: it is written whole or not at all.
+pub(super) const BYTES: usize = 512;
+
+const _: () = assert!(BYTES <= HEAD_BYTES);
+
+const MAGIC: &[u8; 14] = b"memring values";
+const VERSION: u16 = 1;
+const OWNER_AT: usize = 16;
+const SEGMENT_BYTES_AT: usize = 20;
+const CRC_AT: usize = 24;
+const CLOSED_AT: usize = 28;
+
+/// The planned stop of a ring's only member. Moments are the wall clock's.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Closed {
+    pub(super) run: u64,
+    pub(super) at: UnixMillis,
+    pub(super) flush: FlushState,
+}
+
+/// What all heads of one node's file begin with.
+pub(super) struct Identity(Vec<u8>);
+
+impl Identity {
+    pub(super) fn new(settings: &Settings, segment_bytes: usize) -> Self {
+        let mut bytes = MAGIC.to_vec();
+        bytes.put_u16_le(VERSION);
+        bytes.put_u32_le(crc32fast::hash(format!("{} {}", settings.cluster, settings.name).as_bytes()));
+        bytes.put_u32_le(segment_bytes as u32);
+        Self(bytes)
+    }
+
+    /// What the checksums of a slot's footer begin with.
+    pub(super) fn seed(&self, slot: u32) -> u32 {
+        self.crc_with(&slot.to_le_bytes())
+    }
+
+    pub(super) fn head(&self, closed: Option<Closed>) -> Vec<u8> {
+        let mut rest = Vec::new();
+        codec::encode(&closed.map(|closed| (closed.run, closed.at, closed.flush)), &mut rest).expect("a few numbers");
+        rest.resize(BYTES - CLOSED_AT, 0);
+        [&self.0[..], &self.crc_with(&rest).to_le_bytes(), &rest].concat()
+    }
+
+    /// What a head of [`BYTES`] says, or what is wrong with it.
+    pub(super) fn read(&self, head: &[u8]) -> Result<Option<Closed>, &'static str> {
+        const DAMAGED: &str = "its head is damaged";
+        if head.iter().all(|byte| *byte == 0) {
+            return Ok(None);
+        }
+        let fields = [
+            (MAGIC.len(), "it is not memring's"),
+            (OWNER_AT, "it has another version of the format"),
+            (SEGMENT_BYTES_AT, "it is of another node or cluster"),
+            (CRC_AT, "it was made for another size"),
+        ];
+        if let Some((_, why)) = fields.iter().find(|(end, _)| head[..*end] != self.0[..*end]) {
+            return Err(why);
+        }
+        let mut rest = &head[CLOSED_AT..];
+        if head[CRC_AT..CLOSED_AT] != self.crc_with(rest).to_le_bytes() {
+            return Err(DAMAGED);
+        }
+        let closed: Option<_> = codec::decode(&mut rest).map_err(|_| DAMAGED)?;
+        Ok(closed.map(|(run, at, flush)| Closed { run, at, flush }))
+    }
+
+    fn crc_with(&self, more: &[u8]) -> u32 {
+        crc32fast::hash(&[&self.0, more].concat())
+    }
+}

@@ -1,0 +1,153 @@
+//! How a run hands the values on a disk to the next.
+//!
+//! At a planned stop each footer is written anew with the items that live. A node that was alone says so in the head, and its
+//! next run trusts these footers: nobody has changed anything meanwhile. In all other cases the values are *leftovers*, which
+//! count only when recovery hears their very versions from another home. Must not know recovery.
+
+use std::io;
+use std::time::Duration;
+
+use memring_protocol::key::{PARTITIONS, Partition};
+
+use super::head::{self, Closed};
+use super::writer::DiskWriter;
+use crate::now::Now;
+use crate::store::disk::Stream;
+use crate::store::disk::footer::{END_BYTES, Label, label_of};
+
+/// What a file held at the start.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Found {
+    /// Values that may be of use.
+    pub count: usize,
+    /// Whether they count without another home's word.
+    pub is_trusted: bool,
+    /// Segments that were lost, wholly or in part.
+    pub damaged: u64,
+}
+
+impl DiskWriter {
+    /// Reads the footers back, before the node has a ring. `goes_on` is told how many steps of how many are done. If it says
+    /// no, the answer is `None`, and the file is as good for the next run.
+    pub fn open(&mut self, now: Now, goes_on: impl FnMut(u64, u64) -> bool) -> Option<Found> {
+        let closed = self.read_head(now);
+        // A head that stayed as it is would be trusted after a crash of this run, too.
+        let is_begun = self.begin_run(now);
+        let found = self.read_footers(now, closed.filter(|_| is_begun), goes_on);
+        if found.is_none() {
+            // If that fails, the next run starts empty.
+            let _ = self.write(0, &[&self.identity.head(closed)]);
+        }
+        found
+    }
+
+    fn read_footers(
+        &self,
+        now: Now,
+        closed: Option<Closed>,
+        mut goes_on: impl FnMut(u64, u64) -> bool,
+    ) -> Option<Found> {
+        let (store, slots) = (&self.shared.store, self.tier.config.segments);
+        let mut found = Found { is_trusted: closed.is_some(), ..Found::default() };
+        let mut used = Vec::new();
+        for slot in 0..slots {
+            goes_on(slot.into(), 2 * u64::from(slots)).then_some(())?;
+            let end = self.read(self.before_end(slot, END_BYTES), END_BYTES).ok();
+            used.extend(end.filter(|end| *end != [0; END_BYTES]).map(|end| (label_of(&end).segment, slot)));
+        }
+        // If memory is too small, the newest stay: stubs push out earlier ones, and leftovers end at a limit.
+        used.sort_unstable();
+        match closed {
+            Some(closed) => self.shared.restore_flush(closed.flush),
+            None => used.reverse(),
+        }
+        for (done, &(_, slot)) in (0..).zip(&used) {
+            goes_on(u64::from(slots) + done * u64::from(slots) / used.len() as u64, 2 * u64::from(slots))
+                .then_some(())?;
+            let mut footer = self.read_footer(slot);
+            found.damaged += u64::from(footer.is_damaged);
+            let Label { segment, closed_by, proven } = footer.label;
+            footer.stubs.truncate(match closed {
+                Some(closed) if closed.run == closed_by => usize::MAX,
+                Some(_) => 0,
+                None => store.leftovers_max(&self.tier) - found.count,
+            });
+            let stream = footer.stubs.first().map(|stub| Stream { pool: store.pool_of(&stub.key), proven });
+            let now_s = now.cluster.seconds() as u32;
+            if !stream.is_some_and(|stream| self.tier.lock().space.inherit(segment, slot, stream, now_s)) {
+                self.erase_footer(slot);
+                continue;
+            }
+            found.count += footer.stubs.len();
+            match closed {
+                Some(_) => self.shared.restore_stubs(now.cluster, footer.stubs),
+                None => store.add_leftovers(&footer.stubs),
+            }
+        }
+        store.sort_leftovers();
+        self.tier.lock().stats.damaged += found.damaged;
+        self.tier.lock().space.use_slots(slots);
+        Some(found)
+    }
+
+    /// How the last run has ended, if its footers are to be trusted.
+    fn read_head(&self, now: Now) -> Option<Closed> {
+        let head = self.read(0, head::BYTES).ok()?;
+        let why = match self.identity.read(&head) {
+            Ok(closed) => {
+                let age = Duration::from_millis(now.cluster.0.abs_diff(closed?.at.0));
+                if self.shared.settings().remove_after.is_none_or(|most| age <= most) {
+                    return closed;
+                }
+                "it is older than --remove-after"
+            }
+            Err(why) => why,
+        };
+        tracing::warn!("not trusting {}: {why}", self.file.name());
+        None
+    }
+
+    /// At a planned stop, when nothing changes any more: writes the values that are only in memory, for as long as `goes_on`
+    /// says, which is told how many steps of how many are done.
+    pub fn write_out(&mut self, now: Now, mut goes_on: impl FnMut(u64, u64) -> bool) {
+        for partition in Partition::all().take_while(|at| goes_on(at.index() as u64, PARTITIONS.into())) {
+            self.shared.store.write_out(now.cluster, &self.tier, partition);
+            if self.tier.lock().has_work() {
+                self.work(now);
+            }
+        }
+    }
+
+    /// The last of a planned stop: writes the footers anew, the newest first, for as long as `goes_on` says. Returns how many
+    /// segments were left as they are for want of time.
+    pub fn close(mut self, now: Now, mut goes_on: impl FnMut(u64, u64) -> bool) -> io::Result<usize> {
+        self.flush(now);
+        // A node that has given its share away, or has not got it back yet, will want values that it does not hold.
+        if self.shared.topology().me().is_none() || !self.shared.is_synced() {
+            return Ok(0);
+        }
+        let (run, ahead) = (self.shared.settings().seed | 1, self.shared.wall_ahead());
+        if self.shared.is_only_member() {
+            let closed = Closed { run, at: ahead.shown(now.cluster), flush: self.shared.flush_state() };
+            self.write(0, &[&self.identity.head(Some(closed))])?;
+        }
+        let mut numbers = self.tier.lock().space.numbers();
+        let all = numbers.len() as u64;
+        while goes_on(all - numbers.len() as u64, all)
+            && let Some(number) = numbers.pop()
+        {
+            let segment = self.tier.lock().space.segment(number).expect("only the writer removes segments");
+            let written = self.read_footer(segment.slot).stubs;
+            let own = written.iter().filter(|stub| stub.at.place.segment() == number);
+            let mut stubs: Vec<_> = own.filter_map(|stub| self.shared.store.stub_now(now.cluster, stub)).collect();
+            stubs.iter_mut().for_each(|stub| stub.item.expiry = stub.item.expiry.on_wall(ahead));
+            if stubs.is_empty() {
+                self.erase_footer(segment.slot);
+            } else {
+                let label = Label { segment: number, closed_by: run, proven: segment.stream.proven };
+                self.write_block(segment.slot, self.chain(segment.slot), label, &stubs)?;
+            }
+        }
+        Ok(numbers.len())
+    }
+}

@@ -1,0 +1,173 @@
+//! Writes what waits for a disk, with its footers, and copes with a disk that takes nothing.
+//!
+//! Nothing is synced: checksums show what a power failure has lost. Must not know which segment goes.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::file::DiskFile;
+use super::head::Identity;
+use crate::now::{Mono, Now};
+use crate::state::Shared;
+use crate::store::DiskTier;
+use crate::store::disk::Stub;
+use crate::store::disk::footer::{Chain, END_BYTES, Label, Next};
+
+/// A disk that has failed a write is tried again after this time.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// A file that found its file system full tries to grow again after this time.
+const GROW_AFTER: Duration = Duration::from_secs(60);
+
+/// Bytes of a footer that are read at first: all of it with values of 100 KB.
+const FOOTER_READ_BYTES: usize = 64 << 10;
+
+/// The one that writes a disk's file.
+pub struct DiskWriter {
+    pub(super) shared: Arc<Shared>,
+    pub(super) tier: Arc<DiskTier>,
+    pub(super) file: Arc<dyn DiskFile>,
+    pub(super) identity: Identity,
+    /// How far the footers of this run's segments are.
+    pub(super) chains: BTreeMap<u64, Chain>,
+    /// While the disk takes nothing: when it is tried again.
+    retry_at: Option<Mono>,
+    grow_at: Option<Mono>,
+}
+
+/// What a footer says, as far as it can be read.
+#[derive(Default)]
+pub(super) struct Footer {
+    pub(super) label: Label,
+    pub(super) stubs: Vec<Stub>,
+    pub(super) is_damaged: bool,
+}
+
+impl DiskWriter {
+    /// The disk takes no value before [`DiskWriter::open`].
+    pub fn new(shared: Arc<Shared>, tier: Arc<DiskTier>, file: Arc<dyn DiskFile>) -> Self {
+        let identity = Identity::new(shared.settings(), tier.config.segment_bytes);
+        Self { shared, tier, file, identity, chains: BTreeMap::new(), retry_at: None, grow_at: None }
+    }
+
+    /// Writes what waits now. False if the disk takes nothing.
+    pub(super) fn flush(&mut self, now: Now) -> bool {
+        if self.grow_at.take_if(|at| *at <= now.mono).is_some() {
+            self.tier.lock().space.slots_end = u32::MAX;
+        }
+        if self.retry_at.is_some_and(|at| at <= now.mono) {
+            self.begin_run(now);
+        }
+        let waiting = self.tier.lock().waiting();
+        for stubs in waiting.chunk_by(|one, next| one.at.place.segment() == next.at.place.segment()) {
+            if let Err(error) = self.write_values(now, stubs) {
+                self.fail(now, &error);
+                stubs.iter().for_each(|stub| self.shared.store.move_value(now.cluster, stub, None));
+            }
+            self.tier.lock().wrote(stubs);
+        }
+        self.retry_at.is_none()
+    }
+
+    /// Says in the head that the file is in use, for good. False if the disk does not take that.
+    pub(super) fn begin_run(&mut self, now: Now) -> bool {
+        match self.write(0, &[&self.identity.head(None)]).and_then(|()| self.file.sync()) {
+            Ok(()) if self.retry_at.take().is_some() => {
+                self.tier.lock().stats.failing = 0;
+                tracing::info!("{} takes values again", self.file.name());
+            }
+            Ok(()) => {}
+            Err(error) => self.fail(now, &error),
+        }
+        self.retry_at.is_none()
+    }
+
+    /// Values that lie one behind the other, and then their stubs.
+    fn write_values(&mut self, now: Now, stubs: &[Stub]) -> io::Result<()> {
+        let (number, offset) = (stubs[0].at.place.segment(), stubs[0].at.place.offset());
+        let segment = self.tier.lock().space.segment(number).expect("a segment is written before it goes");
+        let trailers: Vec<_> = stubs.iter().map(|stub| stub.read().trailer(&stub.item.value)).collect();
+        let parts = stubs.iter().zip(&trailers).flat_map(|(stub, trailer)| [&stub.item.value[..], trailer]);
+        let chain = self.chains.get(&number).copied().unwrap_or(self.chain(segment.slot));
+        let label = Label { segment: number, closed_by: 0, proven: segment.stream.proven };
+        let written = self
+            .write(self.tier.config.start_of(segment.slot) + u64::from(offset), &parts.collect::<Vec<_>>())
+            .and_then(|()| self.write_block(segment.slot, chain, label, stubs));
+        if written.as_ref().is_err_and(is_for_want_of_room) {
+            // Slots are taken from the lowest on: those before this one have their room.
+            let space = &mut self.tier.lock().space;
+            space.slots_end = space.slots_end.min(segment.slot);
+            space.seal(number);
+            self.grow_at = Some(now.mono.after(GROW_AFTER));
+        }
+        self.chains.insert(number, written?);
+        Ok(())
+    }
+
+    /// An empty footer.
+    pub(super) fn chain(&self, slot: u32) -> Chain {
+        Chain::new(self.identity.seed(slot))
+    }
+
+    pub(super) fn write_block(&self, slot: u32, mut chain: Chain, label: Label, stubs: &[Stub]) -> io::Result<Chain> {
+        let block = chain.write(label, stubs);
+        self.write(self.before_end(slot, chain.len + END_BYTES), &[&block]).map(|()| chain)
+    }
+
+    /// Has the next run find no segment in a slot. If that fails, it finds values that nobody names.
+    pub(super) fn erase_footer(&self, slot: u32) {
+        let _ = self.write(self.before_end(slot, END_BYTES), &[&[0; END_BYTES]]);
+    }
+
+    pub(super) fn read_footer(&self, slot: u32) -> Footer {
+        let (mut footer, mut chain, mut last) = (Footer::default(), self.chain(slot), Vec::new());
+        let segment_bytes = self.tier.config.segment_bytes;
+        loop {
+            match chain.read(self.tier.number, &last) {
+                Next::Block(label, stubs) => {
+                    footer.label = label;
+                    footer.stubs.extend(stubs);
+                }
+                Next::Needs(len) if len <= segment_bytes => {
+                    let len = (len + END_BYTES).max(4 * last.len()).max(FOOTER_READ_BYTES).min(segment_bytes);
+                    let Ok(more) = self.read(self.before_end(slot, len), len) else { break };
+                    last = more;
+                }
+                Next::Needs(_) | Next::Damaged => break,
+                Next::End => return footer,
+            }
+        }
+        Footer { is_damaged: true, ..footer }
+    }
+
+    /// Where the last bytes of a slot begin.
+    pub(super) fn before_end(&self, slot: u32, len: usize) -> u64 {
+        self.tier.config.start_of(slot + 1) - len as u64
+    }
+
+    pub(super) fn read(&self, offset: u64, len: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::with_capacity(len);
+        self.file.read(offset, len, &mut bytes).inspect_err(|_| self.tier.lock().stats.failed_reads += 1)?;
+        Ok(bytes)
+    }
+
+    pub(super) fn write(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+        self.file.write(offset, parts)?;
+        self.tier.lock().stats.written_bytes += parts.iter().map(|part| part.len() as u64).sum::<u64>();
+        Ok(())
+    }
+
+    fn fail(&mut self, now: Now, error: &io::Error) {
+        if self.retry_at.replace(now.mono.after(RETRY_AFTER)).is_none() {
+            tracing::warn!("cannot write to {}: {error}; what memory has no room for is evicted", self.file.name());
+        }
+        let stats = &mut self.tier.lock().stats;
+        (stats.failing, stats.failed_writes) = (1, stats.failed_writes + 1);
+    }
+}
+
+fn is_for_want_of_room(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+}

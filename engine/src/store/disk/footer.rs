@@ -1,0 +1,142 @@
+//! A segment's footer: the stubs of its values.
+//!
+//! It grows from the segment's end towards the values, by one block for each write. So a crash costs the last write and not
+//! the open segment. Each checksum goes on from the one before, and the first from a seed that stands for node, format and
+//! slot: what others have written there fails it.
+//!
+//! ```text
+//! footer  [ zeros, as long as a block's end | … | second block | first block ]
+//! block   stubs, then its end: segment u64, closed by u64 (a run, or 0), proven u8, bytes of the stubs u32, crc32 u32
+//! stub    key length u8, marks u8, offset u32, value length u32, flags u32, ballot u64, stamp u64, cas token u64,
+//!         expiry u64 (unix milliseconds; 0: never), key
+//! ```
+//!
+//! All numbers are little-endian. Must not know files.
+
+use bytes::{Buf, BufMut, Bytes};
+use crc32fast::Hasher;
+use memring_protocol::entry::{Expiry, Item, Marks};
+use memring_protocol::version::{Ballot, Stamp, Version};
+
+use super::place::{OFFSET_BITS, OnDisk, Place, Stub};
+
+/// Bytes of a block behind its stubs.
+pub(crate) const END_BYTES: usize = 25;
+
+/// Bytes of a stub before its key.
+const STUB_BYTES: usize = 46;
+
+/// What each block says of its segment.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Label {
+    pub(crate) segment: u64,
+    /// The run at whose end these were all live items of the segment.
+    pub(crate) closed_by: u64,
+    pub(crate) proven: bool,
+}
+
+/// How far a footer is written or read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Chain {
+    /// Bytes of its blocks.
+    pub(crate) len: usize,
+    crc: u32,
+}
+
+/// What stands before the blocks that were read.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Next {
+    Block(Label, Vec<Stub>),
+    /// It takes so many of the segment's last bytes to tell.
+    Needs(usize),
+    End,
+    Damaged,
+}
+
+/// The most bytes that a value adds to a footer.
+pub(super) fn room_for(key_len: usize) -> usize {
+    STUB_BYTES + key_len + END_BYTES
+}
+
+/// What a block's end says, unchecked.
+pub(crate) fn label_of(mut end: &[u8]) -> Label {
+    Label { segment: end.get_u64_le(), closed_by: end.get_u64_le(), proven: end.get_u8() != 0 }
+}
+
+impl Chain {
+    pub(crate) fn new(seed: u32) -> Self {
+        Self { len: 0, crc: seed }
+    }
+
+    /// The bytes to put before the blocks so far.
+    pub(crate) fn write(&mut self, label: Label, stubs: &[Stub]) -> Vec<u8> {
+        let mut bytes = vec![0; END_BYTES];
+        stubs.iter().for_each(|stub| put(stub, &mut bytes));
+        let stubs_len = bytes.len() - END_BYTES;
+        bytes.put_u64_le(label.segment);
+        bytes.put_u64_le(label.closed_by);
+        bytes.put_u8(label.proven.into());
+        bytes.put_u32_le(stubs_len as u32);
+        *self = self.behind(&bytes[END_BYTES..]);
+        bytes.put_u32_le(self.crc);
+        bytes
+    }
+
+    /// The next block in `last`, the last bytes of a segment of this disk.
+    pub(crate) fn read(&mut self, disk: u8, last: &[u8]) -> Next {
+        let rest = &last[..last.len() - self.len];
+        let Some(end) = rest.last_chunk::<END_BYTES>() else { return Next::Needs(self.len + END_BYTES) };
+        if *end == [0; END_BYTES] {
+            return Next::End;
+        }
+        let (label, mut fields) = (label_of(end), &end[END_BYTES - 8..]);
+        let (len, crc) = (fields.get_u32_le() as usize + END_BYTES, fields.get_u32_le());
+        let Some(start) = rest.len().checked_sub(len) else { return Next::Needs(self.len + len) };
+        let behind = self.behind(&rest[start..rest.len() - 4]);
+        if behind.crc != crc || label.segment >= Place::SEGMENTS_END {
+            return Next::Damaged;
+        }
+        let (mut bytes, mut stubs) = (Bytes::copy_from_slice(&rest[start..rest.len() - END_BYTES]), Vec::new());
+        while !bytes.is_empty() {
+            let Some(stub) = take(&mut bytes, disk, label.segment) else { return Next::Damaged };
+            stubs.push(stub);
+        }
+        *self = behind;
+        Next::Block(label, stubs)
+    }
+
+    /// With one more block, given without its checksum.
+    fn behind(self, block: &[u8]) -> Self {
+        let mut crc = Hasher::new_with_initial(self.crc);
+        crc.update(block);
+        Self { len: self.len + block.len() + 4, crc: crc.finalize() }
+    }
+}
+
+fn put(Stub { key, version, item, at }: &Stub, into: &mut Vec<u8>) {
+    into.put_slice(&[key.len() as u8, item.marks.bits()]);
+    for field in [at.place.offset(), at.value_len, item.flags] {
+        into.put_u32_le(field);
+    }
+    for field in [version.ballot.0, version.stamp.0, item.cas, item.expiry.unix_millis().unwrap_or(0)] {
+        into.put_u64_le(field);
+    }
+    into.put_slice(key);
+}
+
+fn take(bytes: &mut Bytes, disk: u8, segment: u64) -> Option<Stub> {
+    if bytes.len() < STUB_BYTES + usize::from(bytes[0]) {
+        return None;
+    }
+    let (key_len, marks) = (bytes.get_u8(), Marks::from_bits(bytes.get_u8())?);
+    let (offset, value_len, flags) = (bytes.get_u32_le(), bytes.get_u32_le(), bytes.get_u32_le());
+    let version = Version { ballot: Ballot(bytes.get_u64_le()), stamp: Stamp(bytes.get_u64_le()) };
+    let (cas, expiry) = (bytes.get_u64_le(), bytes.get_u64_le());
+    let expiry = if expiry == 0 { Expiry::NEVER } else { Expiry::at_millis(expiry) };
+    (value_len > 0 && offset.checked_add(value_len)? < 1 << OFFSET_BITS).then(|| Stub {
+        key: bytes.split_to(key_len.into()),
+        version,
+        item: Item { value: Bytes::new(), flags, cas, expiry, marks },
+        at: OnDisk { place: Place::new(disk, segment, offset), value_len },
+    })
+}

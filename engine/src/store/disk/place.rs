@@ -1,0 +1,152 @@
+//! Where a value is on disk, and what shows that it is the one that is wanted.
+//!
+//! ```text
+//! value, place u64, crc32 u32 of cas token, key and value      little-endian
+//! ```
+//!
+//! Must not know files.
+
+use bytes::Bytes;
+use crc32fast::Hasher;
+use memring_protocol::entry::Item;
+use memring_protocol::version::Version;
+
+/// Bits of an offset in a segment.
+pub(super) const OFFSET_BITS: u32 = 26;
+
+/// Bits of a segment's number: five years of the smallest segments at a gigabyte a second, and forty of the largest.
+const SEGMENT_BITS: u32 = 34;
+
+/// Bytes behind a value.
+pub(super) const TRAILER_BYTES: usize = 12;
+
+/// A disk, a segment of it, and an offset in that. Numbers of segments only rise, so no place is used twice.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(crate) struct Place(pub(crate) u64);
+
+impl Place {
+    /// No segment has this number, or a higher one.
+    pub(crate) const SEGMENTS_END: u64 = 1 << SEGMENT_BITS;
+
+    pub(crate) fn new(disk: u8, segment: u64, offset: u32) -> Self {
+        Self((u64::from(disk) << SEGMENT_BITS | segment) << OFFSET_BITS | u64::from(offset))
+    }
+
+    pub(crate) fn disk(self) -> usize {
+        (self.0 >> (SEGMENT_BITS + OFFSET_BITS)) as usize
+    }
+
+    pub(crate) fn segment(self) -> u64 {
+        self.0 >> OFFSET_BITS & (Self::SEGMENTS_END - 1)
+    }
+
+    pub(crate) fn offset(self) -> u32 {
+        self.0 as u32 & ((1 << OFFSET_BITS) - 1)
+    }
+}
+
+/// Where a value is on disk.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(crate) struct OnDisk {
+    pub(crate) place: Place,
+    /// Never 0.
+    pub(crate) value_len: u32,
+}
+
+impl OnDisk {
+    /// Bytes that it takes there.
+    pub(crate) fn len(self) -> usize {
+        self.value_len as usize + TRAILER_BYTES
+    }
+}
+
+/// All that is known of an item whose value is on disk.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Stub {
+    pub(crate) key: Bytes,
+    pub(crate) version: Version,
+    /// Its value is empty, except on the way to the disk.
+    pub(crate) item: Item,
+    pub(crate) at: OnDisk,
+}
+
+impl Stub {
+    pub(crate) fn read(&self) -> DiskRead {
+        DiskRead::new(self.at, &self.key, self.item.cas)
+    }
+}
+
+/// A value that is to be read from a disk.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct DiskRead {
+    pub(crate) at: OnDisk,
+    /// The checksum as far as the value. It has the cas token and not the version, which a touch changes.
+    owner: u32,
+}
+
+impl DiskRead {
+    pub(crate) fn new(at: OnDisk, key: &[u8], cas: u64) -> Self {
+        let mut crc = Hasher::new();
+        crc.update(&cas.to_le_bytes());
+        crc.update(key);
+        Self { at, owner: crc.finalize() }
+    }
+
+    /// The number of its disk.
+    pub fn disk(self) -> usize {
+        self.at.place.disk()
+    }
+
+    /// Bytes of the value.
+    pub fn value_len(self) -> usize {
+        self.at.value_len as usize
+    }
+
+    /// What stands behind the value. The disk's number is not in it: the next run may name the files in another order.
+    pub(crate) fn trailer(self, value: &[u8]) -> [u8; TRAILER_BYTES] {
+        let mut crc = Hasher::new_with_initial(self.owner);
+        crc.update(value);
+        let place = Place::new(0, self.at.place.segment(), self.at.place.offset());
+        let mut trailer = [0; TRAILER_BYTES];
+        trailer[..8].copy_from_slice(&place.0.to_le_bytes());
+        trailer[8..].copy_from_slice(&crc.finalize().to_le_bytes());
+        trailer
+    }
+
+    /// Whether these bytes are the value and its trailer.
+    pub(crate) fn is_met_by(self, bytes: &[u8]) -> bool {
+        bytes.split_at_checked(self.value_len()).is_some_and(|(value, trailer)| trailer == self.trailer(value))
+    }
+}
+
+/// What has come of a [`DiskRead`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Loaded {
+    /// The value, checked.
+    Value(Bytes),
+    /// It is not there any more.
+    Lost,
+    /// The disk is too slow now.
+    Late,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_whole_value_of_its_owner_at_its_place_is_taken() {
+        let at = |disk, segment| OnDisk { place: Place::new(disk, segment, 4096), value_len: 6 };
+        let read = DiskRead::new(at(0, 7), b"key", 9);
+        let whole = [&b"value!"[..], &read.trailer(b"value!")].concat();
+        assert!(read.is_met_by(&whole) && DiskRead::new(at(15, 7), b"key", 9).is_met_by(&whole));
+        for (at, key, cas) in [(at(0, 8), b"key", 9), (at(0, 7), b"kez", 9), (at(0, 7), b"key", 10)] {
+            assert!(!DiskRead::new(at, key, cas).is_met_by(&whole));
+        }
+        for at in 0..whole.len() {
+            let mut bad = whole.clone();
+            bad[at] ^= 0x10;
+            assert!(!read.is_met_by(&bad) && !read.is_met_by(&whole[..at]), "byte {at}");
+        }
+    }
+}

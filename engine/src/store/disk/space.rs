@@ -1,0 +1,199 @@
+//! The segments of one disk: where the next value goes, and which segment makes room.
+//!
+//! Each pool writes two streams: values that were read (*proven*), and the others. So a segment holds one kind, and a share
+//! is kept by the choice of the segment that goes, without writing anything again. Segments of unread values go first. When
+//! only proven ones are left, unread values stay out. Must not know what a value is.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::footer::END_BYTES;
+use super::place::{OnDisk, Place};
+use crate::store::shares::Share;
+
+/// Bytes of a segment before its values.
+pub(crate) const HEAD_BYTES: usize = 4096;
+
+/// Segments that are kept free: for new values, and for those that cleaning moves.
+const FREE_MIN: usize = 2;
+
+/// Proven values give way to unread ones when nothing in their segment was read for so many seconds.
+const IDLE_S: u32 = 600;
+
+/// Values that share segments.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Stream {
+    pub(crate) pool: usize,
+    pub(crate) proven: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Segment {
+    pub(crate) slot: u32,
+    pub(crate) stream: Stream,
+    /// Bytes of the values that somebody knows the place of.
+    pub(super) live: usize,
+    /// When it was last read or written, in unix seconds.
+    pub(super) used_at_s: u32,
+}
+
+/// A segment that takes values.
+#[derive(Clone, Copy)]
+struct Open {
+    number: u64,
+    offset: usize,
+    room: usize,
+}
+
+/// A segment that goes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Victim {
+    pub(crate) number: u64,
+    pub(crate) slot: u32,
+    /// Whether it goes because most of it is dead.
+    pub(crate) is_sparse: bool,
+}
+
+/// See the top of the file.
+pub(crate) struct Space {
+    segment_bytes: usize,
+    /// By their numbers: the oldest first.
+    pub(super) segments: BTreeMap<u64, Segment>,
+    open: BTreeMap<Stream, Open>,
+    free: BTreeSet<u32>,
+    /// The file system has no room for the slots from this one on.
+    pub(crate) slots_end: u32,
+    next: u64,
+    going: Option<u64>,
+    /// Pools that take only proven values.
+    choosy: BTreeSet<usize>,
+}
+
+impl Space {
+    /// Without a slot yet.
+    pub(super) fn new(segment_bytes: usize) -> Self {
+        let (segments, open, free, choosy) = Default::default();
+        Self { segment_bytes, segments, open, free, slots_end: u32::MAX, next: 0, going: None, choosy }
+    }
+
+    /// Bytes of a segment for values and their part of the footer.
+    pub(super) fn room(&self) -> usize {
+        self.segment_bytes - HEAD_BYTES - END_BYTES
+    }
+
+    /// Takes a segment of an earlier run. False if its number is taken.
+    pub(crate) fn inherit(&mut self, number: u64, slot: u32, stream: Stream, now_s: u32) -> bool {
+        self.next = self.next.max(number + 1);
+        self.segments.entry(number).or_insert(Segment { slot, stream, live: 0, used_at_s: now_s }).slot == slot
+    }
+
+    /// Has all of so many slots written to that hold no segment.
+    pub(crate) fn use_slots(&mut self, slots: u32) {
+        self.free = (0..slots).collect();
+        for segment in self.segments.values() {
+            self.free.remove(&segment.slot);
+        }
+    }
+
+    pub(crate) fn segment(&self, number: u64) -> Option<Segment> {
+        self.segments.get(&number).copied()
+    }
+
+    pub(crate) fn numbers(&self) -> Vec<u64> {
+        self.segments.keys().copied().collect()
+    }
+
+    pub(super) fn admits(&self, stream: Stream) -> bool {
+        stream.proven || !self.choosy.contains(&stream.pool)
+    }
+
+    /// Segment and offset for `len` bytes, with `footer` bytes more in the footer. `None` if no slot is free.
+    pub(super) fn take(&mut self, stream: Stream, len: usize, footer: usize, now_s: u32) -> Option<(u64, u32)> {
+        if self.open.get(&stream).is_none_or(|open| open.room < len + footer) {
+            let slot = *self.free.range(..self.slots_end).next().filter(|_| self.next < Place::SEGMENTS_END)?;
+            self.free.remove(&slot);
+            self.open.insert(stream, Open { number: self.next, offset: HEAD_BYTES, room: self.room() });
+            self.inherit(self.next, slot, stream, now_s);
+        }
+        let open = self.open.get_mut(&stream).expect("it was opened");
+        let segment = self.segments.get_mut(&open.number).expect("an open segment is there");
+        (segment.live, segment.used_at_s) = (segment.live + len, now_s);
+        (open.offset, open.room) = (open.offset + len, open.room - len - footer);
+        Some((open.number, (open.offset - len) as u32))
+    }
+
+    /// Whether a value is there, and not about to go.
+    pub(crate) fn keeps(&self, at: OnDisk) -> bool {
+        self.going != Some(at.place.segment()) && self.segments.contains_key(&at.place.segment())
+    }
+
+    /// One more knows the place of a value.
+    pub(crate) fn hold(&mut self, at: OnDisk) {
+        self.segments.entry(at.place.segment()).and_modify(|segment| segment.live += at.len());
+    }
+
+    /// One fewer does.
+    pub(crate) fn release(&mut self, at: OnDisk) {
+        self.segments.entry(at.place.segment()).and_modify(|segment| segment.live -= at.len());
+    }
+
+    /// A segment takes no more values.
+    pub(crate) fn seal(&mut self, number: u64) {
+        self.open.retain(|_, open| open.number != number);
+    }
+
+    /// The segment that has to go now, if any; and decides where unread values stay out. `shares` are those of the pools, in
+    /// bytes of this disk. A segment with fewer live bytes than `sparse_below` goes before all others.
+    pub(crate) fn next_victim(&mut self, shares: &[Share], sparse_below: usize, now_s: u32) -> Option<Victim> {
+        let (pools, sparse) = self.survey(shares.len(), sparse_below, now_s);
+        let free = self.free.range(..self.slots_end).take(FREE_MIN + 1).count();
+        let excess = |pool: usize, more: usize| (pools[pool].bytes + more).saturating_sub(shares[pool].max);
+        let rank = |pool: &usize| (excess(*pool, 0), pools[*pool].bytes as i64 - shares[*pool].min as i64);
+        let giver = (0..pools.len()).filter(|pool| pools[*pool].next.is_some()).max_by_key(rank);
+        let is_choosy = |pool: &usize| {
+            let gives =
+                (free <= FREE_MIN && sparse.is_none() && giver == Some(*pool)) || excess(*pool, self.segment_bytes) > 0;
+            gives && pools[*pool].next.is_some_and(|(is_wanted, _)| is_wanted)
+        };
+        self.choosy = (0..pools.len()).filter(is_choosy).collect();
+        let given = giver.and_then(|pool| pools[pool].next).map(|(_, number)| number);
+        let number = match giver {
+            Some(pool) if excess(pool, 0) > 0 => given,
+            _ if free >= FREE_MIN => None,
+            // With more streams than segments all may be open.
+            _ => sparse.or(given).or(self.segments.keys().next().copied().filter(|_| free == 0)),
+        }?;
+        self.seal(number);
+        self.going = Some(number);
+        Some(Victim { number, slot: self.segments[&number].slot, is_sparse: sparse == Some(number) })
+    }
+
+    /// The victim's slot is free.
+    pub(crate) fn remove(&mut self, victim: Victim) {
+        self.segments.remove(&victim.number);
+        self.free.insert(victim.slot);
+        self.going = None;
+    }
+
+    /// What each pool has, and the emptiest of the sparse segments.
+    fn survey(&self, pools: usize, sparse_below: usize, now_s: u32) -> (Vec<Pool>, Option<u64>) {
+        let mut pools = vec![Pool::default(); pools];
+        let mut sparse = (sparse_below.max(1), None);
+        for (&number, segment) in &self.segments {
+            let pool = &mut pools[segment.stream.pool];
+            pool.bytes += self.segment_bytes;
+            if self.open.get(&segment.stream).is_none_or(|open| open.number != number) {
+                let turn = (segment.stream.proven && now_s.saturating_sub(segment.used_at_s) < IDLE_S, number);
+                pool.next = Some(pool.next.map_or(turn, |next| next.min(turn)));
+                sparse = sparse.min((segment.live, Some(number)));
+            }
+        }
+        (pools, sparse.1)
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+struct Pool {
+    bytes: usize,
+    /// The segment that it would give: whether it is proven and in use, and its number.
+    next: Option<(bool, u64)>,
+}

@@ -1,0 +1,176 @@
+//! The store as the threads of its disks see it: which values are still wanted there, and which of an earlier run count.
+//!
+//! Must not know files, nor who names a version.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use memring_protocol::entry::{Entry, UnixMillis};
+use memring_protocol::key::{Key, KeyRef, Partition, Token};
+use memring_protocol::version::Version;
+
+use super::changes::Applied;
+use super::disk::{DiskConfig, DiskStats, DiskTier, Disks, Left, OnDisk, Reason, Stub};
+use super::queue::Queue;
+use super::record::{FIXED_BYTES, second_of, set_disk, set_frequency};
+use super::shard::{Moment, Shard};
+use super::shards::Store;
+use super::shares::Share;
+use super::stubs::STUBS_SHARE;
+
+impl Store {
+    /// Has values that memory has no room for go to these disks, 1 to 16, once their writers have started.
+    pub fn use_disks(&self, configs: &[DiskConfig]) -> Vec<Arc<DiskTier>> {
+        let disks = Arc::new(Disks::new(configs));
+        assert!(self.disks.set(Arc::clone(&disks)).is_ok(), "disks are named once");
+        self.shards.iter().for_each(|shard| shard.lock().disks = Some(Arc::clone(&disks)));
+        disks.tiers.clone()
+    }
+
+    /// What the disks hold and have done; `None` without any.
+    pub fn disk_stats(&self) -> Option<DiskStats> {
+        let mut sum = DiskStats::default();
+        self.disks.get()?.tiers.iter().for_each(|tier| sum += tier.stats());
+        sum.items = self.shards.iter().map(|shard| shard.lock().log(Queue::STUBS).len() as u64).sum();
+        Some(sum)
+    }
+
+    /// Leaves on disk what is in memory, as far as the disks take it.
+    pub fn put_away(&self, now: UnixMillis) {
+        let moment = self.moment(now);
+        for shard in &self.shards {
+            let mut shard = shard.lock();
+            let places: Vec<u32> =
+                shard.item_queues().flat_map(|queue| shard.log(queue).oldest_first(&shard.segments)).collect();
+            for place in places {
+                if !shard.record(place).is_dead() && !moment.is_dead(shard.record(place)) {
+                    shard.leave_on_disk(moment, place);
+                }
+            }
+        }
+    }
+
+    /// For the next run: gives a disk the values in memory of a partition, if it is one of its own.
+    pub(crate) fn write_out(&self, now: UnixMillis, tier: &DiskTier, partition: Partition) {
+        let (moment, shard) = (self.moment(now), self.lock(partition));
+        if shard.disks().of(partition).number != tier.number {
+            return;
+        }
+        for place in shard.index.members(&shard.segments, partition) {
+            if shard.record(place).has_value() && !moment.is_dead(shard.record(place)) {
+                shard.write_to_disk(moment, place);
+            }
+        }
+    }
+
+    /// The share of each pool, as the same part of a disk that it is of the memory.
+    pub(crate) fn disk_shares(&self, tier: &DiskTier) -> Vec<Share> {
+        let Some(shares) = &self.shares else { return vec![Share::NONE] };
+        let (from, to) = (self.commons.limit_bytes(), tier.config.file_bytes() as usize);
+        (0..shares.places()).map(|place| shares.of(place).scaled(from, to)).collect()
+    }
+
+    /// The pool that a key belongs in.
+    pub(crate) fn pool_of(&self, key: &[u8]) -> usize {
+        self.shards[0].lock().pool_of(key)
+    }
+
+    /// The live item that has the value of a footer's stub, as it is now.
+    pub(crate) fn stub_now(&self, now: UnixMillis, stub: &Stub) -> Option<Stub> {
+        let (moment, key) = (self.moment(now), KeyRef::new(&stub.key).ok()?);
+        let shard = self.lock(key.partition());
+        let place = shard.find(&key)?;
+        let record = shard.record(place);
+        let is_it = record.disk() == Some(stub.at) || (record.has_value() && shard.version(place) == stub.version);
+        (is_it && !moment.is_dead(record)).then(|| shard.stub(place, stub.at, Bytes::new()))
+    }
+
+    /// Whether a value was read since it was written there; `None` if no item depends on it.
+    pub(crate) fn was_read(&self, now: UnixMillis, stub: &Stub) -> Option<bool> {
+        self.with_stub(now, stub, |shard, _, place| shard.record(place).frequency() > 0)
+    }
+
+    /// Writes a value anew whose segment goes. Without the value, or without room, its item is evicted.
+    pub(crate) fn move_value(&self, now: UnixMillis, stub: &Stub, value: Option<Bytes>) {
+        self.with_stub(now, stub, |shard, moment, place| {
+            let (tier, stream) = (shard.disks().with(stub.at), shard.stream_of(place));
+            let append = |value| tier.append(stream, shard.stub(place, stub.at, value), Reason::Moved, second_of(now));
+            let Some(at) = value.and_then(append) else {
+                let mut state = tier.lock();
+                state.stats.evicted += 1;
+                state.stats.evicted_bytes += u64::from(stub.at.value_len);
+                drop(state);
+                return shard.drop_stub(moment, place);
+            };
+            set_disk(shard.segments.bytes_mut(place), at.place);
+            set_frequency(shard.segments.bytes_mut(place), 0);
+        });
+    }
+
+    fn with_stub<R>(&self, now: UnixMillis, stub: &Stub, work: impl FnOnce(&mut Shard, Moment, u32) -> R) -> Option<R> {
+        let key = KeyRef::new(&stub.key).ok()?;
+        self.with_shard(now, key.partition(), |shard, moment| {
+            let (place, _) = shard.stub_of(moment, &key).filter(|(_, at)| *at == stub.at)?;
+            Some(work(shard, moment, place))
+        })
+    }
+
+    /// Keeps an item, given without its value, that an earlier run has left on disk; unless there is a newer one.
+    pub(crate) fn restore_stub(&self, now: UnixMillis, key: &KeyRef<'_>, entry: &Entry, at: OnDisk) {
+        self.with_shard(now, key.partition(), |shard, moment| {
+            if shard.apply_on_disk(moment, key, &entry.into(), at) == Applied::Stored {
+                shard.disks().with(at).lock().stats.restored_bytes += u64::from(at.value_len);
+            }
+        });
+    }
+
+    /// More values of a disk than this could not have stubs.
+    pub(crate) fn leftovers_max(&self, tier: &DiskTier) -> usize {
+        let all = (self.commons.limit_bytes() / STUBS_SHARE / (2 * FIXED_BYTES)) as u128;
+        self.disks.get().map_or(0, |disks| all * u128::from(tier.config.file_bytes()) / u128::from(disks.file_bytes()))
+            as usize
+    }
+
+    /// Notes values of an earlier run. Call [`Store::sort_leftovers`] after the last.
+    pub(crate) fn add_leftovers(&self, stubs: &[Stub]) {
+        let Some(disks) = self.disks.get() else { return };
+        for Stub { key, version, at, .. } in stubs {
+            let left = Left { token: Token::of(key), version: *version, at: *at };
+            disks.with(*at).lock().space.hold(*at);
+            disks.leftovers.lock().add(left);
+        }
+    }
+
+    pub(crate) fn sort_leftovers(&self) {
+        self.disks.get().inspect(|disks| disks.leftovers.lock().sort());
+    }
+
+    /// Token and version of the first values of a partition that an earlier run has left, from a token on, in order.
+    pub(crate) fn leftovers(&self, partition: Partition, first: Token, count: usize) -> Vec<(Token, Version)> {
+        let Some(disks) = self.disks.get() else { return Vec::new() };
+        let leftovers = disks.leftovers.lock();
+        let kept = leftovers.of(partition, first).iter().filter(|left| disks.with(left.at).lock().space.keeps(left.at));
+        kept.take(count).map(|left| (left.token, left.version)).collect()
+    }
+
+    /// Another home holds this entry, given without its value: so that value of an earlier run counts. False if it has gone.
+    pub(crate) fn adopt(&self, now: UnixMillis, key: &Key, entry: &Entry) -> bool {
+        let (Some(disks), token) = (self.disks.get(), key.digest().token()) else { return false };
+        let leftovers = disks.leftovers.lock();
+        let mut of_key = leftovers.of(key.partition(), token).iter().take_while(|left| left.token == token);
+        let left = of_key.find(|left| left.version == entry.version && disks.with(left.at).lock().space.keeps(left.at));
+        left.inspect(|left| self.restore_stub(now, &key.into(), entry, left.at)).is_some()
+    }
+
+    /// Forgets about so many values of an earlier run, of partitions that are not awaited.
+    pub(crate) fn drop_leftovers(&self, count: usize, is_awaited: impl Fn(Partition) -> bool) {
+        let Some(disks) = self.disks.get() else { return };
+        let (mut leftovers, mut from, mut dropped) = (disks.leftovers.lock(), Token(0).partition(), 0);
+        while dropped < count
+            && let Some(list) = leftovers.take(from, &is_awaited)
+        {
+            list.iter().for_each(|left| disks.with(left.at).lock().space.release(left.at));
+            (from, dropped) = (list[0].token.partition(), dropped + list.len());
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! How a value leaves memory for a disk, and the queue of the stubs that stay.
+//!
+//! A stub has all that is known of an item but its value. So versions, digests and times to live never wait for a disk. Must
+//! not know who writes the disk.
+
+use bytes::Bytes;
+use memring_protocol::entry::{BodyRef, EntryRef, Item, ItemRef, UnixMillis, ValueRef};
+use memring_protocol::key::{KEY_BYTES_MAX, KeyRef};
+use memring_protocol::version::Ballot;
+
+use super::disk::{OnDisk, Place, Reason, Stream, Stub};
+use super::log::Tail;
+use super::queue::Queue;
+use super::record::{FIXED_BYTES, History, Record, Term, second_of};
+use super::shape::{Home, Shape, Written};
+use super::shard::{Moment, Shard};
+
+/// The part of a shard's memory that stubs may take.
+pub(super) const STUBS_SHARE: usize = 2;
+
+/// Stubs move up while dead ones are more than this part of the live ones: each read from disk leaves one.
+const DEAD_SHARE: usize = 16;
+
+/// Stubs that move for one that comes or goes: enough to pass two dead ones.
+const MOVES_MAX: usize = 2 * DEAD_SHARE;
+
+/// No head of a stub is longer: fixed fields, rare ones, a key.
+const HEAD_BYTES_MAX: usize = FIXED_BYTES + size_of::<Ballot>() + 4 + 8 + 6 + 1 + 12 + KEY_BYTES_MAX;
+
+impl Shard {
+    /// Leaves a stub in the place of an item, and its value on disk. False if that is not worth it, or if there is no room.
+    #[inline(never)]
+    pub(super) fn leave_on_disk(&mut self, moment: Moment, place: u32) -> bool {
+        if !self.has_room_at(Queue::STUBS, HEAD_BYTES_MAX) {
+            return false;
+        }
+        let Some(at) = self.write_to_disk(moment, place) else { return false };
+        let version = self.version(place);
+        let term = self.terms.enter(version.ballot).map_or(Term::Whole(version.ballot), Term::Number);
+        let record = self.segments.record(place);
+        let key = KeyRef::of_token(record.key(), record.token()).expect("the store holds keys only");
+        let entry = EntryRef { version, body: BodyRef::Item(item_of(record)) };
+        let shape = Shape::of(&key, &entry, term, false).on_disk(&key, true);
+        // A stub's frequency says whether the value was read since it was written there.
+        let history = History { frequency: (record.disk() == Some(at)).into(), ..record.history() };
+        let mut head = [0; HEAD_BYTES_MAX];
+        shape.write_head(&mut head, &key, &entry, &Written { term, home: Home::Log, disk: Some(&at), history });
+        let stub = self.replace_by_head(moment, place, Queue::STUBS, &head[..shape.head_len]);
+        self.note_expiry(stub, second_of(moment.now));
+        self.clean_stubs(moment);
+        true
+    }
+
+    /// Where the value of an item is on disk, held once more. It is written unless it is there.
+    pub(super) fn write_to_disk(&self, moment: Moment, place: u32) -> Option<OnDisk> {
+        let record = self.record(place);
+        if let Some(at) = record.disk() {
+            let space = &mut self.disks().with(at).lock().space;
+            if space.keeps(at) {
+                space.hold(at);
+                return Some(at);
+            }
+        }
+        let (tier, now_s) = (self.disks().of(record.partition()), second_of(moment.now));
+        let ends_soon = |at| second_of(UnixMillis(at)).saturating_sub(now_s) < tier.config.ttl_min_s;
+        let (value_len, stream) = (self.value_len(record), self.stream_of(place));
+        if value_len < tier.config.value_bytes_min
+            || record.expiry().unix_millis().is_some_and(ends_soon)
+            || !tier.admits(stream, record.key_len(), value_len)
+        {
+            return None;
+        }
+        let nowhere = OnDisk { place: Place(0), value_len: value_len as u32 };
+        tier.append(stream, self.stub(place, nowhere, self.value(place)), Reason::Evicted, now_s)
+    }
+
+    pub(super) fn stream_of(&self, place: u32) -> Stream {
+        let record = self.record(place);
+        Stream { pool: self.pool_of(record.key()), proven: record.was_fetched() || self.queue(place).is_main() }
+    }
+
+    pub(super) fn stub(&self, place: u32, at: OnDisk, value: Bytes) -> Stub {
+        let record = self.record(place);
+        let ItemRef { flags, cas, expiry, marks, .. } = item_of(record);
+        let item = Item { value, flags, cas, expiry, marks };
+        Stub { key: Bytes::copy_from_slice(record.key()), version: self.version(place), item, at }
+    }
+
+    /// Wins back the bytes of dead stubs, if they are many.
+    pub(super) fn clean_stubs(&mut self, moment: Moment) {
+        for _ in 0..MOVES_MAX {
+            let log = self.log(Queue::STUBS);
+            if log.dead() <= log.live() / DEAD_SHARE {
+                return;
+            }
+            if let Tail::Live(place) = self.logs[Queue::STUBS].tail(&mut self.segments) {
+                if !self.has_room_at(Queue::STUBS, HEAD_BYTES_MAX) {
+                    return;
+                }
+                self.relocate(moment, place, Queue::STUBS);
+            }
+        }
+    }
+
+    pub(super) fn has_too_many_stubs(&self) -> bool {
+        self.log(Queue::STUBS).segments() * self.segments.size() > self.share / STUBS_SHARE
+    }
+
+    /// Drops the oldest stub, or passes over dead bytes before it. Those of a namespace below its minimum go round instead.
+    /// False when there is none.
+    #[cold]
+    pub(super) fn give_up_stub(&mut self, moment: Moment) -> bool {
+        let mut moves = 0;
+        loop {
+            let place = match self.logs[Queue::STUBS].tail(&mut self.segments) {
+                Tail::Empty => return false,
+                Tail::Dead(_) => return true,
+                Tail::Live(place) => place,
+            };
+            let is_spared = moves < MOVES_MAX && self.has_few_items(self.record(place).key());
+            if !is_spared || !self.has_room_at(Queue::STUBS, HEAD_BYTES_MAX) {
+                self.drop_stub(moment, place);
+                return true;
+            }
+            self.relocate(moment, place, Queue::STUBS);
+            moves += 1;
+        }
+    }
+
+    /// Whether a key's namespace has a smaller part of the items here than its minimum is of the memory.
+    fn has_few_items(&self, key: &[u8]) -> bool {
+        let Some(namespaces) = &self.namespaces else { return false };
+        let (place, all) = (namespaces.shares.place_of(key), self.keys());
+        namespaces.stats[place].items < namespaces.shares.of(place).scaled(self.commons.limit_bytes(), all).min as u64
+    }
+
+    /// Evicts an item whose value is on disk. Where another replica may have missed it, a tombstone takes its place: a disk
+    /// can lose a value a moment after it was written, and that must not uncover the one before.
+    pub(super) fn drop_stub(&mut self, moment: Moment, place: u32) {
+        if moment.is_dead(self.record(place)) {
+            self.reclaim(moment, place);
+            return;
+        }
+        self.note_loss(moment, place, Queue::STUBS);
+        if self.is_settled(self.record(place)) {
+            self.remove(place);
+        } else {
+            self.entomb(moment, place);
+        }
+    }
+}
+
+/// All of an item but its value.
+pub(super) fn item_of(record: Record<'_>) -> ItemRef<'_> {
+    let cas = record.cas().expect("only items go to disk");
+    let (flags, expiry, marks) = (record.flags(), record.expiry(), record.marks());
+    ItemRef { value: ValueRef::Part(&[]), flags, cas, expiry, marks }
+}

@@ -1,0 +1,129 @@
+//! What a disk takes, keeps and gives up.
+
+use std::io::ErrorKind;
+
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::{CONFIG, File, Run, VALUE_BYTES};
+use crate::state::{Namespace, Settings};
+use crate::store::Share;
+use crate::tests::settings;
+
+#[test]
+fn what_memory_has_no_room_for_is_written_once_however_often_it_comes_back() {
+    let mut run = Run::new();
+    run.fill("k", 0..1500);
+    for _ in 0..3 {
+        assert_eq!(run.hits("k", 0..1500), 1500);
+    }
+    assert!((1300..=1500).contains(&run.stats().admitted), "{:?}", run.stats());
+    (0..1500).for_each(|number| drop(run.ask(&format!("delete k{number}"))));
+    assert_eq!((run.stats().items, run.stats().live_bytes), (0, 0));
+}
+
+#[test]
+fn small_values_and_those_that_end_soon_stay_out() {
+    let mut run = Run::new();
+    for number in 0..2000 {
+        run.ask(&format!("set small{number} 0 0 511\r\n{}", "x".repeat(511)));
+        run.ask(&format!("set brief{number} 0 9 512\r\n{}", "x".repeat(512)));
+    }
+    assert!(run.alone.shared.store.stats().evictions > 0 && run.stats().admitted == 0);
+}
+
+#[test]
+fn a_disk_that_is_only_written_holds_the_newest() {
+    let mut run = Run::new();
+    run.fill("k", 0..6000);
+    assert_eq!((run.hits("k", 0..3900), run.hits("k", 4500..6000)), (0, 1500));
+}
+
+#[test]
+fn values_that_nobody_reads_push_out_none_that_are_read_until_these_are_idle() {
+    let mut run = Run::new();
+    for number in 0..2500 {
+        run.set(&format!("read{number}"));
+        assert!(run.has(&format!("read{number}")));
+    }
+    run.fill("scan", 0..4000);
+    assert!(run.stats().declined > 3800, "{:?}", run.stats());
+    assert_eq!(run.hits("read", 1000..2500), 1500);
+    run.wait(601);
+    run.fill("later", 0..1000);
+    assert_eq!(run.hits("later", 0..1000), 1000);
+}
+
+#[test]
+fn a_segment_that_is_mostly_dead_makes_room_without_a_loss() {
+    let mut run = Run::new();
+    for round in 0..20 {
+        for number in 0..40 {
+            run.set(&format!("stays{}", round * 40 + number));
+            run.fill("changes", number * 10..number * 10 + 10);
+        }
+    }
+    assert_eq!(run.hits("stays", 0..800), 800, "{:?}", run.stats());
+    assert!(run.stats().cleaned_segments > 100 && run.stats().moved > 400, "{:?}", run.stats());
+}
+
+#[test]
+fn cleaning_writes_a_quarter_more_at_most_though_all_is_wanted() {
+    let (mut run, mut random) = (Run::new(), StdRng::seed_from_u64(1));
+    for _ in 0..20_000 {
+        let key = format!("k{}", random.random_range(0..2500));
+        if !run.has(&key) {
+            run.set(&key);
+        }
+    }
+    let stats = run.stats();
+    assert!(stats.moved > 500 && stats.written_bytes * 10 <= stats.admitted_bytes * 13, "{stats:?}");
+}
+
+#[test]
+fn shares_of_the_memory_are_shares_of_the_disk() {
+    let kept = |shares: [Share; 2]| {
+        let namespaces = ["a", "b"].map(|prefix| Namespace { prefix: prefix.into(), ..Namespace::default() }).into();
+        let mut run = Run::with(Settings { namespaces, ..settings() }, CONFIG, File::of(Vec::new(), CONFIG));
+        run.alone.shared.store.set_shares(&shares);
+        run.fill("a", 0..1200);
+        run.fill("b", 0..5000);
+        (run.hits("a", 0..1200), run.hits("b", 0..5000))
+    };
+    assert_eq!(kept([Share::NONE; 2]).0, 0);
+    assert!(matches!(kept([Share { min: 700 << 10, ..Share::NONE }, Share::NONE]), (1200, 500..)));
+    assert!(matches!(kept([Share::NONE, Share { min: 0, max: 128 << 10 }]), (1200, 150..300)));
+}
+
+#[test]
+fn a_disk_that_stands_still_is_owed_no_more_than_its_limit() {
+    let mut run = Run::new();
+    (0..1000).for_each(|number| run.set_unwritten(&format!("k{number}")));
+    let stats = run.stats();
+    assert!(stats.refused > 500 && stats.waiting_bytes as usize <= CONFIG.waiting_bytes_max + VALUE_BYTES, "{stats:?}");
+    assert!(run.has("k0") && run.stats().reads == 0, "what waits is read from memory");
+}
+
+#[test]
+fn a_disk_that_takes_no_writes_is_still_read_and_written_again_later() {
+    let mut run = Run::new();
+    run.fill("before", 0..1000);
+    *run.file.fails.lock() = Some((0, ErrorKind::ReadOnlyFilesystem));
+    run.fill("during", 0..3000);
+    run.wait(2);
+    assert_eq!((run.hits("before", 0..800), run.stats().failing, run.stats().waiting), (800, 1, 0));
+    *run.file.fails.lock() = None;
+    run.wait(2);
+    run.fill("after", 0..500);
+    assert_eq!((run.hits("after", 0..500), run.stats().failing), (500, 0));
+}
+
+#[test]
+fn a_full_file_system_makes_the_disk_as_small_as_its_room() {
+    let mut run = Run::new();
+    *run.file.fails.lock() = Some((CONFIG.file_bytes() / 2, ErrorKind::StorageFull));
+    run.fill("first", 0..1500);
+    run.wait(2);
+    run.fill("k", 0..3000);
+    assert_eq!((run.hits("k", 2300..3000), run.stats().failed_writes), (700, 1));
+}

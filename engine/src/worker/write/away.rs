@@ -1,0 +1,84 @@
+//! Orders that meet an item whose value is on disk alone. A touch goes on without it, and all others wait for it.
+//!
+//! Must not know how the value is read.
+
+use std::time::Duration;
+
+use memring_protocol::message::{Acknowledgement, Mutation, Outcome, Refusal, Replicate, Reply, Request};
+use memring_protocol::version::{Slot, Version};
+
+use super::order::{Order, Orders, Stage};
+use crate::state::standings::Lead;
+use crate::store::Applied;
+use crate::worker::runtime::loads::Waiter;
+use crate::worker::runtime::ops::OpId;
+use crate::worker::runtime::purpose::Purpose;
+use crate::worker::runtime::turn::Turn;
+
+/// When an order is tried again whose value was in memory still, or found too many waiting.
+const AGAIN_AFTER: Duration = Duration::from_millis(1);
+
+impl Orders {
+    #[cold]
+    pub(super) fn on_away(&mut self, turn: &mut Turn<'_>, id: OpId, lead: Lead) {
+        let Some(order) = self.orders.get_mut(id) else { return };
+        if let Some((from, version)) = touch(turn, order, lead) {
+            return self.spread_touch(turn, id, from, version);
+        }
+        let is_loading = turn.load(&order.request.key, Waiter::Order(id));
+        order.stage = if is_loading { Stage::Load } else { Stage::Lead };
+        let at = if is_loading { order.deadline } else { turn.mono().after(AGAIN_AFTER) };
+        self.orders.set_timer(at, id, turn);
+    }
+
+    /// The value is here, or evicted.
+    pub(crate) fn on_loaded(&mut self, turn: &mut Turn<'_>, id: OpId) {
+        if let Some(Order { stage: stage @ Stage::Load, .. }) = self.orders.get_mut(id) {
+            *stage = Stage::Lead;
+            self.advance(turn, id);
+        }
+    }
+
+    /// What a home says to a touch without the value; `None` when the answer is lost.
+    #[cold]
+    pub(crate) fn on_touch_reply(&mut self, turn: &mut Turn<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
+        let Some(order) = self.orders.get(id) else { return };
+        match reply {
+            None => self.on_replicate_lost(turn, id, from),
+            Some(Reply::Replicate(said)) if said != Acknowledgement::Refused(Refusal::Busy) => {
+                self.on_acknowledgement(turn, id, from, said);
+            }
+            // It lacks the value, or is of an earlier release.
+            Some(_) if turn.load(&order.request.key, Waiter::Touch(id, from)) => {}
+            Some(_) => self.send_touched(turn, id, from),
+        }
+    }
+
+    /// Sends a home the whole entry that a touch has made, or a later one of the same term.
+    pub(crate) fn send_touched(&mut self, turn: &mut Turn<'_>, id: OpId, to: Slot) {
+        let Some(Order { request, stage: Stage::Spread(spread), .. }) = self.orders.get(id) else { return };
+        let Some(made) = spread.version() else { return };
+        let held = turn.shared.store.peek(turn.cluster(), &request.key);
+        let entry = held.filter(|entry| entry.version >= made && entry.version.ballot == made.ballot);
+        let whole =
+            Replicate { epoch: turn.topology.epoch(), fence: Some(made.ballot), key: request.key.clone(), entry };
+        if whole.entry.is_none() || !turn.call(to, Purpose::Replicate(id), Request::Replicate(whole)) {
+            self.on_replicate_lost(turn, id, to);
+        }
+    }
+}
+
+/// Applies an order to the stub, if it is a touch and no other home has a newer entry. Returns the old and the new version.
+fn touch(turn: &Turn<'_>, order: &Order, lead: Lead) -> Option<(Version, Version)> {
+    let (shared, request, now) = (turn.shared, &order.request, turn.cluster());
+    let Mutation::Touch(expiry) = request.mutation else { return None };
+    let (from, value_len) = shared.store.version_away(now, &request.key)?;
+    if order.looked.as_deref().and_then(|(_, found)| found.as_ref()).is_some_and(|found| found.version > from) {
+        return None;
+    }
+    let to = Version { ballot: lead.ballot, stamp: shared.clock.stamp(now, turn.topology.me()?, from.stamp) };
+    (shared.store.touch(now, &request.key, from, to, expiry)? == Applied::Stored).then(|| {
+        turn.tally.count_order(request.key.len(), &request.mutation, Some(value_len), &Outcome::Touched);
+        (from, to)
+    })
+}

@@ -1,0 +1,92 @@
+//! A real file for values.
+//!
+//! Must not know what is in it.
+
+use std::fs::{File, OpenOptions, TryLockError};
+use std::io::{self, ErrorKind, IoSlice};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::Path;
+
+use memring_engine::disk::DiskFile;
+use rustix::buffer::spare_capacity;
+use rustix::io::{Errno, pread, pwritev, retry_on_intr};
+
+/// See the top of the file.
+pub(super) struct ValueFile {
+    name: String,
+    /// Why it could not be opened: all of its work then fails, and is counted as that.
+    file: Result<File, String>,
+}
+
+impl ValueFile {
+    /// Takes a file of so many bytes for this process alone. A mistake in the options is an error, unless it `may_fail`. Trouble
+    /// of the disk never is: the node serves from memory.
+    pub(super) fn open(path: &Path, bytes: u64, may_fail: bool) -> Result<Self, String> {
+        let name = path.display().to_string();
+        let is_trouble =
+            |error| matches!(Errno::from_io_error(error), Some(Errno::ROFS | Errno::NOSPC | Errno::DQUOT | Errno::IO));
+        let file = open(path, bytes);
+        if let Err(error) = &file
+            && !(may_fail || is_trouble(error))
+        {
+            return Err(format!("cannot use the disk file {name}: {error}"));
+        }
+        Ok(Self { name, file: file.map_err(|error| error.to_string()) })
+    }
+
+    fn file(&self) -> io::Result<&File> {
+        self.file.as_ref().map_err(|why| io::Error::other(why.clone()))
+    }
+}
+
+fn open(path: &Path, bytes: u64) -> io::Result<File> {
+    let file = OpenOptions::new().create(true).truncate(false).read(true).write(true).mode(0o600).open(path)?;
+    file.try_lock().map_err(|error| match error {
+        TryLockError::WouldBlock => io::Error::other("another process uses it"),
+        TryLockError::Error(error) => error,
+    })?;
+    let metadata = file.metadata()?;
+    if !metadata.is_file() {
+        return Err(io::Error::other("not a file"));
+    }
+    if ![0, bytes].contains(&metadata.len()) {
+        tracing::warn!("{} has {} bytes; making it {bytes}", path.display(), metadata.len());
+    }
+    file.set_len(bytes)?;
+    Ok(file)
+}
+
+impl DiskFile for ValueFile {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn read(&self, offset: u64, len: usize, into: &mut Vec<u8>) -> io::Result<()> {
+        let file = self.file()?;
+        // A buffer that fits need not be cleared first.
+        if into.capacity() == len {
+            retry_on_intr(|| pread(file, spare_capacity(into), offset))?;
+        }
+        let read = into.len();
+        into.resize(len, 0);
+        file.read_exact_at(&mut into[read..], offset + read as u64)
+    }
+
+    fn write(&self, mut offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+        let mut slices: Vec<_> = parts.iter().map(|part| IoSlice::new(part)).collect();
+        let (file, mut left) = (self.file()?, &mut slices[..]);
+        while !left.is_empty() {
+            let written = retry_on_intr(|| pwritev(file, left, offset))?;
+            if written == 0 {
+                return Err(ErrorKind::WriteZero.into());
+            }
+            IoSlice::advance_slices(&mut left, written);
+            offset += written as u64;
+        }
+        Ok(())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.file()?.sync_data()
+    }
+}

@@ -1,0 +1,189 @@
+//! Files for values that memory has no room for, and the threads that read and write them.
+//!
+//! Workers never wait for a disk: they leave what they want read, and are told. Must not know what is written.
+
+mod file;
+mod queue;
+mod writing;
+
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use memring_engine::disk::{self, DiskFile, DiskWriter};
+use memring_engine::now::Mono;
+use memring_engine::state::Shared;
+use memring_engine::store::{DiskConfig, DiskRead, DiskTier, Loaded};
+use parking_lot::{Condvar, Mutex};
+
+use self::file::ValueFile;
+use self::queue::Queue;
+use crate::clock::Clock;
+use crate::config::Config;
+use crate::threads;
+
+/// How often late reads are looked for.
+const WATCH_EVERY: Duration = Duration::from_millis(100);
+
+/// How often the log tells of a slow disk at most.
+const TELL_EVERY: Duration = Duration::from_secs(60);
+
+/// Where a thread finds what it wanted.
+#[derive(Default)]
+struct Inbox {
+    found: Mutex<Vec<(DiskRead, Loaded)>>,
+    call: OnceLock<Call>,
+}
+
+/// Has a thread look into its inbox.
+type Call = Box<dyn Fn() + Send + Sync>;
+
+struct Disk {
+    tier: Arc<DiskTier>,
+    file: Arc<dyn DiskFile>,
+    /// None once the file is closed.
+    writer: Mutex<Option<DiskWriter>>,
+    queue: Mutex<Queue<DiskRead>>,
+    has_reads: Condvar,
+    inboxes: Arc<[Inbox]>,
+    is_ending: AtomicBool,
+}
+
+/// See the top of the file.
+pub(crate) struct ValueDisks {
+    disks: Vec<Arc<Disk>>,
+    inboxes: Arc<[Inbox]>,
+    clock: Clock,
+}
+
+impl ValueDisks {
+    /// Opens the files of the configuration; `None` if there are none. They take values after [`ValueDisks::take_back`].
+    pub(crate) fn start(config: &Config, shared: &Arc<Shared>, clock: Clock) -> Result<Option<Self>, String> {
+        if config.disks.is_empty() {
+            return Ok(None);
+        }
+        let configs: Vec<_> =
+            config.disks.iter().map(|disk| DiskConfig::new(disk.bytes, config.disk_value_bytes_min)).collect();
+        // The last one is the control thread's.
+        let inboxes = (0..=shared.settings().workers).map(|_| Inbox::default()).collect();
+        let mut all = Self { disks: Vec::new(), inboxes, clock };
+        for (number, tier) in shared.use_disks(&configs).into_iter().enumerate() {
+            let file =
+                ValueFile::open(&config.disks[number].path, configs[number].file_bytes(), config.disks_may_fail)?;
+            let added = all.add(shared, tier, Arc::new(file), config.disk_threads);
+            added.map_err(|error| format!("cannot start a thread: {error}"))?;
+        }
+        Ok(Some(all))
+    }
+
+    fn add(
+        &mut self,
+        shared: &Arc<Shared>,
+        tier: Arc<DiskTier>,
+        file: Arc<dyn DiskFile>,
+        readers: u16,
+    ) -> io::Result<()> {
+        let disk = Arc::new(Disk {
+            writer: Mutex::new(Some(DiskWriter::new(Arc::clone(shared), Arc::clone(&tier), Arc::clone(&file)))),
+            tier,
+            file,
+            queue: Mutex::new(Queue::new()),
+            has_reads: Condvar::new(),
+            inboxes: Arc::clone(&self.inboxes),
+            is_ending: AtomicBool::new(false),
+        });
+        self.disks.push(Arc::clone(&disk));
+        for reader in 0..readers {
+            let disk = Arc::clone(&disk);
+            threads::spawn(format!("disk-{}-read-{reader}", self.disks.len() - 1), move || disk.keep_reading())?;
+        }
+        Ok(())
+    }
+
+    /// Tells how to call a thread that something was read for: a worker by its number, or the control thread behind them.
+    pub(crate) fn connect(&self, thread: usize, call: Call) {
+        assert!(self.inboxes[thread].call.set(call).is_ok(), "a thread starts once");
+    }
+
+    /// Has something read for a thread.
+    pub(crate) fn read(&self, thread: usize, read: DiskRead) {
+        let disk = &self.disks[read.disk()];
+        if disk.queue.lock().want(self.clock.mono(), read, thread) {
+            disk.has_reads.notify_one();
+        } else {
+            disk.tell_late(read, &[thread]);
+        }
+    }
+
+    /// For ever answers the reads that have taken too long, and tells of slow disks: their own threads may hang.
+    pub(crate) async fn watch(&self) {
+        let mut told = vec![(0, Mono(0)); self.disks.len()];
+        loop {
+            tokio::time::sleep(WATCH_EVERY).await;
+            let now = self.clock.mono();
+            for (disk, (before, next_at)) in self.disks.iter().zip(&mut told) {
+                let late = disk.queue.lock().give_up(now);
+                late.iter().for_each(|(read, threads)| disk.tell_late(*read, threads));
+                let missed = disk.tier.missed_for_slowness();
+                if missed > *before && now >= *next_at {
+                    tracing::warn!(
+                        "{} is too slow: {} reads and writes were left out",
+                        disk.file.name(),
+                        missed - *before
+                    );
+                    (*before, *next_at) = (missed, now.after(TELL_EVERY));
+                }
+            }
+        }
+    }
+
+    /// What was read for a thread since the last call.
+    pub(crate) fn take(&self, thread: usize) -> Vec<(DiskRead, Loaded)> {
+        std::mem::take(&mut *self.inboxes[thread].found.lock())
+    }
+}
+
+impl Drop for ValueDisks {
+    /// Nobody waits for the threads: a disk may hang.
+    fn drop(&mut self) {
+        for disk in &self.disks {
+            let _queue = disk.queue.lock();
+            disk.is_ending.store(true, Ordering::Relaxed);
+            disk.has_reads.notify_all();
+        }
+    }
+}
+
+impl Disk {
+    fn keep_reading(&self) {
+        while let Some(read) = self.next_read() {
+            let loaded = disk::read(&self.tier, &*self.file, read);
+            let threads = self.queue.lock().end(read);
+            self.tell(read, &loaded, &threads);
+        }
+    }
+
+    fn next_read(&self) -> Option<DiskRead> {
+        let mut queue = self.queue.lock();
+        while !self.is_ending.load(Ordering::Relaxed) {
+            if let Some(read) = queue.next_read() {
+                return Some(read);
+            }
+            self.has_reads.wait(&mut queue);
+        }
+        None
+    }
+
+    fn tell_late(&self, read: DiskRead, threads: &[usize]) {
+        self.tier.count_late();
+        self.tell(read, &Loaded::Late, threads);
+    }
+
+    fn tell(&self, read: DiskRead, loaded: &Loaded, threads: &[usize]) {
+        for inbox in threads.iter().map(|thread| &self.inboxes[*thread]) {
+            inbox.found.lock().push((read, loaded.clone()));
+            inbox.call.get().inspect(|call| call());
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! The reads that wait for one disk: each value once for all threads, and none for long.
+//!
+//! Must not know files, clocks or threads but by their numbers.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use memring_engine::now::Mono;
+
+/// A read is given up after this time, well before its request is.
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// While a read has not begun for this long, new ones are refused: on a slow disk all would wait as long as they may.
+const BEHIND: Duration = Duration::from_millis(100);
+
+/// See the top of the file.
+pub(super) struct Queue<R> {
+    /// Since when each read is wanted, and by which threads.
+    wanted: BTreeMap<R, (Mono, Vec<usize>)>,
+    /// Those that have not begun, given up or not.
+    line: VecDeque<(Mono, R)>,
+}
+
+impl<R: Ord + Copy> Queue<R> {
+    pub(super) fn new() -> Self {
+        Self { wanted: BTreeMap::new(), line: VecDeque::new() }
+    }
+
+    /// False if the disk is behind.
+    pub(super) fn want(&mut self, now: Mono, read: R, thread: usize) -> bool {
+        if self.line.front().is_some_and(|(since, _)| now.since(*since) > BEHIND) {
+            return false;
+        }
+        let (_, threads) = self.wanted.entry(read).or_insert_with(|| {
+            self.line.push_back((now, read));
+            (now, Vec::new())
+        });
+        threads.push(thread);
+        true
+    }
+
+    pub(super) fn next_read(&mut self) -> Option<R> {
+        std::iter::from_fn(|| self.line.pop_front()).map(|(_, read)| read).find(|read| self.wanted.contains_key(read))
+    }
+
+    /// A read is done: who still wants it.
+    pub(super) fn end(&mut self, read: R) -> Vec<usize> {
+        self.wanted.remove(&read).map(|(_, threads)| threads).unwrap_or_default()
+    }
+
+    /// Gives up the reads that are late, and says who wanted each.
+    pub(super) fn give_up(&mut self, now: Mono) -> Vec<(R, Vec<usize>)> {
+        let late = self.wanted.extract_if(.., |_, (since, _)| now.since(*since) > PATIENCE);
+        late.map(|(read, (_, threads))| (read, threads)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_is_read_once_for_all_threads() {
+        let mut queue = Queue::new();
+        assert!(queue.want(Mono(0), 'a', 0) && queue.want(Mono(0), 'a', 1));
+        assert_eq!(queue.next_read(), Some('a'));
+        assert!(queue.want(Mono(1), 'a', 2));
+        assert_eq!((queue.next_read(), queue.end('a')), (None, vec![0, 1, 2]));
+    }
+
+    #[test]
+    fn nobody_waits_for_a_disk_that_hangs_until_it_reads_again() {
+        let (mut queue, at) = (Queue::new(), |ms: u64| Mono(ms * 1000));
+        assert!(queue.want(at(0), 'a', 0) && queue.want(at(0), 'b', 1));
+        assert_eq!(queue.next_read(), Some('a'));
+        assert!(!queue.want(at(101), 'c', 0));
+        assert_eq!(queue.give_up(at(500)), []);
+        assert_eq!(queue.give_up(at(501)), [('a', vec![0]), ('b', vec![1])]);
+        assert!(!queue.want(at(60_000), 'c', 0));
+        assert_eq!((queue.end('a'), queue.next_read()), (vec![], None));
+        assert!(queue.want(at(60_001), 'c', 0));
+    }
+}

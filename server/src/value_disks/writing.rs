@@ -1,0 +1,103 @@
+//! The life of each file's writer: what the last run has left is read back, values are written, and a planned stop keeps them.
+//!
+//! Must not know which of them count.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use memring_engine::disk::Found;
+use memring_engine::now::Mono;
+use parking_lot::Mutex;
+
+use super::{Disk, ValueDisks};
+use crate::attending::{Attempt, Progress, Waiting};
+use crate::clock::Clock;
+use crate::threads;
+
+/// Values wait so long at most for more to be written with: what a crash costs.
+const WRITE_EVERY: Duration = Duration::from_millis(200);
+
+/// The time for footers if `--stop-wait` is over already. Without them a node that is alone loses all.
+const CLOSING_MIN: Duration = Duration::from_secs(2);
+
+impl ValueDisks {
+    /// Reads back what the files hold, and has them written from then on. False if the node is to stop instead.
+    pub(crate) async fn take_back(&self, progress: &Progress, mut waiting: Waiting<'_>) -> io::Result<bool> {
+        if !waiting.restore(progress, self.on_each(Disk::open)).await? {
+            return Ok(false);
+        }
+        for (number, disk) in self.disks.iter().enumerate() {
+            let (own, clock) = (Arc::clone(disk), self.clock);
+            let writer = threads::spawn(format!("disk-{number}-write"), move || own.keep_writing(clock))?;
+            disk.tier.on_work(move || writer.thread().unpark());
+        }
+        Ok(true)
+    }
+
+    /// Leaves the files for the next run, until a moment or the next reason to stop; `with_memory`: with the values in memory.
+    pub(crate) async fn keep(&self, until: Mono, with_memory: bool, mut waiting: Waiting<'_>) {
+        let until = until.max(self.clock.mono().after(CLOSING_MIN));
+        let saved = waiting.save(self.on_each(move |disk, attempt| disk.close(attempt, until, with_memory)));
+        if tokio::time::timeout(self.clock.until(until) + CLOSING_MIN, saved).await.is_err() {
+            tracing::error!("a disk for values does not answer; exiting without it");
+        }
+    }
+
+    /// Work for all disks at a time.
+    fn on_each<F: Fn(&Disk, &Attempt) + Send + Sync>(&self, work: F) -> impl FnOnce(&Attempt) + use<F> {
+        let (count, left) = (self.disks.len() as u16, Mutex::new(self.disks.clone()));
+        move |attempt| {
+            let next = || left.lock().pop();
+            threads::together("disk", count, || std::iter::from_fn(next).for_each(|disk| work(&disk, attempt)));
+        }
+    }
+}
+
+impl Disk {
+    fn open(&self, attempt: &Attempt) {
+        let goes_on = |done: u64, total: u64| {
+            attempt.tell(done * 100 / total, 100);
+            !attempt.is_called_off()
+        };
+        let found = self.writer.lock().as_mut().and_then(|writer| writer.open(attempt.clock.now(), goes_on));
+        let Some(Found { count, is_trusted, damaged }) = found else { return };
+        let (name, took) = (self.file.name(), attempt.took().as_millis());
+        if damaged > 0 {
+            tracing::warn!("{damaged} segments of {name} are damaged or not this node's; their values are lost");
+        }
+        if is_trusted {
+            tracing::info!("restored {count} values of {name} in {took} ms");
+        } else if count > 0 {
+            tracing::info!("found {count} values in {name} in {took} ms; those count that other nodes hold too");
+        }
+    }
+
+    fn keep_writing(&self, clock: Clock) {
+        let work = || self.writer.lock().as_mut().map(|writer| writer.work(clock.now()));
+        while !self.is_ending.load(Ordering::Relaxed) && work().is_some() {
+            std::thread::park_timeout(WRITE_EVERY);
+        }
+    }
+
+    fn close(&self, attempt: &Attempt, until: Mono, with_memory: bool) {
+        let Some(mut writer) = self.writer.lock().take() else { return };
+        let (clock, name) = (attempt.clock, self.file.name());
+        // Each of the two parts has half of the time and of the progress.
+        let goes_on = |from: u64, until: Mono| {
+            move |done: u64, total: u64| {
+                attempt.tell(from + done * 50 / total.max(1), 100);
+                !attempt.is_called_off() && clock.mono() < until
+            }
+        };
+        if with_memory {
+            writer.write_out(clock.now(), goes_on(0, clock.mono().after(clock.until(until) / 2)));
+        }
+        match writer.close(clock.now(), goes_on(50, until)) {
+            Ok(0) => tracing::info!("closed {name} in {} ms", attempt.took().as_millis()),
+            Ok(left) => tracing::warn!("no time to close the {left} oldest segments of {name}; raise --stop-wait"),
+            Err(error) => tracing::error!("cannot close {name}: {error}"),
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Three real nodes with two copies, and most values on disk. One is stopped, and then killed, for ten seconds each.
+//!
+//! Clients must hardly miss anything, nothing old may come back from its file, and it must hardly fetch what is in there.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::clock::{Deadline, now_us, pause};
+use super::cluster::{Cluster, NODES, Place};
+use super::history::Findings;
+use super::registers::{Seen, key_name};
+use super::scene::Unmet;
+use super::stories::Options;
+use super::wire::{Ends, Wire};
+use crate::check::checks::{Action, Operation, Outcome};
+
+/// With [`VALUE_BYTES`]: sixteen times what a node's memory holds of its share.
+const KEYS: usize = 10_000;
+
+const VALUE_BYTES: usize = 40_000;
+
+/// Keys that are overwritten in each absence, and keys that are deleted.
+const CHANGED: usize = 25;
+
+const AWAY: Duration = Duration::from_secs(10);
+
+/// Two copies mean level one: a write is on both after this time.
+const SPREAD: Duration = Duration::from_secs(1);
+
+/// See the top of the file.
+pub fn disks(options: &Options) -> Result<(), String> {
+    let (more, logs) = (["--replicas", "2", "--memory-limit", "16m", "-I", "1m"], options.logs.join("disks"));
+    let mut cluster =
+        Cluster::new([options.binary.as_str(); NODES], Place::Loopback, &more, &logs, &mut options.random("disks"))?;
+    for node in &mut cluster.nodes {
+        node.tell(vec!["--disk".to_owned(), format!("{}.values:512m", logs.join(&node.name).display())]);
+    }
+    let outcome = play(&mut cluster).map_err(|error| format!("{error}; logs: {}", logs.display()));
+    cluster.nodes.iter().for_each(|node| drop(std::fs::remove_file(logs.join(&node.name).with_extension("values"))));
+    outcome
+}
+
+fn play(cluster: &mut Cluster) -> Result<(), Box<dyn std::error::Error>> {
+    cluster.start()?;
+    let mut client = Client { nodes: cluster.clients(), seen: Seen::default() };
+    client.run(0, (0..KEYS).map(|key| (key, Action::Write(1))))?;
+    pause(SPREAD);
+    for (round, how) in ["SIGTERM", "kill -9"].into_iter().enumerate() {
+        let node = &mut cluster.nodes[2];
+        let on_disk = node.stats()?["extstore_bytes_used"];
+        if round == 0 {
+            node.stop()?
+        } else {
+            node.kill()
+        }
+        let (back, first) = (Deadline::after(AWAY), 2 * round * CHANGED);
+        client.read_all(0)?;
+        client.run(0, (first..first + 2 * CHANGED).map(|key| (key, [Action::Write(2), Action::Delete(2)][key % 2])))?;
+        pause(SPREAD);
+        client.read_all(1)?;
+        while !back.is_over() {
+            pause(SPREAD / 10);
+        }
+        node.start()?;
+        client.read_all(0)?;
+        cluster.wait_whole()?;
+        client.read_all(2)?;
+        let stats = cluster.nodes[2].stats()?;
+        let repaired: u64 =
+            cluster.nodes.iter().map(|node| node.stats().map(|stats| stats["repair_bytes"])).sum::<Result<_, _>>()?;
+        let (fetched, restored) = (stats["recovery_bytes"] + repaired, stats["disk_restored_bytes"]);
+        let percent = fetched as f64 * 100.0 / on_disk as f64;
+        println!("disks: {how}: {on_disk} bytes on disk, {restored} restored, {fetched} fetched ({percent:.2} %)");
+        if percent > 1.0 {
+            return Err("more than a hundredth was fetched".into());
+        }
+    }
+    let found = Findings::of(vec![client.seen], &[], 0, Unmet::Miss, u64::MAX);
+    let hits = 100.0 - found.misses as f64 * 100.0 / found.reads as f64;
+    println!("disks: hits {hits:.2} %; {found}");
+    if hits < 99.0 || found.violations() > 0 { Err(found.told().into()) } else { Ok(()) }
+}
+
+struct Client {
+    nodes: Vec<SocketAddr>,
+    seen: Seen,
+}
+
+impl Client {
+    fn read_all(&mut self, node: usize) -> io::Result<()> {
+        self.run(node, (0..KEYS).map(|key| (key, Action::Read)))
+    }
+
+    fn run(&mut self, node: usize, actions: impl Iterator<Item = (usize, Action)>) -> io::Result<()> {
+        let mut wire = Wire::connect(self.nodes[node])?;
+        for (key, action) in actions {
+            let (name, begun_us) = (key_name(key), now_us());
+            let request = match action {
+                Action::Write(number) => format!("ms {name} {VALUE_BYTES}\r\n{}", value_of(key, number)),
+                Action::Delete(_) => format!("md {name}"),
+                Action::Read | Action::Increment => format!("mg {name} v"),
+            };
+            let reply = wire.ask(&request, Ends::AtOnce)?;
+            let outcome = match (reply.line.as_str(), &reply.block) {
+                ("HD" | "NF", _) => Outcome::Acknowledged,
+                ("EN", _) => Outcome::Saw(None),
+                (_, Some(value)) => {
+                    let number = (1..=2).find(|number| *value == value_of(key, *number).as_bytes());
+                    Outcome::Saw(Some(number.ok_or_else(|| io::Error::other(format!("{name} is torn")))?))
+                }
+                (line, None) => return Err(io::Error::other(format!("{name}: {line}"))),
+            };
+            self.seen.history.push(Operation { key, action, node, begun_us, ended_us: now_us(), outcome });
+        }
+        Ok(())
+    }
+}
+
+fn value_of(key: usize, number: u64) -> String {
+    format!("{key:8}.{number}").repeat(VALUE_BYTES / 10)
+}

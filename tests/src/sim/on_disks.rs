@@ -1,0 +1,76 @@
+//! Runs of whole clusters through faults, while nodes leave all values on disk time and again, and find them there after restarts.
+
+use std::time::Duration;
+
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::cluster::Cluster;
+use super::lives::{Clients, Ending, Report, begin, check_bounds, conclude, live, tell};
+use super::network::Met;
+use super::value_disk::DiskFault;
+use super::workload::Workload;
+use crate::check::checks::{Outcome, check_monotonic, check_registers};
+
+/// What a long run of seeds has met on bad disks.
+pub const KINDS: [&str; 6] = ["slow disk", "torn disk", "lost disk", "full disk", "values moved", "bytes restored"];
+
+const FAULTS: [DiskFault; 4] = [DiskFault::Slow, DiskFault::Torn, DiskFault::Lost, DiskFault::Full];
+
+/// With disks that have room and no fault: all promises hold, and nothing is lost.
+pub fn live_on_disks(seed: u64) -> Report {
+    let (mut cluster, ending, mut clients) = live_putting_away(seed, 1024, Clients::new(seed), |_, _| {});
+    conclude(seed, &mut cluster, &ending, &mut clients)
+}
+
+/// With small disks that have faults, all at a time too. Any read may miss, but none sees what was overwritten or deleted.
+pub fn live_on_bad_disks(seed: u64) -> Report {
+    let (mut met, mut clients) = (Met::new(), Clients::new(seed));
+    // No counters: one that is lost counts no further.
+    clients.workload = Workload::new(12, 0, seed);
+    let (mut cluster, ending, mut clients) = live_putting_away(seed, 5, clients, |cluster, random| {
+        if random.random_bool(0.05) {
+            let kind = Some(random.random_range(0..2 * FAULTS.len())).filter(|kind| *kind < FAULTS.len());
+            cluster.value_files[random.random_range(0..cluster.size())].suffer(kind.map(|kind| FAULTS[kind]));
+            kind.inspect(|kind| *met.entry(KINDS[*kind]).or_default() += 1);
+        }
+    });
+    let workload = &mut clients.workload;
+    workload.finish(&mut cluster);
+    workload.read_everything(&mut cluster);
+    let is_failed = |outcome| matches!(outcome, Outcome::InDoubt | Outcome::Unread);
+    let failed = workload.history.iter().filter(|operation| is_failed(operation.outcome)).count();
+    let done = workload.history.len() - failed;
+    workload.history.retain(|operation| operation.outcome != Outcome::Saw(None));
+    let mut violations = check_registers(&workload.history, workload.registers());
+    violations.extend(check_monotonic(&workload.history, workload.read_by_quorum()));
+    violations.extend(check_bounds(&mut cluster, &ending.members));
+    tell(seed, &violations, &ending);
+    for (kind, name) in KINDS[FAULTS.len()..].iter().zip(["extstore_compact_rescues", "disk_restored_bytes"]) {
+        met.insert(kind, ending.members.iter().filter_map(|node| cluster.stat(*node, name)).sum());
+    }
+    Report { violations, done, failed, searched: 0, unjudged: 0, met }
+}
+
+fn live_putting_away(
+    seed: u64,
+    segments: u32,
+    mut clients: Clients,
+    mut also: impl FnMut(&Cluster, &mut StdRng),
+) -> (Cluster, Ending, Clients) {
+    let mut random = StdRng::seed_from_u64(seed ^ 0x6469_736b_7321);
+    let (mut cluster, mut troubles) = begin(&mut random, seed, Some(segments));
+    clients.workload.create_counters(&mut cluster);
+    let mut disks = StdRng::seed_from_u64(seed ^ 0x6177_6179);
+    live(&mut cluster, &mut troubles, &mut random, &mut |cluster, time| {
+        let mut left = time;
+        while !left.is_zero() {
+            also(cluster, &mut disks);
+            cluster.put_away(disks.random_range(0..cluster.size()));
+            let part = Duration::from_millis(disks.random_range(1..80)).min(left);
+            clients.run(cluster, part);
+            left -= part;
+        }
+    });
+    (cluster, Ending::of(&troubles), clients)
+}

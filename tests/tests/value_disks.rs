@@ -1,0 +1,141 @@
+//! Values on disk in a ring: what a node that returns may use of its file, and what travels.
+//!
+//! Must not know how a file looks.
+
+use std::time::Duration;
+
+use memring_protocol::key::Token;
+use memring_protocol::text::Response;
+use memring_tests::sim::stories::for_seeds;
+use memring_tests::sim::value_disk::DiskFault;
+use memring_tests::sim::{Cluster, ClusterOptions};
+
+const ALL: [usize; 3] = [0, 1, 2];
+
+const AWAY: Duration = Duration::from_secs(10);
+
+fn ring(replicas: u8, seed: u64) -> Cluster {
+    Cluster::started(ClusterOptions { replicas, value_segments: Some(512), ..ClusterOptions::default() }, seed)
+}
+
+fn set(cluster: &mut Cluster, node: usize, key: &str, word: &str) {
+    assert_eq!(cluster.ask(node, &format!("set {key} 0 0 1200\r\n{word:1200}")), Some(Response::Stored));
+}
+
+fn get(cluster: &mut Cluster, node: usize, key: &str) -> Option<String> {
+    let Some(Response::Values { values, .. }) = cluster.ask(node, &format!("get {key}")) else { panic!("{key}") };
+    values.first().map(|(_, item)| String::from_utf8_lossy(&item.value).trim().to_owned())
+}
+
+fn put_away(cluster: &mut Cluster) {
+    cluster.run_for(Duration::from_millis(100));
+    ALL.into_iter().for_each(|node| cluster.put_away(node));
+}
+
+fn until_whole(cluster: &mut Cluster) {
+    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_whole(&ALL)));
+}
+
+fn stat(cluster: &mut Cluster, node: usize, name: &str) -> u64 {
+    cluster.stat(node, name).expect("it answers")
+}
+
+#[test]
+fn a_node_that_returns_fetches_only_what_has_changed() {
+    for (replicas, is_planned) in [(1, true), (2, true), (2, false), (3, false)] {
+        let mut cluster = ring(replicas, 1);
+        (0..1500).for_each(|key| set(&mut cluster, 0, &format!("k{key}"), "old"));
+        put_away(&mut cluster);
+        if is_planned {
+            cluster.terminate(2, AWAY)
+        } else {
+            cluster.crash(2)
+        }
+        assert!(cluster.run_until(2 * AWAY, |cluster| !cluster.is_running(2)));
+        cluster.run_for(AWAY);
+        for key in 0..10 {
+            set(&mut cluster, 0, &format!("k{key}"), "new");
+            assert_eq!(cluster.ask(0, &format!("delete k1{key}")), Some(Response::Deleted));
+        }
+        cluster.start(2);
+        until_whole(&mut cluster);
+        let (fetched, restored) =
+            (stat(&mut cluster, 2, "recovery_bytes"), stat(&mut cluster, 2, "disk_restored_bytes"));
+        assert!(fetched * 40 < restored, "{replicas} copies: {fetched} bytes fetched, {restored} restored");
+        for key in 0..1500 {
+            let expected = [Some("new"), None, Some("old")][(key / 10).min(2)];
+            assert_eq!(get(&mut cluster, 2, &format!("k{key}")).as_deref(), expected, "k{key}");
+        }
+    }
+}
+
+#[test]
+fn a_partition_in_which_the_list_of_a_refetch_ends_is_kept_whole() {
+    let mut cluster = ring(3, 1);
+    let keys = (0..).map(|key| format!("{key}")).filter(|key| Token::of(key.as_bytes()).partition().index() < 8);
+    keys.take(1500).for_each(|key| set(&mut cluster, 0, &key, "old"));
+    put_away(&mut cluster);
+    cluster.crash(2);
+    cluster.start(2);
+    until_whole(&mut cluster);
+    assert_eq!((stat(&mut cluster, 2, "disk_restored_bytes"), cluster.differing(&ALL)), (1500 * 1200, 0));
+}
+
+#[test]
+fn an_old_value_on_disk_stays_gone_when_one_home_evicts_the_new_one_and_the_other_crashes() {
+    for_seeds(20, |seed| {
+        let (mut cluster, key) = (ring(2, seed), format!("key-{seed}"));
+        let homes = cluster.homes(0, &key);
+        let (evicts, crashes) = (homes[seed as usize % 2], homes[1 - seed as usize % 2]);
+        set(&mut cluster, 0, &key, "old");
+        put_away(&mut cluster);
+        set(&mut cluster, 0, &key, "new");
+        // Long enough for both to agree, so that the eviction leaves no trace.
+        cluster.run_for(Duration::from_secs(90));
+        cluster.value_files[evicts].suffer(Some(DiskFault::Lost));
+        cluster.put_away(evicts);
+        assert_eq!((stat(&mut cluster, evicts, "evictions"), stat(&mut cluster, evicts, "tombstones")), (1, 0));
+        cluster.crash(crashes);
+        cluster.start(crashes);
+        assert!(stat(&mut cluster, crashes, "extstore_bytes_used") > 1200, "the old value is found");
+        until_whole(&mut cluster);
+        assert_eq!(ALL.map(|node| get(&mut cluster, node, &key)), [None, None, None]);
+    });
+}
+
+#[test]
+fn what_was_flushed_while_a_node_was_away_does_not_come_back_from_its_disk() {
+    let mut cluster = ring(3, 1);
+    set(&mut cluster, 0, "fast:key", "old");
+    put_away(&mut cluster);
+    cluster.terminate(2, AWAY);
+    cluster.run_for(AWAY);
+    assert_eq!(cluster.ask(0, "flush_all"), Some(Response::Ok));
+    cluster.start(2);
+    until_whole(&mut cluster);
+    assert_eq!(get(&mut cluster, 2, "fast:key"), None);
+}
+
+#[test]
+fn a_touch_reaches_all_copies_and_no_disk() {
+    let mut cluster = ring(3, 1);
+    set(&mut cluster, 0, "all:key", "value");
+    put_away(&mut cluster);
+    assert_eq!(cluster.ask(1, "touch all:key 5"), Some(Response::Touched));
+    assert_eq!(ALL.map(|node| stat(&mut cluster, node, "extstore_objects_read")), [0; 3]);
+    assert_eq!(get(&mut cluster, 0, "all:key").as_deref(), Some("value"));
+    cluster.run_for(Duration::from_secs(6));
+    assert_eq!(ALL.map(|node| get(&mut cluster, node, "all:key")), [None, None, None]);
+}
+
+#[test]
+fn a_delete_reaches_all_copies_whichever_home_has_evicted_its_own() {
+    for evicts in ALL {
+        let mut cluster = ring(3, 1);
+        set(&mut cluster, 0, "all:key", "value");
+        cluster.value_files[evicts].suffer(Some(DiskFault::Lost));
+        put_away(&mut cluster);
+        assert!(matches!(cluster.ask(0, "delete all:key"), Some(Response::Deleted | Response::NotFound)));
+        assert_eq!(ALL.map(|node| get(&mut cluster, node, "all:key")), [None, None, None]);
+    }
+}
