@@ -355,8 +355,10 @@ disk:
   # -- Size of a [disk for values](#disks) that `memory` has no room for, in each node. Empty: none
   size: ""
   # -- Storage class of the disk. `-` sets an empty one
-  # @default -- the disk of the machine that the pod runs on (`emptyDir`)
+  # @default -- the cluster's default
   storageClass: ""
+  # -- A folder of each machine instead of a volume claim. It must exist, and the pod's user must be allowed to write there
+  hostPath: ""
 
 persistence:
   # -- Give each node a [disk](#disks)

@@ -48,6 +48,10 @@
 {{- if gt $shares $memory -}}
 {{- fail (printf "memring: namespaces: their memoryMin come to %d Mi, more than memory %v" (div $shares 1024) .Values.memory) -}}
 {{- end -}}
+{{- $file := include "memring.diskFileMiB" . | int64 -}}
+{{- if and .Values.disk.size (or (lt $file 64) (gt $file 8388608)) -}}
+{{- fail (printf "memring: disk.size %v is not between 68Mi and 8Ti" .Values.disk.size) -}}
+{{- end -}}
 {{- if .Values.persistence.enabled -}}
 {{- $size := div (include "memring.kibibytes" (dict "text" .Values.persistence.size "unit" 1024)) 1024 | int64 -}}
 {{- if gt (include "memring.hintDiskMiB" . | int64) $size -}}

@@ -24,7 +24,8 @@
 {{- $_ := set $flags "hint-disk" (printf "%sm" (include "memring.hintDiskMiB" .)) -}}
 {{- end -}}
 {{- if .Values.disk.size -}}
-{{- $_ := set $flags "disk" (printf "/disk/values:%sm" (include "memring.diskFileMiB" .)) -}}
+{{- /* Pods on one machine share a host path. */ -}}
+{{- $_ := set $flags "disk" (printf "/disk/$(POD_NAMESPACE).$(POD_NAME).values:%sm" (include "memring.diskFileMiB" .)) -}}
 {{- end -}}
 {{- if .Values.auth.existingSecret -}}
 {{- $_ := set $flags "auth-file" (printf "/etc/memring/auth/%s" .Values.auth.key) -}}
@@ -200,22 +201,11 @@ memory_max = {{ toString . | toJson }}
 {{- /* Mounts the API token explicitly, so that only the node container gets it, and only if it drains. */ -}}
 {{- define "memring.volumes" -}}
 {{- with .Values.disk }}
-{{- if .size }}
+{{- if and .size .hostPath }}
 - name: disk
-  {{- if .storageClass }}
-  ephemeral:
-    volumeClaimTemplate:
-      spec:
-        accessModes:
-          - ReadWriteOnce
-        storageClassName: {{ ternary "" .storageClass (eq .storageClass "-") | quote }}
-        resources:
-          requests:
-            storage: {{ include "memring.diskMiB" $ }}Mi
-  {{- else }}
-  emptyDir:
-    sizeLimit: {{ include "memring.diskMiB" $ }}Mi
-  {{- end }}
+  hostPath:
+    path: {{ .hostPath | quote }}
+    type: Directory
 {{- end }}
 {{- end }}
 {{- if .Values.namespaces }}

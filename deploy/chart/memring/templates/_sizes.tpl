@@ -4,7 +4,8 @@
 {{- define "memring.kibibytes" -}}
 {{- $text := .text | toString | lower | trimSuffix "i" -}}
 {{- $number := regexFind "^[0-9]+" $text | int64 -}}
-{{- if hasSuffix "g" $text -}}{{- mul $number 1048576 -}}
+{{- if hasSuffix "t" $text -}}{{- mul $number 1073741824 -}}
+{{- else if hasSuffix "g" $text -}}{{- mul $number 1048576 -}}
 {{- else if hasSuffix "m" $text -}}{{- mul $number 1024 -}}
 {{- else if hasSuffix "k" $text -}}{{- $number -}}
 {{- else -}}{{- mul $number .unit -}}
@@ -77,7 +78,7 @@ Seconds that other nodes need to copy a node's data. Each of them copies up to 6
 that rate. The maximum is 1800, the longest period of an autoscaler.
 */ -}}
 {{- define "memring.moveSeconds" -}}
-{{- min 1800 (add 60 (div (include "memring.memoryMiB" . | int64) 32)) -}}
+{{- min 1800 (add 60 (div (add (include "memring.memoryMiB" .) (include "memring.diskMiB" .)) 32)) -}}
 {{- end -}}
 
 {{- /* Longest drain in seconds. */ -}}

@@ -31,12 +31,15 @@ spec:
       {{- end }}
     spec:
       {{- include "memring.podSpec" . | nindent 6 }}
+  {{- $claimsDisk := and .Values.disk.size (not .Values.disk.hostPath) }}
   {{- with .Values.persistence }}
-  {{- if .enabled }}
+  {{- if or .enabled $claimsDisk }}
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: {{ .retentionPolicy.whenDeleted }}
     whenScaled: {{ .retentionPolicy.whenScaled }}
   volumeClaimTemplates:
+  {{- end }}
+  {{- if .enabled }}
     - apiVersion: v1
       kind: PersistentVolumeClaim
       metadata:
@@ -60,4 +63,21 @@ spec:
           requests:
             storage: {{ div (include "memring.kibibytes" (dict "text" .size "unit" 1024)) 1024 }}Mi
   {{- end }}
+  {{- end }}
+  {{- if $claimsDisk }}
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: disk
+        labels:
+          {{- include "memring.selectorLabels" . | nindent 10 }}
+      spec:
+        accessModes:
+          - ReadWriteOnce
+        {{- with .Values.disk.storageClass }}
+        storageClassName: {{ ternary "" . (eq . "-") | quote }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ include "memring.diskMiB" . }}Mi
   {{- end }}

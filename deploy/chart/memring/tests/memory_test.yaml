@@ -46,10 +46,11 @@ tests:
     set:
       memory: 8Gi
       disk.size: 100Gi
+      disk.hostPath: /mnt/ssd
     asserts:
       - contains:
           path: spec.template.spec.containers[0].args
-          content: --disk=/disk/values:97280m
+          content: --disk=/disk/$(POD_NAMESPACE).$(POD_NAME).values:97280m
       - contains:
           path: spec.template.spec.containers[0].volumeMounts
           content:
@@ -59,30 +60,32 @@ tests:
           path: spec.template.spec.volumes
           content:
             name: disk
-            emptyDir:
-              sizeLimit: 102400Mi
+            hostPath:
+              path: /mnt/ssd
+              type: Directory
+      - notExists:
+          path: spec.volumeClaimTemplates
       - equal:
           path: spec.template.spec.containers[0].resources.limits.memory
           value: 9895Mi
 
-  - it: puts values on a disk of a class
+  - it: puts values on a claim that outlasts the pod
     set:
-      disk.size: 100Gi
+      disk.size: 1Ti
       disk.storageClass: fast
     asserts:
-      - contains:
-          path: spec.template.spec.volumes
-          content:
-            name: disk
-            ephemeral:
-              volumeClaimTemplate:
-                spec:
-                  accessModes:
-                    - ReadWriteOnce
-                  storageClassName: fast
-                  resources:
-                    requests:
-                      storage: 102400Mi
+      - equal:
+          path: spec.volumeClaimTemplates[0].metadata.name
+          value: disk
+      - equal:
+          path: spec.volumeClaimTemplates[0].spec
+          value:
+            accessModes:
+              - ReadWriteOnce
+            storageClassName: fast
+            resources:
+              requests:
+                storage: 1048576Mi
 
   - it: takes resources as told
     set:
