@@ -19,7 +19,7 @@ use super::shard::{Moment, Shard};
 pub(super) const STUBS_SHARE: usize = 2;
 
 /// Stubs move up while dead ones are more than this part of the live ones: each read from disk leaves one.
-const DEAD_SHARE: usize = 16;
+const DEAD_SHARE: usize = 32;
 
 /// Stubs that move for one that comes or goes: enough to pass two dead ones.
 const MOVES_MAX: usize = 2 * DEAD_SHARE;
