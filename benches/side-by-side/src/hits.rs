@@ -18,8 +18,8 @@ use crate::words::Words;
 /// Keys that one get asks for, before the sets of those that missed: so few that what a step misses twice hardly counts.
 const STEP_KEYS: usize = 32;
 
-/// A replay that takes longer for a million requests is given up, so that five traces on three servers end within twelve minutes.
-const MILLION_TIME_MAX: Duration = Duration::from_secs(15);
+/// A replay that takes longer for a million requests is given up. Values of 8 KB take a quarter of it on a busy machine.
+const MILLION_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Points that memring must be above memcached, in the traces' order, in the second half of the requests.
 const ABOVE_MEMCACHED: [f64; 5] = [3.0, 3.5, 1.5, 6.0, 0.0];

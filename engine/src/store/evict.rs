@@ -4,8 +4,9 @@
 //! evicted, and the ghost queue keeps their fingerprints. So a scan of items that nobody reads twice passes through a small
 //! part of the memory and leaves the rest alone.
 //!
-//! Two things are not in the paper. An item that was read once goes round the small queue again, which may therefore be
-//! smaller. And the ghost queue remembers what was read and left the main queue, too.
+//! Three things are not in the paper. An item that was read once goes round the small queue again, which may therefore be
+//! smaller. The ghost queue remembers what was read and left the main queue, too. And reads right after a write do not count
+//! (see `log`).
 //!
 //! The queues are logs, so memory is freed only at their tails. While too many bytes are dead, a queue is *cleaned*: live
 //! records at its tail move to its head, and none is evicted. Without this, one queue evicted while the other was full of

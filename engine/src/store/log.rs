@@ -22,6 +22,13 @@ use super::segments::{NONE, Segments};
 /// Bytes of a filler that says its length.
 const FILLER_BYTES: usize = 5;
 
+/// Reads in so many of the newest segments, about a hundredth of the memory, raise no frequency. Reads right after a write are
+/// mostly of the same piece of work, and say little about later ones: the "correlated references" of LRU-K and 2Q.
+const FRESH_SEGMENTS: usize = 8;
+
+/// A shorter log counts all reads: it needs all of its length to tell items apart.
+const LONG_SEGMENTS: usize = 4 * FRESH_SEGMENTS;
+
 /// See the top of the file.
 #[derive(Debug)]
 pub(super) struct Log {
@@ -30,6 +37,8 @@ pub(super) struct Log {
     oldest: u32,
     newest: u32,
     segments: usize,
+    /// Whether its tail has ever moved on. In a store with room, what is newest may be days old.
+    has_turned: bool,
     /// In the oldest segment: what is before it is done with.
     cursor: u32,
     /// Bytes written from the cursor on, dead ones too.
@@ -57,7 +66,19 @@ pub(super) enum Tail {
 impl Log {
     pub(super) fn new(queue: Queue) -> Self {
         let (oldest, newest) = (NONE, NONE);
-        Self { queue, oldest, newest, segments: 0, cursor: 0, written: 0, records: 0, len: 0, live: 0, large: 0 }
+        Self {
+            queue,
+            oldest,
+            newest,
+            segments: 0,
+            has_turned: false,
+            cursor: 0,
+            written: 0,
+            records: 0,
+            len: 0,
+            live: 0,
+            large: 0,
+        }
     }
 
     /// Live records.
@@ -300,6 +321,11 @@ impl Log {
         }
         self.newest = number;
         self.segments += 1;
+        segments.get_mut(number).counts_reads = self.segments < LONG_SEGMENTS || !self.has_turned;
+        if self.segments > FRESH_SEGMENTS {
+            let aged = (0..FRESH_SEGMENTS).fold(number, |number, _| segments.get(number).older);
+            segments.get_mut(aged).counts_reads = true;
+        }
     }
 
     fn free_oldest(&mut self, segments: &mut Segments) {
@@ -307,6 +333,7 @@ impl Log {
         segments.give_back(self.oldest);
         self.segments -= 1;
         self.oldest = next;
+        self.has_turned = true;
         self.cursor = 0;
         if next == NONE {
             self.newest = NONE;

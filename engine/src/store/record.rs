@@ -348,12 +348,12 @@ impl<'a> Record<'a> {
     }
 }
 
-/// Counts a client's read of the record that begins here.
+/// Notes a client's read of the record that begins here; if it `counts`, in the frequency too.
 #[inline]
-pub(super) fn note_fetch(bytes: &mut [u8], now: UnixMillis) {
+pub(super) fn note_fetch(bytes: &mut [u8], now: UnixMillis, counts: bool) {
     let fixed: &mut [u8; FIXED_BYTES] = bytes.first_chunk_mut().expect("a record has the fixed fields");
     let tag = u16::from_le_bytes([fixed[0], fixed[1]]);
-    let more = if tag & FREQUENCY_BITS == FREQUENCY_BITS { tag } else { tag + (1 << FREQUENCY_SHIFT) };
+    let more = if tag & FREQUENCY_BITS == FREQUENCY_BITS || !counts { tag } else { tag + (1 << FREQUENCY_SHIFT) };
     fixed[..2].copy_from_slice(&(more | FETCHED).to_le_bytes());
     fixed[ACCESS_AT..TOKEN_AT].copy_from_slice(&second_of(now).to_le_bytes());
 }
@@ -469,7 +469,7 @@ mod tests {
         let mut bytes = vec![0; shape.head_len];
         shape.write_head(&mut bytes, &(&key).into(), &(&entry).into(), &written);
         for expected in [1, 2, 3, 3] {
-            note_fetch(&mut bytes, NOW);
+            note_fetch(&mut bytes, NOW, true);
             let record = Record::new(&bytes);
             assert_eq!(
                 (record.frequency(), record.was_fetched(), record.accessed_s()),

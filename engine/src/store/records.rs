@@ -72,8 +72,8 @@ impl Shard {
         }
         let (number, offset) = self.segments.split(place);
         let segment = self.segments.get_mut(number);
-        let is_main = segment.queue.is_main();
-        note_fetch(&mut segment.bytes_mut()[offset as usize..], moment.now);
+        let (is_main, counts) = (segment.queue.is_main(), segment.counts_reads);
+        note_fetch(&mut segment.bytes_mut()[offset as usize..], moment.now, counts);
         let class = self.classes.of_size(size);
         if is_main {
             class.hits_to_main += 1;

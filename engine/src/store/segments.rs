@@ -46,6 +46,8 @@ pub(super) struct Segment {
     pub(super) life: u32,
     /// Which queue it belongs to.
     pub(super) queue: Queue,
+    /// Whether reads of its records raise their frequency.
+    pub(super) counts_reads: bool,
     /// The flush floor when it was last looked through.
     pub(super) floor: Stamp,
     /// When the bytes of its records end, if any do.
@@ -62,6 +64,7 @@ impl Segment {
             first: NONE,
             life: 0,
             queue: Queue::TOMBSTONES,
+            counts_reads: true,
             floor: Stamp::ZERO,
             expiries: None,
         }

@@ -19,6 +19,20 @@ fn live_of(store: &Store, name: &str, count: usize) -> usize {
 }
 
 #[test]
+fn in_a_full_store_reads_right_after_the_write_prove_nothing_and_later_ones_do() {
+    let store = store_of(4 << 20);
+    let read_twice = |name: &str| (0..20).for_each(|n| drop(store.get(at(0), &key(&format!("{name}-{}", n / 2)))));
+    scan(&store, "before", 40_000);
+    scan(&store, "later", 10);
+    scan(&store, "between", 500);
+    scan(&store, "at-once", 10);
+    read_twice("later");
+    read_twice("at-once");
+    scan(&store, "after", 40_000);
+    assert_eq!((live_of(&store, "later", 10), live_of(&store, "at-once", 10)), (10, 0));
+}
+
+#[test]
 fn a_hot_set_survives_a_scan_of_ten_times_the_memory() {
     let store = store_of(2 << 20);
     scan(&store, "hot", 1000);
