@@ -1,12 +1,15 @@
 //! Buffers for values that only pass through a node. A thread keeps them for the next values.
 //!
 //! The allocator gives memory of this size back to the system at once. To get a page again costs several times as much
-//! as copying its bytes. Must not know what passes, nor who asks.
+//! as copying its bytes. In a node with disks all values pass, and end on other threads than they began: there all threads
+//! share their buffers. Must not know what passes, nor who asks.
 
 use std::cell::RefCell;
 use std::ops::Range;
+use std::sync::OnceLock;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 /// The sizes of buffers that are kept. The allocator itself keeps smaller ones, and the store takes larger ones as they
 /// are.
@@ -14,6 +17,12 @@ pub const KEPT_BYTES: Range<usize> = 32 << 10..256 << 10;
 
 /// The most bytes that one thread keeps: some buffers of each size.
 const THREAD_BYTES_MAX: usize = 1 << 20;
+
+/// The most bytes that all threads keep together: enough buffers that one is nearly of the wanted size.
+const SHARED_BYTES_MAX: usize = 24 << 20;
+
+/// In the place of the threads' own.
+static SHARED: OnceLock<Mutex<Vec<Vec<u8>>>> = OnceLock::new();
 
 thread_local! {
     /// The last one used is at the end.
@@ -31,14 +40,31 @@ impl AsRef<[u8]> for Passing {
 
 impl Drop for Passing {
     fn drop(&mut self) {
+        if let Some(shared) = SHARED.get() {
+            let oldest = keep(&mut shared.lock(), std::mem::take(&mut self.0), SHARED_BYTES_MAX);
+            // Not under the lock: that takes a system call.
+            return drop(oldest);
+        }
         // A thread that ends keeps none.
-        let _ = KEPT.try_with(|kept| keep(&mut kept.borrow_mut(), std::mem::take(&mut self.0)));
+        let _ = KEPT.try_with(|kept| keep(&mut kept.borrow_mut(), std::mem::take(&mut self.0), THREAD_BYTES_MAX));
     }
+}
+
+/// From now on all threads share their buffers, larger ones too.
+pub fn share_among_threads() {
+    SHARED.get_or_init(Mutex::default);
 }
 
 /// An empty buffer for this many bytes; `None` if the system has no memory.
 pub fn buffer(bytes: usize) -> Option<Vec<u8>> {
-    if KEPT_BYTES.contains(&bytes)
+    if let Some(shared) = shared_for(bytes) {
+        let nearest = take_nearest(&mut shared.lock(), bytes);
+        if let Some(mut buffer) = nearest {
+            // The store may keep it, and counts its length.
+            buffer.shrink_to(bytes);
+            return Some(buffer);
+        }
+    } else if KEPT_BYTES.contains(&bytes)
         && let Some(buffer) = KEPT.with_borrow_mut(|kept| take(kept, bytes))
     {
         return Some(buffer);
@@ -50,7 +76,27 @@ pub fn buffer(bytes: usize) -> Option<Vec<u8>> {
 
 /// The bytes of a full buffer, for any number of readers.
 pub fn share(buffer: Vec<u8>) -> Bytes {
-    if KEPT_BYTES.contains(&buffer.capacity()) { Bytes::from_owner(Passing(buffer)) } else { buffer.into() }
+    let is_kept = KEPT_BYTES.contains(&buffer.capacity()) || shared_for(buffer.capacity()).is_some();
+    if is_kept { Bytes::from_owner(Passing(buffer)) } else { buffer.into() }
+}
+
+/// A copy that takes no more memory than its length.
+pub fn exact_copy(value: &[u8]) -> Bytes {
+    let Some(mut copy) = shared_for(value.len()).and_then(|_| buffer(value.len())) else {
+        return Bytes::copy_from_slice(value);
+    };
+    copy.extend_from_slice(value);
+    share(copy)
+}
+
+fn shared_for(bytes: usize) -> Option<&'static Mutex<Vec<Vec<u8>>>> {
+    SHARED.get().filter(|_| (KEPT_BYTES.start..SHARED_BYTES_MAX / 4).contains(&bytes))
+}
+
+/// Takes the smallest buffer that has room for this many bytes, and not for twice as many.
+fn take_nearest(kept: &mut Vec<Vec<u8>>, bytes: usize) -> Option<Vec<u8>> {
+    let fitting = (0..kept.len()).filter(|at| (bytes..2 * bytes).contains(&kept[*at].capacity()));
+    fitting.min_by_key(|at| kept[*at].capacity()).map(|at| kept.remove(at))
 }
 
 /// Takes the last used buffer that has room for this many bytes, and not for twice as many.
@@ -59,21 +105,31 @@ fn take(kept: &mut Vec<Vec<u8>>, bytes: usize) -> Option<Vec<u8>> {
     Some(kept.remove(at))
 }
 
-fn keep(kept: &mut Vec<Vec<u8>>, mut buffer: Vec<u8>) {
+/// Returns those that have no room any more.
+fn keep(kept: &mut Vec<Vec<u8>>, mut buffer: Vec<u8>, bytes_max: usize) -> Vec<Vec<u8>> {
     buffer.clear();
     kept.push(buffer);
     let mut bytes = 0;
     let mut fits = |buffer: &Vec<u8>| {
         bytes += buffer.capacity();
-        bytes <= THREAD_BYTES_MAX
+        bytes <= bytes_max
     };
     let newest = kept.iter().rev().take_while(|buffer| fits(buffer)).count();
-    kept.drain(..kept.len() - newest);
+    kept.drain(..kept.len() - newest).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn of_shared_buffers_the_nearest_in_size_is_taken_and_the_oldest_go() {
+        let mut kept = Vec::new();
+        let gone = [110, 190, 120, 90, 200].map(|bytes| keep(&mut kept, Vec::with_capacity(bytes), 600).len());
+        assert_eq!(gone, [0, 0, 0, 0, 1]);
+        let taken = [(); 3].map(|()| take_nearest(&mut kept, 100).map(|buffer| buffer.capacity()));
+        assert_eq!(taken, [Some(120), Some(190), None]);
+    }
 
     #[test]
     fn a_buffer_is_taken_again_once_nobody_reads_it() {
@@ -95,13 +151,13 @@ mod tests {
     fn what_is_kept_fits_and_is_bounded() {
         let mut kept = Vec::new();
         for kilobytes in [100, 300, 400, 500, 64] {
-            keep(&mut kept, Vec::with_capacity(kilobytes << 10));
+            keep(&mut kept, Vec::with_capacity(kilobytes << 10), THREAD_BYTES_MAX);
         }
         assert_eq!(kept.iter().map(Vec::capacity).collect::<Vec<_>>(), [400 << 10, 500 << 10, 64 << 10]);
         assert_eq!(take(&mut kept, 450 << 10).map(|buffer| buffer.capacity()), Some(500 << 10));
         assert_eq!((take(&mut kept, 450 << 10), take(&mut kept, 100 << 10)), (None, None));
         assert!(take(&mut kept, 33 << 10).is_some() && kept.len() == 1);
-        keep(&mut kept, Vec::with_capacity(THREAD_BYTES_MAX));
+        keep(&mut kept, Vec::with_capacity(THREAD_BYTES_MAX), THREAD_BYTES_MAX);
         assert_eq!(kept.len(), 1);
     }
 }

@@ -9,7 +9,7 @@ use memring_protocol::entry::ValueRef;
 use memring_protocol::limits::WHOLE_BYTES_MAX;
 
 use super::accounting::allocation;
-use crate::passing::KEPT_BYTES;
+use crate::passing::{KEPT_BYTES, exact_copy};
 
 /// From here on a value is taken as it comes: from a client or, in fragments, from another node.
 const OWN_BYTES: usize = WHOLE_BYTES_MAX;
@@ -58,7 +58,7 @@ impl Larges {
 
     /// Keeps a value; its number is free for another one once it is removed.
     pub(super) fn insert(&mut self, value: ValueRef<'_>) -> u32 {
-        let value = if value.len() < OWN_BYTES { Bytes::copy_from_slice(&value) } else { value.to_bytes() };
+        let value = if value.len() < OWN_BYTES { exact_copy(&value) } else { value.to_bytes() };
         self.bytes += cost_of(value.len());
         if let Some(number) = self.free.pop() {
             self.values[number as usize] = Some(value);

@@ -63,6 +63,7 @@ impl ValueDisks {
         if config.disks.is_empty() {
             return Ok(None);
         }
+        memring_engine::passing::share_among_threads();
         let configs: Vec<_> =
             config.disks.iter().map(|disk| DiskConfig::new(disk.bytes, config.disk_value_bytes_min)).collect();
         // The last one is the control thread's.
