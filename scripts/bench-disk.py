@@ -1,100 +1,174 @@
 #!/usr/bin/env python3
 """Values on disk, beside memcached's extstore: the same memory, the same file, the same requests.
 
-bench-disk.py MEMRING MEMCACHED [REQUESTS]
+bench-disk.py MEMRING MEMCACHED [ROUNDS [REQUESTS]]
 
-One client reads through: a get, and a set after a miss. Four requests of five follow a zipf distribution over twenty times the memory,
-the fifth reads something new and never again. The file has ten times the memory. Hits are counted in the second half.
+One client reads through at a fixed rate: a get, and a set after a miss. Four requests of five follow a zipf distribution over twenty
+times the memory; the others are scans of keys that never return. The file has ten times the memory, and lies in TMPDIR. A second
+client reads a few values that stay in memory. The second half of each run is measured, and the table has the medians of the rounds.
 """
 
-import bisect
+import contextlib
 import itertools
+import math
+import multiprocessing
 import os
 import random
 import socket
+import statistics
 import subprocess
 import sys
 import tempfile
+import time
 
 from servers import free_ports, wait
 
-MEMORY_MB, FILE_MB, SET_MB = 64, 640, 1280
-SIZES = (10_000, 110_000)
+MEMORY_MB = 256
+SMALLEST, LARGEST = 10_000, 1_500_000
+KEYS = int(20 * MEMORY_MB * 2**20 * math.log(LARGEST / SMALLEST) / (LARGEST - SMALLEST))
 SKEW = 0.9
-KEYS = SET_MB * 2**20 // (sum(SIZES) // 2)
-VALUES = b"x" * SIZES[1]
-ROUNDS = 2
-
-memring, memcached = sys.argv[1:3]
-requests = int(sys.argv[3]) if len(sys.argv) > 3 else 60_000
+SCAN = 1000
+# Requests a second, of 300 KB on average: faster, and the disk would decide what is kept.
+RATE = 1000
+VALUES = memoryview(bytearray(LARGEST + 7))
 
 
-def start_memring(file):
+def memring(memory_mb, file):
     ports = free_ports(3)
-    named = zip(("--port", "--peer-port", "--admin-port"), map(str, ports))
-    options = ["-m", str(MEMORY_MB), "-I", "1m", "-t", "2", "--replicas", "1", "--disk", f"{file}:{FILE_MB}m"]
-    return ports[0], [memring, "serve", *itertools.chain(*named), *options]
+    named = itertools.chain(*zip(("--port", "--peer-port", "--admin-port"), map(str, ports)))
+    return ports[0], [sys.argv[1], "serve", *named, "--replicas", "1", "-m", str(memory_mb), *(["--disk", file] if file else [])]
 
 
-def start_memcached(file):
+def without_disk(memory_mb, _file):
+    return memring(memory_mb, None)
+
+
+def memcached(memory_mb, file):
     (port,) = free_ports(1)
-    options = ["-m", str(MEMORY_MB), "-I", "1m", "-t", "2", "-U", "0", "-o", f"ext_path={file}:{FILE_MB}m"]
     # It does not run as root without being told.
-    return port, [memcached, "-u", "root", "-l", "127.0.0.1", "-p", str(port), *options]
+    return port, [sys.argv[2], "-u", "root", "-l", "127.0.0.1", "-p", str(port), "-m", str(memory_mb), "-o", f"ext_path={file}"]
 
 
-def trace():
-    chance = random.Random(7)
-    weights = list(itertools.accumulate((rank + 1) ** -SKEW for rank in range(KEYS)))
-    keys = list(range(KEYS))
-    chance.shuffle(keys)
-    for number in range(requests):
-        if number % 5 == 4:
-            yield KEYS + number
-        else:
-            yield keys[bisect.bisect_left(weights, chance.random() * weights[-1])]
-
-
-def size_of(key):
-    return SIZES[0] + key * 7919 % (SIZES[1] - SIZES[0])
-
-
-def replay(port):
-    """The hits of the second half, and the server's figures."""
-    with socket.create_connection(("127.0.0.1", port)) as stream:
-        lines, hits = stream.makefile("rb", 1 << 20), 0
-        for number, key in enumerate(trace()):
-            name, size = b"key-%026d" % key, size_of(key)
-            stream.sendall(b"get %s\r\n" % name)
-            if lines.readline().startswith(b"VALUE"):
-                if len(lines.read(size + 2)) != size + 2 or lines.readline() != b"END\r\n":
-                    sys.exit("bench-disk: a wrong value")
-                hits += number >= requests // 2
-            else:
-                stream.sendall(b"set %s 0 0 %d\r\n%s\r\n" % (name, size, VALUES[:size]))
-                lines.readline()
-        stream.sendall(b"stats\r\n")
-        told = iter(lines.readline, b"END\r\n")
-        return hits * 200 / requests, dict(line.decode().split(" ", 2)[1:] for line in told)
-
-
-def measure(start):
+@contextlib.contextmanager
+def running(server, memory_mb):
     with tempfile.TemporaryDirectory() as folder:
-        port, command = start(os.path.join(folder, "values"))
-        server = subprocess.Popen(command, stderr=subprocess.DEVNULL)
-        try:
-            wait(port, server)
-            hits, figures = replay(port)
-        finally:
-            server.terminate()
-            server.wait()
-    cpu = sum(float(figures[name]) for name in ("rusage_user", "rusage_system"))
-    written = int(figures["extstore_bytes_written"]) / 2**20
-    return hits, cpu * 1e6 / requests, written, int(figures["get_extstore"])
+        port, command = server(memory_mb, f"{os.path.join(folder, 'values')}:{10 * memory_mb}m")
+        with subprocess.Popen([*command, "-I", "2m", "-t", "2"], stderr=subprocess.DEVNULL) as process:
+            try:
+                wait(port, process)
+                yield port
+            finally:
+                process.kill()
 
 
-print(f"{'':10} {'hits':>8} {'processor time a request':>26} {'written':>10} {'read from disk':>16}")
-for _ in range(ROUNDS):
-    for name, start in (("memring", start_memring), ("memcached", start_memcached)):
-        hits, cpu, written, reads = measure(start)
-        print(f"{name:10} {hits:6.2f} % {cpu:23.0f} us {written:7.0f} MB {reads:16}", flush=True)
+class Client:
+    def __init__(self, port, ttl=0):
+        self.port, self.ttl = port, ttl
+        self.connect()
+
+    def connect(self):
+        self.stream = socket.create_connection(("127.0.0.1", self.port))
+        self.stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.lines = self.stream.makefile("rb")
+
+    def set(self, key, size):
+        self.stream.sendmsg([b"set key-%026d 0 %d %d\r\n" % (key, self.ttl, size), VALUES[:size], b"\r\n"])
+        self.lines.readline()
+
+    def read_through(self, key, size):
+        """Whether it was a hit."""
+        self.stream.sendall(b"get key-%026d\r\n" % key)
+        line = self.lines.readline()
+        if not line.startswith(b"VALUE"):
+            # memcached may have no memory for a value from disk, and more lines may follow that error.
+            if line != b"END\r\n":
+                self.connect()
+            self.set(key, size)
+            return False
+        if self.lines.readinto(VALUES[: size + 7]) != size + 7 or VALUES[size : size + 7] != b"\r\nEND\r\n":
+            sys.exit(f"bench-disk: {line} does not bring the {size} bytes of key {key}")
+        return True
+
+    def stats(self, *names):
+        self.stream.sendall(b"stats\r\n")
+        told = dict(line.decode().split(" ", 2)[1:] for line in iter(self.lines.readline, b"END\r\n"))
+        return [float(told.get(name, 0)) for name in names]
+
+
+def trace(requests):
+    """Keys with their sizes, whose logarithms are spread evenly."""
+    chance = random.Random(7)
+    sizes = [int(SMALLEST * (LARGEST / SMALLEST) ** chance.random()) for _ in range(KEYS + requests)]
+    popular = chance.choices(range(KEYS), [(rank + 1) ** -SKEW for rank in range(KEYS)], k=requests)
+    keys = (KEYS + number if number // SCAN % 5 == 2 else key for number, key in enumerate(popular))
+    return [(key, sizes[key]) for key in keys]
+
+
+def replay(client, requests):
+    begun, hits = time.monotonic(), 0
+    for number, request in enumerate(requests):
+        time.sleep(max(0, begun + number / RATE - time.monotonic()))
+        hits += client.read_through(*request)
+    return hits
+
+
+def probe(port, pipe):
+    """Reads from memory until it is told to stop; answers with the number of reads and the p99 of the hits in microseconds."""
+    client, times = Client(port), []
+    while not pipe.poll(0.005):
+        begun = time.perf_counter()
+        if client.read_through(-1 - len(times) % 4, SMALLEST):
+            times.append(time.perf_counter() - begun)
+    pipe.send((len(times), statistics.quantiles(times, n=100)[-1] * 1e6))
+
+
+def measure(server, requests):
+    """Hits in %, microseconds of the processor a request, p99 from memory, megabytes written, and admitted."""
+    names, half = ("rusage_user", "rusage_system", "extstore_bytes_written", "disk_admitted_bytes"), len(requests) // 2
+    with running(server, MEMORY_MB) as port:
+        client, (ours, theirs) = Client(port), multiprocessing.Pipe()
+        replay(client, requests[:half])
+        before = client.stats(*names)
+        multiprocessing.Process(target=probe, args=(port, theirs), daemon=True).start()
+        hits = replay(client, requests[half:])
+        ours.send("stop")
+        probes, p99 = ours.recv()
+        user, system, written, admitted = (now - then for now, then in zip(client.stats(*names), before))
+    print(f"bench-disk: {server.__name__}: {hits} hits, {user + system:.1f} s of the processor, p99 {p99:.0f} µs", file=sys.stderr)
+    return hits * 100 / half, (user + system) * 1e6 / (half + probes), p99, written / 1e6, admitted / 1e6
+
+
+def memory_of_a_value(ttl):
+    """By how many fewer items memory holds beside those on disk, after reads of these."""
+    memory_mb, count, held = 64, 300_000, []
+    for server in (without_disk, memring):
+        with running(server, memory_mb) as port:
+            client = Client(port, ttl)
+            for key in itertools.chain(range(count), random.Random(7).choices(range(count), k=count // 3)):
+                client.read_through(key, 1000)
+            items, on_disk = client.stats("curr_items", "extstore_objects_used")
+            held.append(items - on_disk)
+    return (1 - held[1] / held[0]) * memory_mb * 2**20 / on_disk
+
+
+def main():
+    rounds, count = [*map(int, sys.argv[3:]), *[3, 160_000][len(sys.argv) - 3 :]]
+    servers, requests = {"memring": memring, "memcached": memcached, "memring without a disk": without_disk}, trace(count)
+    runs = [[measure(server, requests) for server in servers.values()] for _ in range(rounds)]
+    ours, theirs, diskless = rows = [[statistics.median(column) for column in zip(*of_server)] for of_server in zip(*runs)]
+    print("| | hits, % | processor time a request, µs | p99 of hits from memory, µs | written, MB |\n|---|---|---|---|---|")
+    for name, row in zip(servers, rows):
+        print("| {} | {:.1f} | {:.0f} | {:.0f} | {:.0f} |".format(name, *row))
+    for what, figure, least, most in (
+        ("points of hits above memcached", ours[0] - theirs[0], 1, math.inf),
+        ("processor time, of memcached's", ours[1] / theirs[1], 0, 1),
+        ("p99 from memory, of that without a disk", ours[2] / diskless[2], 0, 1.2),
+        ("bytes written for a byte admitted", ours[3] / ours[4], 0, 1.3),
+        ("bytes of memory for a value on disk", memory_of_a_value(0), 0, 90),
+    ):
+        print(f"{what}: {figure:.2f} (bar {least or most}) {'ok' if least <= figure <= most else 'MISSED'}")
+    print(f"the same with a time to live: {memory_of_a_value(86_400):.2f}")
+
+
+if __name__ == "__main__":
+    main()
