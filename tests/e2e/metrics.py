@@ -436,3 +436,5 @@ def run(binary, report):
             same_as_exporter(cluster.nodes, report)
             as_documented(cluster.nodes, report)
             probes(cluster, report)
+        with Cluster(binary, nodes=1, more=("--disk", f"{folder}/values:64m")) as with_disk:
+            same_as_exporter(with_disk.nodes, report)

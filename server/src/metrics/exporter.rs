@@ -47,6 +47,30 @@ const GENERAL: &[Row] = &[
     ("accepting_conns", "memcached_accepting_connections", Gauge, "1 if all listeners can accept connections."),
 ];
 
+/// The same, with disks for values.
+#[rustfmt::skip]
+const EXTSTORE: &[Row] = &[
+    ("extstore_compact_lost", "memcached_extstore_compact_lost_total", Counter, "Always 0."),
+    ("extstore_compact_rescues", "memcached_extstore_compact_rescued_total", Counter, "Values moved to a new segment."),
+    ("extstore_compact_skipped", "memcached_extstore_compact_skipped_total", Counter, "Always 0."),
+    ("extstore_page_allocs", "memcached_extstore_pages_allocated_total", Counter, "Segments begun."),
+    ("extstore_page_evictions", "memcached_extstore_pages_evicted_total", Counter, "Segments evicted."),
+    ("extstore_page_reclaims", "memcached_extstore_pages_reclaimed_total", Counter, "Segments cleaned."),
+    ("extstore_pages_free", "memcached_extstore_pages_free", Gauge, "Free segments."),
+    ("extstore_pages_used", "memcached_extstore_pages_used", Gauge, "Segments in use."),
+    ("extstore_objects_evicted", "memcached_extstore_objects_evicted_total", Counter, "Values evicted from disk."),
+    ("extstore_objects_read", "memcached_extstore_objects_read_total", Counter, "Values read from disk."),
+    ("extstore_objects_written", "memcached_extstore_objects_written_total", Counter, "Values written to disk."),
+    ("extstore_objects_used", "memcached_extstore_objects_used", Gauge, "Values that are only on disk."),
+    ("extstore_bytes_evicted", "memcached_extstore_bytes_evicted_total", Counter, "Bytes evicted from disk."),
+    ("extstore_bytes_written", "memcached_extstore_bytes_written_total", Counter, "Bytes written to disk."),
+    ("extstore_bytes_read", "memcached_extstore_bytes_read_total", Counter, "Bytes read from disk."),
+    ("extstore_bytes_used", "memcached_extstore_bytes_used", BareCounter, "Bytes of live values on disk."),
+    ("extstore_bytes_fragmented", "memcached_extstore_bytes_fragmented", Gauge, "Other bytes of segments in use."),
+    ("extstore_limit_maxbytes", "memcached_extstore_bytes_limit", Gauge, "Size of the disk files."),
+    ("extstore_io_queue", "memcached_extstore_io_queue_depth", Gauge, "Work that waits for the disk."),
+];
+
 /// Of `stats settings`.
 const SETTINGS: &[Row] = &[("maxconns", "memcached_max_connections", Gauge, "Limit of client connections.")];
 
@@ -145,6 +169,7 @@ pub(super) fn tell(stats: impl Fn(&str) -> Lines, families: &mut Families) {
     families.add(("memcached_version", Gauge, "Always 1. The label is the compatible memcached release."), version);
     let general = figures(lines);
     add_rows(GENERAL, &general, families);
+    add_rows(EXTSTORE, &general, families);
     let commands = commands_of(&general, COMMANDS, &["cas_hits", "cas_misses", "cas_badval"], None);
     families.add(("memcached_commands_total", Counter, "Client commands, by result."), commands);
     let settings = figures(stats("settings"));
