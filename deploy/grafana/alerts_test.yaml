@@ -165,6 +165,30 @@ tests:
               summary: "memring node n1:11213 has found damaged hint files"
               description: "Files in --data-dir have unexpected content. The missed writes are found by comparing copies. Check the disk."
               runbook_url: https://github.com/memring/memring/blob/main/docs/operations.md#memringhintdiskfailing
+  - name: MemringDiskFailing
+    interval: 1m
+    input_series:
+      - series: 'memring_disks_failing{instance="n1:11213", job="memring"}'
+        values: '0x10 1x30'
+      - series: 'memring_disk_failures_total{instance="n2:11213", job="memring", reason="slow_read"}'
+        values: '0x10 0+60x30'
+      - series: 'memring_disk_failures_total{instance="n3:11213", job="memring", reason="damaged"}'
+        values: '0x10 1x30'
+    alert_rule_test:
+      - {eval_time: 20m, alertname: MemringDiskFailing, exp_alerts: []}
+      - eval_time: 30m
+        alertname: MemringDiskFailing
+        exp_alerts:
+          - exp_labels: {severity: "warning", instance: "n1:11213", job: "memring"}
+            exp_annotations:
+              summary: "The disk of memring node n1:11213 is failing or too slow"
+              description: "The node serves from memory and from other copies, with fewer hits. Its log names the file and the cause."
+              runbook_url: https://github.com/memring/memring/blob/main/docs/operations.md#memringdiskfailing
+          - exp_labels: {severity: "warning", instance: "n2:11213", job: "memring"}
+            exp_annotations:
+              summary: "The disk of memring node n2:11213 is failing or too slow"
+              description: "The node serves from memory and from other copies, with fewer hits. Its log names the file and the cause."
+              runbook_url: https://github.com/memring/memring/blob/main/docs/operations.md#memringdiskfailing
   - name: MemringReadsUnmet
     interval: 1m
     input_series:

@@ -125,6 +125,11 @@ NODES = (
     ("timeseries", 8, "Item memory in use", SHARE, [(memory_share(), "{{instance}}")]),
     ("timeseries", 8, "Memory by use", BYTES, [(total(of("memring_memory_bytes"), "part"), "{{part}}")]),
     ("timeseries", 8, "Process memory", BYTES, [(of("process_resident_memory_bytes"), "{{instance}}")]),
+    ("timeseries", 8, "Values on disk", BYTES, [
+        (of("memring_disk_bytes", 'part="live"'), "{{instance}}"), (f"min({of('memring_disk_limit_bytes')})", "limit"),
+    ]),
+    ("timeseries", 8, "Disk traffic", "Bps", [(total(rate("memring_disk_transferred_bytes_total"), "kind"), "{{kind}}")]),
+    ("timeseries", 8, "Disk failures", RATE, [(rate("memring_disk_failures_total"), "{{instance}} {{reason}}")]),
     ("timeseries", 8, "Items", COUNT, [(of("memcached_current_items"), "{{instance}}")]),
     ("timeseries", 8, "Evictions", RATE, [(total(rate("memcached_items_evicted_total"), "instance"), "{{instance}}")]),
     ("timeseries", 8, "Connections", COUNT, [

@@ -86,6 +86,15 @@ groups:
           summary: "memring node {{ $labels.instance }} has found damaged hint files"
           description: "Files in --data-dir have unexpected content. The missed writes are found by comparing copies. Check the disk."
           runbook_url: https://github.com/memring/memring/blob/main/docs/operations.md#memringhintdiskfailing
+      - alert: MemringDiskFailing
+        expr: memring_disks_failing > 0 or sum without (reason) (rate(memring_disk_failures_total[5m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The disk of memring node {{ $labels.instance }} is failing or too slow"
+          description: "The node serves from memory and from other copies, with fewer hits. Its log names the file and the cause."
+          runbook_url: https://github.com/memring/memring/blob/main/docs/operations.md#memringdiskfailing
       - alert: MemringReadsUnmet
         expr: sum by (cluster, namespace, job) (rate(memring_reads_unmet_total[5m])) > 0
         for: 5m
