@@ -9,6 +9,7 @@ latencies from when a request was due. Fails if an item is lost, or if the p99 b
 
 import itertools
 import json
+import os
 import socket
 import subprocess
 import sys
@@ -17,7 +18,7 @@ import time
 
 from servers import free_ports, wait
 
-memring, memcached = sys.argv[1:3]
+memring, memcached = map(os.path.abspath, sys.argv[1:3])
 items = int(sys.argv[3]) if len(sys.argv) > 3 else 500_000
 CALM_SECONDS = 20
 # A noisy machine alone makes a factor of two.
@@ -68,16 +69,17 @@ with tempfile.TemporaryDirectory() as folder:
     source = [memcached, "-l", "127.0.0.1", "-p", str(ports[0]), "-U", "0", "-m", "1024", "-u", "root"]
     target = [memring, "serve", "--name", "n1", "--replicas", "1", "-m", "1g"]
     target += ["--port", str(ports[1]), "--peer-port", str(ports[2]), "--admin-port", str(ports[3])]
-    servers = [subprocess.Popen(command, stderr=subprocess.DEVNULL) for command in (source, target)]
+    started = [subprocess.Popen(command, stderr=subprocess.DEVNULL) for command in (source, target)]
     copy = [memring, "import", "--from", f"127.0.0.1:{ports[0]}", "--server", f"127.0.0.1:{ports[1]}", "--json"]
     try:
-        for process, port in zip(servers, ports):
+        for process, port in zip(started, ports):
             wait(port, process)
         load(ports[0], ["--fill", "--operations", "1"]).communicate()
         calm = p99_us(load(ports[0], [*clients, f"{CALM_SECONDS}s"]))
 
         beside, began = load(ports[0], [*clients, "1h"]), time.monotonic()
         first = subprocess.Popen(copy, cwd=folder)
+        started += [beside, first]
         while figures(ports[1], ["curr_items"])[0] < items // 2:
             if first.poll() is not None:
                 sys.exit("import: it ended early")
@@ -97,7 +99,7 @@ with tempfile.TemporaryDirectory() as folder:
         print(f"import: {copied} of {there} items in {took:.0f} s, killed once: {second.stdout.strip()}")
         print(f"import: p99 of memcached's clients: {calm:.0f} µs calm, {busy:.0f} µs beside the import")
     finally:
-        for process in servers:
+        for process in started:
             process.kill()
             process.wait()
 if copied < there:
