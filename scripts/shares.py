@@ -8,11 +8,11 @@ read each value a few times. Then three namespaces take turns in being busy. Fai
 more than a point of its hits, if it costs one without a share less than 20, or if memory lies idle meanwhile.
 """
 
+import itertools
 import socket
 import subprocess
 import sys
 import tempfile
-import time
 
 from servers import free_ports, wait
 
@@ -21,6 +21,8 @@ MEMORY_MB = 128
 VALUE = b"v" * 10_000
 PAGES = MEMORY_MB * 100 // 3
 ROUNDS = 6
+# Values that the scan writes for each page that is read: by count, so that the speed of the machine does not decide.
+SCANNED = 10
 NAMES = (b"a:", b"b:", b"c:")
 
 
@@ -33,10 +35,10 @@ class Client:
         self.stream.sendall(b"mg %s\r\n" % key)
         return self.lines.readline() == b"HD\r\n"
 
-    def set_many(self, keys):
-        """Writes and reads them so often that they count as wanted."""
+    def set_many(self, keys, others=()):
+        """Writes them, and reads them and the others three times."""
         writes = b"".join(b"ms %s %d q\r\n%s\r\n" % (key, len(VALUE), VALUE) for key in keys)
-        reads = b"".join(b"mg %s q\r\n" % key for key in keys) * 3
+        reads = b"".join(b"mg %s q\r\n" % key for key in (*keys, *others)) * 3
         self.stream.sendall(writes + reads + b"mn\r\n")
         while self.lines.readline() != b"MN\r\n":
             pass
@@ -72,11 +74,12 @@ class Node:
         self.folder.cleanup()
 
 
-def scan(port):
-    client, number = Client(port), 0
-    while True:
-        client.set_many([b"scan:%d" % (number + more) for more in range(50)])
-        number += 50
+def scan(client):
+    """Each step writes 50 values, and reads earlier ones: reads right after a write do not keep a value."""
+    for step in itertools.count():
+        new, *earlier = ([b"scan:%d:%d" % (step - back, more) for more in range(50)] for back in (0, 4, 8, 12, 16))
+        client.set_many(new, itertools.chain(*earlier))
+        yield
 
 
 def hits_beside_a_scan(share):
@@ -84,21 +87,16 @@ def hits_beside_a_scan(share):
     with Node([("pages:", share)]) as node:
         client, shares = Client(node.port), []
         keys = [b"pages:%d" % number for number in range(PAGES)]
-        scanner = None
+        scanner = scan(Client(node.port))
         for round in range(ROUNDS):
-            if round == 2:
-                command = [sys.executable, __file__, memring, "scan", str(node.port)]
-                scanner = subprocess.Popen(command)
             hits = 0
-            # Spread over a few seconds, as people ask.
             for start in range(0, PAGES, 50):
                 missing = [key for key in keys[start : start + 50] if not client.has(key)]
                 hits += 50 - len(missing) if start + 50 <= PAGES else PAGES - start - len(missing)
                 client.set_many(missing)
-                time.sleep(0.03 if scanner else 0)
+                for _ in range(SCANNED if round >= 2 else 0):
+                    next(scanner)
             shares.append(hits * 100 / PAGES)
-        scanner.terminate()
-        scanner.wait()
         written = client.stat(b"total_items") * len(VALUE) / MEMORY_MB / 2**20
         return shares[1], sum(shares[3:]) / len(shares[3:]), written
 
@@ -114,12 +112,6 @@ def memory_with_changing_loads():
                 least = min(least, client.stat(b"used_bytes") * 100 / client.stat(b"limit_maxbytes"))
         return least
 
-
-if sys.argv[2:3] == ["scan"]:
-    try:
-        scan(int(sys.argv[3]))
-    except (KeyboardInterrupt, OSError):
-        sys.exit()
 
 failures = []
 for name, share in (("without a share", ""), ("with memory_min = 40%", "memory_min = '40%'")):
