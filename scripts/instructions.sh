@@ -75,13 +75,13 @@ quorum_mget_replica_allocations=0
 # copy, three system calls through the C library, and the way between them.
 plain_get_max=3600
 plain_set_max=4060
-plain_rounds=2000
+# So many that what a worker does by the clock, up to 200,000 instructions at a time, hardly shows.
+plain_rounds=20000
 
 # What a get may cost a real server more where it is timed: rounds of one get, and of 32 that come together. One more reading of
 # the clock a round, and a bucket; 32 alike are one addition.
 timing_max=130
-timing_rounds=2000
-timing_rounds_of_many=200
+timing_rounds_of_many=600
 
 counts=$(mktemp -d)
 trap 'rm -rf "$counts"' EXIT
@@ -185,18 +185,12 @@ plain() {
   if [ "$ours" -gt "$2" ]; then failed=1; fi
 }
 
-# time_gets NAME ROUNDS GETS: what a get costs with and without timing. A worker also wakes now and then, whatever it is asked: so
-# the median of three counts.
+# time_gets NAME ROUNDS GETS: what a get costs with and without timing.
 time_gets() {
-  local trial off trials=()
-  for trial in 1 2 3; do
-    a_request memring get "$3" "$2" --metrics off
-    off=$request
-    a_request memring get "$3" "$2" --metrics on
-    trials+=("$((request - off)) $off")
-  done
-  local more
-  read -r more off <<<"$(printf '%s\n' "${trials[@]}" | sort -n | sed -n 2p)"
+  a_request memring get "$3" "$2" --metrics off
+  local off=$request
+  a_request memring get "$3" "$2" --metrics on
+  local more=$((request - off))
   echo "instructions: $1 $off, timed $more more (limit $timing_max)"
   if [ "$more" -gt "$timing_max" ]; then failed=1; fi
 }
@@ -238,7 +232,7 @@ a_request memring binary-get 1 "$plain_rounds"
 echo "instructions: a real server: the same by the binary protocol $request (limit $ours)"
 if [ "$request" -gt "$ours" ]; then failed=1; fi
 plain set "$plain_set_max"
-time_gets "a real server: get of 1 KB" "$timing_rounds" 1
+time_gets "a real server: get of 1 KB" "$plain_rounds" 1
 time_gets "a real server: one of 32 such gets that come together" "$timing_rounds_of_many" 32
 if [ "$failed" != 0 ]; then
   echo "instructions: above a limit" >&2
