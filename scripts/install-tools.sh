@@ -224,14 +224,14 @@ install_helm() {
   echo "$2" >"$folder/wanted"
 }
 
-# Built from a go.mod of our own, as the exporter is.
+# Built from a go.mod of our own, as the exporter is, and unoptimised: they run for seconds.
 install_chart_tools() {
   local from=tests/chart/tools
   if cmp -s "$from/go.sum" "$tools/charts/go.sum"; then return; fi
   (
     if [ -x "$tools/charts/venv/bin/go" ]; then PATH=$tools/charts/venv/bin:$PATH; fi
     cd "$from"
-    quietly env GOBIN="$tools/charts" go install -trimpath -ldflags "-s -w" tool
+    quietly env GOBIN="$tools/charts" go install -gcflags "all=-N -l -dwarf=false" -ldflags "-s -w" tool
   )
   cp "$from/go.sum" "$tools/charts/go.sum"
 }
@@ -301,7 +301,7 @@ install_memcached_tls() {
 }
 
 install_cargo_deb() {
-  if [ "$("$tools/bin/cargo-deb" --version 2>/dev/null)" = "$cargo_deb_version" ]; then return; fi
+  if [ "$("$tools/bin/cargo-deb" --version 2>/dev/null)" = "cargo-deb $cargo_deb_version" ]; then return; fi
   install_crate cargo-deb "$cargo_deb_version"
 }
 

@@ -3,5 +3,7 @@
 # thousands of orders. In a folder of its own, since `--cfg shuttle` rebuilds everything that it is told.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+# Unoptimised: all tests of the engine are compiled, and only these few run.
+export CARGO_PROFILE_DEV_OPT_LEVEL=0
 RUSTFLAGS="--cfg shuttle" cargo test --locked --package memring-engine --lib --target-dir target/shuttle \
   store::tests::schedules -- "$@"

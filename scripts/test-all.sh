@@ -6,8 +6,11 @@ cd "$(dirname "$0")/.."
 tools=(scripts/install-tools.sh clients counting memcached memcached-tls charts prometheus container packages fuzzing faults survive licences browser terminal)
 release=(cargo build --locked --release --package memring --package memring-instructions)
 if [ "${1:-}" = prepare ]; then
-  "${tools[@]}"
-  exec "${release[@]}"
+  # Both at a time: the first waits for the network, and the second ends on one processor.
+  "${tools[@]}" &
+  "${release[@]}"
+  wait
+  exit
 fi
 . scripts/steps.sh
 # As `make test` builds it: for one package cargo would choose other features, and compile all anew.
@@ -41,10 +44,11 @@ step "the page" scripts/page.sh
 step "top in a terminal" scripts/top.sh
 step "container image" scripts/container.sh
 step "installed, and as a package" scripts/packages.sh
-step "fuzzing" scripts/fuzz.sh 20
 step "a million hostile inputs" env MEMRING_CASES=1000000 cargo "${tests[@]}" --test frame_hostile --test text_properties -- --show-output
 step "nodes full of large values" env LARGE_MB="1024 2048" cargo "${tests[@]}" --test large_values -- --show-output
 step "faults" scripts/faults.sh
 step "idle nodes" scripts/idle.sh
 step "pods" scripts/kubelet.sh
+# Last: its programs are built while the steps above wait for real time.
+step "fuzzing" scripts/fuzz.sh 20
 summary "make test-all"
