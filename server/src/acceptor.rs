@@ -17,13 +17,13 @@ use memring_tls::{SecureStream, Session, TLS_HANDSHAKE, TlsError};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
-use crate::client_socket::{ClientListener, DetachedClient};
+use crate::client_socket::ClientListener;
 use crate::clock::Clock;
 use crate::control::ControlLoop;
 use crate::gauges::Connections;
 use crate::link::handshake::{PEER_LINKS_MAX, PREAMBLE_TIMEOUT, handshake, refusal, turn_away};
 use crate::link::{self, CONTROL_LINK, Caller};
-use crate::reactor::Remote;
+use crate::reactor::{Remote, Stream};
 use crate::security::Security;
 use crate::security::handshakes::{Handshakes, Secured};
 use crate::worker::{Handoff, Phase};
@@ -113,18 +113,18 @@ impl Reception {
             let now = clock.now().mono;
             let Some(mut admission) = connections.admit(conn_limit as u64, client.from, client.to, now) else {
                 // A fresh socket takes this line at once; one that does not is closed without it.
-                let _ = client.stream.say(TOO_MANY);
+                let _ = client.stream.write(TOO_MANY);
                 continue;
             };
             admission.prefix = listener.prefix().cloned();
             let session = guard.security.client_session(listener.tls());
             match (session, client.stream) {
-                (Some(session), DetachedClient::Tcp(stream)) => {
+                (Some(session), Stream::Tcp(stream)) => {
                     let (dealer, guard) = (Rc::clone(&dealer), Rc::clone(&guard));
                     tokio::task::spawn_local(async move {
                         match guard.shake(stream, session).await {
                             Ok((stream, session)) => {
-                                dealer.deal(Handoff::Client(DetachedClient::Tcp(stream), Some(session), admission));
+                                dealer.deal(Handoff::Client(Stream::Tcp(stream), Some(session), admission));
                             }
                             Err(error) => {
                                 let from = admission.entry().from();

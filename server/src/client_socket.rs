@@ -4,10 +4,9 @@
 
 use std::fmt;
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
-use std::os::unix::net as unix;
 use std::sync::Arc;
 
 use tokio::net::{TcpListener, UnixListener};
@@ -65,7 +64,7 @@ pub(crate) enum ClientListener {
 
 /// A client that has come, with both its ends.
 pub(crate) struct Arrival {
-    pub(crate) stream: DetachedClient,
+    pub(crate) stream: Stream,
     pub(crate) from: Endpoint,
     pub(crate) to: Endpoint,
 }
@@ -102,45 +101,15 @@ impl ClientListener {
                 let (stream, from) = listener.accept().await?;
                 // Which of the host's addresses it came to, where all of them are listened on.
                 let to = stream.local_addr().unwrap_or(*address);
-                let stream = DetachedClient::Tcp(stream.into_std()?);
+                let stream = Stream::Tcp(stream.into_std()?);
                 Ok(Arrival { stream, from: Endpoint::of(from), to: Endpoint::of(to) })
             }
             Self::Unix(file, listener) => {
                 let (stream, _unnamed) = listener.accept().await?;
                 let endpoint = Endpoint::Unix(Arc::clone(&file.path));
-                let stream = DetachedClient::Unix(stream.into_std()?);
+                let stream = Stream::Unix(stream.into_std()?);
                 Ok(Arrival { stream, from: endpoint.clone(), to: endpoint })
             }
-        }
-    }
-}
-
-/// A client's socket between runtimes.
-pub(crate) enum DetachedClient {
-    Tcp(std::net::TcpStream),
-    Unix(unix::UnixStream),
-}
-
-impl From<std::net::TcpStream> for DetachedClient {
-    fn from(stream: std::net::TcpStream) -> Self {
-        Self::Tcp(stream)
-    }
-}
-
-impl DetachedClient {
-    /// Sends as much of this as the socket takes at once.
-    pub(crate) fn say(&mut self, last_words: &[u8]) -> io::Result<usize> {
-        match self {
-            Self::Tcp(stream) => stream.write(last_words),
-            Self::Unix(stream) => stream.write(last_words),
-        }
-    }
-
-    /// Makes it a socket for a thread's reactor.
-    pub(crate) fn attach(self) -> Stream {
-        match self {
-            Self::Tcp(stream) => Stream::Tcp(mio::net::TcpStream::from_std(stream)),
-            Self::Unix(stream) => Stream::Unix(mio::net::UnixStream::from_std(stream)),
         }
     }
 }

@@ -15,12 +15,12 @@ use memring_engine::worker::Node;
 use memring_tls::Session;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 
-use crate::client_socket::DetachedClient;
 use crate::connection::{self, Clients, WorkerLoop};
 use crate::context::ServerContext;
 use crate::event_loop::{EventLoop, Wiring};
 use crate::gauges::{Admission, Traffic};
 use crate::link;
+use crate::reactor::Stream;
 use crate::stopwatch::{Latencies, Stopwatch};
 
 /// Sockets on their way to one worker. A worker that is so far behind gets no more.
@@ -35,7 +35,7 @@ pub(crate) const STOP_GRACE: Duration = Duration::from_secs(1);
 /// A socket for a worker. Between runtimes sockets travel as the standard library's.
 pub(crate) enum Handoff {
     /// With its half of TLS, if it is secure.
-    Client(DetachedClient, Option<Session>, Admission),
+    Client(Stream, Option<Session>, Admission),
     /// With the bytes that came behind the preamble.
     Peer(std::net::TcpStream, link::Caller, BytesMut, OwnedSemaphorePermit),
 }

@@ -180,7 +180,7 @@ mod tests {
     fn sockets() -> (Socket, UnixStream) {
         let (ours, theirs) = UnixStream::pair().expect("two sockets");
         ours.set_nonblocking(true).expect("a socket that does not wait");
-        (Socket::new(Stream::Unix(mio::net::UnixStream::from_std(ours))), theirs)
+        (Socket::new(Stream::Unix(ours)), theirs)
     }
 
     #[test]

@@ -60,11 +60,10 @@ use self::table::Mailbox;
 use self::unfinished::Unfinished;
 use self::watching::Listener;
 use crate::backlog::Owed;
-use crate::client_socket::DetachedClient;
 use crate::config::Rights;
 use crate::event_loop::EventLoop;
 use crate::gauges::Admission;
-use crate::reactor::{Arrived, LocalWaker, Next, Readiness, Socket, Task};
+use crate::reactor::{Arrived, LocalWaker, Next, Readiness, Socket, Stream, Task};
 use crate::registry::Entry;
 use crate::signals::Stop;
 use crate::watch::CloseReason;
@@ -174,8 +173,8 @@ enum Stall {
 }
 
 /// Serves a client until either side ends it.
-pub(crate) fn enter(thread: &Rc<WorkerLoop>, stream: DetachedClient, session: Option<Session>, admission: Admission) {
-    let entered = thread.reactor.enter(stream.attach(), |socket, waker| {
+pub(crate) fn enter(thread: &Rc<WorkerLoop>, stream: Stream, session: Option<Session>, admission: Admission) {
+    let entered = thread.reactor.enter(stream, |socket, waker| {
         let socket = match session {
             Some(session) => socket.secured(session, thread.reactor.scratch()),
             None => socket,

@@ -11,7 +11,6 @@ use memring_engine::state::Pass;
 use memring_protocol::frame::{FRAGMENTS, InPlace};
 use memring_protocol::message::{ControlReply, Message, Refusal, Reply};
 use memring_tls::Session;
-use mio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::exchange::{Exchange, Incoming, LinkEnd, Side};
@@ -50,7 +49,7 @@ pub(crate) fn serve<M: Machine, S: Surroundings>(
     input: BytesMut,
     permit: OwnedSemaphorePermit,
 ) {
-    let entered = thread.reactor.enter(Stream::Tcp(TcpStream::from_std(stream)), |socket, waker| {
+    let entered = thread.reactor.enter(Stream::Tcp(stream), |socket, waker| {
         let socket = match session {
             Some(session) => socket.secured(session, thread.reactor.scratch()),
             None => socket,

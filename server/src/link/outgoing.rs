@@ -79,7 +79,7 @@ enum State {
 fn dial<M: Machine, S: Surroundings>(thread: &Rc<EventLoop<M, S>>, peer: SocketAddr) -> io::Result<Rc<Outbox>> {
     let (links, mut dialled) = (&thread.links, None);
     let session = links.security.dial(peer).transpose().map_err(io::Error::other)?;
-    thread.reactor.enter(Stream::Tcp(TcpStream::connect(peer)?), |socket, waker| {
+    thread.reactor.enter(Stream::Tcp(TcpStream::connect(peer)?.into()), |socket, waker| {
         let outbox = Rc::new(Outbox::for_requests(&links.preamble, &links.room, waker));
         dialled = Some(Rc::clone(&outbox));
         let socket = match session {

@@ -14,13 +14,14 @@ mod waking;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::io;
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, RawFd};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use memring_engine::now::{Mono, Now};
 use memring_uring::{Happened, Ring};
+use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 
 use self::sealed::Scratch;
@@ -145,7 +146,7 @@ impl Reactor {
     /// Has a task run whenever this socket is ready, and once at the beginning. The task has the socket [begin](Socket::begin).
     pub(crate) fn enter(
         &self,
-        mut stream: Stream,
+        stream: Stream,
         task: impl FnOnce(Socket, Rc<LocalWaker>) -> Box<dyn Task>,
     ) -> io::Result<()> {
         let waker = self.tasks.borrow_mut().reserve(|index| LocalWaker::new(index, &self.woken, &self.remote));
@@ -154,7 +155,8 @@ impl Reactor {
             Socket::seated(Seat::take(ring, index, &stream), stream)
         } else {
             let interests = Interest::READABLE | Interest::WRITABLE;
-            if let Err(error) = self.poll.borrow().registry().register(&mut stream, Token(index), interests) {
+            let source = &mut SourceFd(&stream.as_fd().as_raw_fd());
+            if let Err(error) = self.poll.borrow().registry().register(source, Token(index), interests) {
                 self.tasks.borrow_mut().free(index);
                 return Err(error);
             }

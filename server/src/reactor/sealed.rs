@@ -191,7 +191,7 @@ mod tests {
         let mut client = Session::client(client, server_name("localhost").expect("legal")).expect("a client");
         let (ours, mut theirs) = UnixStream::pair().expect("two sockets");
         ours.set_nonblocking(true).expect("a socket that does not wait");
-        let socket = Socket::new(Stream::Unix(mio::net::UnixStream::from_std(ours)));
+        let socket = Socket::new(Stream::Unix(ours));
         let session = Session::server(server.expect("a config")).expect("a server");
         let mut socket = socket.secured(session, &Rc::new(Scratch::new()));
         let mut sealed = [0; 4096];

@@ -4,15 +4,14 @@
 //! Must not know what the bytes mean.
 
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
-use std::net::Shutdown;
+use std::net::{Shutdown, TcpStream};
 use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::net::UnixStream;
 use std::rc::Rc;
 
 use memring_tls::Session;
 use memring_uring::Written;
-use mio::event::{Event, Source};
-use mio::net::{TcpStream, UnixStream};
-use mio::{Interest, Registry, Token};
+use mio::event::Event;
 use socket2::SockRef;
 
 use super::sealed::{Scratch, Sealed};
@@ -66,11 +65,23 @@ pub(crate) enum Arrived {
     End,
 }
 
-/// A connection of either kind.
+/// A connection of either kind, which does not block. Not mio's types: through those, a large value's memory is cleared before each
+/// read, and read in small pieces.
 #[derive(Debug)]
 pub(crate) enum Stream {
     Tcp(TcpStream),
     Unix(UnixStream),
+}
+
+impl Stream {
+    /// Sends as much of this as the socket takes at once.
+    #[inline(always)]
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Self::Tcp(stream) => stream.write(bytes),
+            Self::Unix(stream) => stream.write(bytes),
+        }
+    }
 }
 
 /// See the top of the file.
@@ -262,10 +273,7 @@ impl Socket {
             Some(Written::Later) => return Ok(self.not_written()),
             Some(Written::Declined) | None => {}
         }
-        self.written(|stream| match stream {
-            Stream::Tcp(stream) => stream.write(bytes),
-            Stream::Unix(stream) => stream.write(bytes),
-        })
+        self.written(|stream| stream.write(bytes))
     }
 
     /// The same of several pieces.
@@ -365,29 +373,6 @@ impl AsFd for Stream {
         match self {
             Self::Tcp(stream) => stream.as_fd(),
             Self::Unix(stream) => stream.as_fd(),
-        }
-    }
-}
-
-impl Source for Stream {
-    fn register(&mut self, registry: &Registry, token: Token, interests: Interest) -> io::Result<()> {
-        match self {
-            Self::Tcp(stream) => stream.register(registry, token, interests),
-            Self::Unix(stream) => stream.register(registry, token, interests),
-        }
-    }
-
-    fn reregister(&mut self, registry: &Registry, token: Token, interests: Interest) -> io::Result<()> {
-        match self {
-            Self::Tcp(stream) => stream.reregister(registry, token, interests),
-            Self::Unix(stream) => stream.reregister(registry, token, interests),
-        }
-    }
-
-    fn deregister(&mut self, registry: &Registry) -> io::Result<()> {
-        match self {
-            Self::Tcp(stream) => stream.deregister(registry),
-            Self::Unix(stream) => stream.deregister(registry),
         }
     }
 }

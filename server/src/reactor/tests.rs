@@ -46,7 +46,7 @@ fn reader(reactor: &Reactor, notes: &Notes, deadline: Option<Mono>) -> (Rc<Local
     let (ours, theirs) = UnixStream::pair().expect("two sockets");
     ours.set_nonblocking(true).expect("a socket that does not wait");
     let (notes, mut waker) = (Rc::clone(notes), None);
-    let entered = reactor.enter(Stream::Unix(mio::net::UnixStream::from_std(ours)), |socket, its_waker| {
+    let entered = reactor.enter(Stream::Unix(ours), |socket, its_waker| {
         waker = Some(its_waker);
         Box::new(Reader { socket, notes, deadline })
     });
