@@ -56,7 +56,11 @@ impl Shard {
         class.bytes += counted.bytes;
         class.used = 1;
         if self.namespaces.is_some() {
-            self.note_namespace(place, |held| (held.items, held.bytes) = (held.items + 1, held.bytes + counted.bytes));
+            let on_disk = self.bytes_on_disk(place);
+            self.note_namespace(place, |held| {
+                (held.items, held.bytes) = (held.items + 1, held.bytes + counted.bytes);
+                held.disk_bytes += on_disk;
+            });
         }
     }
 
@@ -69,8 +73,17 @@ impl Shard {
         class.small -= counted.small;
         class.bytes -= counted.bytes;
         if self.namespaces.is_some() {
-            self.note_namespace(place, |held| (held.items, held.bytes) = (held.items - 1, held.bytes - counted.bytes));
+            let on_disk = self.bytes_on_disk(place);
+            self.note_namespace(place, |held| {
+                (held.items, held.bytes) = (held.items - 1, held.bytes - counted.bytes);
+                held.disk_bytes -= on_disk;
+            });
         }
+    }
+
+    #[cold]
+    fn bytes_on_disk(&self, place: u32) -> u64 {
+        self.record(place).disk().map_or(0, |at| at.len() as u64)
     }
 
     /// Counts an item that is another one where it stands.

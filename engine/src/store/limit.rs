@@ -146,6 +146,9 @@ impl Store {
                 None => sums[OTHERS] += shard.whole(),
             }
         }
+        if let (None, Some(disks)) = (&self.shares, self.disk_stats()) {
+            sums[OTHERS].disk_bytes = disks.live_bytes;
+        }
         sums
     }
 }

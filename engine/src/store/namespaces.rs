@@ -15,6 +15,8 @@ pub struct NamespaceStats {
     pub items: u64,
     /// Bytes of these items, as in [`super::StoreStats::bytes`].
     pub bytes: u64,
+    /// Bytes that their values take on disk.
+    pub disk_bytes: u64,
     /// Items dropped for room while they were live.
     pub evictions: u64,
     /// Seconds for which the item that was evicted last, in any one shard, had not been read.
@@ -25,6 +27,7 @@ impl AddAssign for NamespaceStats {
     fn add_assign(&mut self, other: Self) {
         self.items += other.items;
         self.bytes += other.bytes;
+        self.disk_bytes += other.disk_bytes;
         self.evictions += other.evictions;
         self.evicted_age_s = self.evicted_age_s.max(other.evicted_age_s);
     }
@@ -50,7 +53,7 @@ impl Namespaces {
 
     pub(super) fn reset(&mut self) {
         for stats in &mut self.stats {
-            *stats = NamespaceStats { items: stats.items, bytes: stats.bytes, ..NamespaceStats::default() };
+            (stats.evictions, stats.evicted_age_s) = (0, 0);
         }
     }
 }

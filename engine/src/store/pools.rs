@@ -29,12 +29,13 @@ impl Shard {
         }
     }
 
-    /// What is held of all keys, where there are no namespaces.
+    /// What is held of all keys, where there are no namespaces. What is on disk, the disks know.
     pub(super) fn whole(&self) -> NamespaceStats {
         let evicted_age_s = self.classes.all().iter().map(|class| class.evicted_time_s).max().unwrap_or_default();
         NamespaceStats {
             items: self.keys() as u64,
             bytes: self.stats.bytes,
+            disk_bytes: 0,
             evictions: self.stats.evictions,
             evicted_age_s,
         }

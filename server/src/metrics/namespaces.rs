@@ -33,6 +33,10 @@ pub(super) fn tell(namespaces: &[NamespaceFigures], families: &mut Families) {
         of(|namespace| namespace.held.bytes),
     );
     families.add(
+        ("memring_namespace_disk_bytes", Gauge, "Bytes of values on disk, by configured key prefix."),
+        of(|namespace| namespace.held.disk_bytes),
+    );
+    families.add(
         ("memring_namespace_items", Gauge, "Items held, by configured key prefix."),
         of(|namespace| namespace.held.items),
     );

@@ -195,11 +195,12 @@ function drawNamespaces(live) {
   const sums = new Map();
   for (const node of live.nodes) {
     // A node of another release may not tell all of it.
-    for (const { prefix, hits, misses, memory_bytes = 0, memory_min_bytes = 0, memory_max_bytes = null, evictions = 0, evicted_age_s = 0 } of node.namespaces) {
-      const sum = sums.get(prefix) || { hits: 0, misses: 0, memory: 0, min: 0, max: 0, evictions: 0, age: 0 };
+    for (const { prefix, hits, misses, memory_bytes = 0, disk_bytes = 0, memory_min_bytes = 0, memory_max_bytes = null, evictions = 0, evicted_age_s = 0 } of node.namespaces) {
+      const sum = sums.get(prefix) || { hits: 0, misses: 0, memory: 0, disk: 0, min: 0, max: 0, evictions: 0, age: 0 };
       sum.hits += hits;
       sum.misses += misses;
       sum.memory += memory_bytes;
+      sum.disk += disk_bytes;
       sum.min += memory_min_bytes;
       sum.max += memory_max_bytes === null ? Infinity : memory_max_bytes;
       sum.evictions += evictions;
@@ -207,9 +208,10 @@ function drawNamespaces(live) {
       sums.set(prefix, sum);
     }
   }
-  by('namespaces').replaceChildren(...[...sums].map(([prefix, { hits, misses, memory, min, max, evictions, age }]) => row([
+  by('namespaces').replaceChildren(...[...sums].map(([prefix, { hits, misses, memory, disk, min, max, evictions, age }]) => row([
     element('td', prefix === null ? 'all others' : prefix, 'key'), element('td', number(hits + misses), 'number'),
     element('td', percent(hits, hits + misses), 'number'), element('td', bytes(memory), 'number'),
+    element('td', disk ? bytes(disk) : '', 'number'),
     element('td', share(min, max), 'number'), element('td', number(evictions), 'number'),
     element('td', evictions ? time(age * 1e6) : '', 'number'),
   ])));
