@@ -5,8 +5,8 @@
 //! part of the memory and leaves the rest alone.
 //!
 //! Three things are not in the paper. An item that was read once goes round the small queue again, which may therefore be
-//! smaller. The ghost queue remembers what was read and left the main queue, too. And reads right after a write do not count
-//! (see `log`).
+//! smaller. The ghost queue remembers what left the main queue, too, and that stays longer if it returns. And reads right
+//! after a write do not count (see `log`).
 //!
 //! The queues are logs, so memory is freed only at their tails. While too many bytes are dead, a queue is *cleaned*: live
 //! records at its tail move to its head, and none is evicted. Without this, one queue evicted while the other was full of

@@ -3,7 +3,7 @@
 //! Must not know keys. A fingerprint that comes back while remembered goes straight to the main queue.
 //! It is a FIFO in buckets: the hash chooses a bucket of eight, and the oldest of the eight is forgotten. That keeps it
 //! at 2 bytes a fingerprint, without links or a table beside it. A key that was never remembered is taken for one that
-//! was in at most 8 of 65,536 cases.
+//! was in at most 8 of 32,768 cases.
 //!
 //! Its size follows the number of items while it is used: every [`Ghost::fit`] carries a few buckets over, so no write
 //! waits for a copy of millions. Buckets lie in order of the hash, so both sizes fit into the same memory: growing fills
@@ -11,7 +11,7 @@
 
 use super::accounting::allocation;
 
-/// Eight fingerprints of 16 bits, the newest lowest; 0 is empty.
+/// Eight fingerprints of 16 bits, the newest lowest; 0 is empty. The lowest bit of each says whether its item was proven.
 type Bucket = u128;
 
 const BUCKET_LEN: usize = 8;
@@ -91,28 +91,31 @@ impl Ghost {
         }
     }
 
-    pub(super) fn remember(&mut self, hash: u64) {
+    pub(super) fn remember(&mut self, hash: u64, was_proven: bool) {
         let bucket = self.bucket(hash);
-        *bucket = *bucket << FINGERPRINT_BITS | Bucket::from(fingerprint(hash));
+        *bucket = *bucket << FINGERPRINT_BITS | Bucket::from(fingerprint(hash) | u16::from(was_proven));
     }
 
-    /// Whether the key is remembered; it is forgotten with that. Its place stays empty, so that the others go in their time.
-    pub(super) fn take(&mut self, hash: u64) -> bool {
+    /// If the key is remembered, whether it was proven; it is forgotten with that. Its place stays empty, so that the others go in
+    /// their time.
+    pub(super) fn take(&mut self, hash: u64) -> Option<bool> {
         const LOWEST_BITS: u64 = u64::MAX / 0xffff;
         const HIGHEST_BITS: u64 = LOWEST_BITS << (FINGERPRINT_BITS - 1);
         let bucket = self.bucket(hash);
         // The lowest zero among the differences is found without a loop: subtracting 1 from each borrows no further than
         // from there upwards. In halves, as the processor has 64 bits.
         let wanted = LOWEST_BITS * u64::from(fingerprint(hash));
-        let zeros = |half: u64| (half ^ wanted).wrapping_sub(LOWEST_BITS) & !(half ^ wanted);
-        let (low, high) = (zeros(*bucket as u64), zeros((*bucket >> 64) as u64));
+        let zeros = |differences: u64| differences.wrapping_sub(LOWEST_BITS) & !differences;
+        let [low, high] = [*bucket as u64, (*bucket >> 64) as u64].map(|half| zeros(half & !LOWEST_BITS ^ wanted));
         if (low | high) & HIGHEST_BITS == 0 {
-            return false;
+            return None;
         }
         let (low, high) = (low & HIGHEST_BITS, high & HIGHEST_BITS);
         let last_bit = if low != 0 { low.trailing_zeros() } else { 64 + high.trailing_zeros() };
-        *bucket &= !(Bucket::from(u16::MAX) << (last_bit + 1 - FINGERPRINT_BITS));
-        true
+        let first_bit = last_bit + 1 - FINGERPRINT_BITS;
+        let was_proven = *bucket >> first_bit & 1 == 1;
+        *bucket &= !(Bucket::from(u16::MAX) << first_bit);
+        Some(was_proven)
     }
 
     fn bucket(&mut self, hash: u64) -> &mut Bucket {
@@ -245,7 +248,7 @@ fn interleaved(mut one: Bucket, share: u64, mut other: Bucket, other_share: u64)
 
 /// The low bits; the high ones choose the bucket.
 fn fingerprint(hash: u64) -> u16 {
-    (hash as u16).max(1)
+    ((hash as u16) << 1).max(2)
 }
 
 /// Where a hash falls in `0..buckets`: in proportion, so any number of buckets will do.
@@ -300,17 +303,17 @@ mod tests {
     }
 
     fn taken(ghost: &mut Ghost, keys: std::ops::Range<u64>) -> usize {
-        keys.filter(|&key| ghost.take(hash(key))).count()
+        keys.filter(|&key| ghost.take(hash(key)).is_some()).count()
     }
 
     #[test]
     fn it_remembers_once_and_forgets_the_oldest_first() {
         let mut ghost = Ghost::new();
-        ghost.remember(hash(0));
-        assert!(ghost.take(hash(0)));
-        assert!(!ghost.take(hash(0)));
-        (0..10_000).for_each(|key| ghost.remember(hash(key)));
-        assert!((9_990..10_000).any(|key| ghost.take(hash(key))));
+        ghost.remember(hash(0), false);
+        assert!(ghost.take(hash(0)).is_some());
+        assert!(ghost.take(hash(0)).is_none());
+        (0..10_000).for_each(|key| ghost.remember(hash(key), false));
+        assert!((9_990..10_000).any(|key| ghost.take(hash(key)).is_some()));
         // One or two are taken for others that are there.
         assert!(taken(&mut ghost, 0..9_000) < 10);
     }
@@ -320,26 +323,26 @@ mod tests {
         // The same bucket: the high bits are equal.
         for gone in 1..=8 {
             let mut ghost = Ghost::new();
-            (1..=8).for_each(|hash| ghost.remember(hash));
-            assert!(ghost.take(gone) && !ghost.take(gone), "{gone}");
+            (1..=8).for_each(|hash| ghost.remember(hash, hash % 3 == 0));
+            assert_eq!([ghost.take(gone), ghost.take(gone)], [Some(gone % 3 == 0), None], "{gone}");
             // Its place stays empty: the next two push the oldest two out, there or not.
-            ghost.remember(9);
-            ghost.remember(10);
-            let left: Vec<u64> = (1..=10).filter(|&hash| ghost.take(hash)).collect();
+            ghost.remember(9, false);
+            ghost.remember(10, false);
+            let left: Vec<u64> = (1..=10).filter(|&hash| ghost.take(hash).is_some()).collect();
             let expected: Vec<u64> = (3..=10).filter(|&hash| hash != gone).collect();
             assert_eq!(left, expected);
         }
     }
 
     #[test]
-    fn strangers_are_taken_for_known_in_eight_of_65536_cases() {
+    fn strangers_are_taken_for_known_in_eight_of_32768_cases() {
         let mut ghost = Ghost::new();
         settle(&mut ghost, 100);
-        (0..100_000).for_each(|key| ghost.remember(hash(key)));
+        (0..100_000).for_each(|key| ghost.remember(hash(key), false));
         let strangers = 2_000_000;
         let mistaken = taken(&mut ghost, 1_000_000..1_000_000 + strangers);
         // Each one that is mistaken empties a place, so it is fewer; the bound is for a full bucket.
-        assert!((1..=strangers as usize * 8 / 65_536).contains(&mistaken), "{mistaken}");
+        assert!((1..=strangers as usize * 8 / 32_768).contains(&mistaken), "{mistaken}");
     }
 
     #[test]
@@ -373,10 +376,10 @@ mod tests {
             let mut ghost = Ghost::new();
             settle(&mut ghost, before);
             let newest = before.min(after) as u64 / 2;
-            (0..newest).for_each(|key| ghost.remember(hash(key)));
+            (0..newest).for_each(|key| ghost.remember(hash(key), false));
             let mut same = Ghost::new();
             settle(&mut same, before);
-            (0..newest).for_each(|key| same.remember(hash(key)));
+            (0..newest).for_each(|key| same.remember(hash(key), false));
             let steps = settle(&mut ghost, after);
             assert!(steps > after / BUCKET_LEN / BUCKETS_PER_FIT, "{steps} steps: it went at once");
             let (kept, all) = (taken(&mut ghost, 0..newest), taken(&mut same, 0..newest));
@@ -391,12 +394,12 @@ mod tests {
             settle(&mut ghost, 20_000);
             let mut found = 0;
             for key in 0..500 {
-                ghost.remember(hash(key));
+                ghost.remember(hash(key), false);
                 ghost.fit(after);
-                ghost.remember(hash(1_000_000 + key));
-                assert!(ghost.take(hash(1_000_000 + key)), "to {after}, {key}");
-                assert!(ghost.take(hash(key)) || ghost.buckets == ghost.wanted, "to {after}, {key}");
-                ghost.remember(hash(key));
+                ghost.remember(hash(1_000_000 + key), false);
+                assert!(ghost.take(hash(1_000_000 + key)).is_some(), "to {after}, {key}");
+                assert!(ghost.take(hash(key)).is_some() || ghost.buckets == ghost.wanted, "to {after}, {key}");
+                ghost.remember(hash(key), false);
             }
             settle(&mut ghost, after);
             found += taken(&mut ghost, 0..500);

@@ -115,7 +115,7 @@ impl Shard {
         }
         if reads.proven {
             // Whom the ghost queue remembers goes to the main one.
-            self.ghost.remember(self.index.hash(key.digest().token()));
+            self.ghost.remember(self.index.hash(key.digest().token()), true);
         }
         match self.keep(moment, key, None, entry, false) {
             Ok(place) => {

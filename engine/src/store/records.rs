@@ -165,13 +165,10 @@ impl Shard {
             self.evictions.note(listing);
         }
         let record = self.record(place);
-        let (stamp, token, was_fetched) = (record.stamp(), record.token(), record.was_fetched());
+        let (stamp, token) = (record.stamp(), record.token());
         self.evicted_upto = self.evicted_upto.max(stamp);
         self.count_eviction(moment, place, queue);
-        // What nobody has read in the main queue either need not come back to it.
-        if !queue.is_main() || was_fetched {
-            self.ghost.remember(self.index.hash(token));
-        }
+        self.ghost.remember(self.index.hash(token), queue.is_main());
     }
 
     /// Removes a record, whatever it is.

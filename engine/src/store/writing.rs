@@ -193,7 +193,7 @@ impl Shard {
 
     /// Where a record starts: an item in the queue that it is in already; a new one on probation, unless the ghost queue
     /// remembers its key.
-    fn queue_for(&mut self, held: Option<u32>, draft: &Draft<'_>) -> Queue {
+    fn queue_for(&mut self, held: Option<u32>, draft: &mut Draft<'_>) -> Queue {
         if !draft.shape.has_value() {
             return if draft.disk.is_some() { Queue::STUBS } else { Queue::TOMBSTONES };
         }
@@ -201,8 +201,12 @@ impl Shard {
             Some(queue) if queue.is_small() || queue.is_main() => queue,
             _ => {
                 let pool = self.pool_of(draft.key.as_bytes());
-                let is_known = self.ghost.take(self.index.hash(draft.key.digest().token()));
-                if is_known { Queue::main(pool) } else { Queue::small(pool) }
+                let Some(was_proven) = self.ghost.take(self.index.hash(draft.key.digest().token())) else {
+                    return Queue::small(pool);
+                };
+                // One round of the main queue was too short for it: now it has two.
+                draft.history.frequency = draft.history.frequency.max(was_proven.into());
+                Queue::main(pool)
             }
         }
     }

@@ -63,6 +63,32 @@ fn a_key_that_comes_back_soon_after_its_eviction_is_kept_longer() {
 }
 
 #[test]
+fn a_key_that_comes_back_after_it_left_the_main_queue_is_kept_longer_still() {
+    let store = store_of(2 << 20);
+    let mut names = (0..200).map(|number| format!("press{number}"));
+    // What is written again after its eviction enters the main queue, and pushes others out of it.
+    let write_twice = |name: &str, count: usize| {
+        for n in (0..count).chain(0..count) {
+            store.apply(at(0), &key(&format!("{name}-{n}")), None, &item(at(0), &[b's'; 100]));
+        }
+    };
+    let mut press_out = |name: &str| {
+        while live_of(&store, name, 100) > 0 {
+            write_twice(&names.next().expect("it goes in the end"), 2000);
+        }
+    };
+    write_twice("fill", 20_000);
+    // It leaves the small queue, and then the main one.
+    for name in ["proven", "proven", "other"] {
+        scan(&store, name, 100);
+        press_out(name);
+    }
+    ["proven", "other"].iter().for_each(|name| scan(&store, name, 100));
+    press_out("other");
+    assert!(live_of(&store, "proven", 100) > 60, "{}", live_of(&store, "proven", 100));
+}
+
+#[test]
 fn what_was_read_once_goes_round_the_small_queue_again() {
     let store = store_of(2 << 20);
     scan(&store, "once", 100);
