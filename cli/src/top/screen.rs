@@ -13,7 +13,7 @@ use ratatui::crossterm::terminal::{EnterAlternateScreen, LeaveAlternateScreen, d
 use ratatui::layout::Rect;
 use ratatui::{Frame, Terminal};
 use rustix::process::getpgrp;
-use rustix::termios::tcgetpgrp;
+use rustix::termios::{LocalModes, tcgetattr, tcgetpgrp};
 
 /// The user's own screen is back when it is dropped.
 pub(super) struct Screen {
@@ -75,8 +75,11 @@ impl Screen {
     fn reopen(&mut self) -> io::Result<()> {
         // From here on there is something to give back.
         self.is_open = true;
-        // The modes that were remembered may be old.
-        let _ = disable_raw_mode();
+        // After a shell, the modes that were remembered are old. A terminal that is raw stays so: in between, Ctrl-Z would stop the
+        // process with its screen open.
+        if tcgetattr(stdout()).is_ok_and(|modes| modes.local_modes.contains(LocalModes::ISIG)) {
+            let _ = disable_raw_mode();
+        }
         enable_raw_mode()?;
         execute!(stdout(), EnterAlternateScreen, Hide)?;
         // Not by `clear`, which asks the terminal for its cursor: who reads the keys would take the answer.
