@@ -183,7 +183,7 @@ impl Shard {
     }
 
     /// What is counted of an item; a tombstone is nothing.
-    #[inline]
+    #[inline(always)]
     pub(super) fn counted(&self, place: u32) -> Option<Counted> {
         let (number, offset) = self.segments.split(place);
         let segment = self.segments.get(number);
