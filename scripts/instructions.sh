@@ -77,6 +77,8 @@ plain_get_max=3600
 plain_set_max=4060
 # So many that what a worker does by the clock, up to 200,000 instructions at a time, hardly shows.
 plain_rounds=20000
+# memcached's figure is only shown.
+yardstick_rounds=2000
 
 # What a get may cost a real server more where it is timed: rounds of one get, and of 32 that come together. One more reading of
 # the clock a round, and a bucket; 32 alike are one addition.
@@ -180,18 +182,16 @@ plain() {
     a_request memring "$1" 1 "$plain_rounds"
     ours=$((request < ours ? request : ours))
   fi
-  a_request memcached "$1" 1 "$plain_rounds"
+  a_request memcached "$1" 1 "$yardstick_rounds"
   echo "instructions: a real server: plain $1 of 1 KB $ours (limit $2), of which SHA-1 in software $digest; memcached: $request"
   if [ "$ours" -gt "$2" ]; then failed=1; fi
 }
 
-# time_gets NAME ROUNDS GETS: what a get costs with and without timing.
+# time_gets NAME ROUNDS GETS TIMED: what a get costs without timing, and how much more TIMED is.
 time_gets() {
   a_request memring get "$3" "$2" --metrics off
-  local off=$request
-  a_request memring get "$3" "$2" --metrics on
-  local more=$((request - off))
-  echo "instructions: $1 $off, timed $more more (limit $timing_max)"
+  local more=$(($4 - request))
+  echo "instructions: $1 $request, timed $more more (limit $timing_max)"
   if [ "$more" -gt "$timing_max" ]; then failed=1; fi
 }
 
@@ -231,9 +231,10 @@ plain get "$plain_get_max"
 a_request memring binary-get 1 "$plain_rounds"
 echo "instructions: a real server: the same by the binary protocol $request (limit $ours)"
 if [ "$request" -gt "$ours" ]; then failed=1; fi
+time_gets "a real server: get of 1 KB" "$plain_rounds" 1 "$ours"
+a_request memring get 32 "$timing_rounds_of_many"
+time_gets "a real server: one of 32 such gets that come together" "$timing_rounds_of_many" 32 "$request"
 plain set "$plain_set_max"
-time_gets "a real server: get of 1 KB" "$plain_rounds" 1
-time_gets "a real server: one of 32 such gets that come together" "$timing_rounds_of_many" 32
 if [ "$failed" != 0 ]; then
   echo "instructions: above a limit" >&2
   exit 1
