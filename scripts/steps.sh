@@ -29,7 +29,7 @@ beside() {
   (
     status=0 start=$SECONDS
     trap 'kill "$own" 2>/dev/null' TERM
-    timeout --kill-after=30 $((2 * step_seconds_max)) "$@" >"$log" 2>&1 &
+    timeout --kill-after=30 $((3 * step_seconds_max)) "$@" >"$log" 2>&1 &
     own=$!
     echo "$own" >"$log.group"
     wait "$own" || status=$?
