@@ -33,8 +33,7 @@ step "instruction counts" scripts/instructions.sh
 alone "cost of TLS" scripts/tls-cost.py "${CARGO_TARGET_DIR:-target}/release/memring" .tools/memcached-tls/memcached 3
 alone "abuse" scripts/abuse.sh
 alone "abuse over TLS" scripts/abuse.sh --tls "slow requests" handshakes
-# It waits for its rate, while the next three steps only compute.
-beside "half a million items, copied" scripts/import.py "${CARGO_TARGET_DIR:-target}/release/memring" .tools/bin/memcached
+step "half a million items, copied" scripts/import.py "${CARGO_TARGET_DIR:-target}/release/memring" .tools/bin/memcached
 step "a scan beside a share of the memory" scripts/shares.py "${CARGO_TARGET_DIR:-target}/release/memring"
 step "documentation" env RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps
 step "helm chart" scripts/chart.sh
