@@ -3,7 +3,7 @@
 # folder of its own and run there. MEMRING_BIN names another binary.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-scripts/install-tools.sh packages
+scripts/install-tools.sh packages tracing
 if [ -z "${MEMRING_BIN:-}" ]; then
   cargo build --release --locked --quiet --package memring
   MEMRING_BIN=${CARGO_TARGET_DIR:-target}/release/memring
@@ -30,10 +30,12 @@ check() {
   fi
 }
 
+free_port() { python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'; }
+
 # serves BINARY CONFIG: a node by the installed configuration, but for its ports and folder, stores and answers.
 serves() {
   local port answer
-  port=$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')
+  port=$(free_port)
   "$1" serve --config "$2" --port "$port" --peer-port 0 --admin-port 0 --data-dir "$work/data" >"$work/server.log" 2>&1 &
   server=$!
   for _ in $(seq 100); do
@@ -57,6 +59,37 @@ exposure() {
 # The unit names a binary that is not there, which alone is worth a word from it.
 verifies() { sed "s|/usr/bin/memring|$MEMRING_BIN|" "$1" >"$work/memring.service" && systemd-analyze verify "$work/memring.service"; }
 
+# system_calls NAME…: these, with the members of groups (@…) in their place.
+system_calls() {
+  local name
+  for name; do
+    if [[ $name = @* ]]; then system_calls $(systemd-analyze syscall-filter "$name" | awk 'NR > 1 && $1 != "#"'); else echo "$name"; fi
+  done
+}
+
+# allows_all_calls UNIT: its filter has every system call of a node with TLS and disks, from its start over a reload to its stop.
+allows_all_calls() {
+  local port tracer line tls=$work/tls
+  port=$(free_port)
+  "$MEMRING_BIN" certs create "$tls"
+  strace -f -qq -o "$work/calls" "$MEMRING_BIN" serve --name n1 --replicas 1 --port "$port" --peer-port 0 --admin-port 0 -m 16 -I 1m \
+    --data-dir "$work/traced" --disk "$work/values:64m" \
+    --tls-cert "$tls/nodes.crt" --tls-key "$tls/nodes.key" --tls-ca "$tls/ca.crt" --gossip-keys "$tls/gossip.keys" &
+  tracer=$!
+  local client=(--server "localhost:$port" --ca "$tls/ca.crt")
+  for _ in $(seq 100); do "$MEMRING_BIN" set k v "${client[@]}" && break || sleep 0.1; done
+  server=$(awk '{ print $1; exit }' "$work/calls")
+  "$MEMRING_BIN" bench "${client[@]}" --fill --keys 400 --value-size 100000 --operations 400 --warm-up 0s --timeout 30s
+  kill -HUP "$server" && kill -TERM "$server" && wait "$tracer" && server= || return 1
+  # Later lines add to the first one, or take from it.
+  while read -r line; do
+    if [[ $line = '~'* ]]; then system_calls ${line#'~'} | sed 's/$/ denied/'; else system_calls $line | sed 's/$/ allowed/'; fi
+  done < <(sed -n 's/^SystemCallFilter=//p' "$1") >"$work/filter"
+  awk -F '[ (]+' 'NR == FNR { filter[$1] = $2; next }
+    $2 ~ /^[a-z]/ && !seen[$2]++ && filter[$2] != "allowed" { print "not allowed:", $2; denied = 1 }
+    END { exit denied || !seen["pwritev"] }' "$work/filter" "$work/calls"
+}
+
 make --no-print-directory install DESTDIR="$work/installed" PREFIX=/usr MEMRING_BIN="$MEMRING_BIN" >/dev/null
 check "make install: the node serves by its configuration" \
   serves "$work/installed/usr/bin/memring" "$work/installed/etc/memring/memring.toml"
@@ -67,6 +100,7 @@ if command -v systemd-analyze >/dev/null; then
   check "the unit is valid" verifies "$work/installed/usr/lib/systemd/system/memring.service"
   check "the unit is hardened" exposure "$work/installed/usr/lib/systemd/system/memring.service"
   grep '^packages: ' "$work/log" || true
+  check "the unit allows the node's system calls" allows_all_calls "$work/installed/usr/lib/systemd/system/memring.service"
 fi
 
 check "make install: manual and completions" ls "$work/installed/usr/share/man/man1/memring-serve.1" \

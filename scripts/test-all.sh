@@ -3,7 +3,7 @@
 # `scripts/test-all.sh prepare` only installs and builds what that needs.
 set -uo pipefail
 cd "$(dirname "$0")/.."
-tools=(scripts/install-tools.sh clients counting memcached memcached-tls charts prometheus container packages fuzzing faults survive licences browser terminal)
+tools=(scripts/install-tools.sh clients counting memcached memcached-tls charts prometheus container packages tracing fuzzing faults survive licences browser terminal)
 release=(cargo build --locked --release --package memring --package memring-instructions)
 if [ "${1:-}" = prepare ]; then
   # Both at a time: the first waits for the network, and the second ends on one processor.
