@@ -5,7 +5,8 @@ bench-disk.py MEMRING MEMCACHED [ROUNDS [REQUESTS]]
 
 One client reads through at a fixed rate: a get, and a set after a miss. Four requests of five follow a zipf distribution over twenty
 times the memory; the others are scans of keys that never return. The file has ten times the memory, and lies in TMPDIR. A second
-client reads a few values that stay in memory. The second half of each run is measured, and the table has the medians of the rounds.
+client reads a few values that stay in memory. The servers take turns of five seconds, so that a noisy machine disturbs all alike. The
+second half of each round is measured, and the table has the medians of the rounds.
 """
 
 import contextlib
@@ -30,6 +31,8 @@ SKEW = 0.9
 SCAN = 1000
 # Requests a second, of 300 KB on average: faster, and the disk would decide what is kept.
 RATE = 1000
+# Requests of one turn: with one scan.
+TURN = 5 * SCAN
 VALUES = memoryview(bytearray(LARGEST + 7))
 
 
@@ -112,30 +115,56 @@ def replay(client, requests):
     return hits
 
 
-def probe(port, pipe):
-    """Reads from memory until it is told to stop; answers with the number of reads and the p99 of the hits in microseconds."""
-    client, times = Client(port), []
+def probe(client, pipe):
+    """Reads from memory until it is told to stop; answers with the microseconds of each hit."""
+    times = []
     while not pipe.poll(0.005):
         begun = time.perf_counter()
         if client.read_through(-1 - len(times) % 4, SMALLEST):
-            times.append(time.perf_counter() - begun)
-    pipe.send((len(times), statistics.quantiles(times, n=100)[-1] * 1e6))
+            times.append((time.perf_counter() - begun) * 1e6)
+    pipe.send(times)
 
 
-def measure(server, requests):
-    """Hits in %, microseconds of the processor a request, p99 from memory, megabytes written, and admitted."""
-    names, half = ("rusage_user", "rusage_system", "extstore_bytes_written", "disk_admitted_bytes"), len(requests) // 2
-    with running(server, MEMORY_MB) as port:
-        client, (ours, theirs) = Client(port), multiprocessing.Pipe()
-        replay(client, requests[:half])
-        before = client.stats(*names)
-        multiprocessing.Process(target=probe, args=(port, theirs), daemon=True).start()
-        hits = replay(client, requests[half:])
+class Run:
+    """One server in one round."""
+
+    NAMES = "rusage_user", "rusage_system", "extstore_bytes_written", "disk_admitted_bytes"
+
+    def __init__(self, port):
+        self.client, self.prober = Client(port), Client(port)
+        self.begin()
+
+    def begin(self):
+        self.before, self.requests, self.hits, self.times = self.client.stats(*self.NAMES), 0, 0, []
+
+    def take_turn(self, requests):
+        ours, theirs = multiprocessing.Pipe()
+        multiprocessing.get_context("fork").Process(target=probe, args=(self.prober, theirs), daemon=True).start()
+        self.hits += replay(self.client, requests)
+        self.requests += len(requests)
         ours.send("stop")
-        probes, p99 = ours.recv()
-        user, system, written, admitted = (now - then for now, then in zip(client.stats(*names), before))
-    print(f"bench-disk: {server.__name__}: {hits} hits, {user + system:.1f} s of the processor, p99 {p99:.0f} µs", file=sys.stderr)
-    return hits * 100 / half, (user + system) * 1e6 / (half + probes), p99, written / 1e6, admitted / 1e6
+        self.times += ours.recv()
+
+    def figures(self):
+        """Hits in %, microseconds of the processor a request, p99 from memory, megabytes written, and admitted."""
+        user, system, written, admitted = (now - then for now, then in zip(self.client.stats(*self.NAMES), self.before))
+        processor = (user + system) * 1e6 / (self.requests + len(self.times))
+        return self.hits * 100 / self.requests, processor, statistics.quantiles(self.times, n=100)[-1], written / 1e6, admitted / 1e6
+
+
+def measure(servers, requests):
+    """The figures of each server in one round."""
+    with contextlib.ExitStack() as stack:
+        runs = [Run(stack.enter_context(running(server, MEMORY_MB))) for server in servers.values()]
+        for half in (requests[: len(requests) // 2], requests[len(requests) // 2 :]):
+            for run in runs:
+                run.begin()
+            for first, run in itertools.product(range(0, len(half), TURN), runs):
+                run.take_turn(half[first : first + TURN])
+        rows = [run.figures() for run in runs]
+    for name, row in zip(servers, rows):
+        print("bench-disk: {}: {:.1f} % hits, {:.0f} µs of the processor, p99 {:.0f} µs".format(name, *row), file=sys.stderr)
+    return rows
 
 
 def memory_of_a_value(ttl):
@@ -154,7 +183,7 @@ def memory_of_a_value(ttl):
 def main():
     rounds, count = [*map(int, sys.argv[3:]), *[3, 160_000][len(sys.argv) - 3 :]]
     servers, requests = {"memring": memring, "memcached": memcached, "memring without a disk": without_disk}, trace(count)
-    runs = [[measure(server, requests) for server in servers.values()] for _ in range(rounds)]
+    runs = [measure(servers, requests) for _ in range(rounds)]
     ours, theirs, diskless = rows = [[statistics.median(column) for column in zip(*of_server)] for of_server in zip(*runs)]
     print("| | hits, % | processor time a request, µs | p99 of hits from memory, µs | written, MB |\n|---|---|---|---|---|")
     for name, row in zip(servers, rows):
