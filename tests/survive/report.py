@@ -161,15 +161,18 @@ def tables(cells):
             continue
         lines += ["", f"## {title}", "", "| " + " | ".join(HEAD) + " |", "|" + "---|" * len(HEAD)]
         lines += [f"| {' | '.join([*names, str(len(runs)), *merged(runs)])} |" for names, runs in groups.items()]
-        lines += [line for names, runs in groups.items() for line in asides(names, runs)]
+        notes = [line for names, runs in groups.items() for line in asides(names, runs)]
+        lines += ["", *notes] if notes else []
     return lines
 
 
 def asides(names, runs):
-    """Notes that only some events have: how long nodes took to start, stop, join and drain, and the hints delivered."""
+    """Notes that only some events have: how long nodes took to start, stop, join and drain, and the slowest delivery of hints."""
     notes = [run["notes"] for run in runs]
     told = []
-    for one in (note["catch_up"] for note in notes if note.get("catch_up")):
+    catch_ups = [note["catch_up"] for note in notes if note.get("catch_up")]
+    if catch_ups:
+        one = max(catch_ups, key=lambda one: (one["left"], one["seconds"]))
         rate = "" if one["bytes_a_second"] is None else f", {one['bytes_a_second'] / 1e6:.0f} MB/s of values"
         told.append(f"{one['delivered']} hints delivered in {one['seconds']:.1f} s{rate}, {one['left']} left")
     for name, what in SPANS.items():
@@ -180,7 +183,7 @@ def asides(names, runs):
             told.append(f"{what} took {statistics.median(spans):.1f} s, {max(spans):.1f} s at most")
         if never:
             told.append(f"{what} did not end in time {never} times")
-    return ["", f"{names[1]}, {names[0]}: {'; '.join(told)}."] if told else []
+    return [f"- {names[1]}, {names[0]}: {'; '.join(told)}."] if told else []
 
 
 def write(cells):
