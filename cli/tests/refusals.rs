@@ -8,7 +8,8 @@ mod guarded;
 mod real;
 
 use std::cell::Cell;
-use std::net::UdpSocket;
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpStream, UdpSocket};
 use std::process::Command;
 
 use bytes::BytesMut;
@@ -69,6 +70,24 @@ fn outsider(cluster: &Cluster) -> Authority {
 fn copy_certificate(from: &Authority, name: &str, to: &Authority, its_name: &str) {
     for end in ["crt", "key"] {
         std::fs::copy(from.path(&format!("{name}.{end}")), to.path(&format!("{its_name}.{end}"))).expect("copied");
+    }
+}
+
+#[test]
+fn a_probe_of_the_port_for_nodes_is_no_refusal() {
+    let files = Authority::new();
+    write_key(&files, '1');
+    sign(&files, "n1");
+    for (name, mut serve) in [("n1", serve(&files, "n1")), ("n2", serve_plain("n2"))] {
+        let node = Node::start(name, &files.path(""), &mut serve);
+        let mut probe = TcpStream::connect(node.peers).expect("it listens");
+        probe.shutdown(Shutdown::Write).expect("closed");
+        probe.read_to_end(&mut Vec::new()).expect("the node closes too");
+        // The same thread refuses this one, and its log line would come behind the probe's.
+        TcpStream::connect(node.peers).and_then(|mut other| other.write_all(&[b'x'; 100])).expect("sent");
+        let refusals = || -> Vec<String> { node.log().into_iter().filter(|line| line.contains("refused a")).collect() };
+        let told = eventually("the stranger is refused", || Some(refusals()).filter(|told| !told.is_empty()));
+        assert!(told.len() == 1 && !told[0].contains("closed") && !told[0].contains("nothing"), "{told:#?}");
     }
 }
 

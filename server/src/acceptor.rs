@@ -21,7 +21,7 @@ use crate::client_socket::ClientListener;
 use crate::clock::Clock;
 use crate::control::ControlLoop;
 use crate::gauges::Connections;
-use crate::link::handshake::{PEER_LINKS_MAX, PREAMBLE_TIMEOUT, handshake, refusal, turn_away};
+use crate::link::handshake::{HandshakeError, PEER_LINKS_MAX, PREAMBLE_TIMEOUT, handshake, refusal, turn_away};
 use crate::link::{self, CONTROL_LINK, Caller};
 use crate::reactor::{Remote, Stream};
 use crate::security::Security;
@@ -176,6 +176,8 @@ async fn greet(stream: TcpStream, permit: OwnedSemaphorePermit, context: Rc<Peer
     let from = stream.peer_addr().ok();
     let mut stream = match secure(stream, &context.guard).await {
         Ok(stream) => stream,
+        // A probe of the port, as below. A node that refuses our certificate says so before it closes.
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return,
         Err(error) => return refuse(&context, from, &error),
     };
     let greeting = match &mut stream {
@@ -184,6 +186,7 @@ async fn greet(stream: TcpStream, permit: OwnedSemaphorePermit, context: Rc<Peer
     };
     let (preamble, input) = match greeting {
         Ok(greeting) => greeting,
+        Err(HandshakeError::Probe) => return,
         Err(error) => {
             tracing::warn!(?from, %error, "refused a peer connection");
             if let PeerStream::Plain(stream) = &mut stream {

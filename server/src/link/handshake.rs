@@ -32,6 +32,9 @@ pub(crate) enum HandshakeError {
     Refused(#[from] PreambleError),
     #[error("the other side sent nothing")]
     Silent,
+    /// As `memring doctor` and health checks do, to see that the port is open.
+    #[error("the other side closed the connection at once")]
+    Probe,
 }
 
 /// What this node says first on a link, with these features besides.
@@ -81,7 +84,7 @@ async fn read_preamble(stream: &mut (impl AsyncRead + Unpin)) -> Result<(Preambl
         }
         // A whole preamble fits, or `decode_preamble` has refused it.
         if stream.read_buf(&mut input).await? == 0 {
-            return Err(HandshakeError::Silent);
+            return Err(if input.is_empty() { HandshakeError::Probe } else { HandshakeError::Silent });
         }
     }
 }
