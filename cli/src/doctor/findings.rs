@@ -13,6 +13,9 @@ const CLOCK_SECONDS_MAX: u64 = 2;
 /// Of the connections that a node takes, those in use before it is told.
 const CONNECTIONS_PERCENT_MAX: u64 = 90;
 
+/// Any disk is late now and then: it is told above this part of what it has done.
+const LATE_SHARE: u64 = 100;
+
 /// One mistake.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Finding {
@@ -91,6 +94,17 @@ fn alone(name: &str, said: &Said) -> Vec<Finding> {
     if stat("store_no_memory") > 0 {
         let what = format!("it had no memory for {} values", stat("store_no_memory"));
         found.push(finding(name, what, "Raise --memory-limit (-m), or allow evictions (without -M)."));
+    }
+    let failures = stat("disk_failed_writes").saturating_add(stat("miss_from_extstore"));
+    if failures > 0 {
+        let what = format!("its disk for values has failed {failures} reads and writes");
+        found.push(finding(name, what, "Make room, or replace the disk. The node's log names the cause."));
+    }
+    let late = stat("disk_refused_writes").saturating_add(stat("get_aborted_extstore"));
+    let done = stat("extstore_objects_written").saturating_add(stat("extstore_objects_read"));
+    if late > done / LATE_SHARE {
+        let what = format!("its disk for values was too slow for {late} reads and writes");
+        found.push(finding(name, what, "Use a faster disk, or raise --memory-limit (-m)."));
     }
     let (nodes, copies) = (said.cluster.members.len() as u64, setting("replicas"));
     if nodes > 0 && nodes < copies {
@@ -243,6 +257,8 @@ mod tests {
                     ("rejected_connections", "0"),
                     ("store_too_large", "0"),
                     ("store_no_memory", "0"),
+                    ("extstore_objects_written", "500"),
+                    ("disk_refused_writes", "5"),
                 ]),
                 settings: map(&[
                     ("node_name", &format!("n{number}")),
@@ -276,6 +292,12 @@ mod tests {
             ("n2", "1000 of 1024 connections are in use", |said| put(&mut said.stats, "curr_connections", "1000")),
             ("n2", "it has refused 9 values above 1048576 bytes", |said| put(&mut said.stats, "store_too_large", "9")),
             ("n2", "it had no memory for 4 values", |said| put(&mut said.stats, "store_no_memory", "4")),
+            ("n2", "its disk for values has failed 3 reads and writes", |said| {
+                put(&mut said.stats, "disk_failed_writes", "3")
+            }),
+            ("n2", "its disk for values was too slow for 6 reads and writes", |said| {
+                put(&mut said.stats, "get_aborted_extstore", "1")
+            }),
             ("n2", "it has no ring: waits for n1", |said| said.cluster.waiting = Some("waits for n1".to_owned())),
             ("n3", "n2 takes it for suspect, yet it answers", |said| {
                 said.cluster.members[2].state = "suspect".to_owned()

@@ -73,7 +73,7 @@ fn as_json(found: &[Finding]) -> String {
 
 fn as_text(found: &[Finding], nodes: usize) -> String {
     if found.is_empty() {
-        return format!("{nodes} nodes asked, nothing found\n");
+        return format!("{nodes} {} asked, nothing found\n", if nodes == 1 { "node" } else { "nodes" });
     }
     let line = |Finding { node, what, remedy }: &Finding| {
         format!("{}\n  {}\n", outcome::one_line(&format!("{node}: {what}")), remedy)

@@ -45,6 +45,8 @@ pub(super) fn lines(shared: &Shared, lines: &mut Lines) {
         ("extstore_io_queue", disks.waiting),
         ("disk_admitted_bytes", disks.admitted_bytes),
         ("disk_restored_bytes", disks.restored_bytes),
+        ("disk_failed_writes", disks.failed_writes),
+        ("disk_refused_writes", disks.refused),
     ] {
         put(lines, name, count);
     }
