@@ -146,7 +146,9 @@ impl Store {
                 None => sums[OTHERS] += shard.whole(),
             }
         }
-        if let (None, Some(disks)) = (&self.shares, self.disk_stats()) {
+        if self.shares.is_none()
+            && let Some(disks) = self.disk_stats()
+        {
             sums[OTHERS].disk_bytes = disks.live_bytes;
         }
         sums
