@@ -44,10 +44,12 @@ pub(crate) fn first_bits_of_each(messages: [&[u8]; LANES]) -> [u64; LANES] {
     if has_instructions() || messages.iter().any(|message| message.len() > ONE_BLOCK_BYTES_MAX) {
         return messages.map(first_bits);
     }
-    let blocks = messages.map(padded);
+    // Without `map` on arrays: where the compiler did not inline it, a key took 200 instructions more.
+    let blocks = [padded(messages[0]), padded(messages[1]), padded(messages[2]), padded(messages[3])];
     let mut words = [u32x4::ZERO; 80];
     for (at, word) in words[..16].iter_mut().enumerate() {
-        *word = u32x4::from_array([0, 1, 2, 3].map(|lane| word_of(&blocks[lane], at)));
+        let of = |lane: usize| word_of(&blocks[lane], at);
+        *word = u32x4::from_array([of(0), of(1), of(2), of(3)]);
     }
     for at in 16..80 {
         words[at] = (words[at - 3] ^ words[at - 8] ^ words[at - 14] ^ words[at - 16]).rotated::<1>();
@@ -55,8 +57,9 @@ pub(crate) fn first_bits_of_each(messages: [&[u8]; LANES]) -> [u64; LANES] {
     for (at, word) in words.iter_mut().enumerate() {
         *word += u32x4::splat(CONSTANTS[at / 20]);
     }
-    let [a, b] = rounds(&words).map(u32x4::to_array);
-    [0, 1, 2, 3].map(|lane| joined(a[lane], b[lane]))
+    let [a, b] = rounds(&words);
+    let (a, b) = (a.to_array(), b.to_array());
+    [joined(a[0], b[0]), joined(a[1], b[1]), joined(a[2], b[2]), joined(a[3], b[3])]
 }
 
 /// Whether the processor computes rounds by itself. Elsewhere than on x86 the crate knows what is best.

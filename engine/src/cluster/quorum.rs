@@ -48,10 +48,9 @@ impl HomeSet {
     }
 
     fn verdict(&self) -> Verdict {
-        let (yes, no) = (self.yes.count_ones() as usize, (self.no & !self.yes).count_ones() as usize);
-        if yes >= self.needed {
+        if self.yes.count_ones() as usize >= self.needed {
             Verdict::Reached
-        } else if self.homes.len() - no < self.needed {
+        } else if self.homes.len() - ((self.no & !self.yes).count_ones() as usize) < self.needed {
             Verdict::Impossible
         } else {
             Verdict::Pending
@@ -141,7 +140,7 @@ impl Quorum {
 
     /// Whether every home said yes, counted or not.
     pub fn is_held_by_all(&self) -> bool {
-        self.sets().all(|set| set.held.count_ones() as usize == set.homes.len())
+        self.sets().all(|set| set.held.trailing_ones() as usize == set.homes.len())
     }
 
     fn sets(&self) -> impl Iterator<Item = &HomeSet> {

@@ -21,8 +21,8 @@ pub fn item_size(key_len: usize, value_len: usize) -> usize {
 
 /// The size class of an item of so many bytes: 1 for up to 64, and one for each doubling, up to [`CLASSES`].
 pub fn class_of(item_size: usize) -> u32 {
-    let doublings = item_size.max(FIRST_CLASS_BYTES).next_power_of_two() / FIRST_CLASS_BYTES;
-    (doublings.trailing_zeros() + 1).min(CLASSES)
+    let bits = (item_size.saturating_sub(1) | (FIRST_CLASS_BYTES - 1)).ilog2() + 1;
+    (bits - FIRST_CLASS_BYTES.ilog2() + 1).min(CLASSES)
 }
 
 /// The largest item of a class, in bytes: class 1 to [`CLASSES`].

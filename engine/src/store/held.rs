@@ -14,6 +14,7 @@ use super::shard::{Moment, Shard};
 pub struct Held<'a> {
     pub(super) shard: &'a Shard,
     pub(super) place: Option<u32>,
+    pub(super) version: Option<Version>,
     pub(super) partition: Partition,
     pub(super) moment: Moment,
     /// Whether it was asked for and found dead.
@@ -25,7 +26,7 @@ impl Held<'_> {
     /// is there: a new version must be above it.
     #[inline]
     pub fn version(&self) -> Option<Version> {
-        self.place.map(|place| self.shard.version(place))
+        self.version
     }
 
     /// The entry, its value copied: a live item or a tombstone. `None` when it is absent, expired or flushed. The value is

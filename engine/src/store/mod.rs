@@ -242,8 +242,8 @@ impl Store {
         let (moment, key) = (self.moment(now), key.into());
         let mut shard = self.lock(key.partition());
         let place = shard.index.find(&shard.segments, &key);
-        let held = Held { place, shard: &shard, partition: key.partition(), moment, met_dead: Cell::new(false) };
-        let version = held.version();
+        let (version, partition) = (place.map(|place| shard.version(place)), key.partition());
+        let held = Held { place, version, shard: &shard, partition, moment, met_dead: Cell::new(false) };
         let (change, result) = decide(&held);
         if held.met_dead.get()
             && let Some(place) = place
@@ -274,7 +274,7 @@ impl Store {
         if noticed && let Ok(place) = kept {
             shard.notice(moment, place);
         }
-        self.let_go(moment, key.partition(), shard);
+        self.let_go(moment, partition, shard);
         let updated = match kept {
             Ok(_) => Updated::Put,
             Err(NoRoom::TooLarge) => Updated::TooLarge,

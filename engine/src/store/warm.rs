@@ -9,7 +9,6 @@
 use std::hint::black_box;
 
 use memring_protocol::key::{KeyRef, Token};
-use smallvec::SmallVec;
 
 use super::Store;
 use super::shard::Shard;
@@ -24,8 +23,10 @@ impl Store {
     /// Touches what lookups of these keys will touch, of the first [`WARMED_MAX`] of them. Locks each shard once.
     pub fn warm(&self, keys: &[KeyRef<'_>]) {
         let keys = &keys[..keys.len().min(WARMED_MAX)];
-        let of_shard = |key: &KeyRef<'_>| (self.shard_of(key.partition()), key.digest().token());
-        let mut tokens: SmallVec<[(usize, Token); WARMED_MAX]> = keys.iter().map(of_shard).collect();
+        let tokens = &mut [(0, Token(0)); WARMED_MAX][..keys.len()];
+        for (token, key) in tokens.iter_mut().zip(keys) {
+            *token = (self.shard_of(key.partition()), key.digest().token());
+        }
         tokens.sort_unstable_by_key(|(shard, _)| *shard);
         for group in tokens.chunk_by(|(one, _), (other, _)| one == other) {
             black_box(self.shards[group[0].0].lock().touch(group));
@@ -36,8 +37,12 @@ impl Store {
 impl Shard {
     fn touch(&self, tokens: &[(usize, Token)]) -> usize {
         let mut touched: usize = tokens.iter().map(|(_, token)| self.index.entries_beside(*token)).sum();
-        let places: SmallVec<[u32; WARMED_MAX]> =
-            tokens.iter().filter_map(|(_, token)| self.index.likely(*token)).collect();
+        let (mut places, mut count) = ([0; WARMED_MAX], 0);
+        for place in tokens.iter().filter_map(|(_, token)| self.index.likely(*token)) {
+            places[count] = place;
+            count += 1;
+        }
+        let places = &places[..count];
         touched += places.iter().map(|&place| usize::from(self.segments.queue(place).is_main())).sum::<usize>();
         for at in TOUCHED_AT {
             let byte = |&place: &u32| self.record(place).bytes().get(at).map_or(0, |byte| usize::from(*byte));

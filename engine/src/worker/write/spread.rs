@@ -242,10 +242,9 @@ impl Orders {
         let Some(order) = self.orders.get_mut(id) else { return };
         let partition = order.request.key.partition();
         let Stage::Spread(Spread { quorum, outcome, changed, answered, .. }) = &mut order.stage else { return };
-        let (verdict, origin) = (quorum.verdict(), order.origin);
-        let all_heard = quorum.is_held_by_all();
+        let (all_heard, origin) = (quorum.is_held_by_all(), order.origin);
         let mut reply = None;
-        if !*answered && verdict != Verdict::Pending {
+        if !*answered && let verdict @ (Verdict::Reached | Verdict::Impossible) = quorum.verdict() {
             *answered = true;
             reply = Some(match verdict {
                 Verdict::Reached => WriteReply::Done(outcome.clone()),
