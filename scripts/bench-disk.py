@@ -128,27 +128,30 @@ def probe(client, pipe):
 class Run:
     """One server in one round."""
 
-    NAMES = "rusage_user", "rusage_system", "extstore_bytes_written", "disk_admitted_bytes"
+    BYTES = "extstore_bytes_written", "disk_admitted_bytes"
+    SECONDS = "rusage_user", "rusage_system"
 
     def __init__(self, port):
         self.client, self.prober = Client(port), Client(port)
         self.begin()
 
     def begin(self):
-        self.before, self.requests, self.hits, self.times = self.client.stats(*self.NAMES), 0, 0, []
+        self.before, self.seconds, self.requests, self.hits, self.times = self.client.stats(*self.BYTES), 0, 0, 0, []
 
     def take_turn(self, requests):
-        ours, theirs = multiprocessing.Pipe()
+        # Processor time counts in its own turn alone: an idle memcached takes five times as much as an idle memring.
+        (ours, theirs), before = multiprocessing.Pipe(), sum(self.client.stats(*self.SECONDS))
         multiprocessing.get_context("fork").Process(target=probe, args=(self.prober, theirs), daemon=True).start()
         self.hits += replay(self.client, requests)
         self.requests += len(requests)
         ours.send("stop")
         self.times += ours.recv()
+        self.seconds += sum(self.client.stats(*self.SECONDS)) - before
 
     def figures(self):
         """Hits in %, microseconds of the processor a request, p99 from memory, megabytes written, and admitted."""
-        user, system, written, admitted = (now - then for now, then in zip(self.client.stats(*self.NAMES), self.before))
-        processor = (user + system) * 1e6 / (self.requests + len(self.times))
+        written, admitted = (now - then for now, then in zip(self.client.stats(*self.BYTES), self.before))
+        processor = self.seconds * 1e6 / (self.requests + len(self.times))
         return self.hits * 100 / self.requests, processor, statistics.quantiles(self.times, n=100)[-1], written / 1e6, admitted / 1e6
 
 
