@@ -243,7 +243,7 @@ impl Connection {
             if self.mailbox.replies.borrow().is_full() {
                 break Some(Stall::Output);
             }
-            if keys >= TURN_KEYS_MAX {
+            if keys >= long_get.a_turn {
                 break Some(Stall::Turn);
             }
         };

@@ -13,6 +13,9 @@ use super::due::Part;
 /// How many keys one client may ask for before others have their turn.
 pub(super) const TURN_KEYS_MAX: usize = 256;
 
+/// The same for a line that came in pieces. It takes thousands of turns, so nearly every request of others waits for one.
+const PIECES_TURN_KEYS_MAX: usize = 64;
+
 /// The keys of a get or gat that have not been asked for.
 #[derive(Debug)]
 pub(super) struct LongGet {
@@ -22,6 +25,8 @@ pub(super) struct LongGet {
     pieces: VecDeque<Bytes>,
     /// How many are asked for together.
     pub(super) at_once: usize,
+    /// How many in one turn.
+    pub(super) a_turn: usize,
 }
 
 /// A short get.
@@ -42,12 +47,12 @@ impl LongGet {
         for _ in 0..words_before {
             start += word_len(&line[start..end]);
         }
-        Self { name: line.slice(..start), pieces: [line.slice(start..end)].into(), at_once }
+        Self { name: line.slice(..start), pieces: [line.slice(start..end)].into(), at_once, a_turn: TURN_KEYS_MAX }
     }
 
     /// The same in pieces, with a command that ends in a space.
-    pub(super) fn of_pieces(name: &'static [u8], pieces: VecDeque<Bytes>, at_once: usize) -> Self {
-        Self { name: Bytes::from_static(name), pieces, at_once }
+    pub(super) fn of_pieces(name: &'static [u8], pieces: VecDeque<Bytes>) -> Self {
+        Self { name: Bytes::from_static(name), pieces, at_once: PIECES_TURN_KEYS_MAX, a_turn: PIECES_TURN_KEYS_MAX }
     }
 
     /// The next keys.
@@ -128,7 +133,7 @@ mod tests {
     #[test]
     fn pieces_are_asked_one_after_the_other() {
         let pieces = ["a b c", " d  e", "f"].map(|piece| Bytes::from_static(piece.as_bytes()));
-        let mut long = LongGet::of_pieces(b"get ", pieces.into(), 2);
+        let mut long = LongGet { at_once: 2, ..LongGet::of_pieces(b"get ", pieces.into()) };
         for (expected, is_last) in [("get a b", false), ("get  c", false), ("get  d  e", false), ("get f", true)] {
             let batch = long.next_batch();
             assert_eq!((String::from_utf8_lossy(&batch.line).trim_end(), batch.is_last), (expected, is_last));

@@ -10,13 +10,16 @@ use memring_engine::now::Now;
 use memring_protocol::text::{ErrorReply, Step, parse};
 
 use super::input::Input;
-use super::long_get::{LongGet, TURN_KEYS_MAX};
+use super::long_get::LongGet;
 use super::table::GET_LINE_BYTES_MAX;
 use super::{Connection, Mode, Stall};
 use crate::watch::CloseReason;
 
-/// What is kept of a line without its end, and taken out of it together.
-const PIECE_BYTES: usize = 64 * 1024;
+/// What is kept of a line without its end.
+const KEPT_BYTES: usize = 64 * 1024;
+
+/// What is read of a longer one before others have their turn.
+const PIECE_BYTES: usize = 16 * 1024;
 
 /// What has come of the line.
 #[derive(Debug)]
@@ -35,7 +38,7 @@ impl Connection {
     /// Whether the input has so much of a get line that its end is not waited for.
     pub(super) fn begins_long_line(&mut self, input: &mut Input) -> bool {
         let bytes = input.bytes();
-        if bytes.len() <= PIECE_BYTES {
+        if bytes.len() <= KEPT_BYTES {
             return false;
         }
         let Some(name) = [&b"get "[..], b"gets "].into_iter().find(|name| bytes.starts_with(name)) else {
@@ -48,10 +51,11 @@ impl Connection {
         true
     }
 
-    /// Reads what has come of the line since.
+    /// Reads the next piece of the line, if it has come.
     pub(super) fn advance_long_line(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
         let Mode::LongLine(mut line) = std::mem::replace(&mut self.mode, Mode::Commands) else { return None };
-        let bytes = input.bytes();
+        let come = input.bytes();
+        let bytes = &come[..come.len().min(PIECE_BYTES)];
         let end = memchr::memchr(b'\n', bytes);
         if line.bytes + end.unwrap_or(bytes.len()) >= GET_LINE_BYTES_MAX {
             (self.ending, self.reason) = (true, CloseReason::Error);
@@ -63,11 +67,12 @@ impl Connection {
             match line.refused {
                 Some(error) => self.reject(now, error, false),
                 None if line.pieces.is_empty() => self.reject(now, ErrorReply::BadLineFormat, false),
-                None => self.long_get = Some(Box::new(LongGet::of_pieces(line.name, line.pieces, TURN_KEYS_MAX))),
+                None => self.long_get = Some(Box::new(LongGet::of_pieces(line.name, line.pieces))),
             }
             return self.note_command(now, false);
         }
-        if bytes.len() > PIECE_BYTES {
+        let is_full = bytes.len() == PIECE_BYTES;
+        if is_full {
             // The last word may go on.
             let end = memchr::memrchr(b' ', bytes).map_or(bytes.len(), |space| space + 1);
             self.read_piece(now, &mut line, &bytes[..end]);
@@ -75,7 +80,7 @@ impl Connection {
             input.consume(end, 0);
         }
         self.mode = Mode::LongLine(line);
-        Some(Stall::Input)
+        Some(if is_full { Stall::Turn } else { Stall::Input })
     }
 
     /// Takes the words of the next piece.
