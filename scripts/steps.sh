@@ -1,7 +1,7 @@
 # For test.sh and test-all.sh: `step` runs a gate, a line for each with its time, `beside` one that only computes beside those
 # that follow, and `summary` counts them.
 logs=$(mktemp -d)
-passed=0 failed=0 began=$SECONDS
+passed=0 failures=() began=$SECONDS
 
 # A step that hangs is ended, and its log shown, long before whoever runs this gives up on all.
 step_seconds_max=${STEP_SECONDS_MAX:-1500}
@@ -66,7 +66,7 @@ tell() {
     grep -E '^(ring|sim( [a-z]+)*|files|kill|large|semantics|text|random|binary|import|top|client|clients|charts|chart|leases|metrics|snapshot|instructions|container|packages|idle|faults|kubelet|tls|secure|fuzz|abuse|page|shares|disks): ' "$log" |
       grep -vE '^[a-z]+: ok ' | sed 's/^/    /'
   else
-    failed=$((failed + 1))
+    failures+=("$log $name")
     printf '%-34s FAILED %4d s\n' "$name" "$seconds"
     [ "$status" != 124 ] || echo "it had not ended after so long"
     tail -n 200 "$log"
@@ -88,9 +88,15 @@ summary() {
     read -r status seconds <"$log.end"
     tell "$name" "$log" "$status" "$seconds"
   done
+  # Once more: whoever sees only the end of a long run must learn what failed.
+  for one in "${failures[@]}"; do
+    read -r log name <<<"$one"
+    echo "FAILED: $name"
+    tail -n 12 "$log" | sed 's/^/    /'
+  done
   echo "$1: $((SECONDS - began)) s"
-  echo "$passed passed, $failed failed"
-  if [ "$failed" -gt 0 ]; then
+  echo "$passed passed, ${#failures[@]} failed"
+  if [ "${#failures[@]}" -gt 0 ]; then
     echo "full logs: $logs"
     exit 1
   fi
