@@ -92,6 +92,17 @@ fn a_probe_of_the_port_for_nodes_is_no_refusal() {
 }
 
 #[test]
+fn a_handshake_that_is_begun_and_left_is_a_refusal() {
+    let files = Authority::new();
+    write_key(&files, '1');
+    sign(&files, "n1");
+    let node = Node::start("n1", &files.path(""), &mut serve(&files, "n1"));
+    // The first bytes of a record of TLS.
+    TcpStream::connect(node.peers).and_then(|mut other| other.write_all(&[22, 3, 1])).expect("sent");
+    eventually("it is refused", || node.log().into_iter().find(|line| line.contains("refused a node")));
+}
+
+#[test]
 fn a_certificate_of_another_ca_is_refused() {
     let cluster = Cluster::start();
     let files = outsider(&cluster);

@@ -21,7 +21,7 @@ use crate::client_socket::ClientListener;
 use crate::clock::Clock;
 use crate::control::ControlLoop;
 use crate::gauges::Connections;
-use crate::link::handshake::{HandshakeError, PEER_LINKS_MAX, PREAMBLE_TIMEOUT, handshake, refusal, turn_away};
+use crate::link::handshake::{PEER_LINKS_MAX, first_byte, handshake, refusal, turn_away};
 use crate::link::{self, CONTROL_LINK, Caller};
 use crate::reactor::{Remote, Stream};
 use crate::security::Security;
@@ -174,10 +174,13 @@ pub(crate) async fn accept_peers(listener: TcpListener, context: PeerDoor) {
 
 async fn greet(stream: TcpStream, permit: OwnedSemaphorePermit, context: Rc<PeerDoor>) {
     let from = stream.peer_addr().ok();
-    let mut stream = match secure(stream, &context.guard).await {
+    let first = match first_byte(&stream).await {
+        Ok(Some(first)) => first,
+        Ok(None) => return,
+        Err(error) => return refuse(&context, from, &error),
+    };
+    let mut stream = match secure(stream, first, &context.guard).await {
         Ok(stream) => stream,
-        // A probe of the port, as below. A node that refuses our certificate says so before it closes.
-        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return,
         Err(error) => return refuse(&context, from, &error),
     };
     let greeting = match &mut stream {
@@ -186,7 +189,6 @@ async fn greet(stream: TcpStream, permit: OwnedSemaphorePermit, context: Rc<Peer
     };
     let (preamble, input) = match greeting {
         Ok(greeting) => greeting,
-        Err(HandshakeError::Probe) => return,
         Err(error) => {
             tracing::warn!(?from, %error, "refused a peer connection");
             if let PeerStream::Plain(stream) = &mut stream {
@@ -232,14 +234,10 @@ enum PeerStream {
 }
 
 /// Shakes hands if this node's links are secure. While plain ones are allowed, the first byte tells which one it is.
-async fn secure(stream: TcpStream, guard: &Guard) -> io::Result<PeerStream> {
+async fn secure(stream: TcpStream, first: u8, guard: &Guard) -> io::Result<PeerStream> {
     let Some(session) = guard.security.peer_session() else { return Ok(PeerStream::Plain(stream)) };
-    if guard.security.plain_peers().is_some() {
-        let mut first = [0];
-        let peeked = tokio::time::timeout(PREAMBLE_TIMEOUT, stream.peek(&mut first)).await;
-        if peeked.map_err(|_elapsed| io::Error::from(io::ErrorKind::TimedOut))?? == 0 || first[0] != TLS_HANDSHAKE {
-            return Ok(PeerStream::Plain(stream));
-        }
+    if guard.security.plain_peers().is_some() && first != TLS_HANDSHAKE {
+        return Ok(PeerStream::Plain(stream));
     }
     let (stream, session) = guard.shake(stream.into_std()?, session).await?;
     Ok(PeerStream::Secure(SecureStream::of(TcpStream::from_std(stream)?, session)))

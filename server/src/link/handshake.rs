@@ -1,6 +1,6 @@
 //! The first bytes of a link that a peer has dialled: is it a node of this cluster, and for which thread?
 //!
-//! A stranger costs one socket, [`PREAMBLE_BYTES_MAX`] bytes and [`PREAMBLE_TIMEOUT`]. Must not know messages.
+//! A stranger costs one socket, [`PREAMBLE_BYTES_MAX`] bytes and twice [`PREAMBLE_TIMEOUT`]. Must not know messages.
 
 use std::io;
 use std::time::Duration;
@@ -15,8 +15,8 @@ use memring_protocol::ring_message::RingMessage;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// How long a dialler may take to say who it is.
-pub(crate) const PREAMBLE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a dialler may take for its first byte, and then to say who it is.
+const PREAMBLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Links and strangers at once: far above what a thousand nodes with many threads need, far below the kernel's limits.
 pub(crate) const PEER_LINKS_MAX: usize = 32 * 1024;
@@ -32,9 +32,6 @@ pub(crate) enum HandshakeError {
     Refused(#[from] PreambleError),
     #[error("the other side sent nothing")]
     Silent,
-    /// As `memring doctor` and health checks do, to see that the port is open.
-    #[error("the other side closed the connection at once")]
-    Probe,
 }
 
 /// What this node says first on a link, with these features besides.
@@ -64,6 +61,19 @@ pub(crate) async fn turn_away(stream: &mut TcpStream, error: &HandshakeError, re
     }
 }
 
+/// The dialler's first byte, which stays to be read. `None` if it has closed before: so do `memring doctor` and health checks, to
+/// see that the port is open.
+pub(crate) async fn first_byte(stream: &TcpStream) -> Result<Option<u8>, HandshakeError> {
+    let mut first = [0];
+    match tokio::time::timeout(PREAMBLE_TIMEOUT, stream.peek(&mut first)).await {
+        Ok(Ok(0)) => Ok(None),
+        Ok(Ok(_)) => Ok(Some(first[0])),
+        Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionReset => Ok(None),
+        Ok(Err(error)) => Err(error.into()),
+        Err(_elapsed) => Err(HandshakeError::Silent),
+    }
+}
+
 /// Reads and checks the preamble. Returns it with the bytes that came behind it.
 pub(crate) async fn handshake(
     stream: &mut (impl AsyncRead + Unpin),
@@ -84,7 +94,7 @@ async fn read_preamble(stream: &mut (impl AsyncRead + Unpin)) -> Result<(Preambl
         }
         // A whole preamble fits, or `decode_preamble` has refused it.
         if stream.read_buf(&mut input).await? == 0 {
-            return Err(if input.is_empty() { HandshakeError::Probe } else { HandshakeError::Silent });
+            return Err(HandshakeError::Silent);
         }
     }
 }
