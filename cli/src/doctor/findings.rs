@@ -13,8 +13,8 @@ const CLOCK_SECONDS_MAX: u64 = 2;
 /// Of the connections that a node takes, those in use before it is told.
 const CONNECTIONS_PERCENT_MAX: u64 = 90;
 
-/// Any disk is late now and then: it is told above this part of what it has done.
-const LATE_SHARE: u64 = 100;
+/// Any disk is late or fails now and then: it is told above this part of what it has done.
+const TROUBLE_SHARE: u64 = 100;
 
 /// One mistake.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -95,14 +95,17 @@ fn alone(name: &str, said: &Said) -> Vec<Finding> {
         let what = format!("it had no memory for {} values", stat("store_no_memory"));
         found.push(finding(name, what, "Raise --memory-limit (-m), or allow evictions (without -M)."));
     }
-    let failures = stat("disk_failed_writes").saturating_add(stat("miss_from_extstore"));
-    if failures > 0 {
-        let what = format!("its disk for values has failed {failures} reads and writes");
-        found.push(finding(name, what, "Make room, or replace the disk. The node's log names the cause."));
+    if stat("disks_failing") > 0 {
+        let what = "a disk for values takes no writes".to_owned();
+        found.push(finding(name, what, "Make room, or replace the disk. The node's log names the file and the cause."));
+    }
+    if stat("miss_from_extstore") > stat("extstore_objects_read") / TROUBLE_SHARE {
+        let what = format!("its disk for values has failed {} reads", stat("miss_from_extstore"));
+        found.push(finding(name, what, "Replace the disk. The node's log names the file and the cause."));
     }
     let late = stat("disk_refused_writes").saturating_add(stat("get_aborted_extstore"));
     let done = stat("extstore_objects_written").saturating_add(stat("extstore_objects_read"));
-    if late > done / LATE_SHARE {
+    if late > done / TROUBLE_SHARE {
         let what = format!("its disk for values was too slow for {late} reads and writes");
         found.push(finding(name, what, "Use a faster disk, or raise --memory-limit (-m)."));
     }
@@ -259,6 +262,7 @@ mod tests {
                     ("store_no_memory", "0"),
                     ("extstore_objects_written", "500"),
                     ("disk_refused_writes", "5"),
+                    ("disk_failed_writes", "3"),
                 ]),
                 settings: map(&[
                     ("node_name", &format!("n{number}")),
@@ -292,9 +296,8 @@ mod tests {
             ("n2", "1000 of 1024 connections are in use", |said| put(&mut said.stats, "curr_connections", "1000")),
             ("n2", "it has refused 9 values above 1048576 bytes", |said| put(&mut said.stats, "store_too_large", "9")),
             ("n2", "it had no memory for 4 values", |said| put(&mut said.stats, "store_no_memory", "4")),
-            ("n2", "its disk for values has failed 3 reads and writes", |said| {
-                put(&mut said.stats, "disk_failed_writes", "3")
-            }),
+            ("n2", "a disk for values takes no writes", |said| put(&mut said.stats, "disks_failing", "1")),
+            ("n2", "its disk for values has failed 3 reads", |said| put(&mut said.stats, "miss_from_extstore", "3")),
             ("n2", "its disk for values was too slow for 6 reads and writes", |said| {
                 put(&mut said.stats, "get_aborted_extstore", "1")
             }),

@@ -47,6 +47,7 @@ pub(super) fn lines(shared: &Shared, lines: &mut Lines) {
         ("disk_restored_bytes", disks.restored_bytes),
         ("disk_failed_writes", disks.failed_writes),
         ("disk_refused_writes", disks.refused),
+        ("disks_failing", disks.failing),
     ] {
         put(lines, name, count);
     }
