@@ -149,7 +149,7 @@ impl Quorum {
 
     /// All homes of both sets, each once.
     pub fn homes(&self) -> Slots {
-        let mut all = self.current.homes.clone();
+        let mut all = Slots::from_slice(&self.current.homes);
         for home in self.next.iter().flat_map(|next| &next.homes) {
             if !all.contains(home) {
                 all.push(*home);

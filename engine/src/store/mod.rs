@@ -233,6 +233,7 @@ impl Store {
     /// # Panics
     ///
     /// When `decide` puts a version that is not above [`Held::version`]: the caller lost the order of writes.
+    #[inline]
     pub fn update<'a, R>(
         &self,
         now: UnixMillis,

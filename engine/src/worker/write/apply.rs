@@ -145,7 +145,6 @@ enum Made<'a> {
     Same(Outcome),
 }
 
-#[inline(always)] // Or the entry is copied on its way out.
 fn make(mutation: &Mutation, outcome: Outcome, change: Change, next_version: impl FnOnce() -> Version) -> Made<'_> {
     match change {
         Change::Keep | Change::Notice => Made::Same(outcome),

@@ -149,7 +149,7 @@ impl Orders {
             return self.send_touch(turn, id, &homes);
         }
         let (mut receivers, mut avoided) = (Receivers::new(), Slots::new());
-        for slot in homes.into_iter().filter(|slot| Some(*slot) != me) {
+        for &slot in homes.iter().filter(|slot| Some(**slot) != me) {
             if turn.shared.is_usable(turn.topology, slot) {
                 self.replicate_to(turn, id, slot, &mut receivers);
             } else {
