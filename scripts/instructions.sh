@@ -3,6 +3,8 @@
 # three nodes, and of plain requests of a real server, under valgrind's callgrind; fails above the limits. Each case runs TIMES
 # and twice TIMES times; the difference, by TIMES, is the cost of one, so start-up cancels out.
 #
+# `scripts/instructions.sh COMMIT` counts that commit's programs instead, to compare with.
+#
 # Instructions inside memcpy and memmove are told beside the others and have no limit but in the cases of reading: how many
 # they are follows from the value's length and the processor's widest moves, not from what is counted.
 set -euo pipefail
@@ -90,9 +92,17 @@ trap 'rm -rf "$counts"' EXIT
 failed=0
 
 scripts/install-tools.sh counting memcached
-cargo build --locked --release --quiet --package memring-instructions --package memring
-binary=${CARGO_TARGET_DIR:-target}/release/memring-instructions
-server=${MEMRING_BIN:-${CARGO_TARGET_DIR:-target}/release/memring}
+target=${CARGO_TARGET_DIR:-target} source=.
+if [ $# -gt 0 ]; then
+  # With the time of now: cargo goes by it, and may have built a later commit there.
+  target=$target/counted source=$counts/source
+  mkdir "$source"
+  git archive "$1" | tar -x --touch -C "$source"
+fi
+cargo build --locked --release --quiet --package memring-instructions --package memring \
+  --manifest-path "$source/Cargo.toml" --target-dir "$target"
+binary=$target/release/memring-instructions
+server=${MEMRING_BIN:-$target/release/memring}
 
 # run CASE TIMES: instructions, calls of malloc and its kin, and those of the instructions that copy, of the whole process.
 run() {
