@@ -69,7 +69,7 @@ system_calls() {
 
 # allows_all_calls UNIT: its filter has every system call of a node with TLS and disks, from its start over a reload to its stop.
 allows_all_calls() {
-  local port tracer line tls=$work/tls
+  local port tracer line served=yes tls=$work/tls
   port=$(free_port)
   "$MEMRING_BIN" certs create "$tls"
   strace -f -qq -o "$work/calls" "$MEMRING_BIN" serve --name n1 --replicas 1 --port "$port" --peer-port 0 --admin-port 0 -m 16 -I 1m \
@@ -79,8 +79,8 @@ allows_all_calls() {
   local client=(--server "localhost:$port" --ca "$tls/ca.crt")
   for _ in $(seq 100); do "$MEMRING_BIN" set k v "${client[@]}" && break || sleep 0.1; done
   server=$(awk '{ print $1; exit }' "$work/calls")
-  "$MEMRING_BIN" bench "${client[@]}" --fill --keys 400 --value-size 100000 --operations 400 --warm-up 0s --timeout 30s
-  kill -HUP "$server" && kill -TERM "$server" && wait "$tracer" && server= || return 1
+  "$MEMRING_BIN" bench "${client[@]}" --fill --keys 400 --value-size 100000 --operations 400 --warm-up 0s --timeout 30s || served=
+  kill -HUP "$server" && kill -TERM "$server" && wait "$tracer" && server= && [ -n "$served" ] || return 1
   # Later lines add to the first one, or take from it.
   while read -r line; do
     if [[ $line = '~'* ]]; then system_calls ${line#'~'} | sed 's/$/ denied/'; else system_calls $line | sed 's/$/ allowed/'; fi
