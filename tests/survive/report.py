@@ -63,6 +63,8 @@ A memring node is ready while `/readyz` succeeds, and a memcached server while i
 - First second: operations answered in the first second of the event, compared with a calm second.
 
 - RSS: the largest node. Its limit is 1.05 times `-m`, plus 15 MB, 64 MB for hints and 4 KB a connection.
+
+- Hints, below the last table: the run whose delivery took longest.
 """
 
 # Each column: its heading, and whether a small number is the worse one.
