@@ -94,7 +94,8 @@ fn a_get_line_may_have_megabytes() {
         (format!("get {}", long.repeat(2000)), "CLIENT_ERROR bad command line format\r\n".to_owned()),
         (format!("get {spaces}"), "CLIENT_ERROR bad command line format\r\n".to_owned()),
     ] {
-        client.check(line + "\r\nget b\r\n", answer + b + "END\r\n");
+        // Of two keys: a get of one is read by a shortcut, which does not search for the end of the line.
+        client.check(line + "\r\nget b a\r\n", answer + b + a + "END\r\n");
     }
     let longest = format!("get{}", " key".repeat(2 << 20));
     client.check(longest[..(8 << 20) - 2].to_owned() + "\r\n", "END\r\n");

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use memring_engine::now::Now;
-use memring_protocol::text::{ErrorReply, Step, parse};
+use memring_protocol::text::{ErrorReply, LineScanner, Step, parse};
 
 use super::input::Input;
 use super::long_get::LongGet;
@@ -47,6 +47,8 @@ impl Connection {
         input.consume(name.len(), 0);
         let line = LongLine { name, pieces: VecDeque::new(), bytes: name.len(), refused: None };
         self.mode = Mode::LongLine(Box::new(line));
+        // What it has seen leaves the input: it would pass over the end of the next line.
+        self.scanner = LineScanner::default();
         self.needed = 1;
         true
     }
