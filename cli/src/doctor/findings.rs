@@ -95,9 +95,16 @@ fn alone(name: &str, said: &Said) -> Vec<Finding> {
         let what = format!("it had no memory for {} values", stat("store_no_memory"));
         found.push(finding(name, what, "Raise --memory-limit (-m), or allow evictions (without -M)."));
     }
-    if stat("disks_failing") > 0 {
+    if stat("disks_full") > 0 {
+        let what = "the file system of a disk for values is full".to_owned();
+        found.push(finding(name, what, "Make room, or give --disk a smaller size. The node's log names the file."));
+    } else if stat("disks_failing") > 0 {
         let what = "a disk for values takes no writes".to_owned();
-        found.push(finding(name, what, "Make room, or replace the disk. The node's log names the file and the cause."));
+        found.push(finding(
+            name,
+            what,
+            "Make it writable, or replace it. The node's log names the file and the cause.",
+        ));
     }
     if stat("miss_from_extstore") > stat("extstore_objects_read") / TROUBLE_SHARE {
         let what = format!("its disk for values has failed {} reads", stat("miss_from_extstore"));
@@ -296,6 +303,7 @@ mod tests {
             ("n2", "1000 of 1024 connections are in use", |said| put(&mut said.stats, "curr_connections", "1000")),
             ("n2", "it has refused 9 values above 1048576 bytes", |said| put(&mut said.stats, "store_too_large", "9")),
             ("n2", "it had no memory for 4 values", |said| put(&mut said.stats, "store_no_memory", "4")),
+            ("n2", "the file system of a disk for values is full", |said| put(&mut said.stats, "disks_full", "1")),
             ("n2", "a disk for values takes no writes", |said| put(&mut said.stats, "disks_failing", "1")),
             ("n2", "its disk for values has failed 3 reads", |said| put(&mut said.stats, "miss_from_extstore", "3")),
             ("n2", "its disk for values was too slow for 6 reads and writes", |said| {

@@ -35,6 +35,8 @@ pub struct DiskWriter {
     /// While the disk takes nothing: when it is tried again.
     retry_at: Option<Mono>,
     grow_at: Option<Mono>,
+    /// The first slot that the file system had no room for, until the file has grown into it.
+    full_from: Option<u32>,
 }
 
 /// What a footer says, as far as it can be read.
@@ -49,7 +51,7 @@ impl DiskWriter {
     /// The disk takes no value before [`DiskWriter::open`].
     pub fn new(shared: Arc<Shared>, tier: Arc<DiskTier>, file: Arc<dyn DiskFile>) -> Self {
         let identity = Identity::new(shared.settings(), tier.config.segment_bytes);
-        Self { shared, tier, file, identity, chains: BTreeMap::new(), retry_at: None, grow_at: None }
+        Self { shared, tier, file, identity, chains: BTreeMap::new(), retry_at: None, grow_at: None, full_from: None }
     }
 
     /// Writes what waits now. False if the disk takes nothing.
@@ -97,10 +99,16 @@ impl DiskWriter {
             .and_then(|()| self.write_block(segment.slot, chain, label, stubs));
         if written.as_ref().is_err_and(is_for_want_of_room) {
             // Slots are taken from the lowest on: those before this one have their room.
-            let space = &mut self.tier.lock().space;
-            space.slots_end = space.slots_end.min(segment.slot);
-            space.seal(number);
+            let mut state = self.tier.lock();
+            state.space.slots_end = state.space.slots_end.min(segment.slot);
+            state.space.seal(number);
+            (state.stats.full, self.full_from) = (1, Some(state.space.slots_end));
             self.grow_at = Some(now.mono.after(GROW_AFTER));
+        } else if written.is_ok()
+            && self.grow_at.is_none()
+            && self.full_from.take_if(|from| *from <= segment.slot).is_some()
+        {
+            self.tier.lock().stats.full = 0;
         }
         self.chains.insert(number, written?);
         Ok(())

@@ -48,6 +48,7 @@ pub(super) fn lines(shared: &Shared, lines: &mut Lines) {
         ("disk_failed_writes", disks.failed_writes),
         ("disk_refused_writes", disks.refused),
         ("disks_failing", disks.failing),
+        ("disks_full", disks.full),
     ] {
         put(lines, name, count);
     }

@@ -23,6 +23,8 @@ pub struct DiskStats {
     pub waiting_bytes: u64,
     /// 1 while it takes no writes.
     pub failing: u64,
+    /// 1 while its file system has no room for the file to grow.
+    pub full: u64,
     /// Items whose values are on disk alone.
     pub items: u64,
     /// Values that memory has left to it.
@@ -75,6 +77,7 @@ impl AddAssign for DiskStats {
         self.waiting += other.waiting;
         self.waiting_bytes += other.waiting_bytes;
         self.failing += other.failing;
+        self.full += other.full;
         self.items += other.items;
         self.admitted += other.admitted;
         self.admitted_bytes += other.admitted_bytes;

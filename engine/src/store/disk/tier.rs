@@ -133,7 +133,8 @@ impl DiskTier {
         let (key_len, value_len) = (stub.key.len(), stub.item.value.len());
         let Some((segment, offset)) = space.take(stream, value_len + TRAILER_BYTES, footer::room_for(key_len), now_s)
         else {
-            stats.refused += 1;
+            // A full disk is not a slow one.
+            stats.refused += u64::from(stats.full == 0);
             return None;
         };
         let (count, bytes) = match reason {

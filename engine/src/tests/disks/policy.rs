@@ -142,3 +142,17 @@ fn a_full_file_system_makes_the_disk_as_small_as_its_room() {
     run.fill("k", 0..3000);
     assert_eq!((run.hits("k", 2300..3000), run.stats().failed_writes), (700, 1));
 }
+
+#[test]
+fn a_file_system_counts_as_full_and_not_as_slow_until_the_file_grows() {
+    let mut run = Run::new();
+    *run.file.fails.lock() = Some((CONFIG.start_of(1) / 2, ErrorKind::StorageFull));
+    run.fill("first", 0..1500);
+    run.wait(2);
+    run.fill("second", 0..1500);
+    assert_eq!((run.stats().full, run.stats().failing, run.stats().refused), (1, 0, 0));
+    *run.file.fails.lock() = None;
+    run.wait(61);
+    run.fill("third", 0..1500);
+    assert_eq!(run.stats().full, 0);
+}
