@@ -95,6 +95,26 @@ fn alone(name: &str, said: &Said) -> Vec<Finding> {
         let what = format!("it had no memory for {} values", stat("store_no_memory"));
         found.push(finding(name, what, "Raise --memory-limit (-m), or allow evictions (without -M)."));
     }
+    found.extend(disks(name, stat));
+    let (nodes, copies) = (said.cluster.members.len() as u64, setting("replicas"));
+    if nodes > 0 && nodes < copies {
+        let what = format!("the ring has {nodes} nodes for {copies} copies");
+        found.push(finding(
+            "the ring",
+            what,
+            "Run as many nodes as copies at least; set an autoscaler's minimum to that.",
+        ));
+    }
+    for (member, peer) in &said.unreached {
+        let remedy = "Let nodes reach each other's peer port (11212) by TCP and UDP, both ways.";
+        found.push(finding(member, format!("its port for other nodes ({peer}) cannot be reached from here"), remedy));
+    }
+    found
+}
+
+/// What its figures say of its disks for values.
+fn disks(name: &str, stat: impl Fn(&str) -> u64) -> Vec<Finding> {
+    let mut found = Vec::new();
     if stat("disks_full") > 0 {
         let what = "the file system of a disk for values is full".to_owned();
         found.push(finding(name, what, "Make room, or give --disk a smaller size. The node's log names the file."));
@@ -115,19 +135,6 @@ fn alone(name: &str, said: &Said) -> Vec<Finding> {
     if late > done / TROUBLE_SHARE {
         let what = format!("its disk for values was too slow for {late} reads and writes");
         found.push(finding(name, what, "Use a faster disk, or raise --memory-limit (-m)."));
-    }
-    let (nodes, copies) = (said.cluster.members.len() as u64, setting("replicas"));
-    if nodes > 0 && nodes < copies {
-        let what = format!("the ring has {nodes} nodes for {copies} copies");
-        found.push(finding(
-            "the ring",
-            what,
-            "Run as many nodes as copies at least; set an autoscaler's minimum to that.",
-        ));
-    }
-    for (member, peer) in &said.unreached {
-        let remedy = "Let nodes reach each other's peer port (11212) by TCP and UDP, both ways.";
-        found.push(finding(member, format!("its port for other nodes ({peer}) cannot be reached from here"), remedy));
     }
     found
 }

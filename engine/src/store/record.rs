@@ -307,7 +307,7 @@ impl<'a> Record<'a> {
 
     #[inline]
     fn tag(self) -> u16 {
-        tag_of(self.fixed)
+        u16::from_le_bytes(self.fixed[..2].try_into().expect("2 bytes"))
     }
 
     /// Bytes of the key.
@@ -352,7 +352,7 @@ impl<'a> Record<'a> {
 #[inline]
 pub(super) fn note_fetch(bytes: &mut [u8], now: UnixMillis, counts: bool) {
     let fixed: &mut [u8; FIXED_BYTES] = bytes.first_chunk_mut().expect("a record has the fixed fields");
-    let tag = tag_of(fixed);
+    let tag = u16::from_le_bytes(fixed[..2].try_into().expect("2 bytes"));
     let more = if tag & FREQUENCY_BITS == FREQUENCY_BITS || !counts { tag } else { tag + (1 << FREQUENCY_SHIFT) };
     fixed[..2].copy_from_slice(&(more | FETCHED).to_le_bytes());
     fixed[ACCESS_AT..TOKEN_AT].copy_from_slice(&second_of(now).to_le_bytes());
@@ -380,11 +380,6 @@ pub(super) fn set_disk(bytes: &mut [u8], place: Place) {
 /// Notes that the record that begins here is no more.
 pub(super) fn set_dead(bytes: &mut [u8]) {
     set_tag(bytes, Record::new(bytes).tag() | DEAD);
-}
-
-#[inline]
-fn tag_of(fixed: &[u8; FIXED_BYTES]) -> u16 {
-    u16::from_le_bytes(fixed[..2].try_into().expect("2 bytes"))
 }
 
 #[inline]
