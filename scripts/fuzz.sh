@@ -20,7 +20,8 @@ run() {
   options=(-max_total_time="$seconds" -timeout=10 -malloc_limit_mb=64 -rss_limit_mb=1024)
   case $target in
     membership) options+=(-len_control=0 -max_len=512) ;; # a story of a few steps is none
-    store_ops) options+=(-len_control=0 -max_len=2401) ;; # the same: 300 calls of 8 bytes
+    # The same: 300 calls of 8 bytes. They take a second, and 13 if all are scans.
+    store_ops) options+=(-len_control=0 -max_len=2401 -timeout=120) ;;
     *) options+=(-max_len=32768) ;;
   esac
   options+=(-print_final_stats=1 -artifact_prefix="$kept/crashes/$target-")

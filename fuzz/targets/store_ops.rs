@@ -5,7 +5,6 @@
 
 use std::cell::RefCell;
 use std::panic;
-use std::sync::LazyLock;
 
 use libfuzzer_sys::fuzz_target;
 
@@ -20,17 +19,19 @@ thread_local! {
     static STORY: RefCell<Story> = RefCell::default();
 }
 
-/// Prints the story before libFuzzer's own hook ends the process.
-static PRINTS_STORY: LazyLock<()> = LazyLock::new(|| {
+/// What is done once, before libFuzzer takes the time of an input.
+fn prepare() {
+    // Prints the story before libFuzzer's own hook ends the process.
     let hook = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
         STORY.with_borrow(|story| eprintln!("{story:?}"));
         hook(panic);
     }));
-});
+    // The first world that holds anything searches for its keys, which takes seconds under the sanitizer.
+    World::new(u8::MAX);
+}
 
-fuzz_target!(|bytes: &[u8]| {
-    LazyLock::force(&PRINTS_STORY);
+fuzz_target!(init: prepare(), |bytes: &[u8]| {
     let Story { setting, ops } = Story::decode(bytes);
     STORY.set(Story { setting, ops: Vec::new() });
     let mut world = World::new(setting);
