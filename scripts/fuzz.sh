@@ -35,7 +35,8 @@ run() {
     executions=$(sed -n 's/^stat::number_of_executed_units: *//p' "$log")
     echo "fuzz: $target: $executions executions in $seconds s, no crash"
   else
-    tail -n 60 "$log"
+    # From the report's first line on, if there is one: the innermost calls say most.
+    grep -m 1 -A 60 -E 'panicked at|ERROR: ' "$log" || tail -n 60 "$log"
     echo "fuzz: $target: CRASHED: see target/fuzz/crashes"
     return 1
   fi
