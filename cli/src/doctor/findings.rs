@@ -118,13 +118,11 @@ fn disks(name: &str, stat: impl Fn(&str) -> u64) -> Vec<Finding> {
     if stat("disks_full") > 0 {
         let what = "the file system of a disk for values is full".to_owned();
         found.push(finding(name, what, "Make room, or give --disk a smaller size. The node's log names the file."));
-    } else if stat("disks_failing") > 0 {
+    }
+    if stat("disks_failing") > 0 {
         let what = "a disk for values takes no writes".to_owned();
-        found.push(finding(
-            name,
-            what,
-            "Make it writable, or replace it. The node's log names the file and the cause.",
-        ));
+        let remedy = "The node's log names the file and the cause. Make room, make it writable, or replace it.";
+        found.push(finding(name, what, remedy));
     }
     if stat("miss_from_extstore") > stat("extstore_objects_read") / TROUBLE_SHARE {
         let what = format!("its disk for values has failed {} reads", stat("miss_from_extstore"));
@@ -362,6 +360,13 @@ mod tests {
         let mut visits = healthy();
         visits[0].said = Err("connection refused".to_owned());
         assert_eq!(of(&visits)[0].what, "it does not answer: connection refused");
+    }
+
+    #[test]
+    fn a_full_disk_does_not_hide_a_failing_one() {
+        let found = disks("n1", |stat| u64::from(matches!(stat, "disks_full" | "disks_failing")));
+        let found: Vec<String> = found.into_iter().map(|found| found.what).collect();
+        assert_eq!(found, ["the file system of a disk for values is full", "a disk for values takes no writes"]);
     }
 
     fn put(map: &mut BTreeMap<String, String>, name: &str, value: &str) {
