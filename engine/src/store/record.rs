@@ -351,11 +351,10 @@ impl<'a> Record<'a> {
 /// Notes a client's read of the record that begins here; if it `counts`, in the frequency too.
 #[inline]
 pub(super) fn note_fetch(bytes: &mut [u8], now: UnixMillis, counts: bool) {
-    let fixed: &mut [u8; FIXED_BYTES] = bytes.first_chunk_mut().expect("a record has the fixed fields");
-    let tag = u16::from_le_bytes(fixed[..2].try_into().expect("2 bytes"));
+    let tag = Record::new(bytes).tag();
     let more = if tag & FREQUENCY_BITS == FREQUENCY_BITS || !counts { tag } else { tag + (1 << FREQUENCY_SHIFT) };
-    fixed[..2].copy_from_slice(&(more | FETCHED).to_le_bytes());
-    fixed[ACCESS_AT..TOKEN_AT].copy_from_slice(&second_of(now).to_le_bytes());
+    bytes[..2].copy_from_slice(&(more | FETCHED).to_le_bytes());
+    bytes[ACCESS_AT..TOKEN_AT].copy_from_slice(&second_of(now).to_le_bytes());
 }
 
 pub(super) fn set_frequency(bytes: &mut [u8], frequency: u8) {
