@@ -12,7 +12,7 @@ jobs=4
 
 quietly() { "$@" >"$kept/build.log" 2>&1 || { cat "$kept/build.log" >&2; echo "fuzz: failed: $*" >&2; exit 1; }; }
 
-# One target: prints one line, and the end of its log when it crashed. Inputs are short, since long ones are slow and
+# One target: prints one line, and the report when it crashed. Inputs are short, since long ones are slow and
 # find no more; memory is what a decoder may ask for at once and in all (the address sanitizer takes the greater part).
 run() {
   local target=$1 binary log=$kept/$1.log options executions
@@ -35,8 +35,8 @@ run() {
     executions=$(sed -n 's/^stat::number_of_executed_units: *//p' "$log")
     echo "fuzz: $target: $executions executions in $seconds s, no crash"
   else
-    # From the report's first line on, if there is one: the innermost calls say most.
-    grep -m 1 -A 60 -E 'panicked at|ERROR: ' "$log" || tail -n 60 "$log"
+    # Around the report's first line, if there is one: a story's last steps stand before it, the innermost calls behind it.
+    grep -m 1 -B 10 -A 60 -E 'panicked at|ERROR: ' "$log" || tail -n 60 "$log"
     echo "fuzz: $target: CRASHED: see target/fuzz/crashes"
     return 1
   fi
