@@ -6,9 +6,6 @@ type: application
 version: 0.1.0
 appVersion: 0.2.0-dev
 kubeVersion: ">=1.28.0-0"
-home: https://github.com/memring/memring
-sources:
-  - https://github.com/memring/memring
 keywords:
   - cache
   - memcached
@@ -17,6 +14,5 @@ keywords:
   - tempo
 maintainers:
   - name: memring
-    url: https://github.com/memring/memring
 annotations:
   artifacthub.io/license: MIT OR Apache-2.0

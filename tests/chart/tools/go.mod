@@ -1,5 +1,5 @@
 // What scripts/install-tools.sh builds helm-docs, helm-unittest and kube-score from: releases and all that they need, pinned.
-module memring.dev/charts
+module memring/charts
 
 go 1.26.0
 

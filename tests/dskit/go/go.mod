@@ -1,4 +1,4 @@
-module memring.dev/dskit
+module memring/dskit
 
 go 1.25.8
 

@@ -1,5 +1,5 @@
 // What scripts/install-tools.sh builds memcached_exporter from: the release and all that it needs, pinned.
-module memring.dev/exporter
+module memring/exporter
 
 go 1.25.0
 

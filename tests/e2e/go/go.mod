@@ -1,4 +1,4 @@
-module memring.dev/e2e
+module memring/e2e
 
 go 1.23
 

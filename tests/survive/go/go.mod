@@ -1,4 +1,4 @@
-module memring.dev/survive
+module memring/survive
 
 go 1.23
 
