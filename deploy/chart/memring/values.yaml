@@ -421,6 +421,9 @@ metrics:
     # -- Namespace of the PrometheusRule
     # @default -- the release's
     namespace: ""
+    # -- Address of your copy of the repository, which is put before each runbook link, `docs/operations.md#…`
+    # @default -- relative links
+    runbookBaseUrl: ""
     # -- More groups of rules
     extraGroups: []
     # -- Labels of the PrometheusRule

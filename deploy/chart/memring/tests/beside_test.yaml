@@ -82,6 +82,25 @@ tests:
               path: /metrics
               interval: 15s
 
+  - it: has relative runbook links by default
+    template: prometheusrule.yaml
+    set:
+      metrics.prometheusRule.enabled: true
+    asserts:
+      - equal:
+          path: spec.groups[0].rules[0].annotations.runbook_url
+          value: docs/operations.md#memringnodedown
+
+  - it: puts the base address before runbook links
+    template: prometheusrule.yaml
+    set:
+      metrics.prometheusRule.enabled: true
+      metrics.prometheusRule.runbookBaseUrl: https://git.example.com/memring/blob/main/
+    asserts:
+      - equal:
+          path: spec.groups[0].rules[1].annotations.runbook_url
+          value: https://git.example.com/memring/blob/main/docs/operations.md#memringnotready
+
   - it: adds groups of rules
     template: prometheusrule.yaml
     set:
