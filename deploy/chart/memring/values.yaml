@@ -22,8 +22,8 @@ commonLabels: {}
 commonAnnotations: {}
 
 image:
-  # -- Image registry
-  registry: docker.io
+  # -- Image registry. Without one, the default repository is never pulled: the image must be on the nodes already
+  registry: ""
   # -- Image repository
   repository: memring/memring
   # -- Image tag
@@ -31,7 +31,7 @@ image:
   tag: ""
   # -- Image digest, `sha256:…`, used instead of the tag
   digest: ""
-  # -- Image pull policy
+  # -- Image pull policy, if the image has a registry or another repository
   pullPolicy: IfNotPresent
   # -- Names of pull secrets
   pullSecrets: []

@@ -57,6 +57,17 @@ annotations:
 {{- end -}}
 {{- end -}}
 
+{{- /* The default name without a registry means Docker Hub, where anybody could publish an image under it. */ -}}
+{{- define "memring.imageLacksRegistry" -}}
+{{- if and (not .Values.global.imageRegistry) (not .Values.image.registry) (eq .Values.image.repository "memring/memring") -}}
+true
+{{- end -}}
+{{- end -}}
+
+{{- define "memring.imagePullPolicy" -}}
+{{- if include "memring.imageLacksRegistry" . }}Never{{ else }}{{ .Values.image.pullPolicy }}{{ end -}}
+{{- end -}}
+
 {{- /* Pull secrets are names, or objects with a name. */ -}}
 {{- define "memring.imagePullSecrets" -}}
 {{- with concat .Values.global.imagePullSecrets .Values.image.pullSecrets -}}

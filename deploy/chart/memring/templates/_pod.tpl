@@ -50,7 +50,7 @@ initContainers:
 containers:
   - name: memring
     image: {{ include "memring.image" . | quote }}
-    imagePullPolicy: {{ .Values.image.pullPolicy }}
+    imagePullPolicy: {{ include "memring.imagePullPolicy" . }}
     command:
       - memring
     args:

@@ -32,6 +32,17 @@ tests:
         hasDocuments:
           count: 3
 
+  - it: never pulls the default image for the test without a registry
+    template: tests/pod.yaml
+    documentSelector:
+      path: kind
+      value: Pod
+      matchMany: true
+    asserts:
+      - equal:
+          path: spec.containers[0].imagePullPolicy
+          value: Never
+
   - it: writes levels and shares by prefix as TOML
     template: configmap.yaml
     set:

@@ -312,6 +312,33 @@ tests:
           path: spec.template.spec.containers[0].args
           content: --gossip-keys=/etc/memring/tls/gossip.keys
 
+  - it: never pulls the default image without a registry
+    set:
+      image.pullPolicy: Always
+    asserts:
+      - matchRegex:
+          path: spec.template.spec.containers[0].image
+          pattern: "^memring/memring:"
+      - equal:
+          path: spec.template.spec.containers[0].imagePullPolicy
+          value: Never
+
+  - it: pulls from the registry that is set
+    set:
+      image.registry: registry.example.com
+    asserts:
+      - equal:
+          path: spec.template.spec.containers[0].imagePullPolicy
+          value: IfNotPresent
+
+  - it: pulls another repository without a registry
+    set:
+      image.repository: registry.example.com/team/memring
+    asserts:
+      - equal:
+          path: spec.template.spec.containers[0].imagePullPolicy
+          value: IfNotPresent
+
   - it: takes its image from one registry for all, and by digest
     set:
       global.imageRegistry: registry.example.com
@@ -324,6 +351,9 @@ tests:
       - equal:
           path: spec.template.spec.containers[0].image
           value: registry.example.com/memring/memring@sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef
+      - equal:
+          path: spec.template.spec.containers[0].imagePullPolicy
+          value: IfNotPresent
       - equal:
           path: spec.template.spec.imagePullSecrets
           value:

@@ -31,7 +31,7 @@ spec:
   containers:
     - name: {{ first $args }}
       image: {{ include "memring.image" $ | quote }}
-      imagePullPolicy: {{ $.Values.image.pullPolicy }}
+      imagePullPolicy: {{ include "memring.imagePullPolicy" $ }}
       command:
         - memring
       args:

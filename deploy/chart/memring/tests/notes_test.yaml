@@ -1,0 +1,22 @@
+suite: notes
+templates:
+  - NOTES.txt
+tests:
+  - it: says what to set if the image has no registry
+    asserts:
+      - matchRegexRaw:
+          pattern: --set image.registry=REGISTRY
+
+  - it: warns of the former default registry, which --reuse-values keeps
+    set:
+      image.registry: docker.io
+    asserts:
+      - matchRegexRaw:
+          pattern: the project does not own
+
+  - it: says nothing of the image if it has a registry
+    set:
+      image.registry: registry.example.com
+    asserts:
+      - notMatchRegexRaw:
+          pattern: image.registry
