@@ -6,8 +6,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 scripts/install-tools.sh ycsb
 if [ -z "${MEMRING_BIN:-}" ]; then
-  cargo build --release --locked --quiet --package memring
-  MEMRING_BIN=${CARGO_TARGET_DIR:-target}/release/memring
+  cargo build --profile dist --locked --quiet --package memring
+  MEMRING_BIN=${CARGO_TARGET_DIR:-target}/dist/memring
 fi
 export PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$PWD/tests/e2e
 exec python3 benches/ycsb/check.py --memring "$(realpath "$MEMRING_BIN")" --ycsb "$PWD/.tools/ycsb" "$@"

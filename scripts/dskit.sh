@@ -6,8 +6,8 @@ cd "$(dirname "$0")/.."
 scripts/install-tools.sh memcached survive dskit
 export PYTHONDONTWRITEBYTECODE=1 MEMRING_SURVIVE_LOAD=$PWD/.tools/survive-load MEMRING_DSKIT_LOAD=$PWD/.tools/dskit-load
 if [ -z "${MEMRING_BIN:-}" ]; then
-  cargo build --release --locked --quiet --package memring
-  MEMRING_BIN=${CARGO_TARGET_DIR:-target}/release/memring
+  cargo build --profile dist --locked --quiet --package memring
+  MEMRING_BIN=${CARGO_TARGET_DIR:-target}/dist/memring
 fi
 export MEMRING_BIN
 ulimit -n "$(ulimit -Hn)"

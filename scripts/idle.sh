@@ -4,8 +4,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 if [ -z "${MEMRING_BIN:-}" ]; then
-  cargo build --release --locked --quiet --package memring
-  MEMRING_BIN=${CARGO_TARGET_DIR:-target}/release/memring
+  cargo build --profile dist --locked --quiet --package memring
+  MEMRING_BIN=${CARGO_TARGET_DIR:-target}/dist/memring
 fi
 export PYTHONDONTWRITEBYTECODE=1
 exec python3 -u tests/idle --memring "$(realpath "$MEMRING_BIN")" "$@"

@@ -99,10 +99,13 @@ if [ $# -gt 0 ]; then
   mkdir "$source"
   git archive "$1" | tar -x --touch -C "$source"
 fi
-cargo build --locked --release --quiet --package memring-instructions --package memring \
+# Before the profile `dist`, packages were built with `release`.
+profile=dist
+grep -q '^\[profile.dist\]' "$source/Cargo.toml" || profile=release
+cargo build --locked --profile "$profile" --quiet --package memring-instructions --package memring \
   --manifest-path "$source/Cargo.toml" --target-dir "$target"
-binary=$target/release/memring-instructions
-server=${MEMRING_BIN:-$target/release/memring}
+binary=$target/$profile/memring-instructions
+server=${MEMRING_BIN:-$target/$profile/memring}
 
 # run CASE TIMES: instructions, calls of malloc and its kin, and those of the instructions that copy, of the whole process.
 run() {

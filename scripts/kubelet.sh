@@ -7,8 +7,8 @@ cd "$(dirname "$0")/.."
 scripts/install-tools.sh charts container survive
 export PYTHONDONTWRITEBYTECODE=1 MEMRING_TOOLS=$PWD/.tools MEMRING_SURVIVE_LOAD=$PWD/.tools/survive-load
 if [ -z "${MEMRING_BIN:-}" ]; then
-  cargo build --release --locked --quiet --package memring
-  MEMRING_BIN=${CARGO_TARGET_DIR:-target}/release/memring
+  cargo build --profile dist --locked --quiet --package memring
+  MEMRING_BIN=${CARGO_TARGET_DIR:-target}/dist/memring
 fi
 MEMRING_BIN=$(realpath "$MEMRING_BIN")
 export MEMRING_BIN

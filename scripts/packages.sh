@@ -5,8 +5,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 scripts/install-tools.sh packages tracing
 if [ -z "${MEMRING_BIN:-}" ]; then
-  cargo build --release --locked --quiet --package memring
-  MEMRING_BIN=${CARGO_TARGET_DIR:-target}/release/memring
+  cargo build --profile dist --locked --quiet --package memring
+  MEMRING_BIN=${CARGO_TARGET_DIR:-target}/dist/memring
 fi
 MEMRING_BIN=$(realpath "$MEMRING_BIN")
 # Of 10; what a service may do that serves a network, keeps files and sees its memory limit.

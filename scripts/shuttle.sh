@@ -4,6 +4,6 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # Unoptimised: all tests of the engine are compiled, and only these few run.
-export CARGO_PROFILE_DEV_OPT_LEVEL=0
-RUSTFLAGS="--cfg shuttle" cargo test --locked --package memring-engine --lib --target-dir target/shuttle \
+unoptimised=(--config profile.dev.package.memring-engine.opt-level=0 --config profile.dev.package.memring-protocol.opt-level=0)
+RUSTFLAGS="--cfg shuttle" cargo test "${unoptimised[@]}" --locked --package memring-engine --lib --target-dir target/shuttle \
   store::tests::schedules -- "$@"

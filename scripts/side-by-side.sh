@@ -11,10 +11,10 @@ cd "$(dirname "$0")/.."
 if [ "${QUICK:-0}" != 0 ]; then set -- "$@" --quick; fi
 scripts/install-tools.sh memcached
 if [ -z "${MEMRING_BIN:-}" ]; then
-  cargo build --release --locked --quiet --package memring
-  MEMRING_BIN=${CARGO_TARGET_DIR:-target}/release/memring
+  cargo build --profile dist --locked --quiet --package memring
+  MEMRING_BIN=${CARGO_TARGET_DIR:-target}/dist/memring
 fi
-cargo build --release --locked --quiet --package memring-side-by-side
+cargo build --profile dist --locked --quiet --package memring-side-by-side
 if [ "${1:-}" = speed ]; then
   scripts/install-tools.sh nutcracker tracing counting redis
   # Ten thousand connections, of which both ends are here.
@@ -39,5 +39,5 @@ else
     if [ -x .tools/valkey/bin/valkey-server ]; then set -- "$@" --redis "$PWD/.tools/valkey/bin/valkey-server"; fi
   fi
 fi
-exec "${CARGO_TARGET_DIR:-target}/release/memring-side-by-side" "$@" \
+exec "${CARGO_TARGET_DIR:-target}/dist/memring-side-by-side" "$@" \
   --memring "$(realpath "$MEMRING_BIN")" --memcached "$PWD/.tools/bin/memcached"

@@ -14,8 +14,8 @@ if [ "${SMOKE:-0}" != 0 ]; then set -- --smoke; fi
 scripts/install-tools.sh memcached survive
 export PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$PWD/tests/e2e MEMRING_SURVIVE_LOAD=$PWD/.tools/survive-load
 if [ -z "${MEMRING_BIN:-}" ]; then
-  cargo build --release --locked --quiet --package memring
-  MEMRING_BIN=${CARGO_TARGET_DIR:-target}/release/memring
+  cargo build --profile dist --locked --quiet --package memring
+  MEMRING_BIN=${CARGO_TARGET_DIR:-target}/dist/memring
 fi
 export MEMRING_BIN
 if [ "${1:-}" = --smoke ]; then
