@@ -10,5 +10,4 @@ if [ -z "${MEMRING_BIN:-}" ]; then
   MEMRING_BIN=$(realpath "${CARGO_TARGET_DIR:-target}")/release/memring
 fi
 export MEMRING_BIN
-# The whole workspace is named, as in `make test`: for one package cargo would choose other features, and compile all anew.
-exec cargo test --locked --quiet --workspace --exclude memring-benches --test client -- --ignored --show-output --test-threads 1
+exec cargo test --locked --quiet --test cluster client:: -- --ignored --show-output --test-threads 1

@@ -25,8 +25,7 @@ if [ -z "${MEMRING_BIN:-}" ]; then
   if [ -n "${CARGO_TARGET_DIR:-}" ]; then MEMRING_BIN=$(realpath "$CARGO_TARGET_DIR")/release/memring; fi
 fi
 export MEMRING_BIN FAULT_SEED=${FAULT_SEED:-1}
-# The whole workspace is named, as in `make test`: for one package cargo would choose other features, and compile all anew.
-tests=(cargo test --locked --quiet --workspace --exclude memring-benches --test faults)
+tests=(cargo test --locked --quiet --test cluster faults::)
 if [ $# -gt 0 ]; then
   "${tests[@]}" --no-run
   exec "${CARGO_TARGET_DIR:-target}/debug/faults" --binary "$MEMRING_BIN" --seed "$FAULT_SEED" \

@@ -11,11 +11,12 @@ survivors=0 caught=0 broken=0
 export CARGO_TARGET_DIR=$work/target
 # Mutants are built often and run for seconds.
 export CARGO_INCREMENTAL=1
-export CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16 CARGO_PROFILE_RELEASE_DEBUG=false
-export CARGO_PROFILE_RELEASE_OPT_LEVEL=2
+export CARGO_PROFILE_DEV_CODEGEN_UNITS=256 CARGO_PROFILE_DEV_DEBUG=false
+# A checker must notice the mutant, not a check that a release lacks.
+export CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false CARGO_PROFILE_DEV_OVERFLOW_CHECKS=false
 
 # mutant NAME TEST FILE OLD NEW …: in FILE, each OLD (there exactly once) becomes its NEW; TEST must fail. TEST is `sim`, `leases`
-# (the part of it that is about them), the name of a scenario, or FILE/NAME for another file's story.
+# (the part of it that is about them), the start of a scenario's name, or FILE/NAME for another file's story.
 mutant() {
   local name=$1 test=$2 file=$3 log=$work/$1.log content changed start=$SECONDS
   shift 3
@@ -38,17 +39,17 @@ mutant() {
 
 verdict() {
   local name=$1 test=$2 log=$3 command
-  command=(cargo test --quiet --release --locked --manifest-path "$tree/Cargo.toml" --package memring-tests)
+  command=(cargo test --quiet --locked --manifest-path "$tree/Cargo.toml" --package memring-tests --test cluster)
   case $test in
-    sim) command+=(--test sim no_acknowledged_write) ;;
-    leases) command+=(--test sim each_lease) ;;
-    */*) command+=(--test "${test%%/*}" "${test#*/}") ;;
-    *) command+=(--test scenarios "$test") ;;
+    sim) command+=(sim::no_acknowledged_write) ;;
+    leases) command+=(sim::each_lease) ;;
+    */*) command+=("${test%%/*}::${test#*/}") ;;
+    *) command+=("scenarios::$test") ;;
   esac
   if ! "${command[@]}" --no-run >"$log" 2>&1; then
     printf '%-34s BROKEN    does not compile: %s\n' "$name" "$log"
     broken=$((broken + 1))
-  elif SIM_SEEDS=$seeds "${command[@]}" -- --nocapture >"$log" 2>&1; then
+  elif SIM_SEEDS=$seeds "${command[@]}" -- --include-ignored --nocapture >"$log" 2>&1; then
     printf '%-34s SURVIVED  %s, %d seeds\n' "$name" "$test" "$seeds"
     survivors=$((survivors + 1))
   else
@@ -219,7 +220,7 @@ mutant writes_pass_over_new_homes rules/a_write_during engine/src/worker/write/s
   'Some(Quorum::of_writes(layout.homes(partition), layout.next_homes(partition), request.copies))' \
   'Some(Quorum::of_writes(layout.homes(partition), None, request.copies))'
 # Planned stops that lend nothing, or wait for nobody.
-mutant stops_without_lending restarts/one_copy engine/src/control/departing.rs \
+mutant stops_without_lending restarts/a_rolling_restart_keeps_every_item_where_there_is_one_copy engine/src/control/departing.rs \
   'let lends = departing.is_leaving || (layout.replicas() == 1 && !staying.is_empty());' \
   'let lends = departing.is_leaving;'
 mutant stops_without_copies restarts/a_stop_waits_until engine/src/cluster/departure.rs \

@@ -4,14 +4,13 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 . scripts/steps.sh
 
-step "format" cargo fmt --all --check
-# One build, with our assertions and overflow checks on, for all: an optimised one is a third faster, and takes longer than
-# that to make. The benches have no tests of their own; clippy sees that they compile. `make test-all` has more seeds and
-# hostile bytes.
-tests=(cargo test --locked --workspace --exclude memring-benches)
+export MEMRING_CASES=${MEMRING_CASES:-100000}
+tests=(cargo test --locked --no-fail-fast)
 step "build" "${tests[@]}" --no-run
-# While tests wait for real time. They start first, or they would wait for cargo's lock.
-beside "clippy" sh -c 'sleep 10 && exec nice -n 19 cargo clippy --locked --workspace --all-targets -- -D warnings'
-step "tests" env MEMRING_CASES="${MEMRING_CASES:-100000}" "${tests[@]}" --no-fail-fast -- --show-output
-step "client library on real nodes" env MEMRING_BIN="$(realpath "${CARGO_TARGET_DIR:-target}")/debug/memring" scripts/client.sh
+if [ "${#failures[@]}" -gt 0 ]; then summary "make test"; fi
+# These ask no clock, so they take the processor time that the tests of real nodes leave while they wait.
+beside "simulator, protocol and store" nice -n 19 "${tests[@]}" --test cluster --test protocol --test store_tiny -- --show-output
+step "real nodes" "${tests[@]}" --test cli --test server --test client -- --show-output --test-threads $(($(nproc) + 2))
+step "unit tests" "${tests[@]}" --lib --bins -- --show-output
+step "examples in the documentation" "${tests[@]}" --doc
 summary "make test"

@@ -5,10 +5,9 @@ use std::io::{Cursor, Read};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-mod real;
-
-use real::{Node, Process, ended, eventually, memring, nobody, with_few_files};
 use serde_json::Value;
+
+use crate::real::{Node, Process, ended, eventually, memring, nobody, with_few_files};
 
 fn object(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))

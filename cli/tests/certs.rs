@@ -2,9 +2,6 @@
 //!
 //! The nodes of the second part are this test's own: they tell what they have read.
 
-mod certificates;
-mod real;
-
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -12,9 +9,11 @@ use std::sync::Arc;
 
 use memring_tls::{Facts, Keyring, MinVersion, PeerConfigs, PeerNames, SecureStream, ServerFiles, Session, Verify};
 use parking_lot::Mutex;
-use real::{ended, memring};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
+
+use crate::certificates;
+use crate::real::{ended, memring};
 
 fn certs(words: &[&str]) -> (Option<i32>, String, String) {
     ended(memring(&["certs"]).args(words))

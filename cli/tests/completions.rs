@@ -3,9 +3,7 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-mod real;
-
-use real::{ended, memring};
+use crate::real::{ended, memring};
 
 #[test]
 fn every_shell_is_told_every_command() {

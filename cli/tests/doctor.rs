@@ -1,12 +1,11 @@
 //! `memring doctor` against real nodes that are set up wrongly, and right. Must not know how mistakes are found.
 
-mod real;
-
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use real::{Node, ended, eventually, memring, nobody};
 use serde_json::Value;
+
+use crate::real::{Node, ended, eventually, memring, nobody};
 
 /// What it finds there: node and finding.
 fn found(servers: &[&str]) -> Vec<(String, String)> {

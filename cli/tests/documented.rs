@@ -2,13 +2,10 @@
 //!
 //! Must not know what any of them does. `tests/tests/tidy.rs` holds links to files, and the promises of docs/consistency.md.
 
-mod real;
-mod repository;
-
 use std::collections::BTreeSet;
 
-use real::{ended, memring};
-use repository::{files, read, top};
+use crate::real::{ended, memring};
+use crate::repository::{files, read, top};
 
 /// A page, without what stands in other pages.
 struct Page {

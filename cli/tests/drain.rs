@@ -1,9 +1,8 @@
 //! `memring drain` of a real node in a ring of two, told to programs and people. Must not know how a share moves.
 
-mod real;
-
-use real::{Node, ended, memring};
 use serde_json::Value;
+
+use crate::real::{Node, ended, memring};
 
 #[test]
 fn a_drain_is_told_in_lines_and_again_when_it_is_over() {

@@ -1,7 +1,5 @@
 //! The client library's examples do what they say, on a real node.
 
-mod real;
-
 #[path = "../../client/examples/cache_aside.rs"]
 mod cache_aside;
 #[path = "../../client/examples/errors.rs"]
@@ -9,7 +7,7 @@ mod errors;
 #[path = "../../client/examples/many_keys.rs"]
 mod many_keys;
 
-use real::Node;
+use crate::real::Node;
 
 #[tokio::test]
 async fn each_example_runs_on_a_node() {

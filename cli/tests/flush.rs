@@ -5,9 +5,7 @@ use std::net::TcpStream;
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
-mod real;
-
-use real::{Node, Process, memring, nobody};
+use crate::real::{self, Node, Process, memring, nobody};
 
 const KEYS: usize = 300;
 

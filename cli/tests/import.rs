@@ -9,10 +9,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-mod real;
-
-use real::{Node, Process, ended, eventually, memring, unused_port};
 use serde_json::Value;
+
+use crate::real::{self, Node, Process, ended, eventually, memring, unused_port};
 
 /// A memcached with items of up to 2 MB. None if there is no program.
 fn memcached() -> Option<(Process, String)> {

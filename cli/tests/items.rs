@@ -3,10 +3,9 @@
 use std::io::Write;
 use std::process::Stdio;
 
-mod real;
-
-use real::{Node, ended, memring, nobody};
 use serde_json::{Value, json};
+
+use crate::real::{Node, ended, memring, nobody};
 
 fn object(text: &str) -> Value {
     serde_json::from_str(text).expect("JSON")

@@ -3,14 +3,11 @@
 //! The same requests go to such a port and to one without a prefix, each to another node of three. The answers must be the same,
 //! byte for byte. Must not know how a prefix gets into a request.
 
-mod certificates;
-mod real;
-
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use certificates::{Authority, for_days};
-use real::{Node, ended, eventually, memring, unused_port};
+use crate::certificates::{Authority, for_days};
+use crate::real::{Node, ended, eventually, memring, unused_port};
 
 const PREFIX: &str = "blooms:";
 

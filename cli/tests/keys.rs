@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-mod real;
-
-use real::{Node, ended, memring};
 use serde_json::Value;
+
+use crate::real::{Node, ended, memring};
 
 fn store(node: &Node, requests: &str) {
     let mut stream = TcpStream::connect(&node.address).expect("it listens");

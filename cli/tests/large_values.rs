@@ -3,13 +3,12 @@
 //!
 //! `LARGE_MB="1024 2048"` says how much memory the nodes have, one after the other.
 
-mod real;
-
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::ops::Range;
+use std::process::Command;
 
-use real::{Node, ended, memring};
+use crate::real::{Node, ended, memring};
 
 const MB: usize = 1 << 20;
 
@@ -73,11 +72,15 @@ fn memory(node: &Node) -> (usize, usize) {
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "how much memory to try is chosen from outside; it configures no node")]
+#[ignore = "needs an optimised binary, whose code takes less memory: make test-all PARTS=slow-tests"]
+#[expect(clippy::disallowed_methods, reason = "the binary and its memory are chosen from outside")]
 fn values_of_megabytes_fill_the_memory_and_stay_within_it() {
+    let binary = std::env::var("MEMRING_BIN").expect("MEMRING_BIN names an optimised binary");
     let sizes = std::env::var("LARGE_MB").unwrap_or_else(|_| "256".to_owned());
     for megabytes in sizes.split_whitespace().map(|size| size.parse::<usize>().expect("megabytes")) {
-        let node = Node::start(&["--replicas", "1", "-I", "5m", "-m", &megabytes.to_string()]);
+        let mut serve = Command::new(&binary);
+        serve.env_clear().args(["serve", "--port", "0", "--peer-port", "0", "--admin-port", "0"]);
+        let node = Node::run(serve.args(["--replicas", "1", "-I", "5m", "-m", &megabytes.to_string()]));
         let (mut client, limit) = (Client::of(&node), megabytes * MB);
         let (mut seed, mut written, mut at_first_eviction) = (1_u64, 0, None);
         let (mut resident_most, mut mappings_most, mut held_least) = (0, 0, usize::MAX);

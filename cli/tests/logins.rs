@@ -3,11 +3,10 @@
 
 use std::path::PathBuf;
 
-mod real;
-
 use memring_client::{Client, Error, Login, Options};
-use real::{Node, ended, eventually, memring};
 use serde_json::Value;
+
+use crate::real::{Node, ended, eventually, memring};
 
 /// A folder of its own for each test process, with a server's file and one with a password alone.
 struct Folder(PathBuf);

@@ -7,9 +7,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-mod real;
-
-use real::{Process, ended, eventually, memring, signal, with_few_files};
+use crate::real::{Process, ended, eventually, memring, signal, with_few_files};
 
 const MEMRING: &str = env!("CARGO_BIN_EXE_memring");
 

@@ -6,9 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-mod real;
-
-use real::{Node, Process, eventually, memring};
+use crate::real::{Node, Process, eventually, memring};
 
 /// How often a supervisor starts a process again that ends.
 const RESTARTS: usize = 4;

@@ -5,9 +5,7 @@
 use std::path::Path;
 use std::process::Command;
 
-mod real;
-
-use real::{Node, ended, memring};
+use crate::real::{self, Node, ended, memring};
 
 /// Two networks, of which the second has the way to the world.
 const TWO_NETWORKS: &str = "link d0 10.9.0.1/24; link d1 10.8.0.1/24; ip route add default via 10.8.0.254 dev d1";

@@ -9,11 +9,8 @@ use std::sync::Arc;
 use memring_tls::{SecureStream, ServerConfig, Session, Verify};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-mod certificates;
-mod real;
-
-use certificates::Authority;
-use real::{Node, eventually, memring, nobody};
+use crate::certificates::Authority;
+use crate::real::{Node, eventually, memring, nobody};
 
 /// How a line begins that says why nobody was asked.
 const UNREACHABLE: &str = "the API server request failed, assuming a restart: ";

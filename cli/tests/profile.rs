@@ -1,15 +1,14 @@
 //! Profiles of a real node under load: what they show, who may take them, and that no request suffers. Must not know how samples
 //! are taken.
 
-mod real;
-
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Stdio;
 
-use real::{Node, Process, eventually, memring};
 use roxmltree::Document;
 use serde_json::Value;
+
+use crate::real::{Node, Process, eventually, memring};
 
 const GRAPH: &str = "/debug/flamegraph";
 
@@ -51,6 +50,7 @@ fn shows(picture: &[u8], functions: &[&str]) -> bool {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_profile_shows_what_serves_requests_and_hurts_none() {
     let node = Node::start(&["--replicas", "1", "--profiling"]);
     let mut load = memring(&["bench", "--json", "--fill", "--keys", "1k", "--duration", "10m", "--warm-up", "0s"]);
@@ -79,6 +79,7 @@ fn a_profile_shows_what_serves_requests_and_hurts_none() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn whoever_goes_away_ends_the_profile() {
     let node = Node::start(&["--replicas", "1", "--profiling"]);
     let first = begin(&node, &format!("{GRAPH}?seconds=60"), "");
@@ -104,6 +105,7 @@ fn profiles_are_off_until_asked_for() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn only_who_may_see_keys_may_take_profiles() {
     let folder = tempfile::tempdir().expect("a folder");
     let [users, token] = ["users", "token"].map(|name| folder.path().join(name).to_string_lossy().into_owned());

@@ -3,13 +3,10 @@
 //!
 //! Must not know what any of them does.
 
-mod real;
-mod repository;
-
 use std::collections::BTreeMap;
 
-use real::{Node, ended, memring};
-use repository::{files, read};
+use crate::real::{Node, ended, memring};
+use crate::repository::{files, read};
 
 fn promised(list: &str) -> Vec<String> {
     read(&format!("cli/tests/promised/{list}")).lines().map(str::to_owned).collect()

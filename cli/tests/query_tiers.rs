@@ -2,9 +2,7 @@
 //!
 //! The keys are those of the products' own tests, or made as their sources make them. Must not know what a share does.
 
-mod real;
-
-use real::{ended, memring};
+use crate::real::{ended, memring};
 
 const PAGE: &str = include_str!("../../docs/query-tiers.md");
 const CHART_FOR_TEMPO: &str = include_str!("../../deploy/chart/memring/values/tempo.yaml");

@@ -3,25 +3,22 @@
 //! Strangers are nodes that are set up wrongly, where such ones start, and else what an attacker would send. Must not know how they
 //! are found out.
 
-mod certificates;
-mod guarded;
-mod real;
-
 use std::cell::Cell;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream, UdpSocket};
 use std::process::Command;
 
 use bytes::BytesMut;
-use certificates::{Authority, ended as long_ago, for_days};
-use guarded::forgery::{self, Forged};
-use guarded::{CLUSTER, Cluster, Node, names, serve, serve_plain, sign, write_key};
 use memring_protocol::frame::{Preamble, encode_preamble};
 use memring_protocol::gossip::NodeId;
 use memring_protocol::ring::NodeName;
 use memring_tls::{ClientFiles, GossipSeal, Keyring, SecureStream, Session, client_config, server_name};
-use real::{ended, eventually};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::certificates::{Authority, ended as long_ago, for_days};
+use crate::guarded::forgery::{self, Forged};
+use crate::guarded::{CLUSTER, Cluster, Node, names, serve, serve_plain, sign, write_key};
+use crate::real::{ended, eventually};
 
 /// So often is each refused, at least.
 const REFUSALS: u64 = 3;

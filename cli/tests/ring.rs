@@ -1,9 +1,8 @@
 //! `memring ring` against a real node. Must not know how keys are placed.
 
-mod real;
-
-use real::{Node, ended, eventually, memring};
 use serde_json::Value;
+
+use crate::real::{Node, ended, eventually, memring};
 
 #[test]
 fn a_ring_and_a_key_are_shown() {

@@ -2,14 +2,13 @@
 //!
 //! Must not know how nodes read files.
 
-mod real;
-
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use memring_client::{Access, Client, Options, Tls};
-use real::{Node, ended, eventually, memring};
+
+use crate::real::{Node, ended, eventually, memring};
 
 /// A folder of certificates, and three nodes that read it.
 struct Cluster {

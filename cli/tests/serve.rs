@@ -3,9 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-mod real;
-
-use real::{ended, memring};
+use crate::real::{ended, memring};
 
 const MEMRING: &str = env!("CARGO_BIN_EXE_memring");
 

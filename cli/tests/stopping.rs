@@ -4,9 +4,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-mod real;
-
-use real::{Node, ended, memring, signal};
+use crate::real::{Node, ended, memring, signal};
 
 /// What a new client of a node meets.
 #[derive(PartialEq, Eq, Debug)]

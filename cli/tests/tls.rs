@@ -2,17 +2,15 @@
 //!
 //! Must not know how certificates are checked.
 
-mod certificates;
-mod real;
-
 use std::net::TcpListener;
 use std::process::Command;
 use std::sync::Arc;
 
-use certificates::{Authority, ended as long_ago};
 use memring_tls::{SecureStream, ServerConfig, Session, Verify};
-use real::{Node, ended, memring};
 use tokio::io::AsyncReadExt;
+
+use crate::certificates::{self, Authority, ended as long_ago};
+use crate::real::{Node, ended, memring};
 
 /// Passes on to `target` what comes by TLS: where. Its thread ends with the test's process.
 fn before(target: &str, config: &Arc<ServerConfig>) -> String {

@@ -1,19 +1,18 @@
 //! `memring top` in a real terminal, on real nodes. Must not know how it is drawn.
 
-mod real;
 #[path = "../src/top/screen.rs"]
 #[expect(dead_code, reason = "here it only panics")]
 mod screen;
-mod terminal;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::process::Command;
 
 use ratatui::widgets::Widget;
-use real::{Node, ended, memring, signal, unused_port};
 use screen::Screen;
-use terminal::Terminal;
+
+use crate::real::{self, Node, ended, memring, signal, unused_port};
+use crate::terminal::Terminal;
 
 const UP: &str = "\x1b[A";
 const DOWN: &str = "\x1b[B";
@@ -156,7 +155,7 @@ fn a_panic_gives_the_terminal_back_before_it_says_why() {
         panic!("as it was told");
     }
     let mut test = Command::new(std::env::current_exe().expect("a path"));
-    test.args(["--exact", "a_panic_gives_the_terminal_back_before_it_says_why", "--nocapture"]).env(PANICS, "1");
+    test.args(["--exact", "top::a_panic_gives_the_terminal_back_before_it_says_why", "--nocapture"]).env(PANICS, "1");
     let mut terminal = Terminal::run(&test, 80, 24);
     terminal.shows(&["drawn"]);
     assert!(!terminal.is_as_before());

@@ -1,8 +1,6 @@
 //! Requests that are traced over real nodes, at a receiver that reads OTLP by the numbers of its fields. Must not know how nodes
 //! trace.
 
-mod real;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -11,7 +9,8 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use parking_lot::Mutex;
-use real::{Node, eventually};
+
+use crate::real::{self, Node, eventually};
 
 /// What a field of protobuf holds.
 #[derive(Clone, Debug)]

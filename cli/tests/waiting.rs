@@ -5,9 +5,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-mod real;
-
-use real::{Node, ended, eventually, memring, nobody, unused_port};
+use crate::real::{Node, ended, eventually, memring, nobody, unused_port};
 
 /// More than any answer takes that waits for nobody.
 const AT_ONCE: Duration = Duration::from_millis(500);

@@ -8,9 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-mod real;
-
-use real::{Node, eventually, memring};
+use crate::real::{Node, eventually, memring};
 
 const HOUR_S: i64 = 3600;
 

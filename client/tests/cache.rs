@@ -3,8 +3,6 @@
 //!
 //! Must not repeat what the tables beside the code say of routing, the breaker and the budget.
 
-mod stand_in;
-
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,7 +10,7 @@ use std::time::Duration;
 use memring_client::{Client, Error, Hash, Level, Options, RetryBudget, Topology};
 use tokio::task::JoinSet;
 
-use self::stand_in::{Nature, StandIn, eventually, ring_of};
+use crate::stand_in::{Nature, StandIn, eventually, ring_of};
 
 /// Patient with each server, so that a busy machine does not make one look silent.
 fn options() -> Options {

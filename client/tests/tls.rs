@@ -2,9 +2,6 @@
 //!
 //! Must not repeat what the tests of memring-tls say of handshakes.
 
-#[expect(dead_code, reason = "this file uses a part of it")]
-mod stand_in;
-
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,7 +13,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use self::stand_in::{Nature, StandIn, ring_of};
+use crate::stand_in::{Nature, StandIn, ring_of};
 
 /// A CA, and a folder with what it has signed.
 struct Folder {

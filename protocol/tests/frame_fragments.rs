@@ -2,8 +2,6 @@
 //!
 //! What the bytes are is `frame_golden`'s.
 
-mod messages;
-
 use bytes::{BufMut, Bytes, BytesMut};
 use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, Seen};
 use memring_protocol::frame::{
@@ -21,6 +19,8 @@ use memring_protocol::version::{Ballot, Version};
 use proptest::collection::vec;
 use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 use proptest::test_runner::Config;
+
+use crate::messages;
 
 const REPLICATE: u8 = 0x03;
 const READ_REPLY: u8 = 0x81;

@@ -1,9 +1,7 @@
 //! What strangers send: decoding neither panics nor makes a message that could not have been sent.
 //!
-//! `MEMRING_CASES=1000000 cargo test --release -p memring-protocol --test frame_hostile` is the long run; the cases are
+//! `MEMRING_CASES=1000000 cargo test --test protocol frame_hostile::` is the long run; the cases are
 //! the same in every run. Coverage-guided search is in `fuzz/`.
-
-mod messages;
 
 use bytes::{BufMut, BytesMut};
 use memring_protocol::frame::{
@@ -16,7 +14,7 @@ use proptest::prelude::Strategy;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
-use self::messages::{encoded, set_length};
+use crate::messages::{self, encoded, set_length};
 
 /// Hostile frames per run unless MEMRING_CASES says more.
 const CASES: u64 = 20_000;

@@ -2,8 +2,6 @@
 //!
 //! What strangers send is `frame_hostile`'s; what the bytes are is `frame_golden`'s.
 
-mod messages;
-
 use bytes::BytesMut;
 use memring_protocol::frame::{Batch, FrameError, HEADER_BYTES, InPlace, Streams, decode, read_in_place};
 use memring_protocol::limits::ACKNOWLEDGEMENTS_BYTES_MAX;
@@ -11,7 +9,7 @@ use memring_protocol::message::{Acknowledgement, Message, Request, RequestId};
 use proptest::collection::vec;
 use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, prop_oneof, proptest};
 
-use self::messages::{acknowledgement, encoded, set_length};
+use crate::messages::{self, acknowledgement, encoded, set_length};
 
 const HELD: Acknowledgement = Acknowledgement::Held { synced: true };
 

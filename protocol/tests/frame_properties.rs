@@ -2,8 +2,6 @@
 //!
 //! What strangers send is `frame_hostile`'s; what the bytes are is `frame_golden`'s.
 
-mod messages;
-
 use bytes::{BufMut, Bytes, BytesMut};
 use memring_protocol::codec;
 use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, Seen};
@@ -26,7 +24,7 @@ use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 
-use self::messages::{encoded, set_length};
+use crate::messages::{self, encoded, set_length};
 
 proptest! {
     #[test]

@@ -3,10 +3,9 @@
 //!
 //! The answers are in text_answers.txt. Must not know what a command does: answers that depend on items are not in it.
 
-mod text_stream;
-
 use memring_protocol::text::TextLimits;
-use text_stream::Feed;
+
+use crate::text_stream::Feed;
 
 const ANSWERS: &str = include_str!("text_answers.txt");
 

@@ -3,10 +3,9 @@
 //! Each stream is given whole and byte by byte, except where memcached itself answers by how the bytes arrive. Must not
 //! know what a command does: stores and replies are tested elsewhere.
 
-mod text_stream;
-
 use memring_protocol::text::{Command, Direction, ErrorReply, LineScanner, Step, TextLimits, awaited_block, parse};
-use text_stream::Feed;
+
+use crate::text_stream::Feed;
 
 /// `-I 10k`, so that a value over the limit fits in a test.
 const LIMITS: TextLimits = TextLimits { item_bytes_max: 10 * 1024, get_line_bytes_max: 8 * 1024 * 1024 };

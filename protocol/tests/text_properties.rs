@@ -4,13 +4,10 @@
 //! Must not know what a command does. The whole search:
 //!
 //! ```text
-//! MEMRING_CASES=1000000 cargo test --release -p memring-protocol --test text_properties
+//! MEMRING_CASES=1000000 cargo test --test protocol text_properties::
 //! ```
 //!
 //! A failure prints its seed; `MEMRING_SEED=<seed> MEMRING_CASES=1` runs that case alone.
-
-mod seeded;
-mod text_stream;
 
 use bytes::{Bytes, BytesMut};
 use memring_protocol::entry::{Expiry, Item, Marks};
@@ -19,8 +16,9 @@ use memring_protocol::text::{
     encode_arithmetic, encode_delete, encode_flush_all, encode_get, encode_get_and_touch, encode_quit, encode_stats,
     encode_store, encode_touch, encode_verbosity, encode_version, parse, parse_reply, read_ring_text, ring_text,
 };
-use seeded::{Seeded, for_each_case};
-use text_stream::Feed;
+
+use crate::seeded::{Seeded, for_each_case};
+use crate::text_stream::Feed;
 
 /// Small, so that values over the limit are as common as others.
 const LIMITS: TextLimits = TextLimits { item_bytes_max: 64, get_line_bytes_max: 4096 };

@@ -1,14 +1,12 @@
 //! Values in a real file: what memory has no room for comes back, whoever asks and however; and what becomes of a file that
 //! cannot be used.
 
-mod node;
-
 use std::net::TcpStream;
 use std::process::ExitCode;
 
 use memring_server::config::{Config, DiskFile};
 
-use self::node::{Client, OneNode, free_port};
+use crate::node::{Client, OneNode, free_port};
 
 const MEMORY_BYTES: usize = 16 << 20;
 const VALUES: usize = 1500;

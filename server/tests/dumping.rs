@@ -1,14 +1,12 @@
 //! `lru_crawler metadump` and `mgdump`: lists of what a node holds, in memcached 1.6.45's form.
 
-mod node;
-
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::time::Duration;
 
 use memring_server::config::Config;
 
-use self::node::{OneNode, pause};
+use crate::node::{OneNode, pause};
 
 /// Sends this and returns all lines up to the one that is `end`.
 fn dump(node: &OneNode, request: &str, end: &str) -> Vec<String> {

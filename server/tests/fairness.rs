@@ -1,14 +1,12 @@
 //! One worker serves all its clients: one that never stops asking, or never reads, does not hold up the others.
 
-mod node;
-
 use std::io::{Read, Write};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use memring_server::config::Config;
 
-use self::node::OneNode;
+use crate::node::OneNode;
 
 /// Pipelined gets of a greedy client: far more than one turn answers.
 const GREEDY_GETS: usize = 200_000;

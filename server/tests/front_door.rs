@@ -2,8 +2,6 @@
 //!
 //! Each test has its own node on free ports. What is said inside is not tested here.
 
-mod node;
-
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -13,7 +11,7 @@ use std::process::Command;
 
 use memring_server::config::{Accounts, AuthFile, Config, ListenAddress, ListenTls};
 
-use self::node::{Client, OneNode, free_port, pause, until};
+use crate::node::{Client, OneNode, free_port, pause, until};
 
 fn place(host: &str, port: Option<u16>) -> ListenAddress {
     ListenAddress { host: host.to_owned(), port, tls: ListenTls::AsOthers, prefix: String::new() }

@@ -2,8 +2,6 @@
 //!
 //! Each test has its own node on free ports; nodes end with the process.
 
-mod node;
-
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::thread;
@@ -12,7 +10,7 @@ use std::time::Duration;
 use memring_server::config::Config;
 use socket2::{Domain, Socket, Type};
 
-use self::node::{Client, OneNode, until};
+use crate::node::{Client, OneNode, until};
 
 /// To a data block of one byte too many, and to the line end that is left of it.
 const BAD_CHUNK: &str = "CLIENT_ERROR bad data chunk\r\nCLIENT_ERROR bad command line format\r\n";

@@ -3,15 +3,13 @@
 //! Each test has its own node on free ports; nodes end with the process. Requests that come in one piece are judged at one
 //! moment, so nothing here depends on how fast the machine is.
 
-mod node;
-
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
 use memring_server::config::{Accounts, AuthFile, Config, Limit, Whose};
 use socket2::{Domain, Socket, Type};
 
-use self::node::{Client, OneNode, pause, until};
+use crate::node::{Client, OneNode, pause, until};
 
 const LIMITED: &str = "SERVER_ERROR rate limit exceeded";
 

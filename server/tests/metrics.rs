@@ -2,14 +2,12 @@
 //!
 //! Each test has its own node on free ports; nodes end with the process.
 
-mod node;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use memring_engine::state::{Namespace, Portion};
 use memring_server::config::{Config, DiskFile, JoinTarget, Limit, Whose};
 
-use self::node::{OneNode, free_port};
+use crate::node::{OneNode, free_port};
 
 /// The commands, levels and outcomes that a histogram may have, and the series of each: its buckets, sum and count.
 const HISTOGRAMS_MAX: usize = 17 * 5 * 5 * 20;

@@ -2,15 +2,13 @@
 //!
 //! Each test has its own node on free ports; nodes end with the process.
 
-mod node;
-
 use std::io::{ErrorKind, Read, Write};
 use std::net::Shutdown;
 use std::time::Duration;
 
 use memring_server::config::{Config, Io, Repeated};
 
-use self::node::{OneNode, pause};
+use crate::node::{OneNode, pause};
 
 #[test]
 fn commands_are_answered_in_order_however_they_arrive() {

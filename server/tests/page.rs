@@ -1,10 +1,8 @@
 //! What people see of a node: the page's data, and who may see keys. The page itself is tested in a browser (tests/page).
 
-mod node;
-
 use memring_server::config::{Accounts, AuthFile, Config};
 
-use self::node::{OneNode, until};
+use crate::node::{OneNode, until};
 
 /// An answer's head and body.
 fn get(node: &OneNode, path: &str, more: &str) -> (String, String) {

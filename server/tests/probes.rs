@@ -2,11 +2,9 @@
 //!
 //! What they say of a node that hangs, stops or has left is told beside the code (`health`) and by tests/e2e/metrics.py.
 
-mod node;
-
 use memring_server::config::{Config, JoinTarget};
 
-use self::node::{OneNode, free_port, until};
+use crate::node::{OneNode, free_port, until};
 
 #[test]
 fn a_node_that_finds_no_ring_lives_and_is_not_ready() {

@@ -1,12 +1,11 @@
 //! Many clients that do not read what they ask for: what waits for them is bounded, and others are served.
 
-mod node;
-
 use std::io::{ErrorKind, Write};
 use std::time::Duration;
 
 use memring_server::config::Config;
-use node::{OneNode, until};
+
+use crate::node::{OneNode, until};
 
 /// More than wait for clients before that is too much, with what the system keeps for each connection.
 const SLOW_CLIENTS: usize = 320;

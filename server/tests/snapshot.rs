@@ -1,7 +1,5 @@
 //! A node that is alone keeps its items in `--data-dir` while its process does not run, and takes them back once.
 
-mod node;
-
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -9,7 +7,7 @@ use std::time::Duration;
 
 use memring_server::config::{Config, JoinTarget};
 
-use self::node::{Client, OneNode, pause, until};
+use crate::node::{Client, OneNode, pause, until};
 
 /// In as many partitions, about.
 const ITEMS: usize = 3000;

@@ -2,13 +2,11 @@
 //!
 //! Each test has its own node on free ports; nodes end with the process.
 
-mod node;
-
 use std::net::TcpStream;
 
 use memring_server::config::{Accounts, AuthFile, Config};
 
-use self::node::{Client, OneNode};
+use crate::node::{Client, OneNode};
 
 const USERS: &str = "old:pass:word\nreader:r:role=read-only\nwriter:w:role=read-write\nadmin:a:role=admin\n\
                      tenant:t:role=read-write:prefix=t:\nguest:g:role=read-only:prefix=t:\nkeeper:k:role=admin:prefix=t:\n";

@@ -3,15 +3,13 @@
 //! The tables were recorded from memcached 1.6.45. Times, line numbers and connections differ from run to run, and size
 //! classes from store to store: they are checked for their form and then left out.
 
-mod node;
-
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 use memring_server::config::Config;
 
-use self::node::{Client, OneNode, until};
+use crate::node::{Client, OneNode, until};
 
 /// A connection that watches.
 struct Watcher(BufReader<TcpStream>);

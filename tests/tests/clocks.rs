@@ -85,6 +85,7 @@ fn a_node_whose_clock_is_an_hour_off_goes_by_the_others_time() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_that_hears_of_a_ring_before_it_hears_a_clock_waits_for_one() {
     for seed in seeds(30) {
         let mut cluster = Cluster::new(ClusterOptions { nodes: 4, ..ClusterOptions::default() }, seed);
@@ -236,6 +237,7 @@ fn one_wrong_wall_clock_changes_no_date() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn an_expiry_comes_on_every_copy_at_its_moment_whatever_the_clocks_show() {
     for seed in seeds(30) {
         let mut cluster = with_one_off(seed, hour_either_way(seed));
@@ -330,6 +332,7 @@ fn two_nodes_with_clocks_an_hour_apart_found_no_ring_until_one_is_set() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_nodes_time_never_runs_backwards_and_stays_with_the_others_while_clocks_drift() {
     for seed in seeds(10) {
         let mut cluster = Cluster::new(ClusterOptions::default(), seed);

@@ -57,6 +57,7 @@ fn one_message_confirms_all_keys_where_the_copies_agree() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_home_that_missed_a_write_answers_with_it_all_the_same() {
     for seed in 0..20 {
         let mut cluster = filled(seed);
@@ -78,6 +79,7 @@ fn a_home_that_missed_a_write_answers_with_it_all_the_same() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_home_that_dies_or_is_slow_delays_an_answer_and_changes_nothing() {
     for seed in 0..20 {
         let mut cluster = filled(seed);

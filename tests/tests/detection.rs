@@ -29,6 +29,7 @@ fn verdicts_among(cluster: &Cluster, nodes: &[usize]) -> usize {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_killed_node_is_known_to_all_within_three_seconds() {
     let times = for_seeds(200, |seed| {
         let nodes = 5 + seed as usize % 2;
@@ -51,6 +52,7 @@ fn a_killed_node_is_known_to_all_within_three_seconds() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_network_that_loses_a_twentieth_of_all_packets_makes_no_false_verdict() {
     let minutes = 2;
     for nodes in [3, 6] {

@@ -20,6 +20,7 @@ fn no_event_in_six_nodes_breaks_a_promise() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn no_event_in_thirty_nodes_breaks_a_promise() {
     let met = live("sim thirty", seeds(true), thirty_nodes);
     must_have_met("sim thirty", &met, &KINDS, seeds(true) >= MEETS_ALL);

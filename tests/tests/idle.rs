@@ -22,6 +22,7 @@ fn sent(cluster: &Cluster) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn what_an_idle_node_says_does_not_grow_with_their_number() {
     let rates = [4, 30].map(|nodes| {
         let mut cluster = Cluster::started(options(nodes), 1);

@@ -235,6 +235,7 @@ fn a_deleted_key_does_not_return_from_a_home_that_missed_the_delete() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn while_copies_evict_nothing_travels_twice_and_comparing_settles() {
     for_seeds(2, |seed| {
         let options = ClusterOptions { memory_limit_bytes: 1 << 20, ..without_hints() };

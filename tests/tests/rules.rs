@@ -381,6 +381,7 @@ fn a_write_during_a_join_is_held_by_old_homes_and_new() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn all_homes_are_those_of_the_new_set_too() {
     let options = ClusterOptions { nodes: 4, replicas: 4, ..ClusterOptions::default() };
     let joiner = 3;
@@ -696,6 +697,7 @@ fn a_hint_is_no_copy() {
 /// Two that do not see each other, and a third that sees both: both might found, and the third is asked by both. Whichever
 /// asks first has its consent. The smaller name starts later, by any time that makes the two meet in between.
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn of_two_that_would_found_one_does_whom_all_it_sees_consent_to() {
     for step in 0..often(80) as u64 {
         let after = millis(step * 4_000 / often(80) as u64);

@@ -60,6 +60,7 @@ fn assert_serves(cluster: &mut Cluster, nodes: &[usize]) {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn simultaneous_starts_end_as_one_ring() {
     for_seeds(100, |seed| {
         let expect = (seed % 2 == 0).then_some(3);
@@ -125,6 +126,7 @@ fn a_killed_node_is_known_to_all_within_four_seconds() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn an_isolated_node_never_makes_the_others_drop_a_healthy_one() {
     let verdicts = std::sync::atomic::AtomicU64::new(0);
     for_seeds(200, |seed| {
@@ -191,6 +193,7 @@ fn all_restart_and_serve_again_from_nothing() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn one_dead_and_one_restarting_wait_for_the_dead_and_then_do_without() {
     for_seeds(20, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);

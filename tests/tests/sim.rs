@@ -7,24 +7,27 @@ use memring_tests::sim::namesakes::{self, one_name_twice};
 use memring_tests::sim::on_disks::{self, live_on_bad_disks, live_on_disks};
 use memring_tests::sim::seeds::{live, must_have_met, number};
 
+/// The seeds of `make test`. CI runs 20, and `make test-all` 100.
+const SEEDS: u64 = 6;
+
 /// So many seeds meet everything that can go wrong.
 const MEETS_ALL: u64 = 100;
 
 #[test]
 fn no_acknowledged_write_is_lost_and_no_quorum_read_is_stale_under_faults() {
-    let count = number("SIM_SEEDS").unwrap_or(20);
+    let count = number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = live("sim", count, live_through_faults);
     must_have_met("sim", &met, &KINDS, count >= MEETS_ALL);
 }
 
 #[test]
 fn nothing_is_lost_or_stale_while_values_are_on_disk() {
-    live("sim disks", number("SIM_SEEDS").unwrap_or(20).div_ceil(4), live_on_disks);
+    live("sim disks", number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(4), live_on_disks);
 }
 
 #[test]
 fn nothing_is_stale_while_disks_are_slow_torn_lost_or_full() {
-    let count = number("SIM_SEEDS").unwrap_or(20);
+    let count = number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = live("sim bad disks", count.div_ceil(4), live_on_bad_disks);
     must_have_met("sim bad disks", &met, &on_disks::KINDS, count >= MEETS_ALL);
 }
@@ -35,6 +38,7 @@ fn nothing_is_stale_while_disks_are_slow_torn_lost_or_full() {
 const FOUND_SOMETHING: [u64; 6] = [51, 52, 2449, 3027, 4839, 6105];
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn seeds_that_have_found_something_hold() {
     for seed in FOUND_SOMETHING {
         assert_eq!(live_through_faults(seed).violations.len(), 0, "seed {seed}");
@@ -43,17 +47,17 @@ fn seeds_that_have_found_something_hold() {
 
 #[test]
 fn contested_keys_have_one_order_in_stable_clusters_on_the_majoritys_side_and_with_rival_leaders() {
-    live("sim order", number("SIM_SEEDS").unwrap_or(20).div_ceil(6), contest_through_splits);
+    live("sim order", number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(6), contest_through_splits);
 }
 
 #[test]
 fn each_lease_is_won_once_whichever_nodes_are_asked_under_faults() {
-    live("sim leases", number("SIM_SEEDS").unwrap_or(20).div_ceil(6), lease_through_faults);
+    live("sim leases", number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(6), lease_through_faults);
 }
 
 #[test]
 fn one_name_has_one_process_and_no_acknowledged_write_is_lost_over_it() {
-    let count = number("SIM_SEEDS").unwrap_or(20);
+    let count = number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = live("sim names", count, one_name_twice);
     must_have_met("sim names", &met, &namesakes::KINDS, count >= MEETS_ALL);
 }

@@ -131,6 +131,7 @@ fn percentile(ended: &[Ended], percent: usize) -> Duration {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_that_stops_for_half_a_minute_makes_no_operation_on_the_others_slower_than_a_second() {
     let slowest = for_seeds(30, |seed| {
         let nodes = if seed % 2 == 0 { 3 } else { 5 };

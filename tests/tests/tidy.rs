@@ -242,6 +242,46 @@ fn every_rust_file_says_on_its_first_line_what_it_is_for() {
     assert_none(&violations);
 }
 
+/// cargo ignores a file that `main.rs` does not declare, so its tests would never run.
+#[test]
+fn every_integration_test_file_is_a_module_of_its_executable() {
+    let sources = rust_sources();
+    let (mut seen, mut violations) = (0, Vec::new());
+    for main in sources.iter().filter(|source| source.path.ends_with("/tests/main.rs")) {
+        let folder = main.path.trim_end_matches("main.rs");
+        let modules = sources.iter().filter_map(|source| source.path.strip_prefix(folder)?.strip_suffix(".rs"));
+        for module in modules.filter(|module| *module != "main" && !module.contains('/')) {
+            seen += 1;
+            if !main.text.lines().any(|line| line == format!("mod {module};")) {
+                violations.push(format!("{}:1: lacks `mod {module};`", main.path));
+            }
+        }
+    }
+    assert!(seen > 50, "only {seen} files were seen");
+    assert_none(&violations);
+}
+
+#[test]
+fn make_test_names_every_integration_test_executable() {
+    let read = |path: &str| fs::read_to_string(top().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"));
+    let (script, mut seen, mut violations) = (read("scripts/test.sh"), 0, Vec::new());
+    for source in rust_sources() {
+        let [package, "tests", file] = source.path.split('/').collect::<Vec<_>>()[..] else { continue };
+        let manifest = read(&format!("{package}/Cargo.toml"));
+        let name = match manifest.split_once("[[test]]\nname = \"") {
+            Some((_, rest)) if file == "main.rs" => rest.split('"').next().unwrap_or_default(),
+            Some(_) => continue,
+            None => file.trim_end_matches(".rs"),
+        };
+        seen += 1;
+        if !script.contains(&format!("--test {name} ")) {
+            violations.push(format!("scripts/test.sh:1: lacks `--test {name}`"));
+        }
+    }
+    assert!(seen >= 6, "only {seen} executables were seen");
+    assert_none(&violations);
+}
+
 #[test]
 fn no_file_has_more_than_400_production_lines() {
     let mut violations = Vec::new();
@@ -411,6 +451,7 @@ fn reached<'a>(named: &BTreeMap<&'a str, BTreeSet<&'a str>>, from: &'a str) -> B
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn no_cycle_of_the_engines_files_is_longer_than_six() {
     let engine = |source: &Source| source.path.starts_with("engine/src/") && !source.is_test();
     let sources: Vec<Source> = rust_sources().into_iter().filter(engine).collect();

@@ -1,5 +1,4 @@
 //! A CA for tests, with a folder of what it has signed. Must not know who uses it.
-#![allow(dead_code, reason = "every test file compiles all of it and uses a part")]
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,5 +1,4 @@
 //! Three real nodes with TLS on all ports and sealed gossip, each with a log of its own. Must not know what is tested.
-#![allow(dead_code, reason = "every test file compiles all of it and uses a part")]
 
 pub(crate) mod forgery;
 
@@ -25,7 +24,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// One process that listens with TLS, and for this test without it, too.
 pub(crate) struct Node {
     pub(crate) name: String,
-    pub(crate) process: Process,
+    #[expect(dead_code, reason = "dropping it stops the node")]
+    process: Process,
     /// With TLS.
     pub(crate) clients: SocketAddr,
     /// The client port without TLS.

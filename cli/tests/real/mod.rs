@@ -1,5 +1,4 @@
 //! Real processes of the binary: a command, a node that ends with its test. Must not know what is tested.
-#![allow(dead_code, reason = "every test file compiles all of it and uses a part")]
 
 use std::io::{BufRead, BufReader, Lines, Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -1,6 +1,6 @@
 //! Strategies for every message between nodes, in one place for all tests of frames.
 //!
-//! Must not know what the tests check.
+//! Large strategies are boxed: nested in each other, their value trees would overflow the stack. Must not know what the tests check.
 
 use bytes::{Bytes, BytesMut};
 use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, Seen, UnixMillis};
@@ -18,7 +18,7 @@ use memring_protocol::ring::{Epoch, NODE_NAME_BYTES_MAX, NodeName};
 use memring_protocol::version::{Ballot, SLOTS_MAX, Slot, Stamp, Version};
 use proptest::collection::vec;
 use proptest::option;
-use proptest::prelude::{Just, Strategy, any, prop_oneof};
+use proptest::prelude::{BoxedStrategy, Just, Strategy, any, prop_oneof};
 
 /// The longest value made here: a few pages, so that many cases stay cheap.
 const VALUE_BYTES_MAX: usize = 4096;
@@ -40,13 +40,15 @@ pub(crate) fn set_length(bytes: &mut BytesMut) {
 }
 
 /// Any message; every variant of every reply and request can come.
-pub(crate) fn message() -> impl Strategy<Value = Message> {
+pub(crate) fn message() -> BoxedStrategy<Message> {
     let id = any::<u64>().prop_map(RequestId);
     let either = prop_oneof![request().prop_map(Side::Request), reply().prop_map(Side::Reply)];
-    (id, either).prop_map(|(id, side)| match side {
-        Side::Request(request) => Message::Request(id, request),
-        Side::Reply(reply) => Message::Reply(id, reply),
-    })
+    (id, either)
+        .prop_map(|(id, side)| match side {
+            Side::Request(request) => Message::Request(id, request),
+            Side::Reply(reply) => Message::Reply(id, reply),
+        })
+        .boxed()
 }
 
 #[derive(Clone, Debug)]
@@ -55,7 +57,7 @@ enum Side {
     Reply(Reply),
 }
 
-fn request() -> impl Strategy<Value = Request> {
+fn request() -> BoxedStrategy<Request> {
     prop_oneof![
         read_request().prop_map(Request::Read),
         compare_request().prop_map(Request::Compare),
@@ -70,9 +72,10 @@ fn request() -> impl Strategy<Value = Request> {
         survey_request().prop_map(Request::Survey),
         control_request().prop_map(Request::Control),
     ]
+    .boxed()
 }
 
-fn reply() -> impl Strategy<Value = Reply> {
+fn reply() -> BoxedStrategy<Reply> {
     prop_oneof![
         vec(read_result(), 0..LIST_MAX).prop_map(Reply::Read),
         any::<bool>().prop_map(Reply::Compare),
@@ -82,33 +85,33 @@ fn reply() -> impl Strategy<Value = Reply> {
         survey_reply().prop_map(Reply::Survey),
         control_reply().prop_map(Reply::Control),
     ]
+    .boxed()
 }
 
-fn read_request() -> impl Strategy<Value = ReadRequest> {
+fn read_request() -> BoxedStrategy<ReadRequest> {
     let want =
         prop_oneof![Just(Want::Value), Just(Want::Digest), any::<u64>().prop_map(|ballot| Want::Look(Ballot(ballot)))];
-    (epoch(), want, any::<bool>(), vec(key(), 1..LIST_MAX)).prop_map(|(epoch, want, noticed, keys)| ReadRequest {
-        epoch,
-        want,
-        noticed,
-        keys,
-    })
+    (epoch(), want, any::<bool>(), vec(key(), 1..LIST_MAX))
+        .prop_map(|(epoch, want, noticed, keys)| ReadRequest { epoch, want, noticed, keys })
+        .boxed()
 }
 
-fn compare_request() -> impl Strategy<Value = CompareRequest> {
-    (epoch(), any::<bool>(), vec((key(), option::of(version())), 1..LIST_MAX)).prop_map(|(epoch, noticed, held)| {
-        let keys: Vec<u8> = held.iter().flat_map(|(key, _)| key.as_bytes()).copied().collect();
-        let mut holdings = Holdings::of_keys_in(keys.into(), held.len());
-        let mut start = 0;
-        for (key, version) in &held {
-            assert!(holdings.push(start, (key.into(), *version)));
-            start += key.len();
-        }
-        CompareRequest { epoch, noticed, holdings }
-    })
+fn compare_request() -> BoxedStrategy<CompareRequest> {
+    (epoch(), any::<bool>(), vec((key(), option::of(version())), 1..LIST_MAX))
+        .prop_map(|(epoch, noticed, held)| {
+            let keys: Vec<u8> = held.iter().flat_map(|(key, _)| key.as_bytes()).copied().collect();
+            let mut holdings = Holdings::of_keys_in(keys.into(), held.len());
+            let mut start = 0;
+            for (key, version) in &held {
+                assert!(holdings.push(start, (key.into(), *version)));
+                start += key.len();
+            }
+            CompareRequest { epoch, noticed, holdings }
+        })
+        .boxed()
 }
 
-fn read_result() -> impl Strategy<Value = ReadResult> {
+fn read_result() -> BoxedStrategy<ReadResult> {
     prop_oneof![
         Just(ReadResult::Absent),
         version().prop_map(ReadResult::Digest),
@@ -116,11 +119,12 @@ fn read_result() -> impl Strategy<Value = ReadResult> {
         refusal().prop_map(ReadResult::Refused),
         Just(ReadResult::Later),
     ]
+    .boxed()
 }
 
-fn write_request() -> impl Strategy<Value = WriteRequest> {
-    (epoch(), key(), mutation(), any::<u8>(), any::<bool>(), ballot(), ballot(), any::<u32>()).prop_map(
-        |(epoch, key, mutation, copies, takeover, above, upto, patience_ms)| WriteRequest {
+fn write_request() -> BoxedStrategy<WriteRequest> {
+    (epoch(), key(), mutation(), any::<u8>(), any::<bool>(), ballot(), ballot(), any::<u32>())
+        .prop_map(|(epoch, key, mutation, copies, takeover, above, upto, patience_ms)| WriteRequest {
             epoch,
             key,
             mutation,
@@ -129,11 +133,11 @@ fn write_request() -> impl Strategy<Value = WriteRequest> {
             above,
             upto,
             patience_ms,
-        },
-    )
+        })
+        .boxed()
 }
 
-fn mutation() -> impl Strategy<Value = Mutation> {
+fn mutation() -> BoxedStrategy<Mutation> {
     prop_oneof![
         store().prop_map(Mutation::Store),
         count().prop_map(Mutation::Count),
@@ -143,9 +147,10 @@ fn mutation() -> impl Strategy<Value = Mutation> {
         remove().prop_map(Mutation::Remove),
         Just(Mutation::Confirm),
     ]
+    .boxed()
 }
 
-fn store() -> impl Strategy<Value = Store> {
+fn store() -> BoxedStrategy<Store> {
     let mode = prop_oneof![
         Just(StoreMode::Set),
         Just(StoreMode::Add),
@@ -153,9 +158,16 @@ fn store() -> impl Strategy<Value = Store> {
         Just(StoreMode::Append),
         Just(StoreMode::Prepend),
     ];
-    (mode, new_value(), token(), any::<bool>(), token(), any::<bool>()).prop_map(
-        |(mode, new, compare, accept_older, token, create)| Store { mode, new, compare, accept_older, token, create },
-    )
+    (mode, new_value(), token(), any::<bool>(), token(), any::<bool>())
+        .prop_map(|(mode, new, compare, accept_older, token, create)| Store {
+            mode,
+            new,
+            compare,
+            accept_older,
+            token,
+            create,
+        })
+        .boxed()
 }
 
 fn count() -> impl Strategy<Value = Count> {
@@ -164,18 +176,18 @@ fn count() -> impl Strategy<Value = Count> {
         .prop_map(|(step, compare, token, expiry, create)| Count { step, compare, token, expiry, create })
 }
 
-fn fetch() -> impl Strategy<Value = Fetch> {
+fn fetch() -> BoxedStrategy<Fetch> {
     let expiry = || option::of(expiry());
-    (expiry(), expiry(), any::<bool>(), expiry(), token(), any::<bool>()).prop_map(
-        |(expiry, recache, recache_after_touch, create, token, unnoticed)| Fetch {
+    (expiry(), expiry(), any::<bool>(), expiry(), token(), any::<bool>())
+        .prop_map(|(expiry, recache, recache_after_touch, create, token, unnoticed)| Fetch {
             expiry,
             recache,
             recache_after_touch,
             create,
             token,
             unnoticed,
-        },
-    )
+        })
+        .boxed()
 }
 
 fn remove() -> impl Strategy<Value = Remove> {
@@ -189,7 +201,7 @@ fn token() -> impl Strategy<Value = Option<u64>> {
     option::of(any::<u64>())
 }
 
-fn write_reply() -> impl Strategy<Value = WriteReply> {
+fn write_reply() -> BoxedStrategy<WriteReply> {
     prop_oneof![
         4 => outcome().prop_map(WriteReply::Done),
         1 => slot().prop_map(WriteReply::Redirect),
@@ -197,9 +209,10 @@ fn write_reply() -> impl Strategy<Value = WriteReply> {
         1 => refusal().prop_map(WriteReply::Refused),
         1 => any::<(u8, u8)>().prop_map(|(acknowledged, needed)| WriteReply::InDoubt { acknowledged, needed }),
     ]
+    .boxed()
 }
 
-fn outcome() -> impl Strategy<Value = Outcome> {
+fn outcome() -> BoxedStrategy<Outcome> {
     prop_oneof![
         any::<(u64, u32)>().prop_map(|(token, bytes)| Outcome::Stored { token, bytes }),
         Just(Outcome::NotStored),
@@ -214,34 +227,25 @@ fn outcome() -> impl Strategy<Value = Outcome> {
         Just(Outcome::TooLarge),
         Just(Outcome::OutOfMemory),
     ]
+    .boxed()
 }
 
-fn counted() -> impl Strategy<Value = Counted> {
-    (any::<u64>(), any::<u64>(), expiry(), expiry()).prop_map(|(number, token, before, expiry)| Counted {
-        number,
-        token,
-        before,
-        expiry,
-    })
+fn counted() -> BoxedStrategy<Counted> {
+    (any::<u64>(), any::<u64>(), expiry(), expiry())
+        .prop_map(|(number, token, before, expiry)| Counted { number, token, before, expiry })
+        .boxed()
 }
 
-fn fetched() -> impl Strategy<Value = Fetched> {
-    (item(), seen(), expiry(), any::<[bool; 2]>()).prop_map(|(item, seen, before, [won, created])| Fetched {
-        item,
-        seen,
-        before,
-        won,
-        created,
-    })
+fn fetched() -> BoxedStrategy<Fetched> {
+    (item(), seen(), expiry(), any::<[bool; 2]>())
+        .prop_map(|(item, seen, before, [won, created])| Fetched { item, seen, before, won, created })
+        .boxed()
 }
 
-fn replicate() -> impl Strategy<Value = Replicate> {
-    (epoch(), option::of(ballot()), key(), option::of(entry())).prop_map(|(epoch, fence, key, entry)| Replicate {
-        epoch,
-        fence,
-        key,
-        entry,
-    })
+fn replicate() -> BoxedStrategy<Replicate> {
+    (epoch(), option::of(ballot()), key(), option::of(entry()))
+        .prop_map(|(epoch, fence, key, entry)| Replicate { epoch, fence, key, entry })
+        .boxed()
 }
 
 pub(crate) fn acknowledgement() -> impl Strategy<Value = Acknowledgement> {
@@ -252,16 +256,16 @@ pub(crate) fn acknowledgement() -> impl Strategy<Value = Acknowledgement> {
     ]
 }
 
-fn fetch_request() -> impl Strategy<Value = FetchRequest> {
+fn fetch_request() -> BoxedStrategy<FetchRequest> {
     let want = (partition(), any::<u64>(), any::<u64>()).prop_map(|(partition, digest, cursor)| FetchWant {
         partition,
         digest,
         cursor,
     });
-    (epoch(), vec(want, 0..LIST_MAX)).prop_map(|(epoch, wants)| FetchRequest { epoch, wants })
+    (epoch(), vec(want, 0..LIST_MAX)).prop_map(|(epoch, wants)| FetchRequest { epoch, wants }).boxed()
 }
 
-fn fetch_reply() -> impl Strategy<Value = FetchReply> {
+fn fetch_reply() -> BoxedStrategy<FetchReply> {
     let state = (ballot(), any::<u64>(), stamp()).prop_map(|(promised, digest, dropped)| PartitionState {
         promised,
         digest,
@@ -272,9 +276,10 @@ fn fetch_reply() -> impl Strategy<Value = FetchReply> {
         .prop_map(|(partition, state, cursor)| FetchedPartition { partition, state, cursor });
     (vec(fetched, 0..LIST_MAX), vec((key(), entry()), 0..LIST_MAX), flush())
         .prop_map(|(partitions, entries, flush)| FetchReply { partitions, entries, flush })
+        .boxed()
 }
 
-fn survey_request() -> impl Strategy<Value = SurveyRequest> {
+fn survey_request() -> BoxedStrategy<SurveyRequest> {
     let agreed = (partition(), stamp()).prop_map(|(partition, upto)| Agreed { partition, upto });
     let entries = || vec((any::<u64>(), version()), 0..LIST_MAX);
     let list = (partition(), any::<[u64; 3]>(), [stamp(), stamp(), stamp()], any::<bool>(), entries()).prop_map(
@@ -296,15 +301,12 @@ fn survey_request() -> impl Strategy<Value = SurveyRequest> {
         vec(list, 0..LIST_MAX).prop_map(Survey::Lists),
         vec(partition(), 0..LIST_MAX).prop_map(Survey::Start),
     ];
-    (epoch(), slot(), stamp(), what).prop_map(|(epoch, sender, latest, what)| SurveyRequest {
-        epoch,
-        sender,
-        latest,
-        what,
-    })
+    (epoch(), slot(), stamp(), what)
+        .prop_map(|(epoch, sender, latest, what)| SurveyRequest { epoch, sender, latest, what })
+        .boxed()
 }
 
-fn survey_reply() -> impl Strategy<Value = SurveyReply> {
+fn survey_reply() -> BoxedStrategy<SurveyReply> {
     let digest = any::<(u64, u64)>().prop_map(|(digest, copy)| CopyDigest { digest, copy });
     let digest = prop_oneof![digest.prop_map(Ok), refusal().prop_map(Err)];
     let buckets = prop_oneof![vec(any::<u64>(), 0..LIST_MAX).prop_map(Ok), refusal().prop_map(Err)];
@@ -317,10 +319,10 @@ fn survey_reply() -> impl Strategy<Value = SurveyReply> {
         vec(difference, 0..LIST_MAX).prop_map(Surveyed::Lists),
         Just(Surveyed::Noted),
     ];
-    (stamp(), found).prop_map(|(latest, found)| SurveyReply { latest, found })
+    (stamp(), found).prop_map(|(latest, found)| SurveyReply { latest, found }).boxed()
 }
 
-fn control_request() -> impl Strategy<Value = ControlRequest> {
+fn control_request() -> BoxedStrategy<ControlRequest> {
     let prepare = (epoch(), vec((partition(), ballot()), 0..LIST_MAX))
         .prop_map(|(epoch, proposals)| ControlRequest::Prepare { epoch, proposals });
     prop_oneof![
@@ -329,9 +331,10 @@ fn control_request() -> impl Strategy<Value = ControlRequest> {
         Just(ControlRequest::FlushProbe),
         flush().prop_map(ControlRequest::FlushCommit),
     ]
+    .boxed()
 }
 
-fn control_reply() -> impl Strategy<Value = ControlReply> {
+fn control_reply() -> BoxedStrategy<ControlReply> {
     let promised = (any::<bool>(), any::<u64>(), stamp()).prop_map(|(synced, digest, stamp)| PromiseReply::Promised {
         synced,
         digest,
@@ -347,11 +350,12 @@ fn control_reply() -> impl Strategy<Value = ControlReply> {
         Just(ControlReply::Working),
         refusal().prop_map(ControlReply::Refused),
     ]
+    .boxed()
 }
 
-fn status() -> impl Strategy<Value = NodeStatus> {
-    (node_name(), any::<u64>(), epoch(), any::<u16>(), any::<u64>(), any::<bool>(), flush()).prop_map(
-        |(name, generation, epoch, synced_permille, now, settled, flush)| NodeStatus {
+fn status() -> BoxedStrategy<NodeStatus> {
+    (node_name(), any::<u64>(), epoch(), any::<u16>(), any::<u64>(), any::<bool>(), flush())
+        .prop_map(|(name, generation, epoch, synced_permille, now, settled, flush)| NodeStatus {
             name,
             generation,
             epoch,
@@ -360,19 +364,17 @@ fn status() -> impl Strategy<Value = NodeStatus> {
             settled,
             wall: None,
             flush,
-        },
-    )
+        })
+        .boxed()
 }
 
-fn flush() -> impl Strategy<Value = FlushState> {
+fn flush() -> BoxedStrategy<FlushState> {
     let pending = (stamp(), any::<u64>().prop_map(UnixMillis));
     let paced = (stamp(), any::<u64>().prop_map(UnixMillis), any::<u64>())
         .prop_map(|(stamp, from, over_ms)| PacedFlush { stamp, from, over_ms });
-    (stamp(), option::of(pending), option::of(paced)).prop_map(|(floor, pending, paced)| FlushState {
-        floor,
-        pending,
-        paced,
-    })
+    (stamp(), option::of(pending), option::of(paced))
+        .prop_map(|(floor, pending, paced)| FlushState { floor, pending, paced })
+        .boxed()
 }
 
 /// Any node name.
@@ -383,13 +385,13 @@ pub(crate) fn node_name() -> impl Strategy<Value = NodeName> {
 }
 
 /// Any key: of any bytes, and of both extreme lengths.
-pub(crate) fn key() -> impl Strategy<Value = Key> {
+pub(crate) fn key() -> BoxedStrategy<Key> {
     let bytes = prop_oneof![
         6 => vec(any::<u8>(), 1..40),
         1 => vec(any::<u8>(), 1..=1),
         1 => vec(any::<u8>(), KEY_BYTES_MAX..=KEY_BYTES_MAX),
     ];
-    bytes.prop_map(|bytes| Key::new(Bytes::from(bytes)).expect("legal"))
+    bytes.prop_map(|bytes| Key::new(Bytes::from(bytes)).expect("legal")).boxed()
 }
 
 /// Any entry.
@@ -398,14 +400,10 @@ pub(crate) fn entry() -> impl Strategy<Value = Entry> {
     (version(), body).prop_map(|(version, body)| Entry { version, body })
 }
 
-fn item() -> impl Strategy<Value = Item> {
-    (value(), any::<u32>(), any::<u64>(), expiry(), marks()).prop_map(|(value, flags, cas, expiry, marks)| Item {
-        value,
-        flags,
-        cas,
-        expiry,
-        marks,
-    })
+fn item() -> BoxedStrategy<Item> {
+    (value(), any::<u32>(), any::<u64>(), expiry(), marks())
+        .prop_map(|(value, flags, cas, expiry, marks)| Item { value, flags, cas, expiry, marks })
+        .boxed()
 }
 
 fn marks() -> impl Strategy<Value = Marks> {
@@ -419,13 +417,10 @@ fn seen() -> impl Strategy<Value = Seen> {
     any::<(bool, u32)>().prop_map(|(fetched, idle_s)| Seen { fetched, idle_s })
 }
 
-fn new_value() -> impl Strategy<Value = NewValue> {
-    (value(), any::<u32>(), expiry(), any::<bool>()).prop_map(|(value, flags, expiry, binary_key)| NewValue {
-        value,
-        flags,
-        expiry,
-        binary_key,
-    })
+fn new_value() -> BoxedStrategy<NewValue> {
+    (value(), any::<u32>(), expiry(), any::<bool>())
+        .prop_map(|(value, flags, expiry, binary_key)| NewValue { value, flags, expiry, binary_key })
+        .boxed()
 }
 
 fn value() -> impl Strategy<Value = Bytes> {
@@ -441,7 +436,7 @@ fn expiry() -> impl Strategy<Value = Expiry> {
     prop_oneof![Just(Expiry::NEVER), Just(Expiry::PAST), any::<u32>().prop_map(Expiry::at), exact]
 }
 
-fn refusal() -> impl Strategy<Value = Refusal> {
+fn refusal() -> BoxedStrategy<Refusal> {
     prop_oneof![
         Just(Refusal::Recovering),
         epoch().prop_map(Refusal::Epoch),
@@ -449,6 +444,7 @@ fn refusal() -> impl Strategy<Value = Refusal> {
         Just(Refusal::Busy),
         any::<u64>().prop_map(|ballot| Refusal::Fenced(Ballot(ballot))),
     ]
+    .boxed()
 }
 
 fn version() -> impl Strategy<Value = Version> {

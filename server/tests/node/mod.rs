@@ -35,7 +35,6 @@ fn waits_by_epoll() -> bool {
 }
 
 impl OneNode {
-    #[allow(dead_code, reason = "each file of tests needs some of this one")]
     pub(crate) fn start(config: Config) -> Self {
         let node = Self::start_unready(config);
         until(|| node.http("GET", "/readyz").starts_with("HTTP/1.1 200"));
@@ -63,7 +62,6 @@ impl OneNode {
         node
     }
 
-    #[allow(dead_code, reason = "each file of tests needs some of this one")]
     pub(crate) fn connect(&self) -> Client<TcpStream> {
         Client::over_tcp("127.0.0.1", self.config.port)
     }
@@ -84,7 +82,6 @@ impl OneNode {
     }
 
     /// Waits for the node's end.
-    #[allow(dead_code, reason = "each file of tests needs some of this one")]
     pub(crate) fn until_ended(self) {
         until(|| self.thread.is_finished());
         drop(self.thread.join());
@@ -98,7 +95,6 @@ impl OneNode {
 pub(crate) struct Client<S>(pub(crate) S);
 
 impl Client<TcpStream> {
-    #[allow(dead_code, reason = "each file of tests needs some of this one")]
     pub(crate) fn over_tcp(host: &str, port: u16) -> Self {
         let stream = TcpStream::connect((host, port)).expect("a connection");
         stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
@@ -109,7 +105,6 @@ impl Client<TcpStream> {
 
 impl<S: Read + Write> Client<S> {
     /// Sends this and expects exactly that.
-    #[allow(dead_code, reason = "each file of tests needs some of this one")]
     pub(crate) fn check(&mut self, request: impl AsRef<[u8]>, expected: impl AsRef<[u8]>) {
         self.0.write_all(request.as_ref()).expect("sent");
         let mut answer = vec![0; expected.as_ref().len()];
@@ -119,13 +114,11 @@ impl<S: Read + Write> Client<S> {
     }
 
     /// Sends this.
-    #[allow(dead_code, reason = "each file of tests needs some of this one")]
     pub(crate) fn send(&mut self, request: &[u8]) {
         self.0.write_all(request).expect("sent");
     }
 
     /// Reads up to this line.
-    #[allow(dead_code, reason = "each file of tests needs some of this one")]
     pub(crate) fn until_line(&mut self, line: &str) {
         let end = format!("\r\n{line}\r\n");
         let (mut answer, mut piece) = (Vec::new(), [0; 65536]);
@@ -137,7 +130,6 @@ impl<S: Read + Write> Client<S> {
     }
 
     /// Sends this and returns what comes until the server closes.
-    #[allow(dead_code, reason = "each file of tests needs some of this one")]
     pub(crate) fn until_closed(mut self, request: impl AsRef<[u8]>) -> String {
         self.0.write_all(request.as_ref()).expect("sent");
         let mut answer = Vec::new();
@@ -146,7 +138,6 @@ impl<S: Read + Write> Client<S> {
     }
 
     /// The figures that a stats command answers, as lines without `STAT`.
-    #[allow(dead_code, reason = "each file of tests needs some of this one")]
     pub(crate) fn stats(&mut self, request: &str) -> Vec<String> {
         self.0.write_all(request.as_bytes()).expect("sent");
         let mut answer = Vec::new();
@@ -160,7 +151,6 @@ impl<S: Read + Write> Client<S> {
     }
 
     /// Whether nothing has come although there was time for it.
-    #[allow(dead_code, reason = "each file of tests needs some of this one")]
     pub(crate) fn is_closed(&mut self) -> io::Result<bool> {
         self.0.read(&mut [0]).map(|count| count == 0)
     }
@@ -185,7 +175,6 @@ pub(crate) fn free_port() -> u16 {
 }
 
 /// Waits for something that nobody tells of.
-#[allow(dead_code, reason = "each file of tests needs some of this one")]
 pub(crate) fn until(mut happened: impl FnMut() -> bool) {
     for _ in 0..LOOKS_MAX {
         if happened() {

@@ -133,7 +133,7 @@ fn in_words(error: io::Error) -> String {
 }
 
 /// The test that is one of the processes.
-const ONE_PROCESS: &str = "one_process_of_those_that_miss_a_value";
+const ONE_PROCESS: &str = "client::one_process_of_those_that_miss_a_value";
 /// The variable that tells it the nodes.
 pub const SEEDS: &str = "MEMRING_LOADING_SEEDS";
 /// The variable that tells it the key.

@@ -1,0 +1,43 @@
+//! The binary `memring`, run as users run it.
+//!
+//! All files of this folder are modules of one executable, because each executable is linked and run on its own.
+
+// Test support.
+mod certificates;
+mod guarded;
+mod real;
+mod repository;
+mod terminal;
+
+mod bench;
+mod certs;
+mod completions;
+mod doctor;
+mod documented;
+mod drain;
+mod examples;
+mod export;
+mod flush;
+mod import;
+mod items;
+mod key_prefixes;
+mod keys;
+mod large_values;
+mod logins;
+mod memcached;
+mod names;
+mod networks;
+mod prestop;
+mod profile;
+mod promised;
+mod query_tiers;
+mod refusals;
+mod ring;
+mod secure;
+mod serve;
+mod stopping;
+mod tls;
+mod top;
+mod traces;
+mod waiting;
+mod wall_clock;

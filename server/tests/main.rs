@@ -1,0 +1,21 @@
+//! One node in this process, reached through its sockets.
+//!
+//! All files of this folder are modules of one executable, because each executable is linked and run on its own.
+
+// Test support.
+mod node;
+
+mod disks;
+mod dumping;
+mod fairness;
+mod front_door;
+mod large;
+mod limits;
+mod metrics;
+mod one_node;
+mod page;
+mod probes;
+mod slow_readers;
+mod snapshot;
+mod users;
+mod watching;

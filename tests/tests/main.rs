@@ -1,0 +1,28 @@
+//! Whole clusters, simulated and real, and the rules of the repository.
+//!
+//! All files of this folder are modules of one executable, because each executable is linked and run on its own.
+
+mod client;
+mod clocks;
+mod comparing;
+mod detection;
+mod events;
+mod faults;
+mod flush;
+mod hint_disk;
+mod idle;
+mod levels;
+mod node_lists;
+mod own_writes;
+mod releases;
+mod repair;
+mod restarts;
+mod ring;
+mod rules;
+mod scenarios;
+mod sim;
+mod slowness;
+mod statistics;
+mod tidy;
+mod value_disks;
+mod zones;
