@@ -6,8 +6,9 @@ use std::process::Command;
 /// Version and commit of each, oldest first.
 const RELEASES: &[(&str, &str)] = &[
     ("0.1.0", "d0da5bee08ec56ab343767f3c7038eae16f9e01b"),
-    // Not tagged, but run by users: what it speaks and stores is promised too.
+    // Not tagged, but run by users: what they speak and store is promised too.
     ("0.2.0-dev", "c1ad7e1dc5cb755631326497ce115d3e08fbd5ea"),
+    ("0.2.0-dev", "b9dcb6297ed747857f09e4c0b99802f5457b9a2e"),
 ];
 
 /// What git prints; `None` where there is no git or no history, as in an unpacked archive.
