@@ -1,4 +1,4 @@
-# For test.sh and test-all.sh: `step` runs a gate, a line for each with its time, `beside` one that only computes beside those
+# For test.sh, lint.sh and test-all.sh: `step` runs a gate, a line for each with its time, `beside` one that only computes beside those
 # that follow, and `summary` counts them.
 logs=$(mktemp -d)
 passed=0 failures=() began=$SECONDS
@@ -63,7 +63,7 @@ tell() {
   if [ "$status" = 0 ]; then
     passed=$((passed + 1))
     printf '%-34s ok     %4d s  %s\n' "$name" "$seconds" "$(figures "$log")"
-    grep -E '^(ring|sim( [a-z]+)*|files|kill|large|semantics|text|random|binary|import|top|client|clients|charts|chart|leases|metrics|snapshot|instructions|container|packages|idle|faults|kubelet|tls|secure|fuzz|abuse|page|shares|disks): ' "$log" |
+    grep -E '^(ring|sim( [a-z]+)*|files|kill|large|semantics|text|random|binary|import|top|client|clients|charts|chart|leases|metrics|snapshot|instructions|container|packages|idle|faults|kubelet|tls|secure|fuzz|abuse|page|shares|disks|mutants): ' "$log" |
       grep -vE '^[a-z]+: ok ' | sed 's/^/    /'
   else
     failures+=("$log $name")
