@@ -1,55 +1,105 @@
 #!/usr/bin/env bash
-# `make test-all`: what takes other programs to compare with and to ask with, which it installs, and what takes long.
-# `scripts/test-all.sh prepare` only installs and builds what that needs.
+# `make test-all`: scripts/test-all.sh [PART]…, all parts by default. Each part installs and builds what it needs.
+# `scripts/test-all.sh list` names the parts. `.ci/run` runs some of them.
 set -uo pipefail
 cd "$(dirname "$0")/.."
-tools=(scripts/install-tools.sh clients counting memcached memcached-tls charts prometheus container packages tracing fuzzing faults survive licences browser terminal)
-release=(cargo build --locked --release --package memring --package memring-instructions)
-if [ "${1:-}" = prepare ]; then
-  # Both at a time: the first waits for the network, and the second ends on one processor.
-  "${tools[@]}" &
-  "${release[@]}"
-  wait
+
+# In the order of a full run. Those that only compute start early, and run beside the others.
+all=(test lint slow-tests simulator hostile-input schedules licences instructions quick-build tls-cost abuse import shares chart
+  e2e client epoll page top container packages large-values short-faults faults idle pods fuzz upgrade mutants)
+
+if [ "${1:-}" = list ]; then
+  printf '%s\n' "${all[@]}"
   exit
 fi
+for part; do
+  if [[ " ${all[*]} " != *" $part "* ]]; then
+    echo "test-all: unknown part $part: one of ${all[*]}" >&2
+    exit 2
+  fi
+done
+if [ $# = 0 ]; then set -- "${all[@]}"; fi
+
 . scripts/steps.sh
-# As `make test` builds it: for one package cargo would choose other features, and compile all anew.
-tests=(test --locked --workspace --exclude memring-benches)
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 
-# Simulated time is no processor's: these take whatever the steps below leave, which wait for real time now and then.
-beside "100 simulated clusters" env SIM_SEEDS=100 cargo "${idly[@]}" "${tests[@]}" --test sim -- --show-output
-beside "simulated rings of thirty" env SIM_EVENTS=12 cargo "${idly[@]}" "${tests[@]}" --test events thirty -- --show-output
-beside "simulated rings of a hundred" \
-  env SIM_EVENTS=2 cargo "${idly[@]}" "${tests[@]}" --test events --test idle hundred -- --ignored --show-output
-beside "a million hostile inputs" \
-  env MEMRING_CASES=1000000 cargo "${idly[@]}" "${tests[@]}" --test frame_hostile --test text_properties -- --show-output
-beside "the store's schedules" chrt --idle 0 scripts/shuttle.sh
+# The parts test the binary of the packages, unless MEMRING_BIN names another one.
+need_binary() {
+  [ -z "${MEMRING_BIN:-}" ] || return 0
+  step "dist build" cargo build --locked --profile dist --package memring --package memring-instructions
+  export MEMRING_BIN=$target/dist/memring
+}
 
-step "tools" "${tools[@]}"
-beside "programs that fuzz" chrt --idle 0 scripts/fuzz.sh build
-step "licences" scripts/licences.sh
-step "release build" "${release[@]}"
-step "instruction counts" scripts/instructions.sh
-alone "cost of TLS" scripts/tls-cost.py "${CARGO_TARGET_DIR:-target}/release/memring" .tools/memcached-tls/memcached 3
-alone "abuse" scripts/abuse.sh
-alone "abuse over TLS" scripts/abuse.sh --tls "slow requests" handshakes
-step "half a million items, copied" scripts/import.py "${CARGO_TARGET_DIR:-target}/release/memring" .tools/bin/memcached
-step "a scan beside a share of the memory" scripts/shares.py "${CARGO_TARGET_DIR:-target}/release/memring"
-step "documentation" env RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps
-step "helm chart" scripts/chart.sh
-step "end to end, and against memcached" env COMMANDS=200000 scripts/e2e.sh
-# Where io_uring is allowed, all else uses it.
-step "the protocol, by epoll" env MEMRING_IO=epoll COMMANDS=100000 scripts/e2e.sh text random
-step "slow and broken clients, by epoll" env MEMRING_IO=epoll cargo "${tests[@]}" \
-  --test one_node --test front_door --test slow_readers --test watching --test large
-step "the page" scripts/page.sh
-step "top in a terminal" scripts/top.sh
-step "container image" scripts/container.sh
-step "installed, and as a package" scripts/packages.sh
-step "nodes full of large values" env LARGE_MB="1024 2048" cargo "${tests[@]}" --test large_values -- --show-output
-step "faults" scripts/faults.sh
-step "idle nodes" scripts/idle.sh
-step "pods" scripts/kubelet.sh
-# Last: its programs are built while the steps above wait for real time.
-step "fuzzing" scripts/fuzz.sh 20
+# simulate NAME VARIABLE=VALUE ARGUMENT…: tests that ask no clock, on whatever processor time the other parts leave.
+simulate() { beside "$1" env "$2" cargo "${idly[@]}" test --locked "${@:3}" --show-output; }
+
+run_part() {
+  case $1 in
+    test) step "make test" scripts/test.sh ;;
+    lint) step "make lint" scripts/lint.sh ;;
+    simulator)
+      simulate "100 simulated clusters" SIM_SEEDS=100 --test cluster -- sim:: --include-ignored
+      simulate "simulated rings of thirty" SIM_EVENTS=12 --test cluster -- events::no_event_in_thirty --include-ignored
+      simulate "simulated rings of a hundred" SIM_EVENTS=2 --test cluster -- hundred --ignored
+      simulate "long simulations" RUST_TEST_THREADS=1 --tests -- million for_long --ignored
+      ;;
+    hostile-input) simulate "a million hostile inputs" MEMRING_CASES=1000000 --test protocol -- frame_hostile:: text_properties:: ;;
+    schedules) beside "the store's schedules" chrt --idle 0 scripts/shuttle.sh ;;
+    licences) step "licences" scripts/licences.sh ;;
+    chart) step "helm chart" scripts/chart.sh ;;
+    fuzz) step "fuzzing" scripts/fuzz.sh 20 ;;
+    mutants) step_seconds_max=7200 step "mutants" scripts/mutants.sh ;;
+    *) need_binary && run_part_with_binary "$1" ;;
+  esac
+}
+
+run_part_with_binary() {
+  case $1 in
+    # More seeds, and every ignored test that no other part runs.
+    slow-tests)
+      step "20 simulated clusters" env SIM_SEEDS=20 cargo test --locked --test cluster -- sim:: --skip seeds_that --show-output
+      step "slow tests" cargo test --locked --tests --no-fail-fast -- --ignored --show-output \
+        --skip faults:: --skip client:: --skip hundred --skip million --skip for_long
+      ;;
+    large-values)
+      step "nodes full of large values" env LARGE_MB="1024 2048" cargo test --locked --test cli -- large_values:: --ignored --show-output
+      ;;
+    instructions) step "instruction counts" scripts/instructions.sh ;;
+    quick-build) step "the binary of make run" scripts/quick-build.sh ;;
+    tls-cost)
+      step "memcached with TLS" scripts/install-tools.sh memcached memcached-tls
+      alone "cost of TLS" scripts/tls-cost.py "$MEMRING_BIN" .tools/memcached-tls/memcached 3
+      ;;
+    abuse)
+      alone "abuse" scripts/abuse.sh
+      alone "abuse over TLS" scripts/abuse.sh --tls "slow requests" handshakes
+      ;;
+    import)
+      step "memcached" scripts/install-tools.sh memcached
+      step "half a million items, copied" scripts/import.py "$MEMRING_BIN" .tools/bin/memcached
+      ;;
+    shares) step "a scan beside a share of the memory" scripts/shares.py "$MEMRING_BIN" ;;
+    e2e) step "end to end, and against memcached" env COMMANDS=200000 scripts/e2e.sh ;;
+    client)
+      step "memcached" scripts/install-tools.sh memcached
+      step "client library on real nodes" scripts/client.sh
+      ;;
+    # Where io_uring is allowed, all other parts use it. Most containers forbid it.
+    epoll)
+      step "the protocol, by epoll" env MEMRING_IO=epoll COMMANDS=100000 scripts/e2e.sh text random
+      step "slow and broken clients, by epoll" env MEMRING_IO=epoll cargo test --locked --test server -- --include-ignored
+      ;;
+    page) step "the page" scripts/page.sh ;;
+    top) step "top in a terminal" scripts/top.sh ;;
+    container) step "container image" scripts/container.sh ;;
+    packages) step "installed, and as a package" scripts/packages.sh ;;
+    short-faults) step "short fault run" env WRITES=30000 SECONDS_A_FAULT=3 scripts/faults.sh kills minority ;;
+    faults) step "faults" scripts/faults.sh ;;
+    idle) step "idle nodes" scripts/idle.sh ;;
+    pods) step "pods" scripts/kubelet.sh ;;
+    upgrade) step_seconds_max=3600 step "earlier releases in one ring" scripts/upgrade.sh ;;
+  esac
+}
+
+for part; do run_part "$part"; done
 summary "make test-all"
