@@ -12,6 +12,7 @@ mod terminal;
 mod bench;
 mod certs;
 mod completions;
+mod disks;
 mod doctor;
 mod documented;
 mod drain;

@@ -263,7 +263,7 @@ impl Process {
         let mut taken = Ok(true);
         // Disks come first: a stop after the snapshot is read would lose that.
         if let Some(disks) = &self.context.disks {
-            taken = disks.take_back(&self.reading_back, self.waiting(signals)).await;
+            taken = Ok(disks.take_back(&self.reading_back, self.waiting(signals)).await?);
         }
         if let (Ok(true), Some(data_dir)) = (&taken, data_dir) {
             taken = snapshot::take_back(data_dir, &self.shared, &self.reading_back, self.waiting(signals)).await;

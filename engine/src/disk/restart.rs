@@ -24,6 +24,9 @@ pub struct Found {
     pub is_trusted: bool,
     /// Segments that were lost, wholly or in part.
     pub damaged: u64,
+    /// Whether the file says that it was closed cleanly, and could not be marked as in use. The node must not serve then: a later
+    /// run would trust the file, and return values that this run has overwritten.
+    pub stays_closed: bool,
 }
 
 impl DiskWriter {
@@ -31,9 +34,10 @@ impl DiskWriter {
     /// no, the answer is `None`, and the file is as good for the next run.
     pub fn open(&mut self, now: Now, goes_on: impl FnMut(u64, u64) -> bool) -> Option<Found> {
         let closed = self.read_head(now);
-        // A head that stayed as it is would be trusted after a crash of this run, too.
-        let is_begun = self.begin_run(now);
-        let found = self.read_footers(now, closed.filter(|_| is_begun), goes_on);
+        if !self.begin_run(now) && closed.is_some() {
+            return Some(Found { stays_closed: true, ..Found::default() });
+        }
+        let found = self.read_footers(now, closed, goes_on);
         if found.is_none() {
             // If that fails, the next run starts empty.
             let _ = self.write(0, &[&self.identity.head(closed)]);

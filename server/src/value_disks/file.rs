@@ -14,8 +14,10 @@ use rustix::io::{Errno, pread, pwritev, retry_on_intr};
 /// See the top of the file.
 pub(super) struct ValueFile {
     name: String,
-    /// Why it could not be opened: all of its work then fails, and is counted as that.
+    /// Why it could not be opened: its work then fails, and is counted as that.
     file: Result<File, String>,
+    /// The file, if it could be opened only for reading. Its head tells whether the node may run without writing it.
+    read_only: Option<File>,
 }
 
 impl ValueFile {
@@ -31,7 +33,8 @@ impl ValueFile {
         {
             return Err(format!("cannot use the disk file {name}: {error}"));
         }
-        Ok(Self { name, file: file.map_err(|error| error.to_string()) })
+        let read_only = if file.is_err() { open_read_only(path) } else { None };
+        Ok(Self { name, file: file.map_err(|error| error.to_string()), read_only })
     }
 
     fn file(&self) -> io::Result<&File> {
@@ -56,13 +59,18 @@ fn open(path: &Path, bytes: u64) -> io::Result<File> {
     Ok(file)
 }
 
+fn open_read_only(path: &Path) -> Option<File> {
+    // Opening a named pipe would block.
+    path.is_file().then(|| File::open(path).ok()).flatten().filter(|file| file.try_lock().is_ok())
+}
+
 impl DiskFile for ValueFile {
     fn name(&self) -> &str {
         &self.name
     }
 
     fn read(&self, offset: u64, len: usize, into: &mut Vec<u8>) -> io::Result<()> {
-        let file = self.file()?;
+        let file = self.read_only.as_ref().map_or_else(|| self.file(), Ok)?;
         // A buffer that fits need not be cleared first.
         if into.capacity() == len {
             retry_on_intr(|| pread(file, spare_capacity(into), offset))?;

@@ -48,6 +48,8 @@ struct Disk {
     has_reads: Condvar,
     inboxes: Arc<[Inbox]>,
     is_ending: AtomicBool,
+    /// See [`disk::Found::stays_closed`].
+    stays_closed: AtomicBool,
 }
 
 /// See the top of the file.
@@ -93,6 +95,7 @@ impl ValueDisks {
             has_reads: Condvar::new(),
             inboxes: Arc::clone(&self.inboxes),
             is_ending: AtomicBool::new(false),
+            stays_closed: AtomicBool::new(false),
         });
         self.disks.push(Arc::clone(&disk));
         for reader in 0..readers {

@@ -2,7 +2,6 @@
 //!
 //! Must not know which of them count.
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -24,13 +23,22 @@ const CLOSING_MIN: Duration = Duration::from_secs(2);
 
 impl ValueDisks {
     /// Reads back what the files hold, and has them written from then on. False if the node is to stop instead.
-    pub(crate) async fn take_back(&self, progress: &Progress, mut waiting: Waiting<'_>) -> io::Result<bool> {
-        if !waiting.restore(progress, self.on_each(Disk::open)).await? {
+    pub(crate) async fn take_back(&self, progress: &Progress, mut waiting: Waiting<'_>) -> Result<bool, String> {
+        let no_thread = |error| format!("cannot start a thread: {error}");
+        if !waiting.restore(progress, self.on_each(Disk::open)).await.map_err(no_thread)? {
             return Ok(false);
+        }
+        if let Some(disk) = self.disks.iter().find(|disk| disk.stays_closed.load(Ordering::Relaxed)) {
+            return Err(format!(
+                "cannot mark the disk file {} as in use, so a later start would serve its outdated values; make the file writable \
+                 or delete it",
+                disk.file.name()
+            ));
         }
         for (number, disk) in self.disks.iter().enumerate() {
             let (own, clock) = (Arc::clone(disk), self.clock);
-            let writer = threads::spawn(format!("disk-{number}-write"), move || own.keep_writing(clock))?;
+            let writer =
+                threads::spawn(format!("disk-{number}-write"), move || own.keep_writing(clock)).map_err(no_thread)?;
             disk.tier.on_work(move || writer.thread().unpark());
         }
         Ok(true)
@@ -62,7 +70,8 @@ impl Disk {
             !attempt.is_called_off()
         };
         let found = self.writer.lock().as_mut().and_then(|writer| writer.open(attempt.clock.now(), goes_on));
-        let Some(Found { count, is_trusted, damaged }) = found else { return };
+        let Some(Found { count, is_trusted, damaged, stays_closed }) = found else { return };
+        self.stays_closed.store(stays_closed, Ordering::Relaxed);
         let (name, took) = (self.file.name(), attempt.took().as_millis());
         if damaged > 0 {
             tracing::warn!("{damaged} segments of {name} are damaged or not this node's; their values are lost");

@@ -79,7 +79,9 @@ fn segments_that_a_stop_had_no_time_for_are_not_trusted() {
 fn a_file_that_cannot_be_marked_as_in_use_is_not_trusted() {
     let file = stopped();
     *file.fails.lock() = Some((0, ErrorKind::ReadOnlyFilesystem));
-    assert_eq!(Run::on(file).hits("k", 0..1000), 0);
+    let mut run = Run::on(file);
+    assert!(run.found.stays_closed);
+    assert_eq!(run.hits("k", 0..1000), 0);
 }
 
 #[test]
