@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 
-use crate::real::{Node, ended, memring};
+use crate::real::{Node, ended, eventually, memring};
 
 fn folder(name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()));
@@ -90,4 +90,31 @@ fn a_cut_file_changes_nothing_unless_its_whole_items_are_wanted() {
     }
     let (code, _, errors) = run(&["import"]);
     assert!(code == Some(2) && errors.contains("--from") && errors.lines().count() == 1, "{errors}");
+}
+
+#[test]
+fn values_on_disk_are_exported_without_evicting_small_items() {
+    let folder = folder("export-from-disk");
+    let disk = format!("{}:256m", folder.join("values").display());
+    let node = Node::start(&["--replicas", "1", "-t", "1", "-m", "16", "-I", "1m", "--disk", &disk]);
+    let stat = |name: &str| {
+        let stats = String::from_utf8(ask(&node, b"stats\r\n")).expect("text");
+        stats
+            .lines()
+            .find_map(|line| line.strip_prefix(&format!("STAT {name} "))?.parse::<u64>().ok())
+            .expect("a number")
+    };
+    for (prefix, count, bytes) in [("large", 1000, 30_000), ("small", 2000, 100)] {
+        let value = "x".repeat(bytes);
+        let requests: String =
+            (0..count).map(|number| format!("ms {prefix}-{number} {bytes} q\r\n{value}\r\n")).collect();
+        assert_eq!(ask(&node, requests.as_bytes()), b"");
+    }
+    eventually("all values are written", || (stat("extstore_io_queue") == 0).then_some(()));
+    assert_eq!(stat("curr_items"), 3000);
+    let (code, out, _) =
+        ended(memring(&["export", "items", "--rate", "0", "--server", &node.address]).current_dir(&folder));
+    assert_eq!((code, out.as_str()), (Some(0), "3000 exported, 0 gone meanwhile\n"));
+    assert_eq!(stat("curr_items"), 3000);
+    std::fs::remove_dir_all(folder).expect("removed");
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use memring_protocol::key::Token;
 use memring_protocol::text::Response;
+use memring_tests::sim::meta::MetaAnswer;
 use memring_tests::sim::stories::for_seeds;
 use memring_tests::sim::value_disk::DiskFault;
 use memring_tests::sim::{Cluster, ClusterOptions};
@@ -138,4 +139,26 @@ fn a_delete_reaches_all_copies_whichever_home_has_evicted_its_own() {
         assert!(matches!(cluster.ask(0, "delete all:key"), Some(Response::Deleted | Response::NotFound)));
         assert_eq!(ALL.map(|node| get(&mut cluster, node, "all:key")), [None, None, None]);
     }
+}
+
+#[test]
+fn a_read_that_does_not_count_leaves_the_value_on_disk() {
+    for (replicas, level) in [(1, "one"), (2, "one"), (3, "quorum")] {
+        let mut cluster = ring(replicas, 1);
+        set(&mut cluster, 0, "key", "value");
+        put_away(&mut cluster);
+        for node in ALL {
+            let answer = cluster.ask(node, &format!("mg key v u L{level}")).expect("an answer");
+            let value = MetaAnswer::read(&answer).and_then(|answer| answer.value).expect("a hit");
+            assert!(value.starts_with(b"value "));
+        }
+        assert_eq!(on_disk(&mut cluster), u64::from(replicas));
+        assert_eq!(get(&mut cluster, 0, "key").as_deref(), Some("value"));
+        assert_eq!(on_disk(&mut cluster), u64::from(replicas) - 1, "a client's read brings it back");
+    }
+}
+
+/// How many values all nodes together have on disk alone.
+fn on_disk(cluster: &mut Cluster) -> u64 {
+    ALL.into_iter().map(|node| stat(cluster, node, "extstore_objects_used")).sum()
 }

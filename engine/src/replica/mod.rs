@@ -9,7 +9,7 @@ pub(crate) mod pages;
 pub(crate) mod plausible;
 pub(crate) mod survey;
 
-use memring_protocol::entry::UnixMillis;
+use memring_protocol::entry::{Entry, Seen, UnixMillis};
 use memring_protocol::key::{Key, KeyRef, Partition};
 use memring_protocol::limits::{FETCH_REPLY_BYTES, FRAME_BYTES_MAX};
 use memring_protocol::message::{
@@ -144,6 +144,14 @@ pub(crate) fn read_key(shared: &Shared, topology: &Topology, now: UnixMillis, ho
     }
 }
 
+/// Completes the result of [`read_key`] with an entry whose value was read from disk, but not brought back to memory.
+pub(crate) fn or_from_disk(result: ReadResult, from_disk: Option<&(Entry, Seen)>) -> ReadResult {
+    match from_disk {
+        Some((entry, seen)) if result == ON_DISK => ReadResult::Found(entry.clone(), *seen),
+        _ => result,
+    }
+}
+
 /// Stores an entry from another home, or says why not.
 pub(crate) fn keep(
     shared: &Shared,
@@ -243,7 +251,7 @@ fn fetch_partition(
     epoch: Epoch,
     (want, known): (&FetchWant, Known<'_>),
     room: usize,
-    (entries, holes): (&mut Vec<(Key, memring_protocol::entry::Entry)>, &mut Vec<Hole>),
+    (entries, holes): (&mut Vec<(Key, Entry)>, &mut Vec<Hole>),
 ) -> FetchedPartition {
     let partition = want.partition;
     let refused = |refusal| FetchedPartition { partition, state: Err(refusal), cursor: None };

@@ -3,7 +3,7 @@
 //! A value that cannot be had from there is evicted. Must not know who reads the disk.
 
 use bytes::Bytes;
-use memring_protocol::entry::{Body, BodyRef, EntryRef, Expiry, ItemRef, UnixMillis, ValueRef};
+use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, ItemRef, Seen, UnixMillis, ValueRef};
 use memring_protocol::key::{Key, KeyRef};
 use memring_protocol::version::Version;
 
@@ -34,6 +34,13 @@ impl Store {
         let moment = self.has_disks().then(|| self.moment(now))?;
         let shard = self.lock(key.partition());
         shard.stub_of(moment, &key.into()).map(|(place, at)| (shard.version(place), at.value_len as usize))
+    }
+
+    /// The entry of a key with the value that was read for it, which stays on disk alone. `None` if the key has another value by now.
+    pub fn entry_from_disk(&self, now: UnixMillis, key: &Key, read: DiskRead, value: &Bytes) -> Option<(Entry, Seen)> {
+        let (moment, shard) = (self.moment(now), self.lock(key.partition()));
+        let (place, _) = shard.stub_of(moment, &key.into()).filter(|(_, at)| *at == read.at)?;
+        Some((shard.entry_with(place, value.clone()), shard.record(place).seen(now)))
     }
 
     /// What was read for a key is here again, unless there is a newer value. Without a value the item is evicted.

@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use memring_protocol::entry::{Entry, Seen};
+use memring_protocol::key::Key;
 use memring_protocol::limits::FRAME_BYTES_MAX;
 use memring_protocol::message::{Acknowledgement, ControlReply, Message, Mutation, Refusal, Reply};
 use memring_protocol::version::Slot;
@@ -70,6 +72,12 @@ impl Machine {
     /// A value is here again, or will not come: whoever waits goes on.
     pub(super) fn on_disk_read(&mut self, turn: &mut Turn<'_>, read: DiskRead, loaded: &Loaded) {
         let Some((key, waiters)) = turn.loads.end(read) else { return };
+        if let Loaded::Value(value) = loaded
+            && waiters.iter().all(|waiter| self.is_background(turn, waiter))
+            && let Some(found) = turn.shared.store.entry_from_disk(turn.cluster(), &key, read, value)
+        {
+            return waiters.into_iter().for_each(|waiter| self.resume(turn, waiter, &key, Some(&found)));
+        }
         // A write cannot ask another home instead: rather than fail, it finds the item evicted.
         let stays = matches!(loaded, Loaded::Late) && !waiters.iter().any(|waiter| matches!(waiter, Waiter::Order(_)));
         if !stays {
@@ -78,16 +86,30 @@ impl Machine {
         }
         for waiter in waiters {
             // The value may have moved meanwhile, or a newer one have gone there.
-            if !stays && turn.load(&key, waiter.clone()) {
-                continue;
+            if stays || !turn.load(&key, waiter.clone()) {
+                self.resume(turn, waiter, &key, None);
             }
-            match waiter {
-                Waiter::Read(asker) => self.commands.reads.on_loaded(turn, asker),
-                Waiter::Order(id) => self.commands.writes.orders.on_loaded(turn, id),
-                Waiter::Touch(id, to) => self.commands.writes.orders.send_touched(turn, id, to),
-                Waiter::Replay(missed) => self.replays.replay(turn, missed),
-                Waiter::Peer { read, index } => serving::on_loaded(turn, read, index, &key),
-            }
+        }
+    }
+
+    /// Whether a value is read for an export, an import or a replay. It then bypasses memory, where it would evict what clients use.
+    fn is_background(&self, turn: &Turn<'_>, waiter: &Waiter) -> bool {
+        match waiter {
+            Waiter::Read(asker) => !self.commands.reads.is_noticed(*asker),
+            Waiter::Peer { read, .. } => turn.loads.peer_reads.get(read).is_some_and(|read| !read.how.noticed),
+            Waiter::Replay(_) => true,
+            Waiter::Order(_) | Waiter::Touch(..) => false,
+        }
+    }
+
+    /// Continues what has waited for a value. `from_disk` is its entry, if the value was not brought back to memory.
+    fn resume(&mut self, turn: &mut Turn<'_>, waiter: Waiter, key: &Key, from_disk: Option<&(Entry, Seen)>) {
+        match waiter {
+            Waiter::Read(asker) => self.commands.reads.on_loaded(turn, asker, from_disk),
+            Waiter::Order(id) => self.commands.writes.orders.on_loaded(turn, id),
+            Waiter::Touch(id, to) => self.commands.writes.orders.send_touched(turn, id, to),
+            Waiter::Replay(missed) => self.replays.replay(turn, missed, from_disk.map(|(entry, _)| entry)),
+            Waiter::Peer { read, index } => serving::on_loaded(turn, read, index, key, from_disk),
         }
     }
 

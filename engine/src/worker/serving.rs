@@ -1,5 +1,6 @@
 //! Requests of peers to this worker as a home, with keys and values still in the link's buffer.
 
+use memring_protocol::entry::{Entry, Seen};
 use memring_protocol::key::Key;
 use memring_protocol::message::{
     Acknowledgement, ControlReply, Holding, Message, ReadRequest, ReadResult, Refusal, ReplicateRef, Reply, Request,
@@ -48,15 +49,16 @@ fn answer_with_disks(turn: &mut Turn<'_>, link: LinkId, id: RequestId, request: 
     turn.loads.peer_reads.insert(read, PeerRead { link, id, how, results, missing });
     for (index, key) in request.keys[..missing].iter().enumerate() {
         if !turn.load(key, Waiter::Peer { read, index }) {
-            on_loaded(turn, read, index, key);
+            on_loaded(turn, read, index, key, None);
         }
     }
 }
 
 /// One value of a peer's read is here, or will not come. It is taken at once: the next ones may push it out again.
-pub(super) fn on_loaded(turn: &mut Turn<'_>, number: u64, index: usize, key: &Key) {
+pub(super) fn on_loaded(turn: &mut Turn<'_>, number: u64, index: usize, key: &Key, from_disk: Option<&(Entry, Seen)>) {
     let Some(read) = turn.loads.peer_reads.get_mut(&number) else { return };
-    read.results[index] = replica::read_key(turn.shared, turn.topology, turn.now.cluster, read.how, key);
+    let result = replica::read_key(turn.shared, turn.topology, turn.now.cluster, read.how, key);
+    read.results[index] = replica::or_from_disk(result, from_disk);
     read.missing -= 1;
     if read.missing == 0
         && let Some(PeerRead { link, id, results, .. }) = turn.loads.peer_reads.remove(&number)

@@ -2,7 +2,7 @@
 //!
 //! Must not know clients, nor how questions get into messages.
 
-use memring_protocol::entry::{Item, Seen};
+use memring_protocol::entry::{Entry, Item, Seen};
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
 use memring_protocol::message::Want;
@@ -84,19 +84,21 @@ pub(super) struct Reader<'a> {
     pub(super) now: Now,
     pub(super) noticed: bool,
     pub(super) asks: &'a mut Asks,
+    /// This node's entry of the key, if its value was read from disk and not brought back to memory.
+    pub(super) from_disk: Option<&'a (Entry, Seen)>,
 }
 
 impl Reader<'_> {
     /// The first steps of a key's read, at the level of the request or of the key.
     pub(super) fn begin(&mut self, asker: Asker, read: &mut Read, level: Option<Level>, counters: &Counters) -> Next {
-        let Self { shared, topology, now, noticed, .. } = *self;
+        let Self { shared, topology, now, .. } = *self;
         let (layout, partition) = (topology.layout(), read.key.partition());
         let homes = layout.map_or(&[][..], |layout| layout.homes(partition));
         let level = level.unwrap_or_else(|| shared.read_level(topology, read.key.as_bytes()));
         let needed = level.needed(homes.len());
         let alone = shared.reads_alone(topology, (&read.key).into(), Some(level));
         // One copy is enough, and it is here: the store counts this as a client's read.
-        let found = if alone { shared.store.fetch(now.cluster, &read.key, noticed) } else { None };
+        let found = if alone { self.fetch(&read.key) } else { None };
         if found.is_some() || (alone && homes.len() == 1) {
             read.progress = Progress::Done(found);
             return Next::Done;
@@ -117,6 +119,14 @@ impl Reader<'_> {
         }
         read.progress = Progress::Asking(self.read_op(homes, next, needed, writer));
         self.go_on(asker, read)
+    }
+
+    /// Reads this node's own copy.
+    fn fetch(&self, key: &Key) -> Found {
+        match self.from_disk {
+            Some((entry, seen)) => Some((entry.clone().into_live_item(self.now.cluster)?, *seen)),
+            None => self.shared.store.fetch(self.now.cluster, key, self.noticed),
+        }
     }
 
     /// Takes the next steps of a key's read, until other homes must answer.
@@ -161,7 +171,8 @@ impl Reader<'_> {
             // Gossip counts the home as failed: it will not answer.
             op.on_lost(slot);
         } else if Some(slot) == self.topology.me() {
-            op.on_result(slot, replica::read_key(self.shared, self.topology, self.now.cluster, how, key));
+            let result = replica::read_key(self.shared, self.topology, self.now.cluster, how, key);
+            op.on_result(slot, replica::or_from_disk(result, self.from_disk));
         } else {
             self.asks.push(slot, how, asker, key);
         }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use memring_protocol::entry::{Entry, Seen};
+
 use super::gather::{NEVER, Next, Progress, Reader};
 use super::hedging::HEDGE_AFTER_MAX;
 use super::{READ_PATIENCE, Reads};
@@ -23,7 +25,7 @@ impl<M> Reads<M> {
             return;
         }
         let (noticed, mut wake_at) = (gather.noticed, gather.deadline);
-        let mut reader = Reader { shared, topology: turn.topology, now: turn.now, noticed, asks };
+        let mut reader = Reader { shared, topology: turn.topology, now: turn.now, noticed, asks, from_disk: None };
         let mut decided = Vec::new();
         for (index, read) in gather.reads.iter_mut().enumerate() {
             match read.progress {
@@ -56,8 +58,13 @@ impl<M> Reads<M> {
         }
     }
 
+    /// Whether a read counts as a use of its item.
+    pub(crate) fn is_noticed(&self, asker: Asker) -> bool {
+        self.gathers.get(asker.gather).is_some_and(|gather| gather.noticed)
+    }
+
     /// A value is here again, or will not come: the key is read as if it had never been away.
-    pub(crate) fn on_loaded(&mut self, turn: &mut Turn<'_>, asker: Asker) {
+    pub(crate) fn on_loaded(&mut self, turn: &mut Turn<'_>, asker: Asker, from_disk: Option<&(Entry, Seen)>) {
         let Self { gathers, asks, .. } = self;
         let Some(gather) = gathers.get_mut(asker.gather) else { return };
         let (level, noticed) = (gather.level, gather.noticed);
@@ -66,7 +73,8 @@ impl<M> Reads<M> {
             return;
         }
         read.hedge_at = turn.mono().after(HEDGE_AFTER_MAX);
-        let mut reader = Reader { shared: turn.shared, topology: turn.topology, now: turn.now, noticed, asks };
+        let mut reader =
+            Reader { shared: turn.shared, topology: turn.topology, now: turn.now, noticed, asks, from_disk };
         let next = reader.begin(asker, read, level, turn.counters);
         let look_at = read.hedge_at;
         self.wait_or_end(turn, asker, next, look_at);

@@ -149,7 +149,7 @@ impl<M> Reads<M> {
         let Self { gathers, asks, .. } = self;
         let (shared, counters) = (turn.shared, turn.counters);
         let Some(gather) = gathers.get_mut(id) else { return };
-        let mut reader = Reader { shared, topology: turn.topology, now: turn.now, noticed, asks };
+        let mut reader = Reader { shared, topology: turn.topology, now: turn.now, noticed, asks, from_disk: None };
         let mut disputed = Vec::new();
         let mut load_room =
             if shared.store.has_disks() { LOADED_BYTES_MIN.max(shared.store.limit_bytes() / 8) } else { 0 };
@@ -254,7 +254,7 @@ impl<M> Reads<M> {
             return asks.push_again(from, how, asker, &read.key);
         }
         op.on_result(from, result);
-        let mut reader = Reader { shared, topology: turn.topology, now: turn.now, noticed, asks };
+        let mut reader = Reader { shared, topology: turn.topology, now: turn.now, noticed, asks, from_disk: None };
         let next = reader.go_on(asker, read);
         let look_at = read.hedge_at;
         self.wait_or_end(turn, asker, next, look_at);

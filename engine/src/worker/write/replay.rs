@@ -149,7 +149,7 @@ impl Replays {
                 let away = turn.shared.store.version_away(turn.cluster(), &missed.key);
                 match away.filter(|_| turn.load(&missed.key, Waiter::Replay(missed.clone()))) {
                     Some((_, bytes)) => loading += bytes,
-                    None => self.replay(turn, missed),
+                    None => self.replay(turn, missed, None),
                 }
             }
         }
@@ -163,7 +163,8 @@ impl Replays {
         replaying.bytes > REPLAY_BYTES_IN_FLIGHT || room <= 0
     }
 
-    pub(crate) fn replay(&mut self, turn: &mut Turn<'_>, mut missed: Missed) {
+    /// Sends what a replica has missed. `from_disk` is the key's entry, if its value was just read from disk.
+    pub(crate) fn replay(&mut self, turn: &mut Turn<'_>, mut missed: Missed, from_disk: Option<&Entry>) {
         let partition = missed.key.partition();
         let layout = turn.topology.layout();
         let is_home = |slot| layout.is_some_and(|layout| layout.all_homes(partition).contains(&slot));
@@ -179,6 +180,7 @@ impl Replays {
         let held = match turn.shared.store.read_here(turn.cluster(), &missed.key, false) {
             Look::Found((entry, _)) => Some(entry),
             Look::Absent => None,
+            Look::Declined if from_disk.is_some() => from_disk.cloned(),
             // The disk is late.
             Look::Declined => return self.end(turn, &missed, false),
         };
