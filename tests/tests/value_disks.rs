@@ -8,7 +8,7 @@ use memring_protocol::key::Token;
 use memring_protocol::text::Response;
 use memring_tests::sim::meta::MetaAnswer;
 use memring_tests::sim::stories::for_seeds;
-use memring_tests::sim::value_disk::DiskFault;
+use memring_tests::sim::value_disk::{DiskFault, ValueFile};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -161,4 +161,25 @@ fn a_read_that_does_not_count_leaves_the_value_on_disk() {
 /// How many values all nodes together have on disk alone.
 fn on_disk(cluster: &mut Cluster) -> u64 {
     ALL.into_iter().map(|node| stat(cluster, node, "extstore_objects_used")).sum()
+}
+
+#[test]
+fn a_rolling_restart_onto_empty_disks_keeps_the_small_items() {
+    let options = ClusterOptions { value_segments: Some(2048), ..ClusterOptions::default() };
+    let mut cluster = Cluster::started(options, 1);
+    let large = "x".repeat(4000);
+    for key in 0..2000 {
+        assert_eq!(cluster.ask(0, &format!("set large-{key} 0 0 4000\r\n{large}")), Some(Response::Stored));
+    }
+    for key in 0..200 {
+        assert_eq!(cluster.ask(0, &format!("set small-{key} 0 0 1\r\nx")), Some(Response::Stored));
+    }
+    for node in ALL {
+        cluster.crash(node);
+        cluster.value_files[node] = ValueFile::new(1);
+        cluster.start(node);
+        until_whole(&mut cluster);
+    }
+    let kept = (0..200).filter(|key| get(&mut cluster, 0, &format!("small-{key}")).is_some()).count();
+    assert_eq!(kept, 200);
 }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use memring_protocol::entry::EntryRef;
 use memring_protocol::message::{FetchReply, FetchRequest, FetchWant, FetchedPartition};
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Slot, Stamp, Version};
@@ -83,8 +82,7 @@ impl Control {
         for (key, entry) in &page.entries {
             if self.owned[key.partition().index()] {
                 self.shared.clock.observe(entry.version.stamp);
-                // A slice would keep the whole page in memory.
-                self.shared.store.apply(now.cluster, key, None, EntryRef::part(entry));
+                self.shared.store.apply_cold(now.cluster, key, entry);
             }
         }
         for fetched in &page.partitions {

@@ -55,6 +55,23 @@ impl Store {
         });
     }
 
+    /// As [`Store::apply`] without a fence, for an entry that no client has asked for. Its value goes straight to a disk that takes
+    /// it: on its way through memory it would evict items that are too small for the disk.
+    pub fn apply_cold(&self, now: UnixMillis, key: &Key, entry: &Entry) -> Applied {
+        let key = KeyRef::from(key);
+        self.with_shard(now, key.partition(), |shard, moment| {
+            // A slice would keep the whole message in memory.
+            let whole = EntryRef::part(entry);
+            let (BodyRef::Item(item), Some(at)) = (whole.body, shard.write_cold(moment, &key, entry)) else {
+                return shard.apply(moment, &key, None, &whole);
+            };
+            let stub = EntryRef { body: BodyRef::Item(ItemRef { value: ValueRef::Part(&[]), ..item }), ..whole };
+            let applied = shard.apply_on_disk(moment, &key, &stub, at);
+            shard.disks().with(at).lock().space.release(at);
+            applied
+        })
+    }
+
     /// Makes version `to` of the live item of version `from`, with another expiry, wherever its value is. `to`'s ballot is a
     /// fence as in [`Store::apply`]. `None` if that item is not here, and nothing newer.
     pub fn touch(&self, now: UnixMillis, key: &Key, from: Version, to: Version, expiry: Expiry) -> Option<Applied> {

@@ -4,11 +4,11 @@
 //! not know who writes the disk.
 
 use bytes::Bytes;
-use memring_protocol::entry::{BodyRef, EntryRef, Item, ItemRef, UnixMillis, ValueRef};
+use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemRef, UnixMillis, ValueRef};
 use memring_protocol::key::{KEY_BYTES_MAX, KeyRef};
 use memring_protocol::version::Ballot;
 
-use super::disk::{OnDisk, Place, Reason, Stream, Stub};
+use super::disk::{DiskTier, OnDisk, Place, Reason, Stream, Stub};
 use super::log::Tail;
 use super::queue::Queue;
 use super::record::{FIXED_BYTES, History, Record, Term, second_of};
@@ -62,16 +62,32 @@ impl Shard {
             }
         }
         let (tier, now_s) = (self.disks().of(record.partition()), second_of(moment.now));
-        let ends_soon = |at| second_of(UnixMillis(at)).saturating_sub(now_s) < tier.config.ttl_min_s;
         let (value_len, stream) = (self.value_len(record), self.stream_of(place));
-        if value_len < tier.config.value_bytes_min
-            || record.expiry().unix_millis().is_some_and(ends_soon)
+        if !is_worth_writing(tier, value_len, record.expiry(), now_s)
             || !tier.admits(stream, record.key_len(), value_len)
         {
             return None;
         }
         let nowhere = OnDisk { place: Place(0), value_len: value_len as u32 };
         tier.append(stream, self.stub(place, nowhere, self.value(place)), Reason::Evicted, now_s)
+    }
+
+    /// Writes the value of an entry that is not stored yet, and returns its place, held once. `None` if no disk takes it, or if
+    /// the entry is not newer than what is stored.
+    pub(super) fn write_cold(&self, moment: Moment, key: &KeyRef<'_>, entry: &Entry) -> Option<OnDisk> {
+        let Body::Item(item) = &entry.body else { return None };
+        let (tier, now_s) = (self.disks.as_ref().filter(|_| self.evicts)?.of(key.partition()), second_of(moment.now));
+        let (value_len, stream) = (item.value.len(), Stream { pool: self.pool_of(key.as_bytes()), proven: false });
+        if self.find(key).is_some_and(|place| self.version(place) >= entry.version)
+            || !is_worth_writing(tier, value_len, item.expiry, now_s)
+            || !tier.admits(stream, key.len(), value_len)
+        {
+            return None;
+        }
+        let item = Item { value: Bytes::copy_from_slice(&item.value), ..item.clone() };
+        let nowhere = OnDisk { place: Place(0), value_len: value_len as u32 };
+        let stub = Stub { key: Bytes::copy_from_slice(key.as_bytes()), version: entry.version, item, at: nowhere };
+        tier.append(stream, stub, Reason::Evicted, now_s)
     }
 
     pub(super) fn stream_of(&self, place: u32) -> Stream {
@@ -148,6 +164,12 @@ impl Shard {
             self.entomb(moment, place);
         }
     }
+}
+
+/// Whether a value is large enough, and lives long enough, for a place on disk.
+fn is_worth_writing(tier: &DiskTier, value_len: usize, expiry: Expiry, now_s: u32) -> bool {
+    let ends_soon = |at| second_of(UnixMillis(at)).saturating_sub(now_s) < tier.config.ttl_min_s;
+    value_len >= tier.config.value_bytes_min && !expiry.unix_millis().is_some_and(ends_soon)
 }
 
 /// All of an item but its value.

@@ -43,7 +43,8 @@ struct Platter {
 }
 
 impl ValueFile {
-    pub(super) fn new(seed: u64) -> Arc<Self> {
+    /// An empty file. The seed decides how faults damage it.
+    pub fn new(seed: u64) -> Arc<Self> {
         Arc::new(Self(Mutex::new(Platter {
             random: StdRng::seed_from_u64(seed),
             fault: None,
