@@ -105,6 +105,20 @@ mutant looks_without_promise rules/a_home_that_is_looked_at engine/src/replica/m
   'shared.store.raise_promised(key.partition(), ballot);' \
   'let _ = ballot;'
 
+# A leader that takes "evicted here" for "does not exist".
+mutant evicted_is_absent evictions/a_quorum_read engine/src/worker/write/apply.rs \
+  '&& held.lost_upto() > Stamp::ZERO' \
+  '&& held.lost_upto() > Stamp::MAX'
+mutant not_found_without_tombstone evictions/a_write_finds engine/src/worker/write/apply.rs \
+  'is_unproven && change == Change::Keep &&' \
+  'false && change == Change::Keep &&'
+mutant single_copy_is_proof evictions/a_leader_does_not engine/src/cluster/look.rs \
+  'let leader_is_witness = lost_upto <= newest.version.stamp;' \
+  'let leader_is_witness = lost_upto <= Stamp::MAX.max(newest.version.stamp);'
+mutant writes_in_flight_ignored evictions/an_append engine/src/cluster/look.rs \
+  '(leader_is_witness || was_quiet)' \
+  '(true || was_quiet)'
+
 # Recovering homes that count.
 mutant recovering_acknowledges rules/a_recovering_home_acknowledges engine/src/replica/mod.rs \
   'let held = Acknowledgement::Held { synced: shared.is_counted(topology, partition) };' \

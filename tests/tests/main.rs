@@ -7,6 +7,7 @@ mod clocks;
 mod comparing;
 mod detection;
 mod events;
+mod evictions;
 mod faults;
 mod flush;
 mod hint_disk;

@@ -7,6 +7,7 @@ pub mod clocks;
 pub mod departure;
 pub mod health;
 pub mod hints;
+pub mod look;
 pub mod membership;
 pub mod mutation;
 pub mod pace;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use memring_protocol::entry::{Body, Entry, UnixMillis};
-use memring_protocol::key::KeyRef;
+use memring_protocol::key::{Key, KeyRef};
 use memring_protocol::version::{Ballot, Version};
 
 use super::Shared;
@@ -22,6 +22,11 @@ impl Shared {
     /// Leaves on disk what is in memory, as far as the disks take it: simulated nodes hold too little to evict.
     pub fn put_away(&self, now: UnixMillis) {
         self.store.put_away(now);
+    }
+
+    /// Evicts one item, to a disk if one takes it: the simulator chooses which replicas lose a key.
+    pub fn evict(&self, now: UnixMillis, key: &Key) {
+        self.store.evict(now, key);
     }
 
     /// As [`Shared::restore`], for items whose values are on disk.

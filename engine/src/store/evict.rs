@@ -252,7 +252,7 @@ impl Shard {
     }
 
     /// What goes from memory: to the disk, if there is one that it is worth a place on.
-    fn evict(&mut self, moment: Moment, place: u32, queue: Queue) {
+    pub(super) fn evict(&mut self, moment: Moment, place: u32, queue: Queue) {
         if self.disks.is_none() || !self.leave_on_disk(moment, place) {
             self.note_loss(moment, place, queue);
             self.remove(place);

@@ -49,6 +49,11 @@ impl Held<'_> {
         self.shard.evicted_upto > Stamp::ZERO || self.shard.disks.is_some()
     }
 
+    /// The highest stamp of an entry of this key that the store may have dropped for want of room; zero if it has dropped none.
+    pub fn lost_upto(&self) -> Stamp {
+        self.shard.evicted_upto.max(self.shard.proofs.get(self.shard.index.local(self.partition)).dropped)
+    }
+
     /// How the entry has been read.
     pub fn seen(&self) -> Seen {
         self.place.map_or(Seen::default(), |place| self.shard.record(place).seen(self.moment.now))

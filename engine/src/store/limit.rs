@@ -3,6 +3,7 @@
 //! Must not know what a client calls these things.
 
 use memring_protocol::entry::UnixMillis;
+use memring_protocol::key::Key;
 
 use super::classes::{CLASSES, ClassStats};
 use super::namespaces::NamespaceStats;
@@ -61,6 +62,17 @@ impl Store {
             drop(gone);
         }
         fits
+    }
+
+    /// Evicts one item as if memory were full.
+    pub(crate) fn evict(&self, now: UnixMillis, key: &Key) {
+        self.with_shard(now, key.partition(), |shard, moment| {
+            if let Some(place) =
+                shard.find_live(moment, &key.into(), false).filter(|place| shard.record(*place).has_value())
+            {
+                shard.evict(moment, place, shard.queue(place));
+            }
+        });
     }
 
     /// Counts and sizes, summed shard by shard: not of one moment while other threads write.

@@ -1,13 +1,18 @@
 //! Applies an ordered write to the store under the shard's lock.
 //!
+//! A leader that lacks a key may have evicted it while other replicas kept it. So it looks at them first, and uses what it finds
+//! only if that is provably the newest version. Otherwise the key counts as evicted, and a write that answers "not found" stores a
+//! tombstone, so that no copy comes back. A key that no replica holds needs no tombstone.
+//!
 //! Must not know who waits for the write (`order`), nor how it reaches the other homes (`spread`).
 
 use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
 use memring_protocol::key::Key;
 use memring_protocol::message::{Mutation, Outcome, Remove, WriteRequest};
-use memring_protocol::version::{Slot, Stamp, Version};
+use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
 use super::order::Order;
+use crate::cluster::look::Look;
 use crate::cluster::mutation::{Change, Put, is_blind, is_unordered_at_one, mutate, with_token};
 use crate::state::standings::Lead;
 use crate::store::{self, Held, Updated};
@@ -17,27 +22,41 @@ use crate::worker::runtime::turn::Turn;
 pub(crate) enum Applied {
     /// The term is over.
     Deposed,
-    /// This term has not seen the key: the leader must look at the other homes first.
-    Look,
+    /// The leader must look at the other replicas first: this term has not seen the key, or the leader may have evicted it.
+    Look { may_be_evicted: bool },
     /// The value is needed, and on disk.
     Away,
     /// Ordered: the outcome, the entry that the other homes must hold, and whether anything changed.
     Ordered(Outcome, Option<Entry>, bool),
 }
 
+/// A look at the other replicas, and the state of the leader when it began.
+#[derive(Debug)]
+pub(crate) struct Lookup {
+    pub(super) ballot: Ballot,
+    pub(super) look: Look,
+    /// Whether the leader may have evicted the key, so that answers beyond a majority are worth a wait.
+    pub(super) may_be_evicted: bool,
+    /// How many changes of the partition had ended.
+    pub(super) changes_ended: u32,
+}
+
 /// Applies the mutation under the shard lock, in the term of `lead`.
 pub(crate) fn apply_order(turn: &Turn<'_>, order: &Order, lead: Lead) -> Applied {
     let (shared, request, now) = (turn.shared, &order.request, turn.cluster());
     let me = member(turn);
-    let looked = order.looked.as_deref().filter(|(ballot, _)| *ballot == lead.ballot).map(|(_, found)| found);
+    let looked = order.looked.as_deref().filter(|lookup| lookup.ballot == lead.ballot);
+    let partition = request.key.partition();
     let decide = |held: &Held<'_>| -> (store::Change<'_>, Applied) {
         if held.promised() != lead.ballot {
             return (store::Change::Keep, Applied::Deposed);
         }
-        let seen = lead.whole || held.version().is_some_and(|version| version.ballot == lead.ballot);
+        let may_be_evicted = may_be_evicted(turn, request, held);
+        let seen =
+            !may_be_evicted && (lead.whole || held.version().is_some_and(|version| version.ballot == lead.ballot));
         let blind = is_blind(&request.mutation);
         if !seen && !blind && looked.is_none() {
-            return (store::Change::Keep, Applied::Look);
+            return (store::Change::Keep, Applied::Look { may_be_evicted });
         }
         // A plain delete does not look at the value.
         if !blind && held.is_away() && !is_unordered_at_one(&request.mutation) {
@@ -45,13 +64,26 @@ pub(crate) fn apply_order(turn: &Turn<'_>, order: &Order, lead: Lead) -> Applied
         }
         let held_entry = if blind { None } else { held.entry() };
         // What has expired here may be newer than what another home still has.
-        let looked = looked.cloned().flatten().filter(|entry| !seen && held.version() < Some(entry.version));
-        let base = newest(held_entry, looked);
+        let found = looked
+            .and_then(|lookup| lookup.look.newest())
+            .filter(|entry| !seen && held.version() < Some(entry.version));
+        let is_unproven =
+            may_be_evicted && looked.is_some_and(|lookup| !is_conclusive(turn, request, lookup, held, lead));
+        let base = newest(held_entry, found.filter(|_| !is_unproven).cloned());
         let item = base.as_ref().and_then(|entry| entry.live_item(now));
         let (outcome, change) = mutate(&request.mutation, item, held.seen(), value_bytes_max(turn, request));
         turn.tally.count_order(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
-        let change = if !blind && may_live_elsewhere(turn, request, held) { Change::Delete } else { change };
-        let floor = held.version().max(base.as_ref().map(|entry| entry.version)).unwrap_or_default().stamp;
+        // A read may miss and hit later, so it destroys nothing.
+        let must_stay_absent = is_unproven && change == Change::Keep && request.mutation != Mutation::Confirm;
+        let change = if must_stay_absent || (!blind && may_live_elsewhere(turn, request, held)) {
+            Change::Delete
+        } else {
+            change
+        };
+        let floor = held.version().max(found.map(|entry| entry.version)).unwrap_or_default().stamp;
+        if matches!(change, Change::Put(_) | Change::Delete) {
+            shared.standings.begin_change(partition);
+        }
         let noticed = change == Change::Notice;
         let version = |stamp| Version { ballot: lead.ballot, stamp };
         match make(&request.mutation, outcome, change, || version(shared.clock.stamp(now, me, floor))) {
@@ -59,23 +91,54 @@ pub(crate) fn apply_order(turn: &Turn<'_>, order: &Order, lead: Lead) -> Applied
             Made::New(outcome, change, entry) => (change, Applied::Ordered(outcome, Some(entry), true)),
             Made::Same(outcome) => {
                 let entry = base.map(|entry| Entry { version: version(entry.version.stamp), ..entry });
-                let change = match &entry {
-                    // The same entry, in this term: homes with an older entry must take it.
-                    Some(entry) if held.version() < Some(entry.version) => {
-                        store::Change::Amend { entry: entry.clone(), noticed }
-                    }
-                    _ if noticed => store::Change::Notice,
-                    _ => store::Change::Keep,
-                };
+                let change = unchanged(held, entry.as_ref(), noticed);
                 (change, Applied::Ordered(outcome, entry, false))
             }
         }
     };
-    match shared.store.update(now, &request.key, decide) {
-        (Updated::Kept | Updated::Put, applied) => applied,
-        (Updated::TooLarge, _) => Applied::Ordered(Outcome::TooLarge, None, false),
-        (Updated::OutOfMemory, _) => Applied::Ordered(Outcome::OutOfMemory, None, false),
+    let (outcome, applied) = match shared.store.update(now, &request.key, decide) {
+        (Updated::Kept | Updated::Put, applied) => return applied,
+        (Updated::TooLarge, applied) => (Outcome::TooLarge, applied),
+        (Updated::OutOfMemory, applied) => (Outcome::OutOfMemory, applied),
+    };
+    if matches!(applied, Applied::Ordered(_, _, true)) {
+        shared.standings.end_change(partition);
     }
+    Applied::Ordered(outcome, None, false)
+}
+
+/// What the store does with the entry of a write that has changed nothing.
+fn unchanged<'a>(held: &Held<'_>, entry: Option<&Entry>, noticed: bool) -> store::Change<'a> {
+    match entry {
+        // The same entry, in this term: replicas with an older entry must take it.
+        Some(entry) if held.version() < Some(entry.version) => store::Change::Amend { entry: entry.clone(), noticed },
+        _ if noticed => store::Change::Notice,
+        _ => store::Change::Keep,
+    }
+}
+
+/// Whether the write depends on a key that this leader may have evicted while other replicas kept it. A set and a plain delete
+/// replace whatever the others hold.
+fn may_be_evicted(turn: &Turn<'_>, request: &WriteRequest, held: &Held<'_>) -> bool {
+    held.version().is_none()
+        && !is_unordered_at_one(&request.mutation)
+        && held.lost_upto() > Stamp::ZERO
+        && has_other_replicas(turn, request)
+}
+
+/// Whether a leader that may have evicted a key can go by what it found: the newest version, or that no replica has the key.
+#[cold]
+fn is_conclusive(turn: &Turn<'_>, request: &WriteRequest, lookup: &Lookup, held: &Held<'_>, lead: Lead) -> bool {
+    let (partition, look) = (request.key.partition(), &lookup.look);
+    if look.newest().is_none() {
+        // A replica that joins may have copied the key, and was not asked.
+        return look.is_complete()
+            && turn.topology.layout().is_some_and(|layout| layout.next_homes(partition).is_none());
+    }
+    let was_quiet = turn.shared.standings.changes_begun(partition) == lookup.changes_ended;
+    // A new leader that cannot reach all replicas trusts a single copy, or the crash of a leader would cost the hits of all keys
+    // that one of the survivors has evicted. See "Known gaps" in docs/consistency.md.
+    look.proves_newest(held.lost_upto(), was_quiet) || (!lead.whole && !look.is_complete() && was_quiet)
 }
 
 /// Applies a set or delete at level one. This home makes the stamp, and versions alone decide between writes. Returns
@@ -126,7 +189,11 @@ pub(crate) fn apply_alike(turn: &Turn<'_>, key: &Key, mutation: &Mutation, stamp
 fn may_live_elsewhere(turn: &Turn<'_>, request: &WriteRequest, held: &Held<'_>) -> bool {
     request.mutation == Mutation::Remove(Remove::default())
         && held.may_be_evicted()
-        && turn.topology.layout().is_some_and(|layout| layout.all_homes(request.key.partition()).len() > 1)
+        && has_other_replicas(turn, request)
+}
+
+fn has_other_replicas(turn: &Turn<'_>, request: &WriteRequest) -> bool {
+    turn.topology.layout().is_some_and(|layout| layout.all_homes(request.key.partition()).len() > 1)
 }
 
 fn value_bytes_max(turn: &Turn<'_>, request: &WriteRequest) -> usize {
@@ -184,7 +251,7 @@ fn stamped(outcome: Outcome, put: Put, stamp: Stamp) -> (Outcome, Item) {
     if put.stamped { (with_token(outcome, stamp.0), Item { cas: stamp.0, ..put.item }) } else { (outcome, put.item) }
 }
 
-pub(super) fn newest(one: Option<Entry>, other: Option<Entry>) -> Option<Entry> {
+fn newest(one: Option<Entry>, other: Option<Entry>) -> Option<Entry> {
     let version = |entry: &Option<Entry>| entry.as_ref().map(|entry| entry.version);
     if version(&other) > version(&one) { other } else { one }
 }

@@ -73,12 +73,15 @@ fn touch(turn: &Turn<'_>, order: &Order, lead: Lead) -> Option<(Version, Version
     let (shared, request, now) = (turn.shared, &order.request, turn.cluster());
     let Mutation::Touch(expiry) = request.mutation else { return None };
     let (from, value_len) = shared.store.version_away(now, &request.key)?;
-    if order.looked.as_deref().and_then(|(_, found)| found.as_ref()).is_some_and(|found| found.version > from) {
+    if order.looked.as_deref().and_then(|lookup| lookup.look.newest()).is_some_and(|found| found.version > from) {
         return None;
     }
     let to = Version { ballot: lead.ballot, stamp: shared.clock.stamp(now, turn.topology.me()?, from.stamp) };
-    (shared.store.touch(now, &request.key, from, to, expiry)? == Applied::Stored).then(|| {
-        turn.tally.count_order(request.key.len(), &request.mutation, Some(value_len), &Outcome::Touched);
-        (from, to)
-    })
+    shared.standings.begin_change(request.key.partition());
+    if shared.store.touch(now, &request.key, from, to, expiry) != Some(Applied::Stored) {
+        shared.standings.end_change(request.key.partition());
+        return None;
+    }
+    turn.tally.count_order(request.key.len(), &request.mutation, Some(value_len), &Outcome::Touched);
+    Some((from, to))
 }

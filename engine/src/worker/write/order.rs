@@ -9,19 +9,19 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use memring_protocol::entry::Entry;
 use memring_protocol::key::Partition;
 use memring_protocol::message::{
     Message, ReadRequest, ReadResult, Refusal, Reply, Request, RequestId, Want, WriteReply, WriteRequest,
 };
 use memring_protocol::version::{Ballot, Slot};
 
-use super::apply::{Applied, apply_order, apply_unordered, newest};
+use super::apply::{Applied, Lookup, apply_order, apply_unordered};
 use super::contact::Renewal;
 use super::spread::Spread;
 use super::takeover::Takeover;
+use crate::cluster::look::Look;
 use crate::cluster::mutation::is_unordered_at_one;
-use crate::cluster::quorum::{Quorum, Verdict};
+use crate::cluster::quorum::Verdict;
 use crate::effect::{Effect, LinkId};
 use crate::now::Mono;
 use crate::worker::runtime::ops::{OpId, Ops};
@@ -41,6 +41,9 @@ const TAKEOVER_POLL: Duration = Duration::from_millis(2);
 /// How long to wait before looking again when too few homes could be asked.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
+/// How long a leader that may have evicted a key waits for the other replicas after a majority has answered.
+const LOOK_GRACE: Duration = Duration::from_millis(100);
+
 /// The longest time that an order waits, whatever its coordinator asks: it bounds what a hostile peer can pile up. An
 /// order with a large value waits on while that moves.
 const ORDER_PATIENCE_MAX: Duration = Duration::from_secs(10);
@@ -59,6 +62,7 @@ pub(crate) enum Origin {
 
 /// How far an order is.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "every write is spread, and a box would cost each one an allocation")]
 pub(crate) enum Stage {
     /// Waiting until this node is in touch with the partition's homes.
     Touch,
@@ -66,8 +70,8 @@ pub(crate) enum Stage {
     Lead,
     /// Its value is being read from disk.
     Load,
-    /// Looking at the key on a majority of the homes: this term has not seen it yet.
-    Look { ballot: Ballot, quorum: Quorum, newest: Option<Entry> },
+    /// Looking at the key on the other replicas: this term has not seen it yet, or this node may have evicted it.
+    Look(Box<Lookup>),
     /// Waiting for acknowledgements.
     Spread(Spread),
 }
@@ -78,8 +82,8 @@ pub(crate) struct Order {
     pub(crate) origin: Origin,
     pub(crate) request: WriteRequest,
     pub(crate) stage: Stage,
-    /// What a look found, and in which term. The inner `None` means that no home holds an entry.
-    pub(crate) looked: Option<Box<(Ballot, Option<Entry>)>>,
+    /// What the last look found.
+    pub(crate) looked: Option<Box<Lookup>>,
     pub(crate) deadline: Mono,
     /// When a part of a large value last moved for this order.
     pub(crate) moved_at: Option<Mono>,
@@ -178,7 +182,7 @@ impl Orders {
             match apply_order(turn, order, lead) {
                 Applied::Deposed => turn.shared.standings.end_lead(partition, lead.ballot),
                 Applied::Away => return self.on_away(turn, id, lead),
-                Applied::Look => return self.start_look(turn, id, lead.ballot),
+                Applied::Look { may_be_evicted } => return self.start_look(turn, id, lead.ballot, may_be_evicted),
                 Applied::Ordered(outcome, entry, changed) => {
                     let fence = Some(lead.ballot);
                     return self.spread(turn, id, fence, outcome, entry, changed);
@@ -246,13 +250,13 @@ impl Orders {
 
     /// Looks at the key on a majority of the homes. A home that is looked at promises this ballot first. Without that
     /// promise a write of an earlier term, still on its way to the home, could be acknowledged after the look.
-    fn start_look(&mut self, turn: &mut Turn<'_>, id: OpId, ballot: Ballot) {
+    fn start_look(&mut self, turn: &mut Turn<'_>, id: OpId, ballot: Ballot, may_be_evicted: bool) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let (Some(layout), Some(me)) = (turn.topology.layout(), turn.topology.me()) else { return };
         let key = order.request.key.clone();
-        let mut quorum = Quorum::of_promises(layout.homes(key.partition()), None);
-        quorum.yes(me, true);
-        order.stage = Stage::Look { ballot, quorum, newest: turn.shared.store.peek(turn.cluster(), &key) };
+        let changes_ended = turn.shared.standings.changes_ended(key.partition());
+        let look = Look::new(layout.homes(key.partition()), me, turn.shared.store.peek(turn.cluster(), &key));
+        order.stage = Stage::Look(Box::new(Lookup { ballot, look, may_be_evicted, changes_ended }));
         let epoch = turn.topology.epoch();
         for slot in layout.homes(key.partition()).iter().copied().filter(|slot| *slot != me) {
             let request =
@@ -263,7 +267,7 @@ impl Orders {
                 self.on_look_reply(turn, id, ballot, slot, None);
             }
         }
-        self.finish_look(turn, id);
+        self.finish_look(turn, id, false);
     }
 
     /// The entry that a home holds; `None` when the answer is lost. Only looks of this term count: another leader may
@@ -279,24 +283,21 @@ impl Orders {
         let now = turn.cluster();
         let Some(order) = self.orders.get_mut(id) else { return };
         let partition = order.request.key.partition();
-        let Stage::Look { ballot: current, quorum, newest: found } = &mut order.stage else { return };
-        if *current != ballot {
-            return;
-        }
+        let look = match &mut order.stage {
+            Stage::Look(lookup) if lookup.ballot == ballot => &mut lookup.look,
+            _ => return,
+        };
         let result = match reply {
             Some(Reply::Read(results)) => results.into_iter().next(),
             _ => None,
         };
         match result {
-            Some(ReadResult::Absent) => quorum.yes(from, true),
+            Some(ReadResult::Absent) => look.on_answer(from, None),
             Some(ReadResult::Found(entry, _)) if turn.shared.store.is_flushed(now, partition, entry.version.stamp) => {
                 // That home does not know of a flush yet.
-                quorum.yes(from, true);
+                look.on_answer(from, None);
             }
-            Some(ReadResult::Found(entry, _)) => {
-                *found = newest(found.take(), Some(entry));
-                quorum.yes(from, true);
-            }
+            Some(ReadResult::Found(entry, _)) => look.on_answer(from, Some(entry)),
             Some(ReadResult::Refused(Refusal::Fenced(later))) if later > ballot => {
                 // This term is over and no home lets it look any more. The leader of the later term must order the
                 // write.
@@ -304,19 +305,24 @@ impl Orders {
                 order.stage = Stage::Lead;
                 return self.advance(turn, id);
             }
-            Some(ReadResult::Digest(_) | ReadResult::Refused(_) | ReadResult::Later) | None => quorum.no(from),
+            Some(ReadResult::Digest(_) | ReadResult::Refused(_) | ReadResult::Later) | None => look.on_failure(from),
         }
-        self.finish_look(turn, id);
+        self.finish_look(turn, id, false);
     }
 
-    fn finish_look(&mut self, turn: &mut Turn<'_>, id: OpId) {
+    fn finish_look(&mut self, turn: &mut Turn<'_>, id: OpId, grace_is_over: bool) {
         let Some(order) = self.orders.get_mut(id) else { return };
-        let Stage::Look { ballot, quorum, newest } = &mut order.stage else { return };
-        match quorum.verdict() {
+        let Stage::Look(lookup) = &order.stage else { return };
+        match lookup.look.verdict() {
             Verdict::Pending => {}
+            Verdict::Reached if lookup.may_be_evicted && lookup.look.can_learn_more() && !grace_is_over => {
+                let at = turn.mono().after(LOOK_GRACE).min(order.deadline);
+                self.orders.set_timer(at, id, turn);
+            }
             Verdict::Reached => {
-                order.looked = Some(Box::new((*ballot, newest.take())));
-                order.stage = Stage::Lead;
+                if let Stage::Look(lookup) = std::mem::replace(&mut order.stage, Stage::Lead) {
+                    order.looked = Some(lookup);
+                }
                 self.advance(turn, id);
             }
             Verdict::Impossible => {
@@ -333,13 +339,14 @@ impl Orders {
         let overdue = turn.mono() >= order.deadline;
         let (origin, partition) = (order.origin, order.request.key.partition());
         match &mut order.stage {
-            Stage::Touch | Stage::Lead | Stage::Load | Stage::Look { .. } if overdue => {
+            Stage::Touch | Stage::Lead | Stage::Load | Stage::Look(_) if overdue => {
                 self.orders.discard(id, turn);
                 self.answer(turn, origin, WriteReply::Refused(Refusal::Busy));
             }
             Stage::Touch => self.on_touch_timer(turn, partition, id),
             Stage::Lead => self.advance(turn, id),
-            Stage::Load | Stage::Look { .. } => {}
+            Stage::Load => {}
+            Stage::Look(_) => self.finish_look(turn, id, true),
             Stage::Spread(_) => self.on_spread_timer(turn, id, overdue),
         }
     }
@@ -364,7 +371,7 @@ impl Orders {
             order.told_at = now;
         }
         let (origin, deadline) = (order.origin, order.deadline);
-        if matches!(order.stage, Stage::Look { .. }) {
+        if matches!(order.stage, Stage::Look(_)) {
             self.orders.set_timer(deadline, id, turn);
         }
         Some((origin, tells))

@@ -241,11 +241,14 @@ impl Orders {
     fn judge_spread(&mut self, turn: &mut Turn<'_>, id: OpId) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let partition = order.request.key.partition();
-        let Stage::Spread(Spread { quorum, outcome, changed, answered, .. }) = &mut order.stage else { return };
+        let Stage::Spread(Spread { quorum, fence, outcome, changed, answered, .. }) = &mut order.stage else { return };
         let (all_heard, origin) = (quorum.is_held_by_all(), order.origin);
         let mut reply = None;
         if !*answered && let verdict @ (Verdict::Reached | Verdict::Impossible) = quorum.verdict() {
             *answered = true;
+            if *changed && fence.is_some() {
+                turn.shared.standings.end_change(partition);
+            }
             reply = Some(match verdict {
                 Verdict::Reached => WriteReply::Done(outcome.clone()),
                 _ => {
@@ -293,6 +296,9 @@ impl Orders {
         if spread.answered {
             self.orders.discard(id, turn);
         } else if overdue {
+            if spread.changed && spread.fence.is_some() {
+                turn.shared.standings.end_change(order.request.key.partition());
+            }
             let reply = in_doubt(&spread.quorum);
             self.orders.discard(id, turn);
             self.answer(turn, origin, reply);
