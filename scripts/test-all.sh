@@ -83,6 +83,8 @@ run_part_with_binary() {
     client)
       step "memcached" scripts/install-tools.sh memcached
       step "client library on real nodes" scripts/client.sh
+      # `make test` leaves some of these out while memcached is not installed.
+      step "imports from memcached" cargo test --locked --test cli -- import:: --show-output
       ;;
     # Where io_uring is allowed, all other parts use it. Most containers forbid it.
     epoll)
