@@ -2,13 +2,14 @@
 # A ring of two releases, for each release before this tree: builds it from its commit (once, into target/releases/), lets
 # three real nodes run it, replaces them one by one by this tree's program, and back; then runs the fault suite with one and
 # with two of three nodes of the old release. scripts/upgrade.sh [STORY]…: those stories only (see scripts/faults.sh), mixed
-# both ways. RELEASES="c1ad7e1" names some commits. FAULT_SEED, SECONDS_A_FAULT, WRITES as there; MEMRING_BIN and OLDER_BIN
+# both ways. RELEASES="0.1.0 c1ad7e1" names some releases, by version or commit.
+# FAULT_SEED, SECONDS_A_FAULT, WRITES as there; MEMRING_BIN and OLDER_BIN
 # name other programs. Needs git's history, and root for namespaces.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-# A test holds this list to git's history. Releases go by their commits, because two of them have the same version.
-releases=$(sed -nE 's/.*\("[^"]+", "([0-9a-f]{7})[0-9a-f]{33}"\).*/\1/p' tests/tests/releases.rs)
+# A test holds this list to git's history. It has "version commit" a line, and two releases can share a version.
+releases=$(sed -nE 's/.*\("([^"]+)", "([0-9a-f]{7})[0-9a-f]{33}"\).*/\1 \2/p' tests/tests/releases.rs)
 
 # build_release COMMIT: sets `older` to that release's program.
 build_release() {
@@ -22,7 +23,7 @@ build_release() {
   rm -rf "$source" && mkdir -p "$source"
   # With the time of now: cargo goes by it, and may have built a later release there.
   git archive "$commit" | tar -x --touch -C "$source"
-  # One folder for all: releases share most dependencies. Less optimised, they build in half the time and behave the same.
+  # One folder for all: releases share most dependencies. Less optimised, they build faster and behave the same.
   CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_OPT_LEVEL=1 CARGO_TARGET_DIR="$target/releases/target" \
     cargo build --release --locked --quiet --bin memring --manifest-path "$source/Cargo.toml"
   cp "$target/releases/target/release/memring" "$older"
@@ -60,7 +61,11 @@ if [ -n "${OLDER_BIN:-}" ]; then
   mix "$OLDER_BIN" "$@"
   exit
 fi
-for commit in ${RELEASES:-$releases}; do
-  build_release "$commit"
-  mix "$commit" "$@"
+for name in ${RELEASES:-$(awk '{ print $2 }' <<<"$releases")}; do
+  commits=$(awk -v name="$name" '$1 == name || $2 == name { print $2 }' <<<"$releases")
+  [ -n "$commits" ] || { echo "upgrade: no release $name; there are: $(xargs <<<"$releases")" >&2; exit 2; }
+  for commit in $commits; do
+    build_release "$commit"
+    mix "$commit" "$@"
+  done
 done
