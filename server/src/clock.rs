@@ -49,11 +49,13 @@ impl Clock {
     }
 
     /// Both clocks, now.
+    #[inline]
     pub(crate) fn now(&self) -> Now {
         self.at(self.mono())
     }
 
     /// The monotonic clock alone, which is the cheaper one.
+    #[inline]
     pub(crate) fn mono(&self) -> Mono {
         Mono(monotonic_us().saturating_sub(self.start_us))
     }

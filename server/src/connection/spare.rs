@@ -49,6 +49,7 @@ impl<B: Buffer> SpareBuffers<B> {
     }
 
     /// Takes one; a buffer without memory if others have them all.
+    #[inline]
     pub(super) fn take(&self) -> B {
         let buffer = self.buffers.borrow_mut().pop().unwrap_or_default();
         self.bytes.set(self.bytes.get() - buffer.capacity());
@@ -56,6 +57,7 @@ impl<B: Buffer> SpareBuffers<B> {
     }
 
     /// Gives one back, with nothing of worth in it.
+    #[inline]
     pub(super) fn put(&self, mut buffer: B) {
         let (mut buffers, bytes) = (self.buffers.borrow_mut(), self.bytes.get() + buffer.capacity());
         if bytes <= self.bytes_max && buffers.len() < BUFFERS_MAX {
