@@ -28,6 +28,9 @@ store_evict_max=2700
 store_get_allocations=0
 store_overwrite_allocations=0
 store_evict_allocations=0
+# What sharing popularity with two replicas may add to a get of a hot key, in all three stores: 2 % of a plain get. The first three
+# reads of an item are all reported; that figure is only shown.
+popularity_max=68
 
 # A request of a lone node from bytes to bytes: reading it (about 120 a get, 280 a set of 100 B), the key's SHA-1 (about
 # 1,250 here, and 700 where keys come together: valgrind has no instructions for it, processors do), the store's part above, the reply's line. What comes
@@ -217,6 +220,13 @@ check get-100 "get of 100 keys" - 0
 check set "set 30-byte key, 100 bytes" - 0
 check ms "ms 30-byte key, 100 bytes, T0 F5" - 0
 check_store store-get-1k "store: get of 1 KB" "$times" "$store_get_max" "$store_get_allocations"
+for reads in hot first; do
+  measure "store-get-$reads" "$evicting_times"
+  unshared=$instructions
+  measure "store-get-$reads-shared" "$evicting_times"
+  instructions=$((instructions - unshared))
+  hold "store: popularity, for each of the $reads reads" "$([ $reads = hot ] && echo $popularity_max || echo -)" 0
+done
 check_store store-overwrite-1k "store: overwrite of 1 KB" "$times" "$store_overwrite_max" "$store_overwrite_allocations"
 check_store store-evict-1k "store: new key of 1 KB, evicting" \
   "$evicting_times" "$store_evict_max" "$store_evict_allocations"

@@ -67,7 +67,7 @@ fn decoding(criterion: &mut Criterion, messages: &[(&str, Message)]) {
 
 fn replicate_of(bytes: usize) -> Message {
     let entry = Some(entry(0, &value(bytes)));
-    let replicate = Replicate { epoch: Epoch(1), fence: Some(ballot()), key: key(0), entry };
+    let replicate = Replicate { epoch: Epoch(1), fence: Some(ballot()), key: key(0), entry, resend: None };
     Message::Request(ID, Request::Replicate(replicate))
 }
 

@@ -150,6 +150,7 @@ impl<'a> Teller<'a> {
             Request::Fetch(fetch) => format!("fetch from {} partitions", fetch.wants.len()),
             Request::Refetch(refetch) => format!("fetch all but {} values", refetch.known.len()),
             Request::Touch(_) => "keep a new expiry".to_owned(),
+            Request::Popular(items) => format!("note {} popular items", items.len()),
             Request::Survey(_) => "survey".to_owned(),
             Request::Control(control) => match control {
                 ControlRequest::Ping(_) => "ping".to_owned(),

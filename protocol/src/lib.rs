@@ -22,6 +22,7 @@ pub mod key;
 pub mod level;
 pub mod limits;
 pub mod message;
+pub mod popularity;
 pub mod ring;
 pub mod ring_message;
 pub mod text;

@@ -18,6 +18,9 @@ pub const KNOWN_ENTRIES_MAX: usize = 1024;
 /// Partitions in one survey of digests: a sixteenth of all, some 20 KB.
 pub const SURVEYED_PARTITIONS_MAX: usize = 1024;
 
+/// Items in one report of popularity: 72 KB.
+pub const POPULAR_ITEMS_MAX: usize = 8192;
+
 /// Buckets of a partition: so many digests tell where two copies of it differ.
 pub const BUCKETS: usize = 64;
 

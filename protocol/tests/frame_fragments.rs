@@ -269,6 +269,6 @@ fn replicate(id: u64, size: usize) -> Message {
 
 fn replicate_of(id: u64, value: &Bytes) -> Message {
     let key = Key::copy_from(b"k").expect("legal");
-    let replicate = Replicate { epoch: Epoch(1), fence: Some(Ballot(1)), key, entry: Some(entry(value)) };
+    let replicate = Replicate { epoch: Epoch(1), fence: Some(Ballot(1)), key, entry: Some(entry(value)), resend: None };
     Message::Request(RequestId(id), Request::Replicate(replicate))
 }

@@ -10,15 +10,16 @@ use memring_protocol::frame::{
     Batch, Ends, Leave, Preamble, decode, decode_preamble, encode, encode_in_pieces, encode_preamble, encode_whole,
     put_leave,
 };
-use memring_protocol::key::{Key, Partition};
+use memring_protocol::key::{Key, Partition, Token};
 use memring_protocol::limits::WHOLE_BYTES_MAX;
 use memring_protocol::message::{
     Acknowledgement, Agreed, CompareRequest, ControlReply, ControlRequest, CopyDigest, Count, Counted, Difference,
     Fetch, FetchReply, FetchRequest, FetchWant, Fetched, FetchedPartition, Holdings, Invalidate, List, Message,
     Mutation, NewValue, NodeStatus, Outcome, PartitionState, PromiseReply, ReadRequest, ReadResult, RefetchRequest,
-    Refusal, Remove, Replicate, Reply, Request, RequestId, Step, Store, StoreMode, Survey, SurveyReply, SurveyRequest,
-    Surveyed, TouchRequest, Want, WriteReply, WriteRequest,
+    Refusal, Remove, Replicate, Reply, Request, RequestId, Resend, Step, Store, StoreMode, Survey, SurveyReply,
+    SurveyRequest, Surveyed, TouchRequest, Want, WriteReply, WriteRequest,
 };
+use memring_protocol::popularity::Popularity;
 use memring_protocol::ring::{Epoch, NodeName};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
@@ -44,7 +45,8 @@ fn requests_have_these_bytes() {
         "3200000001080000 09000000000000000102000262639eafc59a0305255b01000100000000000003020000000\
          000000161fca7a5fa37e4f78600",
     );
-    let replicate = |fence, entry| Request::Replicate(Replicate { epoch: Epoch(9), fence, key: key("key"), entry });
+    let replicate =
+        |fence, entry| Request::Replicate(Replicate { epoch: Epoch(9), fence, key: key("key"), entry, resend: None });
     check_request(
         replicate(Some(Ballot(7)), Some(entry())),
         "4100000001030000 0900000000000000010700000000000000036b65790100010000000000000302000000000000021\
@@ -208,11 +210,16 @@ fn replies_have_these_bytes() {
     check_reply(Reply::Replicate(Acknowledgement::Fenced(Ballot(7))), "0900000001830000 020700000000000000");
     check_reply(Reply::Replicate(Acknowledgement::Refused(Refusal::NotHome)), "0200000001830000 0303");
     check_reply(Reply::Compare(true), "0100000001890000 01");
-    let state = PartitionState { promised: Ballot(7), digest: 5, dropped: Stamp(9) };
+    let state = PartitionState { promised: Ballot(7), digest: 5, dropped: Stamp(9), eviction_mark: Stamp::ZERO };
     let fetched = |state, cursor| FetchedPartition { partition: partition(), state, cursor };
     let partitions = vec![fetched(Ok(state), Some(300)), fetched(Err(Refusal::Busy), None)];
     check_reply(
-        Reply::Fetch(FetchReply { partitions, entries: vec![(key("key"), entry())], flush: flush() }),
+        Reply::Fetch(FetchReply {
+            partitions,
+            entries: vec![(key("key"), entry())],
+            flush: flush(),
+            popular: Vec::new(),
+        }),
         "4f00000001840000 02fb34120007050901fb2c01fb3412010300060107fbe803010508fa01000000036b657900010000000000000\
          3020000000000000211000000220000000000000000000000050500000076616c7565",
     );
@@ -290,7 +297,13 @@ fn fragments_and_leaves_have_these_bytes() {
     let value = Bytes::from(vec![b'v'; WHOLE_BYTES_MAX + 1]);
     let item = Item { value, flags: 0x11, cas: 0x22, expiry: Expiry::NEVER, marks: Marks::NONE };
     let entry = Entry { version: version(), body: Body::Item(item) };
-    let replicate = Replicate { epoch: Epoch(9), fence: Some(Ballot(7)), key: key("key"), entry: Some(entry.clone()) };
+    let replicate = Replicate {
+        epoch: Epoch(9),
+        fence: Some(Ballot(7)),
+        key: key("key"),
+        entry: Some(entry.clone()),
+        resend: None,
+    };
     let read = Reply::Read(vec![ReadResult::Found(entry, seen())]);
     for (message, opening, rest) in [
         (
@@ -329,8 +342,10 @@ fn fragments_and_leaves_have_these_bytes() {
 fn messages_with_milliseconds_have_these_bytes() {
     let ends = Expiry::at_millis(0x6000_0001_0002);
     let entry = Entry { version: version(), body: Body::Item(Item { expiry: ends, ..item() }) };
-    let replicate = Replicate { epoch: Epoch(9), fence: None, key: key("key"), entry: Some(entry.clone()) };
+    let replicate =
+        Replicate { epoch: Epoch(9), fence: None, key: key("key"), entry: Some(entry.clone()), resend: None };
     let write = WriteRequest {
+        is_background: false,
         epoch: Epoch(9),
         key: key("key"),
         mutation: Mutation::Touch(ends),
@@ -341,7 +356,12 @@ fn messages_with_milliseconds_have_these_bytes() {
         patience_ms: 500,
     };
     let counted = Counted { number: 12, token: 0x33, before: Expiry::NEVER, expiry: ends };
-    let page = FetchReply { partitions: Vec::new(), entries: vec![(key("a"), entry.clone())], flush: flush() };
+    let page = FetchReply {
+        partitions: Vec::new(),
+        entries: vec![(key("a"), entry.clone())],
+        flush: flush(),
+        popular: Vec::new(),
+    };
     let wall = Some(UnixMillis(0x0102_0304_0506));
     for (message, expected) in [
         (
@@ -402,6 +422,7 @@ fn check_reply(reply: Reply, expected: &str) {
 
 fn check_write(mutation: Mutation, expected: &str) {
     let write = WriteRequest {
+        is_background: false,
         epoch: Epoch(9),
         key: key("key"),
         mutation,
@@ -491,4 +512,35 @@ fn requests_without_values() {
     );
     let touch = TouchRequest { epoch, key: key("k"), from: version(4), to: version(5), expiry: Expiry::at_millis(6) };
     check_request(Request::Touch(Box::new(touch)), "09000000010d0000 016b09030403050106");
+}
+
+#[test]
+fn eviction_fields_and_what_an_earlier_release_gets_instead() {
+    let popularity = Popularity { frequency: 2, is_promoted: true };
+    check_request(Request::Popular(vec![(Token(7), popularity)]), "0d000000010e0000 01000000 0700000000000000 06");
+    let replicate = Replicate { epoch: Epoch(9), fence: None, key: key("k"), entry: None, resend: None };
+    let resent = |resend| Request::Replicate(Replicate { resend: Some(resend), ..replicate.clone() });
+    check_request(
+        resent(Resend::Restore(Stamp(5))),
+        "1500000001030000 0900000000000000 00 016b 00 01 0500000000000000",
+    );
+    check_request(resent(Resend::Replay(popularity)), "0e00000001030000 0900000000000000 00 016b 00 02 06");
+    check_reply(Reply::Read(vec![ReadResult::MaybeEvicted(Stamp(5))]), "0b00000001810000 0100 06 0500000000000000");
+
+    let page = |eviction_mark, popular| {
+        let state = Ok(PartitionState { promised: Ballot(7), digest: 5, dropped: Stamp(9), eviction_mark });
+        let partitions = vec![FetchedPartition { partition: Partition::new(1).unwrap(), state, cursor: None }];
+        Reply::Fetch(FetchReply { partitions, entries: Vec::new(), flush: flush(), popular })
+    };
+    let (request, reply) =
+        (|request| Message::Request(RequestId(1), request), |reply| Message::Reply(RequestId(1), reply));
+    for (new, old) in [
+        (request(resent(Resend::Restore(Stamp(5)))), request(Request::Replicate(replicate.clone()))),
+        (reply(Reply::Read(vec![ReadResult::MaybeEvicted(Stamp(5))])), reply(Reply::Read(vec![ReadResult::Absent]))),
+        (reply(page(Stamp(5), Vec::new())), reply(page(Stamp::ZERO, Vec::new()))),
+        (reply(page(Stamp::ZERO, vec![(Token(7), popularity)])), reply(page(Stamp::ZERO, Vec::new()))),
+    ] {
+        assert_eq!(old.without_eviction_fields(), None);
+        assert_eq!(new.without_eviction_fields(), Some(old));
+    }
 }

@@ -213,6 +213,7 @@ fn a_message_that_passes_the_frame_leaves_the_buffer_alone() {
         let mutation = Mutation::Store(Store::set(new));
         let key = Key::copy_from(b"k").expect("legal");
         request(Request::Write(WriteRequest {
+            is_background: false,
             epoch: Epoch(1),
             key,
             mutation,
@@ -309,5 +310,5 @@ fn reply(reply: Reply) -> Message {
 }
 
 fn fetch_reply(partitions: Vec<FetchedPartition>, entries: Vec<(Key, Entry)>) -> Message {
-    reply(Reply::Fetch(FetchReply { partitions, entries, flush: FlushState::default() }))
+    reply(Reply::Fetch(FetchReply { partitions, entries, flush: FlushState::default(), popular: Vec::new() }))
 }

@@ -6,7 +6,7 @@ use std::hint::black_box;
 
 use memring_engine::store::{Change, Store, StoreConfig, Updated};
 use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemRef, Marks, UnixMillis, ValueRef};
-use memring_protocol::key::KeyRef;
+use memring_protocol::key::{KeyRef, Partition};
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot, Stamp, Version};
 
 /// 2026-01-01.
@@ -16,6 +16,12 @@ const VALUE_BYTES: usize = 1 << 10;
 
 /// Items that are held where nothing is evicted.
 const HELD: usize = 10_000;
+
+/// Those of them that are read again and again.
+const HOT: usize = 200;
+
+/// Reads between two reports of popularity.
+const REPORT_EVERY: usize = 500;
 
 /// Holds [`HELD`] items several times over.
 const ROOMY_BYTES: usize = 64 << 20;
@@ -33,6 +39,10 @@ const NEW_MAX: usize = 16_000;
 pub(crate) fn run(case: &str, times: usize) -> bool {
     match case {
         "store-get-1k" => get(times),
+        "store-get-hot" => get_with_replicas(0, HOT, times),
+        "store-get-hot-shared" => get_with_replicas(2, HOT, times),
+        "store-get-first" => get_with_replicas(0, HELD, times),
+        "store-get-first-shared" => get_with_replicas(2, HELD, times),
         "store-overwrite-1k" => overwrite(times),
         "store-evict-1k" => evict(times),
         _ => return false,
@@ -51,6 +61,29 @@ fn get(times: usize) {
         read(&store, key, &mut reply);
     }
     assert_eq!((reply.len(), store.stats().get_hits), (VALUE_BYTES, times as u64), "all are held");
+}
+
+/// Reads of so many keys in turn, with what sharing their popularity costs this store and those of the other replicas.
+fn get_with_replicas(others: usize, count: usize, times: usize) {
+    let (stores, names) = ([(); 3].map(|()| store_of(ROOMY_BYTES)), names(count));
+    let keys = keys(&names);
+    for store in &stores[..=others] {
+        if others > 0 {
+            Partition::all().for_each(|partition| store.set_settled(partition, Stamp::ZERO));
+        }
+        fill(store, &keys);
+    }
+    let mut reply = Vec::with_capacity(VALUE_BYTES);
+    for (number, &key) in keys.iter().cycle().take(times).enumerate() {
+        reply.clear();
+        read(&stores[0], key, &mut reply);
+        if number % REPORT_EVERY == 0 {
+            for (token, popularity) in stores[0].take_popular() {
+                stores[1..=others].iter().for_each(|store| store.raise_popularity(token, popularity));
+            }
+        }
+    }
+    assert!(stores[others].popularity(keys[0]).frequency > 0, "the read has reached every replica");
 }
 
 /// Writes of held keys with values as long as before.

@@ -1,16 +1,29 @@
 //! What a leader finds of one key on the other replicas, and what that proves.
 //!
-//! A replica that lacks a key may have evicted it, so its answer does not rule out any version. A replica that holds a version has
-//! stored no newer one. Every acknowledged write was stored on a majority. So the newest version found is the newest acknowledged
-//! one if the replicas that rule out a newer version overlap every majority.
+//! A replica is a *witness* for a version if it cannot have stored a newer one: it holds that version or an older one, or it lacks
+//! the key and its eviction mark is below the version's stamp. Every acknowledged write was stored on a majority. So no newer write
+//! was acknowledged if the witnesses overlap every majority.
 //!
 //! Must not know messages or the store.
 
 use memring_protocol::entry::Entry;
-use memring_protocol::level::majority;
-use memring_protocol::version::{Slot, Stamp};
+use memring_protocol::version::{Slot, Stamp, Version};
+use smallvec::SmallVec;
 
 use super::quorum::{Quorum, Slots, Verdict};
+use super::witness::{rules_out_newer, witnesses_needed};
+
+/// What the leader itself has of the key.
+#[derive(Clone, Copy, Debug)]
+pub struct OwnCopy {
+    /// The version that it holds.
+    pub version: Option<Version>,
+    /// Its eviction mark for the key's partition.
+    pub eviction_mark: Stamp,
+    /// Whether it had no write of the partition in flight during the look. It could have evicted such a write before any other
+    /// replica had it.
+    pub was_quiet: bool,
+}
 
 /// The answers of a key's replicas to its leader.
 #[derive(Debug)]
@@ -18,41 +31,40 @@ pub struct Look {
     quorum: Quorum,
     /// The other replicas that may still answer.
     pending: Slots,
-    /// How many replicas overlap every majority.
     witnesses_needed: usize,
-    /// How many other replicas hold a version of the key.
-    holders: usize,
+    /// For each other replica that has answered: its eviction mark if it lacks the key, and zero if it holds a version.
+    marks: SmallVec<[Stamp; 4]>,
     has_failed_replica: bool,
     newest: Option<Entry>,
 }
 
 impl Look {
-    /// Starts with the leader's own entry, before any other replica has answered.
-    pub fn new(replicas: &[Slot], leader: Slot, own: Option<Entry>) -> Self {
+    /// Starts before any other replica has answered.
+    pub fn new(replicas: &[Slot], leader: Slot) -> Self {
         let mut quorum = Quorum::of_promises(replicas, None);
         quorum.yes(leader, true);
         Self {
             quorum,
             pending: replicas.iter().copied().filter(|slot| *slot != leader).collect(),
-            witnesses_needed: replicas.len() + 1 - majority(replicas.len()),
-            holders: 0,
+            witnesses_needed: witnesses_needed(replicas.len()),
+            marks: SmallVec::new(),
             has_failed_replica: false,
-            newest: own,
+            newest: None,
         }
     }
 
-    /// A replica holds this entry, or none.
-    pub fn on_answer(&mut self, from: Slot, entry: Option<Entry>) {
-        if !self.take_pending(from) {
-            return;
+    /// A replica holds this entry.
+    pub fn on_found(&mut self, from: Slot, entry: Entry) {
+        if self.count_answer(from, Stamp::ZERO)
+            && self.newest.as_ref().is_none_or(|newest| newest.version < entry.version)
+        {
+            self.newest = Some(entry);
         }
-        self.quorum.yes(from, true);
-        if let Some(entry) = entry {
-            self.holders += 1;
-            if self.newest.as_ref().is_none_or(|newest| newest.version < entry.version) {
-                self.newest = Some(entry);
-            }
-        }
+    }
+
+    /// A replica with this eviction mark lacks the key.
+    pub fn on_absent(&mut self, from: Slot, eviction_mark: Stamp) {
+        self.count_answer(from, eviction_mark);
     }
 
     /// A replica refused, or will not answer.
@@ -68,9 +80,9 @@ impl Look {
         self.quorum.verdict()
     }
 
-    /// Whether a further answer could prove what the present ones do not.
-    pub fn can_learn_more(&self) -> bool {
-        !self.pending.is_empty() && self.holders < self.witnesses_needed
+    /// Whether a replica may still answer.
+    pub fn is_waiting(&self) -> bool {
+        !self.pending.is_empty()
     }
 
     /// Whether every replica has answered, so that none holds an entry unseen.
@@ -78,19 +90,28 @@ impl Look {
         self.pending.is_empty() && !self.has_failed_replica
     }
 
-    /// The newest entry found.
+    /// The newest entry that another replica holds.
     pub fn newest(&self) -> Option<&Entry> {
         self.newest.as_ref()
     }
 
-    /// Whether the newest entry found is provably the newest one, for a leader that lacks the key.
-    ///
-    /// The leader has lost no entry above the stamp `lost_upto`. `was_quiet` says that it had no write of the partition in flight
-    /// during the look. Such a write could be evicted by the leader before any other replica has it.
-    pub fn proves_newest(&self, lost_upto: Stamp, was_quiet: bool) -> bool {
-        let Some(newest) = &self.newest else { return false };
-        let leader_is_witness = lost_upto <= newest.version.stamp;
-        self.holders + usize::from(leader_is_witness) >= self.witnesses_needed && (leader_is_witness || was_quiet)
+    /// Whether no acknowledged write is newer than the newest version found, the leader's own included. If none was found:
+    /// whether no write was acknowledged at all.
+    pub fn proves_newest(&self, own: OwnCopy) -> bool {
+        let newest = own.version.max(self.newest.as_ref().map(|entry| entry.version)).unwrap_or_default();
+        let is_witness = |mark: Stamp| rules_out_newer(mark, newest.stamp);
+        let leader_is_witness = own.version.is_some() || is_witness(own.eviction_mark);
+        let others = self.marks.iter().filter(|mark| is_witness(**mark)).count();
+        others + usize::from(leader_is_witness) >= self.witnesses_needed && (leader_is_witness || own.was_quiet)
+    }
+
+    fn count_answer(&mut self, from: Slot, mark: Stamp) -> bool {
+        let is_first = self.take_pending(from);
+        if is_first {
+            self.quorum.yes(from, true);
+            self.marks.push(mark);
+        }
+        is_first
     }
 
     fn take_pending(&mut self, from: Slot) -> bool {
@@ -102,49 +123,66 @@ impl Look {
 #[cfg(test)]
 mod tests {
     use memring_protocol::entry::Body;
-    use memring_protocol::version::{Ballot, Version};
+    use memring_protocol::version::Ballot;
 
     use super::*;
 
-    /// A look of a leader without the key. For each other replica: the stamp that it holds, or 0 for none.
-    fn look(stamps: &[u64]) -> Look {
-        let replicas: Vec<Slot> = (0..=stamps.len() as u16).map(|number| Slot::new(number).unwrap()).collect();
-        let mut look = Look::new(&replicas, replicas[0], None);
-        for (slot, stamp) in replicas[1..].iter().zip(stamps) {
-            let version = Version { ballot: Ballot(1), stamp: Stamp(*stamp) };
-            look.on_answer(*slot, (*stamp > 0).then_some(Entry { version, body: Body::Tombstone }));
+    #[derive(Clone, Copy, Debug)]
+    enum Replica {
+        Holds(u64),
+        EvictedUpTo(u64),
+        Down,
+    }
+    use Replica::{Down, EvictedUpTo, Holds};
+
+    fn version(stamp: u64) -> Version {
+        Version { ballot: Ballot(1), stamp: Stamp(stamp) }
+    }
+
+    /// The first replica is the leader.
+    fn is_proven(replicas: &[Replica], was_quiet: bool) -> bool {
+        let slots: Vec<Slot> = (0..replicas.len() as u16).map(|number| Slot::new(number).unwrap()).collect();
+        let mut look = Look::new(&slots, slots[0]);
+        // Each answer comes twice, and counts once.
+        for (slot, replica) in slots.iter().zip(replicas).skip(1).flat_map(|answer| [answer; 2]) {
+            match *replica {
+                Holds(stamp) => look.on_found(*slot, Entry { version: version(stamp), body: Body::Tombstone }),
+                EvictedUpTo(mark) => look.on_absent(*slot, Stamp(mark)),
+                Down => look.on_failure(*slot),
+            }
         }
-        look
+        assert_eq!(look.is_complete(), !replicas.iter().any(|replica| matches!(replica, Down)));
+        look.proves_newest(match replicas[0] {
+            Holds(stamp) => OwnCopy { version: Some(version(stamp)), eviction_mark: Stamp::MAX, was_quiet },
+            EvictedUpTo(mark) => OwnCopy { version: None, eviction_mark: Stamp(mark), was_quiet },
+            Down => panic!("the leader runs"),
+        })
     }
 
     #[test]
-    fn a_version_is_proven_by_replicas_that_overlap_every_majority() {
-        for (stamps, lost_upto, was_quiet, is_proven) in [
-            (&[5, 5][..], 9, true, true),
-            (&[5, 3], 9, true, true),
-            (&[5, 0], 9, true, false),
-            (&[5, 0], 5, true, true),
-            (&[0, 0], 0, true, false),
-            (&[5], 9, true, true),
-            (&[5, 5, 0, 0], 9, true, false),
-            (&[5, 5, 5, 0], 9, true, true),
-            (&[5, 5], 9, false, false),
-            (&[5, 5], 5, false, true),
+    fn a_version_is_proven_by_witnesses_that_overlap_every_majority() {
+        let full = EvictedUpTo(9);
+        for (replicas, expected) in [
+            (&[full, Holds(5), Holds(5)][..], true),
+            (&[full, Holds(5), Holds(3)], true),
+            (&[full, Holds(5), full], false),
+            (&[EvictedUpTo(4), Holds(5), full], true),
+            (&[EvictedUpTo(5), Holds(5), full], false),
+            (&[Holds(5), full, Down], false),
+            (&[Holds(5), EvictedUpTo(4), Down], true),
+            (&[EvictedUpTo(0), EvictedUpTo(0), Down], true),
+            (&[EvictedUpTo(0), full, Down], false),
+            (&[full, Holds(5)], true),
+            (&[full, Holds(5), Holds(5), full, full], false),
+            (&[full, Holds(5), Holds(5), Holds(5), full], true),
         ] {
-            let proven = look(stamps).proves_newest(Stamp(lost_upto), was_quiet);
-            assert_eq!(proven, is_proven, "{stamps:?}, lost up to {lost_upto}, quiet: {was_quiet}");
+            assert_eq!(is_proven(replicas, true), expected, "{replicas:?}");
         }
     }
 
     #[test]
-    fn a_replica_counts_once_and_a_failed_one_leaves_the_look_incomplete() {
-        let replicas = [0, 1, 2].map(|number| Slot::new(number).unwrap());
-        let entry = Entry { version: Version { ballot: Ballot(1), stamp: Stamp(5) }, body: Body::Tombstone };
-        let mut look = Look::new(&replicas, replicas[0], None);
-        look.on_answer(replicas[1], Some(entry.clone()));
-        look.on_answer(replicas[1], Some(entry));
-        assert!(look.verdict() == Verdict::Reached && look.can_learn_more());
-        look.on_failure(replicas[2]);
-        assert!(!look.can_learn_more() && !look.is_complete() && !look.proves_newest(Stamp(9), true));
+    fn a_leader_that_may_have_evicted_a_write_in_flight_proves_nothing() {
+        assert!(!is_proven(&[EvictedUpTo(9), Holds(5), Holds(5)], false));
+        assert!(is_proven(&[EvictedUpTo(4), Holds(5), Holds(5)], false));
     }
 }

@@ -17,3 +17,4 @@ pub mod recovery;
 pub mod repair;
 pub mod ring;
 pub mod rounds;
+pub mod witness;

@@ -176,7 +176,7 @@ impl ReadOp {
             }
             // The node asks again for the missing part.
             ReadResult::Later => return,
-            ReadResult::Absent => None,
+            ReadResult::Absent | ReadResult::MaybeEvicted(_) => None,
             ReadResult::Digest(version) => Some(version),
             ReadResult::Found(entry, seen) => {
                 let version = Some(entry.version);

@@ -6,18 +6,20 @@
 //! truth, even if there are none. That is a re-founding. A home that is only about to become one never re-founds: it
 //! waits for the present homes.
 //!
+//! Sources that have evicted may give an outdated entry, so a complete copy comes with its [`Witnesses`].
+//!
 //! Must not know entries or messages: the node fetches and stores.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use memring_protocol::key::Partition;
-use memring_protocol::level::majority;
+use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::FETCH_PARTITIONS_MAX;
 use memring_protocol::message::{FetchedPartition, Refusal};
-use memring_protocol::version::Slot;
+use memring_protocol::version::{Slot, Stamp};
 use smallvec::SmallVec;
 
+use super::witness::{SourceCopy, Witnesses};
 use crate::now::Mono;
 
 /// How long to wait before asking a home again that could not answer.
@@ -28,6 +30,9 @@ const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
 /// How long a fetch may take, or stand still, before its home may be asked again.
 const FETCH_PATIENCE: Duration = Duration::from_secs(3);
+
+/// Tokens of incomplete copies (8 MiB) above which no further partition is begun: one source may be far ahead of another.
+const TOKENS_MAX: usize = 1 << 20;
 
 /// What a home has given of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,9 +50,14 @@ struct Source {
     slot: Slot,
     given: Given,
     ask_at: Mono,
+    copy: SourceCopy,
 }
 
 impl Source {
+    fn new(slot: Slot) -> Self {
+        Self { slot, given: Given::Upto(0), ask_at: Mono(0), copy: SourceCopy::default() }
+    }
+
     /// Where to continue; `None` when it has given all.
     fn wanted_from(&self) -> Option<u64> {
         match self.given {
@@ -61,11 +71,19 @@ impl Source {
 #[derive(Clone, Debug)]
 struct Progress {
     needed: usize,
+    /// How many sources must be witnesses of each entry.
+    witnesses: usize,
     /// This node's copy is from before its absence.
     is_old: bool,
     /// This node is not a home yet. It waits for the present homes if none has a complete copy.
     is_to_come: bool,
     sources: SmallVec<[Source; 4]>,
+}
+
+impl Progress {
+    fn tokens(&self) -> usize {
+        self.sources.iter().map(|source| source.copy.tokens.len()).sum()
+    }
 }
 
 /// The state of a source, as this node sees it.
@@ -80,7 +98,7 @@ pub enum SourceStanding {
 }
 
 /// A partition whose copy is complete from now on.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Recovered {
     /// Which.
     pub partition: Partition,
@@ -88,6 +106,8 @@ pub struct Recovered {
     pub refounded: bool,
     /// How many homes gave it.
     pub sources: usize,
+    /// What they prove.
+    pub witnesses: Witnesses,
 }
 
 /// The partitions of a node with incomplete copies.
@@ -103,14 +123,11 @@ pub struct Recovery {
     busy_until: BTreeMap<Slot, Mono>,
     /// For each home, where in that order the last search began.
     asked_from: BTreeMap<Slot, usize>,
+    /// The tokens that were collected, as of the last [`Recovery::settle`] and the pages since.
+    tokens: usize,
 }
 
 impl Recovery {
-    /// From how many homes a partition with `homes` current homes must be copied.
-    pub fn needed(homes: usize) -> usize {
-        homes - majority(homes) + 1
-    }
-
     /// Begins with a partition, or continues with other sources. `sources` are the current homes without this node.
     /// Parts from homes that stay are kept. `is_to_come`: this node becomes a home only after the move under way.
     pub fn begin(&mut self, partition: Partition, sources: &[Slot], needed: usize, is_to_come: bool) {
@@ -118,12 +135,16 @@ impl Recovery {
         let is_old = before.as_ref().is_some_and(|progress| progress.is_old);
         let known =
             |slot: Slot| before.iter().flat_map(|progress| &progress.sources).find(|source| source.slot == slot);
-        let sources = sources
-            .iter()
-            .map(|slot| known(*slot).cloned().unwrap_or(Source { slot: *slot, given: Given::Upto(0), ask_at: Mono(0) }))
-            .collect();
+        let sources = sources.iter().map(|slot| known(*slot).cloned().unwrap_or_else(|| Source::new(*slot))).collect();
         self.order_is_old |= before.is_none();
-        self.pending.insert(partition, Progress { needed, is_old, is_to_come, sources });
+        self.pending.insert(partition, Progress { needed, witnesses: 0, is_old, is_to_come, sources });
+    }
+
+    /// So many sources must be witnesses of each entry of a pending partition.
+    pub fn require_witnesses(&mut self, partition: Partition, witnesses: usize) {
+        if let Some(progress) = self.pending.get_mut(&partition) {
+            progress.witnesses = witnesses;
+        }
     }
 
     /// This node's copy of a pending partition is from before its absence. The others may have dropped tombstones
@@ -143,6 +164,7 @@ impl Recovery {
             if source.given != Given::Nothing {
                 source.given = Given::Upto(0);
             }
+            source.copy.tokens.clear();
         }
         true
     }
@@ -155,6 +177,12 @@ impl Recovery {
     /// Whether the copy of a partition is being made.
     pub fn awaits(&self, partition: Partition) -> bool {
         self.pending.contains_key(&partition)
+    }
+
+    /// Whether a source has given nothing yet of a pending partition whose entries need witnesses.
+    pub fn is_at_start(&self, partition: Partition, from: Slot) -> bool {
+        let sources = self.pending.get(&partition).filter(|progress| progress.witnesses > 0).map(|of| &of.sources);
+        sources.into_iter().flatten().any(|source| source.slot == from && source.wanted_from() == Some(0))
     }
 
     /// How many copies are incomplete.
@@ -204,7 +232,8 @@ impl Recovery {
             let round = (first..self.order.len()).chain(0..first);
             let missing = round.filter_map(|place| {
                 let partition = self.order[place];
-                let source = self.pending.get(&partition)?.sources.iter().find(|source| source.slot == slot)?;
+                let progress = self.pending.get(&partition).filter(|of| self.tokens < TOKENS_MAX || of.tokens() > 0)?;
+                let source = progress.sources.iter().find(|source| source.slot == slot)?;
                 let cursor = source.wanted_from()?;
                 (source.ask_at <= now).then_some((place, (partition, cursor)))
             });
@@ -222,12 +251,21 @@ impl Recovery {
         fetches
     }
 
-    /// A page came.
-    pub fn on_page(&mut self, now: Mono, from: Slot, partitions: &[FetchedPartition]) {
+    /// A page came. `tokens` are those of the entries that the source has shown to hold, in order.
+    pub fn on_page(&mut self, now: Mono, from: Slot, partitions: &[FetchedPartition], tokens: &[Token]) {
         self.busy_until.remove(&from);
         for fetched in partitions {
             let Some(progress) = self.pending.get_mut(&fetched.partition) else { continue };
             let Some(source) = progress.sources.iter_mut().find(|source| source.slot == from) else { continue };
+            if let Ok(state) = fetched.state {
+                source.copy.eviction_mark = source.copy.eviction_mark.max(state.eviction_mark);
+                if progress.witnesses > 0 && state.eviction_mark > Stamp::ZERO {
+                    let first = tokens.partition_point(|token| token.partition() < fetched.partition);
+                    let end = tokens.partition_point(|token| token.partition() <= fetched.partition);
+                    source.copy.tokens.extend(&tokens[first..end]);
+                    self.tokens += end - first;
+                }
+            }
             match (fetched.state, fetched.cursor) {
                 (Ok(_), None) => source.given = Given::All,
                 (Ok(_), Some(cursor)) => source.given = Given::Upto(cursor),
@@ -266,16 +304,25 @@ impl Recovery {
                 };
                 has_answered || standing(source.slot) == SourceStanding::Gone
             });
-            let done = complete >= progress.needed || none_to_come;
+            // An entry that one source has evicted may need every other source as its witness.
+            let awaits_witness = progress.tokens() > 0
+                && progress.sources.iter().any(|source| {
+                    matches!(source.given, Given::Upto(_)) && standing(source.slot) == SourceStanding::Reachable
+                });
+            let done = (complete >= progress.needed && !awaits_witness) || none_to_come;
             if done {
+                let sources = std::mem::take(&mut progress.sources).into_iter();
+                let copies = sources.filter(|source| source.given == Given::All).map(|source| source.copy).collect();
                 recovered.push(Recovered {
                     partition: *partition,
                     refounded: complete < progress.needed,
                     sources: complete,
+                    witnesses: Witnesses::new(progress.witnesses, copies),
                 });
             }
             !done
         });
+        self.tokens = self.pending.values().map(Progress::tokens).sum();
         recovered
     }
 }
@@ -286,6 +333,7 @@ mod tests {
     use memring_protocol::version::{Ballot, Stamp};
 
     use super::*;
+    use crate::cluster::witness::witnesses_needed;
 
     fn slot(number: u16) -> Slot {
         Slot::new(number).unwrap()
@@ -296,14 +344,24 @@ mod tests {
     }
 
     fn page(recovery: &mut Recovery, from: u16, state: Result<(), Refusal>, cursor: Option<u64>) {
-        let state = state.map(|()| PartitionState { promised: Ballot::NONE, digest: 0, dropped: Stamp::ZERO });
-        recovery.on_page(Mono(1), slot(from), &[FetchedPartition { partition: partition(), state, cursor }]);
+        let state = state.map(|()| PartitionState {
+            promised: Ballot::NONE,
+            digest: 0,
+            dropped: Stamp::ZERO,
+            eviction_mark: Stamp::ZERO,
+        });
+        recovery.on_page(Mono(1), slot(from), &[FetchedPartition { partition: partition(), state, cursor }], &[]);
     }
 
     fn recovery_of_three() -> Recovery {
         let mut recovery = Recovery::default();
-        recovery.begin(partition(), &[slot(1), slot(2)], Recovery::needed(3), false);
+        recovery.begin(partition(), &[slot(1), slot(2)], witnesses_needed(3), false);
         recovery
+    }
+
+    fn recovered_from(sources: usize, refounded: bool) -> Recovered {
+        let witnesses = Witnesses::new(0, vec![SourceCopy::default(); sources]);
+        Recovered { partition: partition(), refounded, sources, witnesses }
     }
 
     fn reachable(_: Slot) -> SourceStanding {
@@ -312,7 +370,7 @@ mod tests {
 
     #[test]
     fn three_homes_need_two_sources() {
-        assert_eq!([1, 2, 3, 4, 5].map(Recovery::needed), [1, 1, 2, 2, 3]);
+        assert_eq!([1, 2, 3, 4, 5].map(witnesses_needed), [1, 1, 2, 2, 3]);
         let mut recovery = recovery_of_three();
         assert_eq!(recovery.fetches(Mono(0), [slot(1), slot(2)]).len(), 2);
         assert_eq!(recovery.fetches(Mono(0), [slot(1), slot(2)]).len(), 0, "one request a home at a time");
@@ -321,7 +379,7 @@ mod tests {
         page(&mut recovery, 1, Ok(()), None);
         assert_eq!(recovery.settle(reachable), []);
         page(&mut recovery, 2, Ok(()), None);
-        assert_eq!(recovery.settle(reachable), [Recovered { partition: partition(), refounded: false, sources: 2 }]);
+        assert_eq!(recovery.settle(reachable), [recovered_from(2, false)]);
     }
 
     #[test]
@@ -331,7 +389,7 @@ mod tests {
             page(&mut recovery, 1, first, None);
             assert_eq!(recovery.settle(reachable), []);
             page(&mut recovery, 2, Err(Refusal::Recovering), None);
-            let expected = Recovered { partition: partition(), refounded: true, sources };
+            let expected = recovered_from(sources, true);
             assert_eq!(recovery.settle(reachable), [expected]);
         }
     }
@@ -344,7 +402,7 @@ mod tests {
         assert_eq!(recovery.settle(reachable), [], "the only home is about to know what it has");
         assert_eq!(recovery.fetches(Mono(2).after(RETRY_AFTER), [slot(1)]).len(), 1, "it is asked again");
         page(&mut recovery, 1, Ok(()), None);
-        assert_eq!(recovery.settle(reachable), [Recovered { partition: partition(), refounded: false, sources: 1 }]);
+        assert_eq!(recovery.settle(reachable), [recovered_from(1, false)]);
         recovery.begin(partition(), &[slot(1)], 1, true);
         page(&mut recovery, 1, Err(Refusal::Recovering), None);
         assert_eq!(recovery.settle(|_| SourceStanding::Gone).len(), 1, "it is gone for good");
@@ -367,7 +425,7 @@ mod tests {
         page(&mut recovery, 1, Ok(()), None);
         assert_eq!(recovery.settle(|_| SourceStanding::Away), []);
         let recovered = recovery.settle(|_| SourceStanding::Gone);
-        assert_eq!(recovered, [Recovered { partition: partition(), refounded: true, sources: 1 }]);
+        assert_eq!(recovered, [recovered_from(1, true)]);
     }
 
     #[test]
@@ -395,9 +453,10 @@ mod tests {
         };
         let give = |recovery: &mut Recovery, now, partitions: &[Partition], state| {
             let page = |partition: &Partition| FetchedPartition { partition: *partition, state, cursor: None };
-            recovery.on_page(now, slot(1), &partitions.iter().map(page).collect::<Vec<_>>());
+            recovery.on_page(now, slot(1), &partitions.iter().map(page).collect::<Vec<_>>(), &[]);
         };
-        let given = Ok(PartitionState { promised: Ballot::NONE, digest: 0, dropped: Stamp::ZERO });
+        let given =
+            Ok(PartitionState { promised: Ballot::NONE, digest: 0, dropped: Stamp::ZERO, eviction_mark: Stamp::ZERO });
         let first = asked(&mut recovery, Mono(0));
         assert_eq!(first, partitions(0..FETCH_PARTITIONS_MAX as u16).collect::<Vec<_>>());
         give(&mut recovery, Mono(1), &first[..1], Err(Refusal::Busy));

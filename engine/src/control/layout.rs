@@ -8,7 +8,7 @@ use memring_protocol::ring::{Epoch, RingConfig, Standing};
 
 use super::machine::Control;
 use crate::cluster::quorum::Slots;
-use crate::cluster::recovery::Recovery;
+use crate::cluster::witness::{witnesses_needed, witnesses_to_copy};
 use crate::now::Now;
 use crate::state::Layout;
 
@@ -66,6 +66,7 @@ impl Control {
                 // The promises go with the copy. If the partition comes back, its old term must not go on.
                 standings.forget(partition);
                 self.shared.store.clear_partition(partition);
+                self.was_complete[partition.index()] = false;
             }
             return;
         }
@@ -78,9 +79,16 @@ impl Control {
             let me = self.shared.topology().me();
             let sources: Slots = homes.iter().copied().filter(|slot| Some(*slot) != me).collect();
             // This node's own complete copy counts too. So nobody waits for a leaving member that dies.
-            let needed = (Recovery::needed(homes.len()) - usize::from(whole)).max(1);
+            let needed = (witnesses_needed(homes.len()) - usize::from(whole)).max(1);
             let is_to_come = !me.is_some_and(|me| homes.contains(&me));
             self.recovery.begin(partition, &sources, needed, is_to_come);
+            // A copy that was complete once is a witness already. It must only make up for a replica that leaves.
+            let witnesses = match (self.was_complete[partition.index()], dwindles) {
+                (true, false) => 0,
+                (true, true) => witnesses_needed(homes.len()) - 1,
+                (false, _) => witnesses_to_copy(homes.len()),
+            };
+            self.recovery.require_witnesses(partition, witnesses);
         } else {
             self.recovery.forget(partition);
         }

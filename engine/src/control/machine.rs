@@ -157,6 +157,7 @@ pub(super) enum Asked {
     Survey(Slot),
     Copies(Slot),
     Start,
+    Popular,
     Ring,
 }
 
@@ -190,6 +191,8 @@ pub struct Control {
     pub(super) time: Timekeeping,
     /// The partitions of this node, in the current or the next placement.
     pub(super) owned: Vec<bool>,
+    /// Those of them whose copies were complete at some time, and have not been emptied since.
+    pub(super) was_complete: Vec<bool>,
     /// Ring members that are not up, and since when.
     pub(super) absent_since: BTreeMap<Slot, Mono>,
     /// When a majority of the ring last answered, as far as this node knows.
@@ -252,6 +255,7 @@ impl Control {
             ticks: Ticks::default(),
             time: Timekeeping::default(),
             owned: vec![false; usize::from(PARTITIONS)],
+            was_complete: vec![false; usize::from(PARTITIONS)],
             absent_since: BTreeMap::new(),
             in_company_at: Mono(0),
             counts_majority: false,

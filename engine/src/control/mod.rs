@@ -18,6 +18,7 @@ mod liveness;
 mod machine;
 mod naming;
 mod pinging;
+mod popularity;
 mod recovering;
 mod refetching;
 mod repairing;
@@ -154,7 +155,7 @@ impl Control {
             (Asked::Survey(slot), Some(Reply::Survey(reply))) => self.on_surveyed(now, slot, Some(reply), effects),
             (Asked::Survey(slot), Some(_)) => self.on_surveyed(now, slot, None, effects),
             (Asked::Survey(slot), None) => self.on_survey_lost(now, slot),
-            (Asked::Ping { .. } | Asked::Ring | Asked::Start, _) => {}
+            (Asked::Ping { .. } | Asked::Ring | Asked::Start | Asked::Popular, _) => {}
         }
         self.settle(now, effects);
     }
@@ -177,7 +178,7 @@ impl Control {
                 Asked::Fetch(slot, _) => self.recovery.on_lost(now.mono, slot),
                 Asked::Survey(slot) => self.on_survey_lost(now, slot),
                 Asked::Copies(slot) => self.on_copies(now, slot, None, effects),
-                Asked::Ping { .. } | Asked::Start | Asked::Ring => {}
+                Asked::Ping { .. } | Asked::Start | Asked::Ring | Asked::Popular => {}
             }
         }
         if self.watch.answers(peer) {

@@ -8,12 +8,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use memring_protocol::message::{FetchReply, FetchRequest, FetchWant, FetchedPartition};
+use memring_protocol::key::Token;
+use memring_protocol::message::{FetchReply, FetchRequest, FetchWant, FetchedPartition, Refusal};
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Slot, Stamp, Version};
 
 use super::machine::{Asked, Control, Fetching};
 use crate::cluster::recovery::SourceStanding;
+use crate::cluster::witness::witnesses_to_copy;
 use crate::effect::Effect;
 use crate::now::Now;
 
@@ -78,11 +80,16 @@ impl Control {
         let bytes: usize = page.entries.iter().map(|(key, entry)| key.len() + entry.value_len()).sum();
         self.fetching.room -= bytes as i64;
         self.shared.counters.control.recovery_bytes.add(bytes as u64);
+        let tokens = self.tokens_shown(now, from, &mut page);
         self.take_known(now, &mut page, known);
-        for (key, entry) in &page.entries {
-            if self.owned[key.partition().index()] {
-                self.shared.clock.observe(entry.version.stamp);
-                self.shared.store.apply_cold(now.cluster, key, entry);
+        page.popular.sort_unstable_by_key(|(token, _)| *token);
+        for (key, entry) in page.entries.iter().filter(|(key, _)| self.owned[key.partition().index()]) {
+            self.shared.clock.observe(entry.version.stamp);
+            self.shared.store.apply_cold(now.cluster, key, None, entry);
+            // At once, because the rest of the page may evict the item.
+            let token = key.digest().token();
+            if let Ok(index) = page.popular.binary_search_by_key(&token, |(token, _)| *token) {
+                self.shared.store.raise_popularity(token, page.popular[index].1);
             }
         }
         for fetched in &page.partitions {
@@ -90,10 +97,40 @@ impl Control {
                 self.shared.store.raise_promised(fetched.partition, state.promised);
             }
         }
-        self.recovery.on_page(now.mono, from, &page.partitions);
+        self.recovery.on_page(now.mono, from, &page.partitions, &tokens);
         self.empty_outdated(&page.partitions);
         self.recovery_moved = true;
         self.fetch(now, effects);
+    }
+
+    /// The tokens of the entries that a page shows its source to hold, in order.
+    ///
+    /// A source sends no entries if its digest equals the one in the request. It then holds what this node held at that time. If this
+    /// copy has changed since, the partition is fetched again.
+    fn tokens_shown(&self, now: Now, from: Slot, page: &mut FetchReply) -> Vec<Token> {
+        let mut tokens: Vec<Token> = page.entries.iter().map(|(key, _)| key.digest().token()).collect();
+        tokens.sort_unstable();
+        let mut skipped = Vec::new();
+        for fetched in &mut page.partitions {
+            let (partition, Ok(state)) = (fetched.partition, fetched.state) else { continue };
+            let has_entries = tokens.binary_search_by_key(&partition, |token| token.partition()).is_ok();
+            if has_entries
+                || state.digest == 0
+                || state.eviction_mark == Stamp::ZERO
+                || !self.recovery.is_at_start(partition, from)
+            {
+                continue;
+            }
+            let held = self.shared.store.versions(now.cluster, partition, u64::MAX, Token(0), usize::MAX).entries;
+            if self.shared.store.digest(partition) == state.digest {
+                skipped.extend(held.into_iter().map(|(token, _)| token));
+            } else {
+                fetched.state = Err(Refusal::Busy);
+            }
+        }
+        tokens.append(&mut skipped);
+        tokens.sort_unstable();
+        tokens
     }
 
     /// Empties a copy if a home had no room for the tombstones of items that were deleted while this node was away.
@@ -105,6 +142,9 @@ impl Control {
                 let promised = self.shared.store.promised(partition);
                 self.shared.store.clear_partition(partition);
                 self.shared.store.raise_promised(partition, promised);
+                self.was_complete[partition.index()] = false;
+                let replicas = self.shared.topology().layout().map_or(1, |layout| layout.homes(partition).len());
+                self.recovery.require_witnesses(partition, witnesses_to_copy(replicas));
                 self.shared.counters.control.partitions_emptied.increment();
             }
         }
@@ -119,6 +159,12 @@ impl Control {
         } else if let Some(standings) = self.changed_standings(now) {
             let recovered = self.recovery.settle(|slot| standing_in(&standings, slot));
             for recovered in &recovered {
+                let (witnesses, mark) = (&recovered.witnesses, recovered.witnesses.eviction_mark());
+                if mark > Stamp::ZERO {
+                    let is_proven = |token, stamp| witnesses.prove(token, stamp);
+                    self.shared.store.inherit_eviction_mark(recovered.partition, mark, &is_proven);
+                }
+                self.was_complete[recovered.partition.index()] = true;
                 // Before the copy gets its new number: a home that sees the number compares with what is known of the
                 // copy.
                 self.repair.copied(recovered.partition);

@@ -48,6 +48,7 @@ impl Control {
         self.settle_recovery(now, effects);
         self.drop_leftovers();
         self.repair(now, effects);
+        let is_read = self.report_popularity(now, effects);
         self.tend_hints(now, effects);
         self.go_on_departing(now, effects);
         self.calls.retain(|_, call| call.expires > now.mono);
@@ -56,6 +57,6 @@ impl Control {
             self.shared.store.tidy(now.cluster, ticks * TIDY_BYTES);
         }
         let repairs = self.shared.repairs_pending.load(Ordering::Relaxed);
-        self.ticks.rests = !watches && self.recovery.is_empty() && repairs == 0 && self.departing.is_none();
+        self.ticks.rests = !watches && !is_read && self.recovery.is_empty() && repairs == 0 && self.departing.is_none();
     }
 }

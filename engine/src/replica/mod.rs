@@ -9,16 +9,16 @@ pub(crate) mod pages;
 pub(crate) mod plausible;
 pub(crate) mod survey;
 
-use memring_protocol::entry::{Entry, Seen, UnixMillis};
+use memring_protocol::entry::{Entry, EntryRef, Seen, UnixMillis};
 use memring_protocol::key::{Key, KeyRef, Partition};
-use memring_protocol::limits::{FETCH_REPLY_BYTES, FRAME_BYTES_MAX};
+use memring_protocol::limits::{FETCH_REPLY_BYTES, FRAME_BYTES_MAX, POPULAR_ITEMS_MAX};
 use memring_protocol::message::{
     Acknowledgement, CompareRequest, ControlReply, ControlRequest, FetchReply, FetchRequest, FetchWant,
     FetchedPartition, PartitionState, PromiseReply, ReadRequest, ReadResult, Refusal, ReplicateRef, Reply, Request,
-    TouchRequest, Want,
+    Resend, TouchRequest, Want,
 };
 use memring_protocol::ring::Epoch;
-use memring_protocol::version::Ballot;
+use memring_protocol::version::{Ballot, Stamp};
 use smallvec::SmallVec;
 
 use self::compare::holds_the_same;
@@ -67,6 +67,10 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
         Request::Fetch(fetch) => {
             let (page, holes) = answer_fetch(shared, topology, now, &fetch, Known::default());
             holes.is_empty().then_some(Reply::Fetch(page))
+        }
+        Request::Popular(items) => {
+            items.into_iter().for_each(|(token, popularity)| shared.store.raise_popularity(token, popularity));
+            Some(Reply::Control(ControlReply::Done))
         }
         Request::Survey(survey) => Some(Reply::Survey(survey::answer(shared, topology, now, survey))),
         Request::Control(ControlRequest::Prepare { epoch, proposals }) => {
@@ -137,7 +141,12 @@ pub(crate) fn read_key(shared: &Shared, topology: &Topology, now: UnixMillis, ho
     match how.want {
         Want::Value | Want::Look(_) => match shared.store.read_here(now, key, how.noticed) {
             Look::Found((entry, seen)) => ReadResult::Found(entry, seen),
-            Look::Absent => ReadResult::Absent,
+            Look::Absent if how.want == Want::Value => ReadResult::Absent,
+            // Read after the key, so that the mark covers its eviction.
+            Look::Absent => match shared.store.eviction_mark(key.partition()) {
+                Stamp::ZERO => ReadResult::Absent,
+                mark => ReadResult::MaybeEvicted(mark),
+            },
             Look::Declined => ON_DISK,
         },
         Want::Digest => shared.store.version(now, key, how.noticed).map_or(ReadResult::Absent, ReadResult::Digest),
@@ -174,8 +183,34 @@ pub(crate) fn keep(
         return held;
     };
     shared.clock.observe(entry.version.stamp);
-    let applied = shared.store.apply(now, replicate.key, replicate.fence, *entry);
+    let applied = match replicate.resend {
+        None => shared.store.apply(now, replicate.key, replicate.fence, *entry),
+        Some(resend) => apply_resent(&shared.store, now, replicate, entry, resend),
+    };
     acknowledge(shared, topology, applied, held)
+}
+
+#[cold]
+fn apply_resent(
+    store: &Store,
+    now: UnixMillis,
+    replicate: &ReplicateRef<'_>,
+    entry: &EntryRef<'_>,
+    resend: Resend,
+) -> Applied {
+    let ReplicateRef { key, fence, .. } = *replicate;
+    match resend {
+        Resend::Restore(newest_at) => store.apply_as_of(now, key, fence, entry, Stamp(newest_at.0.saturating_add(1))),
+        Resend::Replay(popularity) => {
+            let applied = if store.has_disks() {
+                store.apply_cold(now, &key.to_key(), fence, &entry.to_entry())
+            } else {
+                store.apply(now, key, fence, *entry)
+            };
+            store.raise_popularity(key.digest().token(), popularity);
+            applied
+        }
+    }
 }
 
 /// Stores a touch from the leader, if this copy has what was touched.
@@ -227,12 +262,14 @@ pub(crate) fn answer_fetch(
     known: Known<'_>,
 ) -> (FetchReply, Vec<Hole>) {
     let mut holes = Vec::new();
-    let mut reply = FetchReply { partitions: Vec::new(), entries: Vec::new(), flush: shared.store.flush() };
+    let mut reply =
+        FetchReply { partitions: Vec::new(), entries: Vec::new(), flush: shared.store.flush(), popular: Vec::new() };
     let mut room = FETCH_REPLY_BYTES;
     for want in &fetch.wants {
         let before = (reply.entries.len(), holes.len());
-        let place = (&mut reply.entries, &mut holes);
-        reply.partitions.push(fetch_partition(shared, topology, now, fetch.epoch, (want, known), room, place));
+        let fetched =
+            fetch_partition(shared, topology, now, fetch.epoch, (want, known), room, (&mut reply, &mut holes));
+        reply.partitions.push(fetched);
         let bytes: usize =
             reply.entries[before.0..].iter().map(|(key, entry)| key.len() + entry.value_len() + 64).sum();
         let bytes = bytes + holes[before.1..].iter().map(|hole| hole.read.value_len()).sum::<usize>();
@@ -241,6 +278,7 @@ pub(crate) fn answer_fetch(
             break;
         }
     }
+    reply.popular.truncate(POPULAR_ITEMS_MAX);
     (reply, holes)
 }
 
@@ -251,7 +289,7 @@ fn fetch_partition(
     epoch: Epoch,
     (want, known): (&FetchWant, Known<'_>),
     room: usize,
-    (entries, holes): (&mut Vec<(Key, Entry)>, &mut Vec<Hole>),
+    (reply, holes): (&mut FetchReply, &mut Vec<Hole>),
 ) -> FetchedPartition {
     let partition = want.partition;
     let refused = |refusal| FetchedPartition { partition, state: Err(refusal), cursor: None };
@@ -268,13 +306,16 @@ fn fetch_partition(
     // Read the promise before the digest: a later write under this ballot also goes to the home that fetches.
     let promised = shared.store.promised(partition);
     let (digest, dropped) = (shared.store.digest(partition), shared.store.dropped(partition));
-    let state = PartitionState { promised, digest, dropped };
-    if want.cursor == 0 && want.digest == state.digest {
-        return FetchedPartition { partition, state: Ok(state), cursor: None };
+    let mut cursor = None;
+    if want.cursor != 0 || want.digest != digest {
+        let Paged { entries, next, away, popular } =
+            shared.store.page_with_away(now, partition, want.cursor, room, known);
+        holes.extend(away.into_iter().map(|hole| Hole { entry: reply.entries.len() + hole.entry, ..hole }));
+        reply.entries.extend(entries);
+        reply.popular.extend(popular);
+        cursor = next;
     }
-    let Paged { entries: page, next: cursor, away } =
-        shared.store.page_with_away(now, partition, want.cursor, room, known);
-    holes.extend(away.into_iter().map(|hole| Hole { entry: entries.len() + hole.entry, ..hole }));
-    entries.extend(page);
-    FetchedPartition { partition, state: Ok(state), cursor }
+    // Read after the entries, so that the mark covers all that the page lacks.
+    let eviction_mark = shared.store.eviction_mark(partition);
+    FetchedPartition { partition, state: Ok(PartitionState { promised, digest, dropped, eviction_mark }), cursor }
 }

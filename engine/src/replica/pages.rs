@@ -85,14 +85,14 @@ impl Pages {
 }
 
 impl Page {
-    /// Lost values count as evicted. Where another home may still have the version before, a tombstone stands for them.
+    /// Lost values count as evicted: they raise the eviction marks of the page.
     fn answer(mut self) -> Effect {
         self.lost.sort_unstable_by_key(|hole| hole.entry);
         for hole in self.lost.iter().rev() {
-            if hole.is_settled {
-                self.reply.entries.remove(hole.entry);
-            } else {
-                self.reply.entries[hole.entry].1.body = Body::Tombstone;
+            let (key, entry) = self.reply.entries.remove(hole.entry);
+            let of_key = self.reply.partitions.iter_mut().filter(|fetched| fetched.partition == key.partition());
+            for state in of_key.filter_map(|fetched| fetched.state.as_mut().ok()) {
+                state.eviction_mark = state.eviction_mark.max(entry.version.stamp);
             }
         }
         Effect::Answer(self.link, Message::Reply(self.id, Reply::Fetch(self.reply)))

@@ -95,6 +95,7 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
         Request::Control(ControlRequest::FlushProbe | ControlRequest::Ring { .. } | ControlRequest::Stats)
         // These versions are only compared, and not stored.
         | Request::Compare(_)
+        | Request::Popular(_)
         | Request::Refetch(_)
         | Request::Fetch(_) => true,
     }
@@ -121,16 +122,17 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
     match reply {
         Reply::Read(results) => results.iter().all(|result| match result {
             ReadResult::Absent | ReadResult::Later => true,
+            ReadResult::MaybeEvicted(mark) => horizon.stamp(*mark),
             ReadResult::Digest(version) => horizon.version(*version),
             ReadResult::Found(entry, _) => horizon.version(entry.version),
             ReadResult::Refused(refusal) => horizon.refusal(*refusal),
         }),
         Reply::Replicate(acknowledgement) => is_plausible_acknowledgement(now, *acknowledgement),
         Reply::Fetch(page) => {
-            let promised = page.partitions.iter().filter_map(|fetched| fetched.state.ok());
+            let mut states = page.partitions.iter().filter_map(|fetched| fetched.state.ok());
             horizon.flush(page.flush)
                 && page.entries.iter().all(|(_, entry)| horizon.version(entry.version))
-                && promised.map(|state| state.promised).all(|ballot| horizon.ballot(ballot))
+                && states.all(|state| horizon.ballot(state.promised) && horizon.stamp(state.eviction_mark))
         }
         Reply::Control(ControlReply::Promises(promises)) => promises.iter().all(|promise| horizon.promise(promise)),
         Reply::Control(ControlReply::FlushStamp(stamp)) => horizon.stamp(*stamp),

@@ -29,6 +29,12 @@ impl Shared {
         self.store.evict(now, key);
     }
 
+    /// The version that this node holds of a key, and whether it is an item: the simulator compares replicas.
+    pub fn held(&self, now: UnixMillis, key: &Key) -> Option<(Version, bool)> {
+        let is_tombstone = self.store.peek(now, key).is_some_and(|entry| entry.body == Body::Tombstone);
+        self.store.version(now, key, false).map(|version| (version, !is_tombstone))
+    }
+
     /// As [`Shared::restore`], for items whose values are on disk.
     pub(crate) fn restore_stubs(&self, now: UnixMillis, stubs: Vec<Stub>) {
         self.restored.store(true, Ordering::Relaxed);

@@ -31,8 +31,8 @@ pub(crate) struct Standings {
     /// The home that answered the last write of this node's clients, and when: see [`Writer`].
     writer: Box<[AtomicU64]>,
     /// How many changes this node has ordered, and how many of them it has answered. Both wrap around.
-    ordered: Box<[AtomicU32]>,
-    answered: Box<[AtomicU32]>,
+    changes_begun: Box<[AtomicU32]>,
+    changes_ended: Box<[AtomicU32]>,
 }
 
 /// The home that takes a partition's writes, as far as this node knows, and when it last answered one.
@@ -81,8 +81,8 @@ impl Standings {
             whole: flags(),
             taking_over: flags(),
             writer: (0..PARTITIONS).map(|_| AtomicU64::new(NO_WRITER)).collect(),
-            ordered: (0..PARTITIONS).map(|_| AtomicU32::new(0)).collect(),
-            answered: (0..PARTITIONS).map(|_| AtomicU32::new(0)).collect(),
+            changes_begun: (0..PARTITIONS).map(|_| AtomicU32::new(0)).collect(),
+            changes_ended: (0..PARTITIONS).map(|_| AtomicU32::new(0)).collect(),
         }
     }
 
@@ -152,22 +152,22 @@ impl Standings {
 
     /// Counts a change that this node orders. Call it before the change is stored.
     pub(crate) fn begin_change(&self, partition: Partition) {
-        self.ordered[partition.index()].fetch_add(1, Ordering::SeqCst);
+        self.changes_begun[partition.index()].fetch_add(1, Ordering::SeqCst);
     }
 
     /// Counts a change that is on a majority, or was given up.
     pub(crate) fn end_change(&self, partition: Partition) {
-        self.answered[partition.index()].fetch_add(1, Ordering::SeqCst);
+        self.changes_ended[partition.index()].fetch_add(1, Ordering::SeqCst);
     }
 
     /// The number of changes that have ended. While [`Standings::changes_begun`] returns the same, none has been in flight since.
     pub(crate) fn changes_ended(&self, partition: Partition) -> u32 {
-        self.answered[partition.index()].load(Ordering::SeqCst)
+        self.changes_ended[partition.index()].load(Ordering::SeqCst)
     }
 
     /// The number of changes that this node has ordered.
     pub(crate) fn changes_begun(&self, partition: Partition) -> u32 {
-        self.ordered[partition.index()].load(Ordering::SeqCst)
+        self.changes_begun[partition.index()].load(Ordering::SeqCst)
     }
 
     /// The home that took the partition's writes when this node last heard: its leader, if there is one.

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, ItemRef, Seen, UnixMillis, ValueRef};
 use memring_protocol::key::{Key, KeyRef};
-use memring_protocol::version::Version;
+use memring_protocol::version::{Ballot, Version};
 
 use super::changes::Applied;
 use super::disk::{DiskRead, OnDisk, Whereabouts};
@@ -55,15 +55,18 @@ impl Store {
         });
     }
 
-    /// As [`Store::apply`] without a fence, for an entry that no client has asked for. Its value goes straight to a disk that takes
+    /// As [`Store::apply`], for an entry that no client has asked for. Its value goes straight to a disk that takes
     /// it: on its way through memory it would evict items that are too small for the disk.
-    pub fn apply_cold(&self, now: UnixMillis, key: &Key, entry: &Entry) -> Applied {
+    pub fn apply_cold(&self, now: UnixMillis, key: &Key, fence: Option<Ballot>, entry: &Entry) -> Applied {
         let key = KeyRef::from(key);
         self.with_shard(now, key.partition(), |shard, moment| {
+            if let Some(Err(promised)) = fence.map(|ballot| shard.promise(key.partition(), ballot)) {
+                return Applied::Fenced(promised);
+            }
             // A slice would keep the whole message in memory.
             let whole = EntryRef::part(entry);
             let (BodyRef::Item(item), Some(at)) = (whole.body, shard.write_cold(moment, &key, entry)) else {
-                return shard.apply(moment, &key, None, &whole);
+                return shard.apply(moment, &key, None, &whole, entry.version.stamp);
             };
             let stub = EntryRef { body: BodyRef::Item(ItemRef { value: ValueRef::Part(&[]), ..item }), ..whole };
             let applied = shard.apply_on_disk(moment, &key, &stub, at);
@@ -90,7 +93,7 @@ impl Store {
             let entry = EntryRef::from(&entry);
             Some(match shard.record(place).disk() {
                 Some(at) => shard.apply_on_disk(moment, &key, &entry, at),
-                None => shard.apply(moment, &key, None, &entry),
+                None => shard.apply(moment, &key, None, &entry, to.stamp),
             })
         })
     }
@@ -138,6 +141,7 @@ impl Shard {
         let held = self.find(key);
         if held.map(|place| self.version(place)) >= Some(entry.version)
             || moment.flushes(key.partition(), entry.version.stamp)
+            || (held.is_none() && self.may_have_evicted(key.partition(), entry.version.stamp))
         {
             return Applied::Superseded;
         }
@@ -146,7 +150,7 @@ impl Shard {
             return Applied::Stored;
         }
         if let Some(older) = self.find(key) {
-            self.remove(older);
+            self.discard(older);
         }
         Applied::OutOfMemory
     }

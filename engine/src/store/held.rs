@@ -44,14 +44,14 @@ impl Held<'_> {
         record.is_some_and(|record| record.is_away() && !self.moment.is_dead(record))
     }
 
-    /// Whether an item that is not here may have been evicted, or lost by a disk.
-    pub fn may_be_evicted(&self) -> bool {
-        self.shard.evicted_upto > Stamp::ZERO || self.shard.disks.is_some()
+    /// See [`Store::eviction_mark`](super::Store::eviction_mark).
+    pub fn eviction_mark(&self) -> Stamp {
+        self.shard.eviction_mark(self.partition)
     }
 
-    /// The highest stamp of an entry of this key that the store may have dropped for want of room; zero if it has dropped none.
-    pub fn lost_upto(&self) -> Stamp {
-        self.shard.evicted_upto.max(self.shard.proofs.get(self.shard.index.local(self.partition)).dropped)
+    /// Whether the key is absent, and may have had a version with this stamp or a later one.
+    pub fn may_have_evicted(&self, stamp: Stamp) -> bool {
+        self.place.is_none() && self.shard.may_have_evicted(self.partition, stamp)
     }
 
     /// How the entry has been read.

@@ -105,6 +105,13 @@ impl Index {
         Self::find_among_alike(table, hash, segments, key)
     }
 
+    /// A record with this token, if there is one.
+    pub(super) fn find_token(&self, segments: &Segments, token: Token) -> Option<u32> {
+        self.tables[self.table_of(token)]
+            .find(self.hash(token), |&place| segments.record(place).token() == token)
+            .copied()
+    }
+
     /// How many entries are in the table where a token's would be.
     pub(super) fn entries_beside(&self, token: Token) -> usize {
         self.tables[self.table_of(token)].len()

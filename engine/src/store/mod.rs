@@ -44,9 +44,11 @@ mod limit;
 mod listed;
 mod listing;
 mod log;
+mod marks;
 mod namespaces;
 mod partitions;
 mod pools;
+mod popularity;
 mod proofs;
 mod queue;
 mod reading;
@@ -213,7 +215,8 @@ impl Store {
     /// Keeps an entry that another node ordered, if it is newer than what is held and its term still stands.
     ///
     /// With a fence it is refused when the partition has promised a ballot above, and raises the promise to the fence
-    /// otherwise, even if the entry is superseded. Without one the version alone decides.
+    /// otherwise, even if the entry is superseded. Without one the version alone decides. An entry at or below the
+    /// [eviction mark](Store::eviction_mark) counts as superseded if its key is absent.
     pub fn apply<'a>(
         &self,
         now: UnixMillis,
@@ -221,9 +224,24 @@ impl Store {
         fence: Option<Ballot>,
         entry: impl Into<EntryRef<'a>>,
     ) -> Applied {
-        let (moment, key) = (self.moment(now), key.into());
+        let entry = entry.into();
+        self.apply_as_of(now, key.into(), fence, &entry, entry.version.stamp)
+    }
+
+    /// As [`Store::apply`], for an entry that was the newest of its key before the stamp `as_of`. Only an eviction from then on
+    /// keeps it out.
+    #[inline]
+    pub fn apply_as_of(
+        &self,
+        now: UnixMillis,
+        key: KeyRef<'_>,
+        fence: Option<Ballot>,
+        entry: &EntryRef<'_>,
+        as_of: Stamp,
+    ) -> Applied {
+        let moment = self.moment(now);
         let mut shard = self.lock(key.partition());
-        let applied = shard.apply(moment, &key, fence, &entry.into());
+        let applied = shard.apply(moment, &key, fence, entry, as_of);
         self.let_go(moment, key.partition(), shard);
         applied
     }

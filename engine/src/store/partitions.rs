@@ -6,6 +6,7 @@ use bytes::Bytes;
 use memring_protocol::entry::{Entry, UnixMillis};
 use memring_protocol::key::{Key, PARTITIONS, Partition, Token};
 use memring_protocol::limits::BUCKETS;
+use memring_protocol::popularity::PopularItems;
 use memring_protocol::version::{Ballot, Stamp, Version};
 
 use super::Store;
@@ -13,12 +14,13 @@ use super::hash::digest_share;
 use super::walk::{Hole, Known, Page};
 
 impl Store {
-    /// Promises a term: lower ballots are refused from now on. Returns the partition's digest at this moment, also when
-    /// this very ballot was promised before (a duplicate message); or the higher ballot that was.
+    /// Promises a term: lower ballots are refused from now on. Returns a digest of the partition's entries and eviction mark at this
+    /// moment, also when this very ballot was promised before (a duplicate message); or the higher ballot that was.
     pub fn promise(&self, partition: Partition, ballot: Ballot) -> Result<u64, Ballot> {
         let mut shard = self.lock(partition);
         shard.promise(partition, ballot)?;
-        Ok(shard.index.digest(partition))
+        // Two copies that lack the same key are not equal if only one of them may have evicted it.
+        Ok(shard.index.digest(partition) ^ shard.eviction_mark(partition).0)
     }
 
     /// The highest ballot that a partition has promised; [`Ballot::NONE`] if none.
@@ -48,7 +50,7 @@ impl Store {
         cursor: u64,
         limit_bytes: usize,
     ) -> (Vec<(Key, Entry)>, Option<u64>) {
-        let Paged { mut entries, next, away } =
+        let Paged { mut entries, next, away, .. } =
             self.page_with_away(now, partition, cursor, limit_bytes, Known::default());
         for hole in away.into_iter().rev() {
             entries.remove(hole.entry);
@@ -70,7 +72,7 @@ impl Store {
         with_keys(page)
     }
 
-    /// Forgets a partition: its entries and its promised ballot.
+    /// Forgets a partition: its entries, its promised ballot and its eviction mark.
     pub fn clear_partition(&self, partition: Partition) {
         self.lock(partition).clear_partition(partition);
     }
@@ -108,7 +110,7 @@ impl Store {
         let listed = places.map(|place| (shard.record(place).token(), shard.version(place)));
         let mut listed: Vec<_> =
             listed.filter(|(token, _)| *token >= first && buckets >> bucket_of(*token) & 1 != 0).collect();
-        let evicted = shard.evicted_upto;
+        let evicted = if shard.proofs.of.is_empty() { shard.evicted_upto } else { shard.eviction_mark(partition) };
         drop(shard);
         listed.sort_unstable();
         let beyond = listed.get(entries_max).map(|(token, _)| *token);
@@ -160,6 +162,8 @@ pub struct Paged {
     pub next: Option<u64>,
     /// Those whose values are to be read from a disk.
     pub away: Vec<Hole>,
+    /// Those that are read.
+    pub popular: PopularItems,
 }
 
 /// What a replica holds of some buckets of a partition, without keys and values.
@@ -195,7 +199,7 @@ fn bucket_of(token: Token) -> usize {
 }
 
 /// Hashing keys is left to when the lock is free.
-fn with_keys(Page { entries, next, away }: Page) -> Paged {
+fn with_keys(Page { entries, next, away, popular }: Page) -> Paged {
     let with_key = |(bytes, entry)| (Key::new(bytes).expect("the store holds keys only"), entry);
-    Paged { entries: entries.into_iter().map(with_key).collect(), next, away }
+    Paged { entries: entries.into_iter().map(with_key).collect(), next, away, popular }
 }

@@ -17,7 +17,12 @@ pub(super) struct Proof {
     pub(super) dropped: Stamp,
     /// What came late came before this: it may be below `settled` of earlier, and was not known then.
     pub(super) late: Stamp,
+    /// See [`Store::eviction_mark`](super::Store::eviction_mark).
+    pub(super) eviction_mark: Stamp,
 }
+
+/// A partition without another replica.
+const ALONE: Proof = Proof { settled: Stamp::MAX, dropped: Stamp::ZERO, late: Stamp::ZERO, eviction_mark: Stamp::ZERO };
 
 /// Of the partitions of a shard. Takes no memory until there is another replica.
 #[derive(Debug, Default)]
@@ -33,14 +38,12 @@ impl Proofs {
     }
 
     pub(super) fn get(&self, local: usize) -> Proof {
-        self.of.get(local).copied().unwrap_or(Proof { settled: Stamp::MAX, dropped: Stamp::ZERO, late: Stamp::ZERO })
+        self.of.get(local).copied().unwrap_or(ALONE)
     }
 
-    pub(super) fn get_mut(&mut self, local: usize, partitions: usize) -> &mut Proof {
-        if self.of.is_empty() {
-            self.of = vec![self.get(local); partitions].into();
-            self.bytes = allocation(size_of_val(&*self.of));
-        }
-        &mut self.of[local]
+    /// Starts to track so many partitions, each with this eviction mark.
+    pub(super) fn allocate(&mut self, partitions: usize, eviction_mark: Stamp) {
+        self.of = vec![Proof { eviction_mark, ..ALONE }; partitions].into();
+        self.bytes = allocation(size_of_val(&*self.of));
     }
 }

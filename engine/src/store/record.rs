@@ -74,7 +74,7 @@ pub(super) const FILLER_BYTE: u8 = 0xfe;
 
 /// The highest frequency: two bits, as in S3-FIFO (Yang et al., "FIFO queues are all you need for cache eviction",
 /// SOSP'23, section 4.1).
-const FREQUENCY_MAX: u8 = 3;
+pub(super) const FREQUENCY_MAX: u8 = 3;
 
 /// How an entry's ballot is kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -348,13 +348,14 @@ impl<'a> Record<'a> {
     }
 }
 
-/// Notes a client's read of the record that begins here; if it `counts`, in the frequency too.
+/// Notes a client's read of the record that begins here; if it `counts`, in the frequency too. Returns whether that changed.
 #[inline]
-pub(super) fn note_fetch(bytes: &mut [u8], now: UnixMillis, counts: bool) {
+pub(super) fn note_fetch(bytes: &mut [u8], now: UnixMillis, counts: bool) -> bool {
     let tag = Record::new(bytes).tag();
     let more = if tag & FREQUENCY_BITS == FREQUENCY_BITS || !counts { tag } else { tag + (1 << FREQUENCY_SHIFT) };
     bytes[..2].copy_from_slice(&(more | FETCHED).to_le_bytes());
     bytes[ACCESS_AT..TOKEN_AT].copy_from_slice(&second_of(now).to_le_bytes());
+    more != tag
 }
 
 pub(super) fn set_frequency(bytes: &mut [u8], frequency: u8) {

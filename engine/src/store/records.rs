@@ -2,7 +2,7 @@
 
 use memring_protocol::entry::{BodyRef, EntryRef};
 use memring_protocol::key::{KeyRef, Partition};
-use memring_protocol::version::Ballot;
+use memring_protocol::version::{Ballot, Stamp};
 
 use super::changes::Applied;
 use super::hash::table_hash;
@@ -73,12 +73,15 @@ impl Shard {
         let (number, offset) = self.segments.split(place);
         let segment = self.segments.get_mut(number);
         let (is_main, counts) = (segment.queue.is_main(), segment.counts_reads);
-        note_fetch(&mut segment.bytes_mut()[offset as usize..], moment.now, counts);
+        let is_counted = note_fetch(&mut segment.bytes_mut()[offset as usize..], moment.now, counts);
         let class = self.classes.of_size(size);
         if is_main {
             class.hits_to_main += 1;
         } else {
             class.hits_to_small += 1;
+        }
+        if is_counted && self.reports.is_on() {
+            self.report_read(place);
         }
     }
 
@@ -87,6 +90,9 @@ impl Shard {
     #[cold]
     fn sample(&mut self, place: u32) {
         self.hot.note(self.segments.record(place).key());
+        if self.reports.is_on() {
+            self.report_read(place);
+        }
         let noise = table_hash(self.stats.get_hits, 0);
         self.hot_in = HOT_SAMPLE / 2 + noise % HOT_SAMPLE;
     }
@@ -98,6 +104,7 @@ impl Shard {
         key: &KeyRef<'_>,
         fence: Option<Ballot>,
         entry: &EntryRef<'_>,
+        as_of: Stamp,
     ) -> Applied {
         if let Some(ballot) = fence
             && let Err(promised) = self.promise(key.partition(), ballot)
@@ -107,6 +114,7 @@ impl Shard {
         let held = self.find(key).map(|place| (place, self.version(place)));
         if held.map(|(_, version)| version) >= Some(entry.version)
             || moment.flushes(key.partition(), entry.version.stamp)
+            || (held.is_none() && self.may_have_evicted(key.partition(), as_of))
         {
             return Applied::Superseded;
         }
@@ -118,7 +126,7 @@ impl Shard {
             Err(why) => {
                 // What is held is older than a write that others have: absent is right in a cache, stale is not.
                 if let Some(place) = self.find(key) {
-                    self.remove(place);
+                    self.discard(place);
                 }
                 match why {
                     NoRoom::TooLarge => Applied::TooLarge,
@@ -166,7 +174,7 @@ impl Shard {
         }
         let record = self.record(place);
         let (stamp, token) = (record.stamp(), record.token());
-        self.evicted_upto = self.evicted_upto.max(stamp);
+        self.raise_eviction_mark(token.partition(), stamp);
         self.count_eviction(moment, place, queue);
         self.ghost.remember(self.index.hash(token), queue.is_main());
     }

@@ -21,6 +21,7 @@ use super::large::Larges;
 use super::listed::Evictions;
 use super::log::Log;
 use super::namespaces::Namespaces;
+use super::popularity::Reports;
 use super::proofs::Proofs;
 use super::queue::{Logs, Queue};
 use super::record::{Record, second_of};
@@ -96,6 +97,7 @@ pub(super) struct Shard {
     pub(super) larges: Larges,
     pub(super) terms: Terms,
     pub(super) proofs: Proofs,
+    pub(super) reports: Reports,
     pub(super) index: Index,
     pub(super) ghost: Ghost,
     pub(super) hot: HotKeys,
@@ -149,6 +151,7 @@ impl Shard {
             larges: Larges::new(),
             terms: Terms::new(),
             proofs: Proofs::default(),
+            reports: Reports::default(),
             index,
             ghost: Ghost::new(),
             hot,

@@ -78,7 +78,11 @@ impl Shard {
         let Body::Item(item) = &entry.body else { return None };
         let (tier, now_s) = (self.disks.as_ref().filter(|_| self.evicts)?.of(key.partition()), second_of(moment.now));
         let (value_len, stream) = (item.value.len(), Stream { pool: self.pool_of(key.as_bytes()), proven: false });
-        if self.find(key).is_some_and(|place| self.version(place) >= entry.version)
+        let is_superseded = match self.find(key) {
+            Some(place) => self.version(place) >= entry.version,
+            None => self.may_have_evicted(key.partition(), entry.version.stamp),
+        };
+        if is_superseded
             || !is_worth_writing(tier, value_len, item.expiry, now_s)
             || !tier.admits(stream, key.len(), value_len)
         {
@@ -150,19 +154,14 @@ impl Shard {
         namespaces.stats[place].items < namespaces.shares.of(place).scaled(self.commons.limit_bytes(), all).min as u64
     }
 
-    /// Evicts an item whose value is on disk. Where another replica may have missed it, a tombstone takes its place: a disk
-    /// can lose a value a moment after it was written, and that must not uncover the one before.
+    /// Evicts an item whose value is on disk.
     pub(super) fn drop_stub(&mut self, moment: Moment, place: u32) {
         if moment.is_dead(self.record(place)) {
             self.reclaim(moment, place);
             return;
         }
         self.note_loss(moment, place, Queue::STUBS);
-        if self.is_settled(self.record(place)) {
-            self.remove(place);
-        } else {
-            self.entomb(moment, place);
-        }
+        self.remove(place);
     }
 }
 

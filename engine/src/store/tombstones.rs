@@ -1,7 +1,7 @@
 //! Tombstones: made for what others may have missed, and dropped when nobody can miss it any more.
 
 use memring_protocol::entry::{BodyRef, EntryRef, Expiry};
-use memring_protocol::key::{KEY_BYTES_MAX, KeyRef, PARTITIONS, Partition};
+use memring_protocol::key::{KEY_BYTES_MAX, KeyRef, Partition};
 use memring_protocol::version::{Ballot, Stamp};
 
 use super::log::Tail;
@@ -30,11 +30,13 @@ impl Store {
     pub fn set_settled(&self, partition: Partition, settled: Stamp) {
         let mut shard = self.lock(partition);
         let local = shard.index.local(partition);
-        if settled == Stamp::MAX && shard.proofs.of.is_empty() {
-            return;
+        if shard.proofs.of.is_empty() {
+            if settled == Stamp::MAX {
+                return;
+            }
+            shard.begin_replication(self.shards.len());
         }
-        let partitions = usize::from(PARTITIONS) / self.shards.len();
-        let proof = shard.proofs.get_mut(local, partitions);
+        let proof = &mut shard.proofs.of[local];
         proof.settled = if settled < proof.late { Stamp::ZERO } else { settled };
         if proof.dropped <= settled {
             proof.dropped = Stamp::ZERO;
@@ -145,6 +147,7 @@ impl Shard {
             // Not settled: so there is memory for it.
             let proof = &mut self.proofs.of[local];
             proof.dropped = proof.dropped.max(stamp);
+            proof.eviction_mark = proof.eviction_mark.max(stamp);
         }
         self.stats.tombstones_dropped += 1;
         self.remove(place);

@@ -5,7 +5,8 @@
 use bytes::Bytes;
 use memring_protocol::entry::Entry;
 use memring_protocol::key::{Partition, Token};
-use memring_protocol::version::{Ballot, Version};
+use memring_protocol::popularity::{PopularItems, Popularity};
+use memring_protocol::version::{Ballot, Stamp, Version};
 
 use super::disk::DiskRead;
 use super::listed::Listing;
@@ -26,6 +27,7 @@ pub(super) struct Page {
     /// Where the next one begins.
     pub(super) next: Option<u64>,
     pub(super) away: Vec<Hole>,
+    pub(super) popular: PopularItems,
 }
 
 /// An entry of a page whose value is to be read from a disk.
@@ -35,8 +37,6 @@ pub struct Hole {
     pub entry: usize,
     /// Where the value is.
     pub read: DiskRead,
-    /// Whether every replica is known to have the entry, or a newer one.
-    pub is_settled: bool,
 }
 
 /// The values that the reader of a page has already.
@@ -65,12 +65,12 @@ impl Shard {
         let mut members = self.members_where(partition, |record| record.token().0 >= cursor);
         members.retain(|&place| heat.is_none_or(|heat| self.heat(place) == heat));
         members.sort_unstable_by_key(|&place| (token(place), self.record(place).key()));
-        let (mut entries, mut away) = (Vec::new(), Vec::new());
+        let (mut entries, mut away, mut popular) = (Vec::new(), Vec::new(), Vec::new());
         let (mut bytes, mut last) = (0, cursor);
         for &place in &members {
             // A page ends between tokens only: the next one starts at a token.
             if (bytes > limit_bytes && token(place) != last) || until.is_some_and(|until| token(place) >= until) {
-                return Page { entries, next: Some(token(place)), away };
+                return Page { entries, next: Some(token(place)), away, popular };
             }
             let key = self.record(place).key();
             let is_known = known.versions.binary_search(&(token(place), self.version(place))).is_ok();
@@ -79,14 +79,17 @@ impl Shard {
             let entry = match if is_known { Some(Ok(Bytes::new())) } else { self.where_away(place) } {
                 Some(Ok(value)) => self.entry_with(place, value),
                 Some(Err(read)) => {
-                    away.push(Hole { entry: entries.len(), read, is_settled: self.is_settled(self.record(place)) });
+                    away.push(Hole { entry: entries.len(), read });
                     self.entry_with(place, Bytes::new())
                 }
                 None => self.entry(place),
             };
             entries.push((Bytes::copy_from_slice(key), entry));
+            if self.popularity(place) != Popularity::default() {
+                popular.push((Token(token(place)), self.popularity(place)));
+            }
         }
-        Page { entries, next: None, away }
+        Page { entries, next: None, away, popular }
     }
 
     /// Reclaims what is over of a partition.
@@ -111,6 +114,9 @@ impl Shard {
             self.remove(place);
         }
         self.index.set_promised(partition, Ballot::NONE);
+        if let Some(proof) = self.proofs.of.get_mut(self.index.local(partition)) {
+            proof.eviction_mark = Stamp::ZERO;
+        }
         assert_eq!(self.index.digest(partition), 0, "the digest of nothing is 0");
     }
 
@@ -143,7 +149,7 @@ impl Shard {
         offsets.map(|offset| self.segments.place(number, offset)).collect()
     }
 
-    fn members_where(&self, partition: Partition, wanted: impl Fn(Record<'_>) -> bool) -> Vec<u32> {
+    pub(super) fn members_where(&self, partition: Partition, wanted: impl Fn(Record<'_>) -> bool) -> Vec<u32> {
         self.index.members(&self.segments, partition).filter(|&place| wanted(self.record(place))).collect()
     }
 }

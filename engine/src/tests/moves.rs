@@ -85,8 +85,13 @@ fn an_entry_that_is_kept_by_an_old_view_is_not_acknowledged() {
     let slot = Slot::new(0).expect("legal");
     let version = Version { stamp: Stamp::at(START.0, slot), ..Version::default() };
     let entry = Entry { version, body: Body::Tombstone };
-    let replicate =
-        ReplicateRef { epoch: old.epoch(), fence: None, key: (&key).into(), entry: Some(EntryRef::from(&entry)) };
+    let replicate = ReplicateRef {
+        epoch: old.epoch(),
+        fence: None,
+        key: (&key).into(),
+        entry: Some(EntryRef::from(&entry)),
+        resend: None,
+    };
     let kept = |shared| keep(shared, &old, START, &replicate);
     assert_eq!(kept(&alone.shared), Acknowledgement::Held { synced: true });
     adopt(&alone.shared, config);

@@ -31,7 +31,8 @@ fn a_replicate_is_kept_if_its_fence_holds_and_its_stamp_can_be_true() {
         let item = Item { value, flags: 7, cas: 9, expiry: Expiry::NEVER, marks: Marks::NONE };
         let entry = Entry { version: Version { ballot: term, stamp }, body: Body::Item(item) };
         let epoch = alone.shared.topology().epoch();
-        let replicate = ReplicateRef { epoch, fence, key: (&key).into(), entry: Some(EntryRef::from(&entry)) };
+        let replicate =
+            ReplicateRef { epoch, fence, key: (&key).into(), entry: Some(EntryRef::from(&entry)), resend: None };
         let mut effects = Vec::new();
         alone.node.on_peer_replicate(alone.now, LinkId(3), RequestId(5), &replicate, &mut effects);
         assert_eq!(effects, [Effect::Acknowledge(LinkId(3), RequestId(5), expected)], "case {number}");

@@ -56,7 +56,8 @@ impl Machine {
                 let (who, deadline) = (Who::Read(disputed.asker), Some(disputed.deadline));
                 commands.start_write(turn, disputed.target, Mutation::Confirm, who, deadline);
             } else if let Some(missed) = replays.to_confirm.pop_front() {
-                let (target, who) = (Target::of(missed.key.clone()), Who::Replay(Box::new(missed)));
+                let (target, who) =
+                    (Target { is_background: true, ..Target::of(missed.key.clone()) }, Who::Replay(Box::new(missed)));
                 commands.start_write(turn, target, Mutation::Confirm, who, None);
             } else if commands.reads.are_asks_due() {
                 commands.reads.send_asks(turn);

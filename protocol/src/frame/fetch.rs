@@ -2,20 +2,22 @@
 //!
 //! ```text
 //! request  codec: FetchRequest
-//! reply    codec: (partitions, flush state), count u32, entries: key, entry
+//! reply    codec: (partitions, flush state), count u32, entries: key, entry,
+//!          optionally: an eviction mark u64 for each partition that is given, popular items
 //! ```
 //!
 //! Must not know how entries are chosen.
 
-use super::FrameError;
 use super::fields::{ENTRY_BYTES_MIN, KEY_FIELD_BYTES_MIN, Writer, check_count, entry_len, key_len};
 use super::reader::Reader;
+use super::{FrameError, popularity};
 use crate::codec;
 use crate::entry::Entry;
 use crate::flush::FlushState;
 use crate::key::Key;
 use crate::limits::FETCH_PARTITIONS_MAX;
 use crate::message::{FetchReply, FetchRequest, FetchedPartition};
+use crate::version::Stamp;
 
 /// Bytes that an entry takes in a fetch reply: what the answering side counts to end a page.
 pub fn fetched_entry_len(key: &Key, entry: &Entry) -> usize {
@@ -42,16 +44,29 @@ pub(super) fn put_reply(reply: &FetchReply, writer: &mut Writer<'_>) -> Result<(
         writer.key(key)?;
         writer.entry(entry)?;
     }
+    if reply.has_eviction_fields() {
+        for state in reply.partitions.iter().filter_map(|fetched| fetched.state.ok()) {
+            writer.u64(state.eviction_mark.0);
+        }
+        popularity::put_items(&reply.popular, writer)?;
+    }
     Ok(())
 }
 
 pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<FetchReply, FrameError> {
-    let (partitions, flush): (Vec<FetchedPartition>, FlushState) = codec::decode(reader.rest())?;
+    let (mut partitions, flush): (Vec<FetchedPartition>, FlushState) = codec::decode(reader.rest())?;
     check_count("fetched partitions", partitions.len(), FETCH_PARTITIONS_MAX)?;
     let count = reader.u32()? as usize;
     let mut entries = reader.list(count, KEY_FIELD_BYTES_MIN + ENTRY_BYTES_MIN)?;
     for _ in 0..count {
         entries.push((reader.key()?, reader.entry()?));
     }
-    Ok(FetchReply { partitions, entries, flush })
+    let mut popular = Vec::new();
+    if !reader.rest().is_empty() {
+        for state in partitions.iter_mut().filter_map(|fetched| fetched.state.as_mut().ok()) {
+            state.eviction_mark = Stamp(reader.u64()?);
+        }
+        popular = popularity::take_items(reader)?;
+    }
+    Ok(FetchReply { partitions, entries, flush, popular })
 }

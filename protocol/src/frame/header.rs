@@ -51,6 +51,7 @@ pub(super) enum Kind {
     SurveyRequest = 0x0a,
     RefetchRequest = 0x0c,
     TouchRequest = 0x0d,
+    PopularRequest = 0x0e,
     ExactWriteRequest = 0x42,
     ExactReplicate = 0x43,
     ReadReply = 0x81,
@@ -67,7 +68,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    const ALL: [Self; 22] = [
+    const ALL: [Self; 23] = [
         Self::ReadRequest,
         Self::WriteRequest,
         Self::Replicate,
@@ -90,6 +91,7 @@ impl Kind {
         Self::ExactControlReply,
         Self::RefetchRequest,
         Self::TouchRequest,
+        Self::PopularRequest,
     ];
 
     /// The kind of this number.
@@ -130,6 +132,7 @@ impl Kind {
             Request::Fetch(_) => Self::FetchRequest,
             Request::Refetch(_) => Self::RefetchRequest,
             Request::Touch(_) => Self::TouchRequest,
+            Request::Popular(_) => Self::PopularRequest,
             Request::Survey(_) => Self::SurveyRequest,
             Request::Control(_) => Self::ControlRequest,
         }

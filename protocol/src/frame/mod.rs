@@ -30,6 +30,8 @@
 //! - When items end is told in milliseconds to a peer that knows [`MILLISECONDS`], by kinds of their own: 0x40 above those
 //!   that tell it in seconds. Their bodies differ in that, and in that a pong ends with what its sender's wall clock shows.
 //! - A peer that knows [`CONTEXTS`] is told which trace a request belongs to, if it belongs to one: see `context`.
+//! - Only a peer that knows [`EVICTIONS`] gets eviction marks and the reason for a resend: see
+//!   [`Message::without_eviction_fields`]. Any other peer refuses a report of popularity.
 //!
 //! Bodies that carry keys and values (read, write, replicate, the entries of a fetch) are written by hand: fixed
 //! fields, then the bytes as they are. The rest is `codec`'s. Keys and values are copied out of the read buffer: a slice
@@ -46,6 +48,7 @@ mod fields;
 mod fragment;
 mod header;
 mod in_place;
+mod popularity;
 mod preamble;
 mod read;
 mod reader;
@@ -74,8 +77,8 @@ pub use self::fragment::{FRAGMENT_FIELDS_BYTES, Fragment, Leave, LongMessage, pu
 pub use self::header::HEADER_BYTES;
 pub use self::in_place::{InPlace, read_in_place};
 pub use self::preamble::{
-    ACKNOWLEDGEMENTS, CONTEXTS, FRAGMENTS, MILLISECONDS, PREAMBLE_BYTES_MAX, Preamble, PreambleError, cluster_hash,
-    decode_preamble, encode_preamble, is_preamble,
+    ACKNOWLEDGEMENTS, CONTEXTS, EVICTIONS, FRAGMENTS, MILLISECONDS, PREAMBLE_BYTES_MAX, Preamble, PreambleError,
+    cluster_hash, decode_preamble, encode_preamble, is_preamble,
 };
 pub use self::streams::{Streams, Taken};
 
@@ -259,6 +262,7 @@ fn put_body(message: &Message, writer: &mut Writer<'_>) -> Result<(), FrameError
             Request::Fetch(request) => fetch::put_request(request, writer),
             Request::Refetch(request) => valueless::put_refetch(request, writer),
             Request::Touch(request) => valueless::put_touch(request, writer),
+            Request::Popular(items) => popularity::put_items(items, writer),
             Request::Survey(request) => survey::put_request(request, writer),
             Request::Control(request) => control::put_request(request, writer),
         },
@@ -291,6 +295,7 @@ fn take_body(kind: Kind, id: RequestId, reader: &mut Reader<'_>) -> Result<Messa
         Kind::FetchRequest => request(Request::Fetch(fetch::take_request(reader)?)),
         Kind::RefetchRequest => request(Request::Refetch(valueless::take_refetch(reader)?)),
         Kind::TouchRequest => request(Request::Touch(valueless::take_touch(reader)?)),
+        Kind::PopularRequest => request(Request::Popular(popularity::take_items(reader)?)),
         Kind::ControlRequest => request(Request::Control(control::take_request(reader)?)),
         Kind::SurveyRequest => request(Request::Survey(survey::take_request(reader)?)),
         Kind::ReadReply | Kind::ExactReadReply => reply(Reply::Read(read::take_reply(reader)?)),

@@ -47,6 +47,9 @@ pub const MILLISECONDS: u64 = 1 << 2;
 /// Feature: before a request it may be told which trace that belongs to.
 pub const CONTEXTS: u64 = 1 << 3;
 
+/// Feature: it decodes eviction marks, the popularity of fetched items, and the reason for a resend.
+pub const EVICTIONS: u64 = 1 << 4;
+
 /// What each side of a link says first: the one that dialled, and, if that knows [`FRAGMENTS`], the other.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Preamble {
@@ -85,7 +88,7 @@ impl Preamble {
     pub fn new(cluster_name: &str, sender: NodeName, generation: u64) -> Self {
         Self {
             wire_version: WIRE_VERSION,
-            features: FRAGMENTS | ACKNOWLEDGEMENTS | MILLISECONDS | CONTEXTS,
+            features: FRAGMENTS | ACKNOWLEDGEMENTS | MILLISECONDS | CONTEXTS | EVICTIONS,
             cluster: cluster_hash(cluster_name),
             sender,
             generation,

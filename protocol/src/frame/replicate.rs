@@ -1,18 +1,22 @@
 //! Bodies of replication.
 //!
 //! ```text
-//! request          epoch u64, fence u8 (0, or 1 and ballot u64), key, entry u8 (0, or 1 and entry)
+//! request          epoch u64, fence u8 (0, or 1 and ballot u64), key, entry u8 (0, or 1 and entry),
+//!                  optionally: 1 restore: stamp u64 | 2 replay: popularity
 //! acknowledgement  1 held: synced u8 | 2 fenced: ballot u64 | 3 refused: refusal
 //! ```
 //!
 //! Must not know what a fence means.
 
-use super::FrameError;
 use super::fields::{Writer, no};
 use super::reader::Reader;
-use crate::message::{Acknowledgement, Replicate, ReplicateRef};
+use super::{FrameError, popularity};
+use crate::message::{Acknowledgement, Replicate, ReplicateRef, Resend};
 use crate::ring::Epoch;
-use crate::version::Ballot;
+use crate::version::{Ballot, Stamp};
+
+const RESTORE: u8 = 1;
+const REPLAY: u8 = 2;
 
 const HELD: u8 = 1;
 const FENCED: u8 = 2;
@@ -29,13 +33,39 @@ pub(super) fn put_request(request: &ReplicateRef<'_>, writer: &mut Writer<'_>) -
     if let Some(entry) = &request.entry {
         writer.entry(*entry)?;
     }
+    if let Some(resend) = request.resend {
+        put_resend(resend, writer);
+    }
     Ok(())
 }
 
+#[cold]
+fn put_resend(resend: Resend, writer: &mut Writer<'_>) {
+    match resend {
+        Resend::Restore(stamp) => {
+            writer.u8(RESTORE);
+            writer.u64(stamp.0);
+        }
+        Resend::Replay(popular) => {
+            writer.u8(REPLAY);
+            popularity::put(popular, writer);
+        }
+    }
+}
+
+#[cold]
+fn take_resend(reader: &mut Reader<'_>) -> Result<Resend, FrameError> {
+    match reader.u8()? {
+        RESTORE => Ok(Resend::Restore(Stamp(reader.u64()?))),
+        REPLAY => Ok(Resend::Replay(popularity::take(reader)?)),
+        other => Err(no("reason for a resend", other)),
+    }
+}
+
 pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<Replicate, FrameError> {
-    let ReplicateRef { epoch, fence, key, entry } = take_view(reader)?;
+    let ReplicateRef { epoch, fence, key, entry, resend } = take_view(reader)?;
     let entry = entry.map(|entry| reader.kept_entry(&entry));
-    Ok(Replicate { epoch, fence, key: key.to_key(), entry })
+    Ok(Replicate { epoch, fence, key: key.to_key(), entry, resend })
 }
 
 /// The request, its key and value where they lie.
@@ -44,7 +74,8 @@ pub(super) fn take_view<'a>(reader: &mut Reader<'a>) -> Result<ReplicateRef<'a>,
     let fence = if reader.truth()? { Some(Ballot(reader.u64()?)) } else { None };
     let key = reader.key_view()?;
     let entry = if reader.truth()? { Some(reader.entry_view()?) } else { None };
-    Ok(ReplicateRef { epoch, fence, key, entry })
+    let resend = if reader.rest().is_empty() { None } else { Some(take_resend(reader)?) };
+    Ok(ReplicateRef { epoch, fence, key, entry, resend })
 }
 
 pub(super) fn put_acknowledgement(acknowledgement: Acknowledgement, writer: &mut Writer<'_>) {

@@ -64,6 +64,9 @@ const NON_NUMERIC: u8 = 10;
 const TOO_LARGE: u8 = 11;
 const OUT_OF_MEMORY: u8 = 12;
 
+/// The optional last byte of a request.
+const BACKGROUND: u8 = 1;
+
 pub(super) fn put_request(request: &WriteRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     writer.u64(request.epoch.0);
     writer.u8(request.copies);
@@ -72,7 +75,11 @@ pub(super) fn put_request(request: &WriteRequest, writer: &mut Writer<'_>) -> Re
     writer.u64(request.upto.0);
     writer.u32(request.patience_ms);
     writer.key(&request.key)?;
-    put_mutation(&request.mutation, writer)
+    put_mutation(&request.mutation, writer)?;
+    if request.is_background {
+        writer.u8(BACKGROUND);
+    }
+    Ok(())
 }
 
 pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<WriteRequest, FrameError> {
@@ -84,7 +91,12 @@ pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<WriteRequest, Fram
     let patience_ms = reader.u32()?;
     let key = reader.key()?;
     let mutation = take_mutation(reader)?;
-    Ok(WriteRequest { epoch, key, mutation, copies, takeover, above, upto, patience_ms })
+    let is_background = !reader.rest().is_empty()
+        && match reader.u8()? {
+            BACKGROUND => true,
+            other => return Err(no("option of a write", other)),
+        };
+    Ok(WriteRequest { epoch, key, mutation, copies, takeover, above, upto, patience_ms, is_background })
 }
 
 fn put_mutation(mutation: &Mutation, writer: &mut Writer<'_>) -> Result<(), FrameError> {

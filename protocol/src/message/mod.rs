@@ -5,6 +5,8 @@
 //! messages, the other side sends replies.
 
 mod compare;
+mod eviction;
+mod fetch;
 mod mutation;
 mod survey;
 mod valueless;
@@ -12,6 +14,8 @@ mod valueless;
 use serde::{Deserialize, Serialize};
 
 pub use self::compare::{CompareRequest, Holding, Holdings};
+pub use self::eviction::Resend;
+pub use self::fetch::{FetchReply, FetchRequest, FetchWant, FetchedPartition, PartitionState};
 pub use self::mutation::{
     Count, Counted, Fetch, Fetched, Invalidate, Mutation, NewValue, Outcome, Remove, Step, Store, StoreMode,
 };
@@ -21,6 +25,7 @@ pub use self::valueless::{RefetchRequest, TouchRequest};
 use crate::entry::{Entry, EntryRef, Seen, UnixMillis};
 use crate::flush::FlushState;
 use crate::key::{Key, KeyRef, Partition};
+use crate::popularity::PopularItems;
 use crate::ring::{Epoch, NodeName};
 use crate::version::{Ballot, Slot, Stamp, Version};
 
@@ -57,6 +62,8 @@ pub enum Request {
     Touch(Box<TouchRequest>),
     /// Where do our copies differ?
     Survey(SurveyRequest),
+    /// These items are read here: do not evict them as unread. Answered by [`ControlReply::Done`].
+    Popular(PopularItems),
     /// Everything rare.
     Control(ControlRequest),
 }
@@ -110,6 +117,8 @@ pub struct ReadRequest {
 pub enum ReadResult {
     /// Nothing: never written, evicted, expired, or a tombstone already dropped.
     Absent,
+    /// Nothing, but it has evicted entries of the partition up to this stamp. Only the answer to a [`Want::Look`].
+    MaybeEvicted(Stamp),
     /// This version of it; the answer to a digest read.
     Digest(Version),
     /// This entry (an item or a tombstone) and how this copy had been read; the answer to a value read.
@@ -159,6 +168,8 @@ pub struct WriteRequest {
     pub upto: Ballot,
     /// How long, in milliseconds, the sender will wait: the leader gives up then.
     pub patience_ms: u32,
+    /// Whether it is for an export or a replay. The leader then restores no evicted copy, which would evict other items.
+    pub is_background: bool,
 }
 
 /// The answer to a [`WriteRequest`].
@@ -193,6 +204,8 @@ pub struct Replicate {
     pub key: Key,
     /// What to keep. `None`: only say whether the term still stands (for answers that change nothing).
     pub entry: Option<Entry>,
+    /// Set if the entry is not a new write.
+    pub resend: Option<Resend>,
 }
 
 /// A [`Replicate`] whose key and value lie elsewhere: in the bytes that it came in, or where they are kept.
@@ -206,20 +219,28 @@ pub struct ReplicateRef<'a> {
     pub key: KeyRef<'a>,
     /// As [`Replicate::entry`].
     pub entry: Option<EntryRef<'a>>,
+    /// As [`Replicate::resend`].
+    pub resend: Option<Resend>,
 }
 
 impl ReplicateRef<'_> {
     /// To be kept: key and value are copied, unless the value need not be.
     pub fn to_replicate(&self) -> Replicate {
         let entry = self.entry.as_ref().map(EntryRef::to_entry);
-        Replicate { epoch: self.epoch, fence: self.fence, key: self.key.to_key(), entry }
+        Replicate { epoch: self.epoch, fence: self.fence, key: self.key.to_key(), entry, resend: self.resend }
     }
 }
 
 impl<'a> From<&'a Replicate> for ReplicateRef<'a> {
     fn from(replicate: &'a Replicate) -> Self {
-        let Replicate { epoch, fence, key, entry } = replicate;
-        Self { epoch: *epoch, fence: *fence, key: key.into(), entry: entry.as_ref().map(EntryRef::from) }
+        let Replicate { epoch, fence, key, entry, resend } = replicate;
+        Self {
+            epoch: *epoch,
+            fence: *fence,
+            key: key.into(),
+            entry: entry.as_ref().map(EntryRef::from),
+            resend: *resend,
+        }
     }
 }
 
@@ -235,60 +256,6 @@ pub enum Acknowledgement {
     Fenced(Ballot),
     /// The home's config places the partition differently, or it is no home.
     Refused(Refusal),
-}
-
-/// [`Request::Fetch`].
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct FetchRequest {
-    /// The sender's ring config.
-    pub epoch: Epoch,
-    /// Partitions, each from a place on; at most [`crate::limits::FETCH_PARTITIONS_MAX`].
-    pub wants: Vec<FetchWant>,
-}
-
-/// One partition of a fetch.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct FetchWant {
-    /// Which.
-    pub partition: Partition,
-    /// The digest of what the sender holds of it; when equal there is nothing to send.
-    pub digest: u64,
-    /// Where to go on: [`FetchedPartition::cursor`] of the page before, 0 at first.
-    pub cursor: u64,
-}
-
-/// The answer to a [`FetchRequest`]: bounded in bytes, so it may cover fewer partitions than asked.
-#[derive(Clone, PartialEq, Debug)]
-pub struct FetchReply {
-    /// What was covered, in the order asked.
-    pub partitions: Vec<FetchedPartition>,
-    /// Their entries, tombstones included.
-    pub entries: Vec<(Key, Entry)>,
-    /// The flush floor of the answering node.
-    pub flush: FlushState,
-}
-
-/// How much of one partition a page covered.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct FetchedPartition {
-    /// Which.
-    pub partition: Partition,
-    /// Whether it can be given, and if so, what goes with it.
-    pub state: Result<PartitionState, Refusal>,
-    /// Where to go on; `None` when the partition is complete.
-    pub cursor: Option<u64>,
-}
-
-/// What goes with a partition beside its entries.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct PartitionState {
-    /// The highest ballot this home has promised or seen.
-    pub promised: Ballot,
-    /// Digest of the entries it holds.
-    pub digest: u64,
-    /// Tombstones up to this stamp have gone here before all homes were known to have them: who was away must not count with
-    /// anything older than this answer.
-    pub dropped: Stamp,
 }
 
 /// Rare requests, in bincode.

@@ -6,14 +6,15 @@ use bytes::{Bytes, BytesMut};
 use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, Seen, UnixMillis};
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::frame::{Ends, HEADER_BYTES, encode_whole};
-use memring_protocol::key::{KEY_BYTES_MAX, Key, PARTITIONS, Partition};
+use memring_protocol::key::{KEY_BYTES_MAX, Key, PARTITIONS, Partition, Token};
 use memring_protocol::message::{
     Acknowledgement, Agreed, CompareRequest, ControlReply, ControlRequest, CopyDigest, Count, Counted, Difference,
     Fetch, FetchReply, FetchRequest, FetchWant, Fetched, FetchedPartition, Holdings, Invalidate, List, Message,
     Mutation, NewValue, NodeStatus, Outcome, PartitionState, PromiseReply, ReadRequest, ReadResult, RefetchRequest,
-    Refusal, Remove, Replicate, Reply, Request, RequestId, Step, Store, StoreMode, Survey, SurveyReply, SurveyRequest,
-    Surveyed, TouchRequest, Want, WriteReply, WriteRequest,
+    Refusal, Remove, Replicate, Reply, Request, RequestId, Resend, Step, Store, StoreMode, Survey, SurveyReply,
+    SurveyRequest, Surveyed, TouchRequest, Want, WriteReply, WriteRequest,
 };
+use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::ring::{Epoch, NODE_NAME_BYTES_MAX, NodeName};
 use memring_protocol::version::{Ballot, SLOTS_MAX, Slot, Stamp, Version};
 use proptest::collection::vec;
@@ -70,6 +71,7 @@ fn request() -> BoxedStrategy<Request> {
             Box::new(TouchRequest { epoch, key, from, to, expiry })
         )),
         survey_request().prop_map(Request::Survey),
+        popular_items().prop_map(Request::Popular),
         control_request().prop_map(Request::Control),
     ]
     .boxed()
@@ -114,6 +116,7 @@ fn compare_request() -> BoxedStrategy<CompareRequest> {
 fn read_result() -> BoxedStrategy<ReadResult> {
     prop_oneof![
         Just(ReadResult::Absent),
+        stamp().prop_map(ReadResult::MaybeEvicted),
         version().prop_map(ReadResult::Digest),
         (entry(), seen()).prop_map(|(entry, seen)| ReadResult::Found(entry, seen)),
         refusal().prop_map(ReadResult::Refused),
@@ -125,6 +128,7 @@ fn read_result() -> BoxedStrategy<ReadResult> {
 fn write_request() -> BoxedStrategy<WriteRequest> {
     (epoch(), key(), mutation(), any::<u8>(), any::<bool>(), ballot(), ballot(), any::<u32>())
         .prop_map(|(epoch, key, mutation, copies, takeover, above, upto, patience_ms)| WriteRequest {
+            is_background: mutation == Mutation::Confirm && takeover,
             epoch,
             key,
             mutation,
@@ -242,9 +246,18 @@ fn fetched() -> BoxedStrategy<Fetched> {
         .boxed()
 }
 
+fn popularity() -> impl Strategy<Value = Popularity> {
+    (0..4_u8, any::<bool>()).prop_map(|(frequency, is_promoted)| Popularity { frequency, is_promoted })
+}
+
+fn popular_items() -> BoxedStrategy<PopularItems> {
+    vec((any::<u64>().prop_map(Token), popularity()), 0..LIST_MAX).boxed()
+}
+
 fn replicate() -> BoxedStrategy<Replicate> {
-    (epoch(), option::of(ballot()), key(), option::of(entry()))
-        .prop_map(|(epoch, fence, key, entry)| Replicate { epoch, fence, key, entry })
+    let resend = prop_oneof![stamp().prop_map(Resend::Restore), popularity().prop_map(Resend::Replay)];
+    (epoch(), option::of(ballot()), key(), option::of(entry()), option::of(resend))
+        .prop_map(|(epoch, fence, key, entry, resend)| Replicate { epoch, fence, key, entry, resend })
         .boxed()
 }
 
@@ -266,16 +279,14 @@ fn fetch_request() -> BoxedStrategy<FetchRequest> {
 }
 
 fn fetch_reply() -> BoxedStrategy<FetchReply> {
-    let state = (ballot(), any::<u64>(), stamp()).prop_map(|(promised, digest, dropped)| PartitionState {
-        promised,
-        digest,
-        dropped,
+    let state = (ballot(), any::<u64>(), stamp(), stamp()).prop_map(|(promised, digest, dropped, eviction_mark)| {
+        PartitionState { eviction_mark, promised, digest, dropped }
     });
     let state = prop_oneof![state.prop_map(Ok), refusal().prop_map(Err)];
     let fetched = (partition(), state, option::of(any::<u64>()))
         .prop_map(|(partition, state, cursor)| FetchedPartition { partition, state, cursor });
-    (vec(fetched, 0..LIST_MAX), vec((key(), entry()), 0..LIST_MAX), flush())
-        .prop_map(|(partitions, entries, flush)| FetchReply { partitions, entries, flush })
+    (vec(fetched, 0..LIST_MAX), vec((key(), entry()), 0..LIST_MAX), flush(), popular_items())
+        .prop_map(|(partitions, entries, flush, popular)| FetchReply { partitions, entries, flush, popular })
         .boxed()
 }
 

@@ -12,7 +12,7 @@ use std::task::Waker;
 
 use bytes::{Buf, BytesMut};
 use memring_protocol::frame::{
-    self, ACKNOWLEDGEMENTS, Batch, CONTEXTS, Ends, FRAGMENTS, FrameError, Leave, LongMessage, MILLISECONDS,
+    self, ACKNOWLEDGEMENTS, Batch, CONTEXTS, EVICTIONS, Ends, FRAGMENTS, FrameError, Leave, LongMessage, MILLISECONDS,
     TraceContext, put_context, put_leave,
 };
 use memring_protocol::message::{Acknowledgement, Message, ReplicateRef, Reply, Request, RequestId};
@@ -39,6 +39,10 @@ enum Speech {
 impl Speech {
     fn has_fragments(self) -> bool {
         matches!(self, Self::Known(features) if features & FRAGMENTS != 0)
+    }
+
+    fn has_evictions(self) -> bool {
+        matches!(self, Self::Known(features) if features & EVICTIONS != 0)
     }
 
     /// How it is told when items end.
@@ -95,6 +99,11 @@ impl Outbox {
 
     /// Queues a message; what is queued in one turn is sent together.
     pub(crate) fn push(&self, message: &Message) {
+        if !self.speech.get().has_evictions()
+            && let Some(plain) = message.without_eviction_fields()
+        {
+            return self.push(&plain);
+        }
         let (speech, unsent) = (self.speech.get(), &mut *self.unsent.borrow_mut());
         let start = unsent.len();
         let encoded = if speech == Speech::Unknown || speech.has_fragments() {
@@ -109,7 +118,9 @@ impl Outbox {
     pub(crate) fn push_replicate(&self, id: RequestId, replicate: &ReplicateRef<'_>) {
         let (speech, message) =
             (self.speech.get(), || Message::Request(id, Request::Replicate(replicate.to_replicate())));
-        if speech != Speech::Unknown && !speech.has_fragments() {
+        if (speech != Speech::Unknown && !speech.has_fragments())
+            || (replicate.resend.is_some() && !speech.has_evictions())
+        {
             return self.push(&message());
         }
         let unsent = &mut *self.unsent.borrow_mut();

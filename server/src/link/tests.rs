@@ -162,13 +162,19 @@ fn ending(id: u64, bytes: usize, expiry: Expiry) -> Message {
     let item = Item { value, flags: 0, cas: 0, expiry, marks: Marks::NONE };
     let entry = Some(Entry { version: Version::default(), body: Body::Item(item) });
     let key = Key::copy_from(b"key").expect("legal");
-    Message::Request(RequestId(id), Request::Replicate(Replicate { epoch: Epoch(1), fence: None, key, entry }))
+    Message::Request(
+        RequestId(id),
+        Request::Replicate(Replicate { epoch: Epoch(1), fence: None, key, entry, resend: None }),
+    )
 }
 
 /// Asks for no more than an acknowledgement.
 fn confirm(id: u64) -> Message {
     let key = Key::copy_from(b"key").expect("legal");
-    Message::Request(RequestId(id), Request::Replicate(Replicate { epoch: Epoch(1), fence: None, key, entry: None }))
+    Message::Request(
+        RequestId(id),
+        Request::Replicate(Replicate { epoch: Epoch(1), fence: None, key, entry: None, resend: None }),
+    )
 }
 
 fn ask(machine: &Rc<EventLoop<Echo, Nobody>>, peer: SocketAddr, message: &Message) -> bool {

@@ -262,6 +262,7 @@ fn name_of(request: &Request) -> &'static str {
         Request::Replicate(_) => REPLICATE,
         Request::Fetch(_) | Request::Refetch(_) => "fetch",
         Request::Touch(_) => "touch",
+        Request::Popular(_) => "popular",
         Request::Survey(_) => "survey",
         Request::Control(_) => "control",
     }

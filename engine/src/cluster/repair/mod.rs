@@ -8,13 +8,13 @@
 //! evicted again, for ever. Marks for evicted versions would cost memory for each. So two stamps tell the cases apart,
 //! and only an entry above both is sent:
 //!
-//! - The highest stamp that the home without the entry ever evicted. A home that misses writes evicts nothing for them,
+//! - The highest stamp that the home without the entry has evicted from the partition. A home that misses writes evicts nothing for them,
 //!   so what it has missed is above.
 //! - The stamp up to which the pair has once offered each other everything in the partition (*agreed*). So each entry
 //!   is offered once, whatever happens to it later.
 //!
 //! One case remains. A home misses a write and gets no hint, and all others evict the write before the next comparison,
-//! within half a minute. Then that home's older value is read again.
+//! within half a minute. That home then keeps its older value. Reads at level one see it, but it is never proven (`witness`).
 //!
 //! If several homes have what another lacks, the one that stamped it sends it, and the others look again later. A home
 //! also sends a newer version in place of an older one, whatever its age.

@@ -26,7 +26,7 @@ impl Commands {
     pub(crate) fn start_meta_get(&mut self, turn: &mut Turn<'_>, ticket: Ticket, request: &MetaRequest<'_>) {
         let expiry = turn.shared.exptimes(turn.cluster());
         let call = MetaCall::new(ticket, Kind::Get, request, expiry);
-        let target = Target { key: request.key().to_key(), level: request.level() };
+        let target = Target::at(request.key().to_key(), request.level());
         if request.has_any(b"NRT") {
             let touched = request.exptime().map(expiry);
             let fetch = Fetch {
@@ -67,7 +67,7 @@ impl Commands {
     /// A read that changes nothing, unless it finds an item that is stale or has a lease.
     fn start_meta_read(&mut self, turn: &mut Turn<'_>, key: Key, mut call: MetaCall) {
         call.missing = turn.missing_before(&key);
-        let (noticed, target) = (call.is_noticed(), Target { key, level: call.level });
+        let (noticed, target) = (call.is_noticed(), Target::at(key, call.level));
         match self.reads.read_at_once(turn, &target, noticed) {
             Some(found) => self.end_meta_read(turn, target.key, call, Ok(Some(found))),
             None => self.reads.start(
@@ -93,7 +93,7 @@ impl Commands {
             Ok(Some((item, seen))) if call.takes_lease && marked(&item) => {
                 call.seen = Some(seen);
                 let fetch = Fetch { unnoticed: call.unnoticed, ..Fetch::default() };
-                let target = Target { key, level: call.level };
+                let target = Target::at(key, call.level);
                 self.start_write(turn, target, Mutation::Fetch(fetch), Who::Meta(call), None);
             }
             Ok(found) => {
@@ -117,7 +117,7 @@ impl Commands {
         mode: StoreMode,
         value: &[u8],
     ) {
-        let target = Target { key: request.key().to_key(), level: request.level() };
+        let target = Target::at(request.key().to_key(), request.level());
         turn.tally.count_store(target.key.len(), value.len());
         let expiry = turn.shared.exptimes(turn.cluster());
         let call = MetaCall::new(ticket, Kind::Set(value.len()), request, expiry);
@@ -152,7 +152,7 @@ impl Commands {
         });
         let remove = Remove { compare: request.compare(), instead };
         let call = MetaCall::new(ticket, Kind::Delete(request.invalidates()), request, expiry);
-        let target = Target { key: request.key().to_key(), level: request.level() };
+        let target = Target::at(request.key().to_key(), request.level());
         self.start_write(turn, target, Mutation::Remove(remove), Who::Meta(call), None);
     }
 
@@ -177,7 +177,7 @@ impl Commands {
             create: request.vivify().map(|exptime| (request.initial(), created(exptime))),
         };
         let call = MetaCall::new(ticket, Kind::Arithmetic, request, expiry);
-        let target = Target { key: request.key().to_key(), level: request.level() };
+        let target = Target::at(request.key().to_key(), request.level());
         self.start_write(turn, target, Mutation::Count(count), Who::Meta(call), None);
     }
 

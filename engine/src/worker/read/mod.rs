@@ -277,7 +277,8 @@ impl<M> Reads<M> {
                 let Some(gather) = self.gathers.get(asker.gather) else { return };
                 // The keys of one request share their bytes. A written key lives longer and needs its own.
                 let key = key_of(gather.reads[asker.index as usize].key.as_bytes());
-                let (target, deadline) = (Target { key, level: gather.level }, gather.deadline);
+                let (target, deadline) =
+                    (Target { key, level: gather.level, is_background: !gather.noticed }, gather.deadline);
                 turn.counters.read_repairs.increment();
                 self.disputed.push_back(Disputed { asker, target, deadline });
             }

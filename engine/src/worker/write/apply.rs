@@ -1,18 +1,20 @@
 //! Applies an ordered write to the store under the shard's lock.
 //!
-//! A leader that lacks a key may have evicted it while other replicas kept it. So it looks at them first, and uses what it finds
-//! only if that is provably the newest version. Otherwise the key counts as evicted, and a write that answers "not found" stores a
-//! tombstone, so that no copy comes back. A key that no replica holds needs no tombstone.
+//! A leader that lacks a key may have evicted it while other replicas kept it, and a new leader may have missed a write. So it looks
+//! at the other replicas first, and uses a version only if that is provably the newest (`cluster::look`). Otherwise the key counts as
+//! evicted, and a write that answers "not found" stores a tombstone, so that no copy comes back. A key that no replica holds needs no
+//! tombstone.
 //!
 //! Must not know who waits for the write (`order`), nor how it reaches the other homes (`spread`).
 
 use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
 use memring_protocol::key::Key;
-use memring_protocol::message::{Mutation, Outcome, Remove, WriteRequest};
+use memring_protocol::message::{Mutation, Outcome, WriteRequest};
+use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
 use super::order::Order;
-use crate::cluster::look::Look;
+use crate::cluster::look::{Look, OwnCopy};
 use crate::cluster::mutation::{Change, Put, is_blind, is_unordered_at_one, mutate, with_token};
 use crate::state::standings::Lead;
 use crate::store::{self, Held, Updated};
@@ -23,63 +25,88 @@ pub(crate) enum Applied {
     /// The term is over.
     Deposed,
     /// The leader must look at the other replicas first: this term has not seen the key, or the leader may have evicted it.
-    Look { may_be_evicted: bool },
+    Look,
     /// The value is needed, and on disk.
     Away,
-    /// Ordered: the outcome, the entry that the other homes must hold, and whether anything changed.
-    Ordered(Outcome, Option<Entry>, bool),
+    /// The key has this new entry, which the other replicas must hold.
+    Changed(Outcome, Entry),
+    /// Nothing has changed. The other replicas must confirm the term, and hold the entry, which was the newest at this stamp.
+    Unchanged(Outcome, Option<(Entry, Stamp)>),
+    /// No replica has the key. All have just confirmed the term, so the outcome is final.
+    Absent(Outcome),
 }
 
 /// A look at the other replicas, and the state of the leader when it began.
 #[derive(Debug)]
 pub(crate) struct Lookup {
     pub(super) ballot: Ballot,
+    pub(super) epoch: Epoch,
     pub(super) look: Look,
-    /// Whether the leader may have evicted the key, so that answers beyond a majority are worth a wait.
-    pub(super) may_be_evicted: bool,
     /// How many changes of the partition had ended.
     pub(super) changes_ended: u32,
+}
+
+impl Lookup {
+    /// Whether a further answer could prove what the present ones do not.
+    pub(super) fn can_learn_more(&self, turn: &Turn<'_>, key: &Key) -> bool {
+        let store = &turn.shared.store;
+        let own =
+            self.own_copy(turn, key, store.version(turn.cluster(), key, false), store.eviction_mark(key.partition()));
+        self.look.is_waiting() && !self.look.proves_newest(own)
+    }
+
+    fn own_copy(&self, turn: &Turn<'_>, key: &Key, version: Option<Version>, eviction_mark: Stamp) -> OwnCopy {
+        let was_quiet = turn.shared.standings.changes_begun(key.partition()) == self.changes_ended;
+        OwnCopy { version, eviction_mark, was_quiet }
+    }
+}
+
+/// What a leader knows about a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Knowledge {
+    /// The newest version that it has found is the newest one.
+    Newest,
+    /// No replica holds the key.
+    NoCopy,
+    /// All replicas have answered, and a newer version than theirs may have been evicted.
+    Unprovable,
+    /// A replica has not answered, or a write was in flight: a later look may prove a version.
+    Incomplete,
 }
 
 /// Applies the mutation under the shard lock, in the term of `lead`.
 pub(crate) fn apply_order(turn: &Turn<'_>, order: &Order, lead: Lead) -> Applied {
     let (shared, request, now) = (turn.shared, &order.request, turn.cluster());
-    let me = member(turn);
-    let looked = order.looked.as_deref().filter(|lookup| lookup.ballot == lead.ballot);
-    let partition = request.key.partition();
+    let (me, partition, blind) = (member(turn), request.key.partition(), is_blind(&request.mutation));
     let decide = |held: &Held<'_>| -> (store::Change<'_>, Applied) {
         if held.promised() != lead.ballot {
             return (store::Change::Keep, Applied::Deposed);
         }
-        let may_be_evicted = may_be_evicted(turn, request, held);
-        let seen =
-            !may_be_evicted && (lead.whole || held.version().is_some_and(|version| version.ballot == lead.ballot));
-        let blind = is_blind(&request.mutation);
-        if !seen && !blind && looked.is_none() {
-            return (store::Change::Keep, Applied::Look { may_be_evicted });
-        }
+        let (knowledge, found) = if blind || knows_newest(turn, request, held, lead) {
+            (Knowledge::Newest, None)
+        } else if let Some(lookup) = order.looked.as_deref().filter(|lookup| lookup.ballot == lead.ballot) {
+            // What has expired here may be newer than what another home still has.
+            let found = lookup.look.newest().filter(|entry| held.version() < Some(entry.version));
+            (weigh(turn, request, lookup, held), found)
+        } else {
+            return (store::Change::Keep, Applied::Look);
+        };
+        let is_proven = knowledge == Knowledge::Newest;
         // A plain delete does not look at the value.
-        if !blind && held.is_away() && !is_unordered_at_one(&request.mutation) {
+        if is_proven && !blind && held.is_away() && !is_unordered_at_one(&request.mutation) {
             return (store::Change::Keep, Applied::Away);
         }
-        let held_entry = if blind { None } else { held.entry() };
-        // What has expired here may be newer than what another home still has.
-        let found = looked
-            .and_then(|lookup| lookup.look.newest())
-            .filter(|entry| !seen && held.version() < Some(entry.version));
-        let is_unproven =
-            may_be_evicted && looked.is_some_and(|lookup| !is_conclusive(turn, request, lookup, held, lead));
-        let base = newest(held_entry, found.filter(|_| !is_unproven).cloned());
+        let base = if is_proven && !blind { newest(held.entry(), found.cloned()) } else { None };
         let item = base.as_ref().and_then(|entry| entry.live_item(now));
         let (outcome, change) = mutate(&request.mutation, item, held.seen(), value_bytes_max(turn, request));
         turn.tally.count_order(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
-        // A read may miss and hit later, so it destroys nothing.
-        let must_stay_absent = is_unproven && change == Change::Keep && request.mutation != Mutation::Confirm;
-        let change = if must_stay_absent || (!blind && may_live_elsewhere(turn, request, held)) {
-            Change::Delete
-        } else {
-            change
+        let must_stay_absent = match knowledge {
+            Knowledge::Newest | Knowledge::NoCopy => false,
+            Knowledge::Unprovable => true,
+            // A read may miss now and hit later.
+            Knowledge::Incomplete => request.mutation != Mutation::Confirm,
         };
+        let change = if must_stay_absent && change == Change::Keep { Change::Delete } else { change };
         let floor = held.version().max(found.map(|entry| entry.version)).unwrap_or_default().stamp;
         if matches!(change, Change::Put(_) | Change::Delete) {
             shared.standings.begin_change(partition);
@@ -88,11 +115,15 @@ pub(crate) fn apply_order(turn: &Turn<'_>, order: &Order, lead: Lead) -> Applied
         let version = |stamp| Version { ballot: lead.ballot, stamp };
         match make(&request.mutation, outcome, change, || version(shared.clock.stamp(now, me, floor))) {
             // A touch counts as a change too: a client may see its effect, whatever a later attempt meets.
-            Made::New(outcome, change, entry) => (change, Applied::Ordered(outcome, Some(entry), true)),
+            Made::New(outcome, change, entry) => (change, Applied::Changed(outcome, entry)),
+            Made::Same(outcome) if knowledge == Knowledge::NoCopy => (store::Change::Keep, Applied::Absent(outcome)),
             Made::Same(outcome) => {
                 let entry = base.map(|entry| Entry { version: version(entry.version.stamp), ..entry });
-                let change = unchanged(held, entry.as_ref(), noticed);
-                (change, Applied::Ordered(outcome, entry, false))
+                let kept = entry
+                    .as_ref()
+                    .filter(|entry| !request.is_background || !held.may_have_evicted(entry.version.stamp));
+                let change = unchanged(held, kept, noticed);
+                (change, Applied::Unchanged(outcome, entry.map(|entry| (entry, shared.clock.latest()))))
             }
         }
     };
@@ -101,10 +132,10 @@ pub(crate) fn apply_order(turn: &Turn<'_>, order: &Order, lead: Lead) -> Applied
         (Updated::TooLarge, applied) => (Outcome::TooLarge, applied),
         (Updated::OutOfMemory, applied) => (Outcome::OutOfMemory, applied),
     };
-    if matches!(applied, Applied::Ordered(_, _, true)) {
+    if matches!(applied, Applied::Changed(..)) {
         shared.standings.end_change(partition);
     }
-    Applied::Ordered(outcome, None, false)
+    Applied::Unchanged(outcome, None)
 }
 
 /// What the store does with the entry of a write that has changed nothing.
@@ -117,28 +148,30 @@ fn unchanged<'a>(held: &Held<'_>, entry: Option<&Entry>, noticed: bool) -> store
     }
 }
 
-/// Whether the write depends on a key that this leader may have evicted while other replicas kept it. A set and a plain delete
-/// replace whatever the others hold.
-fn may_be_evicted(turn: &Turn<'_>, request: &WriteRequest, held: &Held<'_>) -> bool {
-    held.version().is_none()
-        && !is_unordered_at_one(&request.mutation)
-        && held.lost_upto() > Stamp::ZERO
-        && has_other_replicas(turn, request)
+/// Whether the leader knows the newest version of a key without asking. Every write of its term has passed through its store.
+fn knows_newest(turn: &Turn<'_>, request: &WriteRequest, held: &Held<'_>, lead: Lead) -> bool {
+    match held.version() {
+        Some(version) => lead.whole || version.ballot == lead.ballot,
+        None => lead.whole && (held.eviction_mark() == Stamp::ZERO || !has_other_replicas(turn, request)),
+    }
 }
 
-/// Whether a leader that may have evicted a key can go by what it found: the newest version, or that no replica has the key.
 #[cold]
-fn is_conclusive(turn: &Turn<'_>, request: &WriteRequest, lookup: &Lookup, held: &Held<'_>, lead: Lead) -> bool {
-    let (partition, look) = (request.key.partition(), &lookup.look);
-    if look.newest().is_none() {
-        // A replica that joins may have copied the key, and was not asked.
-        return look.is_complete()
-            && turn.topology.layout().is_some_and(|layout| layout.next_homes(partition).is_none());
+fn weigh(turn: &Turn<'_>, request: &WriteRequest, lookup: &Lookup, held: &Held<'_>) -> Knowledge {
+    let (look, own) = (&lookup.look, lookup.own_copy(turn, &request.key, held.version(), held.eviction_mark()));
+    // A replica that joins may have copied the key, and was not asked.
+    let is_stable = turn.topology.epoch() == lookup.epoch
+        && turn.topology.layout().is_some_and(|layout| layout.next_homes(request.key.partition()).is_none());
+    let has_seen_all = look.is_complete() && is_stable && own.was_quiet;
+    if has_seen_all && own.version.is_none() && look.newest().is_none() {
+        Knowledge::NoCopy
+    } else if look.proves_newest(own) {
+        Knowledge::Newest
+    } else if has_seen_all {
+        Knowledge::Unprovable
+    } else {
+        Knowledge::Incomplete
     }
-    let was_quiet = turn.shared.standings.changes_begun(partition) == lookup.changes_ended;
-    // A new leader that cannot reach all replicas trusts a single copy, or the crash of a leader would cost the hits of all keys
-    // that one of the survivors has evicted. See "Known gaps" in docs/consistency.md.
-    look.proves_newest(held.lost_upto(), was_quiet) || (!lead.whole && !look.is_complete() && was_quiet)
 }
 
 /// Applies a set or delete at level one. This home makes the stamp, and versions alone decide between writes. Returns
@@ -183,13 +216,6 @@ pub(crate) fn apply_alike(turn: &Turn<'_>, key: &Key, mutation: &Mutation, stamp
     };
     let (updated, ()) = turn.shared.store.update(turn.cluster(), key, decide);
     matches!(updated, Updated::Kept | Updated::Put)
-}
-
-/// Whether this is a plain delete of what other homes may hold, even if it is not found here. It needs a tombstone in any case.
-fn may_live_elsewhere(turn: &Turn<'_>, request: &WriteRequest, held: &Held<'_>) -> bool {
-    request.mutation == Mutation::Remove(Remove::default())
-        && held.may_be_evicted()
-        && has_other_replicas(turn, request)
 }
 
 fn has_other_replicas(turn: &Turn<'_>, request: &WriteRequest) -> bool {

@@ -60,8 +60,13 @@ impl Orders {
         let Some(made) = spread.version() else { return };
         let held = turn.shared.store.peek(turn.cluster(), &request.key);
         let entry = held.filter(|entry| entry.version >= made && entry.version.ballot == made.ballot);
-        let whole =
-            Replicate { epoch: turn.topology.epoch(), fence: Some(made.ballot), key: request.key.clone(), entry };
+        let whole = Replicate {
+            epoch: turn.topology.epoch(),
+            fence: Some(made.ballot),
+            key: request.key.clone(),
+            entry,
+            resend: None,
+        };
         if whole.entry.is_none() || !turn.call(to, Purpose::Replicate(id), Request::Replicate(whole)) {
             self.on_replicate_lost(turn, id, to);
         }

@@ -106,7 +106,7 @@ impl<P> Writes<P> {
         parent: P,
         deadline: Option<Mono>,
     ) {
-        let Target { key, level } = target;
+        let Target { key, level, is_background } = target;
         let homes = turn.topology.layout().map_or(0, |layout| layout.homes(key.partition()).len());
         let level = level.unwrap_or_else(|| turn.shared.write_level(turn.topology, key.as_bytes()));
         let copies = turn.shared.copies_wanted(turn.topology, &key, level, &mutation);
@@ -120,7 +120,8 @@ impl<P> Writes<P> {
             asked: None,
             tried: Slots::new(),
             named: None,
-            is_elsewhere: false,
+            not_found_at: 0,
+            is_background,
             redirects: 0,
             takeover: false,
             attempt: 0,
@@ -171,6 +172,7 @@ impl<P> Writes<P> {
             copies: write.copies_asked,
             takeover,
             above: write.above,
+            is_background: write.is_background,
             upto: write.upto,
             patience_ms: patience.as_millis() as u32,
         };

@@ -22,12 +22,19 @@ const COPIED_BYTES_A_SECOND: u64 = 32 * 1024 * 1024;
 pub(crate) struct Target {
     pub(crate) key: Key,
     pub(crate) level: Option<Level>,
+    /// See [`WriteRequest::is_background`].
+    pub(crate) is_background: bool,
 }
 
 impl Target {
     /// A key at the level of its namespace or node.
     pub(crate) fn of(key: Key) -> Self {
-        Self { key, level: None }
+        Self::at(key, None)
+    }
+
+    /// A key at this level, if there is one.
+    pub(crate) fn at(key: Key, level: Option<Level>) -> Self {
+        Self { key, level, is_background: false }
     }
 }
 
@@ -46,8 +53,9 @@ pub(crate) struct Write<P> {
     pub(super) tried: Slots,
     /// The home that another home named as the leader.
     pub(super) named: Option<Slot>,
-    /// A delete found nothing at its first home, and goes to another.
-    pub(super) is_elsewhere: bool,
+    /// The replicas at which a delete has found nothing: a bit for each, by its position among the key's replicas.
+    pub(super) not_found_at: u64,
+    pub(super) is_background: bool,
     pub(super) redirects: u8,
     pub(super) takeover: bool,
     pub(crate) attempt: u32,

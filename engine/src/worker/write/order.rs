@@ -13,7 +13,7 @@ use memring_protocol::key::Partition;
 use memring_protocol::message::{
     Message, ReadRequest, ReadResult, Refusal, Reply, Request, RequestId, Want, WriteReply, WriteRequest,
 };
-use memring_protocol::version::{Ballot, Slot};
+use memring_protocol::version::{Ballot, Slot, Stamp};
 
 use super::apply::{Applied, Lookup, apply_order, apply_unordered};
 use super::contact::Renewal;
@@ -41,7 +41,7 @@ const TAKEOVER_POLL: Duration = Duration::from_millis(2);
 /// How long to wait before looking again when too few homes could be asked.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
-/// How long a leader that may have evicted a key waits for the other replicas after a majority has answered.
+/// How long a leader waits for the other replicas after a majority has answered without proving a version.
 const LOOK_GRACE: Duration = Duration::from_millis(100);
 
 /// The longest time that an order waits, whatever its coordinator asks: it bounds what a hostile peer can pile up. An
@@ -182,19 +182,22 @@ impl Orders {
             match apply_order(turn, order, lead) {
                 Applied::Deposed => turn.shared.standings.end_lead(partition, lead.ballot),
                 Applied::Away => return self.on_away(turn, id, lead),
-                Applied::Look { may_be_evicted } => return self.start_look(turn, id, lead.ballot, may_be_evicted),
-                Applied::Ordered(outcome, entry, changed) => {
-                    let fence = Some(lead.ballot);
-                    return self.spread(turn, id, fence, outcome, entry, changed);
-                }
+                Applied::Look => return self.start_look(turn, id, lead.ballot),
+                Applied::Changed(outcome, entry) => return self.spread_change(turn, id, lead.ballot, outcome, entry),
+                Applied::Unchanged(outcome, newest) => return self.confirm(turn, id, lead.ballot, outcome, newest),
+                Applied::Absent(outcome) => return self.conclude(turn, id, WriteReply::Done(outcome)),
             }
         }
         self.gain_lead(turn, id);
     }
 
     pub(crate) fn refuse(&mut self, turn: &mut Turn<'_>, id: OpId, refusal: Refusal) {
+        self.conclude(turn, id, WriteReply::Refused(refusal));
+    }
+
+    fn conclude(&mut self, turn: &mut Turn<'_>, id: OpId, reply: WriteReply) {
         if let Some(order) = self.orders.close(id, turn) {
-            self.answer(turn, order.origin, WriteReply::Refused(refusal));
+            self.answer(turn, order.origin, reply);
         }
     }
 
@@ -250,14 +253,14 @@ impl Orders {
 
     /// Looks at the key on a majority of the homes. A home that is looked at promises this ballot first. Without that
     /// promise a write of an earlier term, still on its way to the home, could be acknowledged after the look.
-    fn start_look(&mut self, turn: &mut Turn<'_>, id: OpId, ballot: Ballot, may_be_evicted: bool) {
+    fn start_look(&mut self, turn: &mut Turn<'_>, id: OpId, ballot: Ballot) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let (Some(layout), Some(me)) = (turn.topology.layout(), turn.topology.me()) else { return };
         let key = order.request.key.clone();
         let changes_ended = turn.shared.standings.changes_ended(key.partition());
-        let look = Look::new(layout.homes(key.partition()), me, turn.shared.store.peek(turn.cluster(), &key));
-        order.stage = Stage::Look(Box::new(Lookup { ballot, look, may_be_evicted, changes_ended }));
+        let look = Look::new(layout.homes(key.partition()), me);
         let epoch = turn.topology.epoch();
+        order.stage = Stage::Look(Box::new(Lookup { ballot, epoch, look, changes_ended }));
         for slot in layout.homes(key.partition()).iter().copied().filter(|slot| *slot != me) {
             let request =
                 Request::Read(ReadRequest { epoch, want: Want::Look(ballot), noticed: false, keys: vec![key.clone()] });
@@ -292,12 +295,13 @@ impl Orders {
             _ => None,
         };
         match result {
-            Some(ReadResult::Absent) => look.on_answer(from, None),
+            Some(ReadResult::Absent) => look.on_absent(from, Stamp::ZERO),
+            Some(ReadResult::MaybeEvicted(mark)) => look.on_absent(from, mark),
             Some(ReadResult::Found(entry, _)) if turn.shared.store.is_flushed(now, partition, entry.version.stamp) => {
                 // That home does not know of a flush yet.
-                look.on_answer(from, None);
+                look.on_absent(from, Stamp::ZERO);
             }
-            Some(ReadResult::Found(entry, _)) => look.on_answer(from, Some(entry)),
+            Some(ReadResult::Found(entry, _)) => look.on_found(from, entry),
             Some(ReadResult::Refused(Refusal::Fenced(later))) if later > ballot => {
                 // This term is over and no home lets it look any more. The leader of the later term must order the
                 // write.
@@ -315,7 +319,7 @@ impl Orders {
         let Stage::Look(lookup) = &order.stage else { return };
         match lookup.look.verdict() {
             Verdict::Pending => {}
-            Verdict::Reached if lookup.may_be_evicted && lookup.look.can_learn_more() && !grace_is_over => {
+            Verdict::Reached if !grace_is_over && lookup.can_learn_more(turn, &order.request.key) => {
                 let at = turn.mono().after(LOOK_GRACE).min(order.deadline);
                 self.orders.set_timer(at, id, turn);
             }

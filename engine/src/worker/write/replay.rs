@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use memring_protocol::entry::{Body, Entry};
 use memring_protocol::key::Key;
-use memring_protocol::message::{Acknowledgement, Refusal, Replicate, Reply, Request};
+use memring_protocol::message::{Acknowledgement, Refusal, Replicate, Reply, Request, Resend};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 use parking_lot::Mutex;
 
@@ -215,7 +215,8 @@ impl Replays {
     fn send_missed(&mut self, turn: &mut Turn<'_>, missed: Missed, entry: Entry, to: Slot, fence: Ballot) {
         let (bytes, value_bytes) = (missed.key.len() + entry.value_len(), entry.value_len());
         let key = missed.key.clone();
-        let request = Replicate { epoch: turn.topology.epoch(), fence: Some(fence), key, entry: Some(entry) };
+        let resend = Some(Resend::Replay(turn.shared.store.popularity(&key)));
+        let request = Replicate { epoch: turn.topology.epoch(), fence: Some(fence), key, entry: Some(entry), resend };
         let purpose = Purpose::Replay(Box::new(missed.clone()), value_bytes);
         if !turn.call(to, purpose, Request::Replicate(request)) {
             return self.end(turn, &missed, false);

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use memring_protocol::entry::Entry;
 use memring_protocol::message::{
-    Acknowledgement, Mutation, Outcome, Refusal, Replicate, Request, TouchRequest, WriteReply, WriteRequest,
+    Acknowledgement, Mutation, Outcome, Refusal, Replicate, Request, Resend, TouchRequest, WriteReply, WriteRequest,
 };
-use memring_protocol::version::{Ballot, Slot, Version};
+use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
 use super::order::{Order, Orders, Stage};
 use crate::cluster::mutation::is_repeatable;
@@ -42,6 +42,8 @@ pub(crate) struct Spread {
     entry: Option<Entry>,
     /// In the place of the entry: the old and the new version of a touch whose value is on disk.
     touched: Option<Box<(Version, Version)>>,
+    /// Set if the entry is not new: the stamp at which it was the newest of its key.
+    newest_at: Option<Stamp>,
     changed: bool,
     answered: bool,
     /// A home has another ring config, or this node's has changed: send again when both have the same.
@@ -53,6 +55,24 @@ pub(crate) struct Spread {
 }
 
 impl Spread {
+    /// A change that nobody has acknowledged yet.
+    fn new(quorum: Quorum, fence: Option<Ballot>, outcome: Outcome, entry: Option<Entry>) -> Self {
+        let (changed, answered, outdated, fenced, again) = (true, false, false, false, 0);
+        Self {
+            quorum,
+            fence,
+            outcome,
+            entry,
+            touched: None,
+            newest_at: None,
+            changed,
+            answered,
+            outdated,
+            fenced,
+            again,
+        }
+    }
+
     /// The version that the other homes must hold.
     pub(super) fn version(&self) -> Option<Version> {
         self.entry.as_ref().map(|entry| entry.version).or(self.touched.as_deref().map(|(_, to)| *to))
@@ -61,24 +81,34 @@ impl Spread {
 
 impl Orders {
     /// Sends an ordered write to the other homes.
-    pub(crate) fn spread(
+    pub(super) fn spread_change(
         &mut self,
         turn: &mut Turn<'_>,
         id: OpId,
-        fence: Option<Ballot>,
+        ballot: Ballot,
         outcome: Outcome,
-        entry: Option<Entry>,
-        changed: bool,
+        entry: Entry,
     ) {
-        let Some(order) = self.orders.get(id) else { return };
-        let Some(quorum) = quorum_of(turn.topology, &order.request) else { return };
-        let (answered, outdated, fenced, again) = (false, false, false, 0);
-        let spread =
-            Spread { quorum, fence, outcome, entry, touched: None, changed, answered, outdated, fenced, again };
+        let Some(quorum) = self.quorum(turn, id) else { return };
+        self.send_spread(turn, id, Spread::new(quorum, Some(ballot), outcome, Some(entry)));
+    }
+
+    /// Has the other homes confirm the term of a write that has changed nothing, and restores their copies of the key's entry.
+    pub(super) fn confirm(
+        &mut self,
+        turn: &mut Turn<'_>,
+        id: OpId,
+        ballot: Ballot,
+        outcome: Outcome,
+        newest: Option<(Entry, Stamp)>,
+    ) {
+        let Some(quorum) = self.quorum(turn, id) else { return };
+        let (entry, newest_at) = newest.unzip();
+        let spread = Spread { newest_at, changed: false, ..Spread::new(quorum, Some(ballot), outcome, entry) };
         self.send_spread(turn, id, spread);
     }
 
-    /// Does the same for a write at level one, which has no order. `answered`: the client has its answer already.
+    /// Sends a write at level one, which has no order. `answered`: the client has its answer already.
     pub(crate) fn spread_unordered(
         &mut self,
         turn: &mut Turn<'_>,
@@ -87,25 +117,19 @@ impl Orders {
         entry: Entry,
         answered: bool,
     ) {
-        let Some(order) = self.orders.get(id) else { return };
-        let Some(quorum) = quorum_of(turn.topology, &order.request) else { return };
-        let (fence, entry, changed) = (None, Some(entry), true);
-        let (outdated, fenced, again) = (false, false, 0);
-        let spread =
-            Spread { quorum, fence, outcome, entry, touched: None, changed, answered, outdated, fenced, again };
-        self.send_spread(turn, id, spread);
+        let Some(quorum) = self.quorum(turn, id) else { return };
+        self.send_spread(turn, id, Spread { answered, ..Spread::new(quorum, None, outcome, Some(entry)) });
     }
 
-    /// Does the same for a touch, without its value.
+    /// Sends a touch without its value.
     pub(super) fn spread_touch(&mut self, turn: &mut Turn<'_>, id: OpId, from: Version, to: Version) {
-        let Some(quorum) = self.orders.get(id).and_then(|order| quorum_of(turn.topology, &order.request)) else {
-            return;
-        };
-        let (fence, outcome, touched) = (Some(to.ballot), Outcome::Touched, Some(Box::new((from, to))));
-        let (changed, answered, outdated, fenced, again) = (true, false, false, false, 0);
-        let spread =
-            Spread { quorum, fence, outcome, entry: None, touched, changed, answered, outdated, fenced, again };
-        self.send_spread(turn, id, spread);
+        let Some(quorum) = self.quorum(turn, id) else { return };
+        let touched = Some(Box::new((from, to)));
+        self.send_spread(turn, id, Spread { touched, ..Spread::new(quorum, Some(to.ballot), Outcome::Touched, None) });
+    }
+
+    fn quorum(&self, turn: &Turn<'_>, id: OpId) -> Option<Quorum> {
+        quorum_of(turn.topology, &self.orders.get(id)?.request)
     }
 
     #[cold]
@@ -128,6 +152,7 @@ impl Orders {
     fn send_spread(&mut self, turn: &mut Turn<'_>, id: OpId, mut spread: Spread) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let key = order.request.key.clone();
+        let resend = spread.newest_at.filter(|_| !order.request.is_background).map(Resend::Restore);
         let me = turn.topology.me();
         if let Some(me) = me {
             spread.quorum.yes(me, true);
@@ -136,7 +161,7 @@ impl Orders {
         spread.outdated = !turn.shared.is_current(turn.topology);
         let (homes, answered, outdated) = (spread.quorum.homes(), spread.answered, spread.outdated);
         let (epoch, is_touch) = (turn.topology.epoch(), spread.touched.is_some());
-        let replicate = Replicate { epoch, fence: spread.fence, key, entry: spread.entry.clone() };
+        let replicate = Replicate { epoch, fence: spread.fence, key, entry: spread.entry.clone(), resend };
         order.stage = Stage::Spread(spread);
         let wait = if outdated { SPREAD_AGAIN_AFTER } else { HINT_AFTER };
         let at = turn.mono().after(wait);

@@ -40,17 +40,16 @@ impl<P> Writes<P> {
         Some((slot, holder.is_some_and(|holder| holder != slot)))
     }
 
-    /// Whether a delete at level one that found nothing goes to another home. That home may still have what the first
-    /// evicted, and a later read would find it. This node's own copy comes first.
+    /// Whether a delete at level one that found nothing goes to another replica. Any of them may still have what the others
+    /// have evicted, and a later read would find it. This node's own copy comes first.
     pub(super) fn deletes_elsewhere(&mut self, turn: &Turn<'_>, id: OpId, from: Slot) -> bool {
-        let Some(write) = self.writes.get_mut(id) else { return false };
-        if write.is_elsewhere || !is_unordered(write) {
-            return false;
-        }
+        let Some(write) = self.writes.get_mut(id).filter(|write| is_unordered(write)) else { return false };
         let homes = turn.topology.layout().map_or(&[][..], |layout| layout.homes(write.key.partition()));
-        let others = homes.iter().copied().filter(|slot| *slot != from && turn.shared.is_usable(turn.topology, *slot));
-        let next = others.min_by_key(|slot| Some(*slot) != turn.topology.me());
-        (write.is_elsewhere, write.asked, write.named) = (true, None, next);
-        next.is_some()
+        let Some(position) = homes.iter().position(|slot| *slot == from) else { return false };
+        write.not_found_at |= 1 << position;
+        let others = homes.iter().enumerate().filter(|(position, _)| write.not_found_at >> position & 1 == 0);
+        let others = others.map(|(_, slot)| *slot).filter(|slot| turn.shared.is_usable(turn.topology, *slot));
+        (write.asked, write.named) = (None, others.min_by_key(|slot| Some(*slot) != turn.topology.me()));
+        write.named.is_some()
     }
 }

@@ -1,0 +1,36 @@
+//! Reports to the other replicas which items are read here. `store::popularity` says which reads are reported.
+
+use std::sync::Arc;
+
+use memring_protocol::message::Request;
+use memring_protocol::popularity::PopularItems;
+use memring_protocol::version::Slot;
+
+use super::machine::{Asked, Control};
+use crate::effect::Effect;
+use crate::now::Now;
+
+impl Control {
+    /// Sends each replica at most one message. Returns whether there was anything to report.
+    pub(super) fn report_popularity(&mut self, now: Now, effects: &mut Vec<Effect>) -> bool {
+        let popular = self.shared.store.take_popular();
+        let topology = Arc::clone(&self.shared.topology());
+        let Some(layout) = topology.layout().filter(|_| !popular.is_empty()) else { return false };
+        let mut reports: Vec<(Slot, PopularItems)> = Vec::new();
+        for item in popular {
+            for replica in layout.all_homes(item.0.partition()).into_iter().filter(|slot| Some(*slot) != topology.me())
+            {
+                match reports.iter_mut().find(|(slot, _)| *slot == replica) {
+                    Some((_, items)) => items.push(item),
+                    None => reports.push((replica, vec![item])),
+                }
+            }
+        }
+        for (slot, items) in reports {
+            if let Some(peer) = topology.peer(slot).filter(|_| self.shared.is_usable(&topology, slot)) {
+                self.call(now, peer.address, Asked::Popular, Request::Popular(items), effects);
+            }
+        }
+        true
+    }
+}

@@ -1,0 +1,54 @@
+//! What replicas tell each other about eviction, and what is left of it for a peer of an earlier release.
+
+use super::{FetchReply, Message, ReadResult, Replicate, Reply, Request, WriteRequest};
+use crate::popularity::Popularity;
+use crate::version::Stamp;
+
+/// Why an entry is sent that is not a new write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Resend {
+    /// The leader restores copies. At this stamp the entry was the newest of its key.
+    Restore(Stamp),
+    /// A hint or a repair: no client waits for the entry.
+    Replay(Popularity),
+}
+
+impl Message {
+    /// The message for a peer without [`EVICTIONS`](crate::frame::EVICTIONS), if that differs from this one.
+    #[cold]
+    pub fn without_eviction_fields(&self) -> Option<Self> {
+        match self {
+            Self::Request(id, Request::Replicate(replicate)) if replicate.resend.is_some() => {
+                Some(Self::Request(*id, Request::Replicate(Replicate { resend: None, ..replicate.clone() })))
+            }
+            Self::Request(id, Request::Write(write)) if write.is_background => {
+                Some(Self::Request(*id, Request::Write(WriteRequest { is_background: false, ..write.clone() })))
+            }
+            Self::Reply(id, Reply::Read(results)) if results.iter().any(is_evicted) => {
+                let plain = |result: &ReadResult| if is_evicted(result) { ReadResult::Absent } else { result.clone() };
+                Some(Self::Reply(*id, Reply::Read(results.iter().map(plain).collect())))
+            }
+            Self::Reply(id, Reply::Fetch(page)) if page.has_eviction_fields() => {
+                let mut page = page.clone();
+                page.popular.clear();
+                for state in page.partitions.iter_mut().filter_map(|fetched| fetched.state.as_mut().ok()) {
+                    state.eviction_mark = Stamp::ZERO;
+                }
+                Some(Self::Reply(*id, Reply::Fetch(page)))
+            }
+            Self::Request(..) | Self::Reply(..) => None,
+        }
+    }
+}
+
+impl FetchReply {
+    /// Whether it has anything that an earlier release cannot decode.
+    pub(crate) fn has_eviction_fields(&self) -> bool {
+        let mut states = self.partitions.iter().filter_map(|fetched| fetched.state.ok());
+        !self.popular.is_empty() || states.any(|state| state.eviction_mark > Stamp::ZERO)
+    }
+}
+
+fn is_evicted(result: &ReadResult) -> bool {
+    matches!(result, ReadResult::MaybeEvicted(_))
+}
