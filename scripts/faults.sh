@@ -11,6 +11,8 @@
 #   relay       delay, jitter, reordered and doubled datagrams, silence towards one node
 #   calm        no fault: how fast the clients are (not by default)
 # FAULT_SEED chooses what happens when; SECONDS_A_FAULT how long each lasts (5). MEMRING_BIN names another program.
+# Memory is full, except in restarts. With --free-memory before the stories it is not, and nothing may be missing; without
+# arguments both run.
 # Minority and partitions need root: they make network namespaces, and remove them.
 set -euo pipefail
 cd "$(dirname "$0")/.."

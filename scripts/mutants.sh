@@ -91,13 +91,13 @@ mutant own_deposition_ignored sim engine/src/worker/write/apply.rs \
   'if held.promised() != lead.ballot {' \
   'if held.promised() < lead.ballot {'
 mutant unchanged_not_confirmed sim engine/src/worker/write/spread.rs \
-  'let (answered, outdated, fenced, again) = (false, false, false, 0);' \
-  'let (answered, outdated, fenced, again) = (false, false, false, 0); let me = turn.topology.me().expect("a home"); let mut alone = Quorum::of_writes(&[me], None, 1); alone.yes(me, true); let quorum = if changed { quorum } else { alone };'
+  'let (entry, newest_at) = newest.unzip();' \
+  'let (entry, newest_at) = newest.unzip(); let me = turn.topology.me().expect("a home"); let mut alone = Quorum::of_writes(&[me], None, 1); alone.yes(me, true); let quorum = alone;'
 
 # A new term that does not look.
 mutant never_looks rules/a_new_leader engine/src/worker/write/apply.rs \
-  'if !seen && !blind && looked.is_none() {' \
-  'if false && !seen && !blind && looked.is_none() {'
+  'Some(version) => lead.whole || version.ballot == lead.ballot,' \
+  'Some(_) => true,'
 mutant always_whole sim engine/src/worker/write/takeover.rs \
   'takeover.whole &= digest == takeover.digest;' \
   'let _ = digest;'
@@ -106,18 +106,33 @@ mutant looks_without_promise rules/a_home_that_is_looked_at engine/src/replica/m
   'let _ = ballot;'
 
 # A leader that takes "evicted here" for "does not exist".
-mutant evicted_is_absent evictions/a_quorum_read engine/src/worker/write/apply.rs \
-  '&& held.lost_upto() > Stamp::ZERO' \
-  '&& held.lost_upto() > Stamp::MAX'
+mutant evicted_is_absent evictions/a_quorum_read_finds engine/src/worker/write/apply.rs \
+  'held.eviction_mark() == Stamp::ZERO ||' \
+  'true ||'
 mutant not_found_without_tombstone evictions/a_write_finds engine/src/worker/write/apply.rs \
-  'is_unproven && change == Change::Keep &&' \
-  'false && change == Change::Keep &&'
-mutant single_copy_is_proof evictions/a_leader_does_not engine/src/cluster/look.rs \
-  'let leader_is_witness = lost_upto <= newest.version.stamp;' \
-  'let leader_is_witness = lost_upto <= Stamp::MAX.max(newest.version.stamp);'
+  'if must_stay_absent && change' \
+  'if false && change'
+mutant single_copy_is_proof evictions/a_leader_does_not engine/src/cluster/witness.rs \
+  'eviction_mark < stamp ||' \
+  'true ||'
+mutant replicas_hide_their_marks evictions/a_new_leader_does_not engine/src/replica/mod.rs \
+  'mark => ReadResult::MaybeEvicted(mark),' \
+  '_ => ReadResult::Absent,'
+mutant promises_hide_their_marks evictions/a_new_leader_that_missed engine/src/store/partitions.rs \
+  ' ^ shard.eviction_mark(partition).0)' \
+  ')'
+mutant late_copies_are_stored evictions/a_late_write engine/src/store/records.rs \
+  '(held.is_none() && self.may_have_evicted(' \
+  '(false && self.may_have_evicted('
+mutant recovery_needs_no_witness evictions/recovery_does_not engine/src/cluster/witness.rs \
+  '.count() >= self.needed' \
+  '.count() >= self.needed.min(1)'
+mutant popularity_not_reported evictions/what_is_read engine/src/control/popularity.rs \
+  '.filter(|_| !popular.is_empty())' \
+  '.filter(|_| popular.is_empty())'
 mutant writes_in_flight_ignored evictions/an_append engine/src/cluster/look.rs \
-  '(leader_is_witness || was_quiet)' \
-  '(true || was_quiet)'
+  '(leader_is_witness || own.was_quiet)' \
+  '(true || own.was_quiet)'
 
 # Recovering homes that count.
 mutant recovering_acknowledges rules/a_recovering_home_acknowledges engine/src/replica/mod.rs \
@@ -134,9 +149,9 @@ mutant recovering_orders rules/a_recovering_home_orders engine/src/worker/write/
   '} else if false {' \
   'if !turn.shared.is_counted(turn.topology, partition) {' \
   'if false {'
-mutant recovery_from_one_source one_dead_and_one_restarting engine/src/cluster/recovery.rs \
-  'homes - majority(homes) + 1' \
-  'usize::from(homes > 1)'
+mutant recovery_from_one_source one_dead_and_one_restarting engine/src/control/layout.rs \
+  '(witnesses_needed(homes.len()) - usize::from(whole)).max(1)' \
+  '1'
 mutant recovery_forgets_promises rules/recovery_brings_back engine/src/control/recovering.rs \
   'self.shared.store.raise_promised(fetched.partition, state.promised);' \
   'let _ = state;'
@@ -163,7 +178,7 @@ mutant all_holders_send repair/copies_that_differ engine/src/replica/survey.rs \
   'if false && !is_made_here && others.iter().any(|other| makers.contains(&Some(*other))) {'
 mutant missed_is_not_offered repair/an_entry_older engine/src/worker/write/replay.rs \
   'Some(slot) if Some(slot) != turn.topology.me() => self.send_missed(turn, missed, entry, slot, promised),' \
-  'Some(slot) if Some(slot) != turn.topology.me() => { let _ = entry; self.confirm_missed(turn, missed) }'
+  'Some(slot) if Some(slot) != turn.topology.me() => { let _ = entry; self.confirm(missed) }'
 mutant fenced_is_not_offered repair/an_entry_older engine/src/worker/write/replay.rs \
   'Some(entry) if entry.version == missed.version => self.offer(turn, missed, entry, ballot),' \
   'Some(entry) if entry.version == missed.version && ballot.holder().is_none() => self.offer(turn, missed, entry, ballot),'
@@ -190,14 +205,14 @@ mutant lease_not_marked rules/of_many_readers engine/src/cluster/mutation.rs \
   'let marks = if won { item.marks.with(Marks::WON) } else { item.marks };' \
   'let marks = item.marks;'
 mutant lease_answered_at_once leases engine/src/worker/write/spread.rs \
-  'let (answered, outdated, fenced, again) = (false, false, false, 0);' \
-  'let (answered, outdated, fenced, again) = (false, false, false, 0); let me = turn.topology.me().expect("a home"); let mut alone = Quorum::of_writes(&[me], None, 1); alone.yes(me, true); let quorum = if matches!(outcome, Outcome::Item(_)) { alone } else { quorum };'
+  'self.send_spread(turn, id, Spread::new(quorum, Some(ballot), outcome, Some(entry)));' \
+  'let me = turn.topology.me().expect("a home"); let mut alone = Quorum::of_writes(&[me], None, 1); alone.yes(me, true); let quorum = if matches!(outcome, Outcome::Item(_)) { alone } else { quorum }; self.send_spread(turn, id, Spread::new(quorum, Some(ballot), outcome, Some(entry)));'
 mutant stale_lost_on_copy leases engine/src/replica/mod.rs \
-  'let applied = shared.store.apply(now, replicate.key, replicate.fence, *entry);' \
-  'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::Marks::STALE); } let applied = shared.store.apply(now, replicate.key, replicate.fence, entry);'
+  'let applied = match replicate.resend {' \
+  'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::Marks::STALE); } let entry = &entry; let applied = match replicate.resend {'
 mutant won_lost_on_copy leases engine/src/replica/mod.rs \
-  'let applied = shared.store.apply(now, replicate.key, replicate.fence, *entry);' \
-  'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::Marks::WON); } let applied = shared.store.apply(now, replicate.key, replicate.fence, entry);'
+  'let applied = match replicate.resend {' \
+  'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::Marks::WON); } let entry = &entry; let applied = match replicate.resend {'
 mutant stale_read_does_not_ask leases engine/src/worker/command/meta.rs \
   'call.takes_lease && marked(&item)' \
   'false && marked(&item)'
@@ -210,12 +225,9 @@ mutant gat_takes_leases leases engine/src/worker/command/mod.rs \
 mutant loser_waits_for_itself leases engine/src/worker/write/operation.rs \
   'if fetched.item.marks.has(Marks::WON) && !fetched.won => {' \
   'if false && fetched.item.marks.has(Marks::WON) && !fetched.won => {'
-mutant deposed_lease_not_in_doubt leases engine/src/worker/write/apply.rs \
-  'Made::New(outcome, change, entry) => (change, Applied::Ordered(outcome, Some(entry), true)),' \
-  'Made::New(outcome, change, entry) => {
-                    let told = !matches!(outcome, Outcome::Item(_));
-                    (change, Applied::Ordered(outcome, Some(entry), told))
-                }'
+mutant deposed_lease_not_in_doubt leases engine/src/worker/write/spread.rs \
+  'Some(slot) if !*changed =>' \
+  'Some(slot) if !*changed || matches!(outcome, Outcome::Item(_)) =>'
 mutant invalidation_tried_again leases engine/src/cluster/mutation.rs \
   'Mutation::Remove(remove) => *remove == Remove::default(),' \
   'Mutation::Remove(_) => true,'
@@ -250,13 +262,13 @@ mutant leavers_copy_lost what_a_leaver_held engine/src/control/layout.rs \
   'let dwindles = layout.next_homes(partition).is_some_and(|next| next.len() < homes.len());' \
   'let dwindles = false;'
 mutant dead_leaver_waited_for a_leaver_that_dies engine/src/control/layout.rs \
-  'Recovery::needed(homes.len()) - usize::from(whole)' \
-  'Recovery::needed(homes.len())'
+  'witnesses_needed(homes.len()) - usize::from(whole)' \
+  'witnesses_needed(homes.len())'
 
 # What must not come back.
 mutant copies_count_down_themselves rules/an_item_ends engine/src/replica/mod.rs \
-  'let applied = shared.store.apply(now, replicate.key, replicate.fence, *entry);' \
-  'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { if item.expiry.unix_seconds().is_some() { item.expiry = memring_protocol::entry::Expiry::from_exptime(6, now); } } let applied = shared.store.apply(now, replicate.key, replicate.fence, entry);'
+  'let applied = match replicate.resend {' \
+  'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { if item.expiry.unix_seconds().is_some() { item.expiry = memring_protocol::entry::Expiry::from_exptime(6, now); } } let entry = &entry; let applied = match replicate.resend {'
 mutant tombstones_by_age rules/what_was_deleted_is_remembered engine/src/store/tombstones.rs \
   'age_ms > TOMBSTONE_LIFE_MS && self.is_settled(tombstone)' \
   'age_ms > TOMBSTONE_LIFE_MS'

@@ -5,13 +5,16 @@ use std::time::Duration;
 use memring_protocol::key::Key;
 use memring_protocol::text::Response;
 use memring_tests::sim::meta::MetaAnswer;
+use memring_tests::sim::pressure::neighbour;
 use memring_tests::sim::stories::for_seeds;
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const ALL: [usize; 3] = [0, 1, 2];
 
 /// Commands that depend on the item, with KEY for its key.
-const DEPENDENT: [&str; 10] = [
+const DEPENDENT: [&str; 12] = [
+    "delete KEY",
+    "md KEY",
     "md KEY I",
     "md KEY C1",
     "replace KEY 0 0 1\r\n2",
@@ -45,10 +48,66 @@ fn evict(cluster: &Cluster, node: usize, key: &str) {
     cluster.shared(node).expect("it runs").evict(cluster.cluster_time(node), &key);
 }
 
-/// Has a node evict a new item, so that it cannot rule out having evicted a newer version of any older one.
-fn evict_something_new(cluster: &mut Cluster, node: usize) {
-    set(cluster, node, "other", "x");
-    evict(cluster, node, "other");
+/// Has a node evict a new item of a key's partition, so that it cannot rule out having evicted a newer version of the key.
+fn evict_a_neighbour(cluster: &mut Cluster, node: usize, key: &str) {
+    set(cluster, node, neighbour(key), "x");
+    evict(cluster, node, neighbour(key));
+}
+
+/// A ring in which only the third replica of "key" holds it, in an old version: its hint was dropped, and the others have evicted the
+/// new one. Returns the leader, the second replica and the outdated one.
+fn ring_with_an_outdated_copy(seed: u64) -> (Cluster, [usize; 3]) {
+    let mut cluster = Cluster::started(ClusterOptions { hint_memory_bytes: 0, ..ClusterOptions::default() }, seed);
+    set(&mut cluster, 0, "key", "old");
+    let [leader, second, outdated] = cluster.homes(0, "key")[..] else { panic!("three replicas") };
+    cluster.freeze(outdated);
+    set(&mut cluster, leader, "key", "new");
+    evict(&cluster, leader, "key");
+    evict(&cluster, second, "key");
+    cluster.thaw(outdated);
+    cluster.run_for(Duration::from_secs(2));
+    (cluster, [leader, second, outdated])
+}
+
+fn restart(cluster: &mut Cluster, node: usize) {
+    cluster.crash(node);
+    cluster.start(node);
+    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_whole(&ALL)));
+}
+
+/// Stores twice the memory of a node in values that nobody reads.
+fn stream_cold_values(cluster: &mut Cluster, node: usize) {
+    let value = "x".repeat(8000);
+    for number in 0..1000 {
+        assert_eq!(cluster.ask(node, &format!("set cold-{number} 0 0 8000\r\n{value}")), Some(Response::Stored));
+    }
+    assert!(cluster.stat(node, "evictions") > Some(400));
+}
+
+const HOT_KEYS: usize = 200;
+
+/// Stores a hot set, and reads it through the first node at level one.
+fn ring_with_a_hot_set() -> Cluster {
+    let mut cluster = ring(1);
+    for key in 0..HOT_KEYS {
+        set(&mut cluster, 0, &format!("hot-{key}"), &"x".repeat(2000));
+    }
+    // Reads right after a write do not count.
+    (0..20).for_each(|key| set(&mut cluster, 0, &format!("later-{key}"), &"x".repeat(8000)));
+    for key in (0..HOT_KEYS).cycle().take(3 * HOT_KEYS) {
+        assert!(get(&mut cluster, 0, &format!("hot-{key}"), "one").is_some());
+    }
+    cluster.run_for(Duration::from_millis(200));
+    cluster
+}
+
+fn hot_items(cluster: &Cluster, node: usize) -> usize {
+    (0..HOT_KEYS).filter(|key| holds(cluster, node, &format!("hot-{key}"))).count()
+}
+
+fn holds(cluster: &Cluster, node: usize, key: &str) -> bool {
+    let key = Key::copy_from(key.as_bytes()).expect("a legal key");
+    cluster.shared(node).expect("it runs").held(cluster.cluster_time(node), &key).is_some_and(|(_, is_item)| is_item)
 }
 
 fn says_absent(response: &Response) -> bool {
@@ -70,7 +129,7 @@ fn a_write_finds_what_a_majority_holds_and_what_it_does_not_find_stays_gone() {
             for (_, node) in cluster.homes(0, &key).into_iter().enumerate().filter(|(bit, _)| evicting >> bit & 1 == 1)
             {
                 evict(&cluster, node, &key);
-                evict_something_new(&mut cluster, node);
+                evict_a_neighbour(&mut cluster, node, &key);
             }
             let answer = cluster.ask(number % 3, &command.replace("KEY", &key)).expect("an answer");
             if says_absent(&answer) {
@@ -94,8 +153,24 @@ fn a_quorum_read_finds_what_a_majority_holds_whichever_node_leads_and_is_asked()
         set(&mut cluster, 0, &key, "value");
         let evicting = cluster.homes(0, &key)[evicting];
         evict(&cluster, evicting, &key);
-        evict_something_new(&mut cluster, evicting);
+        evict_a_neighbour(&mut cluster, evicting, &key);
         assert_eq!(get(&mut cluster, asked, &key, "quorum").as_deref(), Some("value"), "{key}");
+        cluster.run_for(Duration::from_millis(20));
+        assert!(asked != evicting || holds(&cluster, evicting, &key), "{key}: the read restores the copy");
+    }
+}
+
+#[test]
+fn a_read_of_an_export_restores_no_evicted_copy() {
+    let mut cluster = ring(1);
+    for position in ALL {
+        let key = format!("key-{position}");
+        set(&mut cluster, 0, &key, "value");
+        let evicting = cluster.homes(0, &key)[position];
+        evict(&cluster, evicting, &key);
+        assert_eq!(get(&mut cluster, evicting, &key, "quorum u").as_deref(), Some("value"), "{key}");
+        cluster.run_for(Duration::from_millis(20));
+        assert!(!holds(&cluster, evicting, &key), "{key}");
     }
 }
 
@@ -114,8 +189,8 @@ fn a_node_with_less_memory_costs_no_hit() {
 #[test]
 fn commands_on_keys_that_were_never_stored_leave_no_tombstones() {
     let mut cluster = ring(1);
-    ALL.into_iter().for_each(|node| evict_something_new(&mut cluster, node));
     for (number, command) in DEPENDENT.iter().enumerate() {
+        ALL.into_iter().for_each(|node| evict_a_neighbour(&mut cluster, node, &format!("key-{number}")));
         let answer = cluster.ask(number % 3, &command.replace("KEY", &format!("key-{number}"))).expect("an answer");
         assert!(says_absent(&answer), "{command}: {answer:?}");
     }
@@ -139,18 +214,142 @@ fn what_a_write_did_not_find_does_not_return_with_a_replica_that_was_away() {
 #[test]
 fn a_leader_does_not_use_the_single_copy_of_a_replica_that_missed_a_write() {
     for command in ["append key 0 0 1\r\n!", "gat 100 key"] {
-        let mut cluster = Cluster::started(ClusterOptions { hint_memory_bytes: 0, ..ClusterOptions::default() }, 1);
-        set(&mut cluster, 0, "key", "old");
-        let [leader, second, stale] = cluster.homes(0, "key")[..] else { panic!("three replicas") };
-        cluster.freeze(stale);
-        set(&mut cluster, leader, "key", "new");
-        evict(&cluster, leader, "key");
-        evict(&cluster, second, "key");
-        cluster.thaw(stale);
-        cluster.run_for(Duration::from_secs(2));
-        assert_eq!(get(&mut cluster, stale, "key", "quorum"), None);
+        let (mut cluster, [leader, ..]) = ring_with_an_outdated_copy(1);
         assert!(says_absent(&cluster.ask(leader, command).expect("an answer")), "{command}");
     }
+}
+
+#[test]
+fn a_quorum_read_removes_a_copy_that_can_never_be_proven() {
+    let (mut cluster, [.., outdated]) = ring_with_an_outdated_copy(1);
+    assert_eq!(get(&mut cluster, outdated, "key", "quorum"), None);
+    cluster.run_for(Duration::from_millis(20));
+    assert!(!holds(&cluster, outdated, "key"));
+}
+
+#[test]
+fn a_new_leader_does_not_use_an_outdated_copy() {
+    for_seeds(40, |seed| {
+        let (mut cluster, [leader, second, outdated]) = ring_with_an_outdated_copy(seed);
+        cluster.crash(leader);
+        cluster.run_for(Duration::from_secs(5));
+        let asked = [second, outdated][seed as usize % 2];
+        assert_eq!(get(&mut cluster, asked, "key", "quorum"), None);
+        assert_eq!(cluster.ask(asked, "append key 0 0 1\r\n!"), Some(Response::NotStored));
+    });
+}
+
+#[test]
+fn a_new_leader_that_missed_a_key_does_not_take_it_for_never_stored() {
+    let mut cluster = Cluster::started(ClusterOptions { hint_memory_bytes: 0, ..ClusterOptions::default() }, 1);
+    let [leader, next, third] = cluster.homes(0, "key")[..] else { panic!("three replicas") };
+    cluster.freeze(next);
+    set(&mut cluster, leader, "key", "old");
+    evict(&cluster, third, "key");
+    cluster.freeze(leader);
+    cluster.thaw(next);
+    cluster.run_for(Duration::from_secs(5));
+    assert_eq!(cluster.ask(next, "touch key -1"), Some(Response::NotFound));
+    cluster.thaw(leader);
+    cluster.run_for(Duration::from_secs(10));
+    assert_eq!(ALL.map(|node| get(&mut cluster, node, "key", "one")), [None, None, None]);
+}
+
+#[test]
+fn recovery_does_not_make_a_second_copy_of_an_outdated_one() {
+    let (mut cluster, [leader, _, outdated]) = ring_with_an_outdated_copy(1);
+    restart(&mut cluster, leader);
+    assert!(holds(&cluster, outdated, "key") && !holds(&cluster, leader, "key"));
+    assert_eq!(ALL.map(|node| get(&mut cluster, node, "key", "quorum")), [None, None, None]);
+}
+
+#[test]
+fn recovery_keeps_what_both_sources_hold_though_they_have_evicted() {
+    let mut cluster = ring(1);
+    set(&mut cluster, 0, "key", "value");
+    set(&mut cluster, 0, neighbour("key"), "x");
+    ALL.into_iter().for_each(|node| evict(&cluster, node, neighbour("key")));
+    for node in ALL {
+        restart(&mut cluster, node);
+        assert!(holds(&cluster, node, "key"), "node {node}");
+    }
+}
+
+#[test]
+fn a_late_write_does_not_replace_a_newer_one_that_was_evicted() {
+    let mut cluster = ring(1);
+    let [leader, second, third] = cluster.homes(0, "key")[..] else { panic!("three replicas") };
+    set(&mut cluster, leader, "key", "first");
+    cluster.network.slow_way(leader, second, 50_000);
+    assert_eq!(cluster.ask(leader, "set key 0 0 3\r\nold"), Some(Response::Stored));
+    cluster.network.heal();
+    cluster.network.cut(leader, third);
+    assert_eq!(cluster.ask(leader, "set key 0 0 3\r\nnew"), Some(Response::Stored));
+    evict(&cluster, second, "key");
+    cluster.run_for(Duration::from_millis(100));
+    assert!(!holds(&cluster, second, "key"));
+}
+
+#[test]
+fn a_deleted_item_does_not_return_when_its_tombstones_have_found_no_room() {
+    let mut cluster = Cluster::started(ClusterOptions { hint_memory_bytes: 0, ..ClusterOptions::default() }, 1);
+    set(&mut cluster, 0, "key", "old");
+    let [leader, second, away] = cluster.homes(0, "key")[..] else { panic!("three replicas") };
+    cluster.freeze(away);
+    assert_eq!(cluster.ask(leader, "delete key"), Some(Response::Deleted));
+    for number in 0..600 {
+        assert_eq!(cluster.ask(leader, &format!("set {number:0240} 0 0 1\r\nx")), Some(Response::Stored));
+        assert_eq!(cluster.ask(leader, &format!("delete {number:0240}")), Some(Response::Deleted));
+    }
+    assert!([leader, second].into_iter().all(|node| cluster.stat(node, "tombstones_dropped") > Some(0)));
+    cluster.thaw(away);
+    cluster.crash(leader);
+    cluster.run_for(Duration::from_secs(5));
+    assert_eq!([second, away].map(|node| get(&mut cluster, node, "key", "quorum")), [None, None]);
+}
+
+#[test]
+fn a_delete_at_level_one_finds_the_last_copy() {
+    let mut cluster = ring(1);
+    for (holder, asked) in ALL.into_iter().flat_map(|holder| ALL.map(|asked| (holder, asked))) {
+        let key = format!("fast:{holder}-{asked}");
+        set(&mut cluster, 0, &key, "value");
+        let holder = cluster.homes(0, &key)[holder];
+        ALL.into_iter().filter(|node| *node != holder).for_each(|node| evict(&cluster, node, &key));
+        assert_eq!(cluster.ask(asked, &format!("delete {key}")), Some(Response::Deleted), "{key}");
+        assert!(!holds(&cluster, holder, &key), "{key}");
+    }
+}
+
+#[test]
+fn what_is_read_on_one_replica_is_not_evicted_as_unread_on_the_others() {
+    let mut cluster = ring_with_a_hot_set();
+    stream_cold_values(&mut cluster, 0);
+    let kept = ALL.map(|node| hot_items(&cluster, node));
+    assert!(kept.iter().all(|kept| *kept * 10 >= HOT_KEYS * 9), "{kept:?}");
+}
+
+#[test]
+fn a_recovered_item_arrives_with_its_popularity() {
+    let mut cluster = ring_with_a_hot_set();
+    restart(&mut cluster, 1);
+    stream_cold_values(&mut cluster, 1);
+    assert_eq!(hot_items(&cluster, 1), HOT_KEYS);
+}
+
+#[test]
+fn a_replayed_item_arrives_with_its_popularity() {
+    let mut cluster = ring(1);
+    cluster.freeze(2);
+    cluster.run_for(Duration::from_secs(3));
+    set(&mut cluster, 0, "missed", "value");
+    (0..20).for_each(|key| set(&mut cluster, 0, &format!("later-{key}"), &"y".repeat(8100)));
+    (0..3).for_each(|_| assert!(get(&mut cluster, 0, "missed", "one").is_some()));
+    cluster.run_for(Duration::from_millis(200));
+    cluster.thaw(2);
+    assert!(cluster.run_until(Duration::from_secs(10), |cluster| holds(cluster, 2, "missed")));
+    stream_cold_values(&mut cluster, 2);
+    assert!(holds(&cluster, 2, "missed"));
 }
 
 #[test]

@@ -9,20 +9,27 @@ fn knob(name: &str, otherwise: &str) -> String {
     std::env::var(name).unwrap_or_else(|_| otherwise.to_owned())
 }
 
-/// Tells one story; its lines are figures for people.
+/// Runs one scenario with full and with free memory: only the latter shows that nothing is lost.
 #[track_caller]
 fn tell(story: &str) {
+    run(story, &[]);
+    run(story, &["--free-memory"]);
+}
+
+/// Its lines are figures for people.
+#[track_caller]
+fn run(story: &str, options: &[&str]) {
     let binary = knob("MEMRING_BIN", concat!(env!("CARGO_MANIFEST_DIR"), "/../target/release/memring"));
     let mut command = Command::new(env!("CARGO_BIN_EXE_faults"));
     command.args(["--binary", &binary, "--seed", &knob("FAULT_SEED", "1"), "--writes", &knob("WRITES", "100000")]);
-    let status = command.args(["--seconds", &knob("SECONDS_A_FAULT", "5"), story]).status();
-    assert!(status.expect("the program of the stories starts").success(), "{story}: see above");
+    let status = command.args(["--seconds", &knob("SECONDS_A_FAULT", "5"), story]).args(options).status();
+    assert!(status.expect("the program of the stories starts").success(), "{story} {options:?}: see above");
 }
 
 #[test]
 #[ignore = "real processes: scripts/faults.sh"]
 fn the_checkers_see_what_real_nodes_at_level_one_do_not_promise() {
-    tell("weak");
+    run("weak", &[]);
 }
 
 #[test]
@@ -40,7 +47,7 @@ fn real_nodes_that_are_killed_and_stopped_lose_nothing_and_serve_nothing_stale()
 #[test]
 #[ignore = "real processes: scripts/faults.sh"]
 fn a_rolling_restart_of_real_nodes_with_one_copy_keeps_the_cache() {
-    tell("restarts");
+    run("restarts", &[]);
 }
 
 #[test]
@@ -70,5 +77,5 @@ fn real_nodes_keep_their_promises_over_links_that_delay_reorder_and_double() {
 #[test]
 #[ignore = "real processes: scripts/faults.sh"]
 fn real_nodes_keep_their_disks_through_a_restart_and_a_kill() {
-    tell("disks");
+    run("disks", &[]);
 }

@@ -1,8 +1,11 @@
 //! Whole clusters through seeded faults. `SIM_SEEDS=n` chooses how many, `SIM_SEED=x` replays one, and
-//! `SIM_FROM=x` leaves out those before it.
+//! `SIM_FROM=x` leaves out those before it. Even seeds run with full memory, and with `SIM_FULL=1` all.
 
+use memring_tests::check::evictable::Memory;
 use memring_tests::sim::faults::KINDS;
-use memring_tests::sim::lives::{contest_through_splits, lease_through_faults, live_through_faults};
+use memring_tests::sim::lives::{
+    contest_through_splits, lease_through_faults, live_through_faults, live_through_faults_with,
+};
 use memring_tests::sim::namesakes::{self, one_name_twice};
 use memring_tests::sim::on_disks::{self, live_on_bad_disks, live_on_disks};
 use memring_tests::sim::seeds::{live, must_have_met, number};
@@ -41,18 +44,18 @@ const FOUND_SOMETHING: [u64; 6] = [51, 52, 2449, 3027, 4839, 6105];
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn seeds_that_have_found_something_hold() {
     for seed in FOUND_SOMETHING {
-        assert_eq!(live_through_faults(seed).violations.len(), 0, "seed {seed}");
+        assert_eq!(live_through_faults_with(Memory::Free, seed).violations.len(), 0, "seed {seed}");
     }
 }
 
 #[test]
 fn contested_keys_have_one_order_in_stable_clusters_on_the_majoritys_side_and_with_rival_leaders() {
-    live("sim order", number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(6), contest_through_splits);
+    live("sim order", number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(6).max(2), contest_through_splits);
 }
 
 #[test]
 fn each_lease_is_won_once_whichever_nodes_are_asked_under_faults() {
-    live("sim leases", number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(6), lease_through_faults);
+    live("sim leases", number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(6).max(2), lease_through_faults);
 }
 
 #[test]

@@ -183,3 +183,21 @@ fn a_rolling_restart_onto_empty_disks_keeps_the_small_items() {
     let kept = (0..200).filter(|key| get(&mut cluster, 0, &format!("small-{key}")).is_some()).count();
     assert_eq!(kept, 200);
 }
+
+#[test]
+fn replayed_hints_go_to_the_disk_and_evict_no_small_items() {
+    let options = ClusterOptions { value_segments: Some(2048), ..ClusterOptions::default() };
+    let mut cluster = Cluster::started(options, 1);
+    for key in 0..200 {
+        assert_eq!(cluster.ask(0, &format!("set small-{key} 0 0 1\r\nx")), Some(Response::Stored));
+    }
+    cluster.run_for(Duration::from_millis(100));
+    cluster.freeze(2);
+    let large = "x".repeat(4000);
+    for key in 0..2000 {
+        assert_eq!(cluster.ask(0, &format!("set large-{key} 0 0 4000\r\n{large}")), Some(Response::Stored));
+    }
+    cluster.thaw(2);
+    cluster.run_for(Duration::from_secs(15));
+    assert_eq!(stat(&mut cluster, 2, "curr_items"), 2200);
+}

@@ -1,5 +1,7 @@
 //! Runs real clusters through faults: `faults --binary PATH [--seed N] [--writes N] [--seconds N] [--older PATH --mixed N]
-//! [STORY…]`.
+//! [--free-memory] [STORY…]`.
+//!
+//! The working set is several times the memory. With `--free-memory` or `--older` it fits, and then nothing may be missing.
 //!
 //! With `--older` the first N of the three nodes (one by default) run another release; the story `upgrade` replaces one by
 //! the other. Stories: calm, weak, own, kills, restarts, tls, minority, partitions, relay, upgrade; all but `calm` and `upgrade` by
@@ -10,6 +12,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use memring_tests::check::evictable::Memory;
 use memring_tests::real::disks;
 use memring_tests::real::kills;
 use memring_tests::real::namespaces::{Namespaces, Owned};
@@ -59,15 +62,24 @@ fn main() -> ExitCode {
 fn arguments() -> Result<Arguments, String> {
     let mut words = std::env::args().skip(1);
     let logs = std::env::temp_dir().join(format!("memring-faults-{}", std::process::id()));
-    let options =
-        Options { binary: String::new(), older: None, seed: 1, writes: 100_000, fault: Duration::from_secs(5), logs };
+    let options = Options {
+        binary: String::new(),
+        older: None,
+        seed: 1,
+        writes: 100_000,
+        fault: Duration::from_secs(5),
+        memory: Memory::Full,
+        logs,
+    };
     let mut found = Arguments { options, stories: Vec::new(), inside: None };
     while let Some(word) = words.next() {
         let mut value = || words.next().ok_or_else(|| format!("{word} needs a value"));
         let number = |text: String| text.parse::<u64>().map_err(|_| format!("{word}: {text} is no number"));
         match word.as_str() {
             "--binary" => found.options.binary = value()?,
-            "--older" => found.options.older = Some((value()?, 1)),
+            // Earlier releases do not keep the promises about evicted keys.
+            "--older" => (found.options.older, found.options.memory) = (Some((value()?, 1)), Memory::Free),
+            "--free-memory" => found.options.memory = Memory::Free,
             "--mixed" => match &mut found.options.older {
                 Some((_, count)) => *count = number(value()?)? as usize,
                 None => return Err("--mixed needs --older PATH before it".to_owned()),
@@ -149,6 +161,9 @@ fn tell_apart(story: &str, options: &Options) -> Result<(), String> {
     command.arg(own).args(["--binary", &options.binary, "--inside", &std::process::id().to_string(), story]);
     command.args(["--logs", &options.logs.to_string_lossy(), "--seed", &options.seed.to_string()]);
     command.args(["--seconds", &options.fault.as_secs().to_string()]);
+    if options.memory == Memory::Free {
+        command.arg("--free-memory");
+    }
     if let Some((older, count)) = &options.older {
         command.args(["--older", older, "--mixed", &count.to_string()]);
     }

@@ -8,7 +8,8 @@
 use std::collections::BTreeMap;
 
 use super::checks::Violation;
-use super::order::{Told, Verdict, judge};
+use super::evictable::{Memory, OnEvictableKey, judge_in};
+use super::order::{Told, Verdict};
 
 /// What was asked of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -223,9 +224,15 @@ impl Operation {
     }
 }
 
+impl OnEvictableKey for Operation {
+    fn is_read_miss(&self) -> bool {
+        self.action == Action::Read && self.outcome == Outcome::Missing
+    }
+}
+
 /// Some order of each key's operations explains what its clients were told, and no cas token stands for two values. Also how
 /// many keys could not be judged, since too many of their operations are in doubt.
-pub fn check_keys(history: &[Operation], keys: usize) -> (Vec<Violation>, usize) {
+pub fn check_keys(history: &[Operation], keys: usize, memory: Memory) -> (Vec<Violation>, usize) {
     let mut by_key = vec![Vec::new(); keys];
     for operation in history {
         by_key[operation.key].push(operation.clone());
@@ -233,7 +240,7 @@ pub fn check_keys(history: &[Operation], keys: usize) -> (Vec<Violation>, usize)
     let (mut violations, mut unknown) = (Vec::new(), 0);
     for (key, operations) in by_key.iter().enumerate() {
         violations.extend(check_tokens(key, operations));
-        match judge(operations) {
+        match judge_in(memory, operations) {
             Verdict::Explained => {}
             Verdict::Unknown => unknown += 1,
             Verdict::Unexplained(stuck) => {
@@ -286,7 +293,7 @@ mod tests {
                 outcome,
             })
             .collect();
-        assert_eq!(check_keys(&history, 1).0.is_empty(), legal, "{history:#?}");
+        assert_eq!(check_keys(&history, 1, Memory::Free).0.is_empty(), legal, "{history:#?}");
     }
 
     fn done(action: Action, at: u64) -> Line {

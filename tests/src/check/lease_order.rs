@@ -13,7 +13,8 @@
 //! tried again may have taken effect more than once before it ended. Must not know clusters.
 
 use super::checks::Violation;
-use super::order::{Told, Verdict, judge};
+use super::evictable::{Memory, OnEvictableKey, judge_in};
+use super::order::{Told, Verdict};
 
 /// How a key is read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -231,16 +232,26 @@ impl Operation {
     }
 }
 
+impl OnEvictableKey for Operation {
+    fn is_read_miss(&self) -> bool {
+        matches!(self.action, Action::Read(reader) if reader != Reader::Touches) && self.outcome == Outcome::Missing
+    }
+
+    fn changes_or_creates(&self) -> bool {
+        self.action == Action::Read(Reader::Creates)
+    }
+}
+
 /// Some order of each key's operations explains what its clients were told. Also how many keys could not be judged, since
 /// too many of their operations are in doubt.
-pub fn check_leases(history: &[Operation], keys: usize) -> (Vec<Violation>, usize) {
+pub fn check_leases(history: &[Operation], keys: usize, memory: Memory) -> (Vec<Violation>, usize) {
     let mut by_key = vec![Vec::new(); keys];
     for operation in history {
         by_key[operation.key].push(operation.clone());
     }
     let (mut violations, mut unknown) = (Vec::new(), 0);
     for (key, operations) in by_key.iter().enumerate() {
-        match judge(operations) {
+        match judge_in(memory, operations) {
             Verdict::Explained => {}
             Verdict::Unknown => unknown += 1,
             Verdict::Unexplained(stuck) => {

@@ -9,6 +9,7 @@ use super::history::counters;
 use super::registers::{REGISTERS, Seen, key_name, outcome_of_read};
 use super::wire::{Ends, Reply, Wire};
 use crate::check::checks::{Action, Operation, Outcome};
+use crate::check::evictable::Memory;
 
 /// How long after a fault all copies must be equal.
 pub const EQUAL_WITHIN: Duration = Duration::from_secs(10);
@@ -30,19 +31,22 @@ pub struct Equal {
     pub differed: Vec<String>,
 }
 
-/// Waits until all nodes list the same items with the same cas tokens, expiries and sizes.
-pub fn wait_equal(nodes: &[SocketAddr]) -> Result<Equal, String> {
+/// Waits until all nodes list the same items with the same cas tokens, expiries and sizes. With full memory a node may lack any.
+pub fn wait_equal(nodes: &[SocketAddr], memory: Memory) -> Result<Equal, String> {
     let (begin_us, mut differed) = (now_us(), None);
     loop {
         let listings = nodes.iter().map(|node| listing(*node)).collect::<Result<Vec<_>, _>>()?;
         let seconds = seconds_since(begin_us);
-        let differing: Vec<String> = listings[1..].iter().flat_map(|other| differing(&listings[0], other)).collect();
+        let differing: Vec<String> = (0..nodes.len())
+            .flat_map(|one| (0..one).map(move |other| (other, one)))
+            .flat_map(|(one, other)| differing(&listings[one], &listings[other], memory))
+            .collect();
         if differing.is_empty() {
             return Ok(Equal { seconds, items: listings[0].len(), differed: differed.unwrap_or_default() });
         }
         if seconds > EQUAL_WITHIN.as_secs_f64() {
             let (count, some) = (differing.len(), &differing[..differing.len().min(5)]);
-            return Err(format!("n1 lists {count} items unlike others after {seconds:.1} s, as {some:?}"));
+            return Err(format!("nodes list {count} items differently after {seconds:.1} s, as {some:?}"));
         }
         differed.get_or_insert(differing);
         pause(LOOK_EVERY);
@@ -66,19 +70,25 @@ fn listing(node: SocketAddr) -> Result<Listing, String> {
     lines.iter().skip(1).map(|line| row(line).ok_or_else(|| format!("{node} lists {line:?}"))).collect()
 }
 
-fn differing(one: &Listing, other: &Listing) -> Vec<String> {
+fn differing(one: &Listing, other: &Listing, memory: Memory) -> Vec<String> {
     let keys = one.keys().chain(other.keys().filter(|key| !one.contains_key(*key)));
     let differs = keys.filter(|key| one.get(*key) != other.get(*key));
+    let differs = differs.filter(|key| memory == Memory::Free || (one.contains_key(*key) && other.contains_key(*key)));
     differs.map(|key| format!("{key}: {:?} and {:?}", one.get(key), other.get(key))).collect()
 }
 
 /// Registers and counters whose values the nodes, each reading its own copy, do not serve alike.
-pub fn values_that_differ(nodes: &[SocketAddr]) -> Result<usize, String> {
+pub fn values_that_differ(nodes: &[SocketAddr], memory: Memory) -> Result<usize, String> {
     let mut all = Vec::new();
     for node in nodes {
         all.push(read(*node, 0..counters().end, "v f Lone")?);
     }
-    let unlike = |key: &usize| all.iter().any(|replies| replies[*key] != all[0][*key]);
+    let unlike = |key: &usize| {
+        let mut replies =
+            all.iter().map(|replies| &replies[*key]).filter(|reply| memory == Memory::Free || reply.block.is_some());
+        let first = replies.next();
+        replies.any(|reply| Some(reply) != first)
+    };
     Ok((0..counters().end).filter(unlike).count())
 }
 

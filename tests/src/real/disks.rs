@@ -14,6 +14,7 @@ use super::scene::Unmet;
 use super::stories::Options;
 use super::wire::{Ends, Wire};
 use crate::check::checks::{Action, Operation, Outcome};
+use crate::check::evictable::Memory;
 
 /// With [`VALUE_BYTES`]: sixteen times what a node's memory holds of its share.
 const KEYS: usize = 10_000;
@@ -76,7 +77,7 @@ fn play(cluster: &mut Cluster) -> Result<(), Box<dyn std::error::Error>> {
             return Err("more than a hundredth was fetched".into());
         }
     }
-    let found = Findings::of(vec![client.seen], &[], 0, Unmet::Miss, u64::MAX);
+    let found = Findings::of(vec![client.seen], &[], 0, (Unmet::Miss, Memory::Free), u64::MAX);
     let hits = 100.0 - found.misses as f64 * 100.0 / found.reads as f64;
     println!("disks: hits {hits:.2} %; {found}");
     if hits < 99.0 || found.violations() > 0 { Err(found.told().into()) } else { Ok(()) }

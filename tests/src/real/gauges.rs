@@ -79,9 +79,9 @@ impl Gauges {
         }
     }
 
-    /// Whether a node has gone beyond its limits, or has evicted what there was room for.
+    /// Whether a node has gone beyond its limits.
     pub(super) fn is_beyond(&self) -> bool {
-        self.resident_bytes > RESIDENT_BYTES_MAX || self.hint_bytes > HINT_BYTES_MAX || self.evictions > 0
+        self.resident_bytes > RESIDENT_BYTES_MAX || self.hint_bytes > HINT_BYTES_MAX
     }
 
     /// The last look before a node's process ends.

@@ -5,6 +5,7 @@ use std::fmt;
 use super::registers::{COUNTERS, REGISTERS, Seen, key_name};
 use super::scene::Unmet;
 use crate::check::checks::{Action, Operation, Outcome, Violation, check_counter, check_monotonic, check_registers};
+use crate::check::evictable::Memory;
 use crate::check::key_order::{Operation as Contested, check_keys};
 
 /// Details of so many violations are told.
@@ -51,8 +52,14 @@ pub struct Findings {
 }
 
 impl Findings {
-    /// Judges all that clients saw. From `calm_us` on a miss says that nothing is there.
-    pub fn of(seen: Vec<Seen>, contested: &[Contested], keys: usize, unmet: Unmet, calm_us: u64) -> Self {
+    /// Judges all that clients saw. With free memory, from `calm_us` on a miss says that nothing is there.
+    pub fn of(
+        seen: Vec<Seen>,
+        contested: &[Contested],
+        keys: usize,
+        (unmet, memory): (Unmet, Memory),
+        calm_us: u64,
+    ) -> Self {
         let mut found = Self { contested: keys, rivalries: contested.len(), ..Self::default() };
         let mut history = Vec::new();
         for seen in seen {
@@ -62,6 +69,7 @@ impl Findings {
             found.details.extend(seen.odd.into_iter().map(|text| format!("odd: {text}")));
             history.extend(seen.history);
         }
+        history.retain(|operation| memory == Memory::Free || operation.outcome != Outcome::Saw(None));
         history.sort_by_key(|operation| operation.key);
         for of_key in history.chunk_by(|one, other| one.key == other.key) {
             found.count(of_key);
@@ -71,7 +79,7 @@ impl Findings {
                 found.judge_counter(of_key, calm_us);
             }
         }
-        let (disorder, unjudged) = check_keys(contested, keys);
+        let (disorder, unjudged) = check_keys(contested, keys, memory);
         (found.disordered, found.unjudged) = (disorder.len(), unjudged);
         found.details.extend(disorder.into_iter().map(|violation| violation.0));
         found
@@ -211,7 +219,7 @@ mod tests {
             operation(Action::Write(3), 30, Outcome::Acknowledged),
             operation(Action::Read, 40, read),
         ];
-        Findings::of(vec![Seen { history, ..Seen::default() }], &[], 0, unmet, 100)
+        Findings::of(vec![Seen { history, ..Seen::default() }], &[], 0, (unmet, Memory::Free), 100)
     }
 
     #[test]
@@ -233,7 +241,7 @@ mod tests {
                 operation(Action::Read, 200, read),
             ];
             history.iter_mut().for_each(|operation| operation.key = REGISTERS);
-            Findings::of(vec![Seen { history, ..Seen::default() }], &[], 0, Unmet::Miss, 100).miscounted
+            Findings::of(vec![Seen { history, ..Seen::default() }], &[], 0, (Unmet::Miss, Memory::Free), 100).miscounted
         };
         assert_eq!([Some(1), Some(0), Some(2), None].map(|read| counted(Outcome::Saw(read))), [0, 1, 1, 1]);
     }

@@ -10,7 +10,7 @@ use super::clock::{Deadline, now_us, pause, seconds_since};
 use super::cluster::{Cluster, NODES, Place};
 use super::copies::create_counters;
 use super::gauges::Gauges;
-use super::scene::{Scene, Unmet};
+use super::scene::Unmet;
 use super::stories::{Options, between, conclude, play, tell_speed};
 
 /// A loop of kills has so many at least, …
@@ -82,7 +82,7 @@ impl Strikes {
 /// Nodes at the defaults, killed and started again one after the other, and stopped for a while in between.
 pub fn kills(options: &Options) -> Result<(), String> {
     let mut cluster = options.cluster("kills", Place::Loopback, Unmet::Miss)?;
-    let scene = Scene::new(cluster.clients(), Unmet::Miss, options.seed).paced(KILLS_WRITES_PER_S);
+    let scene = options.scene(&cluster, Unmet::Miss).paced(KILLS_WRITES_PER_S);
     create_counters(scene.clients[0])?;
     let kills_min = KILLS_MIN.max(options.writes / WRITES_A_KILL);
     let (mut random, mut gauges, begin_us) = (options.random("kills"), Gauges::of(&cluster), now_us());

@@ -10,6 +10,7 @@ use super::cluster::Cluster;
 use super::copies::{Equal, wait_equal};
 use super::namespaces::Namespaces;
 use super::wire::{Ends, Wire};
+use crate::check::evictable::Memory;
 
 /// The one that is cut off.
 const LONE: usize = 2;
@@ -88,7 +89,7 @@ const COMMANDS: &[Asked] = &[
 ];
 
 /// Tells both sides' answers, and how soon all copies are equal after the heal.
-pub fn tell(cluster: &mut Cluster, namespaces: &Namespaces) -> Result<(), String> {
+pub fn tell(cluster: &mut Cluster, namespaces: &Namespaces, memory: Memory) -> Result<(), String> {
     let nodes = cluster.clients();
     fill(nodes[0], "before", 0)?;
     let tokens = prepare(nodes[0])?;
@@ -108,7 +109,7 @@ pub fn tell(cluster: &mut Cluster, namespaces: &Namespaces) -> Result<(), String
     wrong.extend(judge(&answers));
     fill(nodes[0], "after", ITEMS / 4)?;
     let dropped = namespaces.heal()?;
-    let Equal { seconds, items, differed } = wait_equal(&nodes)?;
+    let Equal { seconds, items, differed } = wait_equal(&nodes, memory)?;
     if differed.is_empty() {
         return Err("the copies were equal all the time: nothing was tried".to_owned());
     }
@@ -313,7 +314,7 @@ fn flush(cluster: &mut Cluster, namespaces: &Namespaces) -> Result<Vec<String>, 
         }
     }
     namespaces.heal()?;
-    let Equal { seconds, items, .. } = wait_equal(&nodes)?;
+    let Equal { seconds, items, .. } = wait_equal(&nodes, Memory::Free)?;
     println!("minority: {items} items on all nodes {seconds:.1} s after the heal");
     if items > 0 {
         wrong.push(format!("{items} items are left of a flush"));

@@ -14,6 +14,7 @@
 //! upgrade     one release after the other       stories   the other runs
 //! restarts    planned ones, of an only copy         straight  the client library: homes, a kill, memcached
 //! own_writes  two copies: read back at once          securing  to TLS and back, node by node
+//! pressure    full memory
 //! ```
 
 pub mod clock;
@@ -29,6 +30,7 @@ pub mod minority;
 pub mod namespaces;
 pub mod node;
 pub mod own_writes;
+mod pressure;
 pub mod registers;
 pub mod relay;
 pub mod restarts;

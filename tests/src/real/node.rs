@@ -94,6 +94,11 @@ impl Node {
         self.more = more;
     }
 
+    /// It has these options in every start from now on.
+    pub fn add_options(&mut self, options: impl IntoIterator<Item = String>) {
+        self.command.extend(options);
+    }
+
     /// SIGTERM: it stops when it may.
     pub fn tell_to_stop(&self) -> Result<(), String> {
         self.signal("TERM")

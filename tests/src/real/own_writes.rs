@@ -32,7 +32,7 @@ pub fn own_writes(options: &Options) -> Result<(), String> {
     let logs = options.logs.join("own");
     let more = ["--replicas", "2"];
     let mut cluster = Cluster::new([options.binary.as_str(); NODES], Place::Loopback, &more, &logs, &mut random)?;
-    cluster.start()?;
+    options.start(&mut cluster)?;
     for _ in 0..MORE_NODES {
         cluster.add(&options.binary, &more)?.start()?;
     }

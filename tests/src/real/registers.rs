@@ -13,9 +13,10 @@ use super::clock::{now_us, pause};
 use super::scene::Scene;
 use super::wire::{Ends, Reply, Wire};
 use crate::check::checks::{Action, Operation, Outcome};
+use crate::check::evictable::Memory;
 use crate::check::key_order::flags_of;
 
-/// Registers: with their values far less than the memory of a node, so that none is evicted.
+/// Registers: with their values some four megabytes.
 pub const REGISTERS: usize = 24_000;
 
 /// Some of them, the first, are written and read far more often.
@@ -208,13 +209,15 @@ impl<'a> Client<'a> {
             }),
             (Action::Write(_), "STORED" | "HD", _) | (Action::Delete(_), "DELETED" | "HD", _) => Outcome::Acknowledged,
             (Action::Delete(number), "NOT_FOUND" | "NF", _) => {
-                if self.written[one.key / CLIENTS].1 {
+                if self.written[one.key / CLIENTS].1 && self.scene.memory == Memory::Free {
                     let name = key_name(one.key);
                     self.seen.odd.push(format!("{name}: delete {number} was told {word} of what was stored before"));
                 }
                 Outcome::Acknowledged
             }
             (Action::Increment, number, _) if number == "HD" || number.parse::<u64>().is_ok() => Outcome::Acknowledged,
+            // The counter was evicted.
+            (Action::Increment, "NOT_FOUND" | "NF", _) if self.scene.memory == Memory::Full => Outcome::InDoubt,
             _ => {
                 self.seen.odd.push(format!("{}: {:?} was answered {:?}", key_name(one.key), one.action, reply.line));
                 Outcome::InDoubt

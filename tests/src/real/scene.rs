@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use super::clock::now_us;
+use crate::check::evictable::Memory;
 
 /// The keys written last that are remembered, to be read soon.
 const RECENT: usize = 512;
@@ -24,6 +25,8 @@ pub struct Scene {
     pub clients: Vec<SocketAddr>,
     /// What a miss says.
     pub unmet: Unmet,
+    /// Whether keys may be evicted.
+    pub memory: Memory,
     /// From which all choices follow.
     pub seed: u64,
     /// Writes of registers that were acknowledged.
@@ -45,7 +48,24 @@ impl Scene {
         let [acknowledged, in_doubt] = [(); 2].map(|()| AtomicU64::new(0));
         let (is_over, recent_at) = (AtomicBool::new(false), AtomicUsize::new(0));
         let (pace, begin_us) = (0, now_us());
-        Self { clients, unmet, seed, acknowledged, in_doubt, pace, begin_us, is_over, recent, recent_at }
+        Self {
+            clients,
+            unmet,
+            memory: Memory::Free,
+            seed,
+            acknowledged,
+            in_doubt,
+            pace,
+            begin_us,
+            is_over,
+            recent,
+            recent_at,
+        }
+    }
+
+    /// With free or with full memory.
+    pub fn with(self, memory: Memory) -> Self {
+        Self { memory, ..self }
     }
 
     /// Clients write no more than so often a second.

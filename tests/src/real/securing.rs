@@ -71,7 +71,7 @@ pub fn securing(options: &Options) -> Result<(), String> {
     let mut cluster = Cluster::new([plain; NODES], Place::Loopback, &[], &logs, &mut options.random("tls"))?;
     let folder = logs.join("certificates");
     memring(options, &["certs", "create", &folder.to_string_lossy(), "--node", "n1", "--node", "n2", "--node", "n3"])?;
-    cluster.start()?;
+    options.start(&mut cluster)?;
     let tls = Tls::with_ca(folder.join("ca.crt")).map_err(|error| error.to_string())?;
     let (runtime, work) = (runtime()?, Work::default());
     runtime.block_on(fill(cluster.nodes[0].client)).map_err(|error| format!("filling: {error}"))?;

@@ -16,9 +16,11 @@ use super::gauges::{Gauges, MIB};
 use super::history::Findings;
 use super::minority;
 use super::namespaces::Namespaces;
+use super::pressure;
 use super::registers::{CLIENTS, Client, Seen};
 use super::relay::{self, Switch, Weather};
 use super::scene::{Scene, Unmet};
+use crate::check::evictable::Memory;
 use crate::check::key_order::Operation as Contested;
 
 /// How long a calm may take in which no read is unmet.
@@ -37,6 +39,8 @@ pub struct Options {
     pub writes: u64,
     /// How long each of the shorter faults lasts.
     pub fault: Duration,
+    /// Whether the working set fits into the nodes.
+    pub memory: Memory,
     /// Where logs go, a folder for each run.
     pub logs: PathBuf,
 }
@@ -46,8 +50,22 @@ impl Options {
         let more: &[&str] = if unmet == Unmet::Error { &["--unmet", "error"] } else { &[] };
         let mut random = StdRng::seed_from_u64(self.seed ^ u64::from(std::process::id()));
         let mut cluster = Cluster::new(self.programs(), place, more, &self.logs.join(name), &mut random)?;
-        cluster.start()?;
+        self.start(&mut cluster)?;
         Ok(cluster)
+    }
+
+    /// Starts the nodes, and fills them if memory is to be full.
+    pub(super) fn start(&self, cluster: &mut Cluster) -> Result<(), String> {
+        if self.memory == Memory::Free {
+            return cluster.start();
+        }
+        pressure::limit_memory(cluster);
+        cluster.start()?;
+        pressure::fill(cluster.nodes[0].client).map_err(|error| format!("filling the memory: {error}"))
+    }
+
+    pub(super) fn scene(&self, cluster: &Cluster, unmet: Unmet) -> Scene {
+        Scene::new(cluster.clients(), unmet, self.seed).with(self.memory)
     }
 
     /// What each node runs.
@@ -79,6 +97,9 @@ pub(super) fn play<T>(scene: &Scene, faults: impl FnOnce() -> Result<T, String>)
             (0..CLIENTS).map(|number| scope.spawn(move || Client::new(scene, number).work())).collect();
         let contest = &contest;
         let rivals: Vec<_> = (0..RIVALS).map(|rival| scope.spawn(move || contest.work(scene, rival))).collect();
+        if scene.memory == Memory::Full {
+            scope.spawn(|| pressure::keep_full(scene));
+        }
         let outcome = faults();
         scene.end();
         let seen = clients.into_iter().map(|client| client.join().expect("a client does not panic")).collect();
@@ -97,7 +118,7 @@ pub(super) fn conclude(
 ) -> Result<(), String> {
     cluster.wait_whole()?;
     let nodes = cluster.clients();
-    let Equal { seconds, items, differed } = wait_equal(&nodes)?;
+    let Equal { seconds, items, differed } = wait_equal(&nodes, scene.memory)?;
     println!(
         "{name}: {items} items equal on {NODES} nodes {seconds:.1} s after the last client, {} of them not at once",
         differed.len()
@@ -110,11 +131,11 @@ pub(super) fn conclude(
         let more = unmet_now(cluster)? - before;
         if more == 0 { Ok((calm_us, finally)) } else { Err(format!("{more} reads of a calm cluster were unmet")) }
     })?;
-    let differing = values_that_differ(&nodes)?;
+    let differing = values_that_differ(&nodes, scene.memory)?;
     tale.seen.push(finally);
-    let found = Findings::of(tale.seen, &tale.contested, tale.keys, scene.unmet, calm_us);
+    let found = Findings::of(tale.seen, &tale.contested, tale.keys, (scene.unmet, scene.memory), calm_us);
     println!("{name}: {found}");
-    if scene.unmet == Unmet::Miss {
+    if scene.unmet == Unmet::Miss && scene.memory == Memory::Free {
         println!(
             "{name}: {} misses during faults; nodes counted {unmet} reads that too few copies answered",
             found.misses
@@ -137,7 +158,10 @@ pub(super) fn conclude(
         broken.push(format!("{differing} keys have different values on different nodes"));
     }
     if gauges.is_beyond() {
-        broken.push("a node went beyond its limits, or evicted, which this run leaves no cause for".to_owned());
+        broken.push("a node went beyond its limits".to_owned());
+    }
+    if (gauges.evictions > 0) != (scene.memory == Memory::Full) {
+        broken.push(format!("{} evictions do not fit a run with {:?} memory", gauges.evictions, scene.memory));
     }
     if gauges.refounded() > 0 {
         broken.push("partitions were founded anew, though no two nodes were away at once".to_owned());
@@ -161,7 +185,7 @@ pub(super) fn between(random: &mut StdRng, from_ms: u64, to_ms: u64) -> Duration
 /// Nodes at the defaults without any fault: how fast, and how many doubts there are when the machine is full.
 pub fn calm(options: &Options) -> Result<(), String> {
     let mut cluster = options.cluster("calm", Place::Loopback, Unmet::Miss)?;
-    let scene = Scene::new(cluster.clients(), Unmet::Miss, options.seed);
+    let scene = options.scene(&cluster, Unmet::Miss);
     create_counters(scene.clients[0])?;
     let (mut gauges, begin_us) = (Gauges::of(&cluster), now_us());
     let (tale, seconds) = play(&scene, || {
@@ -178,7 +202,7 @@ pub fn weak(options: &Options) -> Result<(), String> {
     let weather = Weather { delay: Duration::from_millis(2), jitter: Duration::from_millis(8), ..Weather::default() };
     let more = ["--read", "one", "--write", "one", "--unmet", "error"];
     behind_relay(options, "weak", &more, weather, |cluster, _| {
-        let scene = Scene::new(cluster.clients(), Unmet::Error, options.seed);
+        let scene = options.scene(cluster, Unmet::Error);
         create_counters(scene.clients[0])?;
         let (tale, ()) = play(&scene, || {
             pause(Duration::from_millis(3000));
@@ -186,7 +210,7 @@ pub fn weak(options: &Options) -> Result<(), String> {
             pause(Duration::from_millis(2000));
             Ok(())
         })?;
-        let found = Findings::of(tale.seen, &tale.contested, tale.keys, scene.unmet, now_us());
+        let found = Findings::of(tale.seen, &tale.contested, tale.keys, (scene.unmet, scene.memory), now_us());
         println!("weak: {found}");
         if found.stale == 0 || found.disordered == 0 {
             return Err("the checkers see nothing where less is promised".to_owned());
@@ -207,14 +231,14 @@ pub(super) fn tell_speed(name: &str, scene: &Scene, seconds: f64) {
 pub fn minority(options: &Options, namespaces: &Namespaces) -> Result<(), String> {
     let mut cluster = options.cluster("minority", Place::Apart(namespaces), Unmet::Miss)?;
     let logs = cluster.logs.clone();
-    minority::tell(&mut cluster, namespaces).map_err(|why| format!("{why}; logs: {}", logs.display()))
+    minority::tell(&mut cluster, namespaces, options.memory).map_err(|why| format!("{why}; logs: {}", logs.display()))
 }
 
 /// Links that fail in part: one way, between two of three, and for one packet in ten.
 pub fn partitions(options: &Options, namespaces: &Namespaces) -> Result<(), String> {
     namespaces.heal()?;
     let mut cluster = options.cluster("partitions", Place::Apart(namespaces), Unmet::Error)?;
-    let scene = Scene::new(cluster.clients(), Unmet::Error, options.seed);
+    let scene = options.scene(&cluster, Unmet::Error);
     create_counters(scene.clients[0])?;
     let (mut random, mut gauges) = (options.random("partitions"), Gauges::of(&cluster));
     let (tale, ()) = play(&scene, || {
@@ -281,7 +305,7 @@ fn behind_relay(
         let outcome = wait_for(CALM_WITHIN, || {
             if is_ready.load(Ordering::Relaxed) { Ok(()) } else { Err("the relay has no addresses".to_owned()) }
         })
-        .and_then(|()| cluster.start())
+        .and_then(|()| options.start(&mut cluster))
         .and_then(|()| live(&mut cluster, &switch));
         is_over.store(true, Ordering::Relaxed);
         let relayed = relay.join().expect("the relay does not panic").map_err(|error| format!("relay: {error}"));
@@ -295,7 +319,7 @@ fn live_with_relay(
     switch: &Switch,
     random: &mut StdRng,
 ) -> Result<(), String> {
-    let scene = Scene::new(cluster.clients(), Unmet::Error, options.seed);
+    let scene = options.scene(cluster, Unmet::Error);
     create_counters(scene.clients[0])?;
     let mut gauges = Gauges::of(cluster);
     let begin_us = now_us();

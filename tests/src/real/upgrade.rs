@@ -8,7 +8,7 @@ use super::clock::{now_us, seconds_since};
 use super::cluster::{NODES, Place};
 use super::copies::create_counters;
 use super::gauges::Gauges;
-use super::scene::{Scene, Unmet};
+use super::scene::Unmet;
 use super::stories::{Options, conclude, play, tell_speed};
 
 /// Writes a second, so that the history can be searched.
@@ -36,7 +36,7 @@ pub fn upgrade(options: &Options) -> Result<(), String> {
 fn replace(options: &Options, name: &str, (from, to): (&str, &str), order: &[usize]) -> Result<(), String> {
     let all_from = Options { binary: from.to_owned(), older: None, ..options.clone() };
     let mut cluster = all_from.cluster(name, Place::Loopback, Unmet::Miss)?;
-    let scene = Scene::new(cluster.clients(), Unmet::Miss, options.seed).paced(WRITES_PER_S);
+    let scene = options.scene(&cluster, Unmet::Miss).paced(WRITES_PER_S);
     create_counters(scene.clients[0])?;
     let (mut gauges, begin_us) = (Gauges::of(&cluster), now_us());
     let (tale, ()) = play(&scene, || {

@@ -27,8 +27,10 @@ use rand::{RngExt, SeedableRng};
 
 use super::disk::Disk;
 use super::network::{Fate, Network};
+use super::pressure::{self, Pressure};
 use super::trace;
 use super::value_disk::{ValueDisk, ValueFile};
+use crate::check::evictable::Memory;
 
 /// The wall clock when a simulation begins: 2026-01-01.
 const WALL_MS: u64 = 1_767_225_600_000;
@@ -153,6 +155,7 @@ enum Event {
     Depart { node: usize, life: u64 },
     End { node: usize, life: u64 },
     GiveWay { node: usize, life: u64 },
+    Pressure,
 }
 
 /// An answer to a client.
@@ -196,6 +199,10 @@ pub struct Cluster {
     pub drift_ppm: Vec<i64>,
     /// Which network each node is in, from its next start on: a part of its address.
     pub moves: Vec<u8>,
+    /// Each node's `-m` in bytes, from its next start on.
+    pub memory_bytes: Vec<usize>,
+    /// The load that keeps memory full, if there is one.
+    pub(super) pressure: Option<Pressure>,
     /// Each node's share of the ring in hundredths, from when it next joins on.
     pub weights: Vec<u32>,
     /// What nodes keep from one life to the next; without one a node is told of none, from its next start on.
@@ -246,6 +253,8 @@ impl Cluster {
             in_seconds: vec![false; options.nodes],
             drift_ppm: vec![0; options.nodes],
             moves: vec![0; options.nodes],
+            memory_bytes: vec![options.memory_limit_bytes; options.nodes],
+            pressure: None,
             weights: vec![100; options.nodes],
             disks: (0..options.nodes as u64).map(|node| disk(&options, seed, node)).collect(),
             value_files: (0..options.nodes as u64).map(|node| ValueFile::new(seed << 8 | node)).collect(),
@@ -258,7 +267,13 @@ impl Cluster {
 
     /// A cluster whose nodes all run, synced, as one ring.
     pub fn started(options: ClusterOptions, seed: u64) -> Self {
+        Self::started_with(options, Memory::Free, seed)
+    }
+
+    /// The same, with free or with full memory.
+    pub fn started_with(options: ClusterOptions, memory: Memory, seed: u64) -> Self {
         let mut cluster = Self::new(options, seed);
+        Pressure::prepare(&mut cluster, memory, seed);
         for node in 0..cluster.places.len() {
             cluster.start(node);
         }
@@ -267,7 +282,25 @@ impl Cluster {
             cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_whole(&all)),
             "no whole ring at the start"
         );
+        Pressure::begin(&mut cluster);
         cluster
+    }
+
+    /// Whether keys may be evicted.
+    pub fn memory(&self) -> Memory {
+        if self.pressure.is_some() { Memory::Full } else { Memory::Free }
+    }
+
+    pub(super) fn schedule_pressure(&mut self) {
+        self.push(pressure::STEP_US, Event::Pressure);
+    }
+
+    fn on_pressure(&mut self) {
+        let Some(mut pressure) = self.pressure.take() else { return };
+        if pressure.step(self) {
+            self.schedule_pressure();
+        }
+        self.pressure = Some(pressure);
     }
 
     /// Microseconds since the simulation began.
@@ -339,7 +372,7 @@ impl Cluster {
                 })
                 .into(),
             unmet: Unmet::Error,
-            memory_limit_bytes: self.options.memory_limit_bytes,
+            memory_limit_bytes: self.memory_bytes[node],
             item_bytes_max: 10 * 1024,
             joining: true,
             expect: self.options.expect,
@@ -703,6 +736,9 @@ impl Cluster {
 
     /// As [`Cluster::request`], with the command as a client would send it, but for the last CR LF.
     pub fn request_line(&mut self, node: usize, operation: u64, line: &str) -> bool {
+        if let Some(pressure) = &mut self.pressure {
+            pressure.on_request(line);
+        }
         let line = format!("{line}\r\n");
         let Step::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("not a command: {line:?}") };
         self.request(node, operation, &command)
@@ -758,6 +794,7 @@ impl Cluster {
 
     fn happen(&mut self, event: Event) {
         let receiver = match &event {
+            Event::Pressure => return self.on_pressure(),
             Event::Wake { node, .. }
             | Event::Join { node, .. }
             | Event::Clock { node, .. }
@@ -799,7 +836,7 @@ impl Cluster {
                 self.gave_way.push((node, self.now_us));
                 self.crash(node);
             }
-            Event::End { .. } | Event::GiveWay { .. } => {}
+            Event::End { .. } | Event::GiveWay { .. } | Event::Pressure => {}
             Event::Frame { link, from, to, to_life, bytes } => self.on_frame(link, from, to, to_life, bytes),
             Event::Answer { to, from, bytes } => self.on_answer(to, from, bytes),
             Event::Packet { from, to, bytes } => {
@@ -959,6 +996,7 @@ impl Cluster {
         let from = Thread { node, life, thread };
         for effect in effects {
             match effect {
+                Effect::Respond(ticket, _) if ticket.connection == pressure::UNANSWERED => {}
                 Effect::Respond(ticket, response) => {
                     let response = as_told(response);
                     self.answers.push(Answered { node, operation: ticket.connection, response });
@@ -1139,7 +1177,10 @@ enum Machine<'a> {
     Worker(&'a mut Node),
 }
 
+/// A peer without milliseconds is of an earlier release, so it knows no eviction marks either.
 fn encode(message: &Message, ends: Ends) -> BytesMut {
+    let plain = if ends == Ends::Milliseconds { None } else { message.without_eviction_fields() };
+    let message = plain.as_ref().unwrap_or(message);
     let mut bytes = BytesMut::new();
     frame::encode_whole(message, ends, &mut bytes).expect("every message of a machine fits its frame");
     bytes

@@ -15,6 +15,7 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::{Cluster, ClusterOptions};
 use super::lives::{Clients, Ending, Report, conclude};
 use super::network::{Met, Weather};
+use super::pressure::{Pressure, memory_of};
 
 /// A cluster of which every node is a home of half the keys.
 const SIX: usize = 6;
@@ -202,12 +203,13 @@ impl Scene {
             ..ClusterOptions::default()
         };
         let mut cluster = Cluster::new(options, seed);
+        Pressure::prepare(&mut cluster, memory_of(seed), seed);
         // Every other node has a disk.
         cluster.disks.iter_mut().skip(seed as usize % 2).step_by(2).for_each(|disk| *disk = None);
         members.iter().for_each(|node| cluster.start(*node));
         let mut scene = Self {
             cluster,
-            clients: Clients::new(seed),
+            clients: Clients::new(seed, memory_of(seed)),
             random,
             members,
             trouble: None,
@@ -217,6 +219,7 @@ impl Scene {
         };
         let all = scene.all();
         assert!(scene.cluster.run_until(WHOLE_WITHIN, |cluster| cluster.is_whole(&all)), "no whole ring at the start");
+        Pressure::begin(&mut scene.cluster);
         scene.clients.workload.create_counters(&mut scene.cluster);
         scene
     }

@@ -64,7 +64,7 @@ pub enum Fault {
 }
 
 /// What a long run of seeds has met, each at least once: the faults here, and what networks and full hint logs did.
-pub const KINDS: [&str; 20] = [
+pub const KINDS: [&str; 22] = [
     "crash",
     "crash, clock behind",
     "crash, clock ahead",
@@ -85,6 +85,8 @@ pub const KINDS: [&str; 20] = [
     "messages doubled",
     "frames overtaken",
     "hints dropped",
+    "evictions",
+    "calm reads that had to hit",
 ];
 
 impl Fault {

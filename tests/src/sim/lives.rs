@@ -11,8 +11,10 @@ use super::contest::Contest;
 use super::faults::{Troubles, Work};
 use super::leases::Leases;
 use super::network::Met;
+use super::pressure::{Pressure, check_agreement, check_hits, memory_of};
 use super::workload::Workload;
 use crate::check::checks::{Outcome, Violation, check_counter, check_monotonic, check_registers};
+use crate::check::evictable::Memory;
 use crate::check::key_order::{Outcome as KeyOutcome, check_keys};
 use crate::check::lease_order::{Operation as LeaseOperation, Outcome as LeaseOutcome, check_leases};
 
@@ -79,7 +81,12 @@ impl Ending {
 }
 
 /// A cluster of a size and with limits that `random` chooses.
-pub(super) fn begin(random: &mut StdRng, seed: u64, value_segments: Option<u32>) -> (Cluster, Troubles) {
+pub(super) fn begin(
+    random: &mut StdRng,
+    seed: u64,
+    memory: Memory,
+    value_segments: Option<u32>,
+) -> (Cluster, Troubles) {
     // A larger one takes longer to simulate.
     let (nodes, replicas) = [(3, 3), (3, 3), (4, 3), (5, 3), (5, 5)][random.random_range(0..5)];
     let hint_memory_bytes = if random.random_bool(0.3) { FEW_HINTS_BYTES } else { 1 << 20 };
@@ -98,6 +105,7 @@ pub(super) fn begin(random: &mut StdRng, seed: u64, value_segments: Option<u32>)
         ..ClusterOptions::default()
     };
     let mut cluster = Cluster::new(options, seed);
+    Pressure::prepare(&mut cluster, memory, seed);
     for disk in &mut cluster.disks {
         disk.take_if(|_| disks.random_bool(0.5));
     }
@@ -108,15 +116,21 @@ pub(super) fn begin(random: &mut StdRng, seed: u64, value_segments: Option<u32>)
     }
     let all: Vec<usize> = (0..members).collect();
     assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_whole(&all)), "no whole ring at the start");
+    Pressure::begin(&mut cluster);
     let troubles = Troubles::new(&mut cluster, all, usize::from(replicas));
     (cluster, troubles)
 }
 
 /// Runs a cluster through a handful of faults chosen by `seed`, with clients at work all the time.
 pub fn live_through_faults(seed: u64) -> Report {
+    live_through_faults_with(memory_of(seed), seed)
+}
+
+/// The same, with free or with full memory.
+pub fn live_through_faults_with(memory: Memory, seed: u64) -> Report {
     let mut random = StdRng::seed_from_u64(seed ^ 0x0066_6175_6c74);
-    let (mut cluster, mut troubles) = begin(&mut random, seed, None);
-    let mut clients = Clients::new(seed);
+    let (mut cluster, mut troubles) = begin(&mut random, seed, memory, None);
+    let mut clients = Clients::new(seed, memory);
     clients.workload.create_counters(&mut cluster);
     live(&mut cluster, &mut troubles, &mut random, &mut |cluster, time| clients.run(cluster, time));
     conclude(seed, &mut cluster, &Ending::of(&troubles), &mut clients)
@@ -130,10 +144,12 @@ pub(super) struct Clients {
 }
 
 impl Clients {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64, memory: Memory) -> Self {
+        // A counter that is evicted counts no further. Contested keys are incremented too.
+        let (registers, counters) = if memory == Memory::Free { (5, 2) } else { (7, 0) };
         Self {
             random: StdRng::seed_from_u64(seed ^ 0x0061_736b),
-            workload: Workload::new(5, 2, seed ^ 0x776f_726b),
+            workload: Workload::new(registers, counters, seed ^ 0x776f_726b),
             contest: Contest::new(seed ^ 0x6b65_7973),
         }
     }
@@ -157,7 +173,7 @@ impl Clients {
 /// The same with clients of leases.
 pub fn lease_through_faults(seed: u64) -> Report {
     let mut random = StdRng::seed_from_u64(seed ^ 0x006c_6561_7365);
-    let (mut cluster, mut troubles) = begin(&mut random, seed, None);
+    let (mut cluster, mut troubles) = begin(&mut random, seed, memory_of(seed), None);
     let mut leases = Leases::new(seed ^ 0x776f_726b);
     live(&mut cluster, &mut troubles, &mut random, &mut |cluster, time| leases.run(cluster, time));
     conclude_leases(seed, &mut cluster, &Ending::of(&troubles), &mut leases)
@@ -169,7 +185,7 @@ pub fn contest_through_splits(seed: u64) -> Report {
     let mut random = StdRng::seed_from_u64(seed ^ 0x0073_706c_6974);
     let nodes = [3, 3, 5][random.random_range(0..3)];
     let options = ClusterOptions { nodes, replicas: nodes as u8, expect: Some(nodes), ..ClusterOptions::default() };
-    let mut cluster = Cluster::started(options, seed);
+    let mut cluster = Cluster::started_with(options, memory_of(seed), seed);
     let mut contest = Contest::new(seed ^ 0x6b65_7973);
     let all: Vec<usize> = (0..nodes).collect();
     let first = random.random_range(0..nodes);
@@ -195,11 +211,13 @@ pub fn contest_through_splits(seed: u64) -> Report {
         contend(&mut contest, &mut cluster, &mut random, &all, PHASE / 4);
     }
     cluster.network.heal();
+    Pressure::end(&mut cluster);
     contest.finish(&mut cluster);
     contest.read_everything(&mut cluster);
-    let (disordered, unjudged) = check_keys(&contest.history, contest.keys());
+    let (disordered, unjudged) = check_keys(&contest.history, contest.keys(), cluster.memory());
     violations.extend(disordered);
     violations.extend(check_bounds(&mut cluster, &all));
+    violations.extend(check_hits(&mut cluster, &all).0);
     violations.iter().for_each(|violation| eprintln!("seed {seed}: {}", violation.0));
     let failed = contest.history.iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt).count();
     let done = contest.history.len() - failed;
@@ -232,18 +250,23 @@ pub(super) fn live(cluster: &mut Cluster, troubles: &mut Troubles, random: &mut 
 /// and whether copies are equal.
 pub(super) fn conclude(seed: u64, cluster: &mut Cluster, ending: &Ending, clients: &mut Clients) -> Report {
     let Clients { workload, contest, .. } = clients;
+    Pressure::end(cluster);
     workload.finish(cluster);
     contest.finish(cluster);
     let (before, contest_before) = (workload.history.len(), contest.history.len());
     workload.read_everything(cluster);
     contest.read_everything(cluster);
-    let mut violations = check_registers(&workload.history, workload.registers());
+    let may_miss = cluster.memory() == Memory::Full;
+    let checked = workload.history.iter().filter(|operation| !may_miss || operation.outcome != Outcome::Saw(None));
+    let mut violations = check_registers(&checked.cloned().collect::<Vec<_>>(), workload.registers());
     violations.extend(check_monotonic(&workload.history, workload.read_by_quorum()));
-    let (disordered, unjudged) = check_keys(&contest.history, contest.keys());
+    let (disordered, unjudged) = check_keys(&contest.history, contest.keys(), cluster.memory());
     violations.extend(disordered);
     violations.extend(check_bounds(cluster, &ending.members));
     let within = if cluster.options().value_segments.is_some() { CONVERGES_ON_DISKS_WITHIN } else { CONVERGES_WITHIN };
     violations.extend(check_convergence(cluster, ending, within));
+    let (avoidable_misses, reads) = check_hits(cluster, &ending.members);
+    violations.extend(avoidable_misses);
     for operation in &workload.history[before..] {
         match operation.outcome {
             Outcome::Saw(Some(finally)) if operation.key >= workload.registers() => {
@@ -260,11 +283,13 @@ pub(super) fn conclude(seed: u64, cluster: &mut Cluster, ending: &Ending, client
     let failed = workload.history.iter().filter(|operation| doubtful(operation.outcome)).count()
         + contest.history.iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt).count();
     let done = workload.history.len() + contest.history.len() - failed;
-    let (searched, met) = (contest.keys(), met(cluster, ending));
+    let (searched, mut met) = (contest.keys(), met(cluster, ending));
+    met.insert("calm reads that had to hit", reads);
     Report { violations, done, failed, searched, unjudged, met }
 }
 
 fn conclude_leases(seed: u64, cluster: &mut Cluster, ending: &Ending, leases: &mut Leases) -> Report {
+    Pressure::end(cluster);
     leases.finish(cluster);
     // The first readers settle who is leader, in each other's way: one that may have won meanwhile is not answered.
     leases.read_everything(cluster);
@@ -272,8 +297,9 @@ fn conclude_leases(seed: u64, cluster: &mut Cluster, ending: &Ending, leases: &m
     cluster.run_for(TRIAL_MAX);
     let before = leases.history.len();
     leases.read_everything(cluster);
-    let (mut violations, unjudged) = check_leases(&leases.history, leases.keys());
+    let (mut violations, unjudged) = check_leases(&leases.history, leases.keys(), cluster.memory());
     violations.extend(check_bounds(cluster, &ending.members));
+    violations.extend(check_hits(cluster, &ending.members).0);
     let doubtful = |operation: &&LeaseOperation| operation.outcome == LeaseOutcome::InDoubt;
     for operation in leases.history[before..].iter().filter(doubtful) {
         violations.push(Violation(format!("a calm cluster did not answer: {operation:?}")));
@@ -287,12 +313,16 @@ fn conclude_leases(seed: u64, cluster: &mut Cluster, ending: &Ending, leases: &m
 /// What went wrong, with the hints that found no room on nodes that have not restarted since.
 fn met(cluster: &mut Cluster, ending: &Ending) -> Met {
     let dropped = ending.members.iter().filter_map(|node| cluster.stat(*node, "hints_dropped")).sum();
-    let dropped = [("hints dropped", dropped)];
-    ending.met.clone().into_iter().chain(cluster.network.met.clone()).chain(dropped).collect()
+    let evictions = ending.members.iter().filter_map(|node| cluster.stat(*node, "evictions")).sum();
+    let counted = [("hints dropped", dropped), ("evictions", evictions)];
+    ending.met.clone().into_iter().chain(cluster.network.met.clone()).chain(counted).collect()
 }
 
 /// Homes hold the same some time after the last fault.
 fn check_convergence(cluster: &mut Cluster, ending: &Ending, within: Duration) -> Vec<Violation> {
+    if cluster.memory() == Memory::Full {
+        return check_agreement(cluster, &ending.members, within);
+    }
     let differing = |cluster: &Cluster| match ending.with_tombstones {
         true => cluster.differing(&ending.members),
         false => cluster.differing_items(&ending.members),

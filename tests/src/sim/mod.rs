@@ -9,7 +9,7 @@
 //! workload  clients and what they saw          contest   clients of keys that all change
 //! leases    clients of keys that go stale      meta      answers to meta commands
 //! events    what operators do and machines suffer, mixed with faults
-//! namesakes two processes of one name
+//! namesakes two processes of one name          pressure  full memory
 //! seeds     many seeds of one story, on all cores
 //! stories   the same for what is measured: what each seed came to
 //! disk      what of a node outlives it            value_disk  values that are not in memory
@@ -26,6 +26,7 @@ pub mod meta;
 pub mod namesakes;
 pub mod network;
 pub mod on_disks;
+pub mod pressure;
 pub mod seeds;
 pub mod stories;
 mod trace;

@@ -11,6 +11,7 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::{Cluster, ClusterOptions};
 use super::lives::{Clients, Ending, Report, conclude};
 use super::network::{Met, Weather};
+use super::pressure::{Pressure, memory_of};
 use crate::check::checks::Violation;
 
 /// How long a name may have two processes that run, or none, after all else is well.
@@ -61,12 +62,14 @@ pub fn one_name_twice(seed: u64) -> Report {
     // The last place is the second process's.
     let options = ClusterOptions { nodes: members + 1, expect: Some(members), ..ClusterOptions::default() };
     let mut cluster = Cluster::new(options, seed);
+    Pressure::prepare(&mut cluster, memory_of(seed), seed);
     let (first, second) = (random.random_range(0..members), members);
     cluster.names[second] = cluster.names[first];
     (0..members).for_each(|node| cluster.start(node));
     let all: Vec<usize> = (0..members).collect();
     assert!(cluster.run_until(WHOLE_WITHIN, |cluster| cluster.is_whole(&all)), "no whole ring at the start");
-    let mut clients = Clients::new(seed);
+    Pressure::begin(&mut cluster);
+    let mut clients = Clients::new(seed, memory_of(seed));
     clients.workload.create_counters(&mut cluster);
     // Clocks of machines that are cloned differ.
     cluster.skew_ms[second] = [0, 0, -60_000, 60_000][random.random_range(0..4)];

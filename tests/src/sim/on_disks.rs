@@ -8,6 +8,7 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::Cluster;
 use super::lives::{Clients, Ending, Report, begin, check_bounds, conclude, live, tell};
 use super::network::Met;
+use super::pressure::{Pressure, memory_of};
 use super::value_disk::DiskFault;
 use super::workload::Workload;
 use crate::check::checks::{Outcome, check_monotonic, check_registers};
@@ -17,15 +18,16 @@ pub const KINDS: [&str; 6] = ["slow disk", "torn disk", "lost disk", "full disk"
 
 const FAULTS: [DiskFault; 4] = [DiskFault::Slow, DiskFault::Torn, DiskFault::Lost, DiskFault::Full];
 
-/// With disks that have room and no fault: all promises hold, and nothing is lost.
+/// With disks that have room and no fault: all promises hold.
 pub fn live_on_disks(seed: u64) -> Report {
-    let (mut cluster, ending, mut clients) = live_putting_away(seed, 1024, Clients::new(seed), |_, _| {});
+    let (mut cluster, ending, mut clients) =
+        live_putting_away(seed, 1024, Clients::new(seed, memory_of(seed)), |_, _| {});
     conclude(seed, &mut cluster, &ending, &mut clients)
 }
 
 /// With small disks that have faults, all at a time too. Any read may miss, but none sees what was overwritten or deleted.
 pub fn live_on_bad_disks(seed: u64) -> Report {
-    let (mut met, mut clients) = (Met::new(), Clients::new(seed));
+    let (mut met, mut clients) = (Met::new(), Clients::new(seed, memory_of(seed)));
     // No counters: one that is lost counts no further.
     clients.workload = Workload::new(12, 0, seed);
     let (mut cluster, ending, mut clients) = live_putting_away(seed, 5, clients, |cluster, random| {
@@ -35,6 +37,7 @@ pub fn live_on_bad_disks(seed: u64) -> Report {
             kind.inspect(|kind| *met.entry(KINDS[*kind]).or_default() += 1);
         }
     });
+    Pressure::end(&mut cluster);
     let workload = &mut clients.workload;
     workload.finish(&mut cluster);
     workload.read_everything(&mut cluster);
@@ -59,7 +62,7 @@ fn live_putting_away(
     mut also: impl FnMut(&Cluster, &mut StdRng),
 ) -> (Cluster, Ending, Clients) {
     let mut random = StdRng::seed_from_u64(seed ^ 0x6469_736b_7321);
-    let (mut cluster, mut troubles) = begin(&mut random, seed, Some(segments));
+    let (mut cluster, mut troubles) = begin(&mut random, seed, memory_of(seed), Some(segments));
     clients.workload.create_counters(&mut cluster);
     let mut disks = StdRng::seed_from_u64(seed ^ 0x6177_6179);
     live(&mut cluster, &mut troubles, &mut random, &mut |cluster, time| {

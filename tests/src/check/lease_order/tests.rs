@@ -1,6 +1,7 @@
 //! Histories that keep the promises of leases, and histories that break them.
 
 use super::{Action, Operation, Outcome, Reader, Saw, check_leases};
+use crate::check::evictable::Memory;
 
 const PLAIN: Action = Action::Read(Reader::Plain);
 const CREATES: Action = Action::Read(Reader::Creates);
@@ -16,7 +17,7 @@ fn check(lines: &[Line], legal: bool) {
             Operation { key: 0, action, node: 0, begun_us: *begun_us, ended_us: *ended_us, outcome }
         })
         .collect();
-    assert_eq!(check_leases(&history, 1).0.is_empty(), legal, "{history:?}");
+    assert_eq!(check_leases(&history, 1, Memory::Free).0.is_empty(), legal, "{history:?}");
 }
 
 fn store(number: u64, token: u64, begun_us: u64, ended_us: u64) -> Line {

@@ -1,0 +1,117 @@
+//! The promises of a key that may be evicted at any time.
+//!
+//! Any operation may find the key absent. From then on it is absent for all, so a value that returns after a write was answered "not
+//! found" has no explanation. A read that misses promises nothing.
+
+use super::order::{Told, Verdict, judge};
+
+/// Whether the nodes that answered had the memory for every key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Memory {
+    /// Nothing is evicted, so nothing may be missing.
+    Free,
+    /// Any key may be evicted.
+    Full,
+}
+
+#[derive(Clone)]
+struct Evictable<T> {
+    operation: T,
+    /// Whether the key is evicted right before the operation, even if the operation would fit without that.
+    evicts: bool,
+}
+
+impl<T: Told> Told for Evictable<T> {
+    type State = T::State;
+
+    fn begun_us(&self) -> u64 {
+        self.operation.begun_us()
+    }
+
+    fn ended_us(&self) -> u64 {
+        self.operation.ended_us()
+    }
+
+    fn is_doubtful(&self) -> bool {
+        self.operation.is_doubtful()
+    }
+
+    fn changed_nothing(&self) -> bool {
+        self.operation.changed_nothing()
+    }
+
+    fn again(&self) -> Option<Self> {
+        self.operation.again().filter(|_| !self.evicts).map(|operation| Self { operation, evicts: false })
+    }
+
+    fn repeats_max(&self) -> usize {
+        self.operation.repeats_max()
+    }
+
+    fn effect(&self, state: &Self::State) -> Option<Self::State> {
+        // An operation in doubt need not take effect at all, so only a change is of interest.
+        let fits = |after: &Self::State| !self.evicts && (!self.is_doubtful() || after != state);
+        self.operation.effect(state).filter(fits).or_else(|| self.operation.effect(&Self::State::default()))
+    }
+}
+
+/// What the checker must know of an operation on an evictable key.
+pub trait OnEvictableKey: Told {
+    /// Whether it is a read that found nothing.
+    fn is_read_miss(&self) -> bool;
+
+    /// Whether it changes an existing item, and creates one if there is none.
+    fn changes_or_creates(&self) -> bool {
+        false
+    }
+}
+
+/// As [`judge`], for nodes with free or with full memory.
+pub fn judge_in<T: OnEvictableKey>(memory: Memory, operations: &[T]) -> Verdict<T> {
+    if memory == Memory::Free {
+        return judge(operations);
+    }
+    let mut evictable = Vec::new();
+    for operation in operations.iter().filter(|operation| !operation.is_read_miss()) {
+        evictable.push(Evictable { operation: operation.clone(), evicts: false });
+        // No answer says which of the two it did.
+        if operation.is_doubtful() && operation.changes_or_creates() {
+            evictable.push(Evictable { operation: operation.clone(), evicts: true });
+        }
+    }
+    match judge(&evictable) {
+        Verdict::Explained => Verdict::Explained,
+        Verdict::Unknown => Verdict::Unknown,
+        Verdict::Unexplained(stuck) => Verdict::Unexplained(stuck.operation),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::key_order::{Action, Operation, Outcome, Saw, check_keys, flags_of};
+
+    fn is_explained(memory: Memory, steps: &[(Action, Outcome)]) -> bool {
+        let operation = |(begun_us, (action, outcome)): (u64, &(Action, Outcome))| Operation {
+            key: 0,
+            action: *action,
+            node: 0,
+            begun_us,
+            ended_us: begun_us + 5,
+            outcome: outcome.clone(),
+        };
+        check_keys(&(0..).step_by(10).zip(steps).map(operation).collect::<Vec<_>>(), 1, memory) == (Vec::new(), 0)
+    }
+
+    #[test]
+    fn a_value_may_be_missed_but_never_returns_after_a_newer_write_or_a_write_that_did_not_find_it() {
+        let set = |number| (Action::Set(number), Outcome::Done(None));
+        let saw = Saw { value: "1".to_owned(), flags: flags_of(1), token: 1, expires: false };
+        let (hit, miss) = ((Action::Read, Outcome::Saw(saw)), (Action::Read, Outcome::Missing));
+        let missed_once = [set(1), miss.clone(), hit.clone()];
+        assert!(is_explained(Memory::Full, &missed_once) && !is_explained(Memory::Free, &missed_once));
+        assert!(is_explained(Memory::Full, &[set(1), (Action::Touch, Outcome::Missing), miss]));
+        assert!(!is_explained(Memory::Full, &[set(1), (Action::Touch, Outcome::Missing), hit.clone()]));
+        assert!(!is_explained(Memory::Full, &[set(1), set(2), hit]));
+    }
+}

@@ -1,0 +1,53 @@
+//! Full memory on real nodes: unequal limits, and a client whose working set is several times as large.
+
+use std::net::SocketAddr;
+
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::clock::pause;
+use super::cluster::{Cluster, NODES};
+use super::scene::Scene;
+use super::wire::{Ends, Wire};
+
+/// `-m` of each node, in megabytes. The registers of the other clients take four.
+const MEGABYTES: [usize; NODES] = [5, 8, 5];
+
+const VALUE_BYTES: usize = 10_000;
+
+/// Keys of the working set: 24 MB.
+const KEYS: usize = 2400;
+
+const REQUEST_EVERY: std::time::Duration = std::time::Duration::from_millis(3);
+
+/// Gives the nodes little memory, from their next start on.
+pub(super) fn limit_memory(cluster: &mut Cluster) {
+    for (node, megabytes) in cluster.nodes.iter_mut().zip(MEGABYTES.into_iter().cycle()) {
+        node.add_options(["-m".to_owned(), megabytes.to_string()]);
+    }
+}
+
+/// Stores the working set once, so that every further write evicts.
+pub(super) fn fill(node: SocketAddr) -> std::io::Result<()> {
+    let (mut wire, value) = (Wire::connect(node)?, "x".repeat(VALUE_BYTES));
+    (0..KEYS)
+        .try_for_each(|key| wire.ask(&format!("set filler-{key} 0 0 {VALUE_BYTES}\r\n{value}"), Ends::AtOnce).map(drop))
+}
+
+/// Reads keys of the working set and stores those that it misses, until the scene is over. Errors are part of the faults.
+pub(super) fn keep_full(scene: &Scene) {
+    let (mut random, value) = (StdRng::seed_from_u64(scene.seed), "x".repeat(VALUE_BYTES));
+    for node in scene.clients.iter().cycle().take_while(|_| !scene.is_over()) {
+        pause(REQUEST_EVERY);
+        let Ok(mut wire) = Wire::connect(*node) else { continue };
+        let mut fetch = || {
+            let key = format!("filler-{}", random.random_range(0..KEYS));
+            if wire.ask(&format!("mg {key}"), Ends::AtOnce)?.line == "EN" {
+                wire.ask(&format!("set {key} 0 0 {VALUE_BYTES}\r\n{value}"), Ends::AtOnce)?;
+            }
+            pause(REQUEST_EVERY);
+            std::io::Result::Ok(())
+        };
+        let _ = (0..100).try_for_each(|_| fetch());
+    }
+}

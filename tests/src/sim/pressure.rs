@@ -1,0 +1,208 @@
+//! Full memory in a simulated cluster: a working set that does not fit, and evictions of the keys that the checkers watch.
+//!
+//! The watched keys are small and hot, so the eviction policy alone would spare them. They are evicted by chance instead, on any
+//! subset of their replicas, and so are other keys of their partitions.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use memring_protocol::key::{Key, PARTITIONS};
+use memring_protocol::level::majority;
+use memring_protocol::text::Response;
+use memring_protocol::version::Version;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::cluster::Cluster;
+use super::seeds::number;
+use crate::check::checks::Violation;
+use crate::check::evictable::Memory;
+
+/// The time between two steps, in microseconds.
+pub(super) const STEP_US: u64 = 20_000;
+
+/// The operation number of requests whose answers nobody takes.
+pub(super) const UNANSWERED: u64 = u64::MAX;
+
+/// `-m` of a node, and of the larger nodes of an unequal cluster.
+const MEMORY_BYTES: [usize; 2] = [2 << 20, 4 << 20];
+
+const VALUE_BYTES: usize = 10_000;
+
+/// Evictions choose among so many keys that were used last.
+const RECENT_KEYS: usize = 8;
+
+/// So many keys of the working set are checked in the end, beside all watched keys.
+const CHECKED_FILLERS: usize = 100;
+
+/// A key of each partition.
+static NEIGHBOURS: LazyLock<Vec<String>> = LazyLock::new(|| {
+    let (mut names, mut left) = (vec![String::new(); usize::from(PARTITIONS)], PARTITIONS);
+    for name in (0_u64..).map(|number| format!("neighbour-{number}")) {
+        let place = &mut names[key(&name).partition().index()];
+        left -= u16::from(place.is_empty());
+        *place = name;
+        if left == 0 {
+            break;
+        }
+    }
+    names
+});
+
+/// Another key of the same partition.
+pub fn neighbour(name: &str) -> &'static str {
+    &NEIGHBOURS[key(name).partition().index()]
+}
+
+/// Every other seed of a scenario runs with full memory, and with `SIM_FULL=1` every seed.
+pub fn memory_of(seed: u64) -> Memory {
+    if seed.is_multiple_of(2) || number("SIM_FULL") == Some(1) { Memory::Full } else { Memory::Free }
+}
+
+/// The load that keeps the memory of a cluster full.
+pub struct Pressure {
+    random: StdRng,
+    /// The keys of the working set.
+    fillers: usize,
+    /// The chance that a step evicts a watched key.
+    eviction_chance: f64,
+    recent: VecDeque<String>,
+    watched: BTreeSet<String>,
+    is_on: bool,
+}
+
+impl Pressure {
+    /// Gives the nodes of a cluster that does not run yet little memory, in some seeds unequal amounts.
+    pub fn prepare(cluster: &mut Cluster, memory: Memory, seed: u64) {
+        if memory == Memory::Free {
+            return;
+        }
+        let mut random = StdRng::seed_from_u64(seed ^ 0x6675_6c6c);
+        let is_unequal = random.random_bool(0.4);
+        cluster.memory_bytes.fill_with(|| MEMORY_BYTES[usize::from(is_unequal && random.random_bool(0.5))]);
+        let capacity = cluster.memory_bytes.iter().sum::<usize>() / usize::from(cluster.options().replicas);
+        let (fillers, eviction_chance) =
+            (capacity / VALUE_BYTES * random.random_range(2..=10), random.random_range(0.05..0.9));
+        let (recent, watched) = (VecDeque::new(), BTreeSet::new());
+        cluster.pressure = Some(Self { random, fillers, eviction_chance, recent, watched, is_on: false });
+    }
+
+    /// Fills the memory of a whole cluster, if it was prepared, and keeps it full from then on.
+    pub fn begin(cluster: &mut Cluster) {
+        let Some(mut pressure) = cluster.pressure.take() else { return };
+        let capacity = cluster.memory_bytes.iter().sum::<usize>() / usize::from(cluster.options().replicas);
+        for filler in 0..capacity / VALUE_BYTES {
+            let running: Vec<usize> = (0..cluster.size()).filter(|node| cluster.is_up(*node)).collect();
+            cluster.request_line(running[filler % running.len()], UNANSWERED, &set_filler(filler));
+            cluster.run_for(Duration::from_micros(500));
+        }
+        pressure.is_on = true;
+        cluster.pressure = Some(pressure);
+        cluster.schedule_pressure();
+    }
+
+    /// Ends the load. Memory stays full.
+    pub fn end(cluster: &mut Cluster) {
+        cluster.pressure.iter_mut().for_each(|pressure| pressure.is_on = false);
+    }
+
+    /// A client has sent this command.
+    pub(super) fn on_request(&mut self, line: &str) {
+        let is_watched = |word: &&str| ["register-", "contest-", "lease"].iter().any(|name| word.contains(name));
+        let Some(name) = line.split_ascii_whitespace().find(is_watched) else { return };
+        if !self.recent.iter().any(|recent| recent == name) {
+            self.watched.insert(name.to_owned());
+            self.recent.truncate(RECENT_KEYS - 1);
+            self.recent.push_front(name.to_owned());
+        }
+    }
+
+    /// One request of the working set, and perhaps an eviction. False when the load has ended.
+    pub(super) fn step(&mut self, cluster: &mut Cluster) -> bool {
+        if !self.is_on {
+            return false;
+        }
+        let (node, filler) = (self.random.random_range(0..cluster.size()), self.random.random_range(0..self.fillers));
+        let line = if self.random.random_bool(0.5) { set_filler(filler) } else { format!("get filler-{filler}") };
+        cluster.request_line(node, UNANSWERED, &line);
+        if !self.recent.is_empty() && self.random.random_bool(self.eviction_chance) {
+            let mut name = self.recent[self.random.random_range(0..self.recent.len())].clone();
+            if self.random.random_bool(0.4) {
+                name = neighbour(&name).to_owned();
+                cluster.request_line(node, UNANSWERED, &format!("set {name} 0 0 1\r\nx"));
+            }
+            (0..cluster.size()).filter(|_| self.random.random_bool(0.5)).for_each(|node| evict(cluster, node, &name));
+        }
+        true
+    }
+
+    fn checked_keys(&self) -> Vec<String> {
+        let fillers = (0..self.fillers).step_by(self.fillers.div_ceil(CHECKED_FILLERS));
+        self.watched.iter().cloned().chain(fillers.map(|filler| format!("filler-{filler}"))).collect()
+    }
+}
+
+/// No replica holds an item of which another has a newer version, some time after the last fault.
+pub(super) fn check_agreement(cluster: &mut Cluster, members: &[usize], within: Duration) -> Vec<Violation> {
+    let keys = cluster.pressure.as_ref().map(Pressure::checked_keys).unwrap_or_default();
+    let differs = |cluster: &Cluster, name: &str| {
+        let held = copies(cluster, members[0], name);
+        held.iter().any(|(version, is_item)| *is_item && held.iter().any(|(other, _)| other > version))
+    };
+    let mut left = keys;
+    cluster.run_until(within, |cluster| {
+        left.retain(|name| differs(cluster, name));
+        left.is_empty()
+    });
+    let describe = |name: &String| {
+        format!("{name} differs {within:?} after the last fault: {:?}", copies(cluster, members[0], name))
+    };
+    left.iter().map(describe).map(Violation).collect()
+}
+
+/// In a calm cluster a quorum read finds every item whose newest version a majority of its replicas holds, through every node.
+/// Returns the avoidable misses, and how many reads had to hit.
+pub(super) fn check_hits(cluster: &mut Cluster, members: &[usize]) -> (Vec<Violation>, u64) {
+    let keys = cluster.pressure.as_ref().map(Pressure::checked_keys).unwrap_or_default();
+    let (mut misses, mut reads) = (Vec::new(), 0);
+    for (turn, name) in keys.iter().filter(|name| !name.starts_with("all:")).enumerate() {
+        let replicas = cluster.homes(members[0], name);
+        evict(cluster, replicas[turn % replicas.len()], name);
+        let held = copies(cluster, members[0], name);
+        let newest = held.iter().max().filter(|(_, is_item)| *is_item);
+        if held.iter().filter(|copy| Some(*copy) == newest).count() < majority(replicas.len()) {
+            continue;
+        }
+        let node = members[turn / replicas.len() % members.len()];
+        let answer = cluster.ask(node, &format!("get {name}"));
+        if !matches!(&answer, Some(Response::Values { values, .. }) if !values.is_empty()) {
+            misses
+                .push(Violation(format!("an avoidable miss of {name} through node {node}: {answer:?}, with {held:?}")));
+        }
+        reads += 1;
+        // Copies that the read restores may evict the next key.
+        cluster.run_for(Duration::from_millis(10));
+    }
+    (misses, reads)
+}
+
+/// The versions that a key's replicas hold, and whether each is an item.
+fn copies(cluster: &Cluster, viewer: usize, name: &str) -> Vec<(Version, bool)> {
+    let held = |node: usize| cluster.shared(node)?.held(cluster.cluster_time(node), &key(name));
+    cluster.homes(viewer, name).into_iter().filter_map(held).collect()
+}
+
+fn evict(cluster: &Cluster, node: usize, name: &str) {
+    if let Some(shared) = cluster.shared(node).filter(|_| cluster.is_up(node)) {
+        shared.evict(cluster.cluster_time(node), &key(name));
+    }
+}
+
+fn set_filler(filler: usize) -> String {
+    format!("set filler-{filler} 0 0 {VALUE_BYTES}\r\n{}", "x".repeat(VALUE_BYTES))
+}
+
+fn key(name: &str) -> Key {
+    Key::copy_from(name.as_bytes()).expect("a legal key")
+}
