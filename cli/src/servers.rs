@@ -19,8 +19,11 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of a request, and of an answer: the largest value that a server can be told to take, and its line.
 const MESSAGE_BYTES_MAX: usize = 1024 * 1024 * 1024 + 4096;
 
-/// The largest file of passwords: far above the eight lines of a server's.
-const PASSWORD_FILE_BYTES_MAX: u64 = 64 * 1024;
+const LIMITS: Limits =
+    Limits { deadline: ANSWER_TIMEOUT, request_bytes_max: MESSAGE_BYTES_MAX, answer_bytes_max: MESSAGE_BYTES_MAX };
+
+/// The largest file of passwords: above the limit of a server's `--auth-file`.
+const PASSWORD_FILE_BYTES_MAX: u64 = 256 * 1024;
 
 /// Where a node on this host is.
 const HERE: &str = "127.0.0.1:11211";
@@ -128,7 +131,8 @@ impl Servers {
 
     /// What they want to know first.
     pub(crate) fn access(&self) -> Access {
-        let access = self.login.iter().fold(Access::default(), |access, login| access.login(login.clone()));
+        let access =
+            self.login.iter().fold(Access::default().negotiate_protocol(), |access, login| access.login(login.clone()));
         self.tls.iter().fold(access, |access, tls| access.tls(tls.clone()))
     }
 
@@ -163,12 +167,17 @@ impl Servers {
 
     /// A connection for people's requests: patient, and with room for the largest value.
     pub(crate) async fn connect(&self, server: &str) -> Result<Connection, String> {
-        let limits = Limits {
-            deadline: ANSWER_TIMEOUT,
-            request_bytes_max: MESSAGE_BYTES_MAX,
-            answer_bytes_max: MESSAGE_BYTES_MAX,
-        };
-        Connection::open_by(server, limits, &self.access()).await.map_err(told)
+        self.open(server).await.map_err(|error| self.told(error))
+    }
+
+    /// Like [`Servers::connect`], for callers that decide by the error whether to retry.
+    pub(crate) async fn open(&self, server: &str) -> Result<Connection, Error> {
+        Connection::open_by(server, LIMITS, &self.access()).await
+    }
+
+    /// Like [`Servers::open`], with the binary protocol.
+    pub(crate) async fn open_binary(&self, server: &str) -> Result<Connection, Error> {
+        Connection::open_binary(server, LIMITS, &self.access()).await
     }
 }
 
@@ -227,20 +236,33 @@ pub(crate) fn login(begin: &str, user: Option<&str>, file: Option<&str>) -> Resu
     Login::new(user, password).map(Some).map_err(|error| wrong(&error.to_string()))
 }
 
-/// A file is a password on its first line, or lines of `user:password`: the user's own, or the first where none is named.
+/// A file is a password on its only line, or a server's `--auth-file`: the user's line counts, or the first if none is named.
 fn account<'a>(user: Option<&'a str>, text: &'a str) -> Result<(&'a str, &'a str), &'static str> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let mut lines = text.lines().filter(|line| !line.trim().is_empty());
+    let mut accounts = lines.clone().filter(|line| !line.trim_start().starts_with('#'));
     let Some(user) = user else {
-        let first = lines.next().ok_or("the file is empty")?;
-        return first.split_once(':').ok_or("the file names no user, and --user is missing");
+        let first = accounts.next().ok_or("the file is empty")?;
+        let (user, rest) = first.split_once(':').ok_or("the file names no user, and --user is missing")?;
+        return Ok((user, without_role(rest)));
     };
-    let own = lines.clone().find_map(|line| line.strip_prefix(user)?.strip_prefix(':'));
+    let own = accounts.find_map(|line| line.strip_prefix(user)?.strip_prefix(':')).map(without_role);
     match (own, lines.next(), lines.next()) {
         (Some(password), ..) | (None, Some(password), None) => Ok((user, password)),
         (None, None, _) => Err("the file is empty"),
         (None, Some(_), Some(_)) => Err("the file has no line for this --user"),
     }
+}
+
+/// Removes `:role=ROLE[:prefix=PREFIX]` from the end of a line. As on the server, anything else is part of the password.
+fn without_role(text: &str) -> &str {
+    let is_prefix = |prefix: &str| (1..=250).contains(&prefix.len()) && !prefix.contains(' ');
+    let is_role = |fields: &str| {
+        let rest = ["read-only", "read-write", "admin"].iter().find_map(|role| fields.strip_prefix(role));
+        rest.is_some_and(|rest| rest.is_empty() || rest.strip_prefix(":prefix=").is_some_and(is_prefix))
+    };
+    let mut starts = text.match_indices(":role=").filter(|(at, field)| is_role(&text[at + field.len()..]));
+    starts.next().map_or(text, |(at, _)| &text[..at])
 }
 
 #[cfg(test)]
@@ -255,6 +277,11 @@ mod tests {
             (Some("bob"), "se:cret", Ok(("bob", "se:cret"))),
             (Some("bob"), users, Ok(("bob", "c:d"))),
             (None, users, Ok(("ann", "a b"))),
+            (Some("bob"), "bob:c:d:role=read-only\n", Ok(("bob", "c:d"))),
+            (None, "# users: one\nann:x:role=read-write:prefix=a:\n", Ok(("ann", "x"))),
+            (None, "ann:x:role=reader:role=admin", Ok(("ann", "x:role=reader"))),
+            (None, "ann:x:role=admins", Ok(("ann", "x:role=admins"))),
+            (Some("bob"), "#secret:role=admin\n", Ok(("bob", "#secret:role=admin"))),
             (Some("eve"), users, Err("the file has no line for this --user")),
             (None, "secret\n", Err("the file names no user, and --user is missing")),
             (Some("bob"), "\n", Err("the file is empty")),

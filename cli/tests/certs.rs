@@ -192,6 +192,7 @@ impl Cluster {
                         let ring = self.ring();
                         format!("CONFIG ring 0 {}\r\n{ring}\r\nEND\r\n", ring.len())
                     }
+                    line if line.starts_with("version") => "VERSION 1.6.45\r\n".to_owned(),
                     "stats tls" => self.stats(node),
                     other => panic!("{other}"),
                 };

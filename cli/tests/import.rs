@@ -14,13 +14,13 @@ use serde_json::Value;
 use crate::real::{self, Node, Process, ended, eventually, memring, unused_port};
 
 /// A memcached with items of up to 2 MB. None if there is no program.
-fn memcached() -> Option<(Process, String)> {
+pub(crate) fn memcached() -> Option<(Process, String)> {
     memcached_with(&[])
 }
 
 /// The same with these options besides.
 #[expect(clippy::disallowed_methods, reason = "a test's own knob")]
-fn memcached_with(more: &[&str]) -> Option<(Process, String)> {
+pub(crate) fn memcached_with(more: &[&str]) -> Option<(Process, String)> {
     let program = std::env::var("MEMCACHED_BIN")
         .unwrap_or_else(|_| concat!(env!("CARGO_MANIFEST_DIR"), "/../.tools/bin/memcached").to_owned());
     if !Path::new(&program).exists() {
@@ -308,7 +308,7 @@ fn a_memcached_that_is_too_old_is_told_before_anything_is_listed() {
     });
     let why = "it does not know the command mg: memcached 1.6 or newer is needed";
     assert_eq!(ended, (Some(1), String::new(), format!("memring: {source}: {why}\n")));
-    assert_eq!(asked, ["config get ring\r\n", "mg memring v f t k u\r\n"]);
+    assert_eq!(asked, ["version memring-text-protocol\r\n", "config get ring\r\n", "mg memring v f t k u\r\n"]);
 }
 
 #[test]

@@ -20,6 +20,7 @@ use crate::tls::Tls;
 pub struct Access {
     pub(crate) login: Option<Login>,
     pub(crate) tls: Option<Tls>,
+    pub(crate) negotiates: bool,
 }
 
 impl Access {
@@ -33,5 +34,13 @@ impl Access {
     #[must_use]
     pub fn tls(self, tls: Tls) -> Self {
         Self { tls: Some(tls), ..self }
+    }
+
+    /// Lets a [`Connection`](crate::Connection) reach servers that allow only the binary protocol (`-B binary`, `-S`), at the
+    /// cost of one more round trip when it opens. A memring node then offers all commands, and memcached the classic ones. A
+    /// [`Client`](crate::Client) ignores this.
+    #[must_use]
+    pub fn negotiate_protocol(self) -> Self {
+        Self { negotiates: true, ..self }
     }
 }

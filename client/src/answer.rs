@@ -147,6 +147,8 @@ pub(crate) enum MetaAsked {
     Get,
     /// `mg` for all that makes an item.
     Item,
+    /// `mg` that asks only whether there is an item.
+    Exists,
     /// `mg` without a value; answers like touch.
     Touch,
     /// `mg` with a lease.
@@ -168,7 +170,8 @@ impl MetaAsked {
             (Self::Item, MetaCode::Value(_)) => Answer::Item(item::read(flags, value)?),
             (Self::Item, MetaCode::Miss) => Answer::Item(None),
             (Self::Touch, MetaCode::Done) => Answer::Touched,
-            (Self::Touch, MetaCode::Miss) => Answer::NotFound,
+            (Self::Exists, MetaCode::Done) => Answer::Exists,
+            (Self::Touch | Self::Exists, MetaCode::Miss) => Answer::NotFound,
             (Self::Store, MetaCode::Done) => Answer::Stored,
             (Self::Store, MetaCode::NotStored) => Answer::NotStored,
             (Self::Store, MetaCode::Exists) => Answer::Exists,
@@ -207,7 +210,7 @@ pub(crate) fn parsed<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
 }
 
 /// People read statistics and errors. Text that is not UTF-8 is shown as well as possible, and not refused.
-fn text(bytes: &[u8]) -> String {
+pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 

@@ -14,13 +14,15 @@ use tokio::time::timeout;
 
 use crate::access::Access;
 use crate::answer::{Answer, Partial};
+use crate::binary::{self, BinaryPipeline};
 use crate::error::{Error, late};
 use crate::login::Login;
+use crate::negotiate::{self, Protocol};
 use crate::pipeline::{Expected, Pipeline};
 use crate::stream::Stream;
 
 /// Bytes to make room for before each read: a few replies of ordinary values.
-const READ_BYTES: usize = 16 * 1024;
+pub(crate) const READ_BYTES: usize = 16 * 1024;
 
 /// A buffer that a call has made larger than this is freed after the call.
 const IDLE_BUFFER_BYTES_MAX: usize = 256 * 1024;
@@ -56,6 +58,7 @@ pub struct Connection {
     stream: Stream,
     /// As it was named, or its address.
     server: String,
+    protocol: Protocol,
     received: BytesMut,
     limits: Limits,
     /// Every reply so far belonged to its request.
@@ -86,7 +89,7 @@ impl Connection {
         };
         let connected = timeout(limits.deadline, connect).await.unwrap_or_else(|_elapsed| Err(late(limits.deadline)));
         match connected {
-            Ok(stream) => Ok(Self::new(stream, server, limits)),
+            Ok(stream) => Ok(Self::new(stream, Protocol::Text, server, limits)),
             Err(error) => Err(Error::Connect(error).of_server(&server)),
         }
     }
@@ -99,7 +102,7 @@ impl Connection {
     ///
     /// [`Error::Refused`] also if the server does not accept the login.
     pub async fn open(server: &str, limits: Limits, login: Option<&Login>) -> Result<Self, Error> {
-        Self::open_by(server, limits, &Access { login: login.cloned(), tls: None }).await
+        Self::open_by(server, limits, &Access { login: login.cloned(), ..Access::default() }).await
     }
 
     /// Like [`Connection::open`], with a login and TLS, each if `access` has it. TLS may take as long as the deadline too.
@@ -108,17 +111,31 @@ impl Connection {
     ///
     /// [`Error::Tls`] if the server is not trusted or speaks no TLS.
     pub async fn open_by(server: &str, limits: Limits, access: &Access) -> Result<Self, Error> {
-        let mut stream = Stream::connect(server, access.tls.as_ref(), limits.deadline).await?;
-        if let Some(login) = &access.login {
-            let logged_in = timeout(limits.deadline, login.on(&mut stream)).await;
-            let logged_in = logged_in.map_err(|_elapsed| Error::Deadline(limits.deadline))?;
-            logged_in.map_err(|error| error.of_server(server))?;
-        }
-        Ok(Self::new(stream, server.to_owned(), limits))
+        let (stream, protocol) = if access.negotiates {
+            negotiate::open_either(server, access, limits.deadline).await?
+        } else {
+            (negotiate::open_text(server, access, limits.deadline).await?, Protocol::Text)
+        };
+        Ok(Self::new(stream, protocol, server.to_owned(), limits))
     }
 
-    fn new(stream: Stream, server: String, limits: Limits) -> Self {
-        Self { stream, server, received: BytesMut::new(), limits, in_step: true, requests: Pipeline::new() }
+    /// Like [`Connection::open_by`], but always with the binary protocol, for [`Connection::run_binary`].
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Closed`] or [`Error::Deadline`] if the server allows only the text protocol.
+    pub async fn open_binary(server: &str, limits: Limits, access: &Access) -> Result<Self, Error> {
+        let stream = negotiate::open_binary(server, access, limits.deadline).await?;
+        Ok(Self::new(stream, Protocol::Binary, server.to_owned(), limits))
+    }
+
+    fn new(stream: Stream, protocol: Protocol, server: String, limits: Limits) -> Self {
+        Self { stream, server, protocol, received: BytesMut::new(), limits, in_step: true, requests: Pipeline::new() }
+    }
+
+    /// Whether it uses the binary protocol. Requests that this protocol lacks are then refused like unknown commands.
+    pub fn is_binary(&self) -> bool {
+        self.protocol == Protocol::Binary
     }
 
     /// The stream and the server's name, for an answer of another form; `None` if replies are on their way.
@@ -136,6 +153,21 @@ impl Connection {
     ///
     /// A refused or failed request is an answer here and not an error, because the other requests have answers too.
     pub async fn run(&mut self, pipeline: &Pipeline) -> Result<Vec<Answer>, Error> {
+        match self.protocol {
+            Protocol::Text => self.send(Requests::Text(pipeline)).await,
+            Protocol::Binary => self.send(Requests::Binary(&BinaryPipeline::translate(pipeline))).await,
+        }
+    }
+
+    /// Like [`Connection::run`], for a connection from [`Connection::open_binary`].
+    pub async fn run_binary(&mut self, pipeline: &BinaryPipeline) -> Result<Vec<Answer>, Error> {
+        match self.protocol {
+            Protocol::Text => Err(Error::InvalidRequest("binary requests on a text connection")),
+            Protocol::Binary => self.send(Requests::Binary(pipeline)).await,
+        }
+    }
+
+    async fn send(&mut self, pipeline: Requests<'_>) -> Result<Vec<Answer>, Error> {
         let bytes = pipeline.bytes().len();
         if bytes > self.limits.request_bytes_max {
             return Err(Error::RequestTooLarge { bytes, bytes_max: self.limits.request_bytes_max });
@@ -190,10 +222,26 @@ impl Connection {
     }
 }
 
+/// Requests in either protocol.
+#[derive(Clone, Copy)]
+enum Requests<'a> {
+    Text(&'a Pipeline),
+    Binary(&'a BinaryPipeline),
+}
+
+impl<'a> Requests<'a> {
+    fn bytes(self) -> &'a [u8] {
+        match self {
+            Self::Text(pipeline) => pipeline.bytes(),
+            Self::Binary(pipeline) => pipeline.bytes(),
+        }
+    }
+}
+
 /// Sends requests and receives their answers at the same time, within the deadline.
 async fn exchange(
     (mut reader, mut writer): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
-    pipeline: &Pipeline,
+    pipeline: Requests<'_>,
     received: &mut BytesMut,
     limits: Limits,
 ) -> Result<Vec<Answer>, Error> {
@@ -201,7 +249,12 @@ async fn exchange(
         writer.write_all(pipeline.bytes()).await.map_err(Error::Broken)?;
         writer.flush().await.map_err(Error::Broken)
     };
-    let receive = receive(&mut reader, received, pipeline.expected(), limits.answer_bytes_max);
+    let receive = async {
+        match pipeline {
+            Requests::Text(text) => receive(&mut reader, received, text.expected(), limits.answer_bytes_max).await,
+            Requests::Binary(binary) => binary::receive(&mut reader, received, binary, limits.answer_bytes_max).await,
+        }
+    };
     let both = async { tokio::try_join!(send, receive) };
     let ((), answers) = timeout(limits.deadline, both).await.map_err(|_| Error::Deadline(limits.deadline))??;
     Ok(answers)

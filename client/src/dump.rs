@@ -54,6 +54,9 @@ impl Connection {
     ///
     /// [`Error::Refused`] with `BUSY` if memcached's crawler has other work, which happens now and then: ask again later.
     pub async fn dump(self) -> Result<Dump, Error> {
+        if self.is_binary() {
+            return Err(Error::InvalidRequest("the binary protocol cannot list keys"));
+        }
         let (stream, server, limits) = self.into_stream().ok_or(Error::OutOfStep)?;
         let mut dump = Dump { stream, server, received: BytesMut::new(), first: None, limits, has_ended: false };
         let mut refused = String::new();
@@ -65,6 +68,9 @@ impl Connection {
             if is_listed || &line[..] == b"OK" {
                 dump.first = Some(line).filter(|_| is_listed);
                 return Ok(dump);
+            }
+            if let Some(words) = line.strip_prefix(b"SERVER_ERROR ") {
+                return Err(Error::Failed(String::from_utf8_lossy(words).into_owned()));
             }
             refused = String::from_utf8_lossy(&line).into_owned();
             if !line.starts_with(b"BADCLASS") {

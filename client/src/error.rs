@@ -209,6 +209,14 @@ impl Error {
         if received.starts_with(TLS_ALERT) { Self::OutOfProtocol(SPEAKS_TLS.to_owned()) } else { Self::Closed }
     }
 
+    /// An answer that starts with these bytes is not the expected protocol.
+    pub(crate) fn unexpected(received: &[u8]) -> Self {
+        match Self::unanswered(received) {
+            Self::Closed => Self::OutOfProtocol(received[..received.len().min(60)].escape_ascii().to_string()),
+            error => error,
+        }
+    }
+
     /// A copy for another caller whose request was on the same connection.
     pub(crate) fn again(&self) -> Self {
         match self {

@@ -5,11 +5,21 @@
 use std::io::Write;
 
 use bytes::Bytes;
-use memring_protocol::text::{is_sendable_key, meta_fact, put_key_as_sent};
+use memring_protocol::key::KEY_BYTES_MAX;
+use memring_protocol::text::{meta_fact, put_key_as_sent};
 
 use crate::answer::{MetaAsked, parsed};
 use crate::error::Error;
 use crate::pipeline::{Expected, Pipeline};
+
+/// The longest key whose base64 fits the limit of a key in a text command.
+const BASE64_KEY_BYTES_MAX: usize = KEY_BYTES_MAX / 4 * 3;
+
+/// Whether no text command can carry this key: it is too long for base64, and contains a space, a line feed or a NUL, at which
+/// older versions of memcached end the line. [`BinaryPipeline`](crate::BinaryPipeline) takes such keys.
+pub fn needs_binary_protocol(key: &[u8]) -> bool {
+    key.len() > BASE64_KEY_BYTES_MAX && key.iter().any(|byte| b" \n\0".contains(byte))
+}
 
 /// An item without its key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -30,12 +40,28 @@ impl Pipeline {
     ///
     /// # Errors
     ///
-    /// [`Error::InvalidKey`] if the key is too long: a binary key has up to 186 bytes, any other one 250.
+    /// [`Error::InvalidKey`] if the key is empty, has more than 250 bytes, or [`needs_binary_protocol`].
     pub fn peek(&mut self, key: &[u8]) -> Result<(), Error> {
         let mut line = b"mg ".to_vec();
         let is_binary = put_key(key, false, &mut line)?;
-        line.extend_from_slice(if is_binary { b" b v f t k u\r\n" } else { b" v f t k u\r\n" });
+        // `k` reveals whether the item was stored with `b`. If it was not, memcached returns the raw key, and its spaces and
+        // line ends would break the answer.
+        line.extend_from_slice(if is_binary { b" b v f t u\r\n" } else { b" v f t k u\r\n" });
         self.push(&[&line], Expected::Meta(MetaAsked::Item));
+        Ok(())
+    }
+
+    /// Asks whether a get would hit, without counting as a use of the item. The answer is
+    /// [`Answer::Exists`](crate::Answer::Exists) or [`Answer::NotFound`](crate::Answer::NotFound).
+    ///
+    /// # Errors
+    ///
+    /// As for [`Pipeline::peek`].
+    pub fn exists(&mut self, key: &[u8]) -> Result<(), Error> {
+        let mut line = b"mg ".to_vec();
+        let is_binary = put_key(key, false, &mut line)?;
+        line.extend_from_slice(if is_binary { b" b u\r\n" } else { b" u\r\n" });
+        self.push(&[&line], Expected::Meta(MetaAsked::Exists));
         Ok(())
     }
 
@@ -58,9 +84,13 @@ impl Pipeline {
 
 /// Appends a key as it can be sent, and returns whether that is base64.
 fn put_key(key: &[u8], is_binary: bool, line: &mut Vec<u8>) -> Result<bool, Error> {
-    let (start, is_binary) = (line.len(), is_binary || !is_sendable_key(key));
-    put_key_as_sent(key, is_binary, line);
-    if is_sendable_key(&line[start..]) { Ok(is_binary) } else { Err(Error::InvalidKey) }
+    if !(1..=KEY_BYTES_MAX).contains(&key.len()) || needs_binary_protocol(key) {
+        return Err(Error::InvalidKey);
+    }
+    let prefers_base64 = is_binary || key.iter().any(|byte| b" \r\n\0".contains(byte));
+    let in_base64 = prefers_base64 && key.len() <= BASE64_KEY_BYTES_MAX;
+    put_key_as_sent(key, in_base64, line);
+    Ok(in_base64)
 }
 
 /// The answer to [`Pipeline::peek`]. A value that is marked as stale, or that a client is about to make, is none.
@@ -90,13 +120,14 @@ mod tests {
         let item = Item { bytes: "xy".into(), flags: 7, ttl: None, has_binary_key: false };
         requests.add_item(b"a", &item, 60).expect("a key");
         requests.add_item(b"a", &Item { has_binary_key: true, ..item }, 0).expect("a key");
-        let sent = "mg a v f t k u\r\nmg YSBi b v f t k u\r\nms a 2 F7 T60 ME\r\nxy\r\nms YQ== 2 b F7 T0 ME\r\nxy\r\n";
+        let sent = "mg a v f t k u\r\nmg YSBi b v f t u\r\nms a 2 F7 T60 ME\r\nxy\r\nms YQ== 2 b F7 T0 ME\r\nxy\r\n";
         assert_eq!(requests.bytes().escape_ascii().to_string(), sent.escape_default().to_string());
-        assert!(requests.peek(&[b'k'; 250]).is_ok() && requests.peek(&[0; 186]).is_ok());
-        for key in [&[b'k'; 251][..], &[0; 187], b""] {
+        assert!(requests.peek(&[b'k'; 250]).is_ok() && requests.peek(&[b' '; 186]).is_ok());
+        assert!(requests.peek(&[b'\t'; 250]).is_ok());
+        for key in [&[b'k'; 251][..], &[b' '; 187], &[b'\n'; 187], b""] {
             assert!(matches!(requests.peek(key), Err(Error::InvalidKey)), "{} bytes", key.len());
         }
-        assert_eq!(requests.len(), 6, "what is refused adds nothing");
+        assert_eq!(requests.len(), 7, "what is refused adds nothing");
     }
 
     #[test]

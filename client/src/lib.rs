@@ -15,6 +15,7 @@
 //!           link/      a server: queues, drivers, coalescing, the breaker
 //! Connection ── one method a command; run: sends requests, reads as many Answers in the same order
 //! Pipeline ── requests as bytes, and what each one expects
+//! binary, negotiate ── the same for the binary protocol; which protocol a server allows
 //! dump, item ── lists of items, and whole items, for programs that copy them
 //! exptime ── times to live as the protocol counts them
 //! address, stream ── how servers are written, and the way to them
@@ -37,6 +38,7 @@ pub mod raw;
 mod access;
 mod address;
 mod answer;
+mod binary;
 mod calls;
 mod chance;
 mod client;
@@ -47,6 +49,7 @@ mod exptime;
 mod item;
 mod link;
 mod login;
+mod negotiate;
 mod pipeline;
 mod routing;
 mod stream;
@@ -61,6 +64,7 @@ struct Readme;
 pub use access::Access;
 pub use address::{with_port, with_port_or};
 pub use answer::{Answer, Leased, Value};
+pub use binary::BinaryPipeline;
 pub use calls::CasOutcome;
 pub use client::Client;
 pub use client::budget::RetryBudget;
@@ -73,7 +77,7 @@ pub use connection::{Connection, Limits};
 pub use dump::{Dump, Listed};
 pub use error::Error;
 pub use exptime::exptime;
-pub use item::Item;
+pub use item::{Item, needs_binary_protocol};
 pub use login::Login;
 pub use pipeline::Pipeline;
 pub use tls::Tls;

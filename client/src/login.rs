@@ -1,14 +1,16 @@
-//! Logging in, if a server requires it (`--auth-file`, memcached's `-Y`).
+//! Logging in, if a server requires it (`--auth-file`, memcached's `-Y` and `-S`).
 //!
 //! Must not know which server that is, nor where the password comes from.
 
 use std::fmt;
 
 use bytes::{Bytes, BytesMut};
+use memring_protocol::binary::{BinaryRequest, Status};
 use memring_protocol::text::{ReplyStep, StoreVerb, encode_store, encode_version, parse_reply};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::answer::{Answer, refusal};
+use crate::binary::round_trip;
 use crate::error::Error;
 
 /// The longest user and password together, with the space between them. It is the servers' limit.
@@ -25,6 +27,8 @@ const ANSWER_BYTES_MAX: usize = 1024;
 pub struct Login {
     /// The `set` that carries it in the protocol.
     request: Bytes,
+    /// The same for the binary protocol.
+    sasl_request: Bytes,
 }
 
 impl fmt::Debug for Login {
@@ -49,7 +53,9 @@ impl Login {
         }
         let mut request = BytesMut::new();
         encode_store(StoreVerb::Set, b"login", 0, 0, &token, false, &mut request);
-        Ok(Self { request: request.freeze() })
+        let mut sasl_request = BytesMut::new();
+        BinaryRequest::SaslPlain { user: user.as_bytes(), password: password.as_bytes() }.put(&mut sasl_request);
+        Ok(Self { request: request.freeze(), sasl_request: sasl_request.freeze() })
     }
 
     /// The request, with the answer `STORED`. Send it only to a server that requires a login: any other one would store
@@ -66,10 +72,45 @@ impl Login {
     pub async fn on(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Result<bool, Error> {
         let mut version = BytesMut::new();
         encode_version(&mut version);
-        match ask(stream, &version).await? {
-            Answer::Refused(words) if words == UNAUTHENTICATED => {}
+        let answer = ask(stream, &version).await?;
+        self.after_version(&answer, stream).await
+    }
+
+    /// The request of the binary protocol, by SASL PLAIN.
+    pub fn sasl_request(&self) -> &Bytes {
+        &self.sasl_request
+    }
+
+    /// Like [`Login::on`], for a connection that uses the binary protocol.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Refused`] if the user or the password is wrong, or if the server does not offer SASL PLAIN.
+    pub async fn on_binary(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Result<bool, Error> {
+        let mut list = BytesMut::new();
+        BinaryRequest::SaslList.put(&mut list);
+        let mechanisms = round_trip(stream, &list, |response| {
+            (!response.is(Status::UnknownCommand)).then(|| String::from_utf8_lossy(response.value).into_owned())
+        });
+        let Some(mechanisms) = mechanisms.await? else { return Ok(false) };
+        if !mechanisms.split(' ').any(|mechanism| mechanism == "PLAIN") {
+            return Err(Error::Refused(format!("its SASL mechanisms are {mechanisms:?}; add plain to its mech_list")));
+        }
+        match round_trip(stream, &self.sasl_request, |response| response.is(Status::Success)).await? {
+            true => Ok(true),
+            false => Err(Error::Refused("authentication failure".to_owned())),
+        }
+    }
+
+    /// Logs in if the server's answer to `version` demands it.
+    pub(crate) async fn after_version(
+        &self,
+        answer: &Answer,
+        stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    ) -> Result<bool, Error> {
+        if !matches!(answer, Answer::Refused(words) if words == UNAUTHENTICATED) {
             // This server would store the password as a value.
-            _ => return Ok(false),
+            return Ok(false);
         }
         match ask(stream, &self.request).await? {
             Answer::Refused(words) => Err(Error::Refused(words)),
@@ -80,7 +121,7 @@ impl Login {
 }
 
 /// Sends one request and reads its one line.
-async fn ask(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), request: &[u8]) -> Result<Answer, Error> {
+pub(crate) async fn ask(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), request: &[u8]) -> Result<Answer, Error> {
     stream.write_all(request).await.map_err(Error::Broken)?;
     stream.flush().await.map_err(Error::Broken)?;
     let mut received = BytesMut::new();
@@ -89,7 +130,7 @@ async fn ask(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), request: &[u8])
             ReplyStep::Reply { reply, .. } => return Ok(refusal(reply).unwrap_or(Answer::Ok)),
             ReplyStep::Incomplete { needed } if needed <= ANSWER_BYTES_MAX => {}
             ReplyStep::Incomplete { .. } | ReplyStep::Malformed => {
-                return Err(Error::OutOfProtocol("no answer to a login".to_owned()));
+                return Err(Error::unexpected(&received));
             }
         }
         if stream.read_buf(&mut received).await.map_err(Error::Broken)? == 0 {

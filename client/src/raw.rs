@@ -4,5 +4,7 @@
 //! Nothing here checks a request: use [`is_sendable_key`] first, or [`Pipeline`](crate::Pipeline), which does. Must not
 //! know connections.
 
-pub use memring_protocol::binary::{BinaryAnswer, put_binary_get, put_binary_set, read_binary_answer};
+pub use memring_protocol::binary::{
+    BinaryAnswer, BinaryResponse, BinaryResponseStep, Status, put_binary_get, put_binary_set, read_binary_answer,
+};
 pub use memring_protocol::text::{ReplyLine, ReplyStep, encode_get, encode_store, is_sendable_key, parse_reply};

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use memring_client::raw::{BinaryResponse, BinaryResponseStep, Status};
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 
@@ -32,6 +33,9 @@ const REDIAL_AFTER: Duration = Duration::from_millis(100);
 
 /// The answer to a login that is right.
 const LOGGED_IN: &[u8] = b"STORED\r\n";
+
+/// The longest response to a SASL login: a header and a few words.
+const LOGIN_RESPONSE_BYTES_MAX: usize = 1024;
 
 #[derive(Debug)]
 enum State {
@@ -165,11 +169,15 @@ impl Connection {
     fn on_bytes(&mut self, bytes: &[u8], now: u64, recorder: &mut Recorder) -> Result<(), OutOfStep> {
         if self.is_logging_in {
             self.received.extend_from_slice(bytes);
-            if self.received.len() < LOGGED_IN.len() {
-                return Ok(());
-            }
+            let length = match BinaryResponse::parse(&self.received) {
+                BinaryResponseStep::Response(response, length) if response.is(Status::Success) => length,
+                BinaryResponseStep::Incomplete(needed) if needed <= LOGIN_RESPONSE_BYTES_MAX => return Ok(()),
+                _ if self.received.starts_with(LOGGED_IN) => LOGGED_IN.len(),
+                _ if LOGGED_IN.starts_with(&self.received) => return Ok(()),
+                _ => return Err(OutOfStep),
+            };
             let answer = std::mem::take(&mut self.received);
-            let rest = answer.strip_prefix(LOGGED_IN).ok_or(OutOfStep)?;
+            let rest = &answer[length..];
             self.is_logging_in = false;
             return self.on_bytes(rest, now, recorder);
         }

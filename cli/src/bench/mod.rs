@@ -230,9 +230,10 @@ async fn connect_one(plan: &Plan, server: &str) -> Result<Socket, String> {
 /// What the server wants to be told first, also by later connections.
 async fn log_in(plan: &Plan, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Result<Option<Bytes>, String> {
     let Some(own) = plan.servers.login() else { return Ok(None) };
-    let wanted = timeout(CONNECT_TIMEOUT, own.on(stream)).await;
+    let log_in = async { if plan.is_binary { own.on_binary(stream).await } else { own.on(stream).await } };
+    let wanted = timeout(CONNECT_TIMEOUT, log_in).await;
     let wanted = wanted.map_err(|_elapsed| "no answer to the login in time".to_owned())?;
-    Ok(wanted.map_err(servers::told)?.then(|| own.request().clone()))
+    Ok(wanted.map_err(servers::told)?.then(|| if plan.is_binary { own.sasl_request() } else { own.request() }.clone()))
 }
 
 /// Starts the threads, each with its share of connections and requests.

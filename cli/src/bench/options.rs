@@ -205,9 +205,6 @@ impl Plan {
                 if connections < servers { format!("{servers} servers") } else { format!("--threads {threads}") }
             ));
         }
-        if self.is_binary && self.servers.login().is_some() {
-            return Err("--protocol binary: not possible with a login".to_owned());
-        }
         if self.patience.is_zero() {
             return Err("--timeout 0s: expected more than 0s".to_owned());
         }

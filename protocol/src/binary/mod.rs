@@ -7,7 +7,7 @@
 //!
 //! ```text
 //! bytes ── header (framing) ── request (by opcode) ──> Command        Response ── reply ──> bytes
-//!          plain (what is sent most)                                   client: the other side, for `memring bench`
+//!          plain (what is sent most)                                   client: the other side
 //! ```
 //!
 //! The yardstick is protocol_binary.h and what memcached 1.6.45 answers.
@@ -21,7 +21,10 @@ mod request;
 mod sasl;
 mod status;
 
-pub use self::client::{BinaryAnswer, put_binary_get, put_binary_set, read_binary_answer};
+pub use self::client::{
+    BinaryAnswer, BinaryRequest, BinaryResponse, BinaryResponseStep, TEXT_GREETING, put_binary_get, put_binary_set,
+    read_binary_answer,
+};
 pub use self::header::{BINARY_HEADER_BYTES, BINARY_REQUEST};
 pub use self::opcode::Opcode;
 pub use self::plain::{Plain, PlainGet, PlainSet, plain};

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 
 use memring_engine::now::Now;
-use memring_protocol::binary::BINARY_REQUEST;
+use memring_protocol::binary::{BINARY_REQUEST, TEXT_GREETING};
 use memring_protocol::text::{Command, Crawler, ErrorReply, LoginStep, Response, ShutdownMode, parse_login};
 use memring_tls::TLS_HANDSHAKE;
 
@@ -61,7 +61,11 @@ impl Connection {
                     "closed {from}: it speaks TLS, and this port does not. Set --tls-cert, or the client to plain text"
                 );
             }
-            _ if allowed == "binary" => tracing::warn!(
+            // memring's own commands may use text. Their first line can arrive in parts.
+            _ if allowed == "binary" && TEXT_GREETING[..TEXT_GREETING.len() - 1].starts_with(input.bytes()) => {
+                return Some(Stall::Input);
+            }
+            _ if allowed == "binary" && !input.bytes().starts_with(TEXT_GREETING) => tracing::warn!(
                 "closed {from}: it speaks memcached's text protocol, which --protocol binary refuses. Set --protocol auto"
             ),
             _ => {
