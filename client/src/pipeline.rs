@@ -7,8 +7,8 @@ use memring_protocol::level::Level;
 use memring_protocol::text::{
     Direction, MetaRead, StoreVerb, encode_arithmetic, encode_config_drain, encode_config_get, encode_delete,
     encode_flush_all, encode_flush_over, encode_get, encode_get_and_touch, encode_meta_arithmetic, encode_meta_delete,
-    encode_meta_get, encode_meta_lease, encode_meta_release, encode_meta_store, encode_meta_touch, encode_stats,
-    encode_store, encode_touch, encode_version, is_sendable_key, is_sendable_line,
+    encode_meta_get, encode_meta_invalidate, encode_meta_lease, encode_meta_release, encode_meta_store,
+    encode_meta_touch, encode_stats, encode_store, encode_touch, encode_version, is_sendable_key, is_sendable_line,
 };
 
 use crate::answer::MetaAsked;
@@ -27,6 +27,14 @@ pub(crate) enum Expected {
     Config,
     /// One line of a meta command, with its block.
     Meta(MetaAsked),
+}
+
+/// How a lease ends.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Release {
+    Delete,
+    /// The value stays, and the next reader gets the lease.
+    MarkStale,
 }
 
 /// Requests to send together. [`Connection::run`](crate::Connection::run) returns their answers in the order in which
@@ -139,10 +147,13 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Deletes an item that still has this cas token.
-    pub(crate) fn release(&mut self, key: &[u8], cas: u64) -> Result<(), Error> {
+    /// Ends a lease on an item that still has this cas token.
+    pub(crate) fn release(&mut self, key: &[u8], cas: u64, how: Release) -> Result<(), Error> {
         check_key(key)?;
-        encode_meta_release(key, cas, self.level, &mut self.bytes);
+        match how {
+            Release::Delete => encode_meta_release(key, cas, self.level, &mut self.bytes),
+            Release::MarkStale => encode_meta_invalidate(key, cas, self.level, &mut self.bytes),
+        }
         self.expected.push(Expected::Meta(MetaAsked::Delete));
         Ok(())
     }

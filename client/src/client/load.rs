@@ -13,11 +13,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::Client;
-use crate::answer::{Answer, Leased};
-use crate::error::Error;
-use crate::link::{Asking, Fits};
-use crate::pipeline::Pipeline;
-use crate::routing::Purpose;
+use super::lease::Lease;
+use crate::answer::Leased;
 
 /// How long to wait before it is looked again whether another client has loaded the value.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
@@ -58,18 +55,26 @@ fn seconds(time: Duration) -> i32 {
 
 /// The keys that tasks of this process load now, and the results that others wait for.
 #[derive(Debug, Default)]
-pub(super) struct Loads(Mutex<BTreeMap<Bytes, watch::Receiver<Option<Bytes>>>>);
+pub(super) struct Loads(Mutex<BTreeMap<Bytes, watch::Receiver<Option<Loaded>>>>);
+
+/// The result of the task that leads.
+#[derive(Clone, Debug)]
+struct Loaded {
+    value: Bytes,
+    /// `false` if the key was deleted or written during the load.
+    is_current: bool,
+}
 
 /// This task loads a key for all.
 struct Leading<'a> {
     loads: &'a Loads,
     key: Bytes,
-    result: watch::Sender<Option<Bytes>>,
+    result: watch::Sender<Option<Loaded>>,
 }
 
 impl Loads {
     /// The first one to come leads; the others follow.
-    fn enter(&self, key: &Bytes) -> Result<Leading<'_>, watch::Receiver<Option<Bytes>>> {
+    fn enter(&self, key: &Bytes) -> Result<Leading<'_>, watch::Receiver<Option<Loaded>>> {
         let mut loads = self.0.lock();
         if let Some(result) = loads.get(key) {
             return Err(result.clone());
@@ -82,9 +87,9 @@ impl Loads {
 
 impl Leading<'_> {
     /// Gives the others a value. Who comes later asks the cache.
-    fn tell(&self, value: &Bytes) {
+    fn tell(&self, value: &Bytes, is_current: bool) {
         self.leave();
-        self.result.send_replace(Some(value.clone()));
+        self.result.send_replace(Some(Loaded { value: value.clone(), is_current }));
     }
 
     /// Nobody follows this task any more. Another one may lead by now, and stays.
@@ -107,6 +112,9 @@ impl Client {
     /// The value of a key, or what `load` returns, which is then stored. However many tasks and clients miss the value,
     /// one of them loads it, and the others wait for it. If the cache fails, `load` is called and its value returned all
     /// the same.
+    ///
+    /// If the key is deleted or written during the load, the caller gets the loaded value, but it is not stored. If the future
+    /// is dropped, another task or client takes over the load at once.
     ///
     /// ```no_run
     /// # use std::time::Duration;
@@ -143,84 +151,59 @@ impl Client {
         load: impl AsyncFnOnce() -> Result<(T, Option<Bytes>), E>,
     ) -> Result<T, E> {
         let key = Bytes::copy_from_slice(key);
+        let mut has_waited = false;
         let leading = loop {
             match self.shared.loads.enter(&key) {
                 Ok(leading) => break leading,
                 Err(mut result) => {
-                    // It ends without a value if that task has failed, or is gone.
-                    if let Ok(value) = result.wait_for(Option::is_some).await
-                        && let Some(value) = value.as_ref().and_then(&read)
+                    // It ends without a value if that task has failed, or is gone. An outdated value will do only if its load
+                    // began after this call, as every load but the first one has.
+                    if let Ok(loaded) = result.wait_for(Option::is_some).await
+                        && let Some(loaded) = loaded.as_ref().filter(|loaded| loaded.is_current || has_waited)
+                        && let Some(value) = read(&loaded.value)
                     {
                         return Ok(value);
                     }
+                    has_waited = true;
                 }
             }
         };
         let until = Instant::now() + loading.patience;
-        let lease = loop {
-            match self.lease(&key, loading).await {
-                Ok(Leased { won: false, value: Some(value), cas }) => {
-                    if let Some(read) = read(&value) {
-                        leading.tell(&value);
+        let renew_s = (loading.stale > Duration::ZERO).then(|| seconds(loading.stale));
+        // Without a lease nothing is stored, because a delete during the load would go unnoticed.
+        let mut lease = loop {
+            let Ok(lease) = Lease::acquire(self, &key, seconds(loading.patience), renew_s).await else { break None };
+            match &lease.found {
+                Leased { won: false, value: Some(value), .. } => {
+                    if let Some(read) = read(value) {
+                        leading.tell(value, true);
                         return Ok(read);
                     }
                     // One of those who find it removes it, and one of them loads a new one.
-                    if Instant::now() >= until || self.release(&key, cas).await.is_err() {
-                        break None;
+                    if Instant::now() >= until || lease.delete_value().await.is_err() {
+                        break Some(lease);
                     }
                 }
-                Ok(Leased { won: false, value: None, .. }) if Instant::now() < until => sleep(LOOK_AGAIN).await,
-                Ok(lease) => break Some(lease),
-                Err(_) => break None,
+                Leased { won: false, value: None, .. } if Instant::now() < until => sleep(LOOK_AGAIN).await,
+                _ => break Some(lease),
             }
         };
-        if let Some(old) = lease.as_ref().and_then(|lease| lease.value.as_ref()).filter(|old| read(old).is_some()) {
-            leading.tell(old);
-        }
-        match load().await {
-            Ok((value, stored)) => {
-                if let Some(stored) = stored {
-                    // Without it the next one loads the value again.
-                    let _ = self.set_for(&key, &stored, loading.ttl.saturating_add(loading.stale).max(SECOND)).await;
-                    leading.tell(&stored);
-                }
-                Ok(value)
+        if let Some(lease) = &mut lease {
+            if let Some(old) = lease.found.value.as_ref().filter(|old| read(old).is_some()) {
+                leading.tell(old, true);
             }
-            Err(error) => {
-                if let Some(Leased { won: true, value: None, cas }) = lease {
-                    // Others need not wait for the end of the lease.
-                    let _ = self.release(&key, cas).await;
-                }
-                Err(error)
-            }
+            lease.keep_alive();
         }
-    }
-
-    /// Reads a value, and asks for the right to load it if there is none or if it is old.
-    async fn lease(&self, key: &[u8], loading: Loading) -> Result<Leased, Error> {
-        let renew = (loading.stale > Duration::ZERO).then(|| seconds(loading.stale));
-        let mut request = Pipeline::new();
-        request.ask_level(self.terms.level);
-        request.lease(key, seconds(loading.patience), renew)?;
-        let (bytes, expected) = request.into_only();
-        let fits = |answer: &Answer| matches!(answer, Answer::Leased(_));
-        let asking = || Asking::Say { bytes: bytes.clone(), expected, fits: Fits::If(fits) };
-        let leased = |answer| match answer {
-            Answer::Leased(lease) => Some(lease),
-            _ => None,
-        };
-        self.ask(key, Purpose::Write, asking, leased).await
-    }
-
-    /// Removes the place that was kept for a value.
-    async fn release(&self, key: &[u8], cas: u64) -> Result<(), Error> {
-        let mut request = Pipeline::new();
-        request.ask_level(self.terms.level);
-        request.release(key, cas)?;
-        let (bytes, expected) = request.into_only();
-        let fits = |answer: &Answer| matches!(answer, Answer::Deleted | Answer::NotFound | Answer::Exists);
-        let asking = || Asking::Say { bytes: bytes.clone(), expected, fits: Fits::If(fits) };
-        self.ask(key, Purpose::Write, asking, |_| Some(())).await
+        let result = load().await;
+        let stored = result.as_ref().ok().and_then(|(_, stored)| stored.clone());
+        let ttl = loading.ttl.saturating_add(loading.stale).max(SECOND);
+        match (lease, stored) {
+            (Some(lease), Some(stored)) => leading.tell(&stored, lease.store(&stored, ttl).await),
+            (None, Some(stored)) => leading.tell(&stored, true),
+            (Some(lease), None) => lease.fail().await,
+            (None, None) => {}
+        }
+        result.map(|(value, _)| value)
     }
 }
 
@@ -233,9 +216,9 @@ mod tests {
         let (loads, key) = (Loads::default(), Bytes::from_static(b"k"));
         let first = loads.enter(&key).expect("nobody leads");
         assert!(loads.enter(&key).is_err());
-        first.tell(&Bytes::from_static(b"old"));
+        first.tell(&Bytes::from_static(b"old"), true);
         let second = loads.enter(&key).expect("the first one has told");
-        first.tell(&Bytes::from_static(b"new"));
+        first.tell(&Bytes::from_static(b"new"), true);
         drop(first);
         assert!(loads.enter(&key).is_err(), "the second one leads still");
         drop(second);

@@ -4,12 +4,13 @@
 //! deadlines.
 //!
 //! ```text
-//! typed ── load ── commands, many ── attempts ── routing ── link      tend: the topology, and trials of servers that failed
+//! typed ── load ── lease ── commands, many ── attempts ── routing ── link      tend: the topology, and trials of servers that failed
 //! ```
 
 mod attempts;
 pub(crate) mod budget;
 mod commands;
+mod lease;
 pub(crate) mod load;
 pub(crate) mod many;
 pub(crate) mod options;

@@ -110,6 +110,15 @@ pub fn encode_meta_release(key: &[u8], cas: u64, level: Option<Level>, out: &mut
     end_line(level, out);
 }
 
+/// `md` that marks the item as stale instead, if it has this cas token. The next `mg` then wins a lease on it.
+pub fn encode_meta_invalidate(key: &[u8], cas: u64, level: Option<Level>, out: &mut BytesMut) {
+    out.put_slice(names::META_DELETE);
+    put_key(key, out);
+    out.put_slice(b" I");
+    put_flag(b'C', cas, out);
+    end_line(level, out);
+}
+
 fn put_flag(letter: u8, argument: impl itoa::Integer, out: &mut BytesMut) {
     out.put_slice(&[b' ', letter]);
     out.put_slice(itoa::Buffer::new().format(argument).as_bytes());

@@ -42,8 +42,8 @@ pub use encode::{
     is_sendable_key, is_sendable_line,
 };
 pub use encode_meta::{
-    MetaRead, encode_meta_arithmetic, encode_meta_delete, encode_meta_get, encode_meta_lease, encode_meta_release,
-    encode_meta_store, encode_meta_touch,
+    MetaRead, encode_meta_arithmetic, encode_meta_delete, encode_meta_get, encode_meta_invalidate, encode_meta_lease,
+    encode_meta_release, encode_meta_store, encode_meta_touch,
 };
 pub use error_reply::ErrorReply;
 pub use keys::Keys;
