@@ -1,9 +1,10 @@
-//! `memring export`: writes the items of a cache to a file.
+//! `memring export`: writes the items of a cache to a file or to standard output.
 //!
-//! The file has its name only when it is whole. Must not know its format.
+//! A file has its name only when it is whole. Must not know its format.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{BufWriter, ErrorKind};
+use std::io::{self, BufWriter, ErrorKind, IsTerminal};
+use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -12,16 +13,18 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 use serde_json::json;
 
 use crate::items::cache::Cache;
-use crate::items::copy::Peer;
+use crate::items::duplicates::Duplicates;
 use crate::items::item_file::ItemWriter;
-use crate::items::key_file::{KeyReader, KeyWriter};
+use crate::items::key_file::{KeyReader, KeyWriter, temporary_file};
 use crate::items::pace::Pace;
 use crate::items::place::beside;
 use crate::items::progress::Progress;
+use crate::items::retry::{Retry, Trouble};
+use crate::items::source::Source;
 use crate::items::tally::Tally;
 use crate::outcome::{self, FAILED, Failure, INTERRUPTED};
 use crate::servers::{self, Servers};
-use crate::{import, json, say};
+use crate::{import, json};
 
 /// Bytes that are written at a time.
 const BUFFER_BYTES: usize = 1024 * 1024;
@@ -34,7 +37,7 @@ pub(crate) fn command() -> Command {
                 .value_name("FILE")
                 .required(true)
                 .value_parser(value_parser!(PathBuf))
-                .help("File to write; an existing file is replaced when the new one is complete"),
+                .help("File to write, or - for standard output; an existing file is replaced when the new one is complete"),
         )
         .arg(import::prefix_argument("Write only items whose key begins with this text"))
         .arg(import::rate_argument())
@@ -43,7 +46,8 @@ pub(crate) fn command() -> Command {
         .after_help(
             "memring import reads the file. It contains each item with its flags and the date when it expires, and only its owner\n\
              can read it. Clients can continue to write: each item is as it was when the command read it.\n\n\
-             Examples:\n  memring export items.memring\n  memring export sessions.memring --prefix session: --server memring-0",
+             Examples:\n  memring export items.memring\n  memring export sessions.memring --prefix session: --server memring-0\n  \
+             memring export - | rclone rcat s3:backups/items.memring",
         )
 }
 
@@ -60,32 +64,64 @@ impl Drop for Unfinished {
     }
 }
 
+/// The result of an export that ran to its end.
+struct Exported {
+    items: u64,
+    tally: Tally,
+    /// Whether all servers listed their keys.
+    is_whole: bool,
+}
+
 async fn export(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let path = matches.get_one::<PathBuf>("file").map_or(Path::new(""), PathBuf::as_path);
-    let path = target(path).map_err(|why| Failure::Usage(format!("{}: {why}", path.display())))?;
-    let cache = Cache::find(Servers::of(matches)?).await?;
-    let (keys, new) = (Unfinished(beside(&path, ".keys")), Unfinished(beside(&path, ".new")));
-    let as_json = json::is_wanted(matches);
-    let mut progress = Progress::new(as_json);
-    let prefix = import::prefix_of(matches);
-    let ended = tokio::select! {
-        ended = write(&cache, prefix, Pace::of(import::rate_of(matches)), [&keys.0, &new.0], &mut progress) => Some(ended),
-        _ = tokio::signal::ctrl_c() => None,
+    let (as_json, is_stdout) = (json::is_wanted(matches), path == Path::new("-"));
+    let mut progress = if is_stdout { Progress::on_stderr(as_json) } else { Progress::new(as_json) };
+    let exported = match is_stdout {
+        true => to_stdout(matches, &mut progress).await.map(Some),
+        false => to_file(matches, path, &mut progress).await,
     };
     progress.end();
-    let Some(ended) = ended else {
+    let Some(Exported { items, tally, is_whole }) = exported? else {
         outcome::complain(&format!("stopped: {} was not written", path.display()));
         return Ok(ExitCode::from(INTERRUPTED));
     };
-    let (items, tally, is_whole) = ended?;
-    fs::rename(&new.0, &path).map_err(|error| format!("{}: {error}", path.display()))?;
-    if as_json {
-        say(&format!("{}\n", json!({ "exported": items, "gone": tally.gone, "refused": tally.refused })));
-    } else {
-        say(&format!("{items} exported, {} gone meanwhile\n", tally.gone));
-    }
+    let Tally { gone, conflicting, refused, .. } = &tally;
+    progress.print(&match as_json {
+        true => {
+            format!("{}\n", json!({ "exported": items, "gone": gone, "conflicting": conflicting, "refused": refused }))
+        }
+        false => format!("{items} exported, {gone} gone meanwhile\n"),
+    });
     tally.reasons().for_each(|reason| outcome::complain(&reason));
     Ok(if is_whole && tally.refusals() == 0 { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
+}
+
+/// Ctrl-C keeps its default action: there is nothing to clean up, and a write to a pipe can block this thread.
+async fn to_stdout(matches: &ArgMatches, progress: &mut Progress) -> Result<Exported, Failure> {
+    let name = "standard output";
+    if io::stdout().is_terminal() {
+        return Err(Failure::Usage(format!("{name} is a terminal; redirect it, or name a file")));
+    }
+    let out = File::from(io::stdout().as_fd().try_clone_to_owned().map_err(|error| format!("{name}: {error}"))?);
+    let cache = Cache::source(Servers::of(matches)?).await?;
+    Ok(write(matches, &cache, &std::env::temp_dir().join("memring-export"), (&out, name), progress).await?)
+}
+
+/// `None` after Ctrl-C.
+async fn to_file(matches: &ArgMatches, path: &Path, progress: &mut Progress) -> Result<Option<Exported>, Failure> {
+    let path = target(path).map_err(|why| Failure::Usage(format!("{}: {why}", path.display())))?;
+    let cache = Cache::source(Servers::of(matches)?).await?;
+    let new = Unfinished(beside(&path, ".new"));
+    let name = new.0.display().to_string();
+    let out = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new.0);
+    let out = out.map_err(|error| format!("{name}: {error}"))?;
+    let exported = tokio::select! {
+        exported = write(matches, &cache, &path, (&out, &name), progress) => exported?,
+        _ = tokio::signal::ctrl_c() => return Ok(None),
+    };
+    out.sync_all().map_err(|error| format!("{name}: {error}"))?;
+    fs::rename(&new.0, &path).map_err(|error| format!("{}: {error}", path.display()))?;
+    Ok(Some(exported))
 }
 
 /// The file that a name stands for: not a link to it, which would be replaced, and no device.
@@ -98,26 +134,28 @@ fn target(path: &Path) -> Result<PathBuf, String> {
     }
 }
 
-/// Writes the items to the second file. Returns how many there are, what is missing, and whether all servers listed theirs.
+/// Writes all items to `out`. Meanwhile their keys are in a file beside `scratch`.
 async fn write(
+    matches: &ArgMatches,
     cache: &Cache,
-    prefix: &str,
-    mut pace: Pace,
-    [keys_path, path]: [&Path; 2],
+    scratch: &Path,
+    (out, name): (&File, &str),
     progress: &mut Progress,
-) -> Result<(u64, Tally, bool), String> {
-    let told = |error: std::io::Error| format!("{}: {error}", path.display());
-    let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path).map_err(told)?;
-    let mut items = ItemWriter::new(BufWriter::with_capacity(BUFFER_BYTES, file)).map_err(told)?;
-    let (mut keys, mut listing) = (KeyWriter::create(keys_path)?, cache.list().await);
-    while let Some((place, listed)) = listing.next().await? {
-        if listed.key.starts_with(prefix.as_bytes()) {
-            keys.add(place, &listed)?;
-            progress.show(keys.count, None);
+) -> Result<Exported, String> {
+    let keys_path = beside(scratch, ".keys");
+    let keys = temporary_file(&keys_path)?;
+    let mut retry = Retry::default();
+    let (all, is_whole) = loop {
+        match list(cache, import::prefix_of(matches), KeyWriter::new(&keys, &keys_path)?, progress).await {
+            Ok(listed) => break listed,
+            Err(trouble) => retry.wait(trouble).await?,
         }
-    }
-    let (all, mut done, mut tally) = (keys.finish()?, 0, Tally::default());
-    let (mut keys, mut source) = (KeyReader::open(keys_path, 0)?, Peer::of(cache, 0));
+    };
+    let mut source = Source::new(cache, Duplicates::find(cache, KeyReader::new(&keys, &keys_path, 0)?, all)?);
+    let (mut keys, mut pace) = (KeyReader::new(&keys, &keys_path, 0)?, Pace::of(import::rate_of(matches)));
+    let told = |error: io::Error| format!("{name}: {error}");
+    let mut items = ItemWriter::new(BufWriter::with_capacity(BUFFER_BYTES, out)).map_err(told)?;
+    let (mut done, mut tally) = (0, Tally::default());
     progress.begin(0);
     while let Some((keys, bytes)) = keys.batch()? {
         pace.wait(keys.len(), bytes).await;
@@ -128,8 +166,23 @@ async fn write(
         progress.show(done, Some(all));
     }
     let count = items.count;
-    let file: File =
-        items.finish().and_then(|out| out.into_inner().map_err(|error| error.into_error())).map_err(told)?;
-    file.sync_all().map_err(told)?;
-    Ok((count, tally, listing.is_whole()))
+    items.finish().map_err(told)?;
+    Ok(Exported { items: count, tally, is_whole })
+}
+
+/// Returns the number of keys, and whether all servers listed theirs.
+async fn list(
+    cache: &Cache,
+    prefix: &str,
+    mut keys: KeyWriter,
+    progress: &mut Progress,
+) -> Result<(u64, bool), Trouble> {
+    let mut listing = cache.list().await;
+    while let Some(entry) = listing.next().await? {
+        if entry.listed.key.starts_with(prefix.as_bytes()) {
+            keys.add(&entry)?;
+            progress.show(keys.count, None);
+        }
+    }
+    Ok((keys.finish()?, listing.is_whole()))
 }

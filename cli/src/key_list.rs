@@ -7,11 +7,12 @@ use std::io::{BufWriter, Write};
 use std::process::ExitCode;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
-use memring_client::Listed;
+use memring_client::{Listed, needs_binary_protocol};
 use serde_json::{Map, Value};
 
 use crate::items::cache::Cache;
-use crate::items::copy::now_ms;
+use crate::items::copy::{Peer, now_ms};
+use crate::items::listing::Entry;
 use crate::items::progress::span;
 use crate::outcome::{self, FAILED, Failure};
 use crate::servers::{self, Servers};
@@ -19,6 +20,12 @@ use crate::{json, keys};
 
 /// Bytes that are written at a time.
 const WRITE_BYTES: usize = 64 * 1024;
+
+/// Keys that are checked together.
+const BATCH_KEYS: usize = 100;
+
+/// Uncertain keys wait for the end of the list, because checking them can evict others. So many take up to 35 MB.
+const UNCERTAIN_KEYS_MAX: usize = 100_000;
 
 pub(crate) fn command() -> Command {
     Command::new("keys")
@@ -48,24 +55,48 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 async fn list(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let prefix = matches.get_one::<OsString>("prefix").map_or(&b""[..], |prefix| prefix.as_encoded_bytes());
     let as_json = json::is_wanted(matches);
-    let cache = Cache::find(Servers::of(matches)?).await?;
+    let cache = Cache::source(Servers::of(matches)?).await?;
     // Times are those of the servers.
     let ahead_s = cache.time(0).await? as i64 - now_s();
     let mut listing = cache.list().await;
     let mut out = BufWriter::with_capacity(WRITE_BYTES, std::io::stdout());
     let mut written =
         if as_json { Ok(()) } else { writeln!(out, "{}", row("SIZE", "TIME LEFT", "LAST ACCESS", "KEY")) };
+    let mut peers: Vec<Peer<'_>> = (0..cache.places()).map(|place| Peer::of(&cache, place)).collect();
+    let mut print = |listed: &Listed| {
+        let now = u64::try_from(now_s() + ahead_s).unwrap_or_default();
+        writeln!(out, "{}", if as_json { object(listed, now).to_string() } else { line(listed, now) })
+    };
+    let (mut uncertain, mut has_ended) = (Vec::new(), false);
     // Whoever reads the list may stop at any time: that is no failure of ours.
-    while written.is_ok()
-        && let Some((_, listed)) = listing.next().await?
-    {
-        if listed.key.starts_with(prefix) {
-            let now = u64::try_from(now_s() + ahead_s).unwrap_or_default();
-            written = writeln!(out, "{}", if as_json { object(&listed, now).to_string() } else { line(&listed, now) });
+    while written.is_ok() && !has_ended {
+        match listing.next().await.map_err(|trouble| trouble.why)? {
+            Some(entry) if !entry.listed.key.starts_with(prefix) => {}
+            // A binary get would count as a use of the item, so keys that need one are not checked.
+            Some(entry) if entry.is_certain || needs_binary_protocol(&entry.listed.key) => {
+                written = print(&entry.listed)
+            }
+            Some(entry) => uncertain.push(entry),
+            None => has_ended = true,
+        }
+        if has_ended || uncertain.len() == UNCERTAIN_KEYS_MAX {
+            written = hits(&uncertain, &mut peers).await?.into_iter().try_for_each(&mut print);
+            uncertain.clear();
         }
     }
     let _ = out.flush();
     Ok(if listing.is_whole() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
+}
+
+/// The keys that a get would hit.
+async fn hits<'a>(entries: &'a [Entry], peers: &mut [Peer<'_>]) -> Result<Vec<&'a Listed>, String> {
+    let mut hits = Vec::new();
+    for batch in entries.chunk_by(|a, b| a.place == b.place).flat_map(|entries| entries.chunks(BATCH_KEYS)) {
+        let keys: Vec<_> = batch.iter().map(|entry| &entry.listed.key).collect();
+        let exist = peers[batch[0].place].exist(&keys).await?;
+        hits.extend(batch.iter().zip(exist).filter(|(_, exists)| *exists).map(|(entry, _)| &entry.listed));
+    }
+    Ok(hits)
 }
 
 fn now_s() -> i64 {

@@ -1,8 +1,10 @@
 //! `memring export`, and `memring import` of its file, on real nodes. Must not know the format.
 
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 
 use crate::real::{Node, ended, eventually, memring};
 
@@ -117,4 +119,90 @@ fn values_on_disk_are_exported_without_evicting_small_items() {
     assert_eq!((code, out.as_str()), (Some(0), "3000 exported, 0 gone meanwhile\n"));
     assert_eq!(stat("curr_items"), 3000);
     std::fs::remove_dir_all(folder).expect("removed");
+}
+
+#[test]
+fn a_dash_is_standard_output_and_standard_input() {
+    let (source, target, folder) = (Node::alone(), Node::alone(), folder("piped"));
+    let requests: String = (0..100).map(|number| format!("ms {number} 20 q\r\n{number:020}\r\n")).collect();
+    ask(&source, requests.as_bytes());
+    let export = || {
+        let mut export = memring(&["export", "-", "--server", &source.address]);
+        export.current_dir(&folder).env("TMPDIR", &folder);
+        export
+    };
+    let exported = export().output().expect("it runs");
+    assert_eq!((exported.status.code(), &exported.stderr[..]), (Some(0), &b"100 exported, 0 gone meanwhile\n"[..]));
+    assert_eq!(std::fs::read_dir(&folder).expect("a folder").count(), 0, "no file is left");
+
+    let import = |input: Stdio| ended(memring(&["import", "-", "--server", &target.address]).stdin(input));
+    let pipe = |bytes: &[u8]| {
+        let (reader, mut writer) = std::io::pipe().expect("a pipe");
+        writer.write_all(bytes).expect("it fits the pipe");
+        Stdio::from(reader)
+    };
+    // Without the end and the last byte of the last item.
+    let cut = &exported.stdout[..exported.stdout.len() - 25];
+    std::fs::write(folder.join("cut"), cut).expect("written");
+    let (code, _, errors) = import(std::fs::File::open(folder.join("cut")).expect("a file").into());
+    assert!(code == Some(1) && errors.contains("nothing was imported"), "a redirected file is checked first: {errors}");
+    let why = "memring: standard input: the file is cut off after 99 whole items; only these were imported\n";
+    let counted = "99 copied, 0 already there, 0 gone meanwhile, 0 refused\n";
+    assert_eq!(import(pipe(cut)), (Some(1), counted.to_owned(), why.to_owned()));
+    let counted = "1 copied, 99 already there, 0 gone meanwhile, 0 refused\n";
+    assert_eq!(import(pipe(&exported.stdout)), (Some(0), counted.to_owned(), String::new()));
+    assert_eq!(import(pipe(b"")), (Some(1), String::new(), "memring: standard input: the file is empty\n".to_owned()));
+
+    let (code, _, errors) = ended(export().stdout(std::fs::File::create("/dev/full").expect("a device")));
+    assert!(code == Some(1) && errors.starts_with("memring: standard output: No space left"), "{errors}");
+}
+
+/// The numbers that follow `before` in these bytes.
+fn numbers_after(before: &str, bytes: &[u8]) -> BTreeSet<u32> {
+    let text = String::from_utf8_lossy(bytes);
+    text.split(before).skip(1).filter_map(|rest| rest.get(..4)?.parse().ok()).collect()
+}
+
+#[test]
+fn keys_and_export_agree_with_get_when_nodes_have_evicted_different_keys() {
+    // At quorum, whether a single copy is found can depend on which replica is the fastest.
+    let options = ["--replicas", "3", "--read", "all", "-t", "1"];
+    let first = Node::start(&[&options[..], &["--name", "a", "-m", "4"]].concat());
+    let [second, third] = [("b", "6"), ("c", "10")].map(|(name, memory)| {
+        Node::start(&[&options[..], &["--name", name, "-m", memory, "--join", &first.peers]].concat())
+    });
+    let nodes = [&first, &second, &third];
+    let is_ready = |node: &&Node| node.members() == 3 && node.ask("/startupz").starts_with("HTTP/1.0 200");
+    eventually("all hold their share", || nodes.iter().all(is_ready).then_some(()));
+    let value = "x".repeat(8000);
+    for number in 0..1500 {
+        let request = format!("ms item-{number:04} 8000 Lall\r\n{value}\r\n");
+        eventually("it is stored", || (ask(&first, request.as_bytes()) == b"HD\r\n").then_some(()));
+    }
+    // Reads copy items to replicas that lack them. With room for that, one read does not change the result of the next.
+    let held = nodes.map(|node| {
+        assert_eq!(ask(node, b"cache_memlimit 64\r\n"), b"OK\r\n");
+        let mut stream = BufReader::new(TcpStream::connect(&node.address).expect("it listens"));
+        stream.get_mut().write_all(b"lru_crawler metadump all\r\n").expect("sent");
+        let lines = stream.lines().map(|line| line.expect("a line")).take_while(|line| line != "END");
+        numbers_after("key=item-", lines.collect::<String>().as_bytes())
+    });
+    let output = |words: &[&str]| {
+        let output = memring(words).args(["--server", &first.address]).output().expect("it runs");
+        assert_eq!(output.status.code(), Some(0), "{}", output.stderr.escape_ascii());
+        numbers_after("item-", &output.stdout)
+    };
+    let (listed, exported) = (output(&["keys"]), output(&["export", "-", "--rate", "0"]));
+    let gets: String = (0..1500).map(|number| format!("get item-{number:04}\r\n")).collect();
+    let hits = numbers_after("VALUE item-", &ask(&first, gets.as_bytes()));
+
+    let copies = |number: &u32| held.iter().filter(|held| held.contains(number)).count();
+    assert!((0..=3).all(|count| (0..1500).any(|number| copies(&number) == count)), "the nodes differ in every way");
+    assert!(!hits.is_subset(&held[0]), "some hits are only on other nodes");
+    assert_eq!(exported, hits);
+    assert!(hits.is_subset(&listed));
+    assert!(
+        listed.difference(&hits).all(|number| copies(number) >= 2),
+        "a single copy is listed only if a get finds it"
+    );
 }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use memring_client::{Access, Answer, BinaryPipeline, Connection, Item, Limits};
 use serde_json::Value;
 
 use crate::real::{self, Node, Process, ended, eventually, memring, unused_port};
@@ -328,4 +329,157 @@ fn what_cannot_be_imported_is_one_line() {
     let other = Node::alone();
     let (code, _, errors) = ended(&mut import(&other.address, &node, &folder, &["--state", "notes.json"]));
     assert!(code == Some(1) && errors.starts_with("memring: notes.json: not the state of an import"), "{errors}");
+}
+
+/// Runs requests of the binary protocol.
+fn binary(server: &str, requests: &BinaryPipeline) -> Vec<Answer> {
+    let limits = Limits { deadline: std::time::Duration::from_secs(60), ..Limits::default() };
+    let run = async { Connection::open_binary(server, limits, &Access::default()).await?.run_binary(requests).await };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    runtime.block_on(run).expect("answered")
+}
+
+#[test]
+fn every_key_that_can_be_stored_is_imported_exported_and_imported_again() {
+    let Some((_memcached, source)) = memcached() else { return };
+    let (first, second, folder) = (Node::alone(), Node::alone(), folder("any-key"));
+    let mut keys = vec![b"a X".to_vec(), b"SELECT id\r\nFROM users".to_vec()];
+    for byte in [b' ', b'\n', b'\r', b'\t', 0, 0x7f, 0xff, b'k'] {
+        keys.extend([1, 186, 187, 250].map(|length| vec![byte; length]));
+    }
+    let (mut adds, mut gets) = (BinaryPipeline::new(), BinaryPipeline::new());
+    for (flags, key) in (0..).zip(&keys) {
+        adds.add_item(key, &Item { bytes: key.clone().into(), flags, ..Item::default() }, 600).expect("a key");
+        gets.get(key).expect("a key");
+    }
+    assert!(binary(&source, &adds).iter().all(|answer| *answer == Answer::Stored));
+
+    let run =
+        |words: &[&str], node: &Node| ended(memring(words).args(["--server", &node.address]).current_dir(&folder));
+    let copied = (Some(0), "34 copied, 0 already there, 0 gone meanwhile, 0 refused\n".to_owned(), String::new());
+    assert_eq!(run(&["import", "--from", &source], &first), copied);
+    assert_eq!(run(&["export", "items"], &first).1, "34 exported, 0 gone meanwhile\n");
+    assert_eq!(run(&["import", "items"], &second), copied);
+    for ((flags, key), answer) in (0..).zip(&keys).zip(binary(&second.address, &gets)) {
+        let Answer::Values(values) = answer else { panic!("{answer:?}") };
+        let found: Vec<_> = values.iter().map(|value| (value.flags, &value.bytes[..])).collect();
+        assert_eq!(found, [(flags, &key[..])]);
+    }
+    for line in run(&["keys", "--json"], &second).1.lines() {
+        let ttl = serde_json::from_str::<Value>(line).expect("JSON")["ttl"].as_u64();
+        assert!(ttl.is_some_and(|ttl| (400..=610).contains(&ttl)), "{line}");
+    }
+
+    let text_only = Node::start(&["--replicas", "1", "--protocol", "ascii"]);
+    let (code, told, errors) = run(&["import", "items"], &text_only);
+    assert_eq!((code, told.as_str()), (Some(1), "28 copied, 0 already there, 0 gone meanwhile, 6 refused\n"));
+    assert!(errors.contains("needs the binary protocol"), "{errors}");
+}
+
+#[test]
+fn a_key_on_several_servers_is_copied_only_if_they_agree() {
+    let Some((_memcached, first)) = memcached() else { return };
+    let (second, node, folder) = (Node::alone(), Node::alone(), folder("duplicates"));
+    for (server, items) in [
+        (&first, [("differs 1", b"a"), ("flags 1 F1", b"x"), ("same 1", b"x"), ("first 1", b"x")]),
+        (&second.address, [("differs 1", b"b"), ("flags 1 F2", b"x"), ("same 1 T600", b"x"), ("second 1", b"x")]),
+    ] {
+        Client::of(server).store(items.into_iter().map(|(line, value)| (line.to_owned(), &value[..])));
+    }
+    // The memring node comes first, and must not be taken for the whole list.
+    let from = format!("{},{first}", second.address);
+    let left_out = "memring: 2 left out: several servers hold different values, and any may be outdated\n".to_owned();
+    let copied = "3 copied, 0 already there, 0 gone meanwhile, 0 refused\n".to_owned();
+    assert_eq!(ended(&mut import(&from, &node, &folder, &[])), (Some(0), copied, left_out.clone()));
+    let mut new = Client::of(&node.address);
+    let found = ["differs", "flags", "same", "first", "second"].map(|key| new.look(key).map(|(_, ttl, _)| ttl > 0));
+    assert_eq!(found, [None, None, Some(true), Some(false), Some(false)], "the earlier expiry counts");
+    let exported = ended(memring(&["export", "items", "--server", &from]).current_dir(&folder));
+    assert_eq!(exported, (Some(0), "3 exported, 0 gone meanwhile\n".to_owned(), left_out));
+}
+
+/// A proxy that answers the first request with each of these beginnings itself, and then closes the connection.
+fn refusing_proxy(server: &str, script: Vec<(&'static str, &'static str)>) -> (String, impl Fn() -> usize + use<>) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let (address, server) = (listener.local_addr().expect("bound").to_string(), server.to_owned());
+    let script = std::sync::Arc::new(parking_lot::Mutex::new(script));
+    let left = std::sync::Arc::clone(&script);
+    let accept = move || {
+        for client in listener.incoming().map_while(Result::ok) {
+            let (upstream, script) = (TcpStream::connect(&server).expect("it listens"), std::sync::Arc::clone(&script));
+            let forward = move || {
+                std::thread::scope(|scope| {
+                    scope.spawn(|| std::io::copy(&mut &upstream, &mut &client));
+                    for line in BufReader::new(&client).split(b'\n').map_while(Result::ok) {
+                        let mut script = script.lock();
+                        if let Some(at) = script.iter().position(|(request, _)| line.starts_with(request.as_bytes())) {
+                            let _ = (&client).write_all(script.remove(at).1.as_bytes());
+                            break;
+                        }
+                        let _ = (&upstream).write_all(&[&line[..], b"\n"].concat());
+                    }
+                    let _ = upstream.shutdown(std::net::Shutdown::Both);
+                });
+            };
+            std::thread::Builder::new().spawn(forward).expect("a thread");
+        }
+    };
+    // It ends with the test's process.
+    std::thread::Builder::new().spawn(accept).expect("a thread");
+    (address, move || left.lock().len())
+}
+
+#[test]
+fn temporary_refusals_of_the_source_are_retried() {
+    let Some((_memcached, source)) = memcached() else { return };
+    let (node, folder) = (Node::alone(), folder("retried"));
+    Client::of(&source).store([("k 1".to_owned(), &b"x"[..])].into_iter());
+    let script = vec![
+        ("version", "ERROR Too many open connections\r\n"),
+        ("stats", "ERROR Too many open connections\r\n"),
+        ("lru_crawler", "BUSY currently processing crawler request\r\n"),
+        ("lru_crawler", "OK\r\nERROR locked try again later\r\n"),
+        ("lru_crawler", "OK\r\nkey=k exp=-1 la=1 cas=1 size=60\r\n"),
+        ("mg k ", "SERVER_ERROR rate limit exceeded\r\n"),
+    ];
+    let (proxy, refusals_left) = refusing_proxy(&source, script);
+    let copied = "1 copied, 0 already there, 0 gone meanwhile, 0 refused\n".to_owned();
+    assert_eq!(ended(&mut import(&proxy, &node, &folder, &[])), (Some(0), copied, String::new()));
+    assert_eq!(refusals_left(), 0);
+}
+
+#[test]
+fn a_target_that_is_too_small_gets_a_warning() {
+    let (source, small) = (Node::alone(), Node::start(&["--replicas", "1", "-t", "1", "-m", "4"]));
+    let (value, folder) = ([b'v'; 8000], folder("too-small"));
+    Client::of(&source.address).store((0..1000).map(|number| (format!("{number} 8000"), &value[..])));
+    let export = ended(memring(&["export", "items", "--rate", "0", "--server", &source.address]).current_dir(&folder));
+    assert_eq!(export.0, Some(0));
+    for from in [&["items"][..], &["--from", &source.address]] {
+        let mut import = memring(&["import", "--rate", "0", "--server", &small.address]);
+        let (code, _, errors) = ended(import.args(from).current_dir(&folder));
+        assert!(
+            code == Some(0) && errors.starts_with("memring: warning: the target is full and has evicted "),
+            "{errors}"
+        );
+    }
+}
+
+#[test]
+fn a_lone_node_that_hides_its_ring_is_a_source_and_a_target() {
+    let folder = tempfile::tempdir().expect("a folder");
+    // Without a client address that is valid for other hosts, a node answers `config get ring` with no ring.
+    let [(_old, from), (_new, to)] = ["old", "new"].map(|name| {
+        let socket = folder.path().join(name).to_string_lossy().into_owned();
+        let process = Process::start(memring(&["memcached", "-s", &socket]).stderr(Stdio::null()));
+        eventually("it stores", || {
+            (ended(&mut memring(&["set", name, "x", "--server", &socket])).0 == Some(0)).then_some(())
+        });
+        (process, socket)
+    });
+    let run = |words: &[&str]| ended(memring(words).args(["--server", &to]).current_dir(folder.path()));
+    let done = |text: &str| (Some(0), text.to_owned(), String::new());
+    assert_eq!(run(&["import", "--from", &from]), done("1 copied, 0 already there, 0 gone meanwhile, 0 refused\n"));
+    assert_eq!(run(&["export", "items"]), done("2 exported, 0 gone meanwhile\n"));
+    assert_eq!(run(&["keys"]).1.lines().count(), 3);
 }

@@ -10,6 +10,7 @@ mod repository;
 mod terminal;
 
 mod bench;
+mod binary_only;
 mod certs;
 mod completions;
 mod disks;

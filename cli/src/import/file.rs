@@ -1,9 +1,11 @@
 //! Importing a file that `memring export` wrote.
 //!
-//! The whole file is checked first, so that a damaged one changes nothing unless that is wanted. Must not know its format.
+//! A regular file is checked as a whole first, so that a damaged one changes nothing unless that is wanted. A pipe can be read
+//! only once: its items are stored as they arrive, each after its checksum. Must not know the format.
 
 use std::fs::File;
-use std::io::BufReader;
+use std::io::{self, BufReader, IsTerminal, Seek, SeekFrom};
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -12,6 +14,7 @@ use clap::ArgMatches;
 use super::{prefix_of, rate_of, tell};
 use crate::items::cache::Cache;
 use crate::items::copy::{Carried, Peer};
+use crate::items::evictions::Evictions;
 use crate::items::item_file::{Fault, ItemReader};
 use crate::items::pace::Pace;
 use crate::items::progress::Progress;
@@ -27,75 +30,104 @@ const BUFFER_BYTES: usize = 1024 * 1024;
 const BATCH_ITEMS: usize = 20;
 const BATCH_BYTES: usize = 256 * 1024;
 
+/// What is known of the items before they are stored.
+#[derive(Default)]
+struct Checked {
+    /// How many are whole; `None` for a pipe.
+    count: Option<u64>,
+    /// What follows them, if not the end.
+    fault: Option<Fault>,
+}
+
 pub(super) async fn import(matches: &ArgMatches, path: &Path) -> Result<ExitCode, Failure> {
-    let (items, fault) = check(path).map_err(|fault| told(path, &fault))?;
-    if let Some(fault) = &fault {
-        let whole = format!("{} after {items} whole items", told(path, fault));
+    let is_stdin = path == Path::new("-");
+    let name = if is_stdin { "standard input".to_owned() } else { path.display().to_string() };
+    let file = if is_stdin { io::stdin().as_fd().try_clone_to_owned().map(File::from) } else { File::open(path) };
+    let file = file.map_err(|error| format!("{name}: {error}"))?;
+    if file.is_terminal() {
+        return Err(Failure::Usage(format!("{name} is a terminal; pipe the output of memring export into it")));
+    }
+    let Checked { count, fault } = check(&file).map_err(|fault| format!("{name}: {fault}"))?;
+    if let (Some(count), Some(fault)) = (count, &fault) {
+        let whole = format!("{name}: {fault} after {count} whole items");
         if !matches.get_flag("partial") {
             return Err(Failure::Failed(format!("{whole}; nothing was imported (--partial imports these items)")));
         }
         outcome::complain(&whole);
     }
-    let to = Cache::find(Servers::of(matches)?).await?;
+    let to = Cache::target(Servers::of(matches)?).await?;
+    let mut items = reader(&file).map_err(|fault| format!("{name}: {fault}"))?;
     let (mut tally, as_json) = (Tally::default(), json::is_wanted(matches));
-    let mut progress = Progress::new(as_json);
+    let (mut progress, mut evictions) = (Progress::new(as_json), Evictions::watch(&to).await);
     let ended = tokio::select! {
-        ended = copy(matches, path, items, &to, &mut tally, &mut progress) => Some(ended),
-        _ = tokio::signal::ctrl_c() => None,
+        ended = copy(matches, &mut items, count, &to, &mut tally, &mut progress, &mut evictions) => Some(ended),
+        // A read from a pipe can block this thread, so Ctrl-C keeps its default action there.
+        _ = tokio::signal::ctrl_c(), if count.is_some() => None,
     };
     progress.end();
     let Some(ended) = ended else {
         outcome::complain(&format!("stopped: {}", tally.line()));
         return Ok(ExitCode::from(INTERRUPTED));
     };
-    ended?;
-    let code = tell(&tally, as_json, fault.is_none());
-    Ok(code)
+    let late_fault = ended?;
+    if let Some(fault) = &late_fault {
+        outcome::complain(&format!("{name}: {fault} after {} whole items; only these were imported", items.count));
+    }
+    evictions.finish().await;
+    Ok(tell(&tally, as_json, fault.is_none() && late_fault.is_none()))
 }
 
-fn told(path: &Path, fault: &Fault) -> String {
-    format!("{}: {fault}", path.display())
+fn reader(file: &File) -> Result<ItemReader<BufReader<&File>>, Fault> {
+    ItemReader::new(BufReader::with_capacity(BUFFER_BYTES, file))
 }
 
-fn open(path: &Path) -> Result<ItemReader<BufReader<File>>, Fault> {
-    let file = File::open(path).map_err(Fault::Unreadable)?;
-    let bytes = file.metadata().map_err(Fault::Unreadable)?.len();
-    ItemReader::new(BufReader::with_capacity(BUFFER_BYTES, file), bytes)
-}
-
-/// How many items are whole, and what is behind them if it is not the end.
-fn check(path: &Path) -> Result<(u64, Option<Fault>), Fault> {
-    let mut items = open(path)?;
-    loop {
+/// Reads a regular file to its end, and returns to where it was.
+fn check(mut file: &File) -> Result<Checked, Fault> {
+    if !file.metadata()?.is_file() {
+        return Ok(Checked::default());
+    }
+    let start = file.stream_position()?;
+    let mut items = reader(file)?;
+    let fault = loop {
         match items.next() {
             Ok(Some(_)) => {}
-            Ok(None) => return Ok((items.count, None)),
-            Err(fault) => return Ok((items.count, Some(fault))),
+            end => break end.err(),
         }
-    }
+    };
+    file.seek(SeekFrom::Start(start))?;
+    Ok(Checked { count: Some(items.count), fault })
 }
 
-/// Stores the first so many items of the file.
+/// Stores `count` items, or all if that is not known. Returns the fault that ended them early, if any.
 async fn copy(
     matches: &ArgMatches,
-    path: &Path,
-    all: u64,
+    items: &mut ItemReader<BufReader<&File>>,
+    count: Option<u64>,
     to: &Cache,
     tally: &mut Tally,
     progress: &mut Progress,
-) -> Result<(), String> {
+    evictions: &mut Evictions<'_>,
+) -> Result<Option<Fault>, String> {
     let (prefix, mut pace) = (prefix_of(matches).as_bytes(), Pace::of(rate_of(matches)));
-    let (mut items, mut target) = (open(path).map_err(|fault| told(path, &fault))?, Peer::of(to, 0));
-    while items.count < all {
-        let (mut batch, mut bytes) = (Vec::<Carried>::new(), 0);
-        while items.count < all && batch.len() < BATCH_ITEMS && bytes < BATCH_BYTES {
-            let carried = items.next().map_err(|fault| told(path, &fault))?;
-            batch.extend(carried.filter(|carried| carried.key.starts_with(prefix)));
-            bytes = batch.iter().map(|carried| carried.item.bytes.len()).sum();
+    let mut target = Peer::of(to, 0);
+    loop {
+        let (mut batch, mut bytes, mut end) = (Vec::<Carried>::new(), 0, None);
+        while end.is_none() && batch.len() < BATCH_ITEMS && bytes < BATCH_BYTES {
+            match if Some(items.count) == count { Ok(None) } else { items.next() } {
+                Ok(Some(carried)) if carried.key.starts_with(prefix) => {
+                    bytes += carried.item.bytes.len();
+                    batch.push(carried);
+                }
+                Ok(Some(_)) => {}
+                last => end = Some(last.err()),
+            }
         }
         pace.wait(batch.len(), bytes as u64).await;
         target.add(batch, tally).await?;
-        progress.show(items.count, Some(all));
+        evictions.check(progress).await;
+        progress.show(items.count, count);
+        if let Some(fault) = end {
+            return Ok(fault);
+        }
     }
-    Ok(())
 }

@@ -26,7 +26,7 @@ pub(crate) fn command() -> Command {
             Arg::new("file")
                 .value_name("FILE")
                 .value_parser(value_parser!(PathBuf))
-                .help("File that memring export wrote"),
+                .help("File that memring export wrote, or - for standard input"),
         )
         .args(source::arguments())
         .group(ArgGroup::new("source").args(["file", "from"]).required(true))
@@ -54,7 +54,7 @@ pub(crate) fn command() -> Command {
              running servers is interrupted, run the same command again in the same folder to continue. The exit code is 1 if an\n\
              item was refused.\n\n\
              Examples:\n  memring import --from old-cache\n  memring import --from mc-1:11211,mc-2:11211 --server memring-0 --rate 20000\n  \
-             memring import items.memring --prefix session:",
+             memring import items.memring --prefix session:\n  rclone cat s3:backups/items.memring | memring import -",
         )
 }
 
@@ -95,8 +95,10 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 /// What became of all items.
 fn tell(tally: &Tally, as_json: bool, is_whole: bool) -> ExitCode {
     if as_json {
-        let Tally { copied, already_there, gone, refused } = tally;
-        let counts = json!({ "copied": copied, "already_there": already_there, "gone": gone, "refused": refused });
+        let Tally { copied, already_there, gone, conflicting, refused } = tally;
+        let counts = json!({
+            "copied": copied, "already_there": already_there, "gone": gone, "conflicting": conflicting, "refused": refused,
+        });
         say(&format!("{counts}\n"));
     } else {
         say(&format!("{}\n", tally.line()));

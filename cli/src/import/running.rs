@@ -13,9 +13,13 @@ use tokio::time::Instant;
 use super::{prefix_of, rate_of, tell};
 use crate::items::cache::Cache;
 use crate::items::copy::Peer;
+use crate::items::duplicates::Duplicates;
+use crate::items::evictions::Evictions;
 use crate::items::pace::Pace;
 use crate::items::place::{Job, Mark, Place};
 use crate::items::progress::Progress;
+use crate::items::retry::{Retry, Trouble};
+use crate::items::source::Source;
 use crate::outcome::{self, Failure, INTERRUPTED};
 use crate::servers::Servers;
 use crate::{json, say};
@@ -30,8 +34,8 @@ const LISTS: u32 = 2;
 const SECOND: Duration = Duration::from_millis(1100);
 
 pub(super) async fn import(matches: &ArgMatches, from: Servers) -> Result<ExitCode, Failure> {
-    let from = Cache::find(from).await?;
-    let to = Cache::find(Servers::of(matches)?).await?;
+    let from = Cache::source(from).await?;
+    let to = Cache::target(Servers::of(matches)?).await?;
     if from.name() == to.name() {
         return Err(Failure::Usage(format!("--from and --server are the same cache ({})", to.name())));
     }
@@ -44,8 +48,9 @@ pub(super) async fn import(matches: &ArgMatches, from: Servers) -> Result<ExitCo
         say(&format!("continuing the import that {} describes\n", path.display()));
     }
     let mut progress = Progress::new(as_json);
+    let mut evictions = Evictions::watch(&to).await;
     let ended = tokio::select! {
-        ended = copy(&from, &to, rate, &mut place, &mut progress) => Some(ended),
+        ended = copy(&from, &to, rate, &mut place, &mut progress, &mut evictions) => Some(ended),
         _ = tokio::signal::ctrl_c() => None,
     };
     progress.end();
@@ -53,6 +58,7 @@ pub(super) async fn import(matches: &ArgMatches, from: Servers) -> Result<ExitCo
     match ended {
         Some(Ok(())) => {
             let reached = place.remove();
+            evictions.finish().await;
             Ok(tell(&reached.tally, as_json, reached.is_whole))
         }
         Some(Err(why)) => {
@@ -68,14 +74,24 @@ pub(super) async fn import(matches: &ArgMatches, from: Servers) -> Result<ExitCo
 }
 
 /// Copies all that is not copied yet.
-async fn copy(from: &Cache, to: &Cache, rate: u32, place: &mut Place, progress: &mut Progress) -> Result<(), String> {
+async fn copy(
+    from: &Cache,
+    to: &Cache,
+    rate: u32,
+    place: &mut Place,
+    progress: &mut Progress,
+    evictions: &mut Evictions<'_>,
+) -> Result<(), String> {
     while place.reached.lists_done < LISTS {
-        if place.reached.listed.is_none() {
+        let mut retry = Retry::default();
+        while place.reached.listed.is_none() {
             progress.begin(0);
-            list(from, place, progress).await?;
+            if let Err(trouble) = list(from, place, progress).await {
+                retry.wait(trouble).await?;
+            }
         }
         progress.begin(place.reached.done);
-        copy_listed(from, to, Pace::of(rate), place, progress).await?;
+        copy_listed(from, to, Pace::of(rate), place, progress, evictions).await?;
         place.reached.lists_done += 1;
         place.reached.listed = None;
     }
@@ -83,7 +99,7 @@ async fn copy(from: &Cache, to: &Cache, rate: u32, place: &mut Place, progress: 
 }
 
 /// Writes the list of the keys that are to be copied.
-async fn list(from: &Cache, place: &mut Place, progress: &mut Progress) -> Result<(), String> {
+async fn list(from: &Cache, place: &mut Place, progress: &mut Progress) -> Result<(), Trouble> {
     let (prefix, before) = (place.reached.prefix().to_owned(), place.reached.marks.clone());
     // What was stored until now is then from an earlier second.
     tokio::time::sleep(SECOND).await;
@@ -93,16 +109,16 @@ async fn list(from: &Cache, place: &mut Place, progress: &mut Progress) -> Resul
     }
     let mut keys = place.write_list()?;
     let mut listing = from.list().await;
-    while let Some((at, listed)) = listing.next().await? {
-        marks[at].see(&listed);
-        let is_new = before.get(at).is_none_or(|mark| mark.is_before(&listed));
-        if is_new && listed.key.starts_with(prefix.as_bytes()) {
-            keys.add(at, &listed)?;
+    while let Some(entry) = listing.next().await? {
+        marks[entry.place].see(&entry.listed);
+        let is_new = before.get(entry.place).is_none_or(|mark| mark.is_before(&entry.listed));
+        if is_new && entry.listed.key.starts_with(prefix.as_bytes()) {
+            keys.add(&entry)?;
             progress.show(keys.count, None);
         }
     }
     place.reached.is_whole &= listing.is_whole();
-    place.finish_list(keys, marks)
+    Ok(place.finish_list(keys, marks)?)
 }
 
 async fn copy_listed(
@@ -111,14 +127,17 @@ async fn copy_listed(
     mut pace: Pace,
     place: &mut Place,
     progress: &mut Progress,
+    evictions: &mut Evictions<'_>,
 ) -> Result<(), String> {
+    let duplicates = match place.reached.lists_done {
+        0 => Duplicates::find(from, place.read_whole_list()?, place.reached.listed.unwrap_or_default())?,
+        // A later list has only new items. Other servers may hold older ones with the same keys.
+        _ => Duplicates::Any,
+    };
     let (mut list, mut saved) = (place.read_list()?, Instant::now());
-    let (mut source, mut target) = (Peer::of(from, 0), Peer::of(to, 0));
+    let (mut source, mut target) = (Source::new(from, duplicates), Peer::of(to, 0));
     while let Some((keys, bytes)) = list.batch()? {
         pace.wait(keys.len(), bytes).await;
-        if source.place() != keys[0].place {
-            source = Peer::of(from, keys[0].place);
-        }
         let mut tally = place.reached.tally.clone();
         let items = source.read(&keys, &mut tally).await?;
         target.add(items, &mut tally).await?;
@@ -128,6 +147,7 @@ async fn copy_listed(
             place.save()?;
             saved = Instant::now();
         }
+        evictions.check(progress).await;
         progress.show(place.reached.done, place.reached.listed);
     }
     Ok(())

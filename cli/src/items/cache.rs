@@ -1,127 +1,304 @@
-//! A cache as a whole: a memring ring, or memcached servers with keys of their own.
+//! A cache as a whole. It consists of places with keys of their own: memring rings, and single memcached servers.
 //!
 //! Must not know what its items are wanted for.
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
 use memring_client::{Answer, Connection, Error, MemberState, Pipeline, ToldRing};
+use serde::Deserialize;
 
 use super::listing::{Group, Listing};
+use super::retry::{Retry, Trouble, is_temporary_refusal};
+use crate::members::ClusterState;
 use crate::outcome::{self, Failure};
-use crate::servers::{self, Servers};
+use crate::servers::Servers;
+
+/// Why a server cannot be the source of a copy.
+const BINARY_ONLY: &str = "it allows only the binary protocol (-S or -B binary), which has no command to list keys";
 
 /// See the top of the file.
 pub(crate) struct Cache {
     servers: Servers,
-    /// None if these are memcached servers.
-    ring: Option<Nodes>,
+    places: Vec<Place>,
+    /// `false` if a server that may have keys of its own does not answer.
+    is_whole: bool,
 }
 
-/// The nodes of a ring.
-struct Nodes {
+/// The protocol of a connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Protocol {
+    /// Text, if the server allows it.
+    Any,
+    Binary,
+}
+
+struct Place {
+    /// Servers that answer for all its keys.
+    addresses: Vec<String>,
+    /// `None` for a memcached.
+    ring: Option<Ring>,
+    is_binary_only: bool,
+}
+
+struct Ring {
     id: String,
     replicas: usize,
     /// By name, with the address of each that may answer.
-    all: Vec<(String, Option<String>)>,
-}
-
-impl Nodes {
-    fn of(told: &ToldRing, answered: &str) -> Self {
-        let members = told.config.members.iter().zip(&told.members);
-        let is_alone = told.members.len() == 1;
-        let address = |state, client: Option<std::net::SocketAddr>| match client {
-            // It is reached already, perhaps by another way than others are told.
-            _ if is_alone => Some(answered.to_owned()),
-            Some(client) if state != MemberState::Failed => Some(client.to_string()),
-            _ => None,
-        };
-        let all = members.map(|(member, told)| (member.name.to_string(), address(told.state, told.client))).collect();
-        Self { id: told.config.ring_id.to_string(), replicas: usize::from(told.config.replicas), all }
-    }
-}
-
-/// Whether a memcached can be asked for whole items. Without that nothing need begin.
-async fn knows_items(connection: &mut Connection) -> Result<(), String> {
-    let mut request = Pipeline::new();
-    request.peek(b"memring").map_err(servers::told)?;
-    match connection.run(&request).await.map_err(servers::told)?.pop() {
-        Some(Answer::Refused(words)) if words == "ERROR" => {
-            Err("it does not know the command mg: memcached 1.6 or newer is needed".to_owned())
-        }
-        _ => Ok(()),
-    }
+    nodes: Vec<(String, Option<String>)>,
 }
 
 impl Cache {
-    /// Asks the servers what they are. One node of a ring is enough; memcached servers are all meant.
-    pub(crate) async fn find(servers: Servers) -> Result<Self, Failure> {
-        let answer = servers.first(async |server| {
-            let mut connection = servers.connect(server).await?;
-            match connection.ring().await {
-                Ok(Some(told)) => Ok(Some(Nodes::of(&told, server))),
-                Ok(None) => Err("the node is in no ring yet".to_owned()),
-                // memcached does not know the question.
-                Err(Error::Refused(words)) if words != "unauthenticated" => {
-                    knows_items(&mut connection).await.map(|()| None)
-                }
-                Err(error) => Err(servers.told(error)),
+    /// The cache to read: all of these servers. One node of a ring stands for the ring.
+    pub(crate) async fn source(servers: Servers) -> Result<Self, Failure> {
+        let (mut places, mut failures) = (Vec::<Place>::new(), Vec::new());
+        for server in servers.all() {
+            let is_known = places.iter().any(|place| place.has_node(server));
+            match if is_known { Ok(None) } else { Place::find(&servers, server).await.map(Some) } {
+                Ok(Some(place)) if place.is_binary_only => return Err(format!("{server}: {BINARY_ONLY}").into()),
+                Ok(Some(place)) => match places.iter_mut().find(|known| known.name() == place.name()) {
+                    Some(known) => known.addresses.push(server.clone()),
+                    None => places.push(place),
+                },
+                Ok(None) => {}
+                Err(why) => failures.push(why),
             }
-        });
-        let ring = answer.await?;
-        Ok(Self { servers: if ring.is_some() { servers.with_cluster()? } else { servers }, ring })
+        }
+        let (failures, mut is_whole) = (failures.join("; "), true);
+        match &mut places[..] {
+            [place] if place.is_cluster() => place.add_fallbacks(&servers),
+            _ if failures.is_empty() => {}
+            [Place { ring: Some(_), .. }] => {
+                outcome::complain(&format!("{failures}; items that are stored there are left out"));
+                is_whole = false;
+            }
+            _ => return Err(failures.into()),
+        }
+        let has_ring = places.iter().any(|place| place.ring.is_some());
+        Ok(Self { servers: if has_ring { servers.with_cluster()? } else { servers }, places, is_whole })
+    }
+
+    /// The cache to write: the first of these servers that answers. The others can stand in for a node of a ring.
+    pub(crate) async fn target(servers: Servers) -> Result<Self, Failure> {
+        let mut failures = Vec::new();
+        for server in servers.all() {
+            match Place::find(&servers, server).await {
+                Ok(mut place) => {
+                    if place.is_cluster() {
+                        place.add_fallbacks(&servers);
+                    }
+                    return Ok(Self { servers, places: vec![place], is_whole: true });
+                }
+                Err(why) => failures.push(why),
+            }
+        }
+        Err(failures.join("; ").into())
     }
 
     /// A name by which it is known again.
     pub(crate) fn name(&self) -> String {
-        match &self.ring {
-            Some(nodes) => format!("ring {}", nodes.id),
-            None => self.servers.all().join(","),
-        }
+        self.places.iter().map(Place::name).collect::<Vec<_>>().join(",")
     }
 
     /// How many places a listed key may be from.
     pub(crate) fn places(&self) -> usize {
-        if self.ring.is_some() { 1 } else { self.servers.all().len() }
+        self.places.len()
+    }
+
+    /// A place's name in error messages.
+    pub(super) fn place_name(&self, place: usize) -> String {
+        self.places[place].addresses.join(",")
+    }
+
+    /// An error of a place.
+    pub(super) fn trouble(&self, place: usize, error: Error) -> Trouble {
+        Trouble::of(&self.servers, &self.place_name(place), error)
     }
 
     /// A connection that reads and stores the keys of a place: of a ring, any node does.
-    pub(crate) async fn connect(&self, place: usize) -> Result<Connection, String> {
-        let connect = async |server: &str| self.servers.connect(server).await;
-        match (&self.ring, self.servers.all().get(place)) {
-            (None, Some(server)) => connect(server).await.map_err(|error| format!("{server}: {error}")),
-            _ => self.servers.first(connect).await,
+    pub(super) async fn connect(&self, place: usize, protocol: Protocol) -> Result<Connection, Trouble> {
+        let mut first_trouble = None;
+        for server in &self.places[place].addresses {
+            let connection = match protocol {
+                Protocol::Any => self.servers.open(server).await,
+                Protocol::Binary => self.servers.open_binary(server).await,
+            };
+            match connection {
+                Ok(connection) => return Ok(connection),
+                Err(error) => first_trouble = first_trouble.or(Some(Trouble::of(&self.servers, server, error))),
+            }
         }
+        Err(first_trouble.expect("a place has an address"))
+    }
+
+    /// A group of statistics of a place.
+    pub(super) async fn stats(&self, place: usize, group: &str) -> Result<BTreeMap<String, String>, String> {
+        let mut retry = Retry::default();
+        loop {
+            match self.stats_once(place, group).await {
+                Ok(stats) => return Ok(stats),
+                Err(trouble) => retry.wait(trouble).await?,
+            }
+        }
+    }
+
+    async fn stats_once(&self, place: usize, group: &str) -> Result<BTreeMap<String, String>, Trouble> {
+        let stats = self.connect(place, Protocol::Any).await?.stats(group).await;
+        Ok(stats.map_err(|error| self.trouble(place, error))?.into_iter().collect())
     }
 
     /// The time of a place, as a unix time.
     pub(crate) async fn time(&self, place: usize) -> Result<u64, String> {
-        let stats = self.connect(place).await?.stats("").await.map_err(servers::told)?;
-        let time = stats.iter().find(|(name, _)| name == "time").and_then(|(_, time)| time.parse().ok());
+        let time = self.stats(place, "").await?.get("time").and_then(|time| time.parse().ok());
         time.ok_or_else(|| "the server does not tell its time".to_owned())
+    }
+
+    /// The evictions of all nodes of a place; `None` if some do not answer now.
+    pub(super) async fn evictions(&self, place: usize) -> Option<u64> {
+        // memcached has no statistics of a cluster.
+        let stats = match self.stats_once(place, "cluster").await {
+            Ok(stats) => stats,
+            Err(_) => self.stats_once(place, "").await.ok()?,
+        };
+        stats.get("evictions").filter(|_| stats.get("nodes") == stats.get("nodes_answered"))?.parse().ok()
     }
 
     /// All its keys. Says on standard error if some may be missing.
     pub(crate) async fn list(&self) -> Listing {
-        let Some(nodes) = &self.ring else {
-            let servers = self.servers.all().iter().enumerate();
-            let groups = servers.map(|(place, server)| Group { place, servers: vec![server.clone()] });
-            return Listing::of(self.servers.clone(), groups.collect(), true);
-        };
+        let (mut groups, mut is_whole) = (Vec::new(), self.is_whole);
+        for (place, Place { addresses, ring, .. }) in self.places.iter().enumerate() {
+            let Some(ring) = ring.as_ref().filter(|ring| ring.nodes.len() > 1) else {
+                groups.push(Group { place, servers: addresses[..1].to_vec(), copies: 1 });
+                continue;
+            };
+            let (servers, missing) = self.reachable(ring).await;
+            let replicas = ring.replicas.min(ring.nodes.len());
+            let copies = replicas.saturating_sub(missing.len()).min(replicas / 2 + 1);
+            // In a full cluster, a node that runs but is out of our reach may hold the only copy of any item.
+            if copies == 0 || !missing.is_empty() && self.evictions(place).await.is_some_and(|count| count > 0) {
+                is_whole = false;
+                let names = missing.join(", ");
+                outcome::complain(&format!("{names}: no answer; items whose copies are all there are left out"));
+            }
+            groups.push(Group { place, servers, copies });
+        }
+        Listing::of(self.servers.clone(), groups.into(), is_whole)
+    }
+
+    /// The addresses of the nodes that answer, and the names of the others.
+    async fn reachable<'a>(&self, ring: &'a Ring) -> (Vec<String>, Vec<&'a str>) {
         let (mut reached, mut missing) = (Vec::new(), Vec::new());
-        for (name, address) in &nodes.all {
+        for (name, address) in &ring.nodes {
             let answers = match address {
-                Some(address) => self.servers.connect(address).await.is_ok(),
+                Some(address) => self.servers.open(address).await.err().is_none_or(|error| is_overloaded(&error)),
                 None => false,
             };
-            if let Some(address) = address.as_ref().filter(|_| answers) {
-                reached.push(address.clone());
-            } else {
-                missing.push(name.as_str());
+            match address {
+                Some(address) if answers => reached.push(address.clone()),
+                _ => missing.push(name.as_str()),
             }
         }
-        let is_whole = missing.len() < nodes.replicas.min(nodes.all.len());
-        if !is_whole {
-            let names = missing.join(", ");
-            outcome::complain(&format!("{names}: no answer; items whose copies are all there are left out"));
+        (reached, missing)
+    }
+}
+
+/// Whether a server runs, but cannot serve this request now.
+fn is_overloaded(error: &Error) -> bool {
+    matches!(error, Error::Failed(_)) || matches!(error, Error::Refused(why) if is_temporary_refusal(why))
+}
+
+impl Place {
+    /// Asks a server what it is. Waits for one that is overloaded, but not for one that is down.
+    async fn find(servers: &Servers, server: &str) -> Result<Self, String> {
+        let mut retry = Retry::default();
+        loop {
+            match Self::identify(servers, server).await {
+                Ok(place) => return place.map_err(|why| format!("{server}: {why}")),
+                Err(error) if is_overloaded(&error) => retry.wait(Trouble::of(servers, server, error)).await?,
+                Err(error) => return Err(Trouble::of(servers, server, error).why),
+            }
         }
-        Listing::of(self.servers.clone(), [Group { place: 0, servers: reached }].into(), is_whole)
+    }
+
+    /// The inner error says why a server that answers cannot be used.
+    async fn identify(servers: &Servers, server: &str) -> Result<Result<Self, &'static str>, Error> {
+        let mut connection = servers.open(server).await?;
+        let is_binary_only = connection.is_binary();
+        let ring = match connection.ring().await {
+            Ok(Some(told)) => Some(Ring::of(&told)),
+            // A node also hides its ring if it knows no address that is valid for all clients.
+            Ok(None) => match Ring::of_status(&connection.status().await?, server) {
+                Some(ring) => Some(ring),
+                None => return Ok(Err("the node is in no ring yet")),
+            },
+            // memcached does not know the question. Any other request shows whether it wants a login.
+            Err(Error::Refused(_)) if is_binary_only => connection.stats("").await.map(|_| None)?,
+            Err(Error::Refused(why)) if why != "unauthenticated" => match knows_meta_commands(&mut connection).await? {
+                true => None,
+                false => return Ok(Err("it does not know the command mg: memcached 1.6 or newer is needed")),
+            },
+            Err(error) => return Err(error),
+        };
+        Ok(Ok(Self { addresses: vec![server.to_owned()], ring, is_binary_only }))
+    }
+
+    fn name(&self) -> String {
+        self.ring.as_ref().map_or_else(|| self.addresses[0].clone(), |ring| format!("ring {}", ring.id))
+    }
+
+    fn is_cluster(&self) -> bool {
+        self.ring.as_ref().is_some_and(|ring| ring.nodes.len() > 1)
+    }
+
+    /// Adds the other servers after those that have answered.
+    fn add_fallbacks(&mut self, servers: &Servers) {
+        let others: Vec<String> =
+            servers.all().iter().filter(|server| !self.addresses.contains(server)).cloned().collect();
+        self.addresses.extend(others);
+    }
+
+    fn has_node(&self, server: &str) -> bool {
+        let nodes = self.ring.as_ref().map_or(&[][..], |ring| &ring.nodes);
+        nodes.len() > 1 && nodes.iter().any(|(_, address)| address.as_deref() == Some(server))
+    }
+}
+
+async fn knows_meta_commands(connection: &mut Connection) -> Result<bool, Error> {
+    let mut request = Pipeline::new();
+    request.peek(b"memring")?;
+    Ok(!matches!(connection.run(&request).await?.pop(), Some(Answer::Refused(why)) if why == "ERROR"))
+}
+
+impl Ring {
+    fn of(told: &ToldRing) -> Self {
+        let nodes = told.config.members.iter().zip(&told.members).map(|(member, told)| {
+            let address = told.client.filter(|_| told.state != MemberState::Failed);
+            (member.name.to_string(), address.map(|address| address.to_string()))
+        });
+        Self {
+            id: told.config.ring_id.to_string(),
+            replicas: usize::from(told.config.replicas),
+            nodes: nodes.collect(),
+        }
+    }
+
+    /// From the status of the node at `server`. The other nodes' addresses are loopback addresses, valid only on its host.
+    fn of_status(json: &str, server: &str) -> Option<Self> {
+        #[derive(Deserialize)]
+        struct Own {
+            node: String,
+            replicas: usize,
+        }
+        let (state, own) = (serde_json::from_str::<ClusterState>(json).ok()?, serde_json::from_str::<Own>(json).ok()?);
+        let is_local = server.contains('/')
+            || server.starts_with("localhost:")
+            || server.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
+        let nodes = state.members.into_iter().map(|member| {
+            let other = member.client.filter(|_| is_local && member.state != "failed");
+            let address = if member.name == own.node { Some(server.to_owned()) } else { other };
+            (member.name, address)
+        });
+        let ring = Self { id: state.ring_id?, replicas: own.replicas, nodes: nodes.collect() };
+        (!ring.nodes.is_empty()).then_some(ring)
     }
 }

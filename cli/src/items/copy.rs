@@ -3,24 +3,22 @@
 //! Reading is no use of an item, and storing never replaces a value: what clients wrote meanwhile is newer. Must not know which
 //! items are copied.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use memring_client::{Answer, Connection, Error, Item, Pipeline};
+use memring_client::{Answer, BinaryPipeline, Connection, Error, Item, Pipeline, needs_binary_protocol};
 
-use super::cache::Cache;
+use super::cache::{Cache, Protocol};
 use super::key_file::Key;
+use super::retry::{Retry, Trouble, is_temporary_refusal};
 use super::tally::Tally;
-use crate::servers;
 
 /// The longest time to live that the protocol does not take for a date: 30 days.
 const RELATIVE_MAX_S: u64 = 30 * 24 * 60 * 60;
 
-/// How long a cache may fail before a copy ends: a restart of a node takes less.
-const FAILING_MAX: Duration = Duration::from_secs(30);
-
-/// How long to wait before a failed request is repeated.
-const AGAIN_AFTER: Duration = Duration::from_millis(500);
+/// Why keys that only the binary protocol can carry are refused.
+const TEXT_ONLY: &str =
+    "a key above 186 bytes with a space, line feed or NUL needs the binary protocol, which the server disallows";
 
 /// What servers say to an item that they will never take.
 const NEVER: [&str; 2] = ["too large for cache", "out of memory storing object"];
@@ -51,113 +49,177 @@ pub(crate) fn now_ms() -> u64 {
     now.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }
 
+/// What a server has for a key.
+pub(super) enum Found {
+    Item(Carried),
+    Nothing,
+    Refused(String),
+}
+
 /// One place of a cache, connected again when that is needed.
 pub(crate) struct Peer<'a> {
     cache: &'a Cache,
     place: usize,
-    connection: Option<Connection>,
+    text: Option<Connection>,
+    /// Opened for the first key that needs it.
+    binary: Option<Connection>,
+    allows_binary: Option<bool>,
+    /// Seconds by which the server's clock is ahead of ours.
+    clock_ahead_s: Option<i64>,
 }
 
 impl<'a> Peer<'a> {
     pub(crate) fn of(cache: &'a Cache, place: usize) -> Self {
-        Self { cache, place, connection: None }
+        Self { cache, place, text: None, binary: None, allows_binary: None, clock_ahead_s: None }
     }
 
-    pub(crate) fn place(&self) -> usize {
-        self.place
-    }
-
-    async fn run(&mut self, requests: &Pipeline) -> Result<Vec<Answer>, String> {
-        let connection = match &mut self.connection {
-            Some(connection) => connection,
-            None => self.connection.insert(self.cache.connect(self.place).await?),
-        };
-        let answers = connection.run(requests).await.map_err(servers::told);
-        if answers.is_err() {
-            self.connection = None;
-        }
-        answers
-    }
-
-    /// The answers to requests that may be repeated. `take` returns whether one has to be, and why.
-    async fn insist<T>(
-        &mut self,
-        mut rest: Vec<T>,
-        add: impl Fn(&mut Pipeline, &T) -> Result<(), Error>,
-        mut take: impl FnMut(T, Answer) -> Option<(T, String)>,
-    ) -> Result<(), String> {
-        let mut failing = Duration::ZERO;
-        while !rest.is_empty() {
+    /// The items of these keys, in their order.
+    pub(super) async fn read(&mut self, keys: &[&Key]) -> Result<Vec<Found>, String> {
+        let (long, short): (Vec<&Key>, Vec<&Key>) = keys.iter().partition(|key| needs_binary_protocol(&key.key));
+        let peek = async |connection: &mut Connection, keys: &[&&Key]| {
             let mut requests = Pipeline::new();
-            for asked in &rest {
-                add(&mut requests, asked).map_err(|error| error.to_string())?;
-            }
-            let why = match self.run(&requests).await {
-                Ok(answers) => {
-                    let again = rest.drain(..).zip(answers).filter_map(|(asked, answer)| take(asked, answer));
-                    let (again, mut why): (Vec<T>, Vec<String>) = again.unzip();
-                    rest = again;
-                    let Some(why) = why.pop() else { return Ok(()) };
-                    why
-                }
-                Err(why) => why,
-            };
-            if failing >= FAILING_MAX {
-                return Err(why);
-            }
-            tokio::time::sleep(AGAIN_AFTER).await;
-            failing += AGAIN_AFTER;
+            keys.iter().try_for_each(|key| requests.peek(&key.key))?;
+            connection.run(&requests).await
+        };
+        let get = async |connection: &mut Connection, keys: &[&&Key]| {
+            let mut requests = BinaryPipeline::new();
+            keys.iter().try_for_each(|key| requests.get(&key.key))?;
+            connection.run_binary(&requests).await
+        };
+        if !long.is_empty() && self.clock_ahead_s.is_none() {
+            self.clock_ahead_s = Some(self.cache.time(self.place).await? as i64 - (now_ms() / 1000) as i64);
         }
-        Ok(())
+        let mut long = self.ask(Protocol::Binary, &long, get).await?.into_iter();
+        let mut short = self.ask(Protocol::Any, &short, peek).await?.into_iter();
+        let answers = keys.iter().filter_map(|key| {
+            let answer = if needs_binary_protocol(&key.key) { long.next() } else { short.next() };
+            Some(self.found(key, answer?))
+        });
+        Ok(answers.collect())
     }
 
-    /// The items of these keys. Those without one are counted.
-    pub(crate) async fn read(&mut self, keys: &[Key], tally: &mut Tally) -> Result<Vec<Carried>, String> {
-        let mut found = Vec::with_capacity(keys.len());
-        let (keys, long): (Vec<Bytes>, Vec<Bytes>) =
-            keys.iter().map(|key| key.key.clone()).partition(|key| Pipeline::new().peek(key).is_ok());
-        long.iter().for_each(|_| tally.refuse("the key is too long for the text protocol"));
-        let add = |requests: &mut Pipeline, key: &Bytes| requests.peek(key);
-        let take = |key, answer| match answer {
+    fn found(&self, key: &Key, answer: Answer) -> Found {
+        let carried = |item, expires_ms| Found::Item(Carried { key: key.key.clone(), item, expires_ms });
+        match answer {
             Answer::Item(Some(item)) => {
                 let expires_ms = item.ttl.map(|ttl| now_ms() + u64::from(ttl) * 1000);
-                found.push(Carried { key, item, expires_ms });
-                None
+                carried(item, expires_ms)
             }
-            Answer::Item(None) => {
-                tally.gone += 1;
-                None
-            }
-            Answer::Refused(words) => {
-                tally.refuse(&words);
-                None
-            }
-            Answer::Failed(words) => Some((key, words)),
-            other => Some((key, format!("unexpected answer: {other:?}"))),
+            Answer::Item(None) => Found::Nothing,
+            Answer::Values(mut values) => match (values.pop(), key.metadata) {
+                // The listed expiry does not hold for a value that was stored later.
+                (Some(value), Some(listed)) if key.place != self.place || value.cas == Some(listed.cas) => {
+                    let ahead_s = self.clock_ahead_s.unwrap_or_default();
+                    let expires_ms = listed.expires.map(|at| at.saturating_add_signed(-ahead_s).saturating_mul(1000));
+                    carried(Item { bytes: value.bytes, flags: value.flags, ..Item::default() }, expires_ms)
+                }
+                (Some(_), None) => Found::Refused("an earlier release listed the key; import once more".to_owned()),
+                _ => Found::Nothing,
+            },
+            Answer::Refused(why) | Answer::Failed(why) => Found::Refused(why),
+            other => Found::Refused(format!("unexpected answer: {other:?}")),
+        }
+    }
+
+    /// Whether a get would hit each of these keys, in their order. They must fit the text protocol.
+    pub(crate) async fn exist(&mut self, keys: &[&Bytes]) -> Result<Vec<bool>, String> {
+        let exists = async |connection: &mut Connection, keys: &[&&Bytes]| {
+            let mut requests = Pipeline::new();
+            keys.iter().try_for_each(|key| requests.exists(key))?;
+            connection.run(&requests).await
         };
-        self.insist(keys, add, take).await?;
-        Ok(found)
+        let answers = self.ask(Protocol::Any, keys, exists).await?;
+        Ok(answers.iter().map(|answer| *answer != Answer::NotFound).collect())
     }
 
     /// Stores items whose keys have none, and counts what became of them.
     pub(crate) async fn add(&mut self, items: Vec<Carried>, tally: &mut Tally) -> Result<(), String> {
-        let add = |requests: &mut Pipeline, carried: &Carried| {
-            // What has expired is stored as such, and so keeps its place among the answers.
-            requests.add_item(&carried.key, &carried.item, carried.exptime(now_ms()).unwrap_or(-1))
+        let (long, short): (Vec<_>, Vec<_>) = items.into_iter().partition(|item| needs_binary_protocol(&item.key));
+        // What has expired is stored as such, and so keeps its place among the answers.
+        let exptime = |carried: &Carried| carried.exptime(now_ms()).unwrap_or(-1);
+        let add = async |connection: &mut Connection, items: &[&Carried]| {
+            let mut requests = Pipeline::new();
+            items.iter().try_for_each(|carried| requests.add_item(&carried.key, &carried.item, exptime(carried)))?;
+            connection.run(&requests).await
         };
-        let take = |carried: Carried, answer| {
+        let add_binary = async |connection: &mut Connection, items: &[&Carried]| {
+            let mut requests = BinaryPipeline::new();
+            items.iter().try_for_each(|carried| requests.add_item(&carried.key, &carried.item, exptime(carried)))?;
+            connection.run_binary(&requests).await
+        };
+        let mut answers = self.ask(Protocol::Any, &short, add).await?;
+        answers.extend(self.ask(Protocol::Binary, &long, add_binary).await?);
+        for (carried, answer) in short.iter().chain(&long).zip(answers) {
             match answer {
                 Answer::Stored if carried.exptime(now_ms()).is_none() => tally.gone += 1,
                 Answer::Stored => tally.copied += 1,
                 Answer::NotStored => tally.already_there += 1,
-                Answer::Refused(words) => tally.refuse(&words),
-                Answer::Failed(words) if NEVER.iter().any(|never| words.contains(never)) => tally.refuse(&words),
-                Answer::Failed(words) => return Some((carried, words)),
-                other => return Some((carried, format!("unexpected answer: {other:?}"))),
+                Answer::Refused(why) | Answer::Failed(why) => tally.refuse(&why),
+                other => tally.refuse(&format!("unexpected answer: {other:?}")),
             }
-            None
+        }
+        Ok(())
+    }
+
+    /// One answer for each request. Requests that fail for a temporary reason are sent again.
+    async fn ask<T>(
+        &mut self,
+        protocol: Protocol,
+        requests: &[T],
+        send: impl AsyncFn(&mut Connection, &[&T]) -> Result<Vec<Answer>, Error>,
+    ) -> Result<Vec<Answer>, String> {
+        let mut answers = vec![Answer::Refused(TEXT_ONLY.to_owned()); requests.len()];
+        if requests.is_empty() || protocol == Protocol::Binary && !self.allows_binary().await? {
+            return Ok(answers);
+        }
+        let (mut open, mut retry): (Vec<usize>, _) = ((0..requests.len()).collect(), Retry::default());
+        loop {
+            let batch: Vec<&T> = open.iter().map(|at| &requests[*at]).collect();
+            let trouble = match self.send(protocol, async |connection| send(connection, &batch).await).await {
+                Ok(received) => {
+                    open.iter().zip(received).for_each(|(at, answer)| answers[*at] = answer);
+                    open.retain(|at| temporary_failure(&answers[*at]).is_some());
+                    let why = open.first().and_then(|at| temporary_failure(&answers[*at]));
+                    let Some(why) = why else { return Ok(answers) };
+                    Trouble::temporary(format!("{}: {why}", self.cache.place_name(self.place)))
+                }
+                Err(trouble) => trouble,
+            };
+            retry.wait(trouble).await?;
+        }
+    }
+
+    async fn send(
+        &mut self,
+        protocol: Protocol,
+        send: impl AsyncFnOnce(&mut Connection) -> Result<Vec<Answer>, Error>,
+    ) -> Result<Vec<Answer>, Trouble> {
+        let slot = if protocol == Protocol::Binary { &mut self.binary } else { &mut self.text };
+        let mut connection = match slot.take() {
+            Some(connection) => connection,
+            None => self.cache.connect(self.place, protocol).await?,
         };
-        self.insist(items, add, take).await
+        let answers = send(&mut connection).await.map_err(|error| self.cache.trouble(self.place, error))?;
+        *slot = Some(connection);
+        Ok(answers)
+    }
+
+    /// A text-only memcached would wait for the end of a line instead of refusing a binary request.
+    async fn allows_binary(&mut self) -> Result<bool, String> {
+        if self.allows_binary.is_none() {
+            let settings = self.cache.stats(self.place, "settings").await?;
+            self.allows_binary = Some(settings.get("binding_protocol").is_none_or(|protocol| protocol != "ascii"));
+        }
+        Ok(self.allows_binary == Some(true))
+    }
+}
+
+/// The server's reason, if the same request may succeed later.
+fn temporary_failure(answer: &Answer) -> Option<&str> {
+    match answer {
+        Answer::Failed(why) if !NEVER.iter().any(|never| why.contains(never)) => Some(why),
+        Answer::Refused(why) if is_temporary_refusal(why) => Some(why),
+        _ => None,
     }
 }
 

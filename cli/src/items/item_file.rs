@@ -42,6 +42,9 @@ const SUM_BYTES: usize = 4;
 /// The longest key.
 const KEY_BYTES_MAX: usize = 250;
 
+/// The largest value that a server can store.
+const VALUE_BYTES_MAX: u32 = 1 << 30;
+
 /// The head of an item or of the end.
 struct Head {
     kind: u8,
@@ -78,7 +81,7 @@ impl Head {
             number: u64::from(word(12)) | u64::from(word(16)) << 32,
         };
         let is_legal = match head.kind {
-            ITEM => (1..=KEY_BYTES_MAX).contains(&head.key_bytes.into()),
+            ITEM => (1..=KEY_BYTES_MAX).contains(&head.key_bytes.into()) && head.value_bytes <= VALUE_BYTES_MAX,
             END => true,
             _ => false,
         };
@@ -163,22 +166,18 @@ impl fmt::Display for Fault {
 /// Reads a file.
 pub(crate) struct ItemReader<R> {
     input: R,
-    /// Bytes that are still to be read.
-    left: u64,
     /// How many items were read.
     pub(crate) count: u64,
 }
 
 impl<R: Read> ItemReader<R> {
-    /// Begins to read this many bytes.
-    pub(crate) fn new(mut input: R, bytes: u64) -> Result<Self, Fault> {
+    /// Checks the first line.
+    pub(crate) fn new(mut input: R) -> Result<Self, Fault> {
         let mut beginning = Vec::new();
         input.by_ref().take(BEGINNING.len() as u64).read_to_end(&mut beginning)?;
         let is_cut = BEGINNING.starts_with(&beginning);
         match &beginning[..] {
-            whole if whole == BEGINNING => {
-                Ok(Self { input, left: bytes.saturating_sub(BEGINNING.len() as u64), count: 0 })
-            }
+            whole if whole == BEGINNING => Ok(Self { input, count: 0 }),
             b"" => Err(Fault::Stranger("the file is empty")),
             _ if is_cut => Err(Fault::Cut),
             b"memring items 1\r" => Err(Fault::Stranger("its line ends were converted; copy the file as binary")),
@@ -192,16 +191,18 @@ impl<R: Read> ItemReader<R> {
     pub(crate) fn next(&mut self) -> Result<Option<Carried>, Fault> {
         let mut head = [0; HEAD_BYTES];
         self.input.read_exact(&mut head)?;
-        self.left = self.left.saturating_sub(HEAD_BYTES as u64);
         let head = Head::decode(&head).ok_or(Fault::Damaged)?;
         if head.kind == END {
-            return if head.number == self.count && self.left == 0 { Ok(None) } else { Err(Fault::Damaged) };
+            let trailing = self.input.by_ref().take(1).read_to_end(&mut Vec::new())?;
+            return if head.number == self.count && trailing == 0 { Ok(None) } else { Err(Fault::Damaged) };
         }
         let key_bytes = usize::from(head.key_bytes);
         let body_bytes = key_bytes + head.value_bytes as usize + SUM_BYTES;
-        self.left = self.left.checked_sub(body_bytes as u64).ok_or(Fault::Cut)?;
-        let mut body = vec![0; body_bytes];
-        self.input.read_exact(&mut body)?;
+        // The buffer grows with the bytes that arrive, not with the length that the head claims.
+        let mut body = Vec::with_capacity(body_bytes.min(64 * 1024));
+        if self.input.by_ref().take(body_bytes as u64).read_to_end(&mut body)? < body_bytes {
+            return Err(Fault::Cut);
+        }
         let sum = body.split_off(body_bytes - SUM_BYTES);
         if crc32fast::hash(&body).to_le_bytes() != sum[..] {
             return Err(Fault::Damaged);
@@ -240,7 +241,7 @@ mod tests {
     /// What can be read, and what ends it.
     fn read(bytes: &[u8]) -> (Vec<Carried>, Option<String>) {
         let mut found = Vec::new();
-        let mut reader = match ItemReader::new(bytes, bytes.len() as u64) {
+        let mut reader = match ItemReader::new(bytes) {
             Ok(reader) => reader,
             Err(fault) => return (found, Some(fault.to_string())),
         };

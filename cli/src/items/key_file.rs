@@ -1,19 +1,26 @@
 //! A file of the keys that are to be copied, with what is needed to read them in batches.
 //!
 //! memcached holds up work of its own while it waits for a slow reader of its list, so the list is read at once and kept here. For each
-//! key the file has its place (2 bytes), the size of its item (4), the length of the key (1), and the key. Must not know what
-//! is done with them.
+//! key the file has its place (2 bytes), the size of its item (4), the length of the key (1), and the key. For a key that needs the
+//! binary protocol the length is 0, and the cas token (8), the expiry (8) and the real length (1) follow before the key. Must not
+//! know what is done with them.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use memring_client::Listed;
+use memring_client::needs_binary_protocol;
+
+use super::copy::now_ms;
+use super::listing::Entry;
 
 /// Bytes before a key.
 const HEAD_BYTES: usize = 7;
+
+/// Further bytes before a key that needs the binary protocol.
+const METADATA_BYTES: usize = 17;
 
 /// Bytes that are read or written at a time.
 const BUFFER_BYTES: usize = 256 * 1024;
@@ -32,12 +39,21 @@ pub(crate) struct Key {
     pub(crate) key: Bytes,
     /// Bytes that its item takes.
     bytes: u64,
+    pub(crate) metadata: Option<Metadata>,
+}
+
+/// What the list says about an item. A binary get does not return the expiry.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Metadata {
+    pub(crate) cas: u64,
+    /// A Unix time of the server.
+    pub(crate) expires: Option<u64>,
 }
 
 impl Key {
     /// Bytes that it takes here.
     pub(crate) fn bytes_in_file(&self) -> u64 {
-        (HEAD_BYTES + self.key.len()) as u64
+        (HEAD_BYTES + self.metadata.map_or(0, |_| METADATA_BYTES) + self.key.len()) as u64
     }
 }
 
@@ -45,31 +61,51 @@ impl Key {
 pub(crate) struct KeyWriter {
     path: PathBuf,
     file: BufWriter<File>,
+    /// Keys that go to the end of the file.
+    deferred: Option<BufWriter<File>>,
     /// How many keys there are so far.
     pub(crate) count: u64,
+    /// Whether some key has [`Metadata`], which the first format lacks.
+    pub(crate) has_metadata: bool,
 }
 
 impl KeyWriter {
-    /// An empty file. The errors are for people.
-    pub(crate) fn create(path: &Path) -> Result<Self, String> {
-        let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path);
-        let file = file.map_err(|error| format!("{}: {error}", path.display()))?;
-        Ok(Self { path: path.to_owned(), file: BufWriter::with_capacity(BUFFER_BYTES, file), count: 0 })
+    /// Empties the file. The path is for error messages, and its folder for a temporary file.
+    pub(crate) fn new(file: &File, path: &Path) -> Result<Self, String> {
+        let file = file.set_len(0).and_then(|()| positioned(file, 0));
+        let file =
+            BufWriter::with_capacity(BUFFER_BYTES, file.map_err(|error| format!("{}: {error}", path.display()))?);
+        Ok(Self { path: path.to_owned(), file, deferred: None, count: 0, has_metadata: false })
     }
 
-    /// Adds a key.
-    pub(crate) fn add(&mut self, place: usize, listed: &Listed) -> Result<(), String> {
-        let mut head = [0; HEAD_BYTES];
-        head[..2].copy_from_slice(&(place as u16).to_le_bytes());
-        head[2..6].copy_from_slice(&u32::try_from(listed.bytes).unwrap_or(u32::MAX).to_le_bytes());
-        head[6] = u8::try_from(listed.key.len()).map_err(|_| "the server lists a key of more than 250 bytes")?;
+    /// Adds a key. Uncertain ones come last, so that reading them cannot evict the certain ones before these are copied.
+    pub(crate) fn add(&mut self, Entry { place, listed, is_certain }: &Entry) -> Result<(), String> {
+        let length = u8::try_from(listed.key.len()).map_err(|_| "the server lists a key of more than 250 bytes")?;
+        let mut record = Vec::with_capacity(HEAD_BYTES + METADATA_BYTES + listed.key.len());
+        record.extend((*place as u16).to_le_bytes());
+        record.extend(u32::try_from(listed.bytes).unwrap_or(u32::MAX).to_le_bytes());
+        if needs_binary_protocol(&listed.key) {
+            self.has_metadata = true;
+            record.push(0);
+            record.extend(listed.cas.to_le_bytes());
+            record.extend(listed.expires.unwrap_or(u64::MAX).to_le_bytes());
+        }
+        record.push(length);
+        record.extend_from_slice(&listed.key);
         self.count += 1;
-        let written = self.file.write_all(&head).and_then(|()| self.file.write_all(&listed.key));
-        written.map_err(|error| self.told(&error))
+        if !is_certain && self.deferred.is_none() {
+            self.deferred = Some(BufWriter::with_capacity(BUFFER_BYTES, temporary_file(&self.path)?));
+        }
+        let file = self.deferred.as_mut().filter(|_| !is_certain).unwrap_or(&mut self.file);
+        file.write_all(&record).map_err(|error| self.told(&error))
     }
 
     /// How many keys there are, now that all are in the file.
     pub(crate) fn finish(mut self) -> Result<u64, String> {
+        if let Some(mut deferred) = self.deferred.take() {
+            let appended = deferred.rewind().and_then(|()| io::copy(deferred.get_mut(), &mut self.file));
+            appended.map_err(|error| self.told(&error))?;
+        }
         self.file.flush().map_err(|error| self.told(&error))?;
         Ok(self.count)
     }
@@ -77,6 +113,20 @@ impl KeyWriter {
     fn told(&self, error: &io::Error) -> String {
         format!("{}: {error}", self.path.display())
     }
+}
+
+/// A new file in the folder of `path`. It has no name, so it disappears however the process ends.
+pub(crate) fn temporary_file(path: &Path) -> Result<File, String> {
+    let path = path.with_file_name(format!("memring-keys-{}-{}", std::process::id(), now_ms()));
+    let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path);
+    file.and_then(|file| fs::remove_file(&path).map(|()| file)).map_err(|error| format!("{}: {error}", path.display()))
+}
+
+/// A second handle of the file. All handles share one position, so only the latest may be used.
+fn positioned(file: &File, position: u64) -> io::Result<File> {
+    let mut file = file.try_clone()?;
+    file.seek(SeekFrom::Start(position))?;
+    Ok(file)
 }
 
 /// Reads the file.
@@ -88,13 +138,9 @@ pub(crate) struct KeyReader {
 }
 
 impl KeyReader {
-    /// Begins behind so many bytes.
-    pub(crate) fn open(path: &Path, behind: u64) -> Result<Self, String> {
-        let mut file = File::open(path);
-        if let Ok(file) = &mut file {
-            file.seek(SeekFrom::Start(behind)).map_err(|error| format!("{}: {error}", path.display()))?;
-        }
-        let file = file.map_err(|error| format!("{}: {error}", path.display()))?;
+    /// Begins behind so many bytes. The path is only for error messages.
+    pub(crate) fn new(file: &File, path: &Path, behind: u64) -> Result<Self, String> {
+        let file = positioned(file, behind).map_err(|error| format!("{}: {error}", path.display()))?;
         Ok(Self { path: path.to_owned(), file: BufReader::with_capacity(BUFFER_BYTES, file), next: None })
     }
 
@@ -120,38 +166,77 @@ impl KeyReader {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(None),
             read => read.map_err(told)?,
         }
-        let mut key = vec![0; usize::from(head[6])];
+        let (mut length, mut metadata) = ([head[6]], None);
+        if length == [0] {
+            let mut numbers = [[0; 8]; 2];
+            self.file.read_exact(numbers.as_flattened_mut()).map_err(told)?;
+            self.file.read_exact(&mut length).map_err(told)?;
+            let [cas, expires] = numbers.map(u64::from_le_bytes);
+            metadata = Some(Metadata { cas, expires: (expires != u64::MAX).then_some(expires) });
+        }
+        let mut key = vec![0; usize::from(length[0])];
         self.file.read_exact(&mut key).map_err(told)?;
         let place = u16::from_le_bytes([head[0], head[1]]).into();
         let bytes = u32::from_le_bytes([head[2], head[3], head[4], head[5]]).into();
-        Ok(Some(Key { place, key: key.into(), bytes }))
+        Ok(Some(Key { place, key: key.into(), bytes, metadata }))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use memring_client::Listed;
+
     use super::*;
 
     #[test]
     fn batches_are_of_one_place_and_not_too_large() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("keys");
-        let mut keys = KeyWriter::create(&path).expect("a file");
+        let (file, path) = (tempfile::tempfile().expect("a file"), Path::new("keys"));
+        let mut keys = KeyWriter::new(&file, path).expect("a file");
         let large = BATCH_BYTES + 1;
         let items = [(0, 30, 90), (1, 2, 90), (1, 2, BATCH_BYTES / 2), (1, 1, large), (2, 1, 90)];
         for (place, count, bytes) in items {
             for number in 0..count {
                 let key = format!("{place}-{number}").into();
-                keys.add(place, &Listed { key, bytes, ..Listed::default() }).expect("written");
+                keys.add(&Entry { place, listed: Listed { key, bytes, ..Listed::default() }, is_certain: true })
+                    .expect("written");
             }
         }
         assert_eq!(keys.finish(), Ok(36));
-        let mut reader = KeyReader::open(&path, 0).expect("a file");
+        let mut reader = KeyReader::new(&file, path, 0).expect("a file");
         let batches = std::iter::from_fn(|| reader.batch().expect("read"));
         let shape: Vec<_> = batches.map(|(keys, bytes)| (keys[0].place, keys.len(), bytes)).collect();
         let half = BATCH_BYTES / 2;
         assert_eq!(shape, [(0, 20, 1800), (0, 10, 900), (1, 3, half + 180), (1, 1, half), (1, 1, large), (2, 1, 90)]);
-        let mut rest = KeyReader::open(&path, 10).expect("a file");
+        let mut rest = KeyReader::new(&file, path, 10).expect("a file");
         assert_eq!(rest.batch().expect("read").expect("keys").0[0].key, "0-1", "behind the first one");
+    }
+
+    #[test]
+    fn uncertain_keys_come_last() {
+        let (file, folder) = (tempfile::tempfile().expect("a file"), tempfile::tempdir().expect("a folder"));
+        let path = folder.path().join("keys");
+        let mut writer = KeyWriter::new(&file, &path).expect("a file");
+        for (key, is_certain) in [("c", false), ("a", true), ("d", false), ("b", true)] {
+            let listed = Listed { key: key.into(), ..Listed::default() };
+            writer.add(&Entry { place: 0, listed, is_certain }).expect("written");
+        }
+        assert_eq!(writer.finish(), Ok(4));
+        let (keys, _) = KeyReader::new(&file, &path, 0).expect("a file").batch().expect("read").expect("keys");
+        assert_eq!(keys.into_iter().map(|key| key.key).collect::<Vec<_>>(), ["a", "b", "c", "d"]);
+    }
+
+    #[test]
+    fn only_keys_for_the_binary_protocol_keep_their_metadata() {
+        let (file, path) = (tempfile::tempfile().expect("a file"), Path::new("keys"));
+        let mut writer = KeyWriter::new(&file, path).expect("a file");
+        for (key, expires) in [(vec![b' '; 250], Some(9)), (vec![b'k'; 250], Some(9)), (vec![b'\n'; 187], None)] {
+            let listed = Listed { key: key.into(), expires, cas: 7, ..Listed::default() };
+            writer.add(&Entry { place: 0, listed, is_certain: true }).expect("written");
+        }
+        writer.finish().expect("written");
+        let (keys, _) = KeyReader::new(&file, path, 0).expect("a file").batch().expect("read").expect("keys");
+        let expected = [Some(Metadata { cas: 7, expires: Some(9) }), None, Some(Metadata { cas: 7, expires: None })];
+        assert_eq!(keys.iter().map(|key| key.metadata).collect::<Vec<_>>(), expected);
+        assert_eq!(keys.iter().map(Key::bytes_in_file).sum::<u64>(), file.metadata().expect("a file").len());
     }
 }

@@ -4,24 +4,29 @@
 //! only one partition of each is in memory. Must not know values.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
 
 use bytes::Bytes;
 use memring_client::{Dump, Error, Listed, Partition, Token};
 
-use crate::servers::{self, Servers};
-
-/// How often memcached is asked again while it has other work for its crawler.
-const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
-
-/// How many times. Its own work takes seconds, and then rests for a minute.
-const QUESTIONS_MAX: usize = 120;
+use super::retry::{Retry, Trouble};
+use crate::servers::Servers;
 
 /// Servers whose lists are read side by side.
 pub(super) struct Group {
     /// What their keys are said to be from.
     pub(super) place: usize,
     pub(super) servers: Vec<String>,
+    /// How many of them must hold a value so that it is certain.
+    pub(super) copies: usize,
+}
+
+/// A key of the list.
+pub(crate) struct Entry {
+    pub(crate) place: usize,
+    pub(crate) listed: Listed,
+    /// A majority of the replicas hold this value, or all that answer. Otherwise only a read can tell whether it is valid, and
+    /// that read may copy it to a full node, which then evicts other items.
+    pub(crate) is_certain: bool,
 }
 
 /// See the top of the file.
@@ -30,9 +35,10 @@ pub(crate) struct Listing {
     /// Those that come next.
     groups: VecDeque<Group>,
     place: usize,
+    copies: usize,
     lists: Vec<List>,
     /// What is known of the present partition.
-    ready: std::vec::IntoIter<Listed>,
+    ready: std::vec::IntoIter<(Listed, usize)>,
     is_whole: bool,
 }
 
@@ -45,40 +51,43 @@ struct List {
 }
 
 impl List {
+    /// Waits for a server that cannot list its keys now. `None` if it has none.
     async fn open(servers: &Servers, server: &str) -> Result<Option<Self>, String> {
-        let told = |error| format!("{server}: {}", servers::told(error));
-        let mut questions = 1;
-        let mut dump = loop {
-            let connection = servers.connect(server).await.map_err(|error| format!("{server}: {error}"))?;
-            match connection.dump().await {
-                Err(Error::Refused(words)) if words.starts_with("BUSY") && questions < QUESTIONS_MAX => {
-                    questions += 1;
-                    tokio::time::sleep(ASK_AGAIN_AFTER).await;
-                }
-                Err(Error::Refused(words)) => return Err(format!("{server}: {}", unlisted(&words))),
-                answered => break answered.map_err(told)?,
+        let mut retry = Retry::default();
+        loop {
+            let opened = async {
+                let mut dump = servers.open(server).await?.dump().await?;
+                let first = dump.next().await?;
+                Ok(first.map(|first| Self { server: server.to_owned(), dump, first: placed(first) }))
+            };
+            match opened.await {
+                Ok(list) => return Ok(list),
+                Err(error) => match remedy(&error) {
+                    Some(why) => return Err(format!("{server}: {why}")),
+                    None => retry.wait(Trouble::of(servers, server, error)).await?,
+                },
             }
-        };
-        let first = dump.next().await.map_err(told)?;
-        Ok(first.map(|first| Self { server: server.to_owned(), dump, first: placed(first) }))
+        }
     }
 
     /// Takes the first item and fetches the next one, if there is another.
-    async fn take(&mut self) -> Result<(Listed, bool), String> {
-        let next = self.dump.next().await.map_err(|error| format!("{}: {}", self.server, servers::told(error)))?;
+    async fn take(&mut self, servers: &Servers) -> Result<(Listed, bool), Trouble> {
+        let next = self.dump.next().await.map_err(|error| Trouble::of(servers, &self.server, error))?;
         let has_next = next.is_some();
         Ok((std::mem::replace(&mut self.first, placed(next.unwrap_or_default())).1, has_next))
     }
 }
 
 /// Why a server does not list its keys, and what helps.
-fn unlisted(words: &str) -> String {
-    match words {
-        "lru crawler disabled" => {
-            "its LRU crawler is off, which lists its keys: send it `lru_crawler enable`".to_owned()
+fn remedy(error: &Error) -> Option<&'static str> {
+    match error {
+        Error::Refused(words) if words == "lru crawler disabled" => {
+            Some("its LRU crawler is off, which lists its keys: send it `lru_crawler enable`")
         }
-        "ERROR metadump not allowed" => "it runs with -X (--disable-dumping), and so does not list its keys".to_owned(),
-        words => servers::told(Error::Refused(words.to_owned())),
+        Error::Refused(words) if words == "ERROR metadump not allowed" => {
+            Some("it runs with -X (--disable-dumping), and so does not list its keys")
+        }
+        _ => None,
     }
 }
 
@@ -88,7 +97,7 @@ fn placed(listed: Listed) -> (Partition, Listed) {
 
 impl Listing {
     pub(super) fn of(servers: Servers, groups: VecDeque<Group>, is_whole: bool) -> Self {
-        Self { servers, groups, place: 0, lists: Vec::new(), ready: Vec::new().into_iter(), is_whole }
+        Self { servers, groups, place: 0, copies: 1, lists: Vec::new(), ready: Vec::new().into_iter(), is_whole }
     }
 
     /// Whether every item has a copy on a server that answers.
@@ -96,15 +105,15 @@ impl Listing {
         self.is_whole
     }
 
-    /// The next item, and the place that it is from; `None` at the end.
-    pub(crate) async fn next(&mut self) -> Result<Option<(usize, Listed)>, String> {
+    /// The next key; `None` at the end. After temporary trouble a new listing may succeed.
+    pub(crate) async fn next(&mut self) -> Result<Option<Entry>, Trouble> {
         loop {
-            if let Some(listed) = self.ready.next() {
-                return Ok(Some((self.place, listed)));
+            if let Some((listed, copies)) = self.ready.next() {
+                return Ok(Some(Entry { place: self.place, listed, is_certain: copies >= self.copies }));
             }
             if self.lists.is_empty() {
                 let Some(group) = self.groups.pop_front() else { return Ok(None) };
-                self.place = group.place;
+                (self.place, self.copies) = (group.place, group.copies);
                 for server in &group.servers {
                     self.lists.extend(List::open(&self.servers, server).await?);
                 }
@@ -114,7 +123,7 @@ impl Listing {
     }
 
     /// What the servers list of the first partition that any of them comes to.
-    async fn partition(&mut self) -> Result<Vec<Listed>, String> {
+    async fn partition(&mut self) -> Result<Vec<(Listed, usize)>, Trouble> {
         let Some(partition) = self.lists.iter().map(|list| list.first.0).min() else { return Ok(Vec::new()) };
         let mut found = BTreeMap::new();
         let mut at = 0;
@@ -122,7 +131,7 @@ impl Listing {
             let mut has_more = true;
             while has_more && self.lists[at].first.0 == partition {
                 let listed;
-                (listed, has_more) = self.lists[at].take().await?;
+                (listed, has_more) = self.lists[at].take(&self.servers).await?;
                 merge(&mut found, listed);
             }
             if has_more {
@@ -135,12 +144,14 @@ impl Listing {
     }
 }
 
-/// Of copies that differ, the one that was stored last counts, and a use of any of them.
-fn merge(found: &mut BTreeMap<Bytes, Listed>, listed: Listed) {
-    let known = found.entry(listed.key.clone()).or_insert_with(|| listed.clone());
+/// Keeps the copy that was stored last, with the number of servers that hold it, and the last use of any copy.
+fn merge(found: &mut BTreeMap<Bytes, (Listed, usize)>, listed: Listed) {
+    let (known, copies) = found.entry(listed.key.clone()).or_insert_with(|| (listed.clone(), 0));
     let accessed = known.accessed.max(listed.accessed);
     if listed.cas > known.cas {
-        *known = listed;
+        (*known, *copies) = (listed, 1);
+    } else if listed.cas == known.cas {
+        *copies += 1;
     }
     known.accessed = accessed;
 }
@@ -155,7 +166,7 @@ mod tests {
         for copies in [[copy(1, 9, 50), copy(2, 7, 60)], [copy(2, 7, 60), copy(1, 9, 50)]] {
             let mut found = BTreeMap::new();
             copies.into_iter().for_each(|copy| merge(&mut found, copy));
-            assert_eq!(found.into_values().collect::<Vec<_>>(), [copy(2, 9, 60)]);
+            assert_eq!(found.into_values().collect::<Vec<_>>(), [(copy(2, 9, 60), 1)]);
         }
     }
 }

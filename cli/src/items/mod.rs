@@ -2,7 +2,9 @@
 //!
 //! ```text
 //! cache ── listing ── key_file   whose items, and all their keys, each once
-//! copy ── pace                   from a cache, and into one
+//! source ── duplicates           items from a cache, also if several servers hold a key
+//! copy ── pace, retry            items from one place, and into one
+//! evictions                      whether the target is too small
 //! item_file                      a file of items
 //! place, progress, tally         how far a copy has come: for the next run, for people, and in the end
 //! ```
@@ -11,10 +13,14 @@
 
 pub(crate) mod cache;
 pub(crate) mod copy;
+pub(crate) mod duplicates;
+pub(crate) mod evictions;
 pub(crate) mod item_file;
 pub(crate) mod key_file;
 pub(crate) mod listing;
 pub(crate) mod pace;
 pub(crate) mod place;
 pub(crate) mod progress;
+pub(crate) mod retry;
+pub(crate) mod source;
 pub(crate) mod tally;

@@ -15,8 +15,9 @@ use serde::{Deserialize, Serialize};
 use super::key_file::{Key, KeyReader, KeyWriter};
 use super::tally::Tally;
 
-/// Raised whenever the files would be read otherwise.
+/// The format of the files. Lists with key metadata have format 2, and all others keep 1, which earlier releases read too.
 const FORMAT: u32 = 1;
+const FORMAT_WITH_METADATA: u32 = 2;
 
 /// What is copied, and where to.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -107,7 +108,8 @@ impl Place {
             at(path, &why)
         })?;
         if reached.listed.is_some() && reached.list_bytes != bytes {
-            // The machine stopped before the list was on disk.
+            // The machine stopped before the list was on disk. Its marks would hide the keys from the next list.
+            (reached.lists_done, reached.marks) = (0, Vec::new());
             reached.begin_list();
         }
         Ok(Self { path: path.to_owned(), keys_path, keys, reached })
@@ -134,11 +136,12 @@ impl Place {
         self.reached.begin_list();
         // A run that is killed from here on must not take the new list for the old one.
         self.save()?;
-        KeyWriter::create(&self.keys_path)
+        KeyWriter::new(&self.keys, &self.keys_path)
     }
 
     /// Takes a list that is whole, with what the servers had stored when it began.
     pub(crate) fn finish_list(&mut self, list: KeyWriter, marks: Vec<Mark>) -> Result<(), String> {
+        self.reached.format = if list.has_metadata { FORMAT_WITH_METADATA } else { FORMAT };
         let listed = list.finish()?;
         let found = self.keys.metadata().map_err(|error| format!("{}: {error}", self.keys_path.display()))?;
         (self.reached.listed, self.reached.list_bytes, self.reached.marks) = (Some(listed), found.len(), marks);
@@ -147,7 +150,12 @@ impl Place {
 
     /// The keys that are still to be copied.
     pub(crate) fn read_list(&self) -> Result<KeyReader, String> {
-        KeyReader::open(&self.keys_path, self.reached.done_bytes)
+        KeyReader::new(&self.keys, &self.keys_path, self.reached.done_bytes)
+    }
+
+    /// All keys of the list, also those that are copied.
+    pub(crate) fn read_whole_list(&self) -> Result<KeyReader, String> {
+        KeyReader::new(&self.keys, &self.keys_path, 0)
     }
 
     /// Removes both: all is done.
@@ -168,8 +176,11 @@ impl Reached {
         };
         let reached: Self = serde_json::from_slice(&text)
             .map_err(|error| format!("not the state of an import ({error}); remove it, or set another --state"))?;
-        if reached.format != FORMAT {
-            return Err(format!("it has format {}, and this release reads {FORMAT}", reached.format));
+        if ![FORMAT, FORMAT_WITH_METADATA].contains(&reached.format) {
+            return Err(format!(
+                "it has format {}, and this release reads up to {FORMAT_WITH_METADATA}",
+                reached.format
+            ));
         }
         if reached.job != job {
             let Job { from, to, prefix } = &reached.job;
@@ -213,6 +224,7 @@ impl Reached {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::items::listing::Entry;
 
     fn job(from: &str) -> Job {
         Job { from: from.to_owned(), to: "ring 1".to_owned(), prefix: String::new() }
@@ -230,9 +242,9 @@ mod tests {
         assert!(!place.is_resumed());
         let mut list = place.write_list().expect("a list");
         for key in ["one", "two", "three"] {
-            list.add(3, &listed(key)).expect("written");
+            list.add(&Entry { place: 3, listed: listed(key), is_certain: true }).expect("written");
         }
-        place.finish_list(list, Vec::new()).expect("written");
+        place.finish_list(list, vec![Mark { second: 6, cas: 7 }]).expect("written");
         let (keys, _) = place.read_list().expect("a list").batch().expect("read").expect("keys");
         place.reached.add(&keys[..1]);
         place.save().expect("written");
@@ -248,7 +260,8 @@ mod tests {
         assert_eq!(keys.iter().map(|key| &key.key[..]).collect::<Vec<_>>(), [&b"two"[..], b"three"]);
         fs::write(beside(&path, ".keys"), "cut").expect("written");
         drop(place);
-        assert_eq!(Place::open(&path, job("a")).expect("the old one").reached.listed, None, "it lists again");
+        let reached = Place::open(&path, job("a")).expect("the old one").reached;
+        assert_eq!((reached.listed, reached.marks), (None, Vec::new()), "it lists all keys again");
         fs::write(&path, "{}").expect("written");
         assert!(Place::open(&path, job("a")).is_err_and(|why| why.contains("not the state of an import")));
         fs::remove_file(&path).expect("removed");

@@ -2,7 +2,7 @@
 //!
 //! Must not know what is copied.
 
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -21,6 +21,8 @@ const BAR: usize = 24;
 /// See the top of the file.
 pub(crate) struct Progress {
     is_quiet: bool,
+    /// Standard output carries items, so this goes to standard error.
+    uses_stderr: bool,
     on_terminal: bool,
     /// What was done when this began, and when that was.
     begin: (u64, Instant),
@@ -32,7 +34,21 @@ impl Progress {
     /// A quiet one shows nothing.
     pub(crate) fn new(is_quiet: bool) -> Self {
         let (on_terminal, now) = (std::io::stdout().is_terminal(), Instant::now());
-        Self { is_quiet, on_terminal, begin: (0, now), shown: now, has_bar: false }
+        Self { is_quiet, uses_stderr: false, on_terminal, begin: (0, now), shown: now, has_bar: false }
+    }
+
+    /// The same on standard error.
+    pub(crate) fn on_stderr(is_quiet: bool) -> Self {
+        Self { uses_stderr: true, on_terminal: std::io::stderr().is_terminal(), ..Self::new(is_quiet) }
+    }
+
+    /// Prints text where the progress is shown.
+    pub(crate) fn print(&self, text: &str) {
+        if self.uses_stderr {
+            let _ = std::io::stderr().write_all(text.as_bytes());
+        } else {
+            say(text);
+        }
     }
 
     /// Counts from here: so many were done before.
@@ -51,16 +67,16 @@ impl Progress {
         if self.on_terminal {
             self.has_bar = true;
             let bar = all.map_or_else(String::new, |all| bar(done, all));
-            say(&format!("\r{bar}{line}\x1b[K"));
+            self.print(&format!("\r{bar}{line}\x1b[K"));
         } else {
-            say(&format!("{line}\n"));
+            self.print(&format!("{line}\n"));
         }
     }
 
     /// Ends the line of the bar, before anything else is said.
     pub(crate) fn end(&mut self) {
         if std::mem::take(&mut self.has_bar) {
-            say("\n");
+            self.print("\n");
         }
     }
 }

@@ -18,6 +18,9 @@ pub(crate) struct Tally {
     pub(crate) already_there: u64,
     /// Expired, deleted or evicted before it was copied.
     pub(crate) gone: u64,
+    /// Left out because several servers hold different values for the key.
+    #[serde(default)]
+    pub(crate) conflicting: u64,
     /// Not taken, by reason.
     pub(crate) refused: BTreeMap<String, u64>,
 }
@@ -41,12 +44,20 @@ impl Tally {
         format!("{copied} copied, {already_there} already there, {gone} gone meanwhile, {} refused", self.refusals())
     }
 
-    /// Why items were refused, a line for each reason.
+    /// Why items were refused or left out, a line for each reason.
     pub(crate) fn reasons(&self) -> impl Iterator<Item = String> {
-        self.refused.iter().map(|(why, count)| {
-            let hint = if why.contains("too large") { " (raise -I, --max-item-size, of the nodes)" } else { "" };
+        let refusals = self.refused.iter().map(|(why, count)| {
+            let hint = match why {
+                why if why.contains("too large") => " (raise -I, --max-item-size, of the nodes)",
+                why if why.contains("out of memory") => " (raise -m of the nodes)",
+                _ => "",
+            };
             format!("{count} refused: {why}{hint}")
-        })
+        });
+        let conflicts = (self.conflicting > 0).then(|| {
+            format!("{} left out: several servers hold different values, and any may be outdated", self.conflicting)
+        });
+        refusals.chain(conflicts)
     }
 }
 

@@ -1,0 +1,57 @@
+//! Warns if the target of an import evicts items, because "copied" then does not mean that they are still there.
+//!
+//! Sizes in the source predict little: overheads, copies, shares and disks differ. Must not know what is copied.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::cache::Cache;
+use super::progress::Progress;
+use crate::outcome;
+
+const CHECK_EVERY: Duration = Duration::from_secs(5);
+
+/// The evictions of a cache since an import began.
+pub(crate) struct Evictions<'a> {
+    cache: &'a Cache,
+    /// `None` if the cache does not report them.
+    at_start: Option<u64>,
+    /// `None` after the first warning.
+    next_check: Option<Instant>,
+}
+
+impl<'a> Evictions<'a> {
+    pub(crate) async fn watch(cache: &'a Cache) -> Self {
+        Self { cache, at_start: cache.evictions(0).await, next_check: Some(Instant::now() + CHECK_EVERY) }
+    }
+
+    /// Warns once during a long import, while it can still be stopped.
+    pub(crate) async fn check(&mut self, progress: &mut Progress) {
+        if self.next_check.is_none_or(|due| Instant::now() < due) {
+            return;
+        }
+        self.next_check = Some(Instant::now() + CHECK_EVERY);
+        if let Some(warning) = self.warning().await {
+            self.next_check = None;
+            progress.end();
+            outcome::complain(&warning);
+        }
+    }
+
+    /// Warns with the total.
+    pub(crate) async fn finish(&self) {
+        if let Some(warning) = self.warning().await {
+            outcome::complain(&warning);
+        }
+    }
+
+    async fn warning(&self) -> Option<String> {
+        let at_start = self.at_start?;
+        let evicted = self.cache.evictions(0).await?.checked_sub(at_start).filter(|evicted| *evicted > 0)?;
+        Some(format!(
+            "warning: the target is full and has evicted {evicted} items during the import; raise its -m, add nodes, or copy \
+             less with --prefix"
+        ))
+    }
+}
