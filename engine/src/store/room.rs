@@ -14,6 +14,10 @@ const WORK_FACTOR: usize = 4;
 /// What even the smallest write may move, in bytes.
 const WORK_BYTES_MIN: usize = 8 << 10;
 
+/// What any write may move before it drops an item that is read: some ten microseconds of copying. Items that were stored together
+/// reach the tail together, and with less a hot set would lose a tenth of its items there.
+const RESCUE_BYTES_MIN: usize = 256 << 10;
+
 /// Segments, or as much as the largest records take, that are kept free, or are the free parts of those at the heads and
 /// tails.
 pub(super) const SLACK_SEGMENTS: usize = 5;
@@ -65,6 +69,7 @@ impl Shard {
         while self.evicts && !work.is_exhausted() && self.work_ahead(moment, &mut work, extra) {}
         // What was moved ahead of need is no reason to drop something hot now.
         (work.is_ahead, work.bytes, work.moves) = (false, 0, 0);
+        work.quota = quota.max(RESCUE_BYTES_MIN);
         if !self.has_one_pool() && self.evicts && !for_tombstone && need.queue != Queue::STUBS {
             self.keep_to_maximum(moment, &mut work, need);
         }
