@@ -179,12 +179,6 @@ impl Recovery {
         self.pending.contains_key(&partition)
     }
 
-    /// Whether a source has given nothing yet of a pending partition whose entries need witnesses.
-    pub fn is_at_start(&self, partition: Partition, from: Slot) -> bool {
-        let sources = self.pending.get(&partition).filter(|progress| progress.witnesses > 0).map(|of| &of.sources);
-        sources.into_iter().flatten().any(|source| source.slot == from && source.wanted_from() == Some(0))
-    }
-
     /// How many copies are incomplete.
     pub fn len(&self) -> usize {
         self.pending.len()

@@ -10,7 +10,7 @@ use std::time::Duration;
 use memring_protocol::flush::FlushState;
 use memring_protocol::gossip::NodeId;
 use memring_protocol::key::{PARTITIONS, Partition};
-use memring_protocol::message::{Message, Request, RequestId};
+use memring_protocol::message::{FetchWant, Message, Request, RequestId};
 use memring_protocol::ring::{Epoch, NodeName, RingConfig, Share};
 use memring_protocol::version::{Slot, Version};
 
@@ -144,6 +144,14 @@ const CALLS_FROM: u64 = 0xffff << 48;
 /// The most open calls; further ones are not sent.
 const CALLS_MAX: usize = 4096;
 
+/// What a fetch has told its source.
+#[derive(Debug)]
+pub(super) struct AskedFetch {
+    pub(super) wants: Vec<FetchWant>,
+    /// Token and version of the entries that come without their values.
+    pub(super) known: Vec<(u64, Version)>,
+}
+
 /// The subject of an open request.
 #[derive(Debug)]
 pub(super) enum Asked {
@@ -152,8 +160,7 @@ pub(super) enum Asked {
         sent: Mono,
         news: u64,
     },
-    /// With token and version of the entries that come without their values.
-    Fetch(Slot, Vec<(u64, Version)>),
+    Fetch(Slot, AskedFetch),
     Survey(Slot),
     Copies(Slot),
     Start,

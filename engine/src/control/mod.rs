@@ -148,8 +148,8 @@ impl Control {
                 self.watch.note_exchange(from, news);
                 self.on_pong(now, from, sent, &status);
             }
-            (Asked::Fetch(slot, known), Some(Reply::Fetch(page))) => self.on_page(now, slot, page, &known, effects),
-            (Asked::Fetch(slot, known), _) => self.on_fetch_refused(now, slot, !known.is_empty()),
+            (Asked::Fetch(slot, asked), Some(Reply::Fetch(page))) => self.on_page(now, slot, page, &asked, effects),
+            (Asked::Fetch(slot, asked), _) => self.on_fetch_refused(now, slot, !asked.known.is_empty()),
             (Asked::Copies(slot), Some(Reply::Survey(reply))) => self.on_copies(now, slot, Some(reply), effects),
             (Asked::Copies(slot), _) => self.on_copies(now, slot, None, effects),
             (Asked::Survey(slot), Some(Reply::Survey(reply))) => self.on_surveyed(now, slot, Some(reply), effects),

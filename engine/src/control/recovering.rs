@@ -11,9 +11,9 @@ use std::time::Duration;
 use memring_protocol::key::Token;
 use memring_protocol::message::{FetchReply, FetchRequest, FetchWant, FetchedPartition, Refusal};
 use memring_protocol::ring::Epoch;
-use memring_protocol::version::{Slot, Stamp, Version};
+use memring_protocol::version::{Slot, Stamp};
 
-use super::machine::{Asked, Control, Fetching};
+use super::machine::{Asked, AskedFetch, Control, Fetching};
 use crate::cluster::recovery::SourceStanding;
 use crate::cluster::witness::witnesses_to_copy;
 use crate::effect::Effect;
@@ -58,12 +58,13 @@ impl Control {
         let fetches = self.recovery.fetches(now.mono, reachable);
         for (slot, wants) in fetches {
             let Some(peer) = topology.peer(slot) else { continue };
-            let wants = wants
+            let wants: Vec<FetchWant> = wants
                 .into_iter()
                 .map(|(partition, cursor)| FetchWant { partition, digest: self.shared.store.digest(partition), cursor })
                 .collect();
-            let (request, known) = self.naming_known(now, slot, FetchRequest { epoch: topology.epoch(), wants });
-            self.call(now, peer.address, Asked::Fetch(slot, known), request, effects);
+            let (request, known) =
+                self.naming_known(now, slot, FetchRequest { epoch: topology.epoch(), wants: wants.clone() });
+            self.call(now, peer.address, Asked::Fetch(slot, AskedFetch { wants, known }), request, effects);
         }
     }
 
@@ -73,15 +74,15 @@ impl Control {
         now: Now,
         from: Slot,
         mut page: FetchReply,
-        known: &[(u64, Version)],
+        asked: &AskedFetch,
         effects: &mut Vec<Effect>,
     ) {
         self.shared.take_flush(page.flush);
         let bytes: usize = page.entries.iter().map(|(key, entry)| key.len() + entry.value_len()).sum();
         self.fetching.room -= bytes as i64;
         self.shared.counters.control.recovery_bytes.add(bytes as u64);
-        let tokens = self.tokens_shown(now, from, &mut page);
-        self.take_known(now, &mut page, known);
+        let tokens = self.tokens_shown(now, &mut page, &asked.wants);
+        self.take_known(now, &mut page, &asked.known);
         page.popular.sort_unstable_by_key(|(token, _)| *token);
         for (key, entry) in page.entries.iter().filter(|(key, _)| self.owned[key.partition().index()]) {
             self.shared.clock.observe(entry.version.stamp);
@@ -107,28 +108,21 @@ impl Control {
     ///
     /// A source sends no entries if its digest equals the one in the request. It then holds what this node held at that time. If this
     /// copy has changed since, the partition is fetched again.
-    fn tokens_shown(&self, now: Now, from: Slot, page: &mut FetchReply) -> Vec<Token> {
+    fn tokens_shown(&self, now: Now, page: &mut FetchReply, wants: &[FetchWant]) -> Vec<Token> {
         let mut tokens: Vec<Token> = page.entries.iter().map(|(key, _)| key.digest().token()).collect();
-        tokens.sort_unstable();
-        let mut skipped = Vec::new();
-        for fetched in &mut page.partitions {
+        for (fetched, want) in page.partitions.iter_mut().zip(wants) {
             let (partition, Ok(state)) = (fetched.partition, fetched.state) else { continue };
-            let has_entries = tokens.binary_search_by_key(&partition, |token| token.partition()).is_ok();
-            if has_entries
-                || state.digest == 0
-                || state.eviction_mark == Stamp::ZERO
-                || !self.recovery.is_at_start(partition, from)
-            {
+            let was_skipped = want.cursor == 0 && want.digest == state.digest && state.digest != 0;
+            if !was_skipped || state.eviction_mark == Stamp::ZERO {
                 continue;
             }
             let held = self.shared.store.versions(now.cluster, partition, u64::MAX, Token(0), usize::MAX).entries;
             if self.shared.store.digest(partition) == state.digest {
-                skipped.extend(held.into_iter().map(|(token, _)| token));
+                tokens.extend(held.into_iter().map(|(token, _)| token));
             } else {
                 fetched.state = Err(Refusal::Busy);
             }
         }
-        tokens.append(&mut skipped);
         tokens.sort_unstable();
         tokens
     }
