@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use memring_protocol::key::Token;
 use memring_protocol::message::Request;
-use memring_protocol::popularity::PopularItems;
+use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::version::Slot;
 
 use super::machine::{Asked, Control};
@@ -17,7 +18,12 @@ impl Control {
         let topology = Arc::clone(&self.shared.topology());
         let Some(layout) = topology.layout().filter(|_| !popular.is_empty()) else { return false };
         let mut reports: Vec<(Slot, PopularItems)> = Vec::new();
-        for item in popular {
+        // Above two copies the last copy of an item is seldom proven, so replicas should evict alike. With two, different choices
+        // among the items that were read once let the cache hold more keys.
+        let is_shared = |(_, popularity): &(Token, Popularity)| {
+            layout.replicas() > 2 || popularity.is_promoted || popularity.frequency > 1
+        };
+        for item in popular.into_iter().filter(is_shared) {
             for replica in layout.all_homes(item.0.partition()).into_iter().filter(|slot| Some(*slot) != topology.me())
             {
                 match reports.iter_mut().find(|(slot, _)| *slot == replica) {
