@@ -161,6 +161,18 @@ fn a_quorum_read_finds_what_a_majority_holds_whichever_node_leads_and_is_asked()
 }
 
 #[test]
+fn a_quorum_read_finds_the_last_copy_on_the_leader_through_every_node() {
+    let mut cluster = ring(1);
+    (0..30).for_each(|number| set(&mut cluster, 0, &format!("key-{number}"), "value"));
+    for (number, asked) in (0..30).zip(ALL.into_iter().cycle()) {
+        let key = format!("key-{number}");
+        cluster.homes(0, &key)[1..].iter().for_each(|node| evict(&cluster, *node, &key));
+        let command = if number % 2 == 0 { format!("get {key}") } else { format!("get other {key}") };
+        assert!(!says_absent(&cluster.ask(asked, &command).expect("an answer")), "{command} through {asked}");
+    }
+}
+
+#[test]
 fn a_read_of_an_export_restores_no_evicted_copy() {
     let mut cluster = ring(1);
     for position in ALL {
@@ -326,7 +338,7 @@ fn what_is_read_on_one_replica_is_not_evicted_as_unread_on_the_others() {
     let mut cluster = ring_with_a_hot_set();
     stream_cold_values(&mut cluster, 0);
     let kept = ALL.map(|node| hot_items(&cluster, node));
-    assert!(kept.iter().all(|kept| *kept * 10 >= HOT_KEYS * 9), "{kept:?}");
+    assert!(kept.iter().all(|kept| *kept * 100 >= HOT_KEYS * 95), "{kept:?}");
 }
 
 #[test]

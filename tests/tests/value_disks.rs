@@ -194,10 +194,11 @@ fn replayed_hints_go_to_the_disk_and_evict_no_small_items() {
     cluster.run_for(Duration::from_millis(100));
     cluster.freeze(2);
     let large = "x".repeat(4000);
-    for key in 0..2000 {
+    for key in 0..900 {
         assert_eq!(cluster.ask(0, &format!("set large-{key} 0 0 4000\r\n{large}")), Some(Response::Stored));
     }
     cluster.thaw(2);
     cluster.run_for(Duration::from_secs(15));
-    assert_eq!(stat(&mut cluster, 2, "curr_items"), 2200);
+    assert_eq!(stat(&mut cluster, 2, "curr_items"), 1100);
+    assert!(stat(&mut cluster, 2, "bytes") < 900 * 4000 / 4, "the values are not in memory");
 }

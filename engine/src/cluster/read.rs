@@ -134,6 +134,17 @@ impl ReadOp {
         self
     }
 
+    /// Asks this home next, if it has not been asked, the level needs several answers, and no member moves.
+    pub fn prefer(&mut self, slot: Slot) {
+        let unasked = &mut self.candidates[self.asked..];
+        if self.second_look == SecondLook::Never
+            && self.stay == 0
+            && let Some(place) = unasked.iter().position(|candidate| *candidate == slot)
+        {
+            unasked[..=place].rotate_right(1);
+        }
+    }
+
     /// The next step. Call it until it is `None`, at first and after every answer.
     pub fn next_step(&mut self) -> Option<ReadStep> {
         if self.finished {

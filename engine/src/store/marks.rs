@@ -5,7 +5,7 @@
 //! of that key. So the version that it holds of a key is always the newest that it has ever stored.
 
 use memring_protocol::key::{PARTITIONS, Partition, Token};
-use memring_protocol::version::Stamp;
+use memring_protocol::version::{Slot, Stamp};
 
 use super::popularity::Reports;
 use super::shard::Shard;
@@ -15,6 +15,12 @@ impl Store {
     /// The highest stamp that was evicted from a partition. Zero if nothing was, or if the store has never had another replica.
     pub fn eviction_mark(&self, partition: Partition) -> Stamp {
         self.lock(partition).eviction_mark(partition)
+    }
+
+    /// The holder of a partition's promised ballot, if anything was evicted from the partition.
+    pub fn leader_after_eviction(&self, partition: Partition) -> Option<Slot> {
+        let shard = self.lock(partition);
+        shard.index.promised(partition).holder().filter(|_| shard.eviction_mark(partition) > Stamp::ZERO)
     }
 
     /// Takes over the mark of the replicas that a partition was copied from, and evicts the entries that `is_proven` rejects.

@@ -14,7 +14,7 @@ use memring_protocol::text::{Keys, Response, WatchKinds};
 use memring_protocol::version::{Slot, Version};
 use smallvec::SmallVec;
 
-use super::gather::Read;
+use super::gather::{Read, leader_to_ask};
 use super::hedging::HEDGE_AFTER_MAX;
 use super::{Reads, Shape};
 use crate::cluster::quorum::Slots;
@@ -236,7 +236,16 @@ impl Reader<'_, '_> {
             new.sort_by_key(|slot| self.shared.is_slow(self.turn.topology, *slot));
         }
         let usable = new.into_iter().filter(|slot| self.shared.is_usable(self.turn.topology, *slot));
-        let chosen: Slots = asked.into_iter().chain(usable).take(count).collect();
+        let mut chosen: Slots = asked.into_iter().chain(usable).take(count).collect();
+        if let (key, None) = holding
+            && let Some(leader) = leader_to_ask(self.shared, self.turn.topology, key.partition())
+            && leader != me
+            && homes.contains(&leader)
+            && !chosen.contains(&leader)
+            && let Some(last) = chosen.last_mut()
+        {
+            *last = leader;
+        }
         for slot in &chosen {
             let message = self.asked.iter_mut().rev().find(|(asked, _)| asked == slot);
             if !message.is_some_and(|(_, holdings)| holdings.push(self.at, holding)) {

@@ -3,9 +3,9 @@
 //! Must not know clients, nor how questions get into messages.
 
 use memring_protocol::entry::{Entry, Item, Seen};
-use memring_protocol::key::Key;
+use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::Level;
-use memring_protocol::message::Want;
+use memring_protocol::message::{ReadResult, Want};
 use memring_protocol::version::{Slot, Version};
 use smallvec::SmallVec;
 
@@ -172,6 +172,11 @@ impl Reader<'_> {
             op.on_lost(slot);
         } else if Some(slot) == self.topology.me() {
             let result = replica::read_key(self.shared, self.topology, self.now.cluster, how, key);
+            if result == ReadResult::Absent
+                && let Some(leader) = leader_to_ask(self.shared, self.topology, key.partition())
+            {
+                op.prefer(leader);
+            }
             op.on_result(slot, replica::or_from_disk(result, self.from_disk));
         } else {
             self.asks.push(slot, how, asker, key);
@@ -237,6 +242,14 @@ impl Reader<'_> {
         }
         candidates
     }
+}
+
+/// The replica to ask first about a key that this node lacks and may have evicted. The leader's copy is proven even if it is the
+/// last one, while two other replicas that lack the key would agree on a miss.
+#[cold]
+pub(super) fn leader_to_ask(shared: &Shared, topology: &Topology, partition: Partition) -> Option<Slot> {
+    let leader = shared.store.leader_after_eviction(partition)?;
+    (shared.is_usable(topology, leader) && !shared.is_slow(topology, leader)).then_some(leader)
 }
 
 impl Read {
