@@ -105,7 +105,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for SecureStream<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let own = self.get_mut();
         loop {
-            let room = buffer.initialize_unfilled();
+            // A read fills no more than this. Clearing all the room for a large value each time would take quadratic time.
+            let room = buffer.initialize_unfilled_to(buffer.remaining().min(PLAIN_BYTES_MAX));
             if room.is_empty() {
                 return Poll::Ready(Ok(()));
             }

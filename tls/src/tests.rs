@@ -131,6 +131,29 @@ fn what_is_said_arrives_however_it_is_cut() {
     }
 }
 
+#[cfg(feature = "tokio")]
+#[test]
+fn a_read_does_not_clear_all_the_room_for_a_large_value() {
+    use std::pin::Pin;
+    use std::task::{Context, Waker};
+
+    use tokio::io::{AsyncRead, ReadBuf};
+
+    let folder = Folder::new();
+    let client = Session::client(folder.client(None), server_name("localhost").expect("legal")).expect("a client");
+    let server = Session::server(folder.server(Verify::None, MinVersion::V1_3)).expect("a server");
+    let mut pair = Pair::new(client, server, usize::MAX);
+    pair.carry().expect("a handshake");
+    pair.say(1, b"hello");
+    let [client, server] = pair.ends;
+    let mut stream = SecureStream::of(std::io::Cursor::new(server.outgoing().to_vec()), client);
+    let mut memory = Vec::with_capacity(1 << 20);
+    let mut buffer = ReadBuf::uninit(memory.spare_capacity_mut());
+    assert!(Pin::new(&mut stream).poll_read(&mut Context::from_waker(Waker::noop()), &mut buffer).is_ready());
+    assert_eq!(buffer.filled(), b"hello");
+    assert!(buffer.initialized().len() <= PLAIN_BYTES_MAX);
+}
+
 /// Why a handshake fails, for each end that knows.
 fn failure(client: Session, server: Session) -> String {
     let mut pair = Pair::new(client, server, usize::MAX);
