@@ -1,31 +1,34 @@
-//! What people want to know of a certificate: its names, and when it ends.
+//! The fields of an X.509 certificate (RFC 5280, 4.1), and what people want to know of one: its names and its expiry.
 //!
-//! It reads the few fields of X.509 (RFC 5280, 4.1) that tell, and never trusts a length. Must not know whether the certificate
-//! is valid.
+//! Must not know whether the certificate is valid.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 
 use rustls::pki_types::CertificateDer;
 
+use crate::der::{BIT_STRING, Element, Elements, INTEGER, OBJECT_ID, OCTET_STRING, SEQUENCE};
 use crate::{TlsError, files};
 
-const SEQUENCE: u8 = 0x30;
-const OCTETS: u8 = 0x04;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
-/// The version, if it is told, and the extensions.
-const VERSION: u8 = 0xa0;
-const EXTENSIONS: u8 = 0xa3;
-/// Of the kinds of names.
-const DNS_NAME: u8 = 0x82;
-const ADDRESS: u8 = 0x87;
-/// 2.5.29.17 with its type and length.
-const SUBJECT_ALT_NAME: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x11];
+
+/// Tags of the optional fields.
+pub(crate) const VERSION: u8 = 0xa0;
+pub(crate) const EXTENSIONS: u8 = 0xa3;
+
+/// Tags of alternative names.
+pub(crate) const DNS_NAME: u8 = 0x82;
+pub(crate) const ADDRESS: u8 = 0x87;
+
+/// Object identifiers: 2.5.29.17, 2.5.29.19 and 2.5.4.3.
+pub(crate) const SUBJECT_ALT_NAME: &[u8] = &[0x55, 0x1d, 0x11];
+pub(crate) const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 0x13];
+const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
 
 const DAY_S: i64 = 24 * 60 * 60;
 
-/// See the top of the file.
+/// The names and the expiry of a certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Facts {
     /// The names and addresses that it is for.
@@ -43,64 +46,99 @@ impl Facts {
 
     /// Of a certificate, if it is one.
     pub fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
-        let mut fields = Fields(Fields(Fields(certificate).next_of(SEQUENCE)?).next_of(SEQUENCE)?);
-        if fields.0.first() == Some(&VERSION) {
-            fields.next()?;
-        }
-        // Serial number, algorithm, issuer.
-        fields.nth(2)?;
-        let mut validity = Fields(fields.next_of(SEQUENCE)?);
-        validity.next()?;
-        let (kind, text) = validity.next()?;
-        let expires = seconds(kind, text)?;
-        let extensions = fields.find(|(kind, _)| *kind == EXTENSIONS).map_or(&[][..], |(_, inside)| inside);
-        let extensions = Fields(extensions).next_of(SEQUENCE).unwrap_or_default();
-        let found = Fields(extensions).find_map(|(_, extension)| extension.strip_prefix(SUBJECT_ALT_NAME));
-        let names = found.and_then(|rest| Fields(rest).find(|(kind, _)| *kind == OCTETS));
-        let names = names.and_then(|(_, inside)| Fields(inside).next_of(SEQUENCE)).unwrap_or_default();
-        Some(Self { names: Fields(names).filter_map(|(kind, name)| shown(kind, name)).collect(), expires })
+        let fields = Fields::of(certificate)?;
+        let not_after = fields.validity.children().nth(1)?;
+        let names = fields.alt_names().into_iter().flatten().filter_map(shown).collect();
+        Some(Self { names, expires: seconds(not_after.tag, not_after.content)? })
     }
 }
 
-fn shown(kind: u8, name: &[u8]) -> Option<String> {
-    match kind {
-        DNS_NAME => Some(String::from_utf8_lossy(name).into_owned()),
-        ADDRESS => match *name {
+fn shown(name: Element<'_>) -> Option<String> {
+    match name.tag {
+        DNS_NAME => Some(String::from_utf8_lossy(name.content).into_owned()),
+        ADDRESS => match *name.content {
             [a, b, c, d] => Some(Ipv4Addr::new(a, b, c, d).to_string()),
-            _ => Some(Ipv6Addr::from(<[u8; 16]>::try_from(name).ok()?).to_string()),
+            _ => Some(Ipv6Addr::from(<[u8; 16]>::try_from(name.content).ok()?).to_string()),
         },
         _ => None,
     }
 }
 
-/// What stands in a sequence: type and content of each (X.690, 8.1).
-struct Fields<'a>(&'a [u8]);
+/// A certificate, split into its fields.
+#[derive(Clone, Debug)]
+pub(crate) struct Fields<'a> {
+    /// The part that the issuer has signed: `tbsCertificate`.
+    pub(crate) signed: Element<'a>,
+    pub(crate) signature_algorithm: Element<'a>,
+    pub(crate) signature: Element<'a>,
+    /// Absent in version 1.
+    pub(crate) version: Option<Element<'a>>,
+    /// The fields that every version has, from the serial number to the public key.
+    pub(crate) required: &'a [u8],
+    pub(crate) issuer: Element<'a>,
+    validity: Element<'a>,
+    pub(crate) subject: Element<'a>,
+    pub(crate) public_key: Element<'a>,
+    /// What follows the public key.
+    pub(crate) optional: Elements<'a>,
+}
 
 impl<'a> Fields<'a> {
-    fn next_of(&mut self, wanted: u8) -> Option<&'a [u8]> {
-        self.next().filter(|(kind, _)| *kind == wanted).map(|(_, inside)| inside)
+    /// `None` if the bytes are not exactly one certificate.
+    pub(crate) fn of(certificate: &'a [u8]) -> Option<Self> {
+        let mut whole = Elements(certificate);
+        let mut outer = whole.next_of(SEQUENCE)?.children();
+        let (signed, signature_algorithm) = (outer.next_of(SEQUENCE)?, outer.next_of(SEQUENCE)?);
+        let signature = outer.next_of(BIT_STRING)?;
+        let mut inner = signed.children();
+        let version = inner.next_of(VERSION);
+        let from_serial = inner.0;
+        inner.next_of(INTEGER)?;
+        inner.next_of(SEQUENCE)?;
+        let (issuer, validity) = (inner.next_of(SEQUENCE)?, inner.next_of(SEQUENCE)?);
+        let (subject, public_key) = (inner.next_of(SEQUENCE)?, inner.next_of(SEQUENCE)?);
+        (whole.is_empty() && outer.is_empty()).then(|| Self {
+            signed,
+            signature_algorithm,
+            signature,
+            version,
+            required: &from_serial[..from_serial.len() - inner.0.len()],
+            issuer,
+            validity,
+            subject,
+            public_key,
+            optional: inner,
+        })
+    }
+
+    /// Whether it names itself as its issuer.
+    pub(crate) fn is_self_issued(&self) -> bool {
+        self.issuer.content == self.subject.content
+    }
+
+    pub(crate) fn extensions(&self) -> Elements<'a> {
+        let tagged = self.optional.clone().find(|field| field.tag == EXTENSIONS);
+        tagged.and_then(|tagged| tagged.children().next_of(SEQUENCE)).map_or(Elements(&[]), Element::children)
+    }
+
+    /// The entries of the extension subjectAltName, if it has that.
+    pub(crate) fn alt_names(&self) -> Option<Elements<'a>> {
+        let extension = self.extensions().find(|extension| has_id(*extension, SUBJECT_ALT_NAME))?;
+        let value = extension.children().find(|field| field.tag == OCTET_STRING)?;
+        Some(value.children().next_of(SEQUENCE)?.children())
+    }
+
+    /// The last common name of the subject, which is the most specific one.
+    pub(crate) fn common_name(&self) -> Option<&'a str> {
+        let attributes = self.subject.children().flat_map(Element::children);
+        let attribute = attributes.filter(|attribute| has_id(*attribute, COMMON_NAME)).last()?;
+        std::str::from_utf8(attribute.children().nth(1)?.content).ok()
     }
 }
 
-impl<'a> Iterator for Fields<'a> {
-    type Item = (u8, &'a [u8]);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let (&kind, rest) = self.0.split_first()?;
-        let (&first, rest) = rest.split_first()?;
-        let (length, rest) = match first {
-            0..=0x7f => (usize::from(first), rest),
-            // No certificate has a length of more than three bytes.
-            0x81..=0x83 => {
-                let (bytes, rest) = rest.split_at_checked(usize::from(first - 0x80))?;
-                (bytes.iter().fold(0, |length, &byte| length << 8 | usize::from(byte)), rest)
-            }
-            _ => return None,
-        };
-        let (inside, rest) = rest.split_at_checked(length)?;
-        self.0 = rest;
-        Some((kind, inside))
-    }
+/// Whether an extension or attribute begins with this object identifier.
+pub(crate) fn has_id(element: Element<'_>, id: &[u8]) -> bool {
+    element.children().next_of(OBJECT_ID).is_some_and(|found| found.content == id)
 }
 
 /// `YYMMDDHHMMSSZ` or `YYYYMMDDHHMMSSZ` (RFC 5280, 4.1.2.5).

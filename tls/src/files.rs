@@ -6,11 +6,11 @@ use std::fs;
 use std::io::Read;
 use std::path::Path;
 
-use rustls::RootCertStore;
 use rustls::pki_types::pem::{Error, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::TlsError;
+use crate::der::{Elements, SEQUENCE};
 
 /// The largest file: all CAs of a Linux distribution have a quarter of it.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -57,7 +57,8 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
 pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     let text = text_of(path)?;
     PrivateKeyDer::from_pem_slice(&text).map_err(|error| match error {
-        Error::NoItemsFound if has(&text, b"ENCRYPTED PRIVATE KEY") => {
+        // PKCS #8, and the older format of OpenSSL.
+        _ if has(&text, b"ENCRYPTED PRIVATE KEY") || has(&text, b"Proc-Type: 4,ENCRYPTED") => {
             TlsError::file(path, "the key has a password: save it without one (openssl pkey -in KEY -out NEW)")
         }
         Error::NoItemsFound => TlsError::file(path, expected("PRIVATE KEY", &text)),
@@ -65,25 +66,10 @@ pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsErro
     })
 }
 
-/// The CAs of a file.
-pub(crate) fn authorities(path: &Path) -> Result<RootCertStore, TlsError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates(path)? {
-        roots.add(certificate).map_err(|error| TlsError::file(path, format!("not a CA certificate: {error}")))?;
-    }
-    Ok(roots)
-}
-
-/// Why a certificate and a key do not go together.
-pub(crate) fn not_its_key(cert: &Path, key: &Path, error: rustls::Error) -> TlsError {
-    let why = match error {
-        rustls::Error::InconsistentKeys(_) => format!("not the key of {}", cert.display()),
-        error => error.to_string(),
-    };
-    TlsError::file(key, why)
-}
-
 fn expected(kind: &str, text: &[u8]) -> String {
+    if Elements(text).next_of(SEQUENCE).is_some_and(|whole| whole.encoded == text) {
+        return "a binary file (DER or PKCS #12): convert it to PEM with openssl x509, pkey or pkcs12".to_owned();
+    }
     let found = if has(text, b"-----BEGIN ") { "other PEM blocks are there" } else { "no PEM blocks are there" };
     format!("expected -----BEGIN {kind}-----, but {found}")
 }

@@ -1,17 +1,17 @@
-//! Servers that a certificate's names alone do not tell: nodes that others have told of, and the node beside this process.
+//! Verifies servers: those that people named, nodes that others have told of, and the node beside this process.
 //!
 //! Must not know who told, nor where servers are.
 
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 
+use crate::leaf::{Leaf, Usage, verify_tls12, verify_tls13};
 use crate::provider;
+use crate::trust::Trusted;
 
 /// Whom a certificate must belong to.
 #[derive(Debug)]
@@ -19,6 +19,8 @@ pub(crate) enum Whose {
     /// A server with the name that was asked for. Where that is none of these, which people gave, one of these will do: nodes
     /// tell of each other by address.
     Named(Vec<ServerName<'static>>),
+    /// A node of the cluster with the name that was asked for. Its common name does not count.
+    Peer,
     /// Whoever has this certificate, or another one of the same CA: files may be newer than what the node has read.
     Itself(CertificateDer<'static>),
 }
@@ -27,14 +29,13 @@ pub(crate) enum Whose {
 #[derive(Debug)]
 pub(crate) struct Known {
     whose: Whose,
-    roots: RootCertStore,
+    trusted: Arc<Trusted>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Known {
-    /// Without roots, no CA is trusted.
-    pub(crate) fn new(whose: Whose, roots: RootCertStore) -> Arc<Self> {
-        Arc::new(Self { whose, roots, algorithms: provider().signature_verification_algorithms })
+    pub(crate) fn new(whose: Whose, trusted: Arc<Trusted>) -> Arc<Self> {
+        Arc::new(Self { whose, trusted, algorithms: provider().signature_verification_algorithms })
     }
 }
 
@@ -50,14 +51,16 @@ impl ServerCertVerifier for Known {
         if matches!(&self.whose, Whose::Itself(own) if own == certificate) {
             return Ok(ServerCertVerified::assertion());
         }
-        let parsed = ParsedCertificate::try_from(certificate)?;
-        verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, between, now, self.algorithms.all)?;
-        if let Whose::Named(names) = &self.whose {
-            let is_for = |name: &ServerName<'_>| verify_server_name(&parsed, name);
-            let is_told = !names.iter().any(|name| name == asked);
-            if !(is_told && names.iter().any(|name| is_for(name).is_ok())) {
-                is_for(asked)?;
+        let leaf = self.trusted.verify(certificate, between, Usage::Server, now)?;
+        match &self.whose {
+            Whose::Named(names) => {
+                let is_told = !names.iter().any(|name| name == asked);
+                if !(is_told && names.iter().any(|name| leaf.verify_name(name).is_ok())) {
+                    leaf.verify_name(asked)?;
+                }
             }
+            Whose::Peer => Leaf::as_issued(certificate)?.verify_name(asked)?,
+            Whose::Itself(_) => {}
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -68,7 +71,7 @@ impl ServerCertVerifier for Known {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signed, &self.algorithms)
+        verify_tls12(message, certificate, signed, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -77,7 +80,7 @@ impl ServerCertVerifier for Known {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.algorithms)
+        verify_tls13(message, certificate, signed, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -3,18 +3,18 @@
 //! `CLUSTER.memring` is every node of a cluster, `NODE.CLUSTER.memring` one of them. A certificate for all of them, as a
 //! Kubernetes Secret holds it, has `*.CLUSTER.memring`. Must not know what a link is for.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use rustls::client::{Resumption, verify_server_name};
+use rustls::client::Resumption;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::server::ParsedCertificate;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
 
-use crate::client::with_own;
-use crate::server::{MinVersion, ServerFiles, Verify, server_config};
-use crate::{Session, TlsError, files, provider};
+use crate::known::{Known, Whose};
+use crate::leaf::Leaf;
+use crate::server::{MinVersion, ServerCredentials, ServerFiles, Verify};
+use crate::{Session, TlsError, client};
 
 /// Ends the names of nodes: a domain that nobody else gives certificates for.
 const DOMAIN: &str = "memring";
@@ -46,9 +46,10 @@ impl PeerNames {
 
     /// Whether a certificate is this node's.
     fn check(&self, certificate: &CertificateDer<'_>, node: &str) -> Result<(), TlsError> {
-        let certificate = ParsedCertificate::try_from(certificate)?;
-        verify_server_name(&certificate, &self.every)?;
-        Ok(verify_server_name(&certificate, &name(node, self.node(node)?)?)?)
+        // A node needs two names, so a common name is never enough.
+        let leaf = Leaf::as_issued(certificate)?;
+        leaf.verify_name(&self.every)?;
+        Ok(leaf.verify_name(&name(node, self.node(node)?)?)?)
     }
 }
 
@@ -60,6 +61,7 @@ fn name(shown: &str, text: String) -> Result<ServerName<'static>, TlsError> {
 #[derive(Clone, Debug)]
 pub struct PeerConfigs {
     names: PeerNames,
+    credentials: ServerCredentials,
     accepts: Arc<ServerConfig>,
     dials: Arc<ClientConfig>,
 }
@@ -67,8 +69,9 @@ pub struct PeerConfigs {
 impl PeerConfigs {
     /// Reads the files of a node, whose certificate must be its own.
     pub fn read(cert: &Path, key: &Path, ca: &Path, names: PeerNames, node: &str) -> Result<Self, TlsError> {
-        let certificate = files::certificates(cert)?;
-        names.check(&certificate[0], node).map_err(|error| match error {
+        let files = ServerFiles { cert: cert.to_owned(), key: key.to_owned(), ca: Some(ca.to_owned()) };
+        let credentials = ServerCredentials::read(&files)?;
+        names.check(credentials.identity.certificate(), node).map_err(|error| match error {
             TlsError::Name(_) => error,
             _ => {
                 let (every, own) = (names.every_node(), names.node(node).unwrap_or_default());
@@ -78,16 +81,19 @@ impl PeerConfigs {
                 )
             }
         })?;
-        let files = ServerFiles { cert: cert.to_owned(), key: key.to_owned(), ca: Some(PathBuf::from(ca)) };
-        let mut accepts = Arc::unwrap_or_clone(server_config(&files, Verify::Require, MinVersion::V1_3)?);
+        let mut accepts = Arc::unwrap_or_clone(credentials.config(Verify::Require, MinVersion::V1_3)?);
         accepts.send_tls13_tickets = 0;
-        let builder = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13])?;
-        let mut dials =
-            Arc::unwrap_or_clone(with_own(builder.with_root_certificates(files::authorities(ca)?), cert, key)?);
+        let known = Known::new(Whose::Peer, Arc::clone(&credentials.trusted));
+        let mut dials = client::config(known, Some(&credentials.identity), &[&TLS13])?;
         // Links last, and who is meant is nobody else's business.
         dials.resumption = Resumption::disabled();
         dials.enable_sni = false;
-        Ok(Self { names, accepts: Arc::new(accepts), dials: Arc::new(dials) })
+        Ok(Self { names, credentials, accepts: Arc::new(accepts), dials: Arc::new(dials) })
+    }
+
+    /// Says why nodes with the same CAs would refuse the certificate now, as a server or as a client.
+    pub fn refusal(&self) -> Option<TlsError> {
+        self.credentials.identity.refusal_by_peers(&self.credentials.trusted)
     }
 
     /// The end of a link that another node has dialled.

@@ -2,16 +2,23 @@
 //!
 //! Must not know names in certificates.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::crypto::ring::Ticketer;
-use rustls::server::WebPkiClientVerifier;
-use rustls::server::danger::ClientCertVerifier;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::version::{TLS12, TLS13};
-use rustls::{ServerConfig, SupportedProtocolVersion};
+use rustls::{
+    DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme, SupportedProtocolVersion,
+};
 
-use crate::{TlsError, files, provider};
+use crate::identity::Identity;
+use crate::leaf::{Usage, verify_tls12, verify_tls13};
+use crate::trust::Trusted;
+use crate::{TlsError, provider};
 
 /// Whether clients show a certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -55,24 +62,106 @@ pub struct ServerFiles {
 
 /// Reads the files.
 pub fn server_config(files: &ServerFiles, verify: Verify, min: MinVersion) -> Result<Arc<ServerConfig>, TlsError> {
-    let provider = provider();
-    let verifier = match &files.ca {
-        Some(ca) if verify != Verify::None => clients_of(ca, verify)?,
-        _ => WebPkiClientVerifier::no_client_auth(),
-    };
-    let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(min.versions())?;
-    let (chain, key) = (files::certificates(&files.cert)?, files::private_key(&files.key)?);
-    let config = builder.with_client_cert_verifier(verifier).with_single_cert(chain, key);
-    let mut config = config.map_err(|error| files::not_its_key(&files.cert, &files.key, error))?;
-    // Clients that come back are spared half of a handshake. The key of the tickets goes with this configuration, so a
-    // certificate that is trusted no longer has none either.
-    config.ticketer = Ticketer::new()?;
-    Ok(Arc::new(config))
+    ServerCredentials::read(files)?.config(verify, min)
 }
 
-fn clients_of(ca: &Path, verify: Verify) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
-    let roots = Arc::new(files::authorities(ca)?);
-    let builder = WebPkiClientVerifier::builder_with_provider(roots, provider());
-    let builder = if verify == Verify::Request { builder.allow_unauthenticated() } else { builder };
-    builder.build().map_err(|error| TlsError::file(ca, error))
+/// What the files of a server said when they were read.
+#[derive(Clone, Debug)]
+pub struct ServerCredentials {
+    pub(crate) identity: Identity,
+    /// Nobody, if there is no file.
+    pub(crate) trusted: Arc<Trusted>,
+}
+
+impl ServerCredentials {
+    /// Reads the files.
+    pub fn read(files: &ServerFiles) -> Result<Self, TlsError> {
+        let identity = Identity::read(&files.cert, &files.key)?;
+        let trusted = files.ca.as_deref().map_or_else(|| Ok(Trusted::nobody()), Trusted::read)?;
+        Ok(Self { identity, trusted: Arc::new(trusted) })
+    }
+
+    /// A configuration for one kind of listener. Without CAs, one that requires certificates refuses all clients.
+    pub fn config(&self, verify: Verify, min: MinVersion) -> Result<Arc<ServerConfig>, TlsError> {
+        let verifier = ClientVerifier {
+            verify,
+            subjects: self.trusted.subjects(),
+            trusted: Arc::clone(&self.trusted),
+            algorithms: provider().signature_verification_algorithms,
+        };
+        let builder = ServerConfig::builder_with_provider(provider()).with_protocol_versions(min.versions())?;
+        let mut config =
+            builder.with_client_cert_verifier(Arc::new(verifier)).with_cert_resolver(self.identity.resolver());
+        // Clients that come back are spared half of a handshake. The key of the tickets goes with this configuration, so a
+        // certificate that is trusted no longer has none either.
+        config.ticketer = Ticketer::new()?;
+        Ok(Arc::new(config))
+    }
+
+    /// Says why clients would refuse the certificate now. Their CAs are not known here, so the issuer is not checked.
+    pub fn refusal(&self) -> Option<TlsError> {
+        self.identity.refusal_by_clients()
+    }
+
+    /// Says why a CA cannot verify clients.
+    pub fn unusable_ca(&self) -> Option<TlsError> {
+        self.trusted.unusable()
+    }
+}
+
+#[derive(Debug)]
+struct ClientVerifier {
+    verify: Verify,
+    subjects: Vec<DistinguishedName>,
+    trusted: Arc<Trusted>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ClientCertVerifier for ClientVerifier {
+    fn offer_client_auth(&self) -> bool {
+        match self.verify {
+            Verify::None => false,
+            Verify::Request => !self.subjects.is_empty(),
+            Verify::Require => true,
+        }
+    }
+
+    fn client_auth_mandatory(&self) -> bool {
+        self.verify == Verify::Require
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.subjects
+    }
+
+    fn verify_client_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.trusted.verify(certificate, intermediates, Usage::Client, now).map(|_| ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
 }

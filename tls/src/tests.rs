@@ -1,6 +1,9 @@
 //! Handshakes between both halves, files as people save them, and what certificates say. Must not know sockets.
 
+mod forms;
+
 use std::fs;
+use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tempfile::TempDir;
@@ -291,6 +294,8 @@ fn files_are_read_as_people_save_them() {
     let windows = format!("\u{feff}{}", good.replace('\n', "\r\n"));
     let utf16: Vec<u8> = std::iter::once(0xfeff).chain(good.encode_utf16()).flat_map(u16::to_le_bytes).collect();
     let encrypted = good_key.replace("PRIVATE", "ENCRYPTED PRIVATE");
+    let legacy = good_key.replacen("KEY-----\n", "KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\n", 1);
+    let binary = files::certificates(&cert).expect("a certificate").swap_remove(0);
     let read = |cert_text: &[u8], key_text: &str| {
         fs::write(&cert, cert_text).expect("written");
         fs::write(&key, key_text).expect("written");
@@ -301,6 +306,16 @@ fn files_are_read_as_people_save_them() {
         (good.as_bytes(), good_key.as_str(), None),
         (windows.as_bytes(), &good_key, None),
         (format!("a comment\n{good}").as_bytes(), &good_key, None),
+        (
+            good.as_bytes(),
+            &legacy,
+            Some("n.key: the key has a password: save it without one (openssl pkey -in KEY -out NEW)"),
+        ),
+        (
+            &binary,
+            &good_key,
+            Some("n.crt: a binary file (DER or PKCS #12): convert it to PEM with openssl x509, pkey or pkcs12"),
+        ),
         (&utf16, &good_key, Some("n.crt: saved as UTF-16: save it as UTF-8")),
         (b"", &good_key, Some("n.crt: expected -----BEGIN CERTIFICATE-----, but no PEM blocks are there")),
         (

@@ -1,0 +1,75 @@
+//! The certificate that this side shows, with its private key.
+//!
+//! Must not know whom it is shown to.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+
+use crate::algorithms::{USABLE_KEYS, unsupported_private_key};
+use crate::certificate::Fields;
+use crate::leaf::{Leaf, Usage};
+use crate::trust::{Trusted, translate};
+use crate::{TlsError, files, provider};
+
+/// See the top of the file.
+#[derive(Clone, Debug)]
+pub(crate) struct Identity {
+    path: PathBuf,
+    /// Its chain is never empty.
+    certified: Arc<CertifiedKey>,
+}
+
+impl Identity {
+    /// Reads both files, and checks that they belong together. rustls's own check of that refuses version 1.
+    pub(crate) fn read(cert: &Path, key: &Path) -> Result<Self, TlsError> {
+        let (chain, private_key) = (files::certificates(cert)?, files::private_key(key)?);
+        let unsupported = unsupported_private_key(&private_key);
+        let signer = provider().key_provider.load_private_key(private_key).map_err(|_| match unsupported {
+            Some(algorithm) => TlsError::file(key, format!("unsupported key ({algorithm}): {USABLE_KEYS}")),
+            None => TlsError::file(key, format!("the key is damaged or unsupported: {USABLE_KEYS}")),
+        })?;
+        let fields = Fields::of(&chain[0]).ok_or_else(|| TlsError::file(cert, "not an X.509 certificate"))?;
+        if signer.public_key().is_none_or(|public_key| *public_key != *fields.public_key.encoded) {
+            return Err(TlsError::file(key, format!("not the key of {}", cert.display())));
+        }
+        Ok(Self { path: cert.to_owned(), certified: Arc::new(CertifiedKey::new(chain, signer)) })
+    }
+
+    pub(crate) fn certificate(&self) -> &CertificateDer<'static> {
+        &self.certified.cert[0]
+    }
+
+    /// For a configuration of rustls.
+    pub(crate) fn resolver(&self) -> Arc<SingleCertAndKey> {
+        Arc::new(Arc::clone(&self.certified).into())
+    }
+
+    /// Says why every client would refuse this server now, whichever CAs it trusts.
+    pub(crate) fn refusal_by_clients(&self) -> Option<TlsError> {
+        let leaf = Leaf::new(self.certificate(), Usage::Server, true).ok()?;
+        // webpki checks the validity and the usage before it looks for an issuer.
+        let error = leaf.verify(&[], &[], UnixTime::now()).err()?;
+        let is_certain = matches!(
+            error,
+            webpki::Error::CertExpired { .. }
+                | webpki::Error::CertNotValidYet { .. }
+                | webpki::Error::InvalidCertValidity
+                | webpki::Error::RequiredEkuNotFoundContext(_)
+        );
+        is_certain.then(|| self.refusal("clients", translate(error, Usage::Server)))
+    }
+
+    /// Says why nodes that trust these certificates would refuse this one now, as a server or as a client.
+    pub(crate) fn refusal_by_peers(&self, trusted: &Trusted) -> Option<TlsError> {
+        let verify = |usage| trusted.verify(self.certificate(), &self.certified.cert[1..], usage, UnixTime::now());
+        let error = [Usage::Server, Usage::Client].into_iter().find_map(|usage| verify(usage).err())?;
+        Some(self.refusal("other nodes", error))
+    }
+
+    fn refusal(&self, by: &str, error: rustls::Error) -> TlsError {
+        TlsError::file(&self.path, format!("{by} would refuse this node, because {}", TlsError::from(error)))
+    }
+}

@@ -1,0 +1,170 @@
+//! The certificate of a server or client, in a form that webpki verifies.
+//!
+//! webpki refuses two forms that `openssl` makes by default and accepts: version 1, and a self-signed certificate that is
+//! marked as a CA. Such a certificate is encoded again as version 3 without the mark. webpki then makes all its checks on that
+//! copy, except that the issuer's signature is checked against the original bytes. Must not know who is trusted.
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::client::verify_server_name;
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{
+    AlgorithmIdentifier, CertificateDer, DnsName, InvalidSignature, ServerName, SignatureVerificationAlgorithm,
+    TrustAnchor, UnixTime,
+};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, DigitallySignedStruct, Error};
+use webpki::{EndEntityCert, KeyUsage};
+
+use crate::certificate::{ADDRESS, BASIC_CONSTRAINTS, DNS_NAME, EXTENSIONS, Fields, SUBJECT_ALT_NAME, VERSION, has_id};
+use crate::der::{INTEGER, OBJECT_ID, OCTET_STRING, SEQUENCE, encode};
+use crate::error::invalid_certificate;
+use crate::provider;
+
+/// The content of the field `version` in version 3.
+const VERSION_3: &[u8] = &[INTEGER, 1, 2];
+
+/// What a certificate is shown for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Usage {
+    Server,
+    Client,
+}
+
+/// See the top of the file.
+#[derive(Debug)]
+pub(crate) struct Leaf<'a> {
+    /// What webpki reads: the certificate itself, or its copy.
+    encoded: Cow<'a, [u8]>,
+    /// The part of the original that the issuer has signed.
+    signed: &'a [u8],
+    usage: Usage,
+}
+
+impl<'a> Leaf<'a> {
+    /// `is_trusted` says that this very certificate is trusted, which lets it be marked as a CA.
+    pub(crate) fn new(certificate: &'a [u8], usage: Usage, is_trusted: bool) -> Result<Self, Error> {
+        let fields = Fields::of(certificate).ok_or(CertificateError::BadEncoding)?;
+        let needs_copy = match fields.version {
+            None => fields.optional.is_empty(),
+            Some(version) => is_trusted && version.content == VERSION_3,
+        };
+        let encoded = if needs_copy { Cow::Owned(copy(&fields, usage)) } else { Cow::Borrowed(certificate) };
+        Ok(Self { encoded, signed: fields.signed.encoded, usage })
+    }
+
+    /// With its key and its alternative names unchanged.
+    pub(crate) fn as_issued(certificate: &'a [u8]) -> Result<Self, Error> {
+        Self::new(certificate, Usage::Client, false)
+    }
+
+    /// Verifies the validity, the usage and the chain to one of the anchors.
+    pub(crate) fn verify(
+        &self,
+        anchors: &[TrustAnchor<'_>],
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), webpki::Error> {
+        let copy = Fields::of(&self.encoded).ok_or(webpki::Error::BadDer)?.signed.encoded;
+        let supported = provider().signature_verification_algorithms.all;
+        let adapters: Vec<_> =
+            supported.iter().map(|&algorithm| OfOriginal { algorithm, copy, original: self.signed }).collect();
+        let algorithms: Vec<_> =
+            adapters.iter().map(|adapter| adapter as &dyn SignatureVerificationAlgorithm).collect();
+        let usage = match self.usage {
+            Usage::Server => KeyUsage::server_auth(),
+            Usage::Client => KeyUsage::client_auth(),
+        };
+        let certificate = self.certificate();
+        let parsed = EndEntityCert::try_from(&certificate)?;
+        parsed.verify_for_usage(&algorithms, anchors, intermediates, now, usage, None, None).map(drop)
+    }
+
+    /// Verifies that it is for this server.
+    pub(crate) fn verify_name(&self, name: &ServerName<'_>) -> Result<(), Error> {
+        if Fields::of(&self.encoded).is_some_and(|fields| fields.alt_names().is_none()) {
+            return Err(invalid_certificate(format!(
+                "its certificate names no host: issue it again with {} in subjectAltName",
+                name.to_str()
+            )));
+        }
+        verify_server_name(&ParsedCertificate::try_from(&self.certificate())?, name)
+    }
+
+    fn certificate(&self) -> CertificateDer<'_> {
+        CertificateDer::from(&*self.encoded)
+    }
+}
+
+/// Verifies that the other side of a TLS 1.2 handshake has the key of its certificate.
+pub(crate) fn verify_tls12(
+    message: &[u8],
+    certificate: &CertificateDer<'_>,
+    signature: &DigitallySignedStruct,
+    algorithms: &WebPkiSupportedAlgorithms,
+) -> Result<HandshakeSignatureValid, Error> {
+    verify_tls12_signature(message, &Leaf::as_issued(certificate)?.certificate(), signature, algorithms)
+}
+
+/// The same in TLS 1.3.
+pub(crate) fn verify_tls13(
+    message: &[u8],
+    certificate: &CertificateDer<'_>,
+    signature: &DigitallySignedStruct,
+    algorithms: &WebPkiSupportedAlgorithms,
+) -> Result<HandshakeSignatureValid, Error> {
+    verify_tls13_signature(message, &Leaf::as_issued(certificate)?.certificate(), signature, algorithms)
+}
+
+/// The certificate as version 3 without basic constraints. A server without alternative names gets its common name as one, as
+/// in OpenSSL. That also puts it under the name constraints of its CAs.
+fn copy(fields: &Fields<'_>, usage: Usage) -> Vec<u8> {
+    let needs_name = usage == Usage::Server && !fields.extensions().any(|found| has_id(found, SUBJECT_ALT_NAME));
+    let name = fields.common_name().filter(|_| needs_name).and_then(alt_name_extension).unwrap_or_default();
+    let kept = fields.extensions().filter(|extension| !has_id(*extension, BASIC_CONSTRAINTS));
+    let extensions: Vec<&[u8]> = kept.map(|extension| extension.encoded).chain([&name[..]]).collect();
+    let extensions = encode(EXTENSIONS, &[&encode(SEQUENCE, &extensions)]);
+    let signed = encode(SEQUENCE, &[&encode(VERSION, &[VERSION_3]), fields.required, &extensions]);
+    encode(SEQUENCE, &[&signed, fields.signature_algorithm.encoded, fields.signature.encoded])
+}
+
+/// The extension subjectAltName with this host, if it is one.
+fn alt_name_extension(host: &str) -> Option<Vec<u8>> {
+    let name = match host.parse() {
+        Ok(IpAddr::V4(address)) => encode(ADDRESS, &[&address.octets()]),
+        Ok(IpAddr::V6(address)) => encode(ADDRESS, &[&address.octets()]),
+        Err(_) => {
+            DnsName::try_from(host.strip_prefix("*.").unwrap_or(host)).ok()?;
+            encode(DNS_NAME, &[host.as_bytes()])
+        }
+    };
+    let value = encode(OCTET_STRING, &[&encode(SEQUENCE, &[&name])]);
+    Some(encode(SEQUENCE, &[&encode(OBJECT_ID, &[SUBJECT_ALT_NAME]), &value]))
+}
+
+/// An algorithm that checks the signature of the original where webpki asks for that of the copy.
+///
+/// A copy cannot serve as an intermediate CA by this, because it has no basic constraints.
+#[derive(Debug)]
+struct OfOriginal<'a> {
+    algorithm: &'static dyn SignatureVerificationAlgorithm,
+    copy: &'a [u8],
+    original: &'a [u8],
+}
+
+impl SignatureVerificationAlgorithm for OfOriginal<'_> {
+    fn verify_signature(&self, public_key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+        let message = if message == self.copy { self.original } else { message };
+        self.algorithm.verify_signature(public_key, message, signature)
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        self.algorithm.public_key_alg_id()
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        self.algorithm.signature_alg_id()
+    }
+}
