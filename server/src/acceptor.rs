@@ -122,10 +122,12 @@ impl Reception {
                 (Some(session), Stream::Tcp(stream)) => {
                     let (dealer, guard) = (Rc::clone(&dealer), Rc::clone(&guard));
                     tokio::task::spawn_local(async move {
+                        let address = stream.peer_addr().ok().map(|from| from.ip());
                         match guard.shake(stream, session).await {
                             Ok((stream, session)) => {
                                 dealer.deal(Handoff::Client(Stream::Tcp(stream), Some(session), admission));
                             }
+                            Err(error) if guard.security.warn_of_certificate(address, &error) => {}
                             Err(error) => {
                                 let from = admission.entry().from();
                                 tracing::info!("closed {from}: {error}");

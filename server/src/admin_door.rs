@@ -95,6 +95,7 @@ async fn let_in(listener: TcpListener, guard: Rc<Guard>, inside: mpsc::Sender<(I
                     // The server goes on as long as the process.
                     let _ = inside.send((Impatient::new(stream, &visitor, permit), visitor)).await;
                 }
+                Ok(Err(error)) if guard.security.warn_of_certificate(Some(from.ip()), &error) => {}
                 Ok(Err(error)) => tracing::info!("closed a connection from {from} to the admin port: {error}"),
                 Err(_elapsed) => {}
             }

@@ -15,6 +15,7 @@ use crate::large::LargeValues;
 use crate::link::Room;
 use crate::process;
 use crate::rates::Rates;
+use crate::security::Security;
 
 /// How often the engine is told without being asked.
 const FACTS_EVERY: Duration = Duration::from_secs(1);
@@ -32,6 +33,7 @@ pub(crate) struct FactSources {
     pub(crate) room: Arc<Room>,
     pub(crate) rates: Rates,
     pub(crate) conn_limit: usize,
+    pub(crate) security: Arc<Security>,
 }
 
 impl FactSources {
@@ -88,6 +90,9 @@ impl FactSources {
             large_bytes_out: self.large.sent_bytes() as u64,
             large_reads_missed: self.large.missed.value(),
             links_given_up: self.room.links_given_up.value(),
+            tls_handshake_errors: self.security.failed_handshakes.value(),
+            tls_protocol_errors: self.security.protocol_errors.value(),
+            certificate_age_s: self.security.seconds_since_read(),
         }
     }
 }

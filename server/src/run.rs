@@ -219,6 +219,7 @@ impl Process {
             inbox: Backlog::new(shared.settings().memory_limit_bytes),
             rates: Rates::new(&config.limits),
             conn_limit: connections_max(config.conn_limit),
+            security: Arc::clone(security),
         };
         let timed = if config.metrics { workers } else { 0 };
         let context =

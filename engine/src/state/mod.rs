@@ -46,7 +46,7 @@ use self::namespaces::{Entitled, NamespaceSets};
 use self::peers::Peers;
 pub use self::portion::Portion;
 pub use self::process::ProcessFacts;
-pub use self::settings::{Namespace, Repeated, Settings, Unmet};
+pub use self::settings::{Namespace, Repeated, Settings, TlsSettings, Unmet};
 use self::standings::Standings;
 use self::told::LastTold;
 use self::topology::TopologyView;

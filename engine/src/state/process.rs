@@ -64,4 +64,10 @@ pub struct ProcessFacts {
     pub large_reads_missed: u64,
     /// Links to peers that were closed because too many bytes waited for them.
     pub links_given_up: u64,
+    /// TLS handshakes that failed.
+    pub tls_handshake_errors: u64,
+    /// Clients closed for an error of TLS after their handshakes.
+    pub tls_protocol_errors: u64,
+    /// Seconds since the certificate in use was read.
+    pub certificate_age_s: u64,
 }

@@ -49,6 +49,21 @@ impl Default for Repeated {
     }
 }
 
+/// TLS on the client port, as `stats settings` repeats it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct TlsSettings {
+    /// The file of the certificate; `None` without TLS.
+    pub cert: Option<String>,
+    /// The file of its key.
+    pub key: Option<String>,
+    /// The file of the clients' CAs.
+    pub ca: Option<String>,
+    /// OpenSSL's flags: 1 asks clients for a certificate, and 2 refuses those without one.
+    pub verify_flags: u8,
+    /// Whether TLS 1.2 is refused.
+    pub requires_v1_3: bool,
+}
+
 /// All settings.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Settings {
@@ -120,6 +135,8 @@ pub struct Settings {
     pub auth_file: Option<String>,
     /// What `stats settings` only repeats.
     pub repeated: Repeated,
+    /// The same about TLS.
+    pub tls: TlsSettings,
     /// The address at which peers reach this node.
     pub peer: SocketAddr,
     /// The TCP port for clients; 0 if there is none.
@@ -178,6 +195,7 @@ impl Settings {
             socket_mode: 0o700,
             auth_file: None,
             repeated: Repeated::default(),
+            tls: TlsSettings::default(),
             peer: SocketAddr::from(([127, 0, 0, 1], 11212)),
             client_port: 11211,
             told_client_port: 11211,

@@ -360,6 +360,7 @@ impl Config {
             socket_mode: self.socket_mode,
             auth_file: self.auth_file.as_ref().map(|file| file.path.clone()),
             repeated: self.repeated,
+            tls: self.security.settings(),
             peer: at.peer,
             client_port: at.client_port,
             told_client_port: at.told_client_port,

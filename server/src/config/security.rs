@@ -4,6 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
+use memring_engine::state::TlsSettings;
 use memring_tls::{Keyring, MinVersion, PeerConfigs, PeerNames, ServerFiles, TlsError, Verify, server_config, text_of};
 
 /// What `--tls-…`, `--peer-…`, `--gossip-keys` and `--admin-token-file` say.
@@ -55,6 +56,19 @@ impl SecurityOptions {
         let (cert, key) = own.or(self.tls_cert.as_deref().map(|cert| (cert, self.tls_key.as_deref())))?;
         let ca = self.peer_ca.as_deref().or(self.tls_ca.as_deref())?;
         Some([cert, key.unwrap_or(cert), ca])
+    }
+
+    /// What `stats settings` reports.
+    pub(super) fn settings(&self) -> TlsSettings {
+        let Some(ServerFiles { cert, key, ca }) = self.clients() else { return TlsSettings::default() };
+        let text = |path: PathBuf| path.display().to_string();
+        let verify_flags = match self.tls_verify {
+            Verify::None => 0,
+            Verify::Request => 1,
+            Verify::Require => 3,
+        };
+        let requires_v1_3 = self.tls_min_version == MinVersion::V1_3;
+        TlsSettings { cert: Some(text(cert)), key: Some(text(key)), ca: ca.map(text), verify_flags, requires_v1_3 }
     }
 
     /// All files, as options name them.

@@ -44,7 +44,7 @@ use std::time::Duration;
 use memring_engine::now::{Mono, Now};
 use memring_engine::worker::Node;
 use memring_protocol::text::{LineScanner, WatchKinds};
-use memring_tls::Session;
+use memring_tls::{Session, TlsError};
 
 use self::ahead::Place;
 use self::commands::Ask;
@@ -247,6 +247,9 @@ impl Connection {
     fn break_off(&mut self, error: &io::Error) -> Next {
         if self.reason == CloseReason::Normal {
             self.reason = CloseReason::Error;
+        }
+        if TlsError::of(error).is_some() {
+            self.thread.surroundings.context.security.protocol_errors.increment();
         }
         let from = self.entry().from();
         tracing::debug!(connection = self.id, %from, %error, "connection broken");

@@ -1,7 +1,8 @@
 //! Who may talk to this node: certificates and keys as they are now, and sessions of TLS made with them.
 //!
 //! Files are read again when they change, at SIGHUP and at `refresh_certs`. Connections that are up stay so. A file that is
-//! wrong changes nothing. Must not know sockets, nor what is said.
+//! wrong changes nothing, and neither does a certificate that clients or other nodes would refuse.
+//! Must not know sockets, nor what is said.
 //!
 //! ```text
 //! mod  certificates, keys, token          gossip      packets between nodes
@@ -15,14 +16,14 @@ mod plain_peers;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use memring_engine::now::Mono;
 use memring_protocol::ring::NodeName;
-use memring_tls::{Keyring, PeerConfigs, ServerConfig, Session, TlsError, Verify, server_config};
+use memring_tls::{Keyring, PeerConfigs, ServerConfig, ServerCredentials, Session, TlsError, Verify};
 use parking_lot::Mutex;
 
 use self::plain_peers::PlainPeers;
@@ -40,6 +41,10 @@ const TOLD_AGAIN_AFTER: Duration = Duration::from_secs(10 * 60);
 /// So many things are remembered as told.
 const TOLD_MAX: usize = 1024;
 
+/// A client leaves out a certificate whose key the handshake does not offer, so the server never learns the algorithm.
+const WITHHELD_CERTIFICATES: &str = "; if it has one with an unsupported key (P-521, RSA-PSS, Ed448), use P-256, P-384, \
+                                     Ed25519 or RSA";
+
 /// See the top of the file.
 pub(crate) struct Security {
     options: SecurityOptions,
@@ -53,6 +58,8 @@ pub(crate) struct Security {
     pub(crate) handshakes: SharedCounter,
     /// Those that failed.
     pub(crate) failed_handshakes: SharedCounter,
+    /// Connections of clients that TLS ended after their handshakes.
+    pub(crate) protocol_errors: SharedCounter,
     /// Links and packets that were refused.
     pub(crate) refused_peers: SharedCounter,
 }
@@ -62,6 +69,8 @@ pub(crate) struct Current {
     /// As `--tls-verify` says, without clients' certificates, and with them.
     clients: Option<[Arc<ServerConfig>; 3]>,
     admin: Option<Arc<ServerConfig>>,
+    /// What those were made of.
+    credentials: Option<ServerCredentials>,
     peers: Option<PeerConfigs>,
     pub(crate) keys: Option<Arc<Keyring>>,
     token: Option<String>,
@@ -73,7 +82,10 @@ pub(crate) struct Current {
 impl Security {
     pub(crate) fn new(config: &Config, node: &NodeName, clock: Clock) -> Result<Self, String> {
         let (options, cluster, node) = (config.security.clone(), config.cluster_name.clone(), node.to_string());
-        let current = Mutex::new(Arc::new(Current::read(&options, &cluster, &node, clock.mono())?));
+        let current = Current::read(&options, &cluster, &node, clock.mono())?;
+        // There is nothing better to fall back on, and memcached starts with such files too.
+        current.warn(&options);
+        let current = Mutex::new(Arc::new(current));
         let plain_peers = options.allow_plain_peers.then(PlainPeers::default);
         Ok(Self {
             options,
@@ -85,6 +97,7 @@ impl Security {
             told: Mutex::default(),
             handshakes: SharedCounter::default(),
             failed_handshakes: SharedCounter::default(),
+            protocol_errors: SharedCounter::default(),
             refused_peers: SharedCounter::default(),
         })
     }
@@ -107,12 +120,19 @@ impl Security {
         if self.options.files().next().is_none() {
             return Ok(());
         }
-        let read = Current::read(&self.options, &self.cluster, &self.node, self.clock.mono());
-        match &read {
-            Ok(_) => tracing::info!("read certificates and keys again"),
-            Err(why) => tracing::warn!("cannot read certificates and keys again: {why}; keeping the previous ones"),
+        self.replace_current().inspect_err(|why| warn_of_reload(why))
+    }
+
+    fn replace_current(&self) -> Result<(), String> {
+        let read = Current::read(&self.options, &self.cluster, &self.node, self.clock.mono())?;
+        // A fault that the previous certificate has too must not hold back a new gossip key or token.
+        let known: Vec<String> = self.current().refusals(&self.options).collect();
+        if let Some(why) = read.refusals(&self.options).find(|why| !known.contains(why)) {
+            return Err(why);
         }
-        *self.current.lock() = Arc::new(read?);
+        tracing::info!("read certificates and keys again");
+        read.warn(&self.options);
+        *self.current.lock() = Arc::new(read);
         Ok(())
     }
 
@@ -124,14 +144,19 @@ impl Security {
                 |path| fs::metadata(path).ok().map(|file| (file.ino(), file.mtime(), file.mtime_nsec(), file.len()));
             self.options.files().map(|(_, path)| state(path)).collect()
         };
-        let (mut read, mut seen) = (look(), look());
+        let (mut read, mut seen, mut failure) = (look(), look(), None);
         while !read.is_empty() {
             tokio::time::sleep(LOOK_EVERY).await;
             let now = look();
             if now == seen && now != read {
-                // It is told there if one is wrong.
-                let _ = self.reload();
-                read.clone_from(&now);
+                // Refused files are tried again: a certificate may be valid in a moment, or a file may become readable.
+                match self.replace_current() {
+                    Ok(()) => read.clone_from(&now),
+                    Err(why) if failure.as_ref() == Some(&why) => {}
+                    Err(why) => warn_of_reload(failure.insert(why)),
+                }
+            } else {
+                failure = None;
             }
             seen = now;
         }
@@ -140,12 +165,13 @@ impl Security {
     /// For a client of a listener; `None` if that is not secure.
     pub(crate) fn client_session(&self, listener: ListenTls) -> Option<Result<Session, TlsError>> {
         let [as_set, basic, mutual] = self.current().clients.clone()?;
-        match listener {
-            ListenTls::AsOthers => Some(Session::server(as_set)),
-            ListenTls::Without => None,
-            ListenTls::Basic => Some(Session::server(basic)),
-            ListenTls::Mutual => Some(Session::server(mutual)),
-        }
+        let config = match listener {
+            ListenTls::AsOthers => as_set,
+            ListenTls::Without => return None,
+            ListenTls::Basic => basic,
+            ListenTls::Mutual => mutual,
+        };
+        Some(Session::server(config))
     }
 
     /// For somebody at the admin port; `None` if that is not secure.
@@ -200,12 +226,18 @@ impl Security {
         let keys = current.keys.as_ref().map(|keys| ("gossip_keys", keys.names().join(",")));
         let mut lines: Vec<_> = ends.into_iter().chain(keys).collect();
         lines.extend([
-            ("seconds_since_read", self.clock.mono().since(current.read).as_secs().to_string()),
+            ("seconds_since_read", self.seconds_since_read().to_string()),
             ("handshakes", self.handshakes.value().to_string()),
             ("handshake_errors", self.failed_handshakes.value().to_string()),
             ("refused_peers", self.refused_peers.value().to_string()),
         ]);
         lines
+    }
+
+    /// Since the files that are in use were read.
+    pub(crate) fn seconds_since_read(&self) -> u64 {
+        let read = self.current().read;
+        self.clock.mono().since(read).as_secs()
     }
 
     /// When the certificate that ends first does, in seconds since 1970.
@@ -218,6 +250,16 @@ impl Security {
         self.refused_peers.increment();
         // Its links come from ports that change.
         self.tell_once(format!("refused a node at {}: {why}", from.ip()));
+    }
+
+    /// Warns once if a client's handshake has failed for its certificate. Returns whether that was the cause.
+    pub(crate) fn warn_of_certificate(&self, from: Option<IpAddr>, error: &io::Error) -> bool {
+        let Some((from, error)) = from.zip(TlsError::of(error).filter(|error| error.is_bad_certificate())) else {
+            return false;
+        };
+        let hint = if error.is_missing_certificate() { WITHHELD_CERTIFICATES } else { "" };
+        self.tell_once(format!("refused a client at {}: {error}{hint}", from.to_canonical()));
+        true
     }
 
     fn tell_once(&self, line: String) {
@@ -238,8 +280,9 @@ impl Current {
     fn read(options: &SecurityOptions, cluster: &str, node: &str, now: Mono) -> Result<Self, String> {
         let named = |error: TlsError| options.named(&error);
         let (mut clients, mut admin) = (None, None);
-        if let Some(files) = options.clients() {
-            let read = |verify| server_config(&files, verify, options.tls_min_version).map_err(named);
+        let credentials = options.clients().as_ref().map(ServerCredentials::read).transpose().map_err(named)?;
+        if let Some(credentials) = &credentials {
+            let read = |verify| credentials.config(verify, options.tls_min_version).map_err(named);
             clients = Some([read(options.tls_verify)?, read(Verify::None)?, read(Verify::Require)?]);
             admin = Some(read(Verify::Request)?);
         }
@@ -248,8 +291,27 @@ impl Current {
         let ends = certificates.into_iter().flatten().filter_map(memring_tls::certificate_ends);
         let certificate_ends = ends.min();
         let token = options.token().map_err(named)?;
-        Ok(Self { clients, admin, peers, keys: keys.map(Arc::new), token, certificate_ends, read: now })
+        Ok(Self { clients, admin, credentials, peers, keys: keys.map(Arc::new), token, certificate_ends, read: now })
     }
+
+    /// Why others would refuse the certificates now.
+    fn refusals(&self, options: &SecurityOptions) -> impl Iterator<Item = String> {
+        let by_peers = self.peers.as_ref().and_then(PeerConfigs::refusal);
+        let by_clients = self.credentials.as_ref().and_then(ServerCredentials::refusal);
+        by_peers.into_iter().chain(by_clients).map(|error| options.named(&error))
+    }
+
+    /// Logs what is wrong with files that are used all the same.
+    fn warn(&self, options: &SecurityOptions) {
+        let unusable = self.credentials.as_ref().and_then(ServerCredentials::unusable_ca);
+        for why in self.refusals(options).chain(unusable.map(|error| options.named(&error))) {
+            tracing::warn!("{why}");
+        }
+    }
+}
+
+fn warn_of_reload(why: &str) {
+    tracing::warn!("cannot read certificates and keys again: {why}; keeping the previous ones");
 }
 
 /// Compares without telling by the time how much of it was right.

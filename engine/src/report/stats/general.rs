@@ -42,9 +42,10 @@ const THREADS: &[&str] = &[
     "log_watcher_skipped",
     "log_watcher_sent",
     "log_watchers",
-    "unexpected_napi_ids",
-    "round_robin_fallback",
 ];
+
+/// memcached's counts of connections that it could not give to a thread by their network queue, all 0 here.
+const NETWORK_QUEUES: &[&str] = &["unexpected_napi_ids", "round_robin_fallback"];
 
 /// Figures that `stats cluster` does not add up: those that are no counts, and some that are always 0.
 const NOT_ADDED: &[&str] = &[
@@ -64,6 +65,9 @@ const NOT_ADDED: &[&str] = &[
     "slabs_moved",
     "lru_crawler_running",
     "lru_crawler_starts",
+    "ssl_handshake_errors",
+    "ssl_proto_errors",
+    "time_since_server_cert_refresh",
     "slab_global_page_pool",
     "lrutail_reflocked",
     "moves_to_cold",
@@ -78,7 +82,7 @@ const NOT_ADDED: &[&str] = &[
 
 /// Whether `stats cluster` adds a figure up over the nodes.
 pub(super) fn is_added(name: &str) -> bool {
-    ![NOT_ADDED, BUFFERS, SLAB_MOVES, THREADS].iter().any(|names| names.contains(&name))
+    ![NOT_ADDED, BUFFERS, SLAB_MOVES, THREADS, NETWORK_QUEUES].iter().any(|names| names.contains(&name))
 }
 
 pub(super) fn lines(shared: &Shared, now: UnixMillis) -> Lines {
@@ -89,6 +93,8 @@ pub(super) fn lines(shared: &Shared, now: UnixMillis) -> Lines {
     traffic_lines(shared, &store, &mut lines);
     absent_lines(shared, &mut lines);
     disks::lines(shared, &mut lines);
+    tls_lines(shared, &mut lines);
+    NETWORK_QUEUES.iter().for_each(|name| put(&mut lines, name, 0));
     item_lines(&store, &mut lines);
     own_lines(shared, &store, &mut lines);
     flush_lines(shared, now, &mut lines);
@@ -185,6 +191,16 @@ fn absent_lines(shared: &Shared, lines: &mut Lines) {
     put(lines, "lru_crawler_starts", shared.store.laps() + shared.crawls.load(Ordering::Relaxed));
     for &name in THREADS {
         put(lines, name, 0);
+    }
+}
+
+/// As in memcached, only with TLS.
+fn tls_lines(shared: &Shared, lines: &mut Lines) {
+    if shared.settings().tls.cert.is_some() {
+        let process = shared.process.load();
+        put(lines, "ssl_handshake_errors", process.tls_handshake_errors);
+        put(lines, "ssl_proto_errors", process.tls_protocol_errors);
+        put(lines, "time_since_server_cert_refresh", process.certificate_age_s);
     }
 }
 

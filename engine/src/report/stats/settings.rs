@@ -14,6 +14,8 @@ pub(super) fn lines(shared: &Shared) -> Lines {
     front_lines(shared, &mut lines);
     store_lines(shared, &mut lines);
     absent_lines(&mut lines);
+    tls_lines(shared, &mut lines);
+    closing_lines(&mut lines);
     own_lines(shared, &mut lines);
     lines
 }
@@ -101,12 +103,33 @@ fn absent_lines(lines: &mut Lines) {
         ("ext_max_frag", "0.00"),
         ("slab_automove_freeratio", "0.000"),
         ("ext_drop_unread", "no"),
-        ("num_napi_ids", "0"),
-        ("memory_file", "(null)"),
-        ("client_flags_size", "4"),
     ] {
         put(lines, name, value);
     }
+}
+
+fn tls_lines(shared: &Shared, lines: &mut Lines) {
+    let tls = &shared.settings().tls;
+    put(lines, "ssl_enabled", yes_no(tls.cert.is_some()));
+    put(lines, "ssl_chain_cert", tls.cert.as_deref().map_or("(null)".to_owned(), word));
+    put(lines, "ssl_key", tls.key.as_deref().map_or("(null)".to_owned(), word));
+    put(lines, "ssl_verify_mode", tls.verify_flags);
+    // PEM.
+    put(lines, "ssl_keyformat", 1);
+    put(lines, "ssl_ciphers", "NULL");
+    put(lines, "ssl_ca_cert", word(tls.ca.as_deref().unwrap_or_default()));
+    // The size of a record.
+    put(lines, "ssl_wbuf_size", 16_384);
+    // Clients can always resume a session.
+    put(lines, "ssl_session_cache", yes_no(tls.cert.is_some()));
+    put(lines, "ssl_kernel_tls", "no");
+    put(lines, "ssl_min_version", if tls.requires_v1_3 { "tlsv1.3" } else { "tlsv1.2" });
+}
+
+fn closing_lines(lines: &mut Lines) {
+    put(lines, "num_napi_ids", 0);
+    put(lines, "memory_file", "(null)");
+    put(lines, "client_flags_size", 4);
 }
 
 fn own_lines(shared: &Shared, lines: &mut Lines) {

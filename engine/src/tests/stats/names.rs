@@ -29,7 +29,8 @@ const SETTINGS: &str = "\
     temp_lru temporary_ttl idle_timeout watcher_logbuf_size worker_logbuf_size read_buf_mem_limit track_sizes \
     inline_ascii_response ext_item_size ext_item_age ext_low_ttl ext_recache_rate ext_wbuf_size \
     ext_compact_under ext_drop_under ext_max_sleep ext_max_frag slab_automove_freeratio ext_drop_unread \
-    num_napi_ids memory_file client_flags_size";
+    ssl_enabled ssl_chain_cert ssl_key ssl_verify_mode ssl_keyformat ssl_ciphers ssl_ca_cert ssl_wbuf_size \
+    ssl_session_cache ssl_kernel_tls ssl_min_version num_napi_ids memory_file client_flags_size";
 
 const ITEMS: &str = "\
     number number_hot number_warm number_cold age_hot age_warm age mem_requested evicted evicted_nonzero \
@@ -66,7 +67,7 @@ fn every_name_of_memcached_is_there_in_its_order_and_form() {
     });
     alone.ask(b"set k 0 0 1\r\n1\r\n");
     let (general, settings) = (alone.lines("stats"), alone.lines("stats settings"));
-    assert_eq!((GENERAL.split_whitespace().count(), SETTINGS.split_whitespace().count()), (93, 66));
+    assert_eq!((GENERAL.split_whitespace().count(), SETTINGS.split_whitespace().count()), (93, 77));
     check(&general, GENERAL, "");
     check(&settings, SETTINGS, "");
     let class = crate::store::class_of(crate::store::item_size(1, 1));
