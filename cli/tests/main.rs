@@ -35,6 +35,7 @@ mod prestop;
 mod profile;
 mod promised;
 mod query_tiers;
+mod records;
 mod refusals;
 mod renewals;
 mod ring;

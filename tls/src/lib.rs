@@ -51,7 +51,7 @@ pub use self::gossip::{ENVELOPE_BYTES, GossipSeal, Opened, Refusal};
 pub use self::keyring::Keyring;
 pub use self::peers::{PeerConfigs, PeerNames};
 pub use self::server::{MinVersion, ServerCredentials, ServerFiles, Verify, server_config};
-pub use self::session::{PLAIN_BYTES_MAX, SEALED_BYTES_MAX, Session};
+pub use self::session::{PLAIN_BYTES_MAX, RECORD_OVERHEAD_BYTES, SEALED_BYTES_MAX, Session};
 #[cfg(feature = "tokio")]
 pub use self::stream::SecureStream;
 

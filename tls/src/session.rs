@@ -3,15 +3,18 @@
 //! It waits for nothing and owns no socket, so it works over every way to send and receive. At rest it keeps no buffers.
 //! What it hands out to be sent must be sent in that order. Must not know what the bytes mean.
 
+mod states;
+
+use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 
-use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
+use rustls::client::UnbufferedClientConnection;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
-use rustls::unbuffered::{ConnectionState, EncodeError, InsufficientSizeError, UnbufferedStatus};
+use rustls::server::UnbufferedServerConnection;
 use rustls::{ClientConfig, CommonState, ServerConfig};
 
+use self::states::{say_end, seal};
 use crate::TlsError;
 
 /// The most plain bytes that are sealed at a time: two records.
@@ -19,6 +22,9 @@ pub const PLAIN_BYTES_MAX: usize = 32 * 1024;
 
 /// Room for them once they are sealed: a record has a head, a tag, and a few bytes more in TLS 1.2.
 pub const SEALED_BYTES_MAX: usize = PLAIN_BYTES_MAX + 256;
+
+/// What each further record adds: 22 bytes in TLS 1.3, and up to 29 in TLS 1.2.
+pub const RECORD_OVERHEAD_BYTES: usize = 32;
 
 /// The most sealed bytes that may wait for the rest of a message: certificates of the largest chains have a third of it.
 pub(crate) const PARTIAL_BYTES_MAX: usize = 64 * 1024;
@@ -31,10 +37,14 @@ pub struct Session {
     /// Opened, and not taken yet, from `taken` on.
     opened: Vec<u8>,
     taken: usize,
+    /// Where the records in `opened` end, if they are read [one by one](Self::by_record).
+    record_ends: Option<VecDeque<usize>>,
     /// Messages of TLS's own, to be sent before anything else.
     outgoing: Vec<u8>,
     is_established: bool,
     is_ended: bool,
+    /// Why it has failed. rustls must not be called again then.
+    failure: Option<Box<TlsError>>,
 }
 
 /// rustls has a type for each.
@@ -60,6 +70,7 @@ struct Sink<'a> {
     buffer: &'a mut [u8],
     filled: usize,
     rest: &'a mut Vec<u8>,
+    record_ends: Option<&'a mut VecDeque<usize>>,
 }
 
 impl Session {
@@ -81,10 +92,17 @@ impl Session {
             partial: Vec::new(),
             opened: Vec::new(),
             taken: 0,
+            record_ends: None,
             outgoing: Vec::new(),
             is_established: false,
             is_ended: false,
+            failure: None,
         }
+    }
+
+    /// The same session, where no read returns bytes of two records.
+    pub fn by_record(self) -> Self {
+        Self { record_ends: Some(VecDeque::new()), ..self }
     }
 
     /// Opens what has come, which is overwritten, and puts plain bytes into `buffer`: how many. More may be
@@ -100,8 +118,11 @@ impl Session {
     }
 
     fn receive(&mut self, sealed: &mut [u8], buffer: &mut [u8]) -> Result<usize, TlsError> {
-        let Self { end, partial, opened, outgoing, .. } = self;
-        let mut sink = Sink { buffer, filled: 0, rest: opened };
+        if let Some(failure) = &self.failure {
+            return if sealed.is_empty() { Ok(0) } else { Err(TlsError::clone(failure)) };
+        }
+        let Self { end, partial, opened, record_ends, outgoing, .. } = self;
+        let mut sink = Sink { buffer, filled: 0, rest: opened, record_ends: record_ends.as_mut() };
         let outcome = if partial.is_empty() {
             let outcome = end.process(sealed, outgoing, &mut sink);
             partial.extend_from_slice(&sealed[outcome.consumed..]);
@@ -116,7 +137,7 @@ impl Session {
         if partial.is_empty() {
             *partial = Vec::new();
         }
-        match outcome.step? {
+        match outcome.step.inspect_err(|error| self.failure = Some(Box::new(error.clone())))? {
             Step::Established => self.is_established = true,
             Step::Ended => self.is_ended = true,
             Step::Again | Step::Blocked => {}
@@ -131,12 +152,17 @@ impl Session {
 
     /// Takes some of them.
     pub fn take(&mut self, buffer: &mut [u8]) -> usize {
-        let there = &self.opened[self.taken..];
+        let end = self.record_ends.as_ref().and_then(VecDeque::front).copied().unwrap_or(self.opened.len());
+        let there = &self.opened[self.taken..end];
         let count = there.len().min(buffer.len());
         buffer[..count].copy_from_slice(&there[..count]);
         self.taken += count;
+        if let Some(ends) = self.record_ends.as_mut().filter(|_| self.taken == end) {
+            ends.pop_front();
+        }
         if !self.has_opened() {
             (self.opened, self.taken) = (Vec::new(), 0);
+            self.record_ends.iter_mut().for_each(VecDeque::shrink_to_fit);
         }
         count
     }
@@ -144,14 +170,23 @@ impl Session {
     /// Seals at most [`PLAIN_BYTES_MAX`] bytes into `sealed`, which has room for [`SEALED_BYTES_MAX`]: how many it has then.
     /// `None` if the handshake is not over, or something else is [to be sent](Self::outgoing) first.
     pub fn seal(&mut self, plain: &[u8], sealed: &mut [u8]) -> Result<Option<usize>, TlsError> {
-        debug_assert!(plain.len() <= PLAIN_BYTES_MAX && sealed.len() >= SEALED_BYTES_MAX);
+        self.seal_records(plain, &[], sealed)
+    }
+
+    /// The same, with a new record at each of these ascending offsets. `sealed` has [`RECORD_OVERHEAD_BYTES`] more for each.
+    pub fn seal_records(&mut self, plain: &[u8], cuts: &[usize], sealed: &mut [u8]) -> Result<Option<usize>, TlsError> {
+        debug_assert!(plain.len() <= PLAIN_BYTES_MAX);
+        debug_assert!(sealed.len() >= SEALED_BYTES_MAX + cuts.len() * RECORD_OVERHEAD_BYTES);
+        if let Some(failure) = &self.failure {
+            return Err(TlsError::clone(failure));
+        }
         if !self.is_established || !self.outgoing.is_empty() {
             return Ok(None);
         }
         let Self { end, partial, outgoing, .. } = self;
         match end {
-            End::Server(server) => seal(&mut **server, partial, plain, sealed, outgoing),
-            End::Client(client) => seal(&mut **client, partial, plain, sealed, outgoing),
+            End::Server(server) => seal(&mut **server, partial, plain, cuts, sealed, outgoing),
+            End::Client(client) => seal(&mut **client, partial, plain, cuts, sealed, outgoing),
         }
     }
 
@@ -186,6 +221,9 @@ impl Session {
 
     /// Says that no more will be sent: what is [to be sent](Self::outgoing) ends with it.
     pub fn end(&mut self) {
+        if self.failure.is_some() {
+            return;
+        }
         let Self { end, partial, outgoing, .. } = self;
         match end {
             End::Server(server) => say_end(&mut **server, partial, outgoing),
@@ -211,153 +249,16 @@ impl Session {
     }
 }
 
-/// What both of rustls's types can do.
-trait Half {
-    type Data;
-
-    fn next<'c, 'i>(&'c mut self, sealed: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data>;
-}
-
-impl Half for UnbufferedServerConnection {
-    type Data = ServerConnectionData;
-
-    fn next<'c, 'i>(&'c mut self, sealed: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
-        self.process_tls_records(sealed)
-    }
-}
-
-impl Half for UnbufferedClientConnection {
-    type Data = ClientConnectionData;
-
-    fn next<'c, 'i>(&'c mut self, sealed: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
-        self.process_tls_records(sealed)
-    }
-}
-
-/// How far rustls got.
-struct Outcome {
-    /// Sealed bytes that it needs no more.
-    consumed: usize,
-    step: Result<Step, TlsError>,
-}
-
-impl End {
-    fn process(&mut self, sealed: &mut [u8], outgoing: &mut Vec<u8>, sink: &mut Sink<'_>) -> Outcome {
-        match self {
-            Self::Server(server) => process(&mut **server, sealed, outgoing, sink),
-            Self::Client(client) => process(&mut **client, sealed, outgoing, sink),
-        }
-    }
-}
-
-/// Lets rustls do all that it can with these bytes.
-fn process(half: &mut impl Half, sealed: &mut [u8], outgoing: &mut Vec<u8>, sink: &mut Sink<'_>) -> Outcome {
-    let mut consumed = 0;
-    loop {
-        let UnbufferedStatus { discard, state, .. } = half.next(&mut sealed[consumed..]);
-        let step = advance(state, outgoing, sink);
-        consumed += discard;
-        match step {
-            Ok(Step::Again) => {}
-            Err(error) => {
-                // There may be an alert that tells the other side; behind it is only the error again.
-                loop {
-                    let UnbufferedStatus { discard, state, .. } = half.next(&mut sealed[consumed..]);
-                    let step = state.map_err(TlsError::from).and_then(|state| settle(state, outgoing));
-                    consumed += discard;
-                    if !matches!(step, Ok(Step::Again)) {
-                        return Outcome { consumed, step: Err(error) };
-                    }
-                }
-            }
-            step => return Outcome { consumed, step },
-        }
-    }
-}
-
-fn seal(
-    half: &mut impl Half,
-    partial: &mut [u8],
-    plain: &[u8],
-    sealed: &mut [u8],
-    outgoing: &mut Vec<u8>,
-) -> Result<Option<usize>, TlsError> {
-    // Nothing is received here: what is whole of it was processed when it came.
-    while outgoing.is_empty() {
-        match half.next(partial).state? {
-            ConnectionState::WriteTraffic(mut traffic) => {
-                let written = traffic.encrypt(plain, sealed);
-                return written.map(Some).map_err(|error| rustls::Error::General(error.to_string()).into());
-            }
-            ConnectionState::Closed => return Err(rustls::Error::General("the connection is closed".to_owned()).into()),
-            state => settle(state, outgoing)?,
-        };
-    }
-    Ok(None)
-}
-
-fn say_end(half: &mut impl Half, partial: &mut [u8], outgoing: &mut Vec<u8>) {
-    let mut notice = [0; 64];
-    if let Ok(ConnectionState::WriteTraffic(mut traffic)) = half.next(partial).state {
-        // Without it the other side learns the end from the socket.
-        let written = traffic.queue_close_notify(&mut notice).unwrap_or(0);
-        outgoing.extend_from_slice(&notice[..written]);
-    }
-}
-
-/// Does what a state asks for.
-fn advance<Data>(
-    state: Result<ConnectionState<'_, '_, Data>, rustls::Error>,
-    outgoing: &mut Vec<u8>,
-    sink: &mut Sink<'_>,
-) -> Result<Step, TlsError> {
-    match state? {
-        ConnectionState::ReadTraffic(mut traffic) => {
-            while let Some(record) = traffic.next_record() {
-                sink.put(record?.payload);
-            }
-            Ok(Step::Again)
-        }
-        state => settle(state, outgoing),
-    }
-}
-
-/// The same where nothing was received.
-fn settle<Data>(state: ConnectionState<'_, '_, Data>, outgoing: &mut Vec<u8>) -> Result<Step, TlsError> {
-    match state {
-        ConnectionState::EncodeTlsData(mut data) => {
-            let start = outgoing.len();
-            let mut room = 0;
-            loop {
-                outgoing.resize(start + room, 0);
-                match data.encode(&mut outgoing[start..]) {
-                    Ok(count) => {
-                        outgoing.truncate(start + count);
-                        return Ok(Step::Again);
-                    }
-                    Err(EncodeError::InsufficientSize(InsufficientSizeError { required_size })) => room = required_size,
-                    Err(error) => return Err(rustls::Error::General(error.to_string()).into()),
-                }
-            }
-        }
-        ConnectionState::TransmitTlsData(data) => {
-            data.done();
-            Ok(Step::Again)
-        }
-        ConnectionState::BlockedHandshake => Ok(Step::Blocked),
-        ConnectionState::WriteTraffic(_) => Ok(Step::Established),
-        ConnectionState::PeerClosed | ConnectionState::Closed => Ok(Step::Ended),
-        // No configuration of ours allows early data.
-        _ => Err(rustls::Error::General("unexpected state".to_owned()).into()),
-    }
-}
-
 impl Sink<'_> {
     fn put(&mut self, plain: &[u8]) {
-        let count = if self.rest.is_empty() { plain.len().min(self.buffer.len() - self.filled) } else { 0 };
+        let is_next = self.rest.is_empty() && (self.filled == 0 || self.record_ends.is_none());
+        let count = if is_next { plain.len().min(self.buffer.len() - self.filled) } else { 0 };
         self.buffer[self.filled..self.filled + count].copy_from_slice(&plain[..count]);
         self.filled += count;
-        self.rest.extend_from_slice(&plain[count..]);
+        if count < plain.len() {
+            self.rest.extend_from_slice(&plain[count..]);
+            self.record_ends.iter_mut().for_each(|ends| ends.push_back(self.rest.len()));
+        }
     }
 }
 

@@ -157,6 +157,29 @@ fn a_read_does_not_clear_all_the_room_for_a_large_value() {
     assert!(buffer.initialized().len() <= PLAIN_BYTES_MAX);
 }
 
+#[test]
+fn a_damaged_record_ends_a_session_with_one_alert() {
+    let folder = Folder::new();
+    let unsealed = [&[23, 3, 3, 0, 32][..], &[0; 32]].concat();
+    for (damaged, is_established) in [(&unsealed[..], true), (b"get k\r\n", true), (&[22, 3, 3, 0xff, 0xff], false)] {
+        let client = Session::client(folder.client(None), server_name("localhost").expect("legal")).expect("a client");
+        let server = Session::server(folder.server(Verify::None, MinVersion::V1_3)).expect("a server");
+        let mut pair = Pair::new(client, server, usize::MAX);
+        if is_established {
+            pair.carry().expect("a handshake");
+        }
+        let [client, server] = &mut pair.ends;
+        server.open(&mut damaged.to_vec(), &mut []).expect_err("damaged");
+        let mut alert = server.outgoing().to_vec();
+        server.open(&mut damaged.to_vec(), &mut []).expect_err("still damaged");
+        server.seal(b"END", &mut vec![0; SEALED_BYTES_MAX]).expect_err("nothing is sent any more");
+        server.end();
+        assert_eq!(server.outgoing(), alert);
+        let told = client.open(&mut alert, &mut []).expect_err("an alert").to_string();
+        assert!(told.starts_with("the other side refused"), "{told}");
+    }
+}
+
 /// Why a handshake fails, for each end that knows.
 fn failure(client: Session, server: Session) -> String {
     let mut pair = Pair::new(client, server, usize::MAX);

@@ -28,6 +28,7 @@ mod meter;
 mod pipeline;
 mod queueing;
 mod received;
+mod records;
 mod replies;
 mod sending;
 mod short;
@@ -269,7 +270,7 @@ impl Connection {
             if ahead.is_none() {
                 self.read(input)?;
             }
-            if was_resting && !self.mailbox.is_stopping() {
+            if was_resting && !self.socket.has_opened() && !self.mailbox.is_stopping() {
                 if ahead.is_none() && self.looks_ahead(input) {
                     return Ok(Next::Together);
                 }
@@ -282,12 +283,12 @@ impl Connection {
         } else if let Some((_, lapse)) = self.lapse.filter(|(at, _)| *at <= now.mono) {
             self.end_for(now, lapse, input)?;
         }
-        let mut stall = self.advance(now, input);
+        let mut stall = self.advance_received(now, input)?;
         if self.mailbox.is_stopping() && stall == Stall::Input && !self.ending {
             // What had arrived before the stop is still answered: a client cannot tell whether a request that is dropped
             // was done.
             self.read(input)?;
-            stall = self.advance(now, input);
+            stall = self.advance_received(now, input)?;
             self.ending |= stall == Stall::Input;
         }
         let unsent = self.flush(now)?;

@@ -90,6 +90,11 @@ impl<T: Copy, R> Pipeline<T, R> {
         self.next
     }
 
+    /// The number of the request whose reply is taken next.
+    pub(crate) fn next_reply(&self) -> u64 {
+        self.next - self.slots.len() as u64
+    }
+
     /// Whether every request has been answered and its reply taken.
     pub(crate) fn is_idle(&self) -> bool {
         self.slots.is_empty()

@@ -3,21 +3,22 @@
 //! Small replies form one run of bytes. A large value is sent from the store's memory, between two runs. Must not know
 //! sockets, nor what replies say.
 
+mod unsent;
+
 use std::collections::VecDeque;
-use std::io::IoSlice;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use memring_engine::now::Mono;
 use memring_protocol::binary::Asked as Request;
 use memring_protocol::text::{ErrorReply, Response};
-use smallvec::SmallVec;
 
 use super::aside::Aside;
 use super::due::{Due, Part, Requests};
 use super::meter::{Meter, Payers};
 use super::pipeline::{Footprint, Pipeline};
+use super::records::Records;
 use super::sizes::{is_pinned, pinned_values, response_bytes, with_room};
 use super::spare::SpareBuffers;
 use crate::client_socket::KeyPrefix;
@@ -30,9 +31,6 @@ pub(crate) const OUTPUT_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// What is kept of output buffers for the next replies: with room for what fills a connection's output, a thread that sends
 /// much asks for no memory.
 pub(super) const SPARE_OUTPUT_BYTES_MAX: usize = 2 * OUTPUT_BYTES_MAX;
-
-/// Pieces that one write takes: two replies with large values, and what is behind them.
-const WRITE_PIECES: usize = 5;
 
 /// `END` of a get that goes on with more keys: not sent.
 const END: &[u8] = b"END\r\n";
@@ -58,6 +56,8 @@ pub(super) struct Replies {
     aside: Option<Box<Aside>>,
     /// What is asked by the binary protocol, if the client speaks that.
     binary: Option<Box<Requests>>,
+    /// Only with TLS.
+    records: Option<Box<Records>>,
 }
 
 /// Bytes that are sent from where they lie.
@@ -83,6 +83,7 @@ impl Replies {
             is_straight: true,
             aside: None,
             binary: None,
+            records: None,
         }
     }
 
@@ -236,67 +237,10 @@ impl Replies {
         self.pieces.iter().any(|piece| piece.room.is_some())
     }
 
-    /// How many bytes there are to send.
-    pub(super) fn unsent(&self) -> usize {
-        self.pieces_bytes + self.output.len()
-    }
-
-    /// Whether they are one run.
-    pub(super) fn is_plain(&self) -> bool {
-        self.pieces.is_empty()
-    }
-
-    /// The last run of them; all there are, if they are one run.
-    pub(super) fn output(&self) -> &[u8] {
-        &self.output
-    }
-
-    /// The first of them.
-    pub(super) fn next_piece(&self) -> &[u8] {
-        self.pieces.front().map_or(&self.output, |piece| &piece.bytes)
-    }
-
-    /// The first of them, for one write of so many bytes at most.
-    pub(super) fn slices(&self, mut bytes_max: usize) -> SmallVec<[IoSlice<'_>; WRITE_PIECES]> {
-        let pieces = self.pieces.iter().map(|piece| &piece.bytes[..]).chain([&self.output[..]]);
-        let up_to_there = |piece| {
-            let bytes = bytes_max.min(<[u8]>::len(piece));
-            bytes_max -= bytes;
-            IoSlice::new(&piece[..bytes])
-        };
-        pieces.take(WRITE_PIECES).map(up_to_there).collect()
-    }
-
-    /// Drops what was sent.
-    pub(super) fn sent(&mut self, bytes: usize) {
-        let bytes = if self.pieces.is_empty() { bytes } else { self.sent_pieces(bytes) };
-        if bytes < self.output.len() {
-            self.output.advance(bytes);
-        } else {
-            self.output.clear();
-            self.rest();
-        }
-    }
-
-    /// Drops what was sent of the pieces; returns what was sent behind them.
-    fn sent_pieces(&mut self, mut bytes: usize) -> usize {
-        while let Some(piece) = self.pieces.front_mut() {
-            let sent = bytes.min(piece.bytes.len());
-            piece.bytes.advance(sent);
-            self.pieces_bytes -= sent;
-            bytes -= sent;
-            if !piece.bytes.is_empty() {
-                return 0;
-            }
-            self.pieces.pop_front();
-        }
-        self.pieces = VecDeque::new();
-        bytes
-    }
-
     fn encode_ready(&mut self) {
         while let Some((due, response)) = self.pipeline.take_next() {
             self.encode(due.part, &response);
+            self.note_encoded();
         }
     }
 
@@ -456,6 +400,28 @@ mod tests {
             vec![(Part::Whole, Response::Stored), (Part::Quiet, Response::NotFound), (Part::Whole, values("a"))],
             "STORED\r\nVALUE a 0 1\r\nv\r\nEND\r\n",
         );
+    }
+
+    #[test]
+    fn replies_to_different_records_are_cut_apart_however_late_they_come() {
+        let mut replies = replies(0);
+        let cuts = |replies: &Replies| replies.record_cuts().collect::<Vec<_>>();
+        replies.pass(Part::Whole, &Response::Ok);
+        replies.end_record();
+        // Two requests, one without a reply, half a request, and one more.
+        for record in [&[Part::Whole, Part::Whole][..], &[Part::Quiet], &[], &[Part::Whole]] {
+            record.iter().for_each(|part| replies.start(due(*part), Footprint::Nothing));
+            replies.end_record();
+        }
+        for sequence in [4, 3, 1] {
+            replies.answer(sequence, Response::Stored);
+        }
+        assert_eq!(cuts(&replies), [4]);
+        replies.sent_records(3);
+        replies.answer(2, Response::Stored);
+        assert_eq!(cuts(&replies), [1, 17, 25]);
+        replies.sent_records(17);
+        assert_eq!((cuts(&replies), replies.output()), (vec![8], &b"STORED\r\n"[..]));
     }
 
     #[test]

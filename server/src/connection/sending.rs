@@ -1,4 +1,4 @@
-//! Sends bytes: in each turn as many as the socket takes.
+//! Sends bytes: in each turn as many as the socket takes. With TLS, replies are cut into records as their requests were.
 //!
 //! Must not know what the bytes mean.
 
@@ -6,18 +6,55 @@ use std::io;
 
 use memring_engine::now::Now;
 
-use super::Connection;
+use super::input::Input;
+use super::replies::Replies;
+use super::{Connection, Stall};
+use crate::reactor::Socket;
 
 /// Bytes that one connection sends before others have their turn: a client that reads as fast as it is sent a large value
 /// must not hold its thread.
 const TURN_BYTES: usize = 128 * 1024;
 
 impl Connection {
+    /// Runs the commands that the last read has brought.
+    #[inline(always)]
+    pub(super) fn advance_received(&mut self, now: Now, input: &mut Input) -> io::Result<Stall> {
+        let stall = self.advance(now, input);
+        if self.socket.is_secure() { self.advance_records(now, input, stall) } else { Ok(stall) }
+    }
+
+    /// Ends the replies to one TLS record, and goes on with the other records of the same read, so that all replies leave in one write.
+    #[inline(never)]
+    fn advance_records(&mut self, now: Now, input: &mut Input, mut stall: Stall) -> io::Result<Stall> {
+        let mut holds = false;
+        let mut read = Ok(());
+        while stall == Stall::Input && read.is_ok() {
+            self.mailbox.replies.borrow_mut().end_record();
+            // A large data block is read from the socket, and so takes turns with other clients.
+            if self.ending || input.has_block() || !self.socket.has_opened() {
+                break;
+            }
+            self.thread.hold_asks();
+            holds = true;
+            read = self.read(input);
+            stall = self.advance(now, input);
+        }
+        if holds {
+            self.thread.release_asks(now);
+        }
+        read.map(|()| stall)
+    }
+
     /// Sends as much as the socket takes now, and one turn may; how much is left.
     pub(super) fn flush(&mut self, now: Now) -> io::Result<usize> {
         let mut replies = self.mailbox.replies.borrow_mut();
         let mut sent = 0;
         while replies.unsent() > 0 && sent < TURN_BYTES {
+            if self.socket.is_secure() {
+                let Some(count) = send_records(&mut self.socket, &mut replies)? else { break };
+                sent += count;
+                continue;
+            }
             let written = if replies.is_plain() {
                 self.socket.write(replies.output())?
             } else {
@@ -37,8 +74,12 @@ impl Connection {
     /// slow client can take long to bring about.
     pub(super) fn is_taken(&mut self, now: Now) -> io::Result<bool> {
         let mut replies = self.mailbox.replies.borrow_mut();
-        let sent = self.socket.write(replies.next_piece())?.unwrap_or(0);
-        replies.sent(sent);
+        let sent = if self.socket.is_secure() {
+            send_records(&mut self.socket, &mut replies)?
+        } else {
+            self.socket.write(replies.next_piece())?.inspect(|count| replies.sent(*count))
+        };
+        let sent = sent.unwrap_or(0);
         let unsent = replies.unsent();
         drop(replies);
         self.note_taken(now, sent, unsent);
@@ -55,4 +96,11 @@ impl Connection {
             self.taken = Some(now.mono);
         }
     }
+}
+
+/// Writes once by TLS; `None` if the socket takes nothing now.
+#[inline(never)]
+fn send_records(socket: &mut Socket, replies: &mut Replies) -> io::Result<Option<usize>> {
+    let written = socket.write_records(&replies.slices(TURN_BYTES), replies.record_cuts())?;
+    Ok(written.inspect(|count| replies.sent_records(*count)))
 }

@@ -7,7 +7,8 @@ use std::cell::RefCell;
 use std::io::{self, IoSlice};
 use std::rc::Rc;
 
-use memring_tls::{PLAIN_BYTES_MAX, SEALED_BYTES_MAX, Session, TlsError};
+use memring_tls::{PLAIN_BYTES_MAX, RECORD_OVERHEAD_BYTES, SEALED_BYTES_MAX, Session, TlsError};
+use smallvec::SmallVec;
 
 use super::socket::{Arrived, Socket};
 
@@ -16,6 +17,9 @@ const READ_BYTES_MIN: usize = 4 * 1024;
 
 /// What a record adds to the bytes that it carries.
 const RECORD_BYTES: usize = 256;
+
+/// The most records of one write that the caller has cut. It limits the memory for their overhead.
+const CUTS_MAX: usize = 256;
 
 /// A thread's memory for bytes on their way: one socket uses it at a time.
 pub(crate) struct Scratch {
@@ -102,7 +106,10 @@ impl Sealed {
 
     /// Writes once; `None` if the socket takes nothing now.
     pub(super) fn write(&mut self, socket: &mut Socket, bytes: &[u8]) -> io::Result<Option<usize>> {
-        let plain = &bytes[..bytes.len().min(PLAIN_BYTES_MAX)];
+        self.seal_and_write(socket, &bytes[..bytes.len().min(PLAIN_BYTES_MAX)], &[])
+    }
+
+    fn seal_and_write(&mut self, socket: &mut Socket, plain: &[u8], cuts: &[usize]) -> io::Result<Option<usize>> {
         loop {
             if !self.flush(socket)? {
                 return Ok(None);
@@ -111,8 +118,8 @@ impl Sealed {
                 return Ok(Some(std::mem::take(&mut self.begun)));
             }
             let mut sealed = self.scratch.sealed.borrow_mut();
-            sealed.resize(SEALED_BYTES_MAX, 0);
-            let Some(count) = self.session.seal(plain, &mut sealed).map_err(wrong)? else {
+            sealed.resize(SEALED_BYTES_MAX + CUTS_MAX * RECORD_OVERHEAD_BYTES, 0);
+            let Some(count) = self.session.seal_records(plain, cuts, &mut sealed).map_err(wrong)? else {
                 if self.session.is_established() {
                     continue;
                 }
@@ -127,16 +134,26 @@ impl Sealed {
         }
     }
 
-    /// The same of several pieces: a record carries what there is of them.
-    pub(super) fn write_vectored(&mut self, socket: &mut Socket, parts: &[IoSlice<'_>]) -> io::Result<Option<usize>> {
+    /// The same of several pieces. Records carry what there is of them, and a new one begins at each of the ascending `cuts`.
+    pub(super) fn write_records(
+        &mut self,
+        socket: &mut Socket,
+        parts: &[IoSlice<'_>],
+        cuts: impl Iterator<Item = usize>,
+    ) -> io::Result<Option<usize>> {
+        let cuts: SmallVec<[usize; 32]> = cuts.take_while(|cut| *cut < PLAIN_BYTES_MAX).take(CUTS_MAX).collect();
+        let bytes_max = cuts.get(CUTS_MAX - 1).copied().unwrap_or(PLAIN_BYTES_MAX);
+        if let [only] = parts {
+            return self.seal_and_write(socket, &only[..only.len().min(bytes_max)], &cuts);
+        }
         let scratch = Rc::clone(&self.scratch);
         let mut gathered = scratch.gathered.borrow_mut();
         gathered.clear();
         for part in parts {
-            let room = PLAIN_BYTES_MAX - gathered.len();
+            let room = bytes_max - gathered.len();
             gathered.extend_from_slice(&part[..part.len().min(room)]);
         }
-        self.write(socket, &gathered)
+        self.seal_and_write(socket, &gathered, &cuts)
     }
 
     /// Sends what was sealed earlier: whether the socket has taken all of it.
@@ -229,6 +246,30 @@ mod tests {
             assert!(read.len() <= written + PLAIN_BYTES_MAX);
         }
         assert!(read == words && socket.is_flushed());
+    }
+
+    #[test]
+    fn records_are_cut_where_the_caller_says_also_for_a_slow_reader() {
+        let (mut socket, mut theirs, client) = sockets();
+        let mut client = client.by_record();
+        let (words, mut written, mut read) = (vec![7; 400_000], 0, 0);
+        let (mut sealed, mut plain) = (vec![0; 40_000], vec![0; 100_000]);
+        while read < words.len() {
+            while written < words.len() {
+                let cuts = (50 - written % 50..words.len() - written).step_by(50);
+                match socket.write_records(&[IoSlice::new(&words[written..])], cuts).expect("written") {
+                    Some(count) => written += count,
+                    None => break,
+                }
+            }
+            let count = theirs.read(&mut sealed).expect("there is something");
+            let mut opened = client.open(&mut sealed[..count], &mut plain).expect("opened");
+            while opened > 0 {
+                assert_eq!(opened, 50);
+                read += opened;
+                opened = client.take(&mut plain);
+            }
+        }
     }
 
     #[test]

@@ -174,6 +174,15 @@ impl Socket {
         self.ready.has(Readiness::READ.with(Readiness::END).with(Readiness::OPENED))
     }
 
+    pub(crate) fn is_secure(&self) -> bool {
+        self.sealed.is_some()
+    }
+
+    /// Whether TLS has decrypted more than was read.
+    pub(crate) fn has_opened(&self) -> bool {
+        self.ready.has(Readiness::OPENED)
+    }
+
     /// Whether a write may take something.
     pub(crate) fn is_writable(&self) -> bool {
         self.ready.has(Readiness::WRITE)
@@ -279,7 +288,7 @@ impl Socket {
     /// The same of several pieces.
     pub(crate) fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<Option<usize>> {
         if self.sealed.is_some() {
-            return self.by_tls(|sealed, socket| sealed.write_vectored(socket, parts));
+            return self.write_records(parts, std::iter::empty());
         }
         if !self.is_flushed() {
             return Ok(self.not_written());
@@ -288,6 +297,15 @@ impl Socket {
             Stream::Tcp(stream) => stream.write_vectored(parts),
             Stream::Unix(stream) => stream.write_vectored(parts),
         })
+    }
+
+    /// The same on a secure socket, with a new TLS record at each of these ascending offsets.
+    pub(crate) fn write_records(
+        &mut self,
+        parts: &[IoSlice<'_>],
+        cuts: impl Iterator<Item = usize>,
+    ) -> io::Result<Option<usize>> {
+        self.by_tls(|sealed, socket| sealed.write_records(socket, parts, cuts))
     }
 
     fn written(&mut self, mut write: impl FnMut(&mut Stream) -> io::Result<usize>) -> io::Result<Option<usize>> {

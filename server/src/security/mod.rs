@@ -171,7 +171,8 @@ impl Security {
             ListenTls::Basic => basic,
             ListenTls::Mutual => mutual,
         };
-        Some(Session::server(config))
+        // Replies follow the records of their requests (connection/records.rs).
+        Some(Session::server(config).map(Session::by_record))
     }
 
     /// For somebody at the admin port; `None` if that is not secure.

@@ -1,0 +1,167 @@
+//! Drives the states of rustls's unbuffered connections, for servers and clients alike.
+//!
+//! Must not know where bytes are kept between calls.
+
+use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
+use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
+use rustls::unbuffered::{ConnectionState, EncodeError, InsufficientSizeError, UnbufferedStatus};
+
+use super::{End, Sink, Step};
+use crate::TlsError;
+
+/// What both of rustls's types can do.
+pub(super) trait Half {
+    type Data;
+
+    fn next<'c, 'i>(&'c mut self, sealed: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data>;
+
+    /// Whether rustls has a message of its own to send.
+    fn has_message(&self) -> bool;
+}
+
+impl Half for UnbufferedServerConnection {
+    type Data = ServerConnectionData;
+
+    fn next<'c, 'i>(&'c mut self, sealed: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
+        self.process_tls_records(sealed)
+    }
+
+    fn has_message(&self) -> bool {
+        self.wants_write()
+    }
+}
+
+impl Half for UnbufferedClientConnection {
+    type Data = ClientConnectionData;
+
+    fn next<'c, 'i>(&'c mut self, sealed: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
+        self.process_tls_records(sealed)
+    }
+
+    fn has_message(&self) -> bool {
+        self.wants_write()
+    }
+}
+
+/// How far rustls got.
+pub(super) struct Outcome {
+    /// Sealed bytes that it needs no more.
+    pub(super) consumed: usize,
+    pub(super) step: Result<Step, TlsError>,
+}
+
+impl End {
+    pub(super) fn process(&mut self, sealed: &mut [u8], outgoing: &mut Vec<u8>, sink: &mut Sink<'_>) -> Outcome {
+        match self {
+            Self::Server(server) => process(&mut **server, sealed, outgoing, sink),
+            Self::Client(client) => process(&mut **client, sealed, outgoing, sink),
+        }
+    }
+}
+
+/// Lets rustls do all that it can with these bytes.
+fn process(half: &mut impl Half, sealed: &mut [u8], outgoing: &mut Vec<u8>, sink: &mut Sink<'_>) -> Outcome {
+    let mut consumed = 0;
+    loop {
+        let UnbufferedStatus { discard, state, .. } = half.next(&mut sealed[consumed..]);
+        let step = advance(state, outgoing, sink);
+        consumed += discard;
+        match step {
+            Ok(Step::Again) => {}
+            Err(error) => {
+                // An alert may tell the other side. Asked for more, rustls would read the bad record again.
+                while half.has_message() {
+                    let UnbufferedStatus { state: Ok(state), .. } = half.next(&mut sealed[consumed..]) else { break };
+                    if advance(Ok(state), outgoing, sink).is_err() {
+                        break;
+                    }
+                }
+                return Outcome { consumed, step: Err(error) };
+            }
+            step => return Outcome { consumed, step },
+        }
+    }
+}
+
+pub(super) fn seal(
+    half: &mut impl Half,
+    partial: &mut [u8],
+    plain: &[u8],
+    cuts: &[usize],
+    sealed: &mut [u8],
+    outgoing: &mut Vec<u8>,
+) -> Result<Option<usize>, TlsError> {
+    // Nothing is received here: what is whole of it was processed when it came.
+    while outgoing.is_empty() {
+        match half.next(partial).state? {
+            ConnectionState::WriteTraffic(mut traffic) => {
+                let (mut start, mut written) = (0, 0);
+                for end in cuts.iter().map(|cut| plain.len().min(*cut)).chain([plain.len()]) {
+                    let count = traffic.encrypt(&plain[start..end], &mut sealed[written..]);
+                    written += count.map_err(|error| rustls::Error::General(error.to_string()))?;
+                    start = end;
+                }
+                return Ok(Some(written));
+            }
+            ConnectionState::Closed => return Err(rustls::Error::General("the connection is closed".to_owned()).into()),
+            state => settle(state, outgoing)?,
+        };
+    }
+    Ok(None)
+}
+
+pub(super) fn say_end(half: &mut impl Half, partial: &mut [u8], outgoing: &mut Vec<u8>) {
+    let mut notice = [0; 64];
+    if let Ok(ConnectionState::WriteTraffic(mut traffic)) = half.next(partial).state {
+        // Without it the other side learns the end from the socket.
+        let written = traffic.queue_close_notify(&mut notice).unwrap_or(0);
+        outgoing.extend_from_slice(&notice[..written]);
+    }
+}
+
+/// Does what a state asks for.
+fn advance<Data>(
+    state: Result<ConnectionState<'_, '_, Data>, rustls::Error>,
+    outgoing: &mut Vec<u8>,
+    sink: &mut Sink<'_>,
+) -> Result<Step, TlsError> {
+    match state? {
+        ConnectionState::ReadTraffic(mut traffic) => {
+            while let Some(record) = traffic.next_record() {
+                sink.put(record?.payload);
+            }
+            Ok(Step::Again)
+        }
+        state => settle(state, outgoing),
+    }
+}
+
+/// The same where nothing was received.
+fn settle<Data>(state: ConnectionState<'_, '_, Data>, outgoing: &mut Vec<u8>) -> Result<Step, TlsError> {
+    match state {
+        ConnectionState::EncodeTlsData(mut data) => {
+            let start = outgoing.len();
+            let mut room = 0;
+            loop {
+                outgoing.resize(start + room, 0);
+                match data.encode(&mut outgoing[start..]) {
+                    Ok(count) => {
+                        outgoing.truncate(start + count);
+                        return Ok(Step::Again);
+                    }
+                    Err(EncodeError::InsufficientSize(InsufficientSizeError { required_size })) => room = required_size,
+                    Err(error) => return Err(rustls::Error::General(error.to_string()).into()),
+                }
+            }
+        }
+        ConnectionState::TransmitTlsData(data) => {
+            data.done();
+            Ok(Step::Again)
+        }
+        ConnectionState::BlockedHandshake => Ok(Step::Blocked),
+        ConnectionState::WriteTraffic(_) => Ok(Step::Established),
+        ConnectionState::PeerClosed | ConnectionState::Closed => Ok(Step::Ended),
+        // No configuration of ours allows early data.
+        _ => Err(rustls::Error::General("unexpected state".to_owned()).into()),
+    }
+}
