@@ -31,6 +31,7 @@ mod memcached;
 mod names;
 mod networks;
 mod openssl;
+mod otlp;
 mod prestop;
 mod profile;
 mod promised;

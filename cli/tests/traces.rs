@@ -255,8 +255,8 @@ fn a_share_of_the_requests_is_traced_and_a_receiver_that_is_gone_costs_nothing()
     let lost = Node::start(&[&alone[..], &["--traces-to", &real::nobody()]].concat());
     eventually("it stores", || (ask(&lost, "set k 0 0 1\r\nx\r\n") == "STORED").then_some(()));
     // More than wait to be sent.
-    let many = ask(&lost, &"set k 0 0 1\r\nx\r\n".repeat(8000));
-    assert_eq!(many.lines().filter(|line| *line == "STORED").count(), 8000);
+    let many = ask(&lost, &"set k 0 0 1\r\nx\r\n".repeat(20_000));
+    assert_eq!(many.lines().filter(|line| *line == "STORED").count(), 20_000);
     let dropped = || lost.ask("/metrics").contains("memring_trace_spans_total{outcome=\"dropped\"} 0");
     assert!(!dropped(), "they are counted");
 }

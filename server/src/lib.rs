@@ -25,7 +25,7 @@
 //!   spans/       the way of traced requests             chance       random numbers
 //!   stopwatch    how long clients wait                     signals, sockets, client_socket, gossip_socket,
 //!                                                          own_address, threads, clock, process, gauges, facts, log,
-//!                                                          pid_file
+//!                                                          pid_file, gzip
 //! config/        what the node is told, checked once
 //! ```
 
@@ -48,6 +48,7 @@ mod event_loop;
 mod facts;
 mod gauges;
 mod gossip_socket;
+mod gzip;
 mod health;
 mod hello;
 mod hint_disk;

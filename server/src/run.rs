@@ -189,7 +189,7 @@ async fn run(config: &Config, dir: Option<DataDir>, listens: impl FnOnce(), door
     process.end(handles).await;
     if let Some(until) = keep_until {
         hint_disk::save(&control, &process.shared).await;
-        process.keep_items(dir.as_ref(), until, &mut signals).await;
+        tokio::join!(process.keep_items(dir.as_ref(), until, &mut signals), Traces::flush(traces));
     }
     outcome
 }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 pub(crate) fn memring(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_memring"));
     command.args(arguments);
-    let tells = |name: &str| ["MEMRING_", "POD_", "KUBERNETES_"].iter().any(|prefix| name.starts_with(prefix));
+    let tells = |name: &str| ["MEMRING_", "POD_", "KUBERNETES_", "OTEL_"].iter().any(|prefix| name.starts_with(prefix));
     for (name, _) in std::env::vars_os().filter(|(name, _)| tells(&name.to_string_lossy())) {
         command.env_remove(name);
     }

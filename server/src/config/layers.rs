@@ -11,7 +11,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 
 use super::nearest::nearest;
 use super::options::{CHOICES, Choice, Takes};
-use super::{Config, ConfigError, check, limits, namespaces};
+use super::{Config, ConfigError, Otlp, check, limits, namespaces};
 
 /// The largest config file: far above any real one, far below what would hurt.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -202,6 +202,7 @@ pub(super) fn merge(
     // As in memcached a Unix socket takes the place of the ports, unless they are asked for too.
     let tcp_is_wanted = config.port != 0 && (givens.contains_key("port") || givens.contains_key("listen"));
     config.tcp_for_clients = config.socket.is_none() || tcp_is_wanted;
+    config.otlp = Otlp::read(config.traces_to.as_ref(), environment);
     check::check(&config, &givens)?;
     Ok((config, givens))
 }

@@ -9,6 +9,7 @@
 //! layers   which source a value comes from     check                          what values mean together
 //! effective  what holds, option by option       variables, nearest   what was written amiss
 //! memcached   the same for a node that is started like memcached          security  files of certificates, keys and tokens
+//! otlp     the variables of OpenTelemetry
 //! ```
 
 mod accounts;
@@ -23,6 +24,7 @@ mod memcached;
 mod namespaces;
 mod nearest;
 mod options;
+mod otlp;
 mod receiver;
 mod security;
 mod units;
@@ -47,6 +49,7 @@ pub use self::listen::{ListenAddress, ListenTls};
 pub use self::memcached::{Meant, from_memcached, sasl_users};
 pub use self::namespaces::namespaces_again;
 pub use self::options::THREADS_MAX;
+pub use self::otlp::{Otlp, TraceExport};
 pub use self::receiver::TraceReceiver;
 pub use self::security::SecurityOptions;
 pub use self::units::{bytes, duration};
@@ -159,8 +162,10 @@ pub struct Config {
     pub limits: Vec<Limit>,
     /// Whether to measure how long clients wait.
     pub metrics: bool,
-    /// Where traces go, if anywhere.
+    /// `--traces-to`.
     pub traces_to: Option<TraceReceiver>,
+    /// Where traces go by that option and the environment, and how.
+    pub otlp: Otlp,
     /// How many of all requests are traced, from 0 to 1.
     pub traces_ratio: f64,
     /// Whether profiles of the processor can be taken.
@@ -290,6 +295,7 @@ impl Default for Config {
             limits: Vec::new(),
             metrics: true,
             traces_to: None,
+            otlp: Otlp::default(),
             traces_ratio: 0.001,
             profiling: false,
             verbosity: 0,

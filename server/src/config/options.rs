@@ -114,7 +114,7 @@ pub(super) const CHOICES: &[Choice] = &[
     choice("disk-threads", None, Value("NUMBER"), "4", "Threads that read each file of --disk", |c, t| put(&mut c.disk_threads, number(t, 1, 256))),
     choice("rejoin-empty", None, Nothing, "", "If this node is alone in its ring and finds another ring, delete its items and join that ring", |c, t| put(&mut c.rejoin_empty, truth(t))),
     choice("cluster-name", None, Value("NAME"), "memring", "Cluster name; nodes with different cluster names never join each other", |c, t| put(&mut c.cluster_name, word(t))),
-    choice("traces-to", None, Value("URL"), "", "Receiver of traces by OTLP over HTTP, for example http://tempo:4318", |c, t| put(&mut c.traces_to, receiver(t).map(Some))),
+    choice("traces-to", None, Value("URL"), "", "Receiver of traces by OTLP over HTTP or HTTPS, for example http://tempo:4318", |c, t| put(&mut c.traces_to, receiver(t).map(Some))),
     choice("traces-ratio", None, Value("RATIO"), "0.001", "Share of requests that are traced, from 0 to 1; with 0, only those that clients mark", |c, t| put(&mut c.traces_ratio, ratio(t))),
     choice("metrics", None, Value("on|off"), "on", "Measure response times for /metrics, which always has the other metrics", |c, t| put(&mut c.metrics, on_or_off(t))),
     choice("profiling", None, Nothing, "", "Let whoever may see keys on the admin port take CPU profiles there (/debug/flamegraph)", |c, t| put(&mut c.profiling, truth(t))),

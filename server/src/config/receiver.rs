@@ -1,14 +1,17 @@
-//! Where traces go: `http://HOST[:PORT][/PATH]`, as OpenTelemetry's exporters are told it.
+//! Where traces go: `http[s]://HOST[:PORT][/PATH]`, as OpenTelemetry's exporters are told it.
 //!
-//! Must not look names up: each message does that.
+//! Must not look names up: each connection does that.
 
 use std::fmt;
 
 use axum::http::Uri;
 use axum::http::uri::Scheme;
 
-/// Where OTLP over HTTP is spoken unless another port is named.
-const DEFAULT_PORT: u16 = 4318;
+/// The port of `--traces-to` for http, unless it names another.
+const OTLP_PORT: u16 = 4318;
+
+const HTTP_PORT: u16 = 80;
+const HTTPS_PORT: u16 = 443;
 
 /// The path of traces, for a receiver that is named without one.
 const DEFAULT_PATH: &str = "/v1/traces";
@@ -16,6 +19,8 @@ const DEFAULT_PATH: &str = "/v1/traces";
 /// A receiver of traces.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TraceReceiver {
+    /// Whether it is reached by https.
+    pub is_secure: bool,
     /// A name or an address; that of IPv6 in brackets.
     host: String,
     /// Its port.
@@ -30,36 +35,55 @@ impl TraceReceiver {
         self.host.trim_matches(['[', ']'])
     }
 
-    /// As HTTP names it.
+    /// As HTTP names it: without the scheme's default port, which some proxies do not expect.
     pub fn authority(&self) -> String {
-        format!("{}:{}", self.host, self.port)
+        let default_port = if self.is_secure { HTTPS_PORT } else { HTTP_PORT };
+        if self.port == default_port { self.host.clone() } else { format!("{}:{}", self.host, self.port) }
     }
 }
 
 impl fmt::Display for TraceReceiver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "http://{}:{}{}", self.host, self.port, self.path)
+        let scheme = if self.is_secure { "https" } else { "http" };
+        write!(f, "{scheme}://{}:{}{}", self.host, self.port, self.path)
     }
 }
 
+/// The value of `--traces-to`.
 pub(super) fn receiver(text: &str) -> Result<TraceReceiver, String> {
-    let expected = || "expected http://HOST:PORT of a receiver of OTLP over HTTP".to_owned();
     let whole = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
-    let uri: Uri = whole.parse().map_err(|_| expected())?;
-    if uri.scheme() == Some(&Scheme::HTTPS) {
-        return Err("https is not supported: send traces to a collector nearby, by http".to_owned());
+    let mut receiver = parse(&whole, OTLP_PORT)?;
+    if receiver.path == "/" {
+        DEFAULT_PATH.clone_into(&mut receiver.path);
     }
+    Ok(receiver)
+}
+
+/// The value of one of OpenTelemetry's variables. The one for traces is used as it is, and the one for all signals is a base.
+pub(super) fn endpoint(url: &str, is_for_traces: bool) -> Result<TraceReceiver, String> {
+    let mut receiver = parse(url, HTTP_PORT)?;
+    if !is_for_traces {
+        let (base, query) = receiver.path.split_at(receiver.path.find('?').unwrap_or(receiver.path.len()));
+        receiver.path = format!("{}{DEFAULT_PATH}{query}", base.trim_end_matches('/'));
+    }
+    Ok(receiver)
+}
+
+fn parse(url: &str, http_port: u16) -> Result<TraceReceiver, String> {
+    let expected = || "expected http://HOST:PORT or https://HOST:PORT of a receiver of OTLP over HTTP".to_owned();
+    let uri: Uri = url.parse().map_err(|_| expected())?;
+    let is_secure = uri.scheme() == Some(&Scheme::HTTPS);
     let authority = uri.authority().filter(|authority| !authority.as_str().contains('@')).ok_or_else(expected)?;
-    if uri.scheme() != Some(&Scheme::HTTP) || authority.host().is_empty() {
+    if !is_secure && uri.scheme() != Some(&Scheme::HTTP) || authority.host().is_empty() {
         return Err(expected());
     }
     let port = match authority.as_str().strip_prefix(authority.host()) {
-        Some("") => DEFAULT_PORT,
+        Some("") if is_secure => HTTPS_PORT,
+        Some("") => http_port,
         _ => authority.port_u16().filter(|port| *port > 0).ok_or_else(expected)?,
     };
-    let path = uri.path_and_query().map_or("/", |path| path.as_str());
-    let path = if path == "/" { DEFAULT_PATH } else { path };
-    Ok(TraceReceiver { host: authority.host().to_owned(), port, path: path.to_owned() })
+    let path = uri.query().map_or_else(|| uri.path().to_owned(), |query| format!("{}?{query}", uri.path()));
+    Ok(TraceReceiver { is_secure, host: authority.host().to_owned(), port, path })
 }
 
 #[cfg(test)]
@@ -71,6 +95,8 @@ mod tests {
         for (text, told) in [
             ("http://tempo:4318", "http://tempo:4318/v1/traces"),
             ("http://tempo:4318/", "http://tempo:4318/v1/traces"),
+            ("https://tempo", "https://tempo:443/v1/traces"),
+            ("https://tempo:4318", "https://tempo:4318/v1/traces"),
             ("tempo", "http://tempo:4318/v1/traces"),
             ("tempo.tracing.svc:14318", "http://tempo.tracing.svc:14318/v1/traces"),
             ("http://10.0.0.1:4318/otlp/v1/traces?x=1", "http://10.0.0.1:4318/otlp/v1/traces?x=1"),
@@ -79,9 +105,7 @@ mod tests {
             assert_eq!(receiver(text).map(|receiver| receiver.to_string()), Ok(told.to_owned()), "{text}");
         }
         assert_eq!(receiver("[::1]").expect("an address").host(), "::1");
-        for text in
-            ["", "http://", "https://tempo:4318", "grpc://tempo:4317", "a:b", "a:0", "a:70000", "u:p@a:1", "a b", "/x"]
-        {
+        for text in ["", "http://", "grpc://tempo:4317", "a:b", "a:0", "a:70000", "u:p@a:1", "a b", "/x"] {
             assert!(receiver(text).is_err(), "{text}");
         }
     }

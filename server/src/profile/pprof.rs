@@ -6,12 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::Profile;
-
-/// Of RFC 1952: deflate, no name, no time, any system.
-const GZIP_HEAD: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
-
-/// From 0 to 10: more costs time and saves little.
-const DEFLATE_LEVEL: u8 = 5;
+use crate::gzip::gzip;
 
 /// The only mapping, by which readers know that names need not be looked up.
 const MAPPING: u64 = 1;
@@ -67,14 +62,6 @@ fn value_type(kind: u64, unit: u64) -> Message {
     let mut written = Message::default();
     written.number(1, kind);
     written.number(2, unit);
-    written
-}
-
-fn gzip(bytes: &[u8]) -> Vec<u8> {
-    let mut written = GZIP_HEAD.to_vec();
-    written.extend(miniz_oxide::deflate::compress_to_vec(bytes, DEFLATE_LEVEL));
-    written.extend(crc32fast::hash(bytes).to_le_bytes());
-    written.extend((bytes.len() as u32).to_le_bytes());
     written
 }
 
@@ -160,8 +147,8 @@ mod tests {
             period: Duration::from_millis(10),
             stacks: vec![stack(&["worker", "run"], 300), stack(&["worker", "run", "read"], 2)],
         });
-        let (head, rest) = written.split_at(GZIP_HEAD.len());
-        assert_eq!(head, GZIP_HEAD);
+        let (head, rest) = written.split_at(crate::gzip::HEADER.len());
+        assert_eq!(head, crate::gzip::HEADER);
         let plain = miniz_oxide::inflate::decompress_to_vec(&rest[..rest.len() - 8]).expect("deflate");
         let checks = [crc32fast::hash(&plain), plain.len() as u32].map(u32::to_le_bytes).concat();
         assert_eq!(&rest[rest.len() - 8..], checks);

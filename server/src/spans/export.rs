@@ -1,38 +1,50 @@
-//! Sends spans to a receiver, by OTLP over HTTP.
+//! Sends spans to a receiver in batches, and retries as the specification of OTLP says.
 //!
 //! Requests never wait for it: what finds no room is dropped and counted. Must not know what spans say.
 
-use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
-use axum::body::{Body, Bytes};
-use axum::http::{Request, StatusCode, header};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
+use axum::body::Bytes;
+use axum::http::StatusCode;
+use memring_engine::now::Mono;
 use tokio::sync::mpsc::{self, Receiver, Sender};
+use tokio::sync::watch;
+use tokio::time::sleep;
 
 use super::messages::{Teller, encode};
+use super::outcome::Outcome;
 use super::span::Span;
-use crate::config::TraceReceiver;
+use super::transport::Transport;
+use crate::chance::Chance;
+use crate::clock::Clock;
+use crate::config::TraceExport;
 use crate::gauges::SharedCounter;
+use crate::gzip::gzip;
 
-/// Spans that wait to be sent.
-const WAITING_MAX: usize = 4096;
+/// Spans that wait to be sent: about 2 MiB.
+const WAITING_MAX: usize = 16 * 1024;
 
-/// Spans of one message.
-const BATCH_MAX: usize = 512;
+/// So many spans are sent without waiting for more.
+const BATCH_MIN: usize = 512;
 
-/// How long the first span of a message waits for others.
-const GATHERED_FOR: Duration = Duration::from_millis(500);
+/// The most spans of one request: a tenth of the 4 MiB that strict receivers take.
+const BATCH_MAX: usize = 2048;
 
-/// How long the receiver may take.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// How long the first span of a request waits for others.
+const BATCH_DELAY: Duration = Duration::from_millis(500);
 
-/// How often a message is sent that the receiver could not take, and how long it waits in between.
-const ATTEMPTS: u32 = 4;
-const PAUSE: Duration = Duration::from_secs(1);
+/// How often a batch is sent before it is dropped.
+const ATTEMPTS_MAX: u32 = 5;
+
+/// The wait after the first attempt. It doubles with each further one, and varies by half of it either way.
+const FIRST_BACKOFF: Duration = Duration::from_secs(1);
+
+/// A problem with the same status is logged again after so long.
+const WARN_EVERY: Duration = Duration::from_secs(60);
+
+/// Where OTLP is spoken over gRPC.
+const GRPC_PORT: u16 = 4317;
 
 /// What became of spans.
 #[derive(Debug, Default)]
@@ -67,96 +79,108 @@ impl Outlet {
     }
 }
 
-/// Why a message was not taken.
-enum Failure {
-    /// It may be taken later.
-    Now(String),
-    /// It never will be.
-    Ever(StatusCode),
+/// The task that sends spans.
+pub(super) struct Exporter {
+    transport: Transport,
+    teller: Teller,
+    counts: Arc<SpanCounts>,
+    clock: Clock,
+    chance: Chance,
+    /// True once the node stops.
+    stopping: watch::Receiver<bool>,
+    /// The status of the last problem in the log, and when that was.
+    warned: Option<(Option<StatusCode>, Mono)>,
 }
 
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Now(why) => f.write_str(why),
-            Self::Ever(status) => write!(f, "it answers {status}"),
-        }
+impl Exporter {
+    pub(super) fn new(
+        export: TraceExport,
+        teller: Teller,
+        counts: Arc<SpanCounts>,
+        clock: Clock,
+        stopping: watch::Receiver<bool>,
+    ) -> Self {
+        let chance = Chance::new(clock.unix_us());
+        Self { transport: Transport::new(export), teller, counts, clock, chance, stopping, warned: None }
     }
-}
 
-/// Sends spans until nobody makes any more.
-pub(super) async fn export(to: TraceReceiver, teller: Teller, mut waiting: Receiver<Span>, counts: Arc<SpanCounts>) {
-    let (mut batch, mut is_known) = (Vec::new(), false);
-    while waiting.recv_many(&mut batch, BATCH_MAX).await > 0 {
-        tokio::time::sleep(GATHERED_FOR).await;
-        while batch.len() < BATCH_MAX
-            && let Ok(span) = waiting.try_recv()
-        {
-            batch.push(span);
-        }
-        let count = batch.len() as u64;
-        match deliver(&to, encode(&teller, &batch).into()).await {
-            Ok(()) => {
-                counts.sent.add(count);
-                is_known = false;
+    /// Sends spans until the node stops, and then those that wait, unless the receiver fails.
+    pub(super) async fn run(mut self, mut waiting: Receiver<Span>) {
+        let mut batch = Vec::new();
+        loop {
+            tokio::select! {
+                () = gather(&mut waiting, &mut batch) => {}
+                _ = self.stopping.wait_for(|stopping| *stopping) => waiting.close(),
             }
-            Err(failure) => {
-                counts.dropped.add(count);
-                // One line until it works again.
-                if !std::mem::replace(&mut is_known, true) {
-                    let hint = if to.port == GRPC_PORT {
-                        "; on port 4317 receivers mostly expect gRPC, and HTTP on 4318"
-                    } else {
-                        ""
-                    };
-                    tracing::warn!("cannot send traces to {to}: {failure}{hint}");
-                }
+            while batch.len() < BATCH_MAX
+                && let Ok(span) = waiting.try_recv()
+            {
+                batch.push(span);
+            }
+            if batch.is_empty() || !self.deliver(&batch).await {
+                return;
+            }
+            batch.clear();
+        }
+    }
+
+    /// Sends one batch until it counts as sent or dropped. False if the node stops and the receiver takes nothing now.
+    async fn deliver(&mut self, batch: &[Span]) -> bool {
+        let (body, spans) = (encode(&self.teller, batch), batch.len() as u64);
+        let body = Bytes::from(if self.transport.export().gzip { gzip(&body) } else { body });
+        for attempt in 1..=ATTEMPTS_MAX {
+            let response = self.transport.post(&body).await;
+            let outcome = Outcome::of(&response, spans, UNIX_EPOCH + Duration::from_micros(self.clock.unix_us()));
+            self.warn(&outcome);
+            if !outcome.is_retryable || attempt == ATTEMPTS_MAX {
+                self.counts.sent.add(outcome.accepted);
+                self.counts.dropped.add(spans - outcome.accepted);
+            }
+            if !outcome.is_retryable {
+                break;
+            }
+            // The next batch waits too: it would find the receiver no better.
+            if !self.back_off(attempt, outcome.retry_after).await {
+                return false;
             }
         }
-        batch.clear();
+        true
+    }
+
+    /// Waits for the next attempt; false if there is none. A stop ends our own wait early, but not one that the receiver asked for.
+    async fn back_off(&mut self, attempt: u32, retry_after: Option<Duration>) -> bool {
+        if *self.stopping.borrow() {
+            return false;
+        }
+        let backoff = (FIRST_BACKOFF * (1 << (attempt - 1))).mul_f64(0.5 + self.chance.share());
+        // A receiver that asks for no wait at all must not be asked in a loop.
+        let wait = retry_after.map_or(backoff, |asked| asked.max(FIRST_BACKOFF));
+        tokio::select! {
+            () = sleep(wait) => true,
+            _ = self.stopping.wait_for(|stopping| *stopping) => retry_after.is_none(),
+        }
+    }
+
+    fn warn(&mut self, outcome: &Outcome) {
+        let (Some(problem), now) = (&outcome.problem, self.clock.mono()) else { return };
+        if self.warned.is_some_and(|(status, at)| status == outcome.status && now.since(at) < WARN_EVERY) {
+            return;
+        }
+        self.warned = Some((outcome.status, now));
+        let to = &self.transport.export().to;
+        if outcome.accepted > 0 {
+            return tracing::warn!("sent traces to {to}, but {problem}");
+        }
+        let hint =
+            if to.port == GRPC_PORT { "; on port 4317 receivers mostly expect gRPC, and HTTP on 4318" } else { "" };
+        tracing::warn!("cannot send traces to {to}: {problem}{hint}");
     }
 }
 
-/// Where OTLP is spoken over gRPC.
-const GRPC_PORT: u16 = 4317;
-
-async fn deliver(to: &TraceReceiver, body: Bytes) -> Result<(), Failure> {
-    let mut attempt = 1;
-    loop {
-        let late = |_elapsed| Err(Failure::Now("it does not answer".to_owned()));
-        match tokio::time::timeout(PATIENCE, send(to, body.clone())).await.unwrap_or_else(late) {
-            Err(Failure::Now(_)) if attempt < ATTEMPTS => {
-                tokio::time::sleep(PAUSE * attempt).await;
-                attempt += 1;
-            }
-            outcome => return outcome,
-        }
-    }
-}
-
-async fn send(to: &TraceReceiver, body: Bytes) -> Result<(), Failure> {
-    let failed = |error: &dyn fmt::Display| Failure::Now(error.to_string());
-    let stream = TcpStream::connect((to.host(), to.port)).await.map_err(|error| failed(&error))?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|error| failed(&error))?;
-    let request = Request::post(&to.path)
-        .header(header::HOST, to.authority())
-        .header(header::CONTENT_TYPE, "application/x-protobuf")
-        .body(Body::from(body))
-        .map_err(|error| failed(&error))?;
-    let mut answer = std::pin::pin!(sender.send_request(request));
-    let answer = tokio::select! {
-        answer = &mut answer => answer,
-        // An answer and the end behind it may be read at once.
-        _ = connection => answer.await,
-    };
-    let status = answer.map_err(|error| failed(&error))?.status();
-    match status {
-        status if status.is_success() => Ok(()),
-        // What OTLP says may be sent again.
-        StatusCode::TOO_MANY_REQUESTS
-        | StatusCode::BAD_GATEWAY
-        | StatusCode::SERVICE_UNAVAILABLE
-        | StatusCode::GATEWAY_TIMEOUT => Err(Failure::Now(format!("it answers {status}"))),
-        status => Err(Failure::Ever(status)),
-    }
+/// Waits for a span, and then until there are enough or the first has waited long enough.
+async fn gather(waiting: &mut Receiver<Span>, batch: &mut Vec<Span>) {
+    waiting.recv_many(batch, BATCH_MAX).await;
+    let enough = async { while batch.len() < BATCH_MIN && waiting.recv_many(batch, BATCH_MIN).await > 0 {} };
+    // Fewer spans are sent all the same.
+    let _ = tokio::time::timeout(BATCH_DELAY, enough).await;
 }

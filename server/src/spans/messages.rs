@@ -1,4 +1,4 @@
-//! The messages of OTLP (opentelemetry-proto 1.x), as far as memring sends them. The numbers of the fields are the protocol's.
+//! The messages of OTLP (opentelemetry-proto 1.x), as far as memring uses them. The numbers of the fields are the protocol's.
 //!
 //! Must not know how they get to the receiver.
 
@@ -113,6 +113,39 @@ enum Scalar {
     Text(String),
     #[prost(int64, tag = "3")]
     Number(i64),
+}
+
+/// `opentelemetry.proto.collector.trace.v1.ExportTraceServiceResponse`.
+#[derive(Clone, PartialEq, Message)]
+struct ExportResponse {
+    #[prost(message, optional, tag = "1")]
+    partial_success: Option<PartialSuccess>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct PartialSuccess {
+    #[prost(int64, tag = "1")]
+    rejected_spans: i64,
+    #[prost(string, tag = "2")]
+    error_message: String,
+}
+
+/// `google.rpc.Status`, the body of a failure.
+#[derive(Clone, PartialEq, Message)]
+struct RpcStatus {
+    #[prost(string, tag = "2")]
+    message: String,
+}
+
+/// How many spans the body of a success rejects, and why. Any other body rejects none.
+pub(super) fn decode_partial_success(body: &[u8]) -> (u64, String) {
+    let partial = ExportResponse::decode(body).ok().and_then(|response| response.partial_success).unwrap_or_default();
+    (partial.rejected_spans.try_into().unwrap_or(0), partial.error_message)
+}
+
+/// The reason in the body of a failure.
+pub(super) fn decode_status(body: &[u8]) -> Option<String> {
+    RpcStatus::decode(body).ok().map(|status| status.message)
 }
 
 /// The body of one request to the receiver.

@@ -3,8 +3,12 @@
 //! Must not know how a request is followed.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::export::{Outlet, export};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use super::export::{Exporter, Outlet};
 use super::messages::Teller;
 use super::sampler::Sampler;
 use super::tracer::Tracer;
@@ -12,23 +16,41 @@ use crate::clock::Clock;
 use crate::config::Config;
 use crate::context::ServerContext;
 
+/// How long a stop waits for the receiver.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// See the top of the file.
 pub(crate) struct Traces {
     ratio: f64,
     outlet: Outlet,
     context: Arc<ServerContext>,
     clock: Clock,
+    stopping: watch::Sender<bool>,
+    exporter: JoinHandle<()>,
 }
 
 impl Traces {
     /// Begins to send what tracers find, from this thread; `None` where nothing is to be traced.
     pub(crate) fn start(config: &Config, context: &Arc<ServerContext>, clock: Clock) -> Option<Self> {
-        let to = config.traces_to.clone()?;
+        config.otlp.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        let export = config.otlp.export.clone()?;
+        tracing::info!("sending traces to {}", export.to);
         let (outlet, waiting) = Outlet::new(&context.spans);
         let settings = context.shared.settings();
         let teller = Teller { node: settings.name.to_string(), cluster: settings.cluster.clone() };
-        tokio::task::spawn_local(export(to, teller, waiting, Arc::clone(&context.spans)));
-        Some(Self { ratio: config.traces_ratio, outlet, context: Arc::clone(context), clock })
+        let (stopping, stopped) = watch::channel(false);
+        let exporter = Exporter::new(export, teller, Arc::clone(&context.spans), clock, stopped);
+        let exporter = tokio::task::spawn_local(exporter.run(waiting));
+        Some(Self { ratio: config.traces_ratio, outlet, context: Arc::clone(context), clock, stopping, exporter })
+    }
+
+    /// Sends the spans that wait, if the node traces. The workers have ended.
+    pub(crate) async fn flush(traces: Option<Self>) {
+        let Some(Self { stopping, exporter, .. }) = traces else { return };
+        stopping.send_replace(true);
+        if tokio::time::timeout(FLUSH_TIMEOUT, exporter).await.is_err() {
+            tracing::warn!("the receiver has not taken the last traces within {FLUSH_TIMEOUT:?}");
+        }
     }
 
     /// The tracer of one thread. Each needs a seed of its own, or their traces would have the same numbers.
