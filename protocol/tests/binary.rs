@@ -51,6 +51,8 @@ fn requests_become_the_commands_that_text_has_for_them() {
         (request(0x06, 0, &counted(u32::MAX), b"k", b""), "line: c v D5,"),
         (request(0x08, 0, &numbers(&[10]), b"", b""), "FlushAll { exptime: Some(10), quiet: false }"),
         (request(0x10, 0, b"", b"", b""), "Stats { arguments: [] }"),
+        (request(0x60, 0, b"", b"cluster", b""), "ConfigGetCluster"),
+        (request(0x60, 0, b"", b"other", b""), "error: Unknown, closes: false"),
         (request(0x1b, 0, b"", b"", b""), "error: Unknown, closes: false"),
         (request(0x00, 0, b"", b"", b""), "error: BadLineFormat, closes: true"),
         (request(0x00, 0, b"", b"k", b"v"), "error: BadLineFormat, closes: true"),

@@ -65,4 +65,6 @@ opcodes! {
     SaslAuth = 0x21;
     /// Go on with a login.
     SaslStep = 0x22;
+    /// The list of nodes. This opcode is an extension of Amazon ElastiCache.
+    ConfigGet = 0x60;
 }

@@ -79,6 +79,7 @@ impl Asked {
                 }
                 self.put_stat(b"", b"", out);
             }
+            Response::Text(text) if self.opcode == Some(Opcode::ConfigGet) => self.put_config(text, out),
             Response::Text(lines) => {
                 self.put_stat(b"detailed", lines, out);
                 self.put_stat(b"", b"", out);
@@ -157,6 +158,15 @@ impl Asked {
                 None => self.put_done(cas, out),
             },
         }
+    }
+
+    /// ElastiCache answers like a get: four bytes of flags, then what the text reply has between its first line and `END`.
+    fn put_config(&self, text: &[u8], out: &mut BytesMut) {
+        let body = memchr::memchr(b'\n', text).map_or(text, |line_end| &text[line_end + 1..]);
+        let value = body.strip_suffix(b"\r\nEND\r\n").unwrap_or(body);
+        Head { extras_len: 4, value_len: value.len(), ..self.head(Status::Success) }.put(out);
+        out.put_u32(0);
+        out.put_slice(value);
     }
 
     fn put_stat(&self, name: &[u8], value: &[u8], out: &mut BytesMut) {

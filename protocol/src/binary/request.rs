@@ -70,14 +70,14 @@ pub fn parse<'a>(buffer: &'a [u8], limits: &TextLimits, words: &'a mut Words) ->
     if let Some(error) = wrong_lengths(&header) {
         return BinaryStep::Refused { consumed: before_value, swallow: 0, error, closes: true };
     }
+    let key = &front[before_value - header.key_len..];
     let opcode = match Opcode::of_number(header.opcode) {
-        Some((opcode, _)) if !matches!(opcode, Opcode::SaslList | Opcode::SaslAuth | Opcode::SaslStep) => opcode,
+        Some((opcode, _)) if has_command(opcode, key) => opcode,
         _ => {
             let (swallow, error) = (header.value_len(), ErrorReply::Unknown);
             return BinaryStep::Refused { consumed: before_value, swallow, error, closes: false };
         }
     };
-    let key = &front[before_value - header.key_len..];
     if let Some(mode) = store_mode(opcode) {
         let value_len = header.value_len();
         if key.len() + value_len > limits.item_bytes_max {
@@ -122,7 +122,7 @@ fn wrong_lengths(header: &Header) -> Option<ErrorReply> {
     let (extras, has_key, has_value) = (header.extras_len, header.key_len > 0, header.value_len() > 0);
     let (opcode, _) = Opcode::of_number(header.opcode)?;
     let is_right = match opcode {
-        Opcode::Get | Opcode::GetK | Opcode::Delete => extras == 0 && has_key && !has_value,
+        Opcode::Get | Opcode::GetK | Opcode::Delete | Opcode::ConfigGet => extras == 0 && has_key && !has_value,
         Opcode::Gat | Opcode::GatK | Opcode::Touch => extras == 4 && has_key && !has_value,
         Opcode::Set | Opcode::Add | Opcode::Replace => extras == 8 && has_key,
         Opcode::Append | Opcode::Prepend => extras == 0 && has_key,
@@ -133,6 +133,15 @@ fn wrong_lengths(header: &Header) -> Option<ErrorReply> {
         Opcode::SaslAuth | Opcode::SaslStep => extras == 0 && has_key,
     };
     (!is_right).then_some(ErrorReply::BadLineFormat)
+}
+
+/// Whether the text protocol has a command for the request. Logins are read by `sasl`.
+fn has_command(opcode: Opcode, key: &[u8]) -> bool {
+    match opcode {
+        Opcode::SaslList | Opcode::SaslAuth | Opcode::SaslStep => false,
+        Opcode::ConfigGet => key == b"cluster",
+        _ => true,
+    }
 }
 
 fn store_mode(opcode: Opcode) -> Option<StoreMode> {
@@ -183,6 +192,7 @@ fn command<'a>(opcode: Opcode, header: &Header, extras: &[u8], key: &'a [u8], wo
         Opcode::Version => Command::Version,
         Opcode::Stat => Command::Stats { arguments: key },
         Opcode::Quit => Command::Quit,
+        Opcode::ConfigGet => Command::ConfigGetCluster,
         _ => Command::Get { keys: Keys::one(key), with_cas: true },
     }
 }
