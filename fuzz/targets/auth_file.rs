@@ -19,6 +19,12 @@ fn check(bytes: &[u8]) {
     let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
     for line in bytes.split(|&byte| byte == b'\n') {
         let line = line.strip_suffix(b"\r").unwrap_or(line);
+        if line.trim_ascii().starts_with(b"#") {
+            let mut fields = line.splitn(2, |&byte| byte == b':');
+            let (user, password) = (fields.next().unwrap_or_default(), fields.next().unwrap_or_default());
+            assert!(accounts.find(user, password).is_none(), "a comment is a login");
+            continue;
+        }
         let Some(colon) = line.iter().position(|&byte| byte == b':') else {
             assert!(line.trim_ascii().is_empty(), "a line without a colon was read");
             continue;

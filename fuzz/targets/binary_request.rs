@@ -5,7 +5,10 @@
 
 use bytes::{Bytes, BytesMut};
 use libfuzzer_sys::fuzz_target;
-use memring_protocol::binary::{Asked, BINARY_HEADER_BYTES, BinaryStep, Plain, SaslStep, Words, parse, parse_sasl, plain};
+use memring_protocol::binary::{
+    Asked, BINARY_HEADER_BYTES, BinaryStep, Plain, SaslStep, Words, parse, parse_cram_md5, parse_plain, parse_sasl,
+    plain,
+};
 use memring_protocol::key::KEY_BYTES_MAX;
 use memring_protocol::text::{Command, ErrorReply, MetaCode, MetaFacts, Response, TextLimits, meta_line};
 
@@ -53,9 +56,12 @@ fuzz_target!(|bytes: &[u8]| {
 fn check_login(bytes: &[u8]) {
     match parse_sasl(bytes) {
         SaslStep::Incomplete { needed } => assert!(needed > bytes.len() && needed <= BINARY_HEADER_BYTES + 16 * 1024),
-        SaslStep::Attempt { consumed, .. } | SaslStep::Malformed { consumed } | SaslStep::Named { consumed } => {
+        SaslStep::Start { consumed, message, .. } | SaslStep::Continue { consumed, message } => {
             assert!(consumed >= BINARY_HEADER_BYTES && consumed <= bytes.len());
+            assert!(parse_plain(message).is_none_or(|(user, _)| !user.contains(&0)));
+            assert!(parse_cram_md5(message).is_none_or(|(user, _)| message.starts_with(user)));
         }
+        SaslStep::Invalid { consumed } => assert!(consumed >= BINARY_HEADER_BYTES && consumed <= bytes.len()),
         SaslStep::List | SaslStep::Version | SaslStep::Other | SaslStep::Close => {}
     }
 }

@@ -10,7 +10,7 @@ use memring_engine::state::Shared;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use crate::config::{Accounts, AuthFile, Config, Rights};
+use crate::config::{Accounts, AuthFile, Config};
 use crate::facts::FactSources;
 use crate::inspect::{History, SlowRequests};
 use crate::logins::Failures;
@@ -90,19 +90,13 @@ impl Auth {
         auth
     }
 
-    /// What this user may do, if it may log in with this password.
-    pub(crate) fn rights(&self, user: &[u8], password: &[u8]) -> Option<Rights> {
-        let accounts = Arc::clone(&self.accounts.lock());
-        accounts.find(user, password).cloned()
+    pub(crate) fn accounts(&self) -> Arc<Accounts> {
+        Arc::clone(&self.accounts.lock())
     }
 
     fn tell_doubts(&self, accounts: &Accounts) {
-        for line in accounts.doubtful_lines() {
-            tracing::warn!(
-                "--auth-file {}: line {line}: taking what looks like a role or a prefix for a part of the password; expected \
-                 :role=read-only, :role=read-write or :role=admin at the end, or one of them and :prefix=TEXT",
-                self.path
-            );
+        for warning in accounts.warnings() {
+            tracing::warn!("--auth-file {}: {warning}", self.path);
         }
     }
 

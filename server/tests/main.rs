@@ -5,6 +5,7 @@
 // Test support.
 mod node;
 
+mod binary;
 mod disks;
 mod dumping;
 mod fairness;

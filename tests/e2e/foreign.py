@@ -7,6 +7,7 @@ after them, one by one. Needs, beside what __main__.py tells,
   MEMRING_E2E_RUST   the built Rust program
 """
 
+import glob
 import os
 import re
 import subprocess
@@ -28,7 +29,12 @@ CAPABLE_TESTS = 54
 # What libmemcached's tool expects of delete with a number memcached 1.6.45 no longer gives; memring does.
 CAPABLE_OF_STOCK = {"ascii delete", "ascii delete noreply"}
 # Who logs in by SASL, which only the binary protocol has.
-LOG_IN = ("php-memcached, binary", "python-binary-memcached", "memjs", "Dalli and Rails", "Symfony", "spymemcached")
+LOG_IN = (
+    "pylibmc, binary", "php-memcached, binary", "python-binary-memcached", "memjs", "Dalli and Rails", "Symfony",
+    "spymemcached",
+)  # fmt: skip
+# The wheel of pylibmc has its own SASL library, which does not find the system's modules.
+SASL_PATH = ":".join(glob.glob("/usr/lib/*/sasl2") + glob.glob("/usr/lib*/sasl2"))
 TELLS_WHY = "python-binary-memcached"
 USER, PASSWORD = "web", "pass:word"
 
@@ -124,7 +130,7 @@ def logins(cluster, report):
         with cluster.alike(len(cluster.nodes), ("--auth-file", users.name)) as locked:
 
             def try_password(program, password):
-                login = {"MEMCACHE_USERNAME": USER, "MEMCACHE_PASSWORD": password}
+                login = {"MEMCACHE_USERNAME": USER, "MEMCACHE_PASSWORD": password, "SASL_PATH": SASL_PATH}
                 one = Run((*program[:2], program[2] | login, *program[3:]), "flush", locked.nodes)
                 one.thread.join()
                 return one.violations

@@ -27,5 +27,5 @@ pub use self::opcode::Opcode;
 pub use self::plain::{Plain, PlainGet, PlainSet, plain};
 pub use self::reply::Asked;
 pub use self::request::{BinaryStep, Words, awaited_value, parse};
-pub use self::sasl::{SASL_MECHANISMS, SaslStep, parse_sasl};
+pub use self::sasl::{Mechanism, SASL_MECHANISM_LIST, SaslStep, parse_cram_md5, parse_plain, parse_sasl};
 pub use self::status::Status;

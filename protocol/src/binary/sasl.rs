@@ -1,15 +1,29 @@
-//! Logins: SASL with the mechanism PLAIN (RFC 4616), and what a client may ask before it has logged in.
+//! Logins: SASL with the mechanisms PLAIN (RFC 4616) and CRAM-MD5 (RFC 2195), and what a client may ask before it has
+//! logged in.
 //!
-//! Must not know who may log in.
+//! Must not know who may log in, nor how far a login is.
 
 use super::header::{BINARY_HEADER_BYTES, Front, Header};
 use super::opcode::Opcode;
 
-/// The mechanisms there are, as a list of them is told.
-pub const SASL_MECHANISMS: &str = "PLAIN";
+/// The reply to a request for the mechanisms. PLAIN is first because pylibmc from PyPI takes the first one, and fails at
+/// CRAM-MD5.
+pub const SASL_MECHANISM_LIST: &str = "PLAIN CRAM-MD5";
 
 /// The longest message with user and password, as in the text protocol.
 const MESSAGE_BYTES_MAX: usize = 16 * 1024;
+
+/// The longest name of a mechanism, as in memcached.
+const MECHANISM_BYTES_MAX: usize = 32;
+
+/// A supported way to log in.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Mechanism {
+    /// The client sends its password.
+    Plain,
+    /// The client signs a challenge with its password.
+    CramMd5,
+}
 
 /// What a client that has not logged in has sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,22 +37,24 @@ pub enum SaslStep<'a> {
     List,
     /// It asks for the version, which everybody may know.
     Version,
-    /// It has named the mechanism, and waits to be asked for the rest.
-    Named {
+    /// It starts a login.
+    Start {
         /// Bytes of the buffer that were it.
         consumed: usize,
+        /// `None` for one that is not supported.
+        mechanism: Option<Mechanism>,
+        /// The initial response; empty if the client waits for a challenge.
+        message: &'a [u8],
     },
-    /// A user and a password.
-    Attempt {
+    /// It answers a challenge. As in memcached, the mechanism is that of the start, whichever this request names.
+    Continue {
         /// Bytes of the buffer that were it.
         consumed: usize,
-        /// Who.
-        user: &'a [u8],
-        /// The password.
-        password: &'a [u8],
+        /// The response.
+        message: &'a [u8],
     },
-    /// A login that cannot be one.
-    Malformed {
+    /// The name of the mechanism is too long.
+    Invalid {
         /// Bytes of the buffer that were it.
         consumed: usize,
     },
@@ -55,12 +71,13 @@ pub fn parse_sasl(buffer: &[u8]) -> SaslStep<'_> {
         Front::Part => return SaslStep::Incomplete { needed: BINARY_HEADER_BYTES },
         Front::Other => return SaslStep::Close,
     };
-    match Opcode::of_number(header.opcode) {
+    let is_start = match Opcode::of_number(header.opcode) {
         Some((Opcode::SaslList, _)) if header.body_len == 0 => return SaslStep::List,
         Some((Opcode::Version, _)) if header.body_len == 0 => return SaslStep::Version,
-        Some((Opcode::SaslAuth | Opcode::SaslStep, _)) => {}
+        Some((Opcode::SaslAuth, _)) => true,
+        Some((Opcode::SaslStep, _)) => false,
         _ => return SaslStep::Other,
-    }
+    };
     let is_sound = header.is_consistent() && header.extras_len == 0 && header.body_len <= MESSAGE_BYTES_MAX;
     if !is_sound || header.key_len == 0 {
         return SaslStep::Other;
@@ -69,19 +86,32 @@ pub fn parse_sasl(buffer: &[u8]) -> SaslStep<'_> {
     let Some(body) = buffer.get(BINARY_HEADER_BYTES..consumed) else {
         return SaslStep::Incomplete { needed: consumed };
     };
-    let (mechanism, message) = body.split_at(header.key_len);
-    if mechanism != SASL_MECHANISMS.as_bytes() {
-        return SaslStep::Malformed { consumed };
+    let (name, message) = body.split_at(header.key_len);
+    if name.len() > MECHANISM_BYTES_MAX {
+        return SaslStep::Invalid { consumed };
     }
-    if message.is_empty() {
-        return SaslStep::Named { consumed };
+    if !is_start {
+        return SaslStep::Continue { consumed, message };
     }
-    // For whom to act, who it is, and the password. The first is empty or the same in every client that there is.
+    let known = [("PLAIN", Mechanism::Plain), ("CRAM-MD5", Mechanism::CramMd5)];
+    let found = known.into_iter().find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes()));
+    SaslStep::Start { consumed, mechanism: found.map(|(_, mechanism)| mechanism), message }
+}
+
+/// The user and the password of a PLAIN message. The authorization identity before them is ignored.
+pub fn parse_plain(message: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut parts = message.splitn(3, |byte| *byte == 0).skip(1);
-    match (parts.next(), parts.next()) {
-        (Some(user), Some(password)) => SaslStep::Attempt { consumed, user, password },
-        _ => SaslStep::Malformed { consumed },
-    }
+    Some((parts.next()?, parts.next()?))
+}
+
+/// The user and the digest of a CRAM-MD5 response. The user's name may contain spaces.
+pub fn parse_cram_md5(message: &[u8]) -> Option<(&[u8], [u8; 16])> {
+    let space = memchr::memrchr(b' ', message)?;
+    // Cyrus SASL ignores what follows the digest, such as the NUL of a C string.
+    let hex = message[space + 1..].first_chunk::<32>()?;
+    let digest =
+        hex.iter().try_fold(0, |sum: u128, digit| Some(sum << 4 | u128::from(char::from(*digit).to_digit(16)?)))?;
+    Some((&message[..space], digest.to_be_bytes()))
 }
 
 #[cfg(test)]
@@ -97,21 +127,41 @@ mod tests {
 
     #[test]
     fn a_login_is_read_from_any_split() {
-        let bytes = request(0x21, b"PLAIN", b"\0user\0pass\0word");
+        let bytes = request(0x21, b"PLAIN", b"\0user\0password");
         let consumed = bytes.len();
         for cut in 0..consumed {
             assert!(matches!(parse_sasl(&bytes[..cut]), SaslStep::Incomplete { needed } if needed > cut), "{cut}");
         }
-        assert_eq!(parse_sasl(&bytes), SaslStep::Attempt { consumed, user: b"user", password: b"pass\0word" });
-        let named = request(0x21, b"PLAIN", b"");
-        assert_eq!(parse_sasl(&named), SaslStep::Named { consumed: named.len() });
-        assert_eq!(parse_sasl(&request(0x20, b"", b"")), SaslStep::List);
-        assert_eq!(parse_sasl(&request(0x0b, b"", b"")), SaslStep::Version);
-        assert_eq!(parse_sasl(&request(0x00, b"k", b"")), SaslStep::Other);
-        assert_eq!(parse_sasl(&request(0x21, b"", b"x")), SaslStep::Other);
-        assert_eq!(parse_sasl(b"get k\r\n"), SaslStep::Close);
-        for wrong in [request(0x21, b"CRAM-MD5", b"\0u\0p"), request(0x22, b"PLAIN", b"u p")] {
-            assert_eq!(parse_sasl(&wrong), SaslStep::Malformed { consumed: wrong.len() });
+        let (mechanism, message) = (Some(Mechanism::Plain), &b"\0user\0password"[..]);
+        assert_eq!(parse_sasl(&bytes), SaslStep::Start { consumed, mechanism, message });
+    }
+
+    #[test]
+    fn requests_before_a_login_are_told_apart() {
+        let start = |consumed, mechanism| SaslStep::Start { consumed, mechanism, message: b"" };
+        for (bytes, expected) in [
+            (request(0x21, b"cram-md5", b""), start(32, Some(Mechanism::CramMd5))),
+            (request(0x21, &[b'X'; 32], b""), start(56, None)),
+            (request(0x21, &[b'X'; 33], b"x"), SaslStep::Invalid { consumed: 58 }),
+            (request(0x22, b"ANY", b"x"), SaslStep::Continue { consumed: 28, message: b"x" }),
+            (request(0x20, b"", b""), SaslStep::List),
+            (request(0x0b, b"", b""), SaslStep::Version),
+            (request(0x00, b"k", b""), SaslStep::Other),
+            (request(0x21, b"", b"x"), SaslStep::Other),
+            (b"get k\r\n".to_vec(), SaslStep::Close),
+        ] {
+            assert_eq!(parse_sasl(&bytes), expected);
+        }
+    }
+
+    #[test]
+    fn messages_name_a_user_and_a_proof() {
+        assert_eq!(parse_plain(b"other\0user\0pass\0word"), Some((&b"user"[..], &b"pass\0word"[..])));
+        assert_eq!(parse_plain(b"user\0password"), None);
+        let digest = 0xb913a602c7eda7a495b4e6e7334d3890_u128.to_be_bytes();
+        assert_eq!(parse_cram_md5(b"a b b913a602c7eda7a495b4e6e7334d3890"), Some((&b"a b"[..], digest)));
+        for wrong in ["", "tim", "tim b913", "tim +913a602c7eda7a495b4e6e7334d3890"] {
+            assert_eq!(parse_cram_md5(wrong.as_bytes()), None, "{wrong}");
         }
     }
 }

@@ -1,13 +1,15 @@
 //! Who may log in, and what they may do: the file of `--auth-file`.
 //!
-//! A line is memcached's `user:password`, and may end in a role and a key prefix. It never shows a password, nor a line
-//! that may be one. Must not know connections, or what a role allows.
+//! A line is memcached's `user:password`, and may end in a role and a key prefix. A line that begins with `#` is a
+//! comment. It never shows a password, nor a line that may be one. Must not know connections, or what a role allows.
 
 use std::fmt;
 use std::fs::{self, File};
 use std::hint::black_box;
 use std::io::Read;
 
+use hmac::{Hmac, KeyInit, Mac};
+use md5::Md5;
 use memring_protocol::key::KEY_BYTES_MAX;
 
 /// The most accounts: a login is compared with all of them, which takes some microseconds. memcached has 8, and drops
@@ -31,12 +33,21 @@ const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Accounts {
     all: Vec<Account>,
-    /// Lines whose password looks as if a role was meant.
-    doubtful: Vec<usize>,
+    warnings: Vec<String>,
+}
+
+/// How a client shows that it knows a password.
+#[derive(Clone, Copy)]
+pub(crate) enum Proof<'a> {
+    /// The password itself.
+    Password(&'a [u8]),
+    /// The HMAC-MD5 of a challenge, with the password as its key (RFC 2195).
+    CramMd5 { challenge: &'a [u8], digest: [u8; 16] },
 }
 
 #[derive(Clone, PartialEq, Eq)]
 struct Account {
+    line: usize,
     user: Secret,
     password: Secret,
     rights: Rights,
@@ -100,11 +111,11 @@ impl Accounts {
     pub fn parse(bytes: &[u8]) -> Result<Self, String> {
         // Some editors begin a file so.
         let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
-        let mut accounts = Self::default();
+        let (mut accounts, mut entries) = (Self::default(), Vec::new());
         for (index, line) in bytes.split(|&byte| byte == b'\n').enumerate() {
             let number = index + 1;
             let line = line.strip_suffix(b"\r").unwrap_or(line);
-            if line.trim_ascii().is_empty() {
+            if matches!(line.trim_ascii().first(), None | Some(b'#')) {
                 continue;
             }
             let colon = line.iter().position(|&byte| byte == b':').filter(|_| !line.contains(&0));
@@ -115,33 +126,104 @@ impl Accounts {
                 return Err(format!("line {number}: longer than {LOGIN_BYTES_MAX} bytes"));
             }
             if [ROLE, PREFIX].iter().any(|field| places(password, field).next().is_some()) {
-                accounts.doubtful.push(number);
+                accounts.warnings.push(format!(
+                    "line {number}: taking what looks like a role or a prefix for a part of the password; expected \
+                     :role=read-only, :role=read-write or :role=admin at the end, or one of them and :prefix=TEXT"
+                ));
             }
-            accounts.all.push(Account { user: Secret::new(user), password: Secret::new(password), rights });
+            entries.push(Account { line: number, user: Secret::new(user), password: Secret::new(password), rights });
         }
-        if accounts.all.is_empty() {
+        if entries.is_empty() {
             return Err("empty: expected user:password lines".to_owned());
         }
-        if accounts.all.len() > ACCOUNTS_MAX {
-            return Err(format!("{} users exceed the limit of {ACCOUNTS_MAX}", accounts.all.len()));
+        if entries.len() > ACCOUNTS_MAX {
+            return Err(format!("{} users exceed the limit of {ACCOUNTS_MAX}", entries.len()));
         }
+        entries.into_iter().for_each(|account| accounts.add(account));
         Ok(accounts)
     }
 
-    /// What this user may do with this password; `None` if there is no such account. How long it takes says neither which
-    /// byte was wrong nor whether there is such a user: every account is compared to its end.
+    /// What this user may do with this password; `None` if there is no such account.
     pub fn find(&self, user: &[u8], password: &[u8]) -> Option<&Rights> {
-        // One more than the place of the first that fits, found without a branch.
-        let found = self.all.iter().enumerate().fold(0, |found, (place, account)| {
-            let fits = usize::from(black_box(account.user.is(user) & account.password.is(password)));
-            found + (place + 1) * (fits & usize::from(found == 0))
-        });
-        Some(&self.all.get(found.checked_sub(1)?)?.rights)
+        self.authenticate(user, None, Proof::Password(password)).map(|(_, rights)| rights)
     }
 
-    /// The numbers of lines in which what looks like a role or a prefix is part of the password.
-    pub fn doubtful_lines(&self) -> &[usize] {
-        &self.doubtful
+    /// The user's name as the file has it, and its rights; `None` if the login fails. With a `realm`, `user` and
+    /// `user@realm` are the same name, as in Cyrus SASL.
+    pub(crate) fn authenticate(&self, user: &[u8], realm: Option<&str>, proof: Proof<'_>) -> Option<(&[u8], &Rights)> {
+        let exact = self.account(user, proof);
+        let aliased = realm.and_then(|realm| alias(user, realm)).and_then(|alias| self.account(&alias, proof));
+        exact.or(aliased).map(|account| (account.user.bytes(), &account.rights))
+    }
+
+    /// Lines that may not do what their author expects, each with its number.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// A repeated login can take rights away but not add any, so a stray line never makes an administrator.
+    fn add(&mut self, account: Account) {
+        let line = account.line;
+        let same_login = |earlier: &&mut Account| earlier.user == account.user && earlier.password == account.password;
+        if let Some(earlier) = self.all.iter_mut().find(same_login) {
+            let before = earlier.line;
+            if earlier.rights.include(&account.rights) {
+                *earlier = account;
+            }
+            self.warnings.push(format!(
+                "line {line}: repeats the user and password of line {before}; using the rights of line {}. Delete one of them",
+                earlier.line
+            ));
+            return;
+        }
+        if let Some(earlier) = self.all.iter().find(|earlier| earlier.user == account.user) {
+            self.warnings.push(format!(
+                "line {line}: repeats the user of line {} with another password; both passwords are valid",
+                earlier.line
+            ));
+        }
+        self.all.push(account);
+    }
+
+    /// How long this takes says neither which byte was wrong nor whether there is such a user.
+    fn account(&self, user: &[u8], proof: Proof<'_>) -> Option<&Account> {
+        match proof {
+            Proof::Password(password) => {
+                // One more than the place of the first that fits, found without a branch.
+                let found = self.all.iter().enumerate().fold(0, |found, (place, account)| {
+                    let fits = usize::from(black_box(account.user.is(user) & account.password.is(password)));
+                    found + (place + 1) * (fits & usize::from(found == 0))
+                });
+                self.all.get(found.checked_sub(1)?)
+            }
+            Proof::CramMd5 { challenge, digest } => {
+                let signs = |password: &[u8]| {
+                    let mac = Hmac::<Md5>::new_from_slice(password);
+                    mac.is_ok_and(|mac| mac.chain_update(challenge).verify_slice(&digest).is_ok())
+                };
+                // An HMAC for every account would hold the worker up. An unknown user costs one, as a known one does.
+                let named: Vec<&Account> = self.all.iter().filter(|account| account.user.is(user)).collect();
+                if named.is_empty() {
+                    black_box(signs(b""));
+                }
+                named.into_iter().find(|account| signs(account.password.bytes()))
+            }
+        }
+    }
+}
+
+impl Rights {
+    /// Whether these allow everything that the others do.
+    fn include(&self, other: &Self) -> bool {
+        self.role >= other.role && other.prefix.starts_with(&self.prefix)
+    }
+}
+
+/// The other spelling of a name: with the realm if it has none, and without it if it has this one.
+fn alias(user: &[u8], realm: &str) -> Option<Vec<u8>> {
+    match user.iter().position(|&byte| byte == b'@') {
+        None => Some([user, b"@", realm.as_bytes()].concat()),
+        Some(at) => (&user[at + 1..] == realm.as_bytes()).then(|| user[..at].to_vec()),
     }
 }
 
@@ -173,6 +255,10 @@ impl Secret {
         Self { padded, len: bytes.len() }
     }
 
+    fn bytes(&self) -> &[u8] {
+        &self.padded[..self.len]
+    }
+
     fn is(&self, other: &[u8]) -> bool {
         let differing = self.padded.iter().zip(other).fold(0, |bits, (own, other)| bits | (own ^ other));
         (black_box(differing) == 0) & (self.len == other.len())
@@ -201,6 +287,8 @@ mod tests {
             ("u:p\n\n", None),
             ("\r\nu:p\r\n \r\n", None),
             ("\u{feff}", Some("empty: expected user:password lines")),
+            ("# users\nu:p\n", None),
+            ("#u:p\n", Some("empty: expected user:password lines")),
             ("u:p\n# v:q\nw\n", Some("line 3: expected user:password")),
             ("u:\0\n", Some("line 1: expected user:password")),
             (&long(256), Some("line 1: longer than 255 bytes")),
@@ -257,14 +345,76 @@ mod tests {
         ] {
             let accounts = Accounts::parse(line.as_bytes()).expect("legal");
             assert_eq!(accounts.find(b"u", password.as_bytes()), Some(&expected), "{line}");
-            assert_eq!(accounts.doubtful_lines(), if is_doubtful { &[1][..] } else { &[] }, "{line}");
+            let warned = accounts.warnings().iter().any(|warning| warning.starts_with("line 1: taking"));
+            assert_eq!(warned, is_doubtful, "{line}");
         }
     }
 
     #[test]
-    fn the_first_of_several_lines_that_fit_counts() {
-        let accounts = Accounts::parse(b"v:p\nu:p:role=read-only\nu:q:role=read-write\nu:p\n").expect("legal");
+    fn a_comment_is_no_login() {
+        let accounts = Accounts::parse(b"#u:p\n  # v:p\nw#:p # q\n").expect("legal");
+        assert_eq!(format!("{accounts:?}"), "1 accounts");
+        assert!(accounts.find(b"#u", b"p").is_none() && accounts.find(b"w#", b"p # q").is_some());
+    }
+
+    #[test]
+    fn a_repeated_login_can_only_lose_rights() {
+        for (first, second, counts) in [
+            ("", ":role=read-only", 2),
+            (":role=read-only", "", 1),
+            (":role=admin:prefix=a", ":role=read-write:prefix=ab", 2),
+            (":role=admin:prefix=a", ":role=read-only", 1),
+        ] {
+            let lines = [format!("u:p{first}"), format!("u:p{second}")];
+            let both = Accounts::parse(lines.join("\n").as_bytes()).expect("legal");
+            let alone = Accounts::parse(lines[counts - 1].as_bytes()).expect("legal");
+            assert_eq!(both.find(b"u", b"p"), alone.find(b"u", b"p"), "{lines:?}");
+            let warning =
+                format!("line 2: repeats the user and password of line 1; using the rights of line {counts}.");
+            assert!(matches!(both.warnings(), [only] if only.starts_with(&warning)), "{:?}", both.warnings());
+        }
+    }
+
+    #[test]
+    fn a_user_may_have_several_passwords() {
+        let accounts = Accounts::parse(b"v:p\nu:p:role=read-only\nu:q:role=read-write\n").expect("legal");
         let role = |password: &[u8]| accounts.find(b"u", password).map(|rights| rights.role);
         assert_eq!((role(b"p"), role(b"q"), role(b"r")), (Some(Role::ReadOnly), Some(Role::ReadWrite), None));
+        let warning = "line 3: repeats the user of line 2 with another password; both passwords are valid";
+        assert_eq!(accounts.warnings(), [warning]);
+    }
+
+    #[test]
+    fn a_name_without_a_realm_is_in_that_of_the_host() {
+        let accounts = Accounts::parse(b"a@host:p\nb:p\nc@other:p\nd@host:p\nd:p\n").expect("legal");
+        for (user, account) in [
+            ("a", Some("a@host")),
+            ("a@host", Some("a@host")),
+            ("a@other", None),
+            ("b", Some("b")),
+            ("b@host", Some("b")),
+            ("b@other", None),
+            ("c", None),
+            ("c@other", Some("c@other")),
+            ("c@other@host", None),
+            ("d", Some("d")),
+            ("d@host", Some("d@host")),
+        ] {
+            let found = |password| accounts.authenticate(user.as_bytes(), Some("host"), Proof::Password(password));
+            assert_eq!(found(b"p").map(|(name, _)| name), account.map(str::as_bytes), "{user}");
+            assert_eq!(found(b"q"), None, "{user}");
+        }
+        assert_eq!(accounts.find(b"a", b"p"), None, "the text protocol has no realms");
+    }
+
+    #[test]
+    fn the_example_of_rfc_2195_logs_in() {
+        let accounts = Accounts::parse(b"tim:other\ntim:tanstaaftanstaaf\ntom:other\n").expect("legal");
+        let digest = 0xb913a602c7eda7a495b4e6e7334d3890_u128.to_be_bytes();
+        let logs_in =
+            |user: &[u8], challenge| accounts.authenticate(user, None, Proof::CramMd5 { challenge, digest }).is_some();
+        let challenge = &b"<1896.697170952@postoffice.reston.mci.net>"[..];
+        assert!(logs_in(b"tim", challenge));
+        assert!(!logs_in(b"tom", challenge) && !logs_in(b"nobody", challenge) && !logs_in(b"tim", b"<another>"));
     }
 }

@@ -37,6 +37,7 @@ use memring_engine::state::{Namespace, Settings, Unmet};
 use memring_protocol::level::Level;
 use memring_protocol::ring::NodeName;
 
+pub(crate) use self::accounts::Proof;
 pub use self::accounts::{Accounts, Rights, Role};
 pub use self::disks::{DISK_BYTES, DiskFile};
 pub use self::effective::{Effective, EffectiveOption, Origin, effective};

@@ -4,10 +4,7 @@
 
 use memring_engine::now::Now;
 use memring_engine::worker::Unkept;
-use memring_protocol::binary::{
-    Asked, BINARY_HEADER_BYTES, BINARY_REQUEST, BinaryStep, Opcode, SASL_MECHANISMS, SaslStep, Status, Words, parse,
-    parse_sasl,
-};
+use memring_protocol::binary::{Asked, BinaryStep, Opcode, Words, parse};
 use memring_protocol::text::{Command, Response, Step};
 
 use super::demand::Demand;
@@ -69,6 +66,7 @@ impl Connection {
     fn tell_unserved(&self, request: &[u8]) {
         let (from, number) = (self.entry().from(), request.get(1).copied().unwrap_or_default());
         match Opcode::of_number(number) {
+            Some((Opcode::ConfigGet, _)) => {}
             Some(_) => tracing::warn!(
                 "{from} wants to log in, and this node has no users: set --auth-file, or leave out the client's user"
             ),
@@ -133,49 +131,6 @@ impl Connection {
             BinaryStep::Command { consumed, command } => Step::Command { consumed, command },
             _ => Step::Close,
         }
-    }
-
-    /// Takes what a client may ask before it has logged in.
-    pub(super) fn advance_sasl(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
-        let bytes = input.bytes();
-        let Some(asked) = Asked::of(bytes) else {
-            // Too little, or no request.
-            let is_request = bytes.first().is_none_or(|first| *first == BINARY_REQUEST);
-            (self.needed, self.ending) = (BINARY_HEADER_BYTES, self.ending || !is_request);
-            return Some(Stall::Input);
-        };
-        let (consumed, status, text) = match parse_sasl(bytes) {
-            SaslStep::Incomplete { needed } => {
-                self.needed = needed;
-                return Some(Stall::Input);
-            }
-            SaslStep::List => (BINARY_HEADER_BYTES, Status::Success, SASL_MECHANISMS),
-            SaslStep::Version => (BINARY_HEADER_BYTES, Status::Success, memring_engine::report::VERSION),
-            SaslStep::Named { consumed } => (consumed, Status::AuthContinue, ""),
-            SaslStep::Attempt { .. } if self.is_slowed_down(now) => return Some(Stall::Login),
-            SaslStep::Attempt { consumed, user, password } => match self.log_in(now, user, password) {
-                Response::Failed(_) => {
-                    // Whoever logs in anew has nothing left of the old login.
-                    self.logged_in = false;
-                    (consumed, Status::AuthError, Status::AuthError.text())
-                }
-                _ => (consumed, Status::Success, "Authenticated"),
-            },
-            SaslStep::Malformed { consumed } => (consumed, Status::AuthError, Status::AuthError.text()),
-            SaslStep::Other | SaslStep::Close => {
-                self.ending = true;
-                (bytes.len(), Status::AuthError, Status::AuthError.text())
-            }
-        };
-        // Nothing else can be in flight.
-        self.mailbox.replies.borrow_mut().pass_together(|out| {
-            asked.put_text(status, text, out);
-            1
-        });
-        input.consume(consumed, 0);
-        self.needed = 1;
-        self.hear_command(now);
-        None
     }
 }
 

@@ -15,8 +15,8 @@ use super::dumping::Form;
 use super::guard::Guard;
 use super::input::Input;
 use super::{Ask, Connection, Mode, Stall};
-use crate::config::Rights;
-use crate::context::ServerContext;
+use crate::config::{Proof, Rights};
+use crate::context::{Auth, ServerContext};
 use crate::inspect::lines;
 use crate::logins::LOGIN_WAIT;
 use crate::registry::State;
@@ -120,7 +120,12 @@ impl Connection {
             }
             LoginStep::Refused { consumed, error } => Ok((consumed, Response::Failed(error))),
             LoginStep::Attempt { .. } if self.is_slowed_down(now) => Err(Stall::Login),
-            LoginStep::Attempt { consumed, user, password } => Ok((consumed, self.log_in(now, user, password))),
+            LoginStep::Attempt { consumed, user, password } => {
+                match self.log_in(now, user, None, Proof::Password(password)) {
+                    true => Ok((consumed, Response::Stored)),
+                    false => Ok((consumed, Response::Failed(ErrorReply::AuthenticationFailure))),
+                }
+            }
             LoginStep::Close => {
                 self.ending = true;
                 Err(Stall::Input)
@@ -154,31 +159,39 @@ impl Connection {
         false
     }
 
-    pub(super) fn log_in(&mut self, now: Now, user: &[u8], password: &[u8]) -> Response {
+    /// Checks a login and gives the client the user's rights. Returns whether it has succeeded.
+    pub(super) fn log_in(&mut self, now: Now, user: &[u8], realm: Option<&str>, proof: Proof<'_>) -> bool {
         let context = &self.thread.surroundings.context;
         let connections = &context.facts.connections;
         connections.logins.increment();
-        let Some(rights) = context.auth.as_ref().and_then(|auth| auth.rights(user, password)) else {
+        let accounts = context.auth.as_ref().map(Auth::accounts);
+        let found = accounts.as_ref().and_then(|accounts| accounts.authenticate(user, realm, proof));
+        let Some((name, rights)) = found else {
             connections.failed_logins.increment();
             let from = self.entry().from();
             if context.failures.note(now.mono, from.address()) {
                 tracing::warn!("many failed logins from {from}: its next ones wait {} ms", LOGIN_WAIT.as_millis());
             }
-            return Response::Failed(ErrorReply::AuthenticationFailure);
+            return false;
         };
         self.logged_in = true;
-        self.take_rights(Some(user), rights);
-        Response::Stored
+        // Rate limits go by the name in the file, so that another spelling does not evade them.
+        self.take_rights(Some(name), rights.clone());
+        true
     }
 
     /// From now on the client may do what these rights allow, and the limits that it is under.
     pub(super) fn take_rights(&mut self, user: Option<&[u8]>, rights: Rights) {
         let now = self.thread.reactor.now().mono;
         let shares = self.thread.surroundings.context.facts.rates.shares(now, user, self.entry().from().address());
-        let port_prefix = self.admission.prefix.clone();
-        self.guard = Guard::of(rights, shares, port_prefix.clone());
+        self.guard = Guard::of(rights, shares, self.admission.prefix.clone());
+        self.filter_replies();
+    }
+
+    /// Counts the bytes of replies if those are limited, and removes the port's prefix from their keys.
+    pub(super) fn filter_replies(&self) {
         let counts_bytes = self.guard.as_ref().is_some_and(|guard| guard.counts_bytes());
-        self.mailbox.replies.borrow_mut().treat(counts_bytes, port_prefix);
+        self.mailbox.replies.borrow_mut().treat(counts_bytes, self.admission.prefix.clone());
     }
 
     /// Gives an answer of the server's own, once all before it is answered.

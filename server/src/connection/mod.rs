@@ -29,6 +29,7 @@ mod pipeline;
 mod queueing;
 mod received;
 mod replies;
+mod sasl;
 mod sending;
 mod short;
 mod sizes;
@@ -114,6 +115,8 @@ struct Connection {
     guard: Option<Box<Guard>>,
     /// When the login at the front is looked at, if it has to wait.
     login_at: Option<Mono>,
+    /// The SASL login that waits for the client's response, if one does.
+    sasl: Option<Box<sasl::Exchange>>,
     /// When the client last sent a command, or data of one.
     heard: Mono,
     /// When it last took bytes that were waiting for it, if some are.
@@ -222,6 +225,7 @@ impl Connection {
             logged_in: clients.context.auth.is_none(),
             guard: None,
             login_at: None,
+            sasl: None,
             heard: thread.reactor.now().mono,
             taken: None,
             owed: Owed::none(&clients.context.facts.backlog),

@@ -14,6 +14,8 @@ HUNDRED = 100
 LARGE = bytes(range(256)) * 3900
 BINARY = os.environ.get("CLIENT_PROTOCOL") == "binary"
 PREFIX = "plmb" if BINARY else "plmc"
+USER = os.environ.get("MEMCACHE_USERNAME")
+LOGIN = {"username": USER, "password": os.environ["MEMCACHE_PASSWORD"]} if USER else {}
 # No words on the wire, or only a spelling that raises.
 ELSEWHERE = {"behaviours", "serialize", "deserialize", "hash", "flush_all"}
 
@@ -26,7 +28,7 @@ def connect(script, addresses, **more):
         "send_timeout": 10_000_000,
         "receive_timeout": 10_000_000,
     }
-    return script.watched(pylibmc.Client(addresses, binary=BINARY, behaviors=behaviors | more))
+    return script.watched(pylibmc.Client(addresses, binary=BINARY, behaviors=behaviors | more, **LOGIN))
 
 
 def pair(script, at):

@@ -49,7 +49,7 @@ fn front_lines(shared: &Shared, lines: &mut Lines) {
     put(lines, "cas_enabled", yes_no(settings.repeated.cas_enabled));
     put(lines, "tcp_backlog", settings.repeated.backlog);
     put(lines, "binding_protocol", settings.repeated.protocol);
-    put(lines, "auth_enabled_sasl", "no");
+    put(lines, "auth_enabled_sasl", yes_no(settings.auth_file.is_some() && settings.repeated.protocol != "ascii"));
     put(lines, "auth_enabled_ascii", settings.auth_file.as_deref().map_or("no".to_owned(), word));
     put(lines, "item_size_max", settings.item_bytes_max);
     put(lines, "maxconns_fast", "yes");

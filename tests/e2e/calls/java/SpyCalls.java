@@ -21,7 +21,6 @@ import net.spy.memcached.CASValue;
 import net.spy.memcached.ConnectionFactoryBuilder;
 import net.spy.memcached.MemcachedClient;
 import net.spy.memcached.auth.AuthDescriptor;
-import net.spy.memcached.auth.PlainCallbackHandler;
 
 public class SpyCalls {
   private static final int HUNDRED = 100;
@@ -54,9 +53,8 @@ public class SpyCalls {
         .setProtocol(ConnectionFactoryBuilder.Protocol.BINARY).setOpTimeout(10_000).setDaemon(true);
     String user = System.getenv("MEMCACHE_USERNAME");
     if (user != null) {
-      // Its own default begins with CRAM-MD5, and never comes to another.
-      PlainCallbackHandler login = new PlainCallbackHandler(user, System.getenv("MEMCACHE_PASSWORD"));
-      factory.setAuthDescriptor(new AuthDescriptor(new String[] {"PLAIN"}, login));
+      // It logs in by CRAM-MD5.
+      factory.setAuthDescriptor(AuthDescriptor.typical(user, System.getenv("MEMCACHE_PASSWORD")));
     }
     return new MemcachedClient(factory.build(), AddrUtil.getAddresses(addresses));
   }

@@ -1,0 +1,145 @@
+//! SASL logins of the binary protocol, with memcached's status codes.
+//!
+//! Must not know how requests are written (`protocol::binary`), nor who may log in.
+
+use std::borrow::Cow;
+use std::sync::LazyLock;
+
+use memring_engine::now::Now;
+use memring_protocol::binary::{
+    Asked, BINARY_HEADER_BYTES, BINARY_REQUEST, Mechanism, SASL_MECHANISM_LIST, SaslStep, Status, parse_cram_md5,
+    parse_plain, parse_sasl,
+};
+use ring::rand::{SecureRandom, SystemRandom};
+
+use super::input::Input;
+use super::{Connection, Stall};
+use crate::config::Proof;
+use crate::process;
+
+/// The realm of users who name none. memcached takes the host name for it.
+static REALM: LazyLock<Option<String>> = LazyLock::new(process::host_name);
+
+/// A login that waits for the client's response.
+pub(super) enum Exchange {
+    Plain,
+    CramMd5 { challenge: String },
+}
+
+/// The status and the text of a reply.
+type Reply = (Status, Cow<'static, str>);
+
+impl Connection {
+    /// Takes a request about a login, or any request of a client that has not logged in.
+    pub(super) fn advance_sasl(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
+        let bytes = input.bytes();
+        let Some(asked) = Asked::of(bytes) else {
+            // Too little, or no request.
+            let is_request = bytes.first().is_none_or(|first| *first == BINARY_REQUEST);
+            (self.needed, self.ending) = (BINARY_HEADER_BYTES, self.ending || !is_request);
+            return Some(Stall::Input);
+        };
+        let step = parse_sasl(bytes);
+        if self.checks_password(&step) && self.is_slowed_down(now) {
+            return Some(Stall::Login);
+        }
+        let (consumed, (status, text)) = match step {
+            SaslStep::Incomplete { needed } => {
+                self.needed = needed;
+                return Some(Stall::Input);
+            }
+            SaslStep::List => (BINARY_HEADER_BYTES, (Status::Success, SASL_MECHANISM_LIST.into())),
+            SaslStep::Version => (BINARY_HEADER_BYTES, (Status::Success, memring_engine::report::VERSION.into())),
+            SaslStep::Start { consumed, mechanism, message } => (consumed, self.start_sasl(now, mechanism, message)),
+            SaslStep::Continue { consumed, message } => (consumed, self.continue_sasl(now, message)),
+            SaslStep::Invalid { consumed } => (consumed, reply(Status::InvalidArguments)),
+            SaslStep::Other | SaslStep::Close => {
+                self.ending = true;
+                (bytes.len(), reply(Status::AuthError))
+            }
+        };
+        self.reply_to_sasl(&asked, status, &text);
+        input.consume(consumed, 0);
+        self.needed = 1;
+        self.hear_command(now);
+        None
+    }
+
+    fn checks_password(&self, step: &SaslStep<'_>) -> bool {
+        match step {
+            SaslStep::Start { mechanism, message, .. } => *mechanism == Some(Mechanism::Plain) && !message.is_empty(),
+            SaslStep::Continue { .. } => self.sasl.is_some(),
+            _ => false,
+        }
+    }
+
+    fn start_sasl(&mut self, now: Now, mechanism: Option<Mechanism>, message: &[u8]) -> Reply {
+        // A new login ends the old one, whatever comes of it.
+        (self.logged_in, self.sasl) = (false, None);
+        let (exchange, challenge) = match (mechanism, message) {
+            (Some(Mechanism::Plain), []) => (Exchange::Plain, String::new()),
+            (Some(Mechanism::Plain), _) => return self.finish_sasl(now, &Exchange::Plain, message),
+            (Some(Mechanism::CramMd5), []) => match new_challenge() {
+                Some(challenge) => (Exchange::CramMd5 { challenge: challenge.clone() }, challenge),
+                None => return self.refuse_sasl(),
+            },
+            (Some(Mechanism::CramMd5) | None, _) => return self.refuse_sasl(),
+        };
+        self.sasl = Some(Box::new(exchange));
+        (Status::AuthContinue, challenge.into())
+    }
+
+    fn continue_sasl(&mut self, now: Now, message: &[u8]) -> Reply {
+        self.logged_in = false;
+        // A challenge is good for one response.
+        match self.sasl.take() {
+            Some(exchange) => self.finish_sasl(now, &exchange, message),
+            None => self.refuse_sasl(),
+        }
+    }
+
+    fn finish_sasl(&mut self, now: Now, exchange: &Exchange, message: &[u8]) -> Reply {
+        let attempt = match exchange {
+            Exchange::Plain => parse_plain(message).map(|(user, password)| (user, Proof::Password(password))),
+            Exchange::CramMd5 { challenge } => parse_cram_md5(message)
+                .map(|(user, digest)| (user, Proof::CramMd5 { challenge: challenge.as_bytes(), digest })),
+        };
+        let Some((user, proof)) = attempt else { return self.refuse_sasl() };
+        match self.log_in(now, user, REALM.as_deref(), proof) {
+            true => (Status::Success, "Authenticated".into()),
+            false => reply(Status::AuthError),
+        }
+    }
+
+    /// Counts a failed login that has tried no password, and therefore slows nobody down.
+    fn refuse_sasl(&self) -> Reply {
+        let connections = &self.thread.surroundings.context.facts.connections;
+        connections.logins.increment();
+        connections.failed_logins.increment();
+        reply(Status::AuthError)
+    }
+
+    /// Writes straight to the output, as nothing else is in flight. That works only while replies are not filtered.
+    fn reply_to_sasl(&self, asked: &Asked, status: Status, text: &str) {
+        let mut replies = self.mailbox.replies.borrow_mut();
+        replies.treat(false, None);
+        replies.pass_together(|out| {
+            asked.put_text(status, text, out);
+            1
+        });
+        drop(replies);
+        self.filter_replies();
+    }
+}
+
+fn reply(status: Status) -> Reply {
+    (status, status.text().into())
+}
+
+/// A challenge in the form of RFC 2195 that never repeats; `None` if the system has no randomness.
+fn new_challenge() -> Option<String> {
+    let mut nonce = [[0; 8]; 2];
+    SystemRandom::new().fill(nonce.as_flattened_mut()).ok()?;
+    let [first, second] = nonce.map(u64::from_le_bytes);
+    Some(format!("<{first}.{second}@memring>"))
+}
