@@ -24,6 +24,7 @@ mod items;
 mod key_prefixes;
 mod keys;
 mod large_values;
+mod listeners;
 mod logins;
 mod memcached;
 mod names;

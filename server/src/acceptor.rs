@@ -71,6 +71,8 @@ pub(crate) struct Reception {
     pub(crate) conn_limit: usize,
     pub(crate) phase: watch::Receiver<Phase>,
     pub(crate) guard: Rc<Guard>,
+    /// The listener needs client certificates, and there is no CA to verify them.
+    pub(crate) refuses_all: bool,
 }
 
 /// What shakes hands with those who come.
@@ -103,11 +105,17 @@ impl Guard {
 impl Reception {
     /// Accepts clients of one listener for ever; closes them at once when the node is about to end.
     pub(crate) async fn accept_clients(self, listener: Rc<ClientListener>) {
-        let Self { dealer, connections, clock, conn_limit, phase, guard } = self;
+        let Self { dealer, connections, clock, conn_limit, phase, guard, refuses_all } = self;
+        if refuses_all {
+            tracing::warn!(
+                "{} needs client certificates and trusts no CA, so it refuses every client: set -o ssl_ca_cert",
+                listener.endpoint()
+            );
+        }
         connections.registry.enter_listener(listener.endpoint(), clock.now().mono);
         loop {
             let mut client = accept(async || listener.accept().await, "clients", Some(&connections)).await;
-            if *phase.borrow() != Phase::Serving {
+            if refuses_all || *phase.borrow() != Phase::Serving {
                 continue;
             }
             let now = clock.now().mono;
@@ -117,6 +125,7 @@ impl Reception {
                 continue;
             };
             admission.prefix = listener.prefix().cloned();
+            admission.protocol = listener.protocol();
             let session = guard.security.client_session(listener.tls());
             match (session, client.stream) {
                 (Some(session), Stream::Tcp(stream)) => {

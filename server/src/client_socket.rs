@@ -56,6 +56,7 @@ pub(crate) enum ClientListener {
         listener: TcpListener,
         address: SocketAddr,
         tls: ListenTls,
+        protocol: Option<&'static str>,
         prefix: Option<KeyPrefix>,
     },
     /// The file goes first, so that nobody finds one that is about to be nobody's.
@@ -87,6 +88,11 @@ impl ClientListener {
     /// What of TLS its clients speak. Those of this host are among themselves.
     pub(crate) fn tls(&self) -> ListenTls {
         if let Self::Tcp { tls, .. } = self { *tls } else { ListenTls::Without }
+    }
+
+    /// The protocol of its clients, if it has one of its own.
+    pub(crate) fn protocol(&self) -> Option<&'static str> {
+        if let Self::Tcp { protocol, .. } = self { *protocol } else { None }
     }
 
     /// What goes before the keys that its clients name.

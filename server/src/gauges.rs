@@ -93,7 +93,7 @@ impl Connections {
         self.current.fetch_add(1, Ordering::Relaxed);
         self.total.increment();
         let entry = self.registry.enter_client(from, to, now);
-        Some(Admission { connections: Arc::clone(self), entry, prefix: None })
+        Some(Admission { connections: Arc::clone(self), entry, prefix: None, protocol: None })
     }
 
     /// Counts a connection from an address, unless there are too many. Those by Unix sockets have none and are not counted.
@@ -169,6 +169,8 @@ pub(crate) struct Admission {
     entry: Arc<Entry>,
     /// What goes before the keys that it names.
     pub(crate) prefix: Option<KeyPrefix>,
+    /// The protocol of its listener, if that has one of its own.
+    pub(crate) protocol: Option<&'static str>,
 }
 
 impl Admission {

@@ -163,7 +163,7 @@ async fn run(config: &Config, dir: Option<DataDir>, listens: impl FnOnce(), door
     tokio::task::spawn_local(control::receive_values(Rc::clone(&control), Arc::clone(&process.context)));
     let dealer = Rc::new(Dealer::new(workers));
     doors.extend(clients.into_iter().map(Rc::new));
-    process.accept_clients(doors, &dealer, &guard);
+    process.accept_clients(config, doors, &dealer, &guard);
     let joining = Joining::new(config, &control, &process.shared, &process.findings, &peers, &security)?;
     listens();
     tokio::task::spawn_local(acceptor::accept_peers(peers, PeerDoor::new(&process.shared, dealer, &control, guard)));
@@ -304,7 +304,13 @@ impl Process {
     }
 
     /// Accepts on each of the listeners, once the node can answer: who connects earlier waits in the listener's queue.
-    fn accept_clients(&self, listeners: &[Rc<ClientListener>], dealer: &Rc<Dealer>, guard: &Rc<Guard>) {
+    fn accept_clients(
+        &self,
+        config: &Config,
+        listeners: &[Rc<ClientListener>],
+        dealer: &Rc<Dealer>,
+        guard: &Rc<Guard>,
+    ) {
         for listener in listeners {
             let reception = Reception {
                 dealer: Rc::clone(dealer),
@@ -313,6 +319,7 @@ impl Process {
                 conn_limit: self.context.facts.conn_limit,
                 phase: self.phase.subscribe(),
                 guard: Rc::clone(guard),
+                refuses_all: config.refuses_all_clients(listener.tls()),
             };
             let (shared, listener) = (Arc::clone(&self.shared), Rc::clone(listener));
             tokio::task::spawn_local(async move {

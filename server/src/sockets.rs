@@ -2,6 +2,8 @@
 //!
 //! Must not know what is said on them, nor which address other nodes use (`own_address`).
 
+mod overlap;
+
 use std::fs::{self, Permissions};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -11,6 +13,7 @@ use std::time::Duration;
 use socket2::{Domain, SockAddr, Socket, TcpKeepalive, Type};
 use tokio::net::{TcpListener, UnixListener, lookup_host};
 
+use self::overlap::Wanted;
 use crate::client_socket::{ClientListener, KeyPrefix, SocketFile};
 use crate::config::{Config, ListenAddress, ListenTls, Whereabouts};
 use crate::gossip_socket::GossipSocket;
@@ -45,6 +48,7 @@ pub(crate) struct BoundTcp {
     flag: String,
     /// What clients speak there.
     tls: ListenTls,
+    protocol: Option<&'static str>,
     /// What goes before the keys that they name there.
     prefix: Option<KeyPrefix>,
 }
@@ -71,7 +75,7 @@ impl BoundTcp {
         socket.set_tcp_keepalive(&keepalive.with_retries(QUESTIONS))?;
         socket.bind(&address.into())?;
         let address = socket.local_addr()?.as_socket().unwrap_or(address);
-        Ok(Self { socket, address, flag: flag.to_owned(), tls: ListenTls::AsOthers, prefix: None })
+        Ok(Self { socket, address, flag: flag.to_owned(), tls: ListenTls::AsOthers, protocol: None, prefix: None })
     }
 
     /// Opens it.
@@ -96,8 +100,8 @@ impl ClientSocket {
     fn listen(self, backlog: i32) -> Result<ClientListener, String> {
         match self {
             Self::Tcp(bound) => {
-                let (address, tls, prefix) = (bound.address, bound.tls, bound.prefix.clone());
-                Ok(ClientListener::Tcp { listener: bound.listen(backlog)?, address, tls, prefix })
+                let (address, tls, protocol, prefix) = (bound.address, bound.tls, bound.protocol, bound.prefix.clone());
+                Ok(ClientListener::Tcp { listener: bound.listen(backlog)?, address, tls, protocol, prefix })
             }
             Self::Unix(file, socket) => {
                 let listening = socket.listen(backlog).and_then(|()| UnixListener::from_std(socket.into()));
@@ -165,22 +169,27 @@ async fn bind_for_clients(config: &Config) -> Result<Vec<ClientSocket>, String> 
         let found = all_addresses(place, config.port).await.map_err(|why| format!("--listen {place}: {why}"))?;
         places.push((place, found));
     }
-    let all: Vec<SocketAddr> = places.iter().flat_map(|(_, found)| found.iter().copied()).collect();
-    let (mut sockets, mut taken) = (Vec::new(), Vec::new());
-    for (place, found) in places {
+    let all: Vec<Wanted<'_>> =
+        places.iter().flat_map(|(place, found)| found.iter().map(|&address| Wanted { address, place })).collect();
+    let (mut sockets, mut index) = (Vec::new(), 0);
+    for (place, found) in &places {
         let (bound_before, flag) = (sockets.len(), format!("listen {place}"));
         let mut missing = None;
-        for &address in &found {
-            if taken.contains(&address) || is_covered(address, &all) {
+        for &address in found {
+            let needs_socket = overlap::needs_socket(&all, index)?;
+            index += 1;
+            if !needs_socket {
                 continue;
             }
-            if address.port() != 0 {
-                taken.push(address);
-            }
-            match BoundTcp::new(address, takes_only_v6(address, &all), &flag) {
+            match BoundTcp::new(address, overlap::is_only_v6(Wanted { address, place }, &all), &flag) {
                 Ok(bound) => {
                     let prefix = Some(place.prefix.as_bytes().into()).filter(|prefix: &KeyPrefix| !prefix.is_empty());
-                    sockets.push(ClientSocket::Tcp(BoundTcp { tls: place.tls, prefix, ..bound }));
+                    sockets.push(ClientSocket::Tcp(BoundTcp {
+                        tls: place.tls,
+                        protocol: place.protocol,
+                        prefix,
+                        ..bound
+                    }));
                 }
                 // A name may have addresses of a kind that this host is without, as localhost often has.
                 Err(error) if found.len() > 1 && is_not_here(&error) => {
@@ -202,20 +211,6 @@ fn port_at(ip: IpAddr, listeners: &[SocketAddr]) -> u16 {
         listener.ip() == ip || (listener.ip().is_unspecified() && (listener.is_ipv6() || ip.is_ipv4()))
     };
     listeners.iter().find(takes).map_or(0, SocketAddr::port)
-}
-
-/// `::` takes IPv4 too, unless that has a listener of its own beside it.
-fn takes_only_v6(address: SocketAddr, all: &[SocketAddr]) -> bool {
-    let rival = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), address.port());
-    address.ip() == Ipv6Addr::UNSPECIFIED && address.port() != 0 && all.contains(&rival)
-}
-
-/// Whether a listener on every address takes what comes to this one, so that there is no port for a second.
-fn is_covered(address: SocketAddr, all: &[SocketAddr]) -> bool {
-    let covers = |every: &SocketAddr| {
-        every.ip().is_unspecified() && every.port() == address.port() && (every.is_ipv6() || address.is_ipv4())
-    };
-    !address.ip().is_unspecified() && address.port() != 0 && all.iter().any(covers)
 }
 
 fn is_not_here(error: &io::Error) -> bool {
@@ -272,8 +267,9 @@ fn as_here(ip: IpAddr) -> IpAddr {
 async fn all_addresses(place: &ListenAddress, port: u16) -> Result<Vec<SocketAddr>, String> {
     let found = lookup_host((place.host.as_str(), place.port.unwrap_or(port))).await;
     let mut addresses = Vec::new();
-    for address in found.map_err(|error| error.to_string())? {
-        let address = SocketAddr::new(as_here(address.ip()), address.port());
+    for mut address in found.map_err(|error| error.to_string())? {
+        // This keeps the interface of a link-local address.
+        address.set_ip(as_here(address.ip()));
         if !addresses.contains(&address) {
             addresses.push(address);
         }
@@ -286,39 +282,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_address_of_ipv6_is_not_every_address_of_ipv4() {
-        let address = |text: &str| text.parse::<SocketAddr>().expect("an address");
-        for (own, other, only_v6) in [
-            ("[::]:1", "0.0.0.0:1", true),
-            ("[::]:1", "127.0.0.1:1", false),
-            ("[::]:1", "0.0.0.0:2", false),
-            ("[::]:0", "0.0.0.0:0", false),
-            ("[::]:1", "[::1]:1", false),
-            ("[::1]:1", "0.0.0.0:1", false),
-            ("0.0.0.0:1", "127.0.0.1:1", false),
-        ] {
-            assert_eq!(takes_only_v6(address(own), &[address(own), address(other)]), only_v6, "{own} {other}");
-        }
-    }
-
-    #[test]
-    fn a_listener_on_every_address_has_no_second_beside_it() {
-        let address = |text: &str| text.parse::<SocketAddr>().expect("an address");
-        for (own, other, covered) in [
-            ("127.0.0.1:1", "0.0.0.0:1", true),
-            ("127.0.0.1:1", "[::]:1", true),
-            ("[::1]:1", "[::]:1", true),
-            ("[::1]:1", "0.0.0.0:1", false),
-            ("127.0.0.1:1", "0.0.0.0:2", false),
-            ("127.0.0.1:0", "0.0.0.0:0", false),
-            ("0.0.0.0:1", "[::]:1", false),
-            ("127.0.0.1:1", "127.0.0.2:1", false),
-        ] {
-            assert_eq!(is_covered(address(own), &[address(own), address(other)]), covered, "{own} {other}");
-        }
-    }
-
-    #[test]
     fn an_address_is_listened_on_once_however_often_it_is_named() {
         crate::threads::runtime().expect("a runtime").block_on(async {
             let free = std::net::TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port");
@@ -326,6 +289,7 @@ mod tests {
                 host: host.to_owned(),
                 port: Some(free.port()),
                 tls: ListenTls::AsOthers,
+                protocol: None,
                 prefix: String::new(),
             };
             let listen = ["127.0.0.1", "::ffff:127.0.0.1", "127.0.0.1"].map(place).to_vec();

@@ -40,7 +40,7 @@ pub use self::files::text_of;
 pub use self::gossip::{ENVELOPE_BYTES, GossipSeal, Opened, Refusal};
 pub use self::keyring::Keyring;
 pub use self::peers::{PeerConfigs, PeerNames};
-pub use self::server::{MinVersion, ServerFiles, Verify, server_config};
+pub use self::server::{MinVersion, ServerFiles, Verify, server_config, server_config_with_suites};
 pub use self::session::{PLAIN_BYTES_MAX, SEALED_BYTES_MAX, Session};
 #[cfg(feature = "tokio")]
 pub use self::stream::SecureStream;

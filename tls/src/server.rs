@@ -55,7 +55,21 @@ pub struct ServerFiles {
 
 /// Reads the files.
 pub fn server_config(files: &ServerFiles, verify: Verify, min: MinVersion) -> Result<Arc<ServerConfig>, TlsError> {
-    let provider = provider();
+    server_config_with_suites(files, verify, min, None)
+}
+
+/// The same, with only these cipher suites of TLS 1.2, by their IANA numbers. TLS 1.3 keeps all of its own.
+pub fn server_config_with_suites(
+    files: &ServerFiles,
+    verify: Verify,
+    min: MinVersion,
+    suites: Option<&[u16]>,
+) -> Result<Arc<ServerConfig>, TlsError> {
+    let mut provider = provider();
+    if let Some(suites) = suites {
+        let offered = &mut Arc::make_mut(&mut provider).cipher_suites;
+        offered.retain(|suite| suite.tls13().is_some() || suites.contains(&suite.suite().into()));
+    }
     let verifier = match &files.ca {
         Some(ca) if verify != Verify::None => clients_of(ca, verify)?,
         _ => WebPkiClientVerifier::no_client_auth(),

@@ -36,6 +36,10 @@ enum Check {
     },
     /// A number and nothing else.
     Unsigned,
+    /// The index of one of these meanings, and nothing else. A word must not pass for 0, which is the least secure.
+    Level(&'static [&'static str]),
+    /// OpenSSL's number of the PEM format.
+    Pem,
     /// A number above 0 and nothing else.
     Kilobytes {
         most: i64,
@@ -50,7 +54,9 @@ enum Check {
     Refused(&'static str),
 }
 
-use Check::{Decimal, Factor, Integer, Kilobytes, MaybeInteger, Nothing, OneOf, Refused, Storage, Text, Unsigned};
+use Check::{
+    Decimal, Factor, Integer, Kilobytes, Level, MaybeInteger, Nothing, OneOf, Pem, Refused, Storage, Text, Unsigned,
+};
 
 const ANY: Check = Integer { least: i64::MIN, most: i64::MAX };
 const PERCENT: Check = Integer { least: 1, most: 79 };
@@ -92,8 +98,9 @@ const SUBOPTIONS: &[Suboption] = &[
     suboption("ext_compact_under", Unsigned), suboption("ext_drop_under", Unsigned),
     suboption("ext_max_sleep", Unsigned), suboption("ext_max_frag", Decimal), suboption("ext_drop_unread", Nothing),
     suboption("ssl_chain_cert", Text), suboption("ssl_key", Text), suboption("ssl_ca_cert", Text),
-    suboption("ssl_verify_mode", Integer { least: 0, most: 3 }), suboption("ssl_min_version", Integer { least: 0, most: 3 }),
-    suboption("ssl_keyformat", Integer { least: 1, most: 1 }), suboption("ssl_ciphers", Text),
+    suboption("ssl_verify_mode", Level(&["none", "request", "require", "once"])),
+    suboption("ssl_min_version", Level(&["TLS 1.0", "TLS 1.1", "TLS 1.2", "TLS 1.3"])),
+    suboption("ssl_keyformat", Pem), suboption("ssl_ciphers", Text),
     suboption("ssl_wbuf_size", Unsigned), suboption("ssl_session_cache", Nothing), suboption("ssl_kernel_tls", Nothing),
     suboption("proxy_config", PROXY), suboption("proxy_arg", PROXY), suboption("proxy_uring", PROXY),
     suboption("proxy_memprofile", PROXY),
@@ -111,8 +118,8 @@ pub(super) fn names() -> (Vec<&'static str>, Vec<&'static str>) {
     (ignored.into_iter().map(name).collect(), refused.into_iter().map(name).collect())
 }
 
-/// `maxconns_fast` and `ssl_session_cache` because memring does so anyway.
-const HONOURED: [&str; 11] = [
+/// `maxconns_fast`, `ssl_keyformat` and `ssl_session_cache` because memring does so anyway.
+const HONOURED: [&str; 13] = [
     "ext_path",
     "ext_item_size",
     "ext_threads",
@@ -123,6 +130,8 @@ const HONOURED: [&str; 11] = [
     "ssl_ca_cert",
     "ssl_verify_mode",
     "ssl_min_version",
+    "ssl_ciphers",
+    "ssl_keyformat",
     "ssl_session_cache",
 ];
 
@@ -263,6 +272,12 @@ fn check(suboption: &Suboption, value: Option<&str>) -> Result<(), String> {
             _ => format!("expected a number above 0 and up to {most}"),
         },
         Unsigned if unsigned(value).is_none() => "expected a number".to_owned(),
+        Level(meanings) if !signed(value).is_some_and(|number| (0..meanings.len() as i64).contains(&number)) => {
+            let levels: Vec<_> =
+                meanings.iter().zip(0..).map(|(meaning, level)| format!("{level} ({meaning})")).collect();
+            format!("expected one of {}", levels.join(", "))
+        }
+        Pem if signed(value) != Some(1) => "expected 1 (PEM); openssl pkey converts other keys".to_owned(),
         Kilobytes { most } if !signed(value).is_some_and(|number| (1..=most).contains(&number)) => {
             format!("expected kilobytes from 1 to {most}")
         }

@@ -1,4 +1,4 @@
-//! The addresses of `-l`: `proto[NAME]:tag[NAME]:ADDRESS:PORT` and shorter forms, as a list of `ADDRESS[:PORT]`.
+//! The addresses of `-l`: `proto[NAME]:tag[NAME]:ADDRESS:PORT` and shorter forms, as `--listen` takes them.
 //!
 //! Must not look names up: the node does when it listens.
 
@@ -9,6 +9,11 @@ const TAG_BYTES_MAX: usize = 8;
 
 /// What stands before a listener that has another TLS than the others: none, without clients' certificates, with them.
 pub(super) const TLS_WORDS: [&str; 3] = ["notls:", "btls:", "mtls:"];
+
+/// What stands before a listener that has another protocol than the others.
+const ASCII: &str = "proto[ascii]:";
+const BINARY: &str = "proto[binary]:";
+const NEGOTIATING: &str = "proto[negotiating]:";
 
 /// Adds a value's listeners to those of earlier ones; those that are there already stand once.
 pub(super) fn add(listeners: &mut Vec<String>, value: &str) -> Result<(), String> {
@@ -22,11 +27,26 @@ pub(super) fn add(listeners: &mut Vec<String>, value: &str) -> Result<(), String
     Ok(())
 }
 
+/// `-Y` is a login of the text protocol, so memcached lets no listener speak the binary one. Returns a warning if a
+/// listener was changed for that.
+pub(super) fn keep_to_ascii(listeners: &mut [String]) -> Result<Option<&'static str>, &'static str> {
+    if listeners.iter().any(|listener| listener.contains(BINARY)) {
+        return Err("proto[binary] is not possible with -Y; use -S");
+    }
+    let mut warning = None;
+    for listener in listeners.iter_mut().filter(|listener| listener.contains(NEGOTIATING)) {
+        *listener = listener.replace(NEGOTIATING, ASCII);
+        warning = Some("with -Y, proto[negotiating] speaks only the text protocol");
+    }
+    Ok(warning)
+}
+
 /// One part, as the addresses it stands for: a star is every address of both families.
 fn listener(part: &str) -> Result<Vec<String>, String> {
     let found = TLS_WORDS.into_iter().find_map(|word| Some((word, part.strip_prefix(word)?)));
     let (tls, part) = found.unwrap_or(("", part));
-    let (host, port) = host_and_port(without_tag(without_protocol(part)?)?)?;
+    let (protocol, part) = split_protocol(part)?;
+    let (host, port) = host_and_port(without_tag(part)?)?;
     let port = match port {
         None => None,
         // memcached's port for "any free one" is -1 beside 0.
@@ -36,9 +56,9 @@ fn listener(part: &str) -> Result<Vec<String>, String> {
         }),
     };
     let with_port = |host: &str| match port {
-        None => format!("{tls}{host}"),
-        Some(port) if host.contains(':') => format!("{tls}[{host}]:{port}"),
-        Some(port) => format!("{tls}{host}:{port}"),
+        None => format!("{tls}{protocol}{host}"),
+        Some(port) if host.contains(':') => format!("{tls}{protocol}[{host}]:{port}"),
+        Some(port) => format!("{tls}{protocol}{host}:{port}"),
     };
     match host {
         "" => Err(format!("{part:?}: the address is missing")),
@@ -51,17 +71,16 @@ fn no_port(text: &str) -> String {
     format!("{text:?} is not a port")
 }
 
-/// Only the text protocol is spoken: a listener for another one must not come up as if it were.
-fn without_protocol(part: &str) -> Result<&str, String> {
-    let Some(named) = part.strip_prefix("proto[") else { return Ok(part) };
+/// The word for the listener's protocol, empty if it has none of its own, and what follows it.
+fn split_protocol(part: &str) -> Result<(&'static str, &str), String> {
+    let Some(named) = part.strip_prefix("proto[") else { return Ok(("", part)) };
     let (name, rest) = named.split_once(']').ok_or_else(|| format!("{part:?}: a ] is missing"))?;
-    match name {
-        "binary" => return Err("memring does not support the binary protocol".to_owned()),
-        "proxy" => return Err("memring has no proxy".to_owned()),
-        // memcached takes any other name for its default.
-        _ => {}
+    // memcached takes the beginning of a name for the name, and any other name for its default.
+    let word = [ASCII, BINARY, NEGOTIATING].into_iter().find(|word| word["proto[".len()..].starts_with(name));
+    if word.is_none() && "proxy".starts_with(name) {
+        return Err("memring has no proxy".to_owned());
     }
-    Ok(rest.strip_prefix(':').unwrap_or(rest))
+    Ok((word.unwrap_or_default(), rest.strip_prefix(':').unwrap_or(rest)))
 }
 
 /// A tag names a listener in memcached's proxy and log; nothing here asks for it.
@@ -97,7 +116,7 @@ mod tests {
 
     #[test]
     fn listeners_are_read_as_memcached_reads_them() {
-        let cases: [(&str, Option<&[&str]>); 25] = [
+        let cases: [(&str, Option<&[&str]>); 28] = [
             ("127.0.0.1", Some(&["127.0.0.1"])),
             ("127.0.0.1,::1", Some(&["127.0.0.1", "::1"])),
             ("127.0.0.1;::1", Some(&["127.0.0.1", "::1"])),
@@ -108,24 +127,27 @@ mod tests {
             ("*", Some(&["0.0.0.0", "::"])),
             ("*:11212", Some(&["0.0.0.0:11212", "[::]:11212"])),
             ("127.0.0.1:-1", Some(&["127.0.0.1:0"])),
-            ("proto[ascii]:127.0.0.1", Some(&["127.0.0.1"])),
-            ("proto[negotiating]:127.0.0.1", Some(&["127.0.0.1"])),
+            ("proto[ascii]:127.0.0.1", Some(&["proto[ascii]:127.0.0.1"])),
+            ("proto[negotiating]:127.0.0.1", Some(&["proto[negotiating]:127.0.0.1"])),
+            ("proto[other]:127.0.0.1", Some(&["127.0.0.1"])),
+            ("tag[a]:[::1]:1", Some(&["[::1]:1"])),
+            ("[fe80::1%eth0]:1", Some(&["[fe80::1%eth0]:1"])),
             (
-                "proto[ascii]:tag[services]:10.0.0.1:1,proto[ascii]:tag_tools_:10.0.0.1:2",
-                Some(&["10.0.0.1:1", "10.0.0.1:2"]),
+                "proto[binary]:tag[services]:10.0.0.1:1,proto[ascii]:tag_tools_:10.0.0.1:2",
+                Some(&["proto[binary]:10.0.0.1:1", "proto[ascii]:10.0.0.1:2"]),
             ),
             ("127.0.0.1:x", None),
             ("127.0.0.1:", None),
             ("127.0.0.1:70000", None),
             (":11212", None),
             ("[::1", None),
-            ("proto[binary]:127.0.0.1", None),
+            ("proto[bin]:*", Some(&["proto[binary]:0.0.0.0", "proto[binary]:::"])),
             ("proto[proxy]:127.0.0.1", None),
             ("proto[ascii:127.0.0.1", None),
             ("tag[]:127.0.0.1", None),
             ("tag[ninebytes]:127.0.0.1", None),
             ("notls:127.0.0.1:11211", Some(&["notls:127.0.0.1:11211"])),
-            ("mtls:proto[ascii]:::1", Some(&["mtls:::1"])),
+            ("mtls:proto[ascii]:::1", Some(&["mtls:proto[ascii]:::1"])),
         ];
         for (value, expected) in cases {
             let mut listeners = Vec::new();

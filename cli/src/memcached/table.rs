@@ -55,7 +55,7 @@ pub(super) const ROWS: &[Row] = &[
     row('F', "disable-flush-all", Nothing, Honoured, "refuse the flush_all command"),
     row('X', "disable-dumping", Nothing, Honoured, "refuse commands that list keys"),
     row('W', "disable-watch", Nothing, Honoured, "refuse the watch command"),
-    row('o', "extended", Value("NAME[=VALUE],…"), Honoured, "only idle_timeout=SECONDS and maxconns_fast have an effect"),
+    row('o', "extended", Value("NAME[=VALUE],…"), Honoured, "sub-options; those that are not listed below have an effect"),
     row('d', "daemon", Nothing, Honoured, "run in the background; the command ends when the server listens or has failed"),
     row('P', "pidfile", Value("FILE"), Honoured, "write the process id to this file while the server runs, also without -d"),
     row('v', "verbose", Perhaps, Honoured, "log more; -vv logs much more"),

@@ -209,6 +209,17 @@ fn tls_is_as_memcached_has_it() {
 }
 
 #[test]
+fn a_text_login_keeps_every_listener_to_the_text_protocol() {
+    check_refused("-Y|/a|-l|proto[binary]:a", "-l proto[binary]:a: proto[binary] is not possible with -Y; use -S");
+    check(
+        "-Y|/a|-l|proto[negotiating]:a",
+        &[("auth-file", "/a"), ("listen", "proto[ascii]:a")],
+        &["-l proto[negotiating]:a: with -Y, proto[negotiating] speaks only the text protocol"],
+    );
+    check("-S|-Y|/a|-l|proto[binary]:a", &[("auth-file", "/a"), ("listen", "proto[binary]:a")], &[]);
+}
+
+#[test]
 fn unknown_options_end_with_memcacheds_code() {
     for (line, error) in [
         ("-q", "-q: no such option (see -h)"),
@@ -278,6 +289,8 @@ fn values_that_memcached_refuses_are_refused() {
 
 #[test]
 fn values_of_suboptions_are_checked_as_memcached_checks_them() {
+    const VERIFY_MODES: &str = "expected one of 0 (none), 1 (request), 2 (require), 3 (once)";
+    const MIN_VERSIONS: &str = "expected one of 0 (TLS 1.0), 1 (TLS 1.1), 2 (TLS 1.2), 3 (TLS 1.3)";
     for (taken, refused, why) in [
         ("hashpower=20", "hashpower", "a value is missing: hashpower=VALUE"),
         ("hashpower=32x", "hashpower=33", "expected a number from 12 to 32"),
@@ -303,7 +316,12 @@ fn values_of_suboptions_are_checked_as_memcached_checks_them() {
             "ext_path=/a:64k",
             "expected FILE:SIZE[:BUCKET], such as ext_path=/data/file:64m (m, g, t or p)",
         ),
-        ("ssl_verify_mode=3", "ssl_verify_mode=4", "expected a number from 0 to 3"),
+        ("ssl_verify_mode=3", "ssl_verify_mode=4", VERIFY_MODES),
+        ("ssl_verify_mode=2", "ssl_verify_mode=require", VERIFY_MODES),
+        ("ssl_verify_mode=0", "ssl_verify_mode=", VERIFY_MODES),
+        ("ssl_min_version=3", "ssl_min_version=tlsv1.3", MIN_VERSIONS),
+        ("ssl_min_version=1", "ssl_min_version=1.3", MIN_VERSIONS),
+        ("ssl_keyformat=1", "ssl_keyformat=2", "expected 1 (PEM); openssl pkey converts other keys"),
         ("modern,", "proxy_config=/p", "memring has no proxy, because every node answers for every key"),
     ] {
         serve(&format!("-o|{taken}")).unwrap_or_else(|error| panic!("{taken}: {error:?}"));

@@ -8,12 +8,13 @@ use super::UsageError;
 use super::numbers::leading_integer;
 
 /// Sub-options that have an effect here, with the option that they are.
-const MEANT: [(&str, &str); 5] = [
+const MEANT: [(&str, &str); 6] = [
     ("ssl_chain_cert", "tls-cert"),
     ("ssl_key", "tls-key"),
     ("ssl_ca_cert", "tls-ca"),
     ("ssl_verify_mode", "tls-verify"),
     ("ssl_min_version", "tls-min-version"),
+    ("ssl_ciphers", "tls-ciphers"),
 ];
 
 /// What was said about TLS.

@@ -316,6 +316,12 @@ impl Reading {
             if self.extended.tls.enabled.is_none() && self.listeners.iter().any(has_tls) {
                 return Err(UsageError::value(format!("{written}: needs -Z")));
             }
+            if !self.translation.sasl && self.translation.meant.iter().any(|meant| meant.option == "auth-file") {
+                let warning = listen::keep_to_ascii(&mut self.listeners);
+                if let Some(warning) = warning.map_err(|why| UsageError::value(format!("{written}: {why}")))? {
+                    self.warn(format!("{written}: {warning}"));
+                }
+            }
             self.put("listen", self.listeners.join(","), written);
         }
         Ok(())

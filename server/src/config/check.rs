@@ -3,6 +3,7 @@
 //! Must not know where a value comes from, except to name it in an error.
 
 use memring_protocol::level::Level;
+use memring_tls::Verify;
 
 use super::layers::Givens;
 use super::{Config, ConfigError, Limit, ListenAddress, ListenTls, Whose, namespaces};
@@ -14,12 +15,29 @@ pub(super) fn check(config: &Config, givens: &Givens) -> Result<(), ConfigError>
     check_limits(config)?;
     check_levels(config, givens)?;
     namespaces::check(&config.namespaces, config.memory_limit_bytes, !config.disable_evictions).map_err(ConfigError)?;
-    if let Some(place) = config.listen.iter().find(|place| place.tls == ListenTls::Mutual)
-        && config.security.tls_ca.is_none()
-    {
-        return Err(ConfigError(format!("--listen {place}: mtls needs --tls-cert and --tls-ca")));
+    check_security(config)
+}
+
+fn check_security(config: &Config) -> Result<(), ConfigError> {
+    let mut security = config.security.clone();
+    for place in &config.listen {
+        let lacks_ca = security.tls_ca.is_none() && !config.tls_ca_is_optional;
+        let needs = match place.tls {
+            ListenTls::Mutual if lacks_ca || security.tls_cert.is_none() => "mtls needs --tls-cert and --tls-ca",
+            ListenTls::Basic if security.tls_cert.is_none() => "btls needs --tls-cert",
+            _ => continue,
+        };
+        return Err(ConfigError(format!("--listen {place}: {needs}")));
     }
-    config.security.check(&config.cluster_name).map_err(ConfigError)
+    let asks_for_tls =
+        [("tls-verify", security.tls_verify != Verify::None), ("tls-ciphers", security.tls_ciphers.is_some())];
+    if config.tls_ca_is_optional && security.tls_ca.is_none() {
+        security.tls_verify = Verify::None;
+    }
+    if let Some((option, _)) = asks_for_tls.iter().find(|(_, is_given)| *is_given && security.tls_cert.is_none()) {
+        return Err(ConfigError(format!("--{option} needs --tls-cert")));
+    }
+    security.check(&config.cluster_name).map_err(ConfigError)
 }
 
 fn check_item_size(config: &Config, givens: &Givens) -> Result<(), ConfigError> {

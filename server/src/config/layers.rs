@@ -59,7 +59,7 @@ pub(super) fn given_by(matches: &ArgMatches) -> Result<(Config, Givens), ConfigE
         Some(Given { source: Source::Flag, name: choice.name, text })
     };
     let file = File::open(matches.get_one::<String>(CONFIG).cloned())?;
-    merge(&flags, &process_environment, file.as_ref(), &[])
+    merge(Config::default(), &flags, &process_environment, file.as_ref(), &[])
 }
 
 /// A variable of this process, without blanks at its ends: files that variables are read from often end their lines with a
@@ -162,14 +162,15 @@ impl fmt::Display for Given {
 /// What was given, by option.
 pub(super) type Givens = BTreeMap<&'static str, Given>;
 
-/// The first source that gives a value wins; `defaults`, as option and value, take the place of the table's own.
+/// Sets the options in `config`. The first source that gives a value wins; `defaults`, as option and value, take the
+/// place of the table's own.
 pub(super) fn merge(
+    mut config: Config,
     flags: &dyn Fn(&Choice) -> Option<Given>,
     environment: &dyn Fn(&str) -> Option<String>,
     file: Option<&File>,
     defaults: &[(&str, &str)],
 ) -> Result<(Config, Givens), ConfigError> {
-    let mut config = Config::default();
     let mut table = match file {
         Some(file) => parse_file(file)?,
         None => toml::Table::new(),

@@ -1,4 +1,5 @@
-//! The addresses for clients: `ADDRESS[:PORT[/PREFIX]],…`.
+//! The addresses for clients: `ADDRESS[:PORT[/PREFIX]],…`. Each can follow memcached's words for its TLS and its
+//! protocol, as in `notls:proto[ascii]:127.0.0.1`.
 //!
 //! Must not look names up or bind anything (`sockets`).
 
@@ -16,6 +17,8 @@ pub struct ListenAddress {
     pub port: Option<u16>,
     /// What clients speak there, where there is TLS.
     pub tls: ListenTls,
+    /// The protocol there, by its name in `stats settings`; `--protocol` if absent.
+    pub protocol: Option<&'static str>,
     /// What the node puts before each key that clients name there; empty for nothing.
     pub prefix: String,
 }
@@ -38,6 +41,10 @@ pub enum ListenTls {
 const TLS_WORDS: [(&str, ListenTls); 3] =
     [("notls:", ListenTls::Without), ("btls:", ListenTls::Basic), ("mtls:", ListenTls::Mutual)];
 
+/// memcached's words for a listener's protocol, behind those for its TLS.
+const PROTOCOL_WORDS: [(&str, &str); 3] =
+    [("proto[ascii]:", "ascii"), ("proto[binary]:", "binary"), ("proto[negotiating]:", "auto-negotiate")];
+
 /// The most places: each is a socket, and there are no hosts with more addresses than this to tell apart.
 const ADDRESSES_MAX: usize = 64;
 
@@ -47,6 +54,9 @@ const PREFIX_BYTES_MAX: usize = 100;
 impl fmt::Display for ListenAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some((word, _)) = TLS_WORDS.iter().find(|(_, tls)| *tls == self.tls) {
+            f.write_str(word)?;
+        }
+        if let Some((word, _)) = PROTOCOL_WORDS.iter().find(|(_, protocol)| Some(*protocol) == self.protocol) {
             f.write_str(word)?;
         }
         match self.port {
@@ -73,15 +83,19 @@ fn address(text: &str) -> Result<ListenAddress, String> {
     let expected = || format!("expected ADDRESS[:PORT[/PREFIX]], not {text:?}");
     let found = TLS_WORDS.iter().find_map(|&(word, tls)| Some((text.strip_prefix(word)?, tls)));
     let (place, tls) = found.unwrap_or((text, ListenTls::AsOthers));
+    let found = PROTOCOL_WORDS.iter().find_map(|&(word, protocol)| Some((place.strip_prefix(word)?, Some(protocol))));
+    let (place, protocol) = found.unwrap_or((place, None));
     // No host has a slash, and a prefix may have any sign behind it.
     let (text, prefix) = place.split_once('/').map_or((place, None), |(text, prefix)| (text, Some(prefix)));
     let (host, port) = match text.strip_prefix('[') {
         Some(bracketed) => {
             let (host, rest) = bracketed.split_once(']').ok_or_else(expected)?;
-            host.parse::<Ipv6Addr>().map_err(|_| expected())?;
+            if !is_ipv6(host) {
+                return Err(expected());
+            }
             (host, if rest.is_empty() { None } else { Some(rest.strip_prefix(':').ok_or_else(expected)?) })
         }
-        None if text.parse::<Ipv6Addr>().is_ok() => (text, None),
+        None if is_ipv6(text) => (text, None),
         None => text.split_once(':').map_or((text, None), |(host, port)| (host, Some(port))),
     };
     let port = match port {
@@ -95,7 +109,12 @@ fn address(text: &str) -> Result<ListenAddress, String> {
     if let Some(prefix) = prefix {
         check_prefix(prefix, port)?;
     }
-    Ok(ListenAddress { host: host.to_owned(), port, tls, prefix: prefix.unwrap_or_default().to_owned() })
+    Ok(ListenAddress { host: host.to_owned(), port, tls, protocol, prefix: prefix.unwrap_or_default().to_owned() })
+}
+
+/// A link-local address ends in its interface: `fe80::1%eth0`.
+fn is_ipv6(text: &str) -> bool {
+    text.split_once('%').map_or(text, |(address, _)| address).parse::<Ipv6Addr>().is_ok()
 }
 
 /// Without a port of its own, a network such as 10.0.0.0/8 would be taken for an address with a prefix.
@@ -180,6 +199,10 @@ mod tests {
             "mtls:[::1]:1",
             "127.0.0.1:1/a:",
             "mtls:[::1]:1/a/b",
+            "proto[binary]:a:1",
+            "notls:proto[negotiating]:::1",
+            "fe80::1%eth0",
+            "[fe80::1%eth0]:1",
         ] {
             assert_eq!(addresses(text).map(|all| all[0].to_string()), Ok(text.to_owned()));
         }

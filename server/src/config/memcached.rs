@@ -72,7 +72,8 @@ fn over_defaults(
     if !joins(environment, file)? {
         defaults.extend(DEFAULTS_ALONE);
     }
-    merge(&flags, environment, file, &defaults).map(|(config, _)| config)
+    merge(Config { tls_ca_is_optional: true, ..Config::default() }, &flags, environment, file, &defaults)
+        .map(|(config, _)| config)
 }
 
 fn is_option(name: &str) -> bool {

@@ -9,10 +9,12 @@
 //! layers   which source a value comes from     check                          what values mean together
 //! effective  what holds, option by option       variables, nearest   what was written amiss
 //! memcached   the same for a node that is started like memcached          security  files of certificates, keys and tokens
+//! ciphers     OpenSSL's cipher lists
 //! ```
 
 mod accounts;
 mod check;
+mod ciphers;
 mod disks;
 mod effective;
 mod join;
@@ -36,6 +38,7 @@ pub use memring_engine::state::Repeated;
 use memring_engine::state::{Namespace, Settings, Unmet};
 use memring_protocol::level::Level;
 use memring_protocol::ring::NodeName;
+use memring_tls::Verify;
 
 pub(crate) use self::accounts::Proof;
 pub use self::accounts::{Accounts, Rights, Role};
@@ -180,6 +183,9 @@ pub struct Config {
     pub repeated: Repeated,
     /// Where the process id is kept while the node serves.
     pub pid_file: Option<PathBuf>,
+    /// Whether clients may be required to show a certificate although no CA is trusted, as in memcached. They are all
+    /// refused.
+    pub tls_ca_is_optional: bool,
 }
 
 /// Who may log in, and where that is written.
@@ -232,7 +238,8 @@ pub struct Whereabouts {
 }
 
 fn loopback() -> ListenAddress {
-    ListenAddress { host: "127.0.0.1".to_owned(), port: None, tls: ListenTls::AsOthers, prefix: String::new() }
+    let host = "127.0.0.1".to_owned();
+    ListenAddress { host, port: None, tls: ListenTls::AsOthers, protocol: None, prefix: String::new() }
 }
 
 impl Default for Config {
@@ -300,6 +307,7 @@ impl Default for Config {
             until_stdin_closes: false,
             repeated: Repeated::default(),
             pid_file: None,
+            tls_ca_is_optional: false,
         }
     }
 }
@@ -322,6 +330,16 @@ impl Config {
             (None, Some(first)) => &first.host,
             (None, None) => "127.0.0.1",
         }
+    }
+
+    /// Whether a listener needs client certificates that nothing can verify, so that it must refuse every client.
+    pub(crate) fn refuses_all_clients(&self, tls: ListenTls) -> bool {
+        let needs_certificate = match tls {
+            ListenTls::Mutual => true,
+            ListenTls::AsOthers => self.security.tls_verify == Verify::Require,
+            ListenTls::Without | ListenTls::Basic => false,
+        };
+        needs_certificate && self.security.tls_ca.is_none()
     }
 
     /// What the engine is told.

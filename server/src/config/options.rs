@@ -11,7 +11,7 @@ use memring_tls::{MinVersion, Verify};
 use super::accounts::Accounts;
 use super::receiver::receiver;
 use super::units::{bytes, duration, truth, weight};
-use super::{AuthFile, Config, Io, LogFormat, disks, join, listen};
+use super::{AuthFile, Config, Io, LogFormat, ciphers, disks, join, listen};
 use crate::data_dir::DataDir;
 use crate::process;
 
@@ -74,6 +74,7 @@ pub(super) const CHOICES: &[Choice] = &[
     choice("tls-ca", None, Value("FILE"), "", "CA certificates of clients, and of other nodes", |c, t| put(&mut c.security.tls_ca, file(t))),
     choice("tls-verify", None, Value("WHEN"), "none", "Whether clients need a certificate: none, request (a wrong one is refused) or require", |c, t| put(&mut c.security.tls_verify, verify(t))),
     choice("tls-min-version", None, Value("VERSION"), "1.2", "Oldest TLS version for clients: 1.2 or 1.3", |c, t| put(&mut c.security.tls_min_version, min_version(t))),
+    choice("tls-ciphers", None, Value("LIST"), "", "Cipher suites of TLS 1.2 for clients, as an OpenSSL cipher list", |c, t| put(&mut c.security.tls_ciphers, ciphers::suites(t).map(Some))),
     choice("enable-shutdown", Some('A'), Nothing, "", "Let clients stop the node with the shutdown command", |c, t| put(&mut c.enable_shutdown, truth(t))),
     choice("disable-flush-all", Some('F'), Nothing, "", "Refuse the flush_all command", |c, t| put(&mut c.disable_flush_all, truth(t))),
     choice("disable-drain", None, Nothing, "", "Refuse memring drain on the client port; the admin port still accepts it", |c, t| put(&mut c.disable_drain, truth(t))),

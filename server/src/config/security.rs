@@ -19,6 +19,8 @@ pub struct SecurityOptions {
     pub tls_verify: Verify,
     /// The oldest TLS that clients may speak.
     pub tls_min_version: MinVersion,
+    /// The cipher suites of TLS 1.2 that clients may use, by their IANA numbers; all if `None`.
+    pub tls_ciphers: Option<Vec<u16>>,
     /// The keys that seal gossip. With them links between nodes are secure.
     pub gossip_keys: Option<PathBuf>,
     /// The certificate for other nodes.

@@ -42,8 +42,19 @@ impl Connection {
     /// understands: it is closed, and the log says what helps.
     pub(super) fn open(&mut self, input: &mut Input) -> Option<Stall> {
         let Some(first) = input.bytes().first().copied() else { return Some(Stall::Input) };
-        let allowed = self.thread.surroundings.context.shared.settings().repeated.protocol;
+        let own = self.admission.protocol;
+        let allowed = own.unwrap_or(self.thread.surroundings.context.shared.settings().repeated.protocol);
         let from = self.entry().from();
+        let refuse = |spoken| match own {
+            Some(_) => tracing::warn!(
+                "closed {from}: it speaks memcached's {spoken} protocol, which proto[{allowed}] of this listener refuses. Use \
+                 another port, or set the client to the other protocol"
+            ),
+            None => tracing::warn!(
+                "closed {from}: it speaks memcached's {spoken} protocol, which --protocol {allowed} refuses. Set --protocol \
+                 auto, or the client to the other protocol"
+            ),
+        };
         match first {
             BINARY_REQUEST if allowed != "ascii" => {
                 self.mode = Mode::Binary;
@@ -52,18 +63,13 @@ impl Connection {
                 self.mailbox.replies.borrow_mut().speak_binary();
                 return None;
             }
-            BINARY_REQUEST => tracing::warn!(
-                "closed {from}: it speaks memcached's binary protocol, which --protocol ascii refuses. Set --protocol auto, or \
-                 the client to the text protocol"
-            ),
+            BINARY_REQUEST => refuse("binary"),
             TLS_HANDSHAKE => {
                 tracing::warn!(
                     "closed {from}: it speaks TLS, and this port does not. Set --tls-cert, or the client to plain text"
                 );
             }
-            _ if allowed == "binary" => tracing::warn!(
-                "closed {from}: it speaks memcached's text protocol, which --protocol binary refuses. Set --protocol auto"
-            ),
+            _ if allowed == "binary" => refuse("text"),
             _ => {
                 self.mode = Mode::Commands;
                 self.thread.surroundings.context.facts.connections.spoke_text.increment();

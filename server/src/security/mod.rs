@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use memring_engine::now::Mono;
 use memring_protocol::ring::NodeName;
-use memring_tls::{Keyring, PeerConfigs, ServerConfig, Session, TlsError, Verify, server_config};
+use memring_tls::{Keyring, PeerConfigs, ServerConfig, Session, TlsError, Verify, server_config_with_suites};
 use parking_lot::Mutex;
 
 use self::plain_peers::PlainPeers;
@@ -239,7 +239,8 @@ impl Current {
         let named = |error: TlsError| options.named(&error);
         let (mut clients, mut admin) = (None, None);
         if let Some(files) = options.clients() {
-            let read = |verify| server_config(&files, verify, options.tls_min_version).map_err(named);
+            let (min, suites) = (options.tls_min_version, options.tls_ciphers.as_deref());
+            let read = |verify| server_config_with_suites(&files, verify, min, suites).map_err(named);
             clients = Some([read(options.tls_verify)?, read(Verify::None)?, read(Verify::Require)?]);
             admin = Some(read(Verify::Request)?);
         }

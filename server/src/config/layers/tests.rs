@@ -12,7 +12,7 @@ fn check(flags: &[(&str, &str)], variables: &[(&str, &str)], file: &str) -> Resu
     let file = File { path: "memring.toml".to_owned(), text: file.to_owned() };
     let flag =
         |choice: &Choice| Some(Given { source: Source::Flag, name: choice.name, text: find(flags, choice.name)? });
-    let merged = merge(&flag, &|variable| find(variables, variable), Some(&file), &[]);
+    let merged = merge(Config::default(), &flag, &|variable| find(variables, variable), Some(&file), &[]);
     merged.map(|(config, _)| config).map_err(|error| error.to_string())
 }
 

@@ -1,0 +1,93 @@
+//! Addresses of `--listen` that share a port: which need a socket, and which contradict each other.
+//!
+//! Must not bind anything or look names up.
+
+use std::net::{Ipv6Addr, SocketAddr};
+
+use crate::config::ListenAddress;
+
+/// One address that a part of `--listen` stands for.
+#[derive(Clone, Copy)]
+pub(super) struct Wanted<'a> {
+    pub(super) address: SocketAddr,
+    pub(super) place: &'a ListenAddress,
+}
+
+/// `::` takes IPv4 too, unless IPv4 has a listener on that port which it cannot replace.
+pub(super) fn is_only_v6(own: Wanted<'_>, all: &[Wanted<'_>]) -> bool {
+    let is_rival = |other: &Wanted<'_>| {
+        let is_beside = other.address.is_ipv4() && other.address.port() == own.address.port();
+        is_beside && (other.address.ip().is_unspecified() || !is_alike(own, *other))
+    };
+    own.address.ip() == Ipv6Addr::UNSPECIFIED && own.address.port() != 0 && all.iter().any(is_rival)
+}
+
+/// Whether the address at this index needs a socket, or another one gets its clients. It is an error if that one would
+/// treat them differently.
+pub(super) fn needs_socket(all: &[Wanted<'_>], index: usize) -> Result<bool, String> {
+    let own = all[index];
+    let replaces = |(at, other): &(usize, &Wanted<'_>)| {
+        covers(other.address, is_only_v6(**other, all), own.address) && (other.address != own.address || *at < index)
+    };
+    match all.iter().enumerate().find(replaces) {
+        None => Ok(true),
+        Some((_, other)) if is_alike(own, *other) => Ok(false),
+        Some((_, other)) => Err(format!(
+            "--listen {},{}: {} cannot have two kinds of TLS or two protocols; give each its own port",
+            other.place, own.place, own.address
+        )),
+    }
+}
+
+/// Whether a listener gets the connections to this address.
+pub(super) fn covers(listener: SocketAddr, is_only_v6: bool, address: SocketAddr) -> bool {
+    let takes_family = if listener.is_ipv6() { address.is_ipv6() || !is_only_v6 } else { address.is_ipv4() };
+    let is_wildcard = listener.ip().is_unspecified() && takes_family && listener.port() == address.port();
+    address.port() != 0 && (listener == address || is_wildcard)
+}
+
+fn is_alike(one: Wanted<'_>, other: Wanted<'_>) -> bool {
+    (one.place.tls, one.place.protocol) == (other.place.tls, other.place.protocol)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Config, ListenTls};
+
+    /// The sockets for a list of addresses, where `!` marks those without TLS.
+    fn sockets(list: &str) -> Result<String, String> {
+        let secure = Config::default().listen.remove(0);
+        let plain = ListenAddress { tls: ListenTls::Without, ..secure.clone() };
+        let wanted = |text: &str| Wanted {
+            address: text.trim_start_matches('!').parse().expect("an address"),
+            place: if text.starts_with('!') { &plain } else { &secure },
+        };
+        let all: Vec<_> = list.split(' ').map(wanted).collect();
+        let mut shown = Vec::new();
+        for (index, own) in all.iter().enumerate() {
+            if needs_socket(&all, index)? {
+                shown.push(format!("{}{}", own.address, if is_only_v6(*own, &all) { "(v6)" } else { "" }));
+            }
+        }
+        Ok(shown.join(" "))
+    }
+
+    #[test]
+    fn a_socket_replaces_only_those_that_are_like_it() {
+        for (list, expected) in [
+            ("[::]:1 0.0.0.0:1", "[::]:1(v6) 0.0.0.0:1"),
+            ("[::]:1 0.0.0.0:2", "[::]:1 0.0.0.0:2"),
+            ("[::]:0 0.0.0.0:0 127.0.0.1:0", "[::]:0 0.0.0.0:0 127.0.0.1:0"),
+            ("127.0.0.1:1 [::1]:1 [::]:1", "[::]:1"),
+            ("127.0.0.1:1 [::1]:1 0.0.0.0:1 0.0.0.0:1", "[::1]:1 0.0.0.0:1"),
+            ("127.0.0.1:1 !127.0.0.2:1", "127.0.0.1:1 127.0.0.2:1"),
+            ("![::]:1 127.0.0.1:1 !127.0.0.2:1", "[::]:1(v6) 127.0.0.1:1 127.0.0.2:1"),
+        ] {
+            assert_eq!(sockets(list).as_deref(), Ok(expected), "{list}");
+        }
+        for list in ["127.0.0.1:1 !127.0.0.1:1", "127.0.0.1:1 !0.0.0.0:1", "![::]:1 [::1]:1"] {
+            assert!(sockets(list).is_err_and(|error| error.contains("two kinds of TLS")), "{list}");
+        }
+    }
+}
