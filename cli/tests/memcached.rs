@@ -1,13 +1,16 @@
 //! The binary in memcached's place: its name, its exit codes, a chart's arguments. Must not know how arguments are read (`cli/src/memcached`).
 
+use std::fs::{self, Permissions};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use crate::real::{Process, ended, eventually, memring, signal, with_few_files};
+use crate::certificates::{Authority, for_days};
+use crate::real::{Node, Process, ended, eventually, memring, signal, with_few_files};
 
 const MEMRING: &str = env!("CARGO_BIN_EXE_memring");
 
@@ -24,12 +27,12 @@ fn text(bytes: &[u8]) -> &str {
 #[test]
 fn a_link_called_memcached_is_memcached() {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("link-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).expect("a folder");
+    fs::create_dir_all(&folder).expect("a folder");
     let link = folder.join("memcached");
     std::os::unix::fs::symlink(MEMRING, &link).expect("a link");
     let linked = Command::new(&link).arg("-V").output().expect("it runs");
     let named = memcached(&["-V"]).output().expect("it runs");
-    std::fs::remove_dir_all(&folder).expect("removed");
+    fs::remove_dir_all(&folder).expect("removed");
     for Output { status, stdout, .. } in [linked, named] {
         assert_eq!(status.code(), Some(0));
         assert!(text(&stdout).starts_with("memcached "), "{}", text(&stdout));
@@ -65,6 +68,7 @@ fn what_is_wrong_is_one_line() {
 fn a_chart_starts_a_node_that_takes_its_largest_chunks() {
     // Loki's list as its chart writes it; only where to listen and where the disk is are the test's own.
     let folder = tempfile::tempdir().expect("a folder");
+    fs::set_permissions(&folder, Permissions::from_mode(0o777)).expect("open to the user of -u");
     let disk = folder.path().join("file");
     let extended = format!("--extended=modern,track_sizes,ext_path={}:9G,ext_wbuf_size=16", disk.display());
     let arguments = ["-m 8192", &extended, "-I 5m", "-c 16384", "-v", "-u 11211", "-t 4", "-l 127.0.0.1", "-p -1"];
@@ -136,8 +140,8 @@ fn in_the_background_it_listens_when_the_command_ends() {
     let told = ["cas_enabled", "tcp_backlog", "binding_protocol"].map(|name| setting(&client, name));
     assert_eq!(told, ["no", "77", "auto-negotiate"], "as they were given");
 
-    let node: u32 = std::fs::read_to_string(&pid_file).expect("is there").trim().parse().expect("a process");
-    let stat = std::fs::read_to_string(format!("/proc/{node}/stat")).expect("it runs");
+    let node: u32 = fs::read_to_string(&pid_file).expect("is there").trim().parse().expect("a process");
+    let stat = fs::read_to_string(format!("/proc/{node}/stat")).expect("it runs");
     // proc(5): the session is the fourth field behind the command, which is in parentheses.
     let session = stat.rsplit_once(')').and_then(|(_, fields)| fields.split_whitespace().nth(3));
     assert_eq!(session, Some(node.to_string().as_str()), "{stat}");
@@ -162,4 +166,65 @@ fn a_low_limit_of_open_files_is_raised() {
     for client in &clients {
         assert_eq!(setting(client, "maxconns"), "600");
     }
+}
+
+/// A user and a group that need not exist.
+const USER: u32 = 11_211;
+
+/// Whether this process can change to [`USER`] by setpriv(1).
+fn can_change_user() -> bool {
+    let changed = Command::new("setpriv").args(["--reuid", &USER.to_string(), "true"]).output();
+    rustix::process::geteuid().is_root() && changed.is_ok_and(|output| output.status.success())
+}
+
+#[test]
+fn root_changes_to_the_user_between_reading_keys_and_creating_files() {
+    if !can_change_user() {
+        return eprintln!("skipped: needs root and setpriv");
+    }
+    let keys = Authority::new();
+    keys.sign("node", &["localhost"], for_days(1));
+    fs::set_permissions(keys.path("node.key"), Permissions::from_mode(0o600)).expect("for root alone");
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = |name: &str| folder.path().join(name).to_string_lossy().into_owned();
+    fs::write(path("users"), "u:p\n").expect("written");
+    for own in [path("users"), path("")] {
+        fs::set_permissions(&own, Permissions::from_mode(0o700)).expect("for the user alone");
+        chown(&own, Some(USER), Some(USER)).expect("given away");
+    }
+    let (cert, key, disk) = (keys.text("node.crt"), keys.text("node.key"), path("disk"));
+    // With the capabilities of Debian's unit, root cannot open the user's files.
+    let mut command = Command::new("setpriv");
+    command.args(["--groups", "4", "--bounding-set=-all,+setgid,+setuid,+sys_resource", MEMRING, "memcached"]);
+    command.args(["-u", &USER.to_string(), "-s", &path("socket"), "-P", &path("pid"), "-Y", &path("users"), "-Z"]);
+    command.args(["-o", &format!("ssl_chain_cert={cert},ssl_key={key},ext_path={disk}:64m")]);
+    let mut node = Node::run(command.env("MEMRING_DATA_DIR", path("data")));
+    let process = node.process.0.id();
+    for thread in fs::read_dir(format!("/proc/{process}/task")).expect("it runs") {
+        // A thread of the start may have ended by now.
+        let Ok(status) = fs::read_to_string(thread.expect("a thread").path().join("status")) else { continue };
+        let field = |name| status.lines().find_map(|line| line.strip_prefix(name)).expect("a field").trim();
+        let ids = format!("{USER}\t{USER}\t{USER}\t{USER}");
+        assert_eq!(["Uid:", "Gid:", "Groups:", "CapPrm:"].map(field), [&ids, &ids, "", "0000000000000000"]);
+    }
+    for name in ["socket", "pid", "disk", "data/lock"] {
+        let file = fs::metadata(path(name)).expect(name);
+        assert_eq!((file.uid(), file.gid()), (USER, USER), "{name}");
+    }
+    node.process.interrupt();
+    assert!(node.process.0.wait().expect("it ends").success());
+    assert!(!Path::new(&path("pid")).exists() && !Path::new(&path("socket")).exists());
+}
+
+#[test]
+fn root_never_serves_in_place_of_the_user() {
+    if !can_change_user() {
+        return eprintln!("skipped: needs root and setpriv");
+    }
+    let (code, _, error) = ended(&mut memcached(&["-u", "no such user", "-l", "127.0.0.1:0"]));
+    assert!(code == Some(2) && error.contains("-u no such user: no such user"), "{error}");
+    let mut command = Command::new("setpriv");
+    command.args(["--bounding-set=-all", MEMRING, "memcached", "-u", &USER.to_string(), "-l", "127.0.0.1:0"]);
+    let (code, _, error) = ended(&mut command);
+    assert!(code == Some(1) && error.contains("cannot change to this user"), "{error}");
 }

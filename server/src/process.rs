@@ -1,4 +1,4 @@
-//! The system's figures of this process.
+//! The system's figures and limits of this process.
 //!
 //! Most come from /proc. Without /proc they are zero or unknown. Must not know who asks.
 
@@ -43,6 +43,15 @@ pub fn raise_open_files_max() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, ..limit };
     if setrlimit(Resource::Nofile, raised).is_ok() { limit.maximum } else { limit.current }
+}
+
+/// Raises the hard limit of open files until so many connections fit, as memcached does while it is root. Without
+/// `CAP_SYS_RESOURCE` nothing changes, and the node lowers its limit of connections later.
+pub(crate) fn allow_connections(count: usize) {
+    let needed = Some(count as u64 + OTHER_FILES);
+    if getrlimit(Resource::Nofile).maximum.is_some_and(|maximum| Some(maximum) < needed) {
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: needed, maximum: needed });
+    }
 }
 
 /// Open files that are not clients': peers' links, listeners, files of hints, and what the runtimes keep open. Of fewer files

@@ -4,6 +4,7 @@
 //! and the signals. The other threads are the workers and, with `--data-dir`, one for the files of hints. Must not know
 //! what any part does inside.
 
+mod identity;
 mod stopping;
 mod workers;
 
@@ -20,9 +21,9 @@ use std::time::Duration;
 
 use memring_engine::now::Mono;
 use memring_engine::state::Shared;
-use memring_protocol::ring::NodeName;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
+use self::identity::Identity;
 use self::workers::{control_loop, may_use_ring, start_workers};
 use crate::acceptor::{self, Dealer, Guard, PeerDoor, Reception};
 use crate::admin::{self, Admin};
@@ -30,7 +31,7 @@ use crate::attending::{Progress, Waiting};
 use crate::backlog::Backlog;
 use crate::client_socket::ClientListener;
 use crate::clock::Clock;
-use crate::config::{self, Config};
+use crate::config::{self, Config, Whereabouts};
 use crate::context::{Auth, ServerContext};
 use crate::control::{self, Outside};
 use crate::data_dir::DataDir;
@@ -45,7 +46,6 @@ use crate::pid_file::PidFile;
 use crate::profile::Profiler;
 use crate::rates::Rates;
 use crate::reactor::Remote;
-use crate::security::Security;
 use crate::security::gossip::Gossip;
 use crate::signals::{self, Signals, Stop};
 use crate::spans::Traces;
@@ -76,6 +76,16 @@ pub fn serve(config: &Config) -> ExitCode {
 
 /// The same; calls `listens` as soon as clients can come.
 pub fn serve_and_tell(config: &Config, listens: impl FnOnce()) -> ExitCode {
+    log::start(config);
+    let fitted = cgroup::fit(config);
+    let config = fitted.as_ref().unwrap_or(config);
+    let identity = match Identity::assume(config) {
+        Ok(identity) => identity,
+        Err(reason) => {
+            tracing::error!("{reason}");
+            return ExitCode::FAILURE;
+        }
+    };
     let data_dir = match config.data_dir.as_deref().map(DataDir::open).transpose() {
         Ok(data_dir) => data_dir,
         Err(error) => {
@@ -83,11 +93,10 @@ pub fn serve_and_tell(config: &Config, listens: impl FnOnce()) -> ExitCode {
             return ExitCode::from(BAD_OPTION);
         }
     };
-    log::start(config);
     let outcome = threads::runtime().map_err(|error| format!("cannot start: {error}")).and_then(|runtime| {
         // Closed last: to give the memory of many items back takes a while, in which nobody is to be refused.
         let mut doors = Vec::new();
-        let outcome = runtime.block_on(run(config, data_dir, listens, &mut doors));
+        let outcome = runtime.block_on(run(config, identity, data_dir, listens, &mut doors));
         // A name that is being looked up must not hold the process.
         runtime.shutdown_background();
         outcome
@@ -123,23 +132,21 @@ struct Process {
 /// Where clients come in.
 type Doors = Vec<Rc<ClientListener>>;
 
-async fn run(config: &Config, dir: Option<DataDir>, listens: impl FnOnce(), doors: &mut Doors) -> Result<(), String> {
+async fn run(
+    config: &Config,
+    identity: Identity,
+    dir: Option<DataDir>,
+    listens: impl FnOnce(),
+    doors: &mut Doors,
+) -> Result<(), String> {
     let (stops, told) = mpsc::channel(STOPS_MAX);
     let mut signals =
         Signals::new(config.until_stdin_closes, told).map_err(|error| format!("cannot watch signals: {error}"))?;
-    let fitted = cgroup::fit(config);
-    let config = fitted.as_ref().unwrap_or(config);
-    let clock = Clock::start();
-    let name = node_name(config)?;
+    let (clock, security) = (identity.clock, Arc::clone(&identity.security));
     let sockets = sockets::bind(config).await?;
     let _pid_file = config.pid_file.as_deref().and_then(PidFile::write_or_warn);
-    let workers = config.threads.unwrap_or_else(threads::cores).max(1);
-    let settings = config.settings(name, sockets.at, clock.wall_at_start().0, random_seed(), workers);
-    let security = Arc::new(Security::new(config, &settings.name, clock)?);
     let guard = Rc::new(Guard::new(&security).map_err(|error| format!("cannot start a thread: {error}"))?);
-    let shared = Shared::new(settings);
-    let disks = ValueDisks::start(config, &shared, clock)?;
-    let process = Process::new(config, clock, shared, stops, &security, disks);
+    let process = Process::new(config, identity, sockets.at, stops)?;
     let drain = Arc::new(Notify::new());
     tokio::task::spawn_local(admin::serve(sockets.admin, process.admin(config, &drain), Rc::clone(&guard)));
     tokio::task::spawn_local(log::keep_telling());
@@ -195,15 +202,12 @@ async fn run(config: &Config, dir: Option<DataDir>, listens: impl FnOnce(), door
 }
 
 impl Process {
-    fn new(
-        config: &Config,
-        clock: Clock,
-        shared: Arc<Shared>,
-        stops: mpsc::Sender<Stop>,
-        security: &Arc<Security>,
-        disks: Option<ValueDisks>,
-    ) -> Self {
-        let workers = usize::from(shared.settings().workers);
+    fn new(config: &Config, identity: Identity, at: Whereabouts, stops: mpsc::Sender<Stop>) -> Result<Self, String> {
+        let Identity { clock, name, security } = identity;
+        let workers = config.threads.unwrap_or_else(threads::cores).max(1);
+        let shared = Shared::new(config.settings(name, at, clock.wall_at_start().0, random_seed(), workers));
+        let disks = ValueDisks::start(config, &shared, clock)?;
+        let workers = usize::from(workers);
         let findings = Arc::new(Findings::default());
         let heartbeat = || Arc::new(AtomicU64::new(clock.now().mono.0));
         let connections = Arc::new(Connections::limited(config.conn_limit_per_address));
@@ -221,9 +225,8 @@ impl Process {
             conn_limit: connections_max(config.conn_limit),
         };
         let timed = if config.metrics { workers } else { 0 };
-        let context =
-            Arc::new(ServerContext::new(config, Arc::clone(&shared), facts, stops, Arc::clone(security), disks));
-        Self {
+        let context = Arc::new(ServerContext::new(config, Arc::clone(&shared), facts, stops, security, disks));
+        Ok(Self {
             room,
             clock,
             shared,
@@ -238,7 +241,7 @@ impl Process {
             stopping: Arc::new(AtomicBool::new(false)),
             reading_back: Arc::new(Progress::new()),
             findings,
-        }
+        })
     }
 
     /// Tells all threads how far the process is.
@@ -352,15 +355,6 @@ async fn until_answering(shared: &Shared) {
     while !(shared.is_ready() && (shared.settings().joining || shared.is_synced())) {
         tokio::time::sleep(READY_POLL).await;
     }
-}
-
-fn node_name(config: &Config) -> Result<NodeName, String> {
-    if let Some(name) = &config.name {
-        return Ok(name.clone());
-    }
-    let host = process::host_name().ok_or("cannot find the host name: set --name")?;
-    NodeName::new(&host)
-        .map_err(|error| format!("the host name {host:?} cannot be the node name ({error}): set --name"))
 }
 
 /// From the operating system, by way of the standard library's randomly keyed hasher: the one place where randomness

@@ -23,12 +23,10 @@ mod translate;
 
 use std::ffi::OsString;
 use std::net::{Ipv6Addr, UdpSocket};
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Command;
-use memring_server::config::{self, Config};
+use memring_server::config::{self, Config, SystemUser};
 
 use self::translate::{Asked, Translation, translate};
 use crate::serve;
@@ -87,7 +85,9 @@ fn start(program: &str, arguments: Vec<OsString>) -> Result<ExitCode, UsageError
         meant.push(config::sasl_users().ok_or_else(missing)?);
     }
     let pid_file = pid_file.map(Into::into);
-    let config = config::from_memcached(&meant, all_addresses(), pid_file, repeated);
+    let name = user.unwrap_or_default();
+    let user = SystemUser::to_become(&name).map_err(|why| UsageError::value(format!("-u {name}: {why}")))?;
+    let config = config::from_memcached(&meant, all_addresses(), pid_file, user, repeated);
     let config = config.map_err(|error| UsageError::value(error.to_string()))?;
     if daemon && background::is_here() {
         background::keep_name();
@@ -97,9 +97,6 @@ fn start(program: &str, arguments: Vec<OsString>) -> Result<ExitCode, UsageError
     }
     for warning in warnings {
         eprintln!("{program}: {}", crate::outcome::one_line(&warning));
-    }
-    if let Some(user) = user.filter(|user| !["", "root"].contains(&user.as_str()) && is_root()) {
-        eprintln!("{program}: -u {user}: still running as root, because memring does not change its user");
     }
     if !daemon {
         return Ok(serve::node(&config, || {}));
@@ -126,10 +123,6 @@ fn readable(arguments: Vec<OsString>) -> Result<Vec<String>, UsageError> {
 /// Every address of this host, of both families where there are both.
 fn all_addresses() -> &'static str {
     if UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok() { "0.0.0.0,::" } else { "0.0.0.0" }
-}
-
-fn is_root() -> bool {
-    Path::new("/proc/self").metadata().is_ok_and(|process| process.uid() == 0)
 }
 
 #[cfg(test)]

@@ -154,6 +154,7 @@ impl Reading {
             }
             'S' => self.translation.sasl = true,
             'o' => self.extended.read(&found.flag, found.value)?,
+            'u' => self.translation.user = Some(found.value.to_owned()),
             'P' => self.translation.pid_file = Some(found.value.to_owned()),
             'Y' => self.mean(found, "auth-file", found.value.to_owned()),
             'Z' => self.extended.tls.enabled = Some(found.written()),
@@ -200,10 +201,6 @@ impl Reading {
     /// Options without an effect are checked all the same: a wrong value is a mistake that the user wants to know of.
     fn read_ignored(&mut self, found: &Found<'_>) -> Result<(), UsageError> {
         match found.row.letter {
-            'u' => {
-                self.translation.user = Some(found.value.to_owned());
-                return Ok(());
-            }
             'U' => {
                 self.udp_port = Some(self.numbered(found));
                 return Ok(());

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use super::layers::{File, Given, Source, is_service_link, merge, parse_file, process_environment, text_of};
 use super::options::{CHOICES, Choice};
-use super::{Config, ConfigError, Repeated, join};
+use super::{Config, ConfigError, Repeated, SystemUser, join};
 
 /// One option of `memring serve` as memcached's arguments mean it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,10 +45,11 @@ pub fn from_memcached(
     meant: &[Meant],
     all_addresses: &str,
     pid_file: Option<PathBuf>,
+    user: Option<SystemUser>,
     repeated: Repeated,
 ) -> Result<Config, ConfigError> {
     let file = File::open(None)?;
-    let config = over_defaults(meant, all_addresses, &process_environment, file.as_ref())?;
+    let config = over_defaults(meant, all_addresses, user, &process_environment, file.as_ref())?;
     // Earlier releases took the file's name, and made none.
     Ok(Config { pid_file, repeated, disks_may_fail: true, ..config })
 }
@@ -56,6 +57,7 @@ pub fn from_memcached(
 fn over_defaults(
     meant: &[Meant],
     all_addresses: &str,
+    user: Option<SystemUser>,
     environment: &dyn Fn(&str) -> Option<String>,
     file: Option<&File>,
 ) -> Result<Config, ConfigError> {
@@ -72,7 +74,7 @@ fn over_defaults(
     if !joins(environment, file)? {
         defaults.extend(DEFAULTS_ALONE);
     }
-    merge(Config { tls_ca_is_optional: true, ..Config::default() }, &flags, environment, file, &defaults)
+    merge(Config { user, tls_ca_is_optional: true, ..Config::default() }, &flags, environment, file, &defaults)
         .map(|(config, _)| config)
 }
 
@@ -103,7 +105,7 @@ mod tests {
         let environment =
             |variable: &str| variables.iter().find(|(known, _)| *known == variable).map(|(_, text)| (*text).to_owned());
         let file = File { path: "memring.toml".to_owned(), text: file.to_owned() };
-        over_defaults(&meant, "0.0.0.0,::", &environment, Some(&file)).map_err(|error| error.to_string())
+        over_defaults(&meant, "0.0.0.0,::", None, &environment, Some(&file)).map_err(|error| error.to_string())
     }
 
     #[test]

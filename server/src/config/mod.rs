@@ -9,7 +9,7 @@
 //! layers   which source a value comes from     check                          what values mean together
 //! effective  what holds, option by option       variables, nearest   what was written amiss
 //! memcached   the same for a node that is started like memcached          security  files of certificates, keys and tokens
-//! ciphers     OpenSSL's cipher lists
+//! ciphers     OpenSSL's cipher lists                                      user      whom root changes to
 //! ```
 
 mod accounts;
@@ -28,6 +28,7 @@ mod options;
 mod receiver;
 mod security;
 mod units;
+mod user;
 mod variables;
 
 use std::net::SocketAddr;
@@ -54,6 +55,7 @@ pub use self::options::THREADS_MAX;
 pub use self::receiver::TraceReceiver;
 pub use self::security::SecurityOptions;
 pub use self::units::{bytes, duration};
+pub use self::user::SystemUser;
 pub use self::variables::unknown_variables;
 
 /// Everything that `memring serve` can be told, checked.
@@ -183,6 +185,8 @@ pub struct Config {
     pub repeated: Repeated,
     /// Where the process id is kept while the node serves.
     pub pid_file: Option<PathBuf>,
+    /// Whom the process changes to, once it has read its certificates.
+    pub user: Option<SystemUser>,
     /// Whether clients may be required to show a certificate although no CA is trusted, as in memcached. They are all
     /// refused.
     pub tls_ca_is_optional: bool,
@@ -307,6 +311,7 @@ impl Default for Config {
             until_stdin_closes: false,
             repeated: Repeated::default(),
             pid_file: None,
+            user: None,
             tls_ca_is_optional: false,
         }
     }

@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use memring_engine::state::Unmet;
 use memring_protocol::ring::NodeName;
 use memring_tls::{MinVersion, Verify};
+use rustix::fs::{Access, access};
 
 use super::accounts::Accounts;
 use super::receiver::receiver;
 use super::units::{bytes, duration, truth, weight};
-use super::{AuthFile, Config, Io, LogFormat, ciphers, disks, join, listen};
+use super::{AuthFile, Config, Io, LogFormat, SystemUser, ciphers, disks, join, listen};
 use crate::data_dir::DataDir;
 use crate::process;
 
@@ -68,7 +69,7 @@ pub(super) const CHOICES: &[Choice] = &[
     choice("request-timeout", None, Value("SECONDS"), "300", "Close client connections that take longer to send one request; values above 64k have limits of their own; 0 for never", |c, t| put(&mut c.request_timeout_s, seconds(t, IDLE_TIMEOUT_MAX_S))),
     choice("idle-timeout", None, Value("SECONDS"), "0", "Close client connections without a command for this time; 0 for never", |c, t| put(&mut c.idle_timeout_s, seconds(t, IDLE_TIMEOUT_MAX_S))),
     choice("protocol", Some('B'), Value("NAME"), "auto", "Protocol of clients: auto, ascii or binary", |c, t| put(&mut c.repeated.protocol, protocol(t))),
-    choice("auth-file", Some('Y'), Value("FILE"), "", "Require clients to log in with a user:password line of this file; SIGHUP reloads it", |c, t| put(&mut c.auth_file, auth_file(t).map(Some))),
+    choice("auth-file", Some('Y'), Value("FILE"), "", "Require clients to log in with a user:password line of this file; SIGHUP reloads it", |c, t| put(&mut c.auth_file, auth_file(t, c.user.as_ref()).map(Some))),
     choice("tls-cert", None, Value("FILE"), "", "Certificate (PEM): with it, the client port and the admin port speak TLS. Files of certificates and keys are read again when they change", |c, t| put(&mut c.security.tls_cert, file(t))),
     choice("tls-key", None, Value("FILE"), "the file of --tls-cert", "Private key of --tls-cert", |c, t| put(&mut c.security.tls_key, file(t))),
     choice("tls-ca", None, Value("FILE"), "", "CA certificates of clients, and of other nodes", |c, t| put(&mut c.security.tls_ca, file(t))),
@@ -107,7 +108,7 @@ pub(super) const CHOICES: &[Choice] = &[
     choice("remove-after", None, Value("TIME"), "15m", "Remove a member from the ring when it has failed for this time; 0s for never", |c, t| put(&mut c.remove_after, duration(t))),
     choice("stop-wait", None, Value("TIME"), "60s", "Maximum time that SIGTERM waits until other nodes hold enough copies", |c, t| put(&mut c.stop_wait, duration(t))),
     choice("hint-memory", None, Value("SIZE"), "64m", "Memory for hints (writes that a replica missed); megabytes without a unit", |c, t| put(&mut c.hint_memory_bytes, size(t, MIB, 0, u64::MAX))),
-    choice("data-dir", None, Value("DIR"), "", "Folder for hints, and for the items of a node that runs alone while it restarts; each node needs its own", |c, t| put(&mut c.data_dir, data_dir(t).map(Some))),
+    choice("data-dir", None, Value("DIR"), "", "Folder for hints, and for the items of a node that runs alone while it restarts; each node needs its own", |c, t| put(&mut c.data_dir, data_dir(t, c.user.as_ref()).map(Some))),
     choice("hint-disk", None, Value("SIZE"), "1g", "Disk space in --data-dir for hints that do not fit into memory; megabytes without a unit", |c, t| put(&mut c.hint_disk_bytes, size(t, MIB, MIB, u64::MAX).map(|size| size as u64))),
     choice("hint-rate", None, Value("SIZE"), "64m", "Rate at which a returning replica receives hints, per second; megabytes without a unit", |c, t| put(&mut c.hint_rate_bytes, size(t, MIB, HINT_RATE_MIN, HINT_RATE_MAX).map(|size| size as u64))),
     choice("disk", None, Values("FILE:SIZE,…"), "", "Files for values that memory has no room for, best on disks of their own; each node needs its own", |c, t| put(&mut c.disks, disks::disks(t))),
@@ -229,8 +230,9 @@ fn socket_path(text: &str) -> Result<String, String> {
 }
 
 /// Looked at, so that a node does not find out later; made when it starts.
-fn data_dir(text: &str) -> Result<PathBuf, String> {
-    DataDir::check(Path::new(text)).map_err(|error| error.to_string())?;
+fn data_dir(text: &str, user: Option<&SystemUser>) -> Result<PathBuf, String> {
+    let check = || DataDir::check(Path::new(text)).map_err(|error| error.to_string());
+    user.map_or_else(check, |user| user.impersonate(check))?;
     Ok(PathBuf::from(text))
 }
 
@@ -240,8 +242,13 @@ fn mode(text: &str) -> Result<u32, String> {
     mode.filter(|&mode| mode <= 0o777).ok_or_else(|| "expected octal digits from 0 to 777".to_owned())
 }
 
-fn auth_file(text: &str) -> Result<AuthFile, String> {
-    Ok(AuthFile { path: text.to_owned(), accounts: Accounts::read(text)? })
+/// The file may be readable only for root, or only for the user of `-u`.
+fn auth_file(text: &str, user: Option<&SystemUser>) -> Result<AuthFile, String> {
+    let accounts = match user {
+        Some(user) if access(text, Access::READ_OK).is_err() => user.impersonate(|| Accounts::read(text)),
+        _ => Accounts::read(text),
+    };
+    Ok(AuthFile { path: text.to_owned(), accounts: accounts? })
 }
 
 fn file(text: &str) -> Result<Option<PathBuf>, String> {

@@ -1,0 +1,48 @@
+//! Who a node is: its name, its certificates, and the user that it runs as.
+//!
+//! Must not create a file or a socket: those are to belong to the user.
+
+use std::sync::Arc;
+
+use memring_protocol::ring::NodeName;
+
+use crate::clock::Clock;
+use crate::config::Config;
+use crate::process;
+use crate::security::Security;
+
+/// What a node has before it opens anything.
+pub(super) struct Identity {
+    pub(super) clock: Clock,
+    pub(super) name: NodeName,
+    pub(super) security: Arc<Security>,
+}
+
+impl Identity {
+    /// Reads certificates and keys, which only root may be able to, and then changes to the user of `-u`. memcached has the
+    /// same order.
+    pub(super) fn assume(config: &Config) -> Result<Self, String> {
+        let identity = Self::read(config)?;
+        if let Some(user) = &config.user {
+            process::allow_connections(config.conn_limit);
+            user.assume()?;
+        }
+        Ok(identity)
+    }
+
+    /// Reads it without changing the process.
+    pub(super) fn read(config: &Config) -> Result<Self, String> {
+        let (clock, name) = (Clock::start(), node_name(config)?);
+        let security = Arc::new(Security::new(config, &name, clock)?);
+        Ok(Self { clock, name, security })
+    }
+}
+
+fn node_name(config: &Config) -> Result<NodeName, String> {
+    if let Some(name) = &config.name {
+        return Ok(name.clone());
+    }
+    let host = process::host_name().ok_or("cannot find the host name: set --name")?;
+    NodeName::new(&host)
+        .map_err(|error| format!("the host name {host:?} cannot be the node name ({error}): set --name"))
+}
