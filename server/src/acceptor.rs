@@ -135,6 +135,9 @@ impl Reception {
                             Ok((stream, session)) => {
                                 dealer.deal(Handoff::Client(Stream::Tcp(stream), Some(session), admission));
                             }
+                            Err(error) if has_hung_up(&error) => {
+                                tracing::debug!("closed {}: {error}", admission.entry().from());
+                            }
                             Err(error) => {
                                 let from = admission.entry().from();
                                 tracing::info!("closed {from}: {error}");
@@ -290,4 +293,10 @@ fn is_about_one_connection(error: &io::Error) -> bool {
             | io::ErrorKind::ConnectionRefused
             | io::ErrorKind::Interrupted
     )
+}
+
+/// Whether the other side has left without a complaint. The TCP check of a load balancer does so every few seconds, which is
+/// nothing to log.
+pub(crate) fn has_hung_up(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
 }

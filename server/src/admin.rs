@@ -44,8 +44,8 @@ use crate::security::Security;
 
 pub(crate) use self::others::rounds;
 
-/// What may be asked without TLS where that is allowed.
-const OPEN_PATHS: [&str; 4] = ["/livez", "/readyz", "/startupz", "/metrics"];
+/// What may be asked without TLS where that is allowed. `/` and `*` are only probes then.
+const OPEN_PATHS: [&str; 6] = ["/", "*", "/livez", "/readyz", "/startupz", "/metrics"];
 
 /// The longest report of a preStop hook: one line, and what JSON adds.
 const REPORT_BYTES_MAX: usize = 4096;
@@ -99,7 +99,7 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<Guard>)
     let history = Arc::clone(&admin);
     tokio::task::spawn_local(async move { history.keep_history().await });
     let routes = Router::new()
-        .route("/", get(page::index))
+        .route("/", get(index).options(readyz))
         .route("/page.css", get(page::style))
         .route("/page.js", get(page::script))
         .route("/page.svg", get(page::icon))
@@ -108,13 +108,14 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<Guard>)
         .route("/api/homes", get(live::homes))
         .route("/debug/flamegraph", get(profile::flame_graph))
         .route("/debug/pprof/profile", get(profile::for_programs))
-        .route("/livez", get(livez))
-        .route("/readyz", get(readyz))
-        .route("/startupz", get(startupz))
+        .route("/livez", get(livez).options(livez))
+        .route("/readyz", get(readyz).options(readyz))
+        .route("/startupz", get(startupz).options(startupz))
         .route("/metrics", get(metrics))
         .route("/api/cluster", get(cluster))
         .route("/api/drain", post(drain).get(drain_progress))
         .route("/api/prestop", post(prestop).layer(DefaultBodyLimit::max(REPORT_BYTES_MAX)))
+        .fallback(not_found)
         .with_state(admin)
         .layer(middleware::from_fn_with_state(security, admit));
     let door = AdminDoor::open(listener, guard);
@@ -131,9 +132,9 @@ async fn admit(
     next: Next,
 ) -> Response {
     if visitor.wants_tls && !OPEN_PATHS.contains(&request.uri().path()) {
-        return (StatusCode::FORBIDDEN, "without TLS, only probes and /metrics are answered\n").into_response();
+        return needs_tls();
     }
-    let is_read = [Method::GET, Method::HEAD].contains(request.method());
+    let is_read = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
     if !is_read && security.guards_admin() && !visitor.has_certificate && !shows_token(&security, request.headers()) {
         let asks = [(header::WWW_AUTHENTICATE, "Bearer")];
         return (
@@ -146,6 +147,10 @@ async fn admit(
     next.run(request).await
 }
 
+fn needs_tls() -> Response {
+    (StatusCode::FORBIDDEN, "without TLS, only probes and /metrics are answered\n").into_response()
+}
+
 fn shows_token(security: &Security, headers: &HeaderMap) -> bool {
     let shown = headers.get(header::AUTHORIZATION).map(|value| value.as_bytes());
     shown.is_some_and(|shown| match shown.split_at_checked(BEARER.len()) {
@@ -156,6 +161,30 @@ fn shows_token(security: &Security, headers: &HeaderMap) -> bool {
 
 /// What stands before a token (RFC 6750, 2.1); the case does not matter.
 const BEARER: &[u8] = b"bearer ";
+
+/// The page for a browser. Load balancers ask for `/` by default, so all others get the status of `/readyz`.
+async fn index(
+    State(admin): State<Arc<Admin>>,
+    ConnectInfo(visitor): ConnectInfo<Visitor>,
+    headers: HeaderMap,
+) -> Response {
+    let accepted = headers.get(header::ACCEPT).and_then(|types| types.to_str().ok());
+    let is_browser = accepted.is_some_and(|types| types.contains("text/html"));
+    match (visitor.wants_tls, is_browser) {
+        (true, true) => needs_tls(),
+        (true, false) => readyz(State(admin)).await,
+        (false, true) => page::index().await,
+        (false, false) => (readyz(State(admin)).await.status(), page::index().await).into_response(),
+    }
+}
+
+/// `OPTIONS *` is a common check of HAProxy, and no route can have that path.
+async fn not_found(admin: State<Arc<Admin>>, request: Request) -> Response {
+    match request.method() == Method::OPTIONS && request.uri() == "*" {
+        true => readyz(admin).await,
+        false => StatusCode::NOT_FOUND.into_response(),
+    }
+}
 
 async fn livez(State(admin): State<Arc<Admin>>) -> Response {
     let turned = admin.heartbeats.iter().map(|heartbeat| Mono(heartbeat.load(Ordering::Relaxed)));

@@ -19,7 +19,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Sleep;
 
-use crate::acceptor::Guard;
+use crate::acceptor::{Guard, has_hung_up};
 
 /// HTTP connections at once: probes and scrapers need a few, and the next one waits.
 const CONNECTIONS_MAX: usize = 128;
@@ -95,6 +95,7 @@ async fn let_in(listener: TcpListener, guard: Rc<Guard>, inside: mpsc::Sender<(I
                     // The server goes on as long as the process.
                     let _ = inside.send((Impatient::new(stream, &visitor, permit), visitor)).await;
                 }
+                Ok(Err(error)) if has_hung_up(&error) => {}
                 Ok(Err(error)) => tracing::info!("closed a connection from {from} to the admin port: {error}"),
                 Err(_elapsed) => {}
             }
@@ -106,7 +107,10 @@ async fn greet(mut stream: TcpStream, guard: &Guard) -> io::Result<(HttpStream, 
     let plain = Visitor::default();
     let Some(session) = guard.security.admin_session() else { return Ok((HttpStream::Plain(stream), plain)) };
     let mut first = [0];
-    if stream.peek(&mut first).await? == 0 || first[0] != TLS_HANDSHAKE {
+    if stream.peek(&mut first).await? == 0 {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    if first[0] != TLS_HANDSHAKE {
         if guard.security.options().open_probes {
             return Ok((HttpStream::Plain(stream), Visitor { wants_tls: true, ..plain }));
         }
