@@ -2,6 +2,7 @@
 //!
 //! Must not know how arguments are read (`memring_server::config`), nor how a node works.
 
+use std::net::SocketAddr;
 use std::process::ExitCode;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -21,9 +22,9 @@ The file can also set levels for all keys with a prefix:
   read = \"all\"
   write = \"quorum\"
 
---check validates all options and the folders that they name. It writes nothing, resolves no host names and opens no
-ports. You can save its output as a configuration file. If an option is wrong, the command prints one line and exits
-with code 2.
+--check validates all options, and tries the files and addresses that they name. It writes nothing and listens on no
+port. You can save its output as a configuration file. If the start would fail, the command prints one line and exits
+with code 2. Ports and files that a running node holds are no error, so you can check before a restart.
 
 Examples:
   memring serve                                           run a single node on 127.0.0.1
@@ -59,15 +60,28 @@ pub(crate) fn node(config: &Config, listens: impl FnOnce()) -> ExitCode {
 }
 
 fn check(matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let effective = config::effective(matches).map_err(|error| Failure::Usage(error.to_string()))?;
+    let usage = |error: config::ConfigError| Failure::Usage(error.to_string());
+    let config = config::from_arguments(matches).map_err(usage)?;
+    let in_use = memring_server::check_start(&config).map_err(Failure::Usage)?;
+    let effective = config::effective(matches).map_err(usage)?;
     for unknown in config::unknown_variables() {
         outcome::complain(&unknown);
     }
-    say(&if json::is_wanted(matches) { as_json(&effective) } else { effective.to_string() });
+    if let Some(file) = &config.auth_file {
+        for warning in file.accounts.warnings() {
+            outcome::complain(&format!("--auth-file {}: {warning}", file.path));
+        }
+    }
+    if json::is_wanted(matches) {
+        say(&as_json(&effective, &in_use));
+    } else {
+        let note = |address| format!("# {address} is in use: the start fails unless that process ends first\n");
+        say(&format!("{}{effective}", in_use.iter().map(note).collect::<String>()));
+    }
     Ok(ExitCode::SUCCESS)
 }
 
-fn as_json(effective: &config::Effective) -> String {
+fn as_json(effective: &config::Effective, in_use: &[SocketAddr]) -> String {
     let options: Map<String, Value> = effective
         .options
         .iter()
@@ -100,5 +114,5 @@ fn as_json(effective: &config::Effective) -> String {
             json!({ "user": user, "address": address, "prefix": prefix, "operations": limit.operations, "bytes": limit.bytes })
         })
         .collect();
-    format!("{}\n", json!({ "options": options, "namespaces": namespaces, "limits": limits }))
+    format!("{}\n", json!({ "options": options, "namespaces": namespaces, "limits": limits, "in_use": in_use }))
 }

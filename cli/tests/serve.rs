@@ -1,9 +1,11 @@
-//! `memring serve` told what cannot be, and asked what would hold: no node is run. Must not know how arguments are read.
+//! `memring serve` told what cannot be, and asked what would hold. Must not know how arguments are read.
 
 use std::path::Path;
 use std::process::{Command, Output};
 
-use crate::real::{ended, memring};
+use crate::certificates::{Authority, for_days};
+use crate::guarded::write_key;
+use crate::real::{Node, ended, memring, unused_port};
 
 const MEMRING: &str = env!("CARGO_BIN_EXE_memring");
 
@@ -72,6 +74,63 @@ fn a_check_of_what_cannot_be_is_one_line() {
         assert_eq!((code, stdout.as_str(), stderr.lines().count()), (Some(2), "", 1), "{stderr}");
         assert!(stderr.starts_with(line), "{stderr}");
     }
+}
+
+#[test]
+fn a_check_fails_for_the_reason_that_the_start_fails_for() {
+    let files = Authority::new();
+    files.sign("other", &["other"], for_days(1));
+    write_key(&files, '1');
+    let [ca, cert, key, keys] = ["ca.crt", "other.crt", "other.key", "gossip.keys"].map(|name| files.text(name));
+    let disk = |name: &str| format!("{}:64m", files.text(name));
+    let port = unused_port().to_string();
+    let folder = files.path("folder");
+    std::fs::create_dir(&folder).expect("a folder");
+    for (arguments, why) in [
+        // An interface that does not exist needs no name server.
+        (&["--listen", "fe80::1%missing"][..], "--listen fe80::1%missing: "),
+        (&["--advertise", "fe80::1%missing"], "--advertise fe80::1%missing: "),
+        (&["--peer-listen", "fe80::1"], "cannot listen on [fe80::1]:0 (--peer-port)"),
+        (&["--listen", &format!("127.0.0.1:{port}"), "--admin-port", &port], "has the same port"),
+        (&["--socket", &ca], "the file exists and is not a socket"),
+        (&["--disk", &disk("missing/file")], "No such file or directory"),
+        (&["--disk", &disk("folder")], "folder: "),
+        (&["--disk", &disk("file"), "--disk", &disk("folder/../file")], "folder/../file: "),
+        (
+            &["--name", "n1", "--tls-ca", &ca, "--tls-cert", &cert, "--tls-key", &key, "--gossip-keys", &keys],
+            "other.crt",
+        ),
+    ] {
+        for command in [&["serve", "--check"][..], &["serve"]] {
+            let ports = ["MEMRING_PORT", "MEMRING_PEER_PORT", "MEMRING_ADMIN_PORT"].map(|name| (name, "0"));
+            let (code, _, error) = ended(memring(command).args(arguments).envs(ports));
+            assert!(code.is_some_and(|code| code > 0) && error.contains(why), "{command:?} {arguments:?}: {error}");
+        }
+    }
+}
+
+#[test]
+fn a_check_passes_beside_the_node_that_it_is_to_replace() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let data = folder.path().join("data").to_string_lossy().into_owned();
+    let (disk, socket) = (format!("{data}/values:64m"), format!("{data}/socket"));
+    let files = ["--data-dir", &data, "--disk", &disk, "--socket", &socket];
+    let (code, _, error) = ended(memring(&["serve", "--check"]).args(files));
+    assert_eq!((code, error.as_str()), (Some(0), ""), "the start creates the folder");
+    let node = Node::start(&files);
+    let port = node.admin.rsplit(':').next().expect("a port");
+    let (code, text, error) =
+        ended(memring(&["serve", "--check", "--peer-port", "0", "--admin-port", port]).args(files));
+    assert_eq!((code, error.as_str()), (Some(0), ""));
+    assert!(text.starts_with(&format!("# {} is in use", node.admin)), "{text}");
+}
+
+#[test]
+fn a_check_names_the_lines_of_a_repeated_user() {
+    let file = config_file("users", "# users\nu:p\nu:p:role=read-only\n");
+    let (code, _, error) = ended(&mut memring(&["serve", "--check", "--auth-file", &file]));
+    assert!(code == Some(0) && error.contains("line 3: repeats the user and password of line 2"), "{error}");
+    std::fs::remove_file(file).expect("removed");
 }
 
 #[test]

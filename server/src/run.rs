@@ -5,6 +5,7 @@
 //! what any part does inside.
 
 mod identity;
+mod preflight;
 mod stopping;
 mod workers;
 
@@ -24,6 +25,7 @@ use memring_engine::state::Shared;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use self::identity::Identity;
+pub use self::preflight::check_start;
 use self::workers::{control_loop, may_use_ring, start_workers};
 use crate::acceptor::{self, Dealer, Guard, PeerDoor, Reception};
 use crate::admin::{self, Admin};

@@ -112,32 +112,77 @@ impl ClientSocket {
     }
 }
 
+/// Binds TCP sockets, and notices if two of them want one port: the system says so only when the second one listens.
+#[derive(Default)]
+struct Binder {
+    /// Each with whether it takes only IPv6, and its option.
+    bound: Vec<(SocketAddr, bool, String)>,
+    /// In a trial, the addresses that other processes have. Those are then no error.
+    in_use: Option<Vec<SocketAddr>>,
+}
+
+/// The TCP sockets of a node.
+struct Ports {
+    clients: Vec<ClientSocket>,
+    peers: BoundTcp,
+    admin: BoundTcp,
+    /// What other nodes are told.
+    advertised: IpAddr,
+}
+
+impl Binder {
+    fn bind(&mut self, address: SocketAddr, only_v6: bool, flag: &str) -> io::Result<BoundTcp> {
+        let collides = |&&(other, other_only_v6, _): &&(SocketAddr, bool, String)| {
+            overlap::covers(other, other_only_v6, address) || overlap::covers(address, only_v6, other)
+        };
+        if let Some((.., other)) = self.bound.iter().find(collides) {
+            return Err(io::Error::other(format!("--{other} has the same port")));
+        }
+        self.bound.push((address, only_v6, flag.to_owned()));
+        match (BoundTcp::new(address, only_v6, flag), &mut self.in_use) {
+            (Err(error), Some(in_use)) if error.kind() == io::ErrorKind::AddrInUse => {
+                in_use.push(address);
+                let mut any_port = address;
+                any_port.set_port(0);
+                BoundTcp::new(any_port, only_v6, flag)
+            }
+            (bound, _) => bound,
+        }
+    }
+
+    async fn bind_all(&mut self, config: &Config) -> Result<Ports, String> {
+        let clients = if config.tcp_for_clients { bind_for_clients(config, self).await? } else { Vec::new() };
+        let flag = if config.peer_listen.is_some() { "peer-listen" } else { "listen" };
+        let host = config.peer_host();
+        let ip = first_address(host).await.map_err(|why| format!("--{flag} {host}: {why}"))?;
+        let mut bind_port = |port, flag| {
+            let address = SocketAddr::new(ip, port);
+            self.bind(address, false, flag).map_err(|error| cannot_listen(address, flag, &error))
+        };
+        let (peers, admin) = (bind_port(config.peer_port, "peer-port")?, bind_port(config.admin_port, "admin-port")?);
+        Ok(Ports { clients, peers, admin, advertised: own_address(config, ip, flag).await? })
+    }
+}
+
+/// Binds the TCP sockets as a start does, and closes them without listening. Returns the addresses that are in use.
+pub(crate) async fn try_ports(config: &Config) -> Result<Vec<SocketAddr>, String> {
+    let mut binder = Binder { in_use: Some(Vec::new()), ..Binder::default() };
+    binder.bind_all(config).await?;
+    Ok(binder.in_use.unwrap_or_default())
+}
+
 /// Binds them all; an error is one line that says which. Only the admin port is open then.
 pub(crate) async fn bind(config: &Config) -> Result<Sockets, String> {
-    let mut clients = Vec::new();
-    if config.tcp_for_clients {
-        clients.extend(bind_for_clients(config).await?);
-    }
+    let Ports { mut clients, peers, admin, advertised } = Binder::default().bind_all(config).await?;
     let client_addresses: Vec<SocketAddr> = clients.iter().filter_map(ClientSocket::tcp_address).collect();
     // Nobody is told of the others: whoever is told of a port asks there for whole keys.
     let whole = clients.iter().filter(|client| client.has_whole_keys());
     let told_addresses: Vec<SocketAddr> = whole.filter_map(ClientSocket::tcp_address).collect();
-    let flag = if config.peer_listen.is_some() { "peer-listen" } else { "listen" };
-    let host = config.peer_host();
-    let ip = first_address(host).await.map_err(|why| format!("--{flag} {host}: {why}"))?;
-    let bind_port = |port, flag| {
-        let address = SocketAddr::new(ip, port);
-        BoundTcp::new(address, false, flag).map_err(|error| cannot_listen(address, flag, &error))
-    };
-    let peers = bind_port(config.peer_port, "peer-port")?;
-    let admin = bind_port(config.admin_port, "admin-port")?;
     let places = [peers.address, admin.address];
     let [peer_port, admin_port] = places.map(|place| place.port());
     let admin = admin.listen(BACKLOG)?;
-    let gossip = GossipSocket::bind(SocketAddr::new(ip, peer_port))
-        .await
-        .map_err(|error| cannot_listen(SocketAddr::new(ip, peer_port), "peer-port, UDP", &error))?;
-    let advertised = own_address(config, ip, flag).await?;
+    let gossip = GossipSocket::bind(peers.address).await;
+    let gossip = gossip.map_err(|error| cannot_listen(peers.address, "peer-port, UDP", &error))?;
     let at = Whereabouts {
         peer: SocketAddr::new(advertised, peer_port),
         client_port: told_addresses.first().map_or(0, SocketAddr::port),
@@ -163,7 +208,7 @@ pub(crate) fn open(
     Ok((clients, peers.listen(BACKLOG)?))
 }
 
-async fn bind_for_clients(config: &Config) -> Result<Vec<ClientSocket>, String> {
+async fn bind_for_clients(config: &Config, binder: &mut Binder) -> Result<Vec<ClientSocket>, String> {
     let mut places = Vec::new();
     for place in &config.listen {
         let found = all_addresses(place, config.port).await.map_err(|why| format!("--listen {place}: {why}"))?;
@@ -181,7 +226,7 @@ async fn bind_for_clients(config: &Config) -> Result<Vec<ClientSocket>, String> 
             if !needs_socket {
                 continue;
             }
-            match BoundTcp::new(address, overlap::is_only_v6(Wanted { address, place }, &all), &flag) {
+            match binder.bind(address, overlap::is_only_v6(Wanted { address, place }, &all), &flag) {
                 Ok(bound) => {
                     let prefix = Some(place.prefix.as_bytes().into()).filter(|prefix: &KeyPrefix| !prefix.is_empty());
                     sockets.push(ClientSocket::Tcp(BoundTcp {
@@ -293,7 +338,9 @@ mod tests {
                 prefix: String::new(),
             };
             let listen = ["127.0.0.1", "::ffff:127.0.0.1", "127.0.0.1"].map(place).to_vec();
-            let sockets = bind_for_clients(&Config { listen, ..Config::default() }).await.expect("it is free");
+            let sockets = bind_for_clients(&Config { listen, ..Config::default() }, &mut Binder::default())
+                .await
+                .expect("it is free");
             assert_eq!(sockets.iter().filter_map(ClientSocket::tcp_address).collect::<Vec<_>>(), [free]);
         });
     }

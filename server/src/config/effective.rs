@@ -3,16 +3,14 @@
 //!
 //! Must not start anything, nor use the network.
 
-use std::path::Path;
-use std::{fmt, io};
+use std::fmt;
 
 use clap::ArgMatches;
 use memring_engine::state::Namespace;
 
 use super::layers::{Givens, Source, given_by};
 use super::options::{CHOICES, Choice, Takes};
-use super::{Config, ConfigError, Limit};
-use crate::data_dir::may_write;
+use super::{ConfigError, Limit};
 
 /// Where a value came from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,10 +61,9 @@ pub struct EffectiveOption {
     pub origin: Origin,
 }
 
-/// Reads flags, environment and file as for a start, and looks at the folders that they name. Changes nothing.
+/// Reads flags, environment and file as for a start. Changes nothing.
 pub fn effective(matches: &ArgMatches) -> Result<Effective, ConfigError> {
     let (config, givens) = given_by(matches)?;
-    check_folders(&config)?;
     Ok(Effective { options: options(&givens), namespaces: config.namespaces, limits: config.limits })
 }
 
@@ -94,25 +91,6 @@ fn option(choice: &Choice, givens: &Givens) -> EffectiveOption {
         (_, text) => (Some(text), None),
     };
     EffectiveOption { name, value: value.map(str::to_owned), derived, origin: Origin::Default }
-}
-
-/// The folder of the socket that the node would make. Its data folder was looked at when the option was read.
-fn check_folders(config: &Config) -> Result<(), ConfigError> {
-    match config.socket.as_deref().map(Path::new) {
-        Some(path) => {
-            look_at_folder(path).map_err(|error| ConfigError(format!("--socket {}: {error}", path.display())))
-        }
-        None => Ok(()),
-    }
-}
-
-/// Whether a file can be made beside this one.
-fn look_at_folder(path: &Path) -> io::Result<()> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    if !std::fs::metadata(folder)?.is_dir() {
-        return Err(io::ErrorKind::NotADirectory.into());
-    }
-    may_write(folder)
 }
 
 impl fmt::Display for Effective {
@@ -209,15 +187,5 @@ mod tests {
         assert_eq!(again.namespaces, first.namespaces);
         assert_eq!((again.limits.len(), &again.limits), (1, &first.limits));
         assert_eq!(std::fs::read_dir(folder.path()).expect("a folder").count(), 1, "nothing but the file is left");
-    }
-
-    #[test]
-    fn a_folder_that_cannot_be_used_is_one_line() {
-        for (words, line) in [
-            (["--socket", "/nowhere/s"], "--socket /nowhere/s: No such file or directory (os error 2)"),
-            (["--port", "x"], "--port x: expected a number from 0 to 65535"),
-        ] {
-            assert_eq!(read(&words).map(|_| ()), Err(line.to_owned()));
-        }
     }
 }
