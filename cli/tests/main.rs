@@ -25,6 +25,7 @@ mod items;
 mod key_prefixes;
 mod keys;
 mod large_values;
+mod listeners;
 mod loading;
 mod logins;
 mod memcached;

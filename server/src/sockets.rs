@@ -2,6 +2,8 @@
 //!
 //! Must not know what is said on them, nor which address other nodes use (`own_address`).
 
+mod overlap;
+
 use std::fs::{self, Permissions};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -11,6 +13,7 @@ use std::time::Duration;
 use socket2::{Domain, SockAddr, Socket, TcpKeepalive, Type};
 use tokio::net::{TcpListener, UnixListener, lookup_host};
 
+use self::overlap::Wanted;
 use crate::client_socket::{ClientListener, KeyPrefix, SocketFile};
 use crate::config::{Config, ListenAddress, ListenTls, Whereabouts};
 use crate::gossip_socket::GossipSocket;
@@ -45,6 +48,7 @@ pub(crate) struct BoundTcp {
     flag: String,
     /// What clients speak there.
     tls: ListenTls,
+    protocol: Option<&'static str>,
     /// What goes before the keys that they name there.
     prefix: Option<KeyPrefix>,
 }
@@ -71,7 +75,7 @@ impl BoundTcp {
         socket.set_tcp_keepalive(&keepalive.with_retries(QUESTIONS))?;
         socket.bind(&address.into())?;
         let address = socket.local_addr()?.as_socket().unwrap_or(address);
-        Ok(Self { socket, address, flag: flag.to_owned(), tls: ListenTls::AsOthers, prefix: None })
+        Ok(Self { socket, address, flag: flag.to_owned(), tls: ListenTls::AsOthers, protocol: None, prefix: None })
     }
 
     /// Opens it.
@@ -96,8 +100,8 @@ impl ClientSocket {
     fn listen(self, backlog: i32) -> Result<ClientListener, String> {
         match self {
             Self::Tcp(bound) => {
-                let (address, tls, prefix) = (bound.address, bound.tls, bound.prefix.clone());
-                Ok(ClientListener::Tcp { listener: bound.listen(backlog)?, address, tls, prefix })
+                let (address, tls, protocol, prefix) = (bound.address, bound.tls, bound.protocol, bound.prefix.clone());
+                Ok(ClientListener::Tcp { listener: bound.listen(backlog)?, address, tls, protocol, prefix })
             }
             Self::Unix(file, socket) => {
                 let listening = socket.listen(backlog).and_then(|()| UnixListener::from_std(socket.into()));
@@ -108,32 +112,77 @@ impl ClientSocket {
     }
 }
 
+/// Binds TCP sockets, and notices if two of them want one port: the system says so only when the second one listens.
+#[derive(Default)]
+struct Binder {
+    /// Each with whether it takes only IPv6, and its option.
+    bound: Vec<(SocketAddr, bool, String)>,
+    /// In a trial, the addresses that other processes have. Those are then no error.
+    in_use: Option<Vec<SocketAddr>>,
+}
+
+/// The TCP sockets of a node.
+struct Ports {
+    clients: Vec<ClientSocket>,
+    peers: BoundTcp,
+    admin: BoundTcp,
+    /// What other nodes are told.
+    advertised: IpAddr,
+}
+
+impl Binder {
+    fn bind(&mut self, address: SocketAddr, only_v6: bool, flag: &str) -> io::Result<BoundTcp> {
+        let collides = |&&(other, other_only_v6, _): &&(SocketAddr, bool, String)| {
+            overlap::covers(other, other_only_v6, address) || overlap::covers(address, only_v6, other)
+        };
+        if let Some((.., other)) = self.bound.iter().find(collides) {
+            return Err(io::Error::other(format!("--{other} has the same port")));
+        }
+        self.bound.push((address, only_v6, flag.to_owned()));
+        match (BoundTcp::new(address, only_v6, flag), &mut self.in_use) {
+            (Err(error), Some(in_use)) if error.kind() == io::ErrorKind::AddrInUse => {
+                in_use.push(address);
+                let mut any_port = address;
+                any_port.set_port(0);
+                BoundTcp::new(any_port, only_v6, flag)
+            }
+            (bound, _) => bound,
+        }
+    }
+
+    async fn bind_all(&mut self, config: &Config) -> Result<Ports, String> {
+        let clients = if config.tcp_for_clients { bind_for_clients(config, self).await? } else { Vec::new() };
+        let flag = if config.peer_listen.is_some() { "peer-listen" } else { "listen" };
+        let host = config.peer_host();
+        let ip = first_address(host).await.map_err(|why| format!("--{flag} {host}: {why}"))?;
+        let mut bind_port = |port, flag| {
+            let address = SocketAddr::new(ip, port);
+            self.bind(address, false, flag).map_err(|error| cannot_listen(address, flag, &error))
+        };
+        let (peers, admin) = (bind_port(config.peer_port, "peer-port")?, bind_port(config.admin_port, "admin-port")?);
+        Ok(Ports { clients, peers, admin, advertised: own_address(config, ip, flag).await? })
+    }
+}
+
+/// Binds the TCP sockets as a start does, and closes them without listening. Returns the addresses that are in use.
+pub(crate) async fn try_ports(config: &Config) -> Result<Vec<SocketAddr>, String> {
+    let mut binder = Binder { in_use: Some(Vec::new()), ..Binder::default() };
+    binder.bind_all(config).await?;
+    Ok(binder.in_use.unwrap_or_default())
+}
+
 /// Binds them all; an error is one line that says which. Only the admin port is open then.
 pub(crate) async fn bind(config: &Config) -> Result<Sockets, String> {
-    let mut clients = Vec::new();
-    if config.tcp_for_clients {
-        clients.extend(bind_for_clients(config).await?);
-    }
+    let Ports { mut clients, peers, admin, advertised } = Binder::default().bind_all(config).await?;
     let client_addresses: Vec<SocketAddr> = clients.iter().filter_map(ClientSocket::tcp_address).collect();
     // Nobody is told of the others: whoever is told of a port asks there for whole keys.
     let whole = clients.iter().filter(|client| client.has_whole_keys());
     let told_addresses: Vec<SocketAddr> = whole.filter_map(ClientSocket::tcp_address).collect();
-    let flag = if config.peer_listen.is_some() { "peer-listen" } else { "listen" };
-    let host = config.peer_host();
-    let ip = first_address(host).await.map_err(|why| format!("--{flag} {host}: {why}"))?;
-    let bind_port = |port, flag| {
-        let address = SocketAddr::new(ip, port);
-        BoundTcp::new(address, false, flag).map_err(|error| cannot_listen(address, flag, &error))
-    };
-    let peers = bind_port(config.peer_port, "peer-port")?;
-    let admin = bind_port(config.admin_port, "admin-port")?;
     let places = [peers.address, admin.address];
     let [peer_port, admin_port] = places.map(|place| place.port());
     let admin = admin.listen(BACKLOG)?;
-    let gossip = GossipSocket::bind(SocketAddr::new(ip, peer_port))
-        .await
-        .map_err(|error| cannot_listen(SocketAddr::new(ip, peer_port), "peer-port, UDP", &error))?;
-    let advertised = own_address(config, ip, flag).await?;
+    let gossip = GossipSocket::bind(peers.address).await;
+    let gossip = gossip.map_err(|error| cannot_listen(peers.address, "peer-port, UDP", &error))?;
     let at = Whereabouts {
         peer: SocketAddr::new(advertised, peer_port),
         client_port: told_addresses.first().map_or(0, SocketAddr::port),
@@ -159,28 +208,33 @@ pub(crate) fn open(
     Ok((clients, peers.listen(BACKLOG)?))
 }
 
-async fn bind_for_clients(config: &Config) -> Result<Vec<ClientSocket>, String> {
+async fn bind_for_clients(config: &Config, binder: &mut Binder) -> Result<Vec<ClientSocket>, String> {
     let mut places = Vec::new();
     for place in &config.listen {
         let found = all_addresses(place, config.port).await.map_err(|why| format!("--listen {place}: {why}"))?;
         places.push((place, found));
     }
-    let all: Vec<SocketAddr> = places.iter().flat_map(|(_, found)| found.iter().copied()).collect();
-    let (mut sockets, mut taken) = (Vec::new(), Vec::new());
-    for (place, found) in places {
+    let all: Vec<Wanted<'_>> =
+        places.iter().flat_map(|(place, found)| found.iter().map(|&address| Wanted { address, place })).collect();
+    let (mut sockets, mut index) = (Vec::new(), 0);
+    for (place, found) in &places {
         let (bound_before, flag) = (sockets.len(), format!("listen {place}"));
         let mut missing = None;
-        for &address in &found {
-            if taken.contains(&address) || is_covered(address, &all) {
+        for &address in found {
+            let needs_socket = overlap::needs_socket(&all, index)?;
+            index += 1;
+            if !needs_socket {
                 continue;
             }
-            if address.port() != 0 {
-                taken.push(address);
-            }
-            match BoundTcp::new(address, takes_only_v6(address, &all), &flag) {
+            match binder.bind(address, overlap::is_only_v6(Wanted { address, place }, &all), &flag) {
                 Ok(bound) => {
                     let prefix = Some(place.prefix.as_bytes().into()).filter(|prefix: &KeyPrefix| !prefix.is_empty());
-                    sockets.push(ClientSocket::Tcp(BoundTcp { tls: place.tls, prefix, ..bound }));
+                    sockets.push(ClientSocket::Tcp(BoundTcp {
+                        tls: place.tls,
+                        protocol: place.protocol,
+                        prefix,
+                        ..bound
+                    }));
                 }
                 // A name may have addresses of a kind that this host is without, as localhost often has.
                 Err(error) if found.len() > 1 && is_not_here(&error) => {
@@ -202,20 +256,6 @@ fn port_at(ip: IpAddr, listeners: &[SocketAddr]) -> u16 {
         listener.ip() == ip || (listener.ip().is_unspecified() && (listener.is_ipv6() || ip.is_ipv4()))
     };
     listeners.iter().find(takes).map_or(0, SocketAddr::port)
-}
-
-/// `::` takes IPv4 too, unless that has a listener of its own beside it.
-fn takes_only_v6(address: SocketAddr, all: &[SocketAddr]) -> bool {
-    let rival = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), address.port());
-    address.ip() == Ipv6Addr::UNSPECIFIED && address.port() != 0 && all.contains(&rival)
-}
-
-/// Whether a listener on every address takes what comes to this one, so that there is no port for a second.
-fn is_covered(address: SocketAddr, all: &[SocketAddr]) -> bool {
-    let covers = |every: &SocketAddr| {
-        every.ip().is_unspecified() && every.port() == address.port() && (every.is_ipv6() || address.is_ipv4())
-    };
-    !address.ip().is_unspecified() && address.port() != 0 && all.iter().any(covers)
 }
 
 fn is_not_here(error: &io::Error) -> bool {
@@ -272,8 +312,9 @@ fn as_here(ip: IpAddr) -> IpAddr {
 async fn all_addresses(place: &ListenAddress, port: u16) -> Result<Vec<SocketAddr>, String> {
     let found = lookup_host((place.host.as_str(), place.port.unwrap_or(port))).await;
     let mut addresses = Vec::new();
-    for address in found.map_err(|error| error.to_string())? {
-        let address = SocketAddr::new(as_here(address.ip()), address.port());
+    for mut address in found.map_err(|error| error.to_string())? {
+        // This keeps the interface of a link-local address.
+        address.set_ip(as_here(address.ip()));
         if !addresses.contains(&address) {
             addresses.push(address);
         }
@@ -286,39 +327,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_address_of_ipv6_is_not_every_address_of_ipv4() {
-        let address = |text: &str| text.parse::<SocketAddr>().expect("an address");
-        for (own, other, only_v6) in [
-            ("[::]:1", "0.0.0.0:1", true),
-            ("[::]:1", "127.0.0.1:1", false),
-            ("[::]:1", "0.0.0.0:2", false),
-            ("[::]:0", "0.0.0.0:0", false),
-            ("[::]:1", "[::1]:1", false),
-            ("[::1]:1", "0.0.0.0:1", false),
-            ("0.0.0.0:1", "127.0.0.1:1", false),
-        ] {
-            assert_eq!(takes_only_v6(address(own), &[address(own), address(other)]), only_v6, "{own} {other}");
-        }
-    }
-
-    #[test]
-    fn a_listener_on_every_address_has_no_second_beside_it() {
-        let address = |text: &str| text.parse::<SocketAddr>().expect("an address");
-        for (own, other, covered) in [
-            ("127.0.0.1:1", "0.0.0.0:1", true),
-            ("127.0.0.1:1", "[::]:1", true),
-            ("[::1]:1", "[::]:1", true),
-            ("[::1]:1", "0.0.0.0:1", false),
-            ("127.0.0.1:1", "0.0.0.0:2", false),
-            ("127.0.0.1:0", "0.0.0.0:0", false),
-            ("0.0.0.0:1", "[::]:1", false),
-            ("127.0.0.1:1", "127.0.0.2:1", false),
-        ] {
-            assert_eq!(is_covered(address(own), &[address(own), address(other)]), covered, "{own} {other}");
-        }
-    }
-
-    #[test]
     fn an_address_is_listened_on_once_however_often_it_is_named() {
         crate::threads::runtime().expect("a runtime").block_on(async {
             let free = std::net::TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port");
@@ -326,10 +334,13 @@ mod tests {
                 host: host.to_owned(),
                 port: Some(free.port()),
                 tls: ListenTls::AsOthers,
+                protocol: None,
                 prefix: String::new(),
             };
             let listen = ["127.0.0.1", "::ffff:127.0.0.1", "127.0.0.1"].map(place).to_vec();
-            let sockets = bind_for_clients(&Config { listen, ..Config::default() }).await.expect("it is free");
+            let sockets = bind_for_clients(&Config { listen, ..Config::default() }, &mut Binder::default())
+                .await
+                .expect("it is free");
             assert_eq!(sockets.iter().filter_map(ClientSocket::tcp_address).collect::<Vec<_>>(), [free]);
         });
     }

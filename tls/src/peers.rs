@@ -81,7 +81,7 @@ impl PeerConfigs {
                 )
             }
         })?;
-        let mut accepts = Arc::unwrap_or_clone(credentials.config(Verify::Require, MinVersion::V1_3)?);
+        let mut accepts = Arc::unwrap_or_clone(credentials.config(Verify::Require, MinVersion::V1_3, None)?);
         accepts.send_tls13_tickets = 0;
         let known = Known::new(Whose::Peer, Arc::clone(&credentials.trusted));
         let mut dials = client::config(known, Some(&credentials.identity), &[&TLS13])?;

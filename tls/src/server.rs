@@ -62,7 +62,7 @@ pub struct ServerFiles {
 
 /// Reads the files.
 pub fn server_config(files: &ServerFiles, verify: Verify, min: MinVersion) -> Result<Arc<ServerConfig>, TlsError> {
-    ServerCredentials::read(files)?.config(verify, min)
+    ServerCredentials::read(files)?.config(verify, min, None)
 }
 
 /// What the files of a server said when they were read.
@@ -82,14 +82,28 @@ impl ServerCredentials {
     }
 
     /// A configuration for one kind of listener. Without CAs, one that requires certificates refuses all clients.
-    pub fn config(&self, verify: Verify, min: MinVersion) -> Result<Arc<ServerConfig>, TlsError> {
+    ///
+    /// `suites` restricts the cipher suites of TLS 1.2 to these IANA numbers. TLS 1.3 keeps all of its own.
+    pub fn config(
+        &self,
+        verify: Verify,
+        min: MinVersion,
+        suites: Option<&[u16]>,
+    ) -> Result<Arc<ServerConfig>, TlsError> {
+        let mut offered = provider();
+        if let Some(suites) = suites {
+            let is_offered = |suite: &rustls::SupportedCipherSuite| {
+                suite.tls13().is_some() || suites.contains(&suite.suite().into())
+            };
+            Arc::make_mut(&mut offered).cipher_suites.retain(is_offered);
+        }
         let verifier = ClientVerifier {
             verify,
             subjects: self.trusted.subjects(),
             trusted: Arc::clone(&self.trusted),
             algorithms: provider().signature_verification_algorithms,
         };
-        let builder = ServerConfig::builder_with_provider(provider()).with_protocol_versions(min.versions())?;
+        let builder = ServerConfig::builder_with_provider(offered).with_protocol_versions(min.versions())?;
         let mut config =
             builder.with_client_cert_verifier(Arc::new(verifier)).with_cert_resolver(self.identity.resolver());
         // Clients that come back are spared half of a handshake. The key of the tickets goes with this configuration, so a

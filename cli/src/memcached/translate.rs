@@ -154,6 +154,7 @@ impl Reading {
             }
             'S' => self.translation.sasl = true,
             'o' => self.extended.read(&found.flag, found.value)?,
+            'u' => self.translation.user = Some(found.value.to_owned()),
             'P' => self.translation.pid_file = Some(found.value.to_owned()),
             'Y' => self.mean(found, "auth-file", found.value.to_owned()),
             'Z' => self.extended.tls.enabled = Some(found.written()),
@@ -200,10 +201,6 @@ impl Reading {
     /// Options without an effect are checked all the same: a wrong value is a mistake that the user wants to know of.
     fn read_ignored(&mut self, found: &Found<'_>) -> Result<(), UsageError> {
         match found.row.letter {
-            'u' => {
-                self.translation.user = Some(found.value.to_owned());
-                return Ok(());
-            }
             'U' => {
                 self.udp_port = Some(self.numbered(found));
                 return Ok(());
@@ -315,6 +312,12 @@ impl Reading {
             let has_tls = |listener: &String| listen::TLS_WORDS.iter().any(|word| listener.starts_with(word));
             if self.extended.tls.enabled.is_none() && self.listeners.iter().any(has_tls) {
                 return Err(UsageError::value(format!("{written}: needs -Z")));
+            }
+            if !self.translation.sasl && self.translation.meant.iter().any(|meant| meant.option == "auth-file") {
+                let warning = listen::keep_to_ascii(&mut self.listeners);
+                if let Some(warning) = warning.map_err(|why| UsageError::value(format!("{written}: {why}")))? {
+                    self.warn(format!("{written}: {warning}"));
+                }
             }
             self.put("listen", self.listeners.join(","), written);
         }

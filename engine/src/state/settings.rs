@@ -60,6 +60,8 @@ pub struct TlsSettings {
     pub ca: Option<String>,
     /// OpenSSL's flags: 1 asks clients for a certificate, and 2 refuses those without one.
     pub verify_flags: u8,
+    /// The cipher suites of TLS 1.2 by OpenSSL's names, if they were chosen.
+    pub ciphers: Option<String>,
     /// Whether TLS 1.2 is refused.
     pub requires_v1_3: bool,
 }

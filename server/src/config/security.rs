@@ -20,6 +20,8 @@ pub struct SecurityOptions {
     pub tls_verify: Verify,
     /// The oldest TLS that clients may speak.
     pub tls_min_version: MinVersion,
+    /// The cipher suites of TLS 1.2 that clients may use, by their IANA numbers; all if `None`.
+    pub tls_ciphers: Option<Vec<u16>>,
     /// The keys that seal gossip. With them links between nodes are secure.
     pub gossip_keys: Option<PathBuf>,
     /// The certificate for other nodes.
@@ -67,8 +69,16 @@ impl SecurityOptions {
             Verify::Request => 1,
             Verify::Require => 3,
         };
+        let ciphers = self.tls_ciphers.as_deref().map(super::ciphers::names);
         let requires_v1_3 = self.tls_min_version == MinVersion::V1_3;
-        TlsSettings { cert: Some(text(cert)), key: Some(text(key)), ca: ca.map(text), verify_flags, requires_v1_3 }
+        TlsSettings {
+            cert: Some(text(cert)),
+            key: Some(text(key)),
+            ca: ca.map(text),
+            verify_flags,
+            ciphers,
+            requires_v1_3,
+        }
     }
 
     /// All files, as options name them.

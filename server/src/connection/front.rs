@@ -15,8 +15,8 @@ use super::dumping::Form;
 use super::guard::Guard;
 use super::input::Input;
 use super::{Ask, Connection, Mode, Stall};
-use crate::config::Rights;
-use crate::context::ServerContext;
+use crate::config::{Proof, Rights};
+use crate::context::{Auth, ServerContext};
 use crate::inspect::lines;
 use crate::logins::LOGIN_WAIT;
 use crate::registry::State;
@@ -42,8 +42,19 @@ impl Connection {
     /// understands: it is closed, and the log says what helps.
     pub(super) fn open(&mut self, input: &mut Input) -> Option<Stall> {
         let Some(first) = input.bytes().first().copied() else { return Some(Stall::Input) };
-        let allowed = self.thread.surroundings.context.shared.settings().repeated.protocol;
+        let own = self.admission.protocol;
+        let allowed = self.allowed_protocol();
         let from = self.entry().from();
+        let refuse = |spoken| match own {
+            Some(_) => tracing::warn!(
+                "closed {from}: it speaks memcached's {spoken} protocol, which proto[{allowed}] of this listener refuses. Use \
+                 another port, or set the client to the other protocol"
+            ),
+            None => tracing::warn!(
+                "closed {from}: it speaks memcached's {spoken} protocol, which --protocol {allowed} refuses. Set --protocol \
+                 auto, or the client to the other protocol"
+            ),
+        };
         match first {
             BINARY_REQUEST if allowed != "ascii" => {
                 self.mode = Mode::Binary;
@@ -52,10 +63,7 @@ impl Connection {
                 self.mailbox.replies.borrow_mut().speak_binary();
                 return None;
             }
-            BINARY_REQUEST => tracing::warn!(
-                "closed {from}: it speaks memcached's binary protocol, which --protocol ascii refuses. Set --protocol auto, or \
-                 the client to the text protocol"
-            ),
+            BINARY_REQUEST => refuse("binary"),
             TLS_HANDSHAKE => {
                 tracing::warn!(
                     "closed {from}: it speaks TLS, and this port does not. Set --tls-cert, or the client to plain text"
@@ -65,9 +73,7 @@ impl Connection {
             _ if allowed == "binary" && TEXT_GREETING[..TEXT_GREETING.len() - 1].starts_with(input.bytes()) => {
                 return Some(Stall::Input);
             }
-            _ if allowed == "binary" && !input.bytes().starts_with(TEXT_GREETING) => tracing::warn!(
-                "closed {from}: it speaks memcached's text protocol, which --protocol binary refuses. Set --protocol auto"
-            ),
+            _ if allowed == "binary" && !input.bytes().starts_with(TEXT_GREETING) => refuse("text"),
             _ => {
                 self.mode = Mode::Commands;
                 self.thread.surroundings.context.facts.connections.spoke_text.increment();
@@ -77,6 +83,10 @@ impl Connection {
         self.reason = CloseReason::Error;
         self.ending = true;
         Some(Stall::Input)
+    }
+
+    fn allowed_protocol(&self) -> &'static str {
+        self.admission.protocol.unwrap_or(self.thread.surroundings.context.shared.settings().repeated.protocol)
     }
 
     /// Closes a client that speaks something else.
@@ -124,7 +134,14 @@ impl Connection {
             }
             LoginStep::Refused { consumed, error } => Ok((consumed, Response::Failed(error))),
             LoginStep::Attempt { .. } if self.is_slowed_down(now) => Err(Stall::Login),
-            LoginStep::Attempt { consumed, user, password } => Ok((consumed, self.log_in(now, user, password))),
+            LoginStep::Attempt { consumed, user, password } => {
+                // One of memring's own commands on a binary-only listener names its user as for SASL.
+                let realm = super::sasl::REALM.as_deref().filter(|_| self.allowed_protocol() == "binary");
+                match self.log_in(now, user, realm, Proof::Password(password)) {
+                    true => Ok((consumed, Response::Stored)),
+                    false => Ok((consumed, Response::Failed(ErrorReply::AuthenticationFailure))),
+                }
+            }
             LoginStep::Close => {
                 self.ending = true;
                 Err(Stall::Input)
@@ -158,31 +175,39 @@ impl Connection {
         false
     }
 
-    pub(super) fn log_in(&mut self, now: Now, user: &[u8], password: &[u8]) -> Response {
+    /// Checks a login and gives the client the user's rights. Returns whether it has succeeded.
+    pub(super) fn log_in(&mut self, now: Now, user: &[u8], realm: Option<&str>, proof: Proof<'_>) -> bool {
         let context = &self.thread.surroundings.context;
         let connections = &context.facts.connections;
         connections.logins.increment();
-        let Some(rights) = context.auth.as_ref().and_then(|auth| auth.rights(user, password)) else {
+        let accounts = context.auth.as_ref().map(Auth::accounts);
+        let found = accounts.as_ref().and_then(|accounts| accounts.authenticate(user, realm, proof));
+        let Some((name, rights)) = found else {
             connections.failed_logins.increment();
             let from = self.entry().from();
             if context.failures.note(now.mono, from.address()) {
                 tracing::warn!("many failed logins from {from}: its next ones wait {} ms", LOGIN_WAIT.as_millis());
             }
-            return Response::Failed(ErrorReply::AuthenticationFailure);
+            return false;
         };
         self.logged_in = true;
-        self.take_rights(Some(user), rights);
-        Response::Stored
+        // Rate limits go by the name in the file, so that another spelling does not evade them.
+        self.take_rights(Some(name), rights.clone());
+        true
     }
 
     /// From now on the client may do what these rights allow, and the limits that it is under.
     pub(super) fn take_rights(&mut self, user: Option<&[u8]>, rights: Rights) {
         let now = self.thread.reactor.now().mono;
         let shares = self.thread.surroundings.context.facts.rates.shares(now, user, self.entry().from().address());
-        let port_prefix = self.admission.prefix.clone();
-        self.guard = Guard::of(rights, shares, port_prefix.clone());
+        self.guard = Guard::of(rights, shares, self.admission.prefix.clone());
+        self.filter_replies();
+    }
+
+    /// Counts the bytes of replies if those are limited, and removes the port's prefix from their keys.
+    pub(super) fn filter_replies(&self) {
         let counts_bytes = self.guard.as_ref().is_some_and(|guard| guard.counts_bytes());
-        self.mailbox.replies.borrow_mut().treat(counts_bytes, port_prefix);
+        self.mailbox.replies.borrow_mut().treat(counts_bytes, self.admission.prefix.clone());
     }
 
     /// Gives an answer of the server's own, once all before it is answered.

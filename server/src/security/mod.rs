@@ -283,7 +283,8 @@ impl Current {
         let (mut clients, mut admin) = (None, None);
         let credentials = options.clients().as_ref().map(ServerCredentials::read).transpose().map_err(named)?;
         if let Some(credentials) = &credentials {
-            let read = |verify| credentials.config(verify, options.tls_min_version).map_err(named);
+            let (min, suites) = (options.tls_min_version, options.tls_ciphers.as_deref());
+            let read = |verify| credentials.config(verify, min, suites).map_err(named);
             clients = Some([read(options.tls_verify)?, read(Verify::None)?, read(Verify::Require)?]);
             admin = Some(read(Verify::Request)?);
         }

@@ -51,7 +51,7 @@ fn front_lines(shared: &Shared, lines: &mut Lines) {
     put(lines, "cas_enabled", yes_no(settings.repeated.cas_enabled));
     put(lines, "tcp_backlog", settings.repeated.backlog);
     put(lines, "binding_protocol", settings.repeated.protocol);
-    put(lines, "auth_enabled_sasl", "no");
+    put(lines, "auth_enabled_sasl", yes_no(settings.auth_file.is_some() && settings.repeated.protocol != "ascii"));
     put(lines, "auth_enabled_ascii", settings.auth_file.as_deref().map_or("no".to_owned(), word));
     put(lines, "item_size_max", settings.item_bytes_max);
     put(lines, "maxconns_fast", "yes");
@@ -116,7 +116,7 @@ fn tls_lines(shared: &Shared, lines: &mut Lines) {
     put(lines, "ssl_verify_mode", tls.verify_flags);
     // PEM.
     put(lines, "ssl_keyformat", 1);
-    put(lines, "ssl_ciphers", "NULL");
+    put(lines, "ssl_ciphers", tls.ciphers.as_deref().unwrap_or("NULL"));
     put(lines, "ssl_ca_cert", word(tls.ca.as_deref().unwrap_or_default()));
     // The size of a record.
     put(lines, "ssl_wbuf_size", 16_384);
