@@ -1,10 +1,12 @@
 //! One worker serves all its clients: one that never stops asking, or never reads, does not hold up the others.
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::net::TcpStream;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use memring_server::config::Config;
+use socket2::SockRef;
 
 use crate::node::OneNode;
 
@@ -13,6 +15,12 @@ const GREEDY_GETS: usize = 200_000;
 
 /// Single gets of a client beside it.
 const SINGLE_GETS: usize = 5;
+
+/// Clients that send without a pause: more than a worker's io_uring has buffers (128).
+const STREAMS: usize = 200;
+
+/// A fair worker needs a few rounds to serve every stream three times.
+const ROUNDS_MAX: usize = 200;
 
 const VALUE_BYTES: usize = 1000;
 
@@ -74,4 +82,64 @@ fn a_client_that_never_reads_holds_nobody_up() {
     let mut first = [0; 9];
     lazy.0.read_exact(&mut first).expect("its replies wait for it");
     assert_eq!(&first, b"VALUE key", "{sent:?}");
+}
+
+/// A client that sets its own key again and again, and expects no replies.
+struct Stream {
+    socket: TcpStream,
+    commands: Vec<u8>,
+    sent: usize,
+}
+
+impl Stream {
+    fn connect(node: &OneNode, number: usize) -> Self {
+        let mut client = node.connect();
+        client.check("mn\r\n", "MN\r\n");
+        client.0.set_nonblocking(true).expect("a non-blocking socket");
+        SockRef::from(&client.0).set_send_buffer_size(128 * 1024).expect("a buffer size");
+        let set = format!("set stream-{number} 0 0 {VALUE_BYTES} noreply\r\n{}\r\n", "v".repeat(VALUE_BYTES));
+        Self { socket: client.0, commands: set.repeat(128).into_bytes(), sent: 0 }
+    }
+
+    /// Sends what the socket takes at once.
+    fn feed(&mut self) {
+        match self.socket.write(&self.commands[self.sent..]) {
+            Ok(count) => self.sent = (self.sent + count) % self.commands.len(),
+            Err(error) => assert_eq!(error.kind(), ErrorKind::WouldBlock),
+        }
+    }
+}
+
+/// Deletes the keys of all streams until each was set again three times.
+fn see_all_streams_served(mut observer: TcpStream) {
+    let deletes: String = (0..STREAMS).map(|number| format!("delete stream-{number}\r\n")).collect();
+    let mut replies = BufReader::new(observer.try_clone().expect("a second handle")).lines();
+    let mut seen = [0; STREAMS];
+    for _ in 0..ROUNDS_MAX {
+        observer.write_all(deletes.as_bytes()).expect("sent");
+        for count in &mut seen {
+            let reply = replies.next().expect("an open connection").expect("a reply beside the streams");
+            *count += usize::from(reply == "DELETED");
+        }
+        if seen.iter().all(|count| *count >= 3) {
+            return;
+        }
+    }
+    panic!("some streams stand still: {seen:?}");
+}
+
+#[test]
+fn more_busy_clients_than_receive_buffers_are_all_served() {
+    let node = one_worker();
+    let mut observer = node.connect();
+    observer.check("mn\r\n", "MN\r\n");
+    let mut streams: Vec<_> = (0..STREAMS).map(|number| Stream::connect(&node, number)).collect();
+    let mut feed = || streams.iter_mut().for_each(Stream::feed);
+    (0..3).for_each(|_| feed());
+    std::thread::scope(|scope| {
+        let observing = scope.spawn(|| see_all_streams_served(observer.0));
+        while !observing.is_finished() {
+            feed();
+        }
+    });
 }

@@ -10,7 +10,7 @@ use io_uring::Submitter;
 use io_uring::types::BufRingEntry;
 
 /// How many there are: as many sockets can have something waiting at a time. A power of two.
-const BUFFERS: u16 = 128;
+pub(crate) const BUFFERS: u16 = 128;
 
 /// What one takes: several pipelined requests, and an item of the usual size at once. Memory is taken as it is used.
 const BUFFER_BYTES: usize = 16 * 1024;
@@ -18,9 +18,6 @@ const BUFFER_BYTES: usize = 16 * 1024;
 /// From one buffer to the next: at a power of two the beginnings of all, which are used most, would share a few lines of the
 /// processor's cache.
 const STRIDE_BYTES: usize = BUFFER_BYTES + 17 * 64;
-
-/// What the kernel wants the entries to begin at.
-const PAGE_BYTES: usize = 4096;
 
 /// The only group of buffers of a ring.
 pub(crate) const GROUP: u16 = 0;
@@ -60,9 +57,12 @@ impl Buffers {
         Ok(buffers)
     }
 
+    /// Whole pages: the kernel refuses entries that begin elsewhere, and pins the page that they are on.
     fn layouts() -> [Layout; 2] {
-        [usize::from(BUFFERS) * size_of::<BufRingEntry>(), usize::from(BUFFERS) * STRIDE_BYTES]
-            .map(|bytes| Layout::from_size_align(bytes, PAGE_BYTES).expect("far below the most that there can be"))
+        let page_bytes = page_bytes();
+        [usize::from(BUFFERS) * size_of::<BufRingEntry>(), usize::from(BUFFERS) * STRIDE_BYTES].map(|bytes| {
+            Layout::from_size_align(bytes, page_bytes).expect("a page size is a power of two").pad_to_align()
+        })
     }
 
     /// The kernel has put so many bytes into this buffer.
@@ -116,4 +116,10 @@ impl Drop for Buffers {
             unsafe { dealloc(at.as_ptr(), layout) };
         }
     }
+}
+
+/// Arm and POWER kernels may have pages of 16 or 64 KiB.
+fn page_bytes() -> usize {
+    // SAFETY: `sysconf` has no preconditions.
+    usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).expect("Linux always reports its page size")
 }

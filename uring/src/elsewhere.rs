@@ -16,6 +16,10 @@ impl Ring {
         Err(io::ErrorKind::Unsupported.into())
     }
 
+    pub fn counts_as_iowait(&self) -> bool {
+        match self.0 {}
+    }
+
     pub fn enter(&mut self, _index: usize, _socket: &impl AsFd) {
         match self.0 {}
     }

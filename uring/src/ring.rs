@@ -1,4 +1,8 @@
 //! The ring: what is asked of the kernel, and what it answers.
+//!
+//! More sockets can be ready than there are buffers. Before Linux 6.13 the kernel then runs all their receives at once, and those
+//! that come last fail with `ENOBUFS`. Submitted again at once, they would come last again, and fail in every turn. So they wait in
+//! a queue, and each wait retries the oldest ones ahead of all others: sockets take turns, and a receive normally fails once at most.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -6,9 +10,10 @@ use std::os::fd::{AsFd, AsRawFd, RawFd};
 use std::time::Duration;
 
 use io_uring::types::{Fd, SubmitArgs, Timespec};
-use io_uring::{IoUring, cqueue, opcode, squeue};
+use io_uring::{EnterFlags, IoUring, cqueue, opcode, squeue};
 
-use crate::buffers::{Buffers, GROUP, Piece};
+use crate::buffers::{BUFFERS, Buffers, GROUP};
+use crate::end::{End, Receive};
 use crate::writes::{Place, Writes};
 use crate::{Happened, Written};
 
@@ -32,35 +37,6 @@ const WRITABLE: u64 = 3;
 const OTHERS: u64 = 4;
 const CANCEL: u64 = 5;
 
-/// A socket.
-#[derive(Default)]
-struct End {
-    /// Which of the sockets of this number it is: answers to those before may come late.
-    generation: u32,
-    fd: RawFd,
-    /// What has arrived and is not read, in a buffer of the ring, or in memory of its own.
-    piece: Option<Piece>,
-    held: Vec<u8>,
-    is_receiving: bool,
-    /// No more will arrive.
-    has_ended: bool,
-    error: Option<i32>,
-    /// The write that the kernel has not taken.
-    write: Option<Place>,
-    /// The owner wants to know when it has.
-    wants_write: bool,
-    /// The kernel is to tell when the owner can read, and when it can write.
-    awaits_readable: bool,
-    awaits_writable: bool,
-}
-
-impl End {
-    /// Whether a read finds something without asking the kernel.
-    fn has_news(&self) -> bool {
-        self.piece.is_some() || !self.held.is_empty() || self.has_ended || self.error.is_some()
-    }
-}
-
 /// See the top of the crate.
 pub struct Ring {
     // Dropped before the memory that it uses.
@@ -73,6 +49,9 @@ pub struct Ring {
     left: BTreeMap<u64, Place>,
     /// Requests that the queue had no room for, although it was submitted.
     waiting: VecDeque<squeue::Entry>,
+    /// Names of the receives that found no buffer, oldest first. Those of closed sockets are skipped.
+    starved: VecDeque<u64>,
+    wait_flags: EnterFlags,
 }
 
 impl Ring {
@@ -91,10 +70,25 @@ impl Ring {
             .setup_cqsize(COMPLETIONS)
             .build(ENTRIES)?;
         let buffers = Buffers::register(&io.submitter())?;
-        let (ends, writes, left, waiting) = (Vec::new(), Writes::default(), BTreeMap::new(), VecDeque::new());
-        let mut ring = Self { io, buffers, others: others.as_raw_fd(), ends, writes, left, waiting };
+        let wait_flags = if io.params().is_feature_no_iowait() { EnterFlags::NO_IOWAIT } else { EnterFlags::empty() };
+        let mut ring = Self {
+            io,
+            buffers,
+            others: others.as_raw_fd(),
+            ends: Vec::new(),
+            writes: Writes::default(),
+            left: BTreeMap::new(),
+            waiting: VecDeque::new(),
+            starved: VecDeque::new(),
+            wait_flags,
+        };
         ring.watch_others();
         Ok(ring)
+    }
+
+    /// Whether the kernel reports the time in [`Ring::wait`] as iowait instead of idle, as it does before Linux 6.15.
+    pub fn counts_as_iowait(&self) -> bool {
+        !self.wait_flags.contains(EnterFlags::NO_IOWAIT)
     }
 
     /// Takes a socket in. It receives from [`Ring::begin`] on.
@@ -117,7 +111,8 @@ impl Ring {
         let names = [RECEIVE, SEND, READABLE, WRITABLE].map(|kind| self.name(kind, index));
         let end = std::mem::replace(&mut self.ends[index], next);
         end.piece.into_iter().for_each(|piece| self.buffers.give_back(piece));
-        let asked = [end.is_receiving, end.write.is_some(), end.awaits_readable, end.awaits_writable];
+        let is_receiving = matches!(end.receive, Receive::Armed | Receive::Retried);
+        let asked = [is_receiving, end.write.is_some(), end.awaits_readable, end.awaits_writable];
         names.into_iter().zip(asked).filter(|(_, asked)| *asked).for_each(|(name, _)| self.cancel(name));
         if let Some(place) = end.write {
             self.left.insert(names[1], place);
@@ -146,7 +141,7 @@ impl Ring {
         if let Some(piece) = end.piece.take_if(|piece| piece.len() == 0) {
             self.buffers.give_back(piece);
         }
-        if !end.has_news() && !end.is_receiving {
+        if !end.has_news() && end.receive == Receive::Idle {
             end.held = Vec::new();
             self.receive(index);
         }
@@ -161,7 +156,7 @@ impl Ring {
     /// Moves at most so much of what has arrived behind what is in `into`. What comes after that is the owner's to read from the
     /// socket, until it reads here again: [`Ring::await_readable`]. `None` while the ring still receives.
     pub fn take_rest(&mut self, index: usize, into: &mut Vec<u8>, most: usize) -> Option<usize> {
-        if self.ends[index].is_receiving {
+        if self.ends[index].receive != Receive::Idle {
             return None;
         }
         self.hold(index);
@@ -235,19 +230,41 @@ impl Ring {
     /// Sends what was written, and waits at most so long for something to happen. How much has, or a little less.
     pub fn wait(&mut self, wait: Duration) -> io::Result<usize> {
         self.buffers.publish();
-        while let Some(request) = self.waiting.pop_front() {
-            if !self.is_queued(&request) {
-                self.waiting.push_front(request);
-                break;
-            }
-        }
-        let waits = self.waiting.is_empty() && !wait.is_zero();
+        let waits = (!self.has_backlog() || self.submit_backlog()) && !wait.is_zero();
         let timespec = Timespec::from(wait);
         let args = SubmitArgs::new().timespec(&timespec);
-        match self.io.submitter().submit_with_args(usize::from(waits), &args) {
+        match self.io.submitter().submit_with_args_and_flags(usize::from(waits), &args, self.wait_flags) {
             Err(error) if !is_for_now(&error) => Err(error),
             _ => Ok(self.io.completion().len()),
         }
+    }
+
+    fn has_backlog(&self) -> bool {
+        !self.waiting.is_empty() || !self.starved.is_empty()
+    }
+
+    /// Queues the requests that had no room, and one starved receive for each buffer. Returns whether none is left.
+    #[cold]
+    fn submit_backlog(&mut self) -> bool {
+        while let Some(request) = self.waiting.pop_front() {
+            if !self.is_queued(&request) {
+                self.waiting.push_front(request);
+                return false;
+            }
+        }
+        let mut retries = 0;
+        while retries < BUFFERS
+            && let Some(name) = self.starved.pop_front()
+        {
+            let index = (name >> 32) as usize;
+            if self.name(RECEIVE, index) == name {
+                self.ends[index].receive = Receive::Retried;
+                // Without `POLL_FIRST` it runs during submission, before the deferred receives can take the buffers.
+                self.push_receive(index, 0);
+                retries += 1;
+            }
+        }
+        !self.has_backlog()
     }
 
     /// The next thing that has happened.
@@ -288,20 +305,24 @@ impl Ring {
             piece.into_iter().for_each(|piece| self.buffers.give_back(piece));
             return None;
         }
-        self.ends[index].is_receiving = false;
+        let end = &mut self.ends[index];
         match (result, piece) {
-            (1.., Some(piece)) => self.ends[index].piece = Some(piece),
+            (1.., Some(piece)) => end.piece = Some(piece),
             (0, piece) => {
                 piece.into_iter().for_each(|piece| self.buffers.give_back(piece));
-                self.ends[index].has_ended = true;
+                end.has_ended = true;
             }
-            // Others have all the buffers: there are some after this turn.
             _ if result == -libc::ENOBUFS => {
-                self.receive(index);
+                // A retry fails if completions that were not taken yet hold buffers. It keeps its turn.
+                match std::mem::replace(&mut end.receive, Receive::Queued) {
+                    Receive::Retried => self.starved.push_front(name),
+                    _ => self.starved.push_back(name),
+                }
                 return None;
             }
-            _ => self.ends[index].error = Some(-result),
+            _ => end.error = Some(-result),
         }
+        end.receive = Receive::Idle;
         Some(Happened::Readable(index))
     }
 
@@ -322,9 +343,14 @@ impl Ring {
     }
 
     fn receive(&mut self, index: usize) {
-        self.ends[index].is_receiving = true;
+        self.ends[index].receive = Receive::Armed;
+        self.push_receive(index, POLL_FIRST);
+    }
+
+    #[inline(always)]
+    fn push_receive(&mut self, index: usize, flags: u16) {
         let receive = opcode::Recv::new(Fd(self.ends[index].fd), std::ptr::null_mut(), 0).buf_group(GROUP);
-        let receive = receive.ioprio(POLL_FIRST).build().flags(squeue::Flags::BUFFER_SELECT);
+        let receive = receive.ioprio(flags).build().flags(squeue::Flags::BUFFER_SELECT);
         self.push(receive, self.name(RECEIVE, index));
     }
 

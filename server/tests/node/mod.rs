@@ -29,9 +29,13 @@ pub(crate) struct OneNode {
     thread: JoinHandle<ExitCode>,
 }
 
-/// Whether this run of the tests is for nodes that wait by epoll, although the system may allow them io_uring.
-fn waits_by_epoll() -> bool {
-    std::env::vars().any(|variable| variable == ("MEMRING_IO".to_owned(), "epoll".to_owned()))
+/// How all nodes wait in this run of the tests, if `MEMRING_IO` says so.
+fn forced_io() -> Option<Io> {
+    match std::env::var_os("MEMRING_IO")?.to_str()? {
+        "epoll" => Some(Io::Epoll),
+        "uring" => Some(Io::Uring),
+        _ => None,
+    }
 }
 
 impl OneNode {
@@ -49,7 +53,7 @@ impl OneNode {
             admin_port: free_port(),
             name: config.name.clone().or_else(|| Some("n1".to_owned().try_into().expect("legal"))),
             threads: config.threads.or(Some(2)),
-            io: if waits_by_epoll() { Io::Epoll } else { config.io },
+            io: forced_io().unwrap_or(config.io),
             ..config
         };
         let told = config.clone();

@@ -60,6 +60,16 @@ impl Story {
         }
     }
 
+    /// Waits as kernels before 6.13 do: they run all deferred work, and later ones only as much as is waited for.
+    fn wait_for_all(&mut self) -> usize {
+        self.ring.wait(Duration::ZERO).expect("a wait");
+        let no_time = Timespec::new();
+        let waited =
+            self.ring.io.submitter().submit_with_args(COMPLETIONS as usize, &SubmitArgs::new().timespec(&no_time));
+        assert!(waited.as_ref().err().is_none_or(is_for_now), "{waited:?}");
+        self.ring.io.completion().len()
+    }
+
     fn read(&mut self, index: usize, bytes: usize) -> Option<Vec<u8>> {
         let mut into = vec![0; bytes];
         let count = self.ring.read(index, &mut into).expect("read")?;
@@ -97,6 +107,52 @@ fn more_sockets_than_buffers_are_all_heard() {
         let Happened::Readable(index) = story.next() else { panic!("something else has happened") };
         assert_eq!(story.read(index, 100), Some((index as u32).to_le_bytes().to_vec()));
         heard[index] = true;
+    }
+}
+
+#[test]
+fn busy_sockets_take_turns_at_the_buffers_and_a_read_costs_two_completions_at_most() {
+    const SOCKETS: usize = 3 * BUFFERS as usize + 7;
+    const TURNS: usize = 40;
+    let Some(mut story) = story() else { return };
+    let mut sockets: Vec<_> = (0..SOCKETS).map(|index| story.socket(index)).collect();
+    sockets.iter_mut().for_each(|(_, client)| client.write_all(b"x").expect("sent"));
+    let (mut reads, mut completions) = ([0; SOCKETS], 0);
+    for _ in 0..TURNS {
+        completions += story.wait_for_all();
+        while let Some(Happened::Readable(index)) = story.ring.take_next() {
+            sockets[index].1.write_all(b"x").expect("sent");
+            assert_eq!(story.read(index, 10), Some(b"x".to_vec()));
+            reads[index] += 1;
+        }
+    }
+    let turns_per_round = SOCKETS.div_ceil(BUFFERS.into());
+    assert!(reads.iter().all(|count| *count >= TURNS / turns_per_round), "{reads:?}");
+    let total: usize = reads.iter().sum();
+    assert!(completions <= 2 * total + SOCKETS, "{completions} completions for {total} reads");
+}
+
+#[test]
+fn a_socket_that_closes_while_it_waits_for_a_buffer_leaves_nothing_to_its_successor() {
+    let Some(mut story) = story() else { return };
+    let mut sockets: Vec<_> = (0..=usize::from(BUFFERS)).map(|index| story.socket(index)).collect();
+    sockets.iter_mut().for_each(|(_, client)| client.write_all(b"x").expect("sent"));
+    story.wait_for_all();
+    while let Some(Happened::Readable(index)) = story.ring.take_next() {
+        story.read(index, 10);
+    }
+    let index = story.ring.ends.iter().position(|end| end.receive == Receive::Queued).expect("one has no buffer");
+    assert_eq!(story.ring.take_rest(index, &mut Vec::new(), 10), None, "its owner must not read past the ring");
+    story.ring.leave(index);
+    sockets[index] = story.socket(index);
+    // A second receive would take the second byte, and replace the first.
+    for byte in [b"1", b"2"] {
+        sockets[index].1.write_all(byte).expect("sent");
+        story.wait_for_all();
+    }
+    for byte in [b"1", b"2"] {
+        assert_eq!(story.next(), Happened::Readable(index));
+        assert_eq!(story.read(index, 10), Some(byte.to_vec()));
     }
 }
 
