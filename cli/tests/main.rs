@@ -20,6 +20,7 @@ mod examples;
 mod export;
 mod flush;
 mod import;
+mod io_uring;
 mod items;
 mod key_prefixes;
 mod keys;

@@ -23,7 +23,7 @@ use memring_engine::state::Shared;
 use memring_protocol::ring::NodeName;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
-use self::workers::{control_loop, may_use_ring, start_workers};
+use self::workers::{control_loop, start_workers};
 use crate::acceptor::{self, Dealer, Guard, PeerDoor, Reception};
 use crate::admin::{self, Admin};
 use crate::attending::{Progress, Waiting};
@@ -150,7 +150,7 @@ async fn run(config: &Config, dir: Option<DataDir>, listens: impl FnOnce(), door
     let (clients, peers) = sockets::open(sockets.clients, sockets.peers, config.repeated.backlog)?;
     hello::say_hello(config, process.shared.settings(), &clients, sockets.places);
     let traces = Traces::start(config, &process.context, clock);
-    let (workers, handles) = start_workers(&process, may_use_ring(config.io, clock)?, traces.as_ref())?;
+    let (workers, handles) = start_workers(&process, config.io, traces.as_ref())?;
     let disk = dir.as_ref().map(HintDisk::start).transpose();
     let (disk, told) = disk.map_err(|error| format!("cannot use the data folder: {error}"))?.unzip();
     let (end, must_end) = oneshot::channel();

@@ -6,6 +6,7 @@
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -59,8 +60,8 @@ pub(crate) struct Worker {
     pub(crate) latencies: Option<Arc<Latencies>>,
     pub(crate) context: Arc<ServerContext>,
     pub(crate) status_text: StatusText,
-    /// Whether io_uring receives and sends for its clients.
-    pub(crate) by_ring: bool,
+    /// Present if the worker is to use io_uring: where it reports whether it got a ring. Without one it uses epoll.
+    pub(crate) ring_setup: Option<SyncSender<io::Result<()>>>,
     pub(crate) handoffs: mpsc::Receiver<Handoff>,
     pub(crate) phase: watch::Receiver<Phase>,
 }
@@ -74,10 +75,9 @@ impl Worker {
         let mut node = Node::new(Arc::clone(&self.shared), self.number);
         node.write_status_by(Arc::clone(&self.status_text));
         let thread = EventLoop::new(node, clients, wiring);
-        if self.by_ring
-            && let Err(error) = thread.reactor.add_ring()
-        {
-            tracing::warn!(worker = self.number, "waiting for clients by epoll: no more io_uring to be had: {error}");
+        if let Some(ring_setup) = self.ring_setup.take() {
+            // Nobody listens if the start has failed already.
+            let _ = ring_setup.send(thread.reactor.add_ring());
         }
         let ended = self.serve(&thread);
         // What they own has the loop, which has them.

@@ -126,6 +126,11 @@ impl Reactor {
         Ok(())
     }
 
+    /// Whether the kernel reports this reactor's waits as iowait.
+    pub(crate) fn counts_as_iowait(&self) -> bool {
+        self.ring.get().is_some_and(|ring| ring.borrow().counts_as_iowait())
+    }
+
     /// The time of this turn.
     pub(crate) fn now(&self) -> Now {
         self.now.get()

@@ -5,9 +5,11 @@
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread::JoinHandle;
 
 use memring_engine::control::Control;
+use rustix::io::Errno;
 use tokio::sync::mpsc;
 
 use super::Process;
@@ -31,9 +33,17 @@ pub(super) fn may_use_ring(io: Io, clock: Clock) -> Result<bool, String> {
     if io == Io::Epoll {
         return Ok(false);
     }
-    match Poller::new().and_then(|poller| Reactor::new(poller, clock).add_ring()) {
-        Ok(()) => Ok(true),
-        Err(error) if io == Io::Uring => Err(format!("--io uring: cannot use io_uring: {error}")),
+    let probe = Poller::new().map(|poller| Reactor::new(poller, clock));
+    match probe.and_then(|reactor| reactor.add_ring().map(|()| reactor.counts_as_iowait())) {
+        Ok(counts_as_iowait) => {
+            if counts_as_iowait {
+                tracing::info!(
+                    "this kernel reports idle io_uring workers as iowait, which is harmless; --io epoll avoids it"
+                );
+            }
+            Ok(true)
+        }
+        Err(error) if io == Io::Uring => Err(format!("--io uring: cannot use io_uring: {error}; {}", remedy(&error))),
         Err(error) => {
             tracing::info!("waiting for clients by epoll: cannot use io_uring: {error}");
             Ok(false)
@@ -41,8 +51,35 @@ pub(super) fn may_use_ring(io: Io, clock: Clock) -> Result<bool, String> {
     }
 }
 
+/// What an operator can do when a ring cannot be set up.
+fn remedy(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::OutOfMemory => "raise the limit of locked memory (ulimit -l), or use --io epoll",
+        io::ErrorKind::PermissionDenied => {
+            "allow it in the seccomp profile and in kernel.io_uring_disabled, or use --io epoll"
+        }
+        io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported => "use Linux 6.1 or later, or --io epoll",
+        _ if Errno::from_io_error(error) == Some(Errno::MFILE) => "raise the limit of open files (ulimit -n)",
+        _ => "use --io epoll",
+    }
+}
+
+/// Waits until each worker has tried to set up its ring. A limit can allow some rings and refuse the rest.
+fn check_rings(io: Io, setups: &Receiver<io::Result<()>>) -> Result<(), String> {
+    let errors: Vec<io::Error> = setups.iter().filter_map(Result::err).collect();
+    let Some(error) = errors.first() else { return Ok(()) };
+    let cause = format!("{} of the workers cannot use io_uring: {error}; {}", errors.len(), remedy(error));
+    if io == Io::Uring {
+        return Err(format!("--io uring: {cause}"));
+    }
+    tracing::warn!("waiting for some clients by epoll: {cause}");
+    Ok(())
+}
+
 /// Starts all of them.
-pub(super) fn start_workers(process: &Process, by_ring: bool, traces: Option<&Traces>) -> Result<Workers, String> {
+pub(super) fn start_workers(process: &Process, io: Io, traces: Option<&Traces>) -> Result<Workers, String> {
+    let by_ring = may_use_ring(io, process.clock)?;
+    let (ring_setup, ring_setups) = sync_channel(process.shared.settings().workers.into());
     let failed = |error: io::Error| format!("cannot start a worker: {error}");
     let (mut doors, mut handles) = (Vec::new(), Vec::new());
     for number in 0..process.shared.settings().workers {
@@ -62,7 +99,7 @@ pub(super) fn start_workers(process: &Process, by_ring: bool, traces: Option<&Tr
             latencies: process.latencies.get(index).cloned(),
             context: Arc::clone(&process.context),
             status_text: admin::status_text(Arc::clone(&process.findings)),
-            by_ring,
+            ring_setup: by_ring.then(|| ring_setup.clone()),
             handoffs,
             phase: process.phase.subscribe(),
         };
@@ -81,6 +118,8 @@ pub(super) fn start_workers(process: &Process, by_ring: bool, traces: Option<&Tr
         doors.push(Door { handoffs: sender, remote });
         handles.push(threads::spawn(format!("worker-{number}"), work).map_err(failed)?);
     }
+    drop(ring_setup);
+    check_rings(io, &ring_setups)?;
     Ok((doors, handles))
 }
 
