@@ -19,11 +19,15 @@ use crate::codec::{CodecError, decode_limited, encode_limited};
 use crate::key::Token;
 use crate::ring::NodeName;
 
-/// The largest packet: fits the MTU of every usual network with room for tunnels, so packets are not fragmented.
+/// The largest packet that is accepted. Earlier releases send packets of this size.
 pub const PACKET_BYTES_MAX: usize = 1400;
 
-/// The largest gossip body, foca's `max_packet_size`.
-pub const GOSSIP_BYTES_MAX: usize = PACKET_BYTES_MAX - ENVELOPE_BYTES;
+/// The largest packet that is sent. With encryption (49 bytes), UDP (8) and IPv6 (40) it fits an MTU of 1,400, so VXLAN (1,450) and
+/// WireGuard (1,420) do not fragment it.
+pub const SENT_PACKET_BYTES_MAX: usize = 1303;
+
+/// The largest gossip body that is sent, foca's `max_packet_size`.
+pub const GOSSIP_BYTES_MAX: usize = SENT_PACKET_BYTES_MAX - ENVELOPE_BYTES;
 
 const ENVELOPE_BYTES: usize = 11;
 

@@ -6,8 +6,17 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
+use memring_protocol::gossip::SENT_PACKET_BYTES_MAX;
 use socket2::{Domain, Socket, Type};
 use tokio::net::UdpSocket;
+
+/// The smallest MTU at which gossip is never fragmented.
+const MTU_BYTES: usize = 1400;
+
+/// The headers of IPv6 and UDP.
+const HEADER_BYTES: usize = 40 + 8;
+
+const _: () = assert!(HEADER_BYTES + memring_tls::ENVELOPE_BYTES + SENT_PACKET_BYTES_MAX <= MTU_BYTES);
 
 /// Of one family, or of both where it is bound to `::`.
 pub(crate) struct GossipSocket {

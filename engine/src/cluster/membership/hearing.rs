@@ -6,6 +6,7 @@ use foca::{Member, State};
 use memring_protocol::gossip::{GossipSummary, NodeId, Packet};
 
 use super::claim::later_rival;
+use super::oversize::truncate;
 use super::rumours::Wishes;
 use super::timers::Slot;
 use super::{MEMBERS_MAX, Membership, MembershipEffect};
@@ -13,7 +14,7 @@ use crate::now::Mono;
 
 impl Membership {
     pub(super) fn on_gossip(&mut self, now: Mono, body: &[u8], out: &mut Vec<MembershipEffect>) -> bool {
-        let Ok(summary) = GossipSummary::read(body) else {
+        let (Ok(summary), Ok(body)) = (GossipSummary::read(body), truncate(body)) else {
             return false;
         };
         if !self.claim.is_held() {
@@ -39,7 +40,7 @@ impl Membership {
             self.say_hello(summary.sender.peer, out);
         }
         let mut wishes = Wishes::default();
-        let taken = self.foca.handle_data(body, &mut wishes).is_ok();
+        let taken = self.foca.handle_data(&body, &mut wishes).is_ok();
         self.settle(now, wishes, out);
 
         let GossipSummary { sender, incarnation, .. } = summary;

@@ -16,6 +16,7 @@ mod claim;
 mod config;
 mod greet;
 mod hearing;
+mod oversize;
 mod roster;
 mod rumours;
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use foca::Codec;
-use memring_protocol::gossip::{Envelope, GossipCodec, NodeId, PACKET_BYTES_MAX, Packet, Rumour};
+use memring_protocol::gossip::{Envelope, GossipCodec, NodeId, Packet, Rumour, SENT_PACKET_BYTES_MAX};
 use memring_protocol::ring::NodeName;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -17,6 +17,7 @@ use crate::now::Mono;
 
 mod links;
 mod names;
+mod sizes;
 
 /// How often a story is told. Without optimisation the long ones are told less often.
 const SEEDS: u64 = 200;
@@ -123,7 +124,7 @@ impl World {
     }
 
     fn carry(&mut self, node: usize, to: SocketAddr, packet: Vec<u8>) {
-        assert!(packet.len() <= PACKET_BYTES_MAX);
+        assert!(packet.len() <= SENT_PACKET_BYTES_MAX);
         let target = self.node_at(to);
         if target.is_some_and(|target| self.rng.random_bool((self.loss)(self.now, node, target))) {
             return;
@@ -615,7 +616,7 @@ fn hostile_packets_do_no_harm_beyond_their_limits() {
         for effect in out.drain(..) {
             match effect {
                 MembershipEffect::Send { packet, .. } => {
-                    assert!(packet.len() <= PACKET_BYTES_MAX);
+                    assert!(packet.len() <= SENT_PACKET_BYTES_MAX);
                     sends += 1;
                 }
                 MembershipEffect::Changed(..) | MembershipEffect::Renewed(_) | MembershipEffect::Doubted(_) => {
