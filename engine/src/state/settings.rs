@@ -96,6 +96,8 @@ pub struct Settings {
     pub hint_disk_bytes: u64,
     /// How many bytes of missed values each home gets in a second.
     pub hint_rate_bytes: u64,
+    /// The smallest value that goes to a disk, for `stats settings`.
+    pub disk_value_bytes_min: usize,
     /// Whether flush_all is allowed (not `-F`).
     pub flush_enabled: bool,
     /// Whether clients may make this node leave the ring.
@@ -166,6 +168,7 @@ impl Settings {
             hint_memory_bytes: 1 << 20,
             hint_disk_bytes: 0,
             hint_rate_bytes: 64 << 20,
+            disk_value_bytes_min: 512,
             flush_enabled: true,
             drain_enabled: true,
             dump_enabled: true,

@@ -348,6 +348,7 @@ impl Config {
             hint_memory_bytes: self.hint_memory_bytes,
             hint_disk_bytes: self.data_dir.as_ref().map_or(0, |_| self.hint_disk_bytes),
             hint_rate_bytes: self.hint_rate_bytes,
+            disk_value_bytes_min: self.disk_value_bytes_min,
             flush_enabled: !self.disable_flush_all,
             drain_enabled: !self.disable_drain,
             dump_enabled: !self.disable_dumping,

@@ -13,7 +13,7 @@ pub(super) fn lines(shared: &Shared) -> Lines {
     let mut lines = Lines::new();
     front_lines(shared, &mut lines);
     store_lines(shared, &mut lines);
-    absent_lines(&mut lines);
+    absent_lines(shared, &mut lines);
     own_lines(shared, &mut lines);
     lines
 }
@@ -82,7 +82,7 @@ fn store_lines(shared: &Shared, lines: &mut Lines) {
     put(lines, "idle_timeout", settings.idle_timeout_s);
 }
 
-fn absent_lines(lines: &mut Lines) {
+fn absent_lines(shared: &Shared, lines: &mut Lines) {
     for (name, value) in [
         // How much a watcher may leave unread.
         ("watcher_logbuf_size", "262144"),
@@ -90,7 +90,7 @@ fn absent_lines(lines: &mut Lines) {
         ("read_buf_mem_limit", "0"),
         ("track_sizes", "no"),
         ("inline_ascii_response", "no"),
-        ("ext_item_size", "0"),
+        ("ext_item_size", &shared.settings().disk_value_bytes_min.to_string()),
         ("ext_item_age", "0"),
         ("ext_low_ttl", "0"),
         ("ext_recache_rate", "0"),
