@@ -37,6 +37,7 @@ mod refusals;
 mod ring;
 mod secure;
 mod serve;
+mod stats;
 mod stopping;
 mod tls;
 mod top;

@@ -30,8 +30,8 @@ pub const LISTED_PARTITIONS_MAX: usize = 256;
 /// Entries in one survey of entries: some 220 KB, which fits a frame of [`WHOLE_BYTES_MAX`].
 pub const LISTED_ENTRIES_MAX: usize = 8192;
 
-/// Counts in one reply of stats: twice what a node tells.
-pub const STATS_MAX: usize = 128;
+/// Counts in one reply of stats: about twice what a node with disks and 256 namespaces reports.
+pub const STATS_MAX: usize = 4096;
 
 /// Bytes of entries after which a fetch reply ends: small enough not to hold up client traffic on a worker.
 pub const FETCH_REPLY_BYTES: usize = 256 * 1024;

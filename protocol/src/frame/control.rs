@@ -1,15 +1,28 @@
 //! Bodies of control messages: `codec`'s bytes, with the limits that it cannot know.
 //!
-//! A pong among exact kinds has one field more, behind: wall u64, in unix milliseconds, 0 if it is not known. Must not know
-//! what they ask for.
+//! A pong among exact kinds has one field more, behind: wall u64, in unix milliseconds, 0 if it is not known.
+//!
+//! Earlier releases refuse a stats reply of more than 128 entries, and ignore names that they do not know. So a longer list travels
+//! as its first 127 entries and one more, whose name holds the others: `packed/1`, then `\nCOUNT NAME` for each.
+//!
+//! Must not know what the messages ask for.
 
 use super::FrameError;
 use super::fields::{Writer, check_count};
 use super::reader::Reader;
-use crate::codec;
+use crate::codec::{self, CodecError};
 use crate::entry::UnixMillis;
-use crate::limits::{PREPARE_PARTITIONS_MAX, STATS_MAX};
+use crate::limits::{CONTROL_BYTES_MAX, PREPARE_PARTITIONS_MAX, STATS_MAX};
 use crate::message::{ControlReply, ControlRequest};
+
+/// Entries of a stats reply on the wire.
+const STATS_ENTRIES_MAX: usize = 128;
+
+/// Starts the name of the entry that holds further counts. The number is the version of this format.
+const PACKED: &str = "packed/1";
+
+/// Counts beyond this are left out, so that the reply fits a frame. 256 namespaces with ASCII prefixes of any length stay below it.
+const PACKED_BYTES_MAX: usize = CONTROL_BYTES_MAX / 4 * 3;
 
 pub(super) fn put_request(request: &ControlRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     check_request(request)?;
@@ -24,7 +37,12 @@ pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<ControlRequest, Fr
 
 pub(super) fn put_reply(reply: &ControlReply, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     check_reply(reply)?;
-    codec::encode(reply, writer.behind())?;
+    match reply {
+        ControlReply::Stats(counts) if counts.len() > STATS_ENTRIES_MAX => {
+            codec::encode(&ControlReply::Stats(pack(counts)), writer.behind())?;
+        }
+        _ => codec::encode(reply, writer.behind())?,
+    }
     if let (ControlReply::Pong(status), true) = (reply, writer.is_exact()) {
         writer.u64(status.wall.map_or(0, |wall| wall.0));
     }
@@ -33,11 +51,43 @@ pub(super) fn put_reply(reply: &ControlReply, writer: &mut Writer<'_>) -> Result
 
 pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<ControlReply, FrameError> {
     let mut reply = codec::decode(reader.rest())?;
+    if let ControlReply::Stats(counts) = &mut reply {
+        check_count("stats", counts.len(), STATS_ENTRIES_MAX)?;
+        unpack(counts)?;
+    }
     check_reply(&reply)?;
     if let (ControlReply::Pong(status), true) = (&mut reply, reader.is_exact()) {
         status.wall = Some(UnixMillis(reader.u64()?)).filter(|wall| wall.0 > 0);
     }
     Ok(reply)
+}
+
+fn pack(counts: &[(String, u64)]) -> Vec<(String, u64)> {
+    let (plain, rest) = counts.split_at(STATS_ENTRIES_MAX - 1);
+    let mut packed = PACKED.to_owned();
+    for line in rest.iter().map(|(name, count)| format!("\n{count} {name}")) {
+        if packed.len() + line.len() > PACKED_BYTES_MAX {
+            break;
+        }
+        packed.push_str(&line);
+    }
+    plain.iter().cloned().chain([(packed, 0)]).collect()
+}
+
+fn unpack(counts: &mut Vec<(String, u64)>) -> Result<(), FrameError> {
+    let is_full = counts.len() == STATS_ENTRIES_MAX;
+    let Some((packed, _)) = counts.pop_if(|(name, _)| is_full && name.split('\n').next() == Some(PACKED)) else {
+        return Ok(());
+    };
+    if packed.len() > PACKED_BYTES_MAX {
+        return Err(FrameError::TooLong(packed.len()));
+    }
+    for line in packed.split('\n').skip(1) {
+        let entry = line.split_once(' ').and_then(|(count, name)| Some((name.to_owned(), count.parse().ok()?)));
+        counts.push(entry.ok_or_else(|| CodecError::Decode("a packed count is malformed".to_owned()))?);
+        check_count("stats", counts.len(), STATS_MAX)?;
+    }
+    Ok(())
 }
 
 fn check_request(request: &ControlRequest) -> Result<(), FrameError> {
@@ -62,5 +112,61 @@ fn check_reply(reply: &ControlReply) -> Result<(), FrameError> {
         | ControlReply::Done
         | ControlReply::Refused(_)
         | ControlReply::Working => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::BytesMut;
+
+    use super::*;
+    use crate::frame::{HEADER_BYTES, decode, encode};
+    use crate::message::{Message, Reply, RequestId};
+
+    fn counts(len: usize, prefix_bytes: usize) -> Vec<(String, u64)> {
+        let prefix = "p".repeat(prefix_bytes);
+        (0..len).map(|at| (format!("namespace:evicted_age:{at}{prefix}"), u64::MAX - at as u64)).collect()
+    }
+
+    fn frame(counts: Vec<(String, u64)>) -> BytesMut {
+        let mut bytes = BytesMut::new();
+        encode(&Message::Reply(RequestId(1), Reply::Control(ControlReply::Stats(counts))), &mut bytes)
+            .expect("a frame");
+        bytes
+    }
+
+    fn decoded(mut frame: BytesMut) -> Result<Vec<(String, u64)>, FrameError> {
+        match decode(&mut frame)? {
+            Some(Message::Reply(_, Reply::Control(ControlReply::Stats(counts)))) => Ok(counts),
+            other => panic!("not a stats reply: {other:?}"),
+        }
+    }
+
+    #[test]
+    fn a_long_stats_reply_arrives_whole_and_has_128_entries_for_earlier_releases() {
+        for len in [0, 127, 128, 129, 134, 257 * 8 + 200] {
+            let sent = counts(len, 250);
+            let frame = frame(sent.clone());
+            let Ok(ControlReply::Stats(on_wire)) = codec::decode_all(&frame[HEADER_BYTES..]) else { panic!("{len}") };
+            assert_eq!(on_wire.len(), len.min(128));
+            assert_eq!(on_wire[..len.min(127)], sent[..len.min(127)]);
+            assert_eq!(decoded(frame), Ok(sent));
+        }
+    }
+
+    #[test]
+    fn a_stats_reply_that_would_not_fit_a_frame_loses_its_last_counts() {
+        let sent = counts(2000, 1000);
+        let received = decoded(frame(sent.clone())).expect("a reply");
+        assert!(received.len() > 800 && sent.starts_with(&received), "{}", received.len());
+    }
+
+    #[test]
+    fn malformed_or_too_many_packed_counts_are_refused() {
+        for lines in ["\n", "\n1", "\nx name", "\n-1 name", &"\n1 name".repeat(STATS_MAX)] {
+            let mut sent = counts(127, 1);
+            sent.push((format!("{PACKED}{lines}"), 0));
+            assert!(decoded(frame(sent)).is_err(), "{lines:.20}");
+        }
     }
 }

@@ -84,8 +84,9 @@ pub(crate) fn summable(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
 pub(crate) fn counts(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
     let mut counts = summable(shared, now);
     let Told { version, digest } = shared.last_told.lock().told;
-    counts.extend(namespaces::counts(shared));
+    // Earlier releases read only the first 127 counts, so those of namespaces come last.
     counts.extend([(told::VERSION.to_owned(), version.into()), (told::DIGEST.to_owned(), digest)]);
+    counts.extend(namespaces::counts(shared));
     counts
 }
 
