@@ -5,8 +5,8 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 
 # In the order of a full run. Those that only compute start early, and run beside the others.
-all=(test lint slow-tests simulator hostile-input schedules licences instructions quick-build tls-cost abuse import shares chart
-  e2e client epoll page top container packages large-values short-faults faults idle pods fuzz upgrade mutants)
+all=(test lint slow-tests simulator hostile-input schedules licences instructions quick-build tls-cost io-cost abuse import shares chart
+  e2e client epoll old-kernel page top container packages large-values short-faults faults idle pods fuzz upgrade mutants)
 
 if [ "${1:-}" = list ]; then
   printf '%s\n' "${all[@]}"
@@ -70,6 +70,7 @@ run_part_with_binary() {
       step "memcached with TLS" scripts/install-tools.sh memcached memcached-tls
       alone "cost of TLS" scripts/tls-cost.py "$MEMRING_BIN" .tools/memcached-tls/memcached 3
       ;;
+    io-cost) alone "cost of io_uring" scripts/io-cost.py "$MEMRING_BIN" ;;
     abuse)
       alone "abuse" scripts/abuse.sh
       alone "abuse over TLS" scripts/abuse.sh --tls "slow requests" handshakes
@@ -91,6 +92,7 @@ run_part_with_binary() {
       step "the protocol, by epoll" env MEMRING_IO=epoll COMMANDS=100000 scripts/e2e.sh text random
       step "slow and broken clients, by epoll" env MEMRING_IO=epoll cargo test --locked --test server -- --include-ignored
       ;;
+    old-kernel) step_seconds_max=3600 step "io_uring on Linux 6.1" scripts/old-kernel.sh ;;
     page) step "the page" scripts/page.sh ;;
     top) step "top in a terminal" scripts/top.sh ;;
     container) step "container image" scripts/container.sh ;;
