@@ -517,15 +517,28 @@ fn requests_without_values() {
 #[test]
 fn eviction_fields_and_what_an_earlier_release_gets_instead() {
     let popularity = Popularity { frequency: 2, is_promoted: true };
-    check_request(Request::Popular(vec![(Token(7), popularity)]), "0d000000010e0000 01000000 0700000000000000 06");
+    check_request(Request::Popular(vec![(Token(7), popularity)]), "0d000000010e0000 01000000070000000000000006");
     let replicate = Replicate { epoch: Epoch(9), fence: None, key: key("k"), entry: None, resend: None };
     let resent = |resend| Request::Replicate(Replicate { resend: Some(resend), ..replicate.clone() });
-    check_request(
-        resent(Resend::Restore(Stamp(5))),
-        "1500000001030000 0900000000000000 00 016b 00 01 0500000000000000",
-    );
-    check_request(resent(Resend::Replay(popularity)), "0e00000001030000 0900000000000000 00 016b 00 02 06");
-    check_reply(Reply::Read(vec![ReadResult::MaybeEvicted(Stamp(5))]), "0b00000001810000 0100 06 0500000000000000");
+    check_request(resent(Resend::Restore(Stamp(5))), "1500000001030000 090000000000000000016b00010500000000000000");
+    check_request(resent(Resend::Replay(popularity)), "0e00000001030000 090000000000000000016b000206");
+    check_reply(Reply::Read(vec![ReadResult::MaybeEvicted(Stamp(5))]), "0b00000001810000 0100060500000000000000");
+
+    let write = |is_background| {
+        let (epoch, key, mutation, above, upto) = (Epoch(9), key("k"), Mutation::Confirm, Ballot(3), Ballot(5));
+        Request::Write(WriteRequest {
+            epoch,
+            key,
+            mutation,
+            copies: 2,
+            takeover: false,
+            above,
+            upto,
+            patience_ms: 1,
+            is_background,
+        })
+    };
+    check_request(write(true), "2100000001020000 090000000000000002020300000000000000050000000000000001000000016b06");
 
     let page = |eviction_mark, popular| {
         let state = Ok(PartitionState { promised: Ballot(7), digest: 5, dropped: Stamp(9), eviction_mark });
@@ -535,6 +548,7 @@ fn eviction_fields_and_what_an_earlier_release_gets_instead() {
     let (request, reply) =
         (|request| Message::Request(RequestId(1), request), |reply| Message::Reply(RequestId(1), reply));
     for (new, old) in [
+        (request(write(true)), request(write(false))),
         (request(resent(Resend::Restore(Stamp(5)))), request(Request::Replicate(replicate.clone()))),
         (reply(Reply::Read(vec![ReadResult::MaybeEvicted(Stamp(5))])), reply(Reply::Read(vec![ReadResult::Absent]))),
         (reply(page(Stamp(5), Vec::new())), reply(page(Stamp::ZERO, Vec::new()))),

@@ -1,7 +1,7 @@
 //! Bodies of writes.
 //!
 //! ```text
-//! request    epoch u64, copies u8, takeover u8, above u64, upto u64, patience u32, key, mutation
+//! request    epoch u64, copies u8, options u8 (1 takeover, 2 background), above u64, upto u64, patience u32, key, mutation
 //! mutation   1 store: mode u8 (1 set | 2 add | 3 replace | 4 append | 5 prepend), compare?, accept older u8, token?,
 //!            create u8, new | 2 count: step, compare?, token?, expiry?, create? (number u64, expiry)
 //!            | 3 fetch: expiry?, recache? (expiry), recache after touch u8, create? (expiry), token?, unnoticed u8
@@ -64,38 +64,32 @@ const NON_NUMERIC: u8 = 10;
 const TOO_LARGE: u8 = 11;
 const OUT_OF_MEMORY: u8 = 12;
 
-/// The optional last byte of a request.
-const BACKGROUND: u8 = 1;
+const TAKEOVER: u8 = 1;
+const BACKGROUND: u8 = 2;
 
 pub(super) fn put_request(request: &WriteRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     writer.u64(request.epoch.0);
     writer.u8(request.copies);
-    writer.truth(request.takeover);
+    writer.u8((u8::from(request.takeover) * TAKEOVER) | (u8::from(request.is_background) * BACKGROUND));
     writer.u64(request.above.0);
     writer.u64(request.upto.0);
     writer.u32(request.patience_ms);
     writer.key(&request.key)?;
-    put_mutation(&request.mutation, writer)?;
-    if request.is_background {
-        writer.u8(BACKGROUND);
-    }
-    Ok(())
+    put_mutation(&request.mutation, writer)
 }
 
 pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<WriteRequest, FrameError> {
     let epoch = Epoch(reader.u64()?);
     let copies = reader.u8()?;
-    let takeover = reader.truth()?;
+    let (takeover, is_background) = match reader.u8()? {
+        options if options <= TAKEOVER | BACKGROUND => (options & TAKEOVER != 0, options & BACKGROUND != 0),
+        other => return Err(no("option of a write", other)),
+    };
     let above = Ballot(reader.u64()?);
     let upto = Ballot(reader.u64()?);
     let patience_ms = reader.u32()?;
     let key = reader.key()?;
     let mutation = take_mutation(reader)?;
-    let is_background = !reader.rest().is_empty()
-        && match reader.u8()? {
-            BACKGROUND => true,
-            other => return Err(no("option of a write", other)),
-        };
     Ok(WriteRequest { epoch, key, mutation, copies, takeover, above, upto, patience_ms, is_background })
 }
 
