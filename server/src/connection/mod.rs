@@ -12,6 +12,7 @@
 mod ahead;
 mod aside;
 mod binary;
+mod closing;
 mod commands;
 mod demand;
 mod due;
@@ -41,12 +42,11 @@ mod watching;
 
 use std::io;
 use std::rc::Rc;
-use std::time::Duration;
 
 use memring_engine::now::{Mono, Now};
 use memring_engine::worker::Node;
 use memring_protocol::text::{LineScanner, WatchKinds};
-use memring_tls::{Session, TlsError};
+use memring_tls::Session;
 
 use self::ahead::Place;
 use self::commands::Ask;
@@ -73,16 +73,9 @@ use crate::watch::CloseReason;
 /// A worker's event loop.
 pub(crate) type WorkerLoop = EventLoop<Node, Clients>;
 
-/// Bytes that are read and dropped before a close, so that the kernel does not answer them with a reset that would take
-/// our last replies with it.
-const DRAIN_BYTES_MAX: usize = 64 * 1024;
-
 /// What a client may be owed before no more of its commands are taken: a turn that makes more keeps others waiting, and many
 /// clients that do not read would fill the memory. A single reply may pass it.
 const TURN_OUTPUT_BYTES: usize = 256 * 1024;
-
-/// How long a client that is done may take to read its last answers, where the system has not taken them.
-const CLOSE_PATIENCE: Duration = Duration::from_secs(10);
 
 /// A client. What has come from it is apart, so that a command can borrow it while the connection works.
 struct Client {
@@ -248,19 +241,6 @@ impl Connection {
         self.admission.entry()
     }
 
-    #[cold]
-    fn break_off(&mut self, error: &io::Error) -> Next {
-        if self.reason == CloseReason::Normal {
-            self.reason = CloseReason::Error;
-        }
-        if TlsError::of(error).is_some() {
-            self.thread.surroundings.context.security.protocol_errors.increment();
-        }
-        let from = self.entry().from();
-        tracing::debug!(connection = self.id, %from, %error, "connection broken");
-        Next::End
-    }
-
     fn leave(&self) {
         let clients = &self.thread.surroundings;
         clients.context.watchers.tell_closed(self.id, self.entry().from(), self.close_reason());
@@ -378,25 +358,5 @@ impl Connection {
                 return stall;
             }
         }
-    }
-
-    fn close(&mut self, now: Now) -> io::Result<Next> {
-        let patience = match self.closes_by {
-            Some(patience) => patience,
-            None => {
-                self.socket.conclude()?;
-                *self.closes_by.insert(now.mono.after(CLOSE_PATIENCE))
-            }
-        };
-        if !self.socket.is_flushed() && now.mono < patience {
-            return Ok(Next::Wait(Some(patience)));
-        }
-        if let Some(stop) = self.farewell {
-            // A full queue holds reasons enough.
-            let _ = self.thread.surroundings.context.stops.try_send(stop);
-        }
-        self.socket.end_writing()?;
-        self.socket.drain(DRAIN_BYTES_MAX);
-        Ok(Next::End)
     }
 }

@@ -1,0 +1,53 @@
+//! How a connection ends: in order, or after an error.
+
+use std::io;
+use std::time::Duration;
+
+use memring_engine::now::Now;
+use memring_tls::TlsError;
+
+use super::Connection;
+use crate::reactor::Next;
+use crate::watch::CloseReason;
+
+/// Bytes that are read and dropped before a close, so that the kernel does not answer them with a reset that would take
+/// our last replies with it.
+const DRAIN_BYTES_MAX: usize = 64 * 1024;
+
+/// How long a client that is done may take to read its last answers, where the system has not taken them.
+const CLOSE_PATIENCE: Duration = Duration::from_secs(10);
+
+impl Connection {
+    #[cold]
+    pub(super) fn break_off(&mut self, error: &io::Error) -> Next {
+        if self.reason == CloseReason::Normal {
+            self.reason = CloseReason::Error;
+        }
+        if TlsError::of(error).is_some() {
+            self.thread.surroundings.context.security.protocol_errors.increment();
+        }
+        let from = self.entry().from();
+        tracing::debug!(connection = self.id, %from, %error, "connection broken");
+        Next::End
+    }
+
+    pub(super) fn close(&mut self, now: Now) -> io::Result<Next> {
+        let patience = match self.closes_by {
+            Some(patience) => patience,
+            None => {
+                self.socket.conclude()?;
+                *self.closes_by.insert(now.mono.after(CLOSE_PATIENCE))
+            }
+        };
+        if !self.socket.is_flushed() && now.mono < patience {
+            return Ok(Next::Wait(Some(patience)));
+        }
+        if let Some(stop) = self.farewell {
+            // A full queue holds reasons enough.
+            let _ = self.thread.surroundings.context.stops.try_send(stop);
+        }
+        self.socket.end_writing()?;
+        self.socket.drain(DRAIN_BYTES_MAX);
+        Ok(Next::End)
+    }
+}
