@@ -88,6 +88,7 @@ impl Clock {
         moment.since(self.now().mono)
     }
 
+    #[inline]
     fn at(&self, mono: Mono) -> Now {
         let cluster = match self.cluster.steady_base.load(Ordering::Acquire) {
             0 => self.cluster.slowed.lock().at(mono),
@@ -99,6 +100,7 @@ impl Clock {
 
 /// The clock behind `std::time::Instant`, whose arithmetic costs three times what reading it does: a get reads it twice.
 #[expect(clippy::disallowed_methods, reason = "this is the module that reads clocks")]
+#[inline]
 fn monotonic_us() -> u64 {
     let now = clock_gettime(ClockId::Monotonic);
     // It counts from the machine's start, and in 64 bits microseconds last for half a million years.
