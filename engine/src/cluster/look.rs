@@ -34,7 +34,8 @@ pub struct Look {
     witnesses_needed: usize,
     /// For each other replica that has answered: its eviction mark if it lacks the key, and zero if it holds a version.
     marks: SmallVec<[Stamp; 4]>,
-    has_failed_replica: bool,
+    /// Those that have refused, or will not answer.
+    failed: Slots,
     newest: Option<Entry>,
 }
 
@@ -48,7 +49,7 @@ impl Look {
             pending: replicas.iter().copied().filter(|slot| *slot != leader).collect(),
             witnesses_needed: witnesses_needed(replicas.len()),
             marks: SmallVec::new(),
-            has_failed_replica: false,
+            failed: Slots::new(),
             newest: None,
         }
     }
@@ -71,7 +72,7 @@ impl Look {
     pub fn on_failure(&mut self, from: Slot) {
         if self.take_pending(from) {
             self.quorum.no(from);
-            self.has_failed_replica = true;
+            self.failed.push(from);
         }
     }
 
@@ -87,7 +88,12 @@ impl Look {
 
     /// Whether every replica has answered, so that none holds an entry unseen.
     pub fn is_complete(&self) -> bool {
-        self.pending.is_empty() && !self.has_failed_replica
+        self.unheard().next().is_none()
+    }
+
+    /// The replicas that have not said what they hold.
+    pub fn unheard(&self) -> impl Iterator<Item = Slot> {
+        self.pending.iter().chain(&self.failed).copied()
     }
 
     /// The newest entry that another replica holds.

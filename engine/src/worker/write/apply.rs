@@ -32,6 +32,8 @@ pub(crate) enum Applied {
     Changed(Outcome, Entry),
     /// Nothing has changed. The other replicas must confirm the term, and hold the entry, which was the newest at this stamp.
     Unchanged(Outcome, Option<(Entry, Stamp)>),
+    /// A read has found no provable version, although one may exist on a replica that has not answered.
+    Undecided(Outcome),
     /// No replica has the key. All have just confirmed the term, so the outcome is final.
     Absent(Outcome),
 }
@@ -117,6 +119,9 @@ pub(crate) fn apply_order(turn: &Turn<'_>, order: &Order, lead: Lead) -> Applied
             // A touch counts as a change too: a client may see its effect, whatever a later attempt meets.
             Made::New(outcome, change, entry) => (change, Applied::Changed(outcome, entry)),
             Made::Same(outcome) if knowledge == Knowledge::NoCopy => (store::Change::Keep, Applied::Absent(outcome)),
+            Made::Same(outcome) if knowledge == Knowledge::Incomplete => {
+                (store::Change::Keep, Applied::Undecided(outcome))
+            }
             Made::Same(outcome) => {
                 let entry = base.map(|entry| Entry { version: version(entry.version.stamp), ..entry });
                 let kept = entry
@@ -172,6 +177,18 @@ fn weigh(turn: &Turn<'_>, request: &WriteRequest, lookup: &Lookup, held: &Held<'
     } else {
         Knowledge::Incomplete
     }
+}
+
+/// A replay ends with this order, although its replica may still be outdated. So each replica that has not answered gets a hint, whose
+/// version is of no term: replaying such a hint confirms the key again.
+#[cold]
+pub(super) fn confirm_again_later(turn: &Turn<'_>, order: &Order, ballot: Ballot) {
+    let (Some(lookup), Some(me), true) = (&order.looked, turn.topology.me(), order.request.is_background) else {
+        return;
+    };
+    let version =
+        Version { ballot: Ballot(ballot.0 - 1), stamp: turn.shared.clock.stamp(turn.cluster(), me, Stamp::ZERO) };
+    lookup.look.unheard().for_each(|slot| turn.shared.keep_hint(slot, &order.request.key, version));
 }
 
 /// Applies a set or delete at level one. This home makes the stamp, and versions alone decide between writes. Returns

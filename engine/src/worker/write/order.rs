@@ -15,7 +15,7 @@ use memring_protocol::message::{
 };
 use memring_protocol::version::{Ballot, Slot, Stamp};
 
-use super::apply::{Applied, Lookup, apply_order, apply_unordered};
+use super::apply::{Applied, Lookup, apply_order, apply_unordered, confirm_again_later};
 use super::contact::Renewal;
 use super::spread::Spread;
 use super::takeover::Takeover;
@@ -185,6 +185,10 @@ impl Orders {
                 Applied::Look => return self.start_look(turn, id, lead.ballot),
                 Applied::Changed(outcome, entry) => return self.spread_change(turn, id, lead.ballot, outcome, entry),
                 Applied::Unchanged(outcome, newest) => return self.confirm(turn, id, lead.ballot, outcome, newest),
+                Applied::Undecided(outcome) => {
+                    confirm_again_later(turn, order, lead.ballot);
+                    return self.confirm(turn, id, lead.ballot, outcome, None);
+                }
                 Applied::Absent(outcome) => return self.conclude(turn, id, WriteReply::Done(outcome)),
             }
         }
