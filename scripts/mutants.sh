@@ -107,19 +107,19 @@ mutant looks_without_promise rules/a_home_that_is_looked_at engine/src/replica/m
 
 # A leader that takes "evicted here" for "does not exist".
 mutant evicted_is_absent evictions/a_quorum_read_finds engine/src/worker/write/apply.rs \
-  'held.eviction_mark() == Stamp::ZERO ||' \
+  'held.eviction_mark() == EvictionMark::NONE ||' \
   'true ||'
 mutant not_found_without_tombstone evictions/a_write_finds engine/src/worker/write/apply.rs \
   'if must_stay_absent && change' \
   'if false && change'
-mutant single_copy_is_proof evictions/a_leader_does_not engine/src/cluster/witness.rs \
-  'eviction_mark < stamp ||' \
-  'true ||'
+mutant single_copy_is_proof evictions/a_leader_does_not engine/src/cluster/look.rs \
+  '!mark.covers(newest)' \
+  '!mark.covers(newest) || true'
 mutant replicas_hide_their_marks evictions/a_new_leader_does_not engine/src/replica/mod.rs \
   'mark => ReadResult::MaybeEvicted(mark),' \
   '_ => ReadResult::Absent,'
 mutant promises_hide_their_marks evictions/a_new_leader_that_missed engine/src/store/partitions.rs \
-  ' ^ shard.eviction_mark(partition).0)' \
+  ' ^ shard.eviction_mark(partition).stamp.0)' \
   ')'
 mutant late_copies_are_stored evictions/a_late_write engine/src/store/records.rs \
   '(held.is_none() && self.may_have_evicted(' \

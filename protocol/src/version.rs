@@ -137,6 +137,44 @@ pub struct Version {
     pub stamp: Stamp,
 }
 
+/// The highest ballot and the highest stamp among the entries that a replica has evicted from a partition.
+///
+/// Both are needed. A deposed leader can give a late stamp in an old term, and a new leader confirms old stamps in its own.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct EvictionMark {
+    /// The highest ballot.
+    pub ballot: Ballot,
+    /// The highest stamp.
+    pub stamp: Stamp,
+}
+
+impl EvictionMark {
+    /// Nothing was evicted.
+    pub const NONE: Self = Self { ballot: Ballot::NONE, stamp: Stamp::ZERO };
+
+    /// The mark after the eviction of one entry.
+    #[inline]
+    pub fn of(version: Version) -> Self {
+        Self { ballot: version.ballot, stamp: version.stamp }
+    }
+
+    /// The mark that covers what either covers.
+    #[inline]
+    #[must_use]
+    pub fn merge(self, other: Self) -> Self {
+        Self { ballot: self.ballot.max(other.ballot), stamp: self.stamp.max(other.stamp) }
+    }
+
+    /// Whether this version, or a newer one, may have been evicted.
+    ///
+    /// The version itself counts. Once a majority has evicted it, it is never proven again, even if a late message brings it to
+    /// another replica after a client was told that the key is absent.
+    #[inline]
+    pub fn covers(self, version: Version) -> bool {
+        self.stamp > Stamp::ZERO && (self.stamp >= version.stamp || self.ballot > version.ballot)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -21,7 +21,7 @@ use memring_protocol::message::{
 };
 use memring_protocol::popularity::Popularity;
 use memring_protocol::ring::{Epoch, NodeName};
-use memring_protocol::version::{Ballot, Slot, Stamp, Version};
+use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 
 const ID: RequestId = RequestId(0x0807_0605_0403_0201);
 
@@ -210,7 +210,7 @@ fn replies_have_these_bytes() {
     check_reply(Reply::Replicate(Acknowledgement::Fenced(Ballot(7))), "0900000001830000 020700000000000000");
     check_reply(Reply::Replicate(Acknowledgement::Refused(Refusal::NotHome)), "0200000001830000 0303");
     check_reply(Reply::Compare(true), "0100000001890000 01");
-    let state = PartitionState { promised: Ballot(7), digest: 5, dropped: Stamp(9), eviction_mark: Stamp::ZERO };
+    let state = PartitionState { promised: Ballot(7), digest: 5, dropped: Stamp(9), eviction_mark: EvictionMark::NONE };
     let fetched = |state, cursor| FetchedPartition { partition: partition(), state, cursor };
     let partitions = vec![fetched(Ok(state), Some(300)), fetched(Err(Refusal::Busy), None)];
     check_reply(
@@ -516,13 +516,17 @@ fn requests_without_values() {
 
 #[test]
 fn eviction_fields_and_what_an_earlier_release_gets_instead() {
+    let mark = EvictionMark { ballot: Ballot(3), stamp: Stamp(5) };
     let popularity = Popularity { frequency: 2, is_promoted: true };
     check_request(Request::Popular(vec![(Token(7), popularity)]), "0d000000010e0000 01000000070000000000000006");
     let replicate = Replicate { epoch: Epoch(9), fence: None, key: key("k"), entry: None, resend: None };
     let resent = |resend| Request::Replicate(Replicate { resend: Some(resend), ..replicate.clone() });
     check_request(resent(Resend::Restore(Stamp(5))), "1500000001030000 090000000000000000016b00010500000000000000");
     check_request(resent(Resend::Replay(popularity)), "0e00000001030000 090000000000000000016b000206");
-    check_reply(Reply::Read(vec![ReadResult::MaybeEvicted(Stamp(5))]), "0b00000001810000 0100060500000000000000");
+    check_reply(
+        Reply::Read(vec![ReadResult::MaybeEvicted(mark)]),
+        "1300000001810000 01000603000000000000000500000000000000",
+    );
 
     let write = |is_background| {
         let (epoch, key, mutation, above, upto) = (Epoch(9), key("k"), Mutation::Confirm, Ballot(3), Ballot(5));
@@ -550,9 +554,9 @@ fn eviction_fields_and_what_an_earlier_release_gets_instead() {
     for (new, old) in [
         (request(write(true)), request(write(false))),
         (request(resent(Resend::Restore(Stamp(5)))), request(Request::Replicate(replicate.clone()))),
-        (reply(Reply::Read(vec![ReadResult::MaybeEvicted(Stamp(5))])), reply(Reply::Read(vec![ReadResult::Absent]))),
-        (reply(page(Stamp(5), Vec::new())), reply(page(Stamp::ZERO, Vec::new()))),
-        (reply(page(Stamp::ZERO, vec![(Token(7), popularity)])), reply(page(Stamp::ZERO, Vec::new()))),
+        (reply(Reply::Read(vec![ReadResult::MaybeEvicted(mark)])), reply(Reply::Read(vec![ReadResult::Absent]))),
+        (reply(page(mark, Vec::new())), reply(page(EvictionMark::NONE, Vec::new()))),
+        (reply(page(EvictionMark::NONE, vec![(Token(7), popularity)])), reply(page(EvictionMark::NONE, Vec::new()))),
     ] {
         assert_eq!(old.without_eviction_fields(), None);
         assert_eq!(new.without_eviction_fields(), Some(old));

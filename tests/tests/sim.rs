@@ -48,6 +48,12 @@ fn seeds_that_have_found_something_hold() {
     }
 }
 
+/// A deposed leader woke, and gave an overwritten value a stamp above that of its evicted successor.
+#[test]
+fn a_late_stamp_of_an_old_term_is_not_taken_for_newer_than_what_was_evicted() {
+    assert_eq!(one_name_twice(66).violations, []);
+}
+
 #[test]
 fn contested_keys_have_one_order_in_stable_clusters_on_the_majoritys_side_and_with_rival_leaders() {
     live("sim order", number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(6).max(2), contest_through_splits);

@@ -1,17 +1,17 @@
 //! What a leader finds of one key on the other replicas, and what that proves.
 //!
 //! A replica is a *witness* for a version if it cannot have stored a newer one: it holds that version or an older one, or it lacks
-//! the key and its eviction mark is below the version's stamp. Every acknowledged write was stored on a majority. So no newer write
+//! the key and its eviction mark does not cover the version. Every acknowledged write was stored on a majority. So no newer write
 //! was acknowledged if the witnesses overlap every majority.
 //!
 //! Must not know messages or the store.
 
 use memring_protocol::entry::Entry;
-use memring_protocol::version::{Slot, Stamp, Version};
+use memring_protocol::version::{EvictionMark, Slot, Version};
 use smallvec::SmallVec;
 
 use super::quorum::{Quorum, Slots, Verdict};
-use super::witness::{rules_out_newer, witnesses_needed};
+use super::witness::witnesses_needed;
 
 /// What the leader itself has of the key.
 #[derive(Clone, Copy, Debug)]
@@ -19,7 +19,7 @@ pub struct OwnCopy {
     /// The version that it holds.
     pub version: Option<Version>,
     /// Its eviction mark for the key's partition.
-    pub eviction_mark: Stamp,
+    pub eviction_mark: EvictionMark,
     /// Whether it had no write of the partition in flight during the look. It could have evicted such a write before any other
     /// replica had it.
     pub was_quiet: bool,
@@ -32,8 +32,8 @@ pub struct Look {
     /// The other replicas that may still answer.
     pending: Slots,
     witnesses_needed: usize,
-    /// For each other replica that has answered: its eviction mark if it lacks the key, and zero if it holds a version.
-    marks: SmallVec<[Stamp; 4]>,
+    /// For each other replica that has answered: its eviction mark if it lacks the key, and none if it holds a version.
+    marks: SmallVec<[EvictionMark; 4]>,
     /// Those that have refused, or will not answer.
     failed: Slots,
     newest: Option<Entry>,
@@ -56,7 +56,7 @@ impl Look {
 
     /// A replica holds this entry.
     pub fn on_found(&mut self, from: Slot, entry: Entry) {
-        if self.count_answer(from, Stamp::ZERO)
+        if self.count_answer(from, EvictionMark::NONE)
             && self.newest.as_ref().is_none_or(|newest| newest.version < entry.version)
         {
             self.newest = Some(entry);
@@ -64,7 +64,7 @@ impl Look {
     }
 
     /// A replica with this eviction mark lacks the key.
-    pub fn on_absent(&mut self, from: Slot, eviction_mark: Stamp) {
+    pub fn on_absent(&mut self, from: Slot, eviction_mark: EvictionMark) {
         self.count_answer(from, eviction_mark);
     }
 
@@ -105,13 +105,13 @@ impl Look {
     /// whether no write was acknowledged at all.
     pub fn proves_newest(&self, own: OwnCopy) -> bool {
         let newest = own.version.max(self.newest.as_ref().map(|entry| entry.version)).unwrap_or_default();
-        let is_witness = |mark: Stamp| rules_out_newer(mark, newest.stamp);
+        let is_witness = |mark: EvictionMark| !mark.covers(newest);
         let leader_is_witness = own.version.is_some() || is_witness(own.eviction_mark);
         let others = self.marks.iter().filter(|mark| is_witness(**mark)).count();
         others + usize::from(leader_is_witness) >= self.witnesses_needed && (leader_is_witness || own.was_quiet)
     }
 
-    fn count_answer(&mut self, from: Slot, mark: Stamp) -> bool {
+    fn count_answer(&mut self, from: Slot, mark: EvictionMark) -> bool {
         let is_first = self.take_pending(from);
         if is_first {
             self.quorum.yes(from, true);
@@ -129,7 +129,7 @@ impl Look {
 #[cfg(test)]
 mod tests {
     use memring_protocol::entry::Body;
-    use memring_protocol::version::Ballot;
+    use memring_protocol::version::{Ballot, Stamp};
 
     use super::*;
 
@@ -145,6 +145,10 @@ mod tests {
         Version { ballot: Ballot(1), stamp: Stamp(stamp) }
     }
 
+    fn mark_at(stamp: u64) -> EvictionMark {
+        EvictionMark::of(version(stamp))
+    }
+
     /// The first replica is the leader.
     fn is_proven(replicas: &[Replica], was_quiet: bool) -> bool {
         let slots: Vec<Slot> = (0..replicas.len() as u16).map(|number| Slot::new(number).unwrap()).collect();
@@ -153,14 +157,14 @@ mod tests {
         for (slot, replica) in slots.iter().zip(replicas).skip(1).flat_map(|answer| [answer; 2]) {
             match *replica {
                 Holds(stamp) => look.on_found(*slot, Entry { version: version(stamp), body: Body::Tombstone }),
-                EvictedUpTo(mark) => look.on_absent(*slot, Stamp(mark)),
+                EvictedUpTo(mark) => look.on_absent(*slot, mark_at(mark)),
                 Down => look.on_failure(*slot),
             }
         }
         assert_eq!(look.is_complete(), !replicas.iter().any(|replica| matches!(replica, Down)));
         look.proves_newest(match replicas[0] {
-            Holds(stamp) => OwnCopy { version: Some(version(stamp)), eviction_mark: Stamp::MAX, was_quiet },
-            EvictedUpTo(mark) => OwnCopy { version: None, eviction_mark: Stamp(mark), was_quiet },
+            Holds(stamp) => OwnCopy { version: Some(version(stamp)), eviction_mark: mark_at(99), was_quiet },
+            EvictedUpTo(mark) => OwnCopy { version: None, eviction_mark: mark_at(mark), was_quiet },
             Down => panic!("the leader runs"),
         })
     }

@@ -16,7 +16,7 @@ use std::time::Duration;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::FETCH_PARTITIONS_MAX;
 use memring_protocol::message::{FetchedPartition, Refusal};
-use memring_protocol::version::{Slot, Stamp};
+use memring_protocol::version::{EvictionMark, Slot};
 use smallvec::SmallVec;
 
 use super::witness::{SourceCopy, Witnesses};
@@ -252,8 +252,8 @@ impl Recovery {
             let Some(progress) = self.pending.get_mut(&fetched.partition) else { continue };
             let Some(source) = progress.sources.iter_mut().find(|source| source.slot == from) else { continue };
             if let Ok(state) = fetched.state {
-                source.copy.eviction_mark = source.copy.eviction_mark.max(state.eviction_mark);
-                if progress.witnesses > 0 && state.eviction_mark > Stamp::ZERO {
+                source.copy.eviction_mark = source.copy.eviction_mark.merge(state.eviction_mark);
+                if progress.witnesses > 0 && state.eviction_mark != EvictionMark::NONE {
                     let first = tokens.partition_point(|token| token.partition() < fetched.partition);
                     let end = tokens.partition_point(|token| token.partition() <= fetched.partition);
                     source.copy.tokens.extend(&tokens[first..end]);
@@ -342,7 +342,7 @@ mod tests {
             promised: Ballot::NONE,
             digest: 0,
             dropped: Stamp::ZERO,
-            eviction_mark: Stamp::ZERO,
+            eviction_mark: EvictionMark::NONE,
         });
         recovery.on_page(Mono(1), slot(from), &[FetchedPartition { partition: partition(), state, cursor }], &[]);
     }
@@ -449,8 +449,12 @@ mod tests {
             let page = |partition: &Partition| FetchedPartition { partition: *partition, state, cursor: None };
             recovery.on_page(now, slot(1), &partitions.iter().map(page).collect::<Vec<_>>(), &[]);
         };
-        let given =
-            Ok(PartitionState { promised: Ballot::NONE, digest: 0, dropped: Stamp::ZERO, eviction_mark: Stamp::ZERO });
+        let given = Ok(PartitionState {
+            promised: Ballot::NONE,
+            digest: 0,
+            dropped: Stamp::ZERO,
+            eviction_mark: EvictionMark::NONE,
+        });
         let first = asked(&mut recovery, Mono(0));
         assert_eq!(first, partitions(0..FETCH_PARTITIONS_MAX as u16).collect::<Vec<_>>());
         give(&mut recovery, Mono(1), &first[..1], Err(Refusal::Busy));

@@ -5,7 +5,7 @@
 
 use memring_protocol::key::Token;
 use memring_protocol::level::majority;
-use memring_protocol::version::Stamp;
+use memring_protocol::version::{EvictionMark, Version};
 
 /// How many of so many replicas overlap every majority.
 pub fn witnesses_needed(replicas: usize) -> usize {
@@ -17,20 +17,12 @@ pub fn witnesses_to_copy(replicas: usize) -> usize {
     Some(witnesses_needed(replicas)).filter(|needed| *needed > 1).unwrap_or(0)
 }
 
-/// Whether a replica with this eviction mark that lacks a key has never stored a version at or above `stamp`.
-///
-/// An equal mark does not count. A version that a majority has evicted is then never proven again, even if a late message brings it to
-/// another replica after a client was told that the key is absent.
-pub fn rules_out_newer(eviction_mark: Stamp, stamp: Stamp) -> bool {
-    eviction_mark < stamp || eviction_mark == Stamp::ZERO
-}
-
 /// What one replica has given of a partition.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SourceCopy {
     /// Its eviction mark.
-    pub eviction_mark: Stamp,
-    /// The tokens of its entries. They are not collected while the mark is zero.
+    pub eviction_mark: EvictionMark,
+    /// The tokens of its entries. They are not collected while nothing was evicted.
     pub tokens: Vec<Token>,
 }
 
@@ -48,34 +40,40 @@ impl Witnesses {
         Self { needed: needed.min(copies.len()), copies }
     }
 
-    /// The highest eviction mark of the copies.
-    pub fn eviction_mark(&self) -> Stamp {
-        self.copies.iter().map(|copy| copy.eviction_mark).max().unwrap_or_default()
+    /// The mark that covers what any of the copies has evicted.
+    pub fn eviction_mark(&self) -> EvictionMark {
+        self.copies.iter().map(|copy| copy.eviction_mark).fold(EvictionMark::NONE, EvictionMark::merge)
     }
 
-    /// Whether the newest entry that was given for a token, with this stamp, is proven.
-    pub fn prove(&self, token: Token, stamp: Stamp) -> bool {
-        let is_witness = |copy: &&SourceCopy| {
-            rules_out_newer(copy.eviction_mark, stamp) || copy.tokens.binary_search(&token).is_ok()
-        };
+    /// Whether the newest entry that was given for a token, with this version, is proven.
+    pub fn prove(&self, token: Token, version: Version) -> bool {
+        let is_witness =
+            |copy: &&SourceCopy| !copy.eviction_mark.covers(version) || copy.tokens.binary_search(&token).is_ok();
         self.copies.iter().filter(is_witness).count() >= self.needed
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use memring_protocol::version::{Ballot, Stamp};
+
     use super::*;
+
+    fn at(stamp: u64) -> Version {
+        Version { ballot: Ballot(2), stamp: Stamp(stamp) }
+    }
 
     #[test]
     fn a_recovered_entry_needs_sources_that_hold_its_key_or_have_evicted_nothing_as_new() {
         let copy = |mark, tokens: &[u64]| SourceCopy {
-            eviction_mark: Stamp(mark),
+            eviction_mark: EvictionMark::of(at(mark)),
             tokens: tokens.iter().copied().map(Token).collect(),
         };
         let witnesses = Witnesses::new(2, vec![copy(9, &[3, 2, 1]), copy(7, &[1]), copy(8, &[2])]);
-        assert_eq!([1, 2, 3].map(|token| witnesses.prove(Token(token), Stamp(5))), [true, true, false]);
-        assert_eq!([7, 8].map(|stamp| witnesses.prove(Token(3), Stamp(stamp))), [false, true]);
-        assert_eq!(witnesses.eviction_mark(), Stamp(9));
-        assert!(Witnesses::new(2, vec![copy(9, &[3])]).prove(Token(3), Stamp(5)), "the last copy is the truth");
+        assert_eq!([1, 2, 3].map(|token| witnesses.prove(Token(token), at(5))), [true, true, false]);
+        assert_eq!([7, 8].map(|stamp| witnesses.prove(Token(3), at(stamp))), [false, true]);
+        assert!(!witnesses.prove(Token(3), Version { ballot: Ballot(1), ..at(20) }), "a late stamp of an old term");
+        assert_eq!(witnesses.eviction_mark().stamp, Stamp(9));
+        assert!(Witnesses::new(2, vec![copy(9, &[3])]).prove(Token(3), at(5)), "the last copy is the truth");
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use memring_protocol::key::Token;
 use memring_protocol::message::{FetchReply, FetchRequest, FetchWant, FetchedPartition, Refusal};
 use memring_protocol::ring::Epoch;
-use memring_protocol::version::{Slot, Stamp};
+use memring_protocol::version::{EvictionMark, Slot, Stamp};
 
 use super::machine::{Asked, AskedFetch, Control, Fetching};
 use crate::cluster::recovery::SourceStanding;
@@ -113,7 +113,7 @@ impl Control {
         for (fetched, want) in page.partitions.iter_mut().zip(wants) {
             let (partition, Ok(state)) = (fetched.partition, fetched.state) else { continue };
             let was_skipped = want.cursor == 0 && want.digest == state.digest && state.digest != 0;
-            if !was_skipped || state.eviction_mark == Stamp::ZERO {
+            if !was_skipped || state.eviction_mark == EvictionMark::NONE {
                 continue;
             }
             let held = self.shared.store.versions(now.cluster, partition, u64::MAX, Token(0), usize::MAX).entries;
@@ -154,8 +154,8 @@ impl Control {
             let recovered = self.recovery.settle(|slot| standing_in(&standings, slot));
             for recovered in &recovered {
                 let (witnesses, mark) = (&recovered.witnesses, recovered.witnesses.eviction_mark());
-                if mark > Stamp::ZERO {
-                    let is_proven = |token, stamp| witnesses.prove(token, stamp);
+                if mark != EvictionMark::NONE {
+                    let is_proven = |token, version| witnesses.prove(token, version);
                     self.shared.store.inherit_eviction_mark(recovered.partition, mark, &is_proven);
                 }
                 self.was_complete[recovered.partition.index()] = true;

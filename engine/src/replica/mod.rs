@@ -18,7 +18,7 @@ use memring_protocol::message::{
     Resend, TouchRequest, Want,
 };
 use memring_protocol::ring::Epoch;
-use memring_protocol::version::{Ballot, Stamp};
+use memring_protocol::version::{Ballot, EvictionMark, Stamp};
 use smallvec::SmallVec;
 
 use self::compare::holds_the_same;
@@ -144,7 +144,7 @@ pub(crate) fn read_key(shared: &Shared, topology: &Topology, now: UnixMillis, ho
             Look::Absent if how.want == Want::Value => ReadResult::Absent,
             // Read after the key, so that the mark covers its eviction.
             Look::Absent => match shared.store.eviction_mark(key.partition()) {
-                Stamp::ZERO => ReadResult::Absent,
+                EvictionMark::NONE => ReadResult::Absent,
                 mark => ReadResult::MaybeEvicted(mark),
             },
             Look::Declined => ON_DISK,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use memring_protocol::entry::Body;
 use memring_protocol::message::{FetchReply, Message, Refusal, Reply, RequestId};
+use memring_protocol::version::EvictionMark;
 
 use crate::effect::{Effect, LinkId};
 use crate::now::Mono;
@@ -92,7 +93,7 @@ impl Page {
             let (key, entry) = self.reply.entries.remove(hole.entry);
             let of_key = self.reply.partitions.iter_mut().filter(|fetched| fetched.partition == key.partition());
             for state in of_key.filter_map(|fetched| fetched.state.as_mut().ok()) {
-                state.eviction_mark = state.eviction_mark.max(entry.version.stamp);
+                state.eviction_mark = state.eviction_mark.merge(EvictionMark::of(entry.version));
             }
         }
         Effect::Answer(self.link, Message::Reply(self.id, Reply::Fetch(self.reply)))

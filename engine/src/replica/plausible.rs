@@ -9,7 +9,7 @@ use memring_protocol::message::{
     Acknowledgement, ControlReply, ControlRequest, PromiseReply, ReadResult, Refusal, ReplicateRef, Reply, Request,
     Survey, Want, WriteReply,
 };
-use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Stamp, Version};
+use memring_protocol::version::{Ballot, EvictionMark, STAMP_EPOCH_UNIX_MS, Stamp, Version};
 
 /// How far a stamp or a ballot's round may be ahead of this node's clock: far more than the clocks of a cluster differ.
 pub(crate) const AHEAD_MAX_MS: u64 = 24 * 60 * 60 * 1000;
@@ -32,6 +32,10 @@ impl Horizon {
 
     fn version(self, version: Version) -> bool {
         self.stamp(version.stamp) && self.ballot(version.ballot)
+    }
+
+    fn mark(self, mark: EvictionMark) -> bool {
+        self.stamp(mark.stamp) && self.ballot(mark.ballot)
     }
 
     /// A scheduled flush may be as far ahead as a client wants. Its identity, its floor and the stamp of a paced flush
@@ -122,7 +126,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
     match reply {
         Reply::Read(results) => results.iter().all(|result| match result {
             ReadResult::Absent | ReadResult::Later => true,
-            ReadResult::MaybeEvicted(mark) => horizon.stamp(*mark),
+            ReadResult::MaybeEvicted(mark) => horizon.mark(*mark),
             ReadResult::Digest(version) => horizon.version(*version),
             ReadResult::Found(entry, _) => horizon.version(entry.version),
             ReadResult::Refused(refusal) => horizon.refusal(*refusal),
@@ -132,7 +136,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
             let mut states = page.partitions.iter().filter_map(|fetched| fetched.state.ok());
             horizon.flush(page.flush)
                 && page.entries.iter().all(|(_, entry)| horizon.version(entry.version))
-                && states.all(|state| horizon.ballot(state.promised) && horizon.stamp(state.eviction_mark))
+                && states.all(|state| horizon.ballot(state.promised) && horizon.mark(state.eviction_mark))
         }
         Reply::Control(ControlReply::Promises(promises)) => promises.iter().all(|promise| horizon.promise(promise)),
         Reply::Control(ControlReply::FlushStamp(stamp)) => horizon.stamp(*stamp),

@@ -6,7 +6,7 @@ use std::cell::Cell;
 
 use memring_protocol::entry::{Entry, Seen};
 use memring_protocol::key::Partition;
-use memring_protocol::version::{Ballot, Stamp, Version};
+use memring_protocol::version::{Ballot, EvictionMark, Version};
 
 use super::shard::{Moment, Shard};
 
@@ -45,13 +45,13 @@ impl Held<'_> {
     }
 
     /// See [`Store::eviction_mark`](super::Store::eviction_mark).
-    pub fn eviction_mark(&self) -> Stamp {
+    pub fn eviction_mark(&self) -> EvictionMark {
         self.shard.eviction_mark(self.partition)
     }
 
-    /// Whether the key is absent, and may have had a version with this stamp or a later one.
-    pub fn may_have_evicted(&self, stamp: Stamp) -> bool {
-        self.place.is_none() && self.shard.may_have_evicted(self.partition, stamp)
+    /// Whether the key is absent, and may have had this version or a newer one.
+    pub fn may_have_evicted(&self, version: Version) -> bool {
+        self.place.is_none() && self.shard.may_have_evicted(self.partition, version)
     }
 
     /// How the entry has been read.

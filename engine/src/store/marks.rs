@@ -1,33 +1,40 @@
 //! Eviction marks: what the absence of a key proves.
 //!
-//! A partition's mark is the highest stamp of an entry that the store has dropped for want of room. An absent key has never had a
-//! version above the mark here. The store also refuses a late copy at or below the mark, because it may have evicted a newer version
+//! A partition's mark covers every entry that the store has dropped for want of room. An absent key has never had a version
+//! above the mark here. The store also refuses a late copy that the mark covers, because it may have evicted a newer version
 //! of that key. So the version that it holds of a key is always the newest that it has ever stored.
 
 use memring_protocol::key::{PARTITIONS, Partition, Token};
-use memring_protocol::version::{Slot, Stamp};
+use memring_protocol::version::{EvictionMark, Slot, Version};
 
 use super::popularity::Reports;
 use super::shard::Shard;
 use super::shards::Store;
 
 impl Store {
-    /// The highest stamp that was evicted from a partition. Zero if nothing was, or if the store has never had another replica.
-    pub fn eviction_mark(&self, partition: Partition) -> Stamp {
+    /// What was evicted from a partition. Nothing, if the store has never had another replica.
+    pub fn eviction_mark(&self, partition: Partition) -> EvictionMark {
         self.lock(partition).eviction_mark(partition)
     }
 
     /// The holder of a partition's promised ballot, if anything was evicted from the partition.
     pub fn leader_after_eviction(&self, partition: Partition) -> Option<Slot> {
         let shard = self.lock(partition);
-        shard.index.promised(partition).holder().filter(|_| shard.eviction_mark(partition) > Stamp::ZERO)
+        shard.index.promised(partition).holder().filter(|_| shard.eviction_mark(partition) != EvictionMark::NONE)
     }
 
     /// Takes over the mark of the replicas that a partition was copied from, and evicts the entries that `is_proven` rejects.
-    pub fn inherit_eviction_mark(&self, partition: Partition, mark: Stamp, is_proven: &dyn Fn(Token, Stamp) -> bool) {
+    pub fn inherit_eviction_mark(
+        &self,
+        partition: Partition,
+        mark: EvictionMark,
+        is_proven: &dyn Fn(Token, Version) -> bool,
+    ) {
         let mut shard = self.lock(partition);
-        for place in shard.members_where(partition, |record| !is_proven(record.token(), record.stamp())) {
-            shard.discard(place);
+        for place in shard.members_where(partition, |_| true) {
+            if !is_proven(shard.record(place).token(), shard.version(place)) {
+                shard.discard(place);
+            }
         }
         shard.raise_eviction_mark(partition, mark);
     }
@@ -36,35 +43,40 @@ impl Store {
 impl Shard {
     /// Allocates what only a store with other replicas needs. This is one of so many shards.
     pub(super) fn begin_replication(&mut self, shards: usize) {
-        self.proofs.allocate(usize::from(PARTITIONS) / shards, self.evicted_upto);
+        self.proofs.allocate(
+            usize::from(PARTITIONS) / shards,
+            EvictionMark { stamp: self.evicted_upto, ..EvictionMark::NONE },
+        );
         self.reports = Reports::new(self.share, shards);
         self.fixed_bytes += self.reports.bytes();
     }
 
     #[inline]
-    pub(super) fn eviction_mark(&self, partition: Partition) -> Stamp {
+    pub(super) fn eviction_mark(&self, partition: Partition) -> EvictionMark {
         self.proofs.get(self.index.local(partition)).eviction_mark
     }
 
-    #[inline]
-    pub(super) fn raise_eviction_mark(&mut self, partition: Partition, stamp: Stamp) {
-        self.evicted_upto = self.evicted_upto.max(stamp);
+    fn raise_eviction_mark(&mut self, partition: Partition, mark: EvictionMark) {
         if let Some(proof) = self.proofs.of.get_mut(self.index.local(partition)) {
-            proof.eviction_mark = proof.eviction_mark.max(stamp);
+            proof.eviction_mark = proof.eviction_mark.merge(mark);
         }
     }
 
-    /// Whether an absent key may have had a version with this stamp or a later one.
+    /// Notes that a live entry is about to be dropped.
+    #[inline(never)]
+    pub(super) fn mark_evicted(&mut self, place: u32) {
+        self.raise_eviction_mark(self.record(place).partition(), EvictionMark::of(self.version(place)));
+    }
+
+    /// Whether an absent key may have had this version or a newer one.
     #[inline]
-    pub(super) fn may_have_evicted(&self, partition: Partition, stamp: Stamp) -> bool {
-        let mark = self.eviction_mark(partition);
-        mark >= stamp && mark > Stamp::ZERO
+    pub(super) fn may_have_evicted(&self, partition: Partition, version: Version) -> bool {
+        self.eviction_mark(partition).covers(version)
     }
 
     /// Removes a live entry without counting an eviction.
     pub(super) fn discard(&mut self, place: u32) {
-        let record = self.record(place);
-        self.raise_eviction_mark(record.partition(), record.stamp());
+        self.mark_evicted(place);
         self.remove(place);
     }
 }

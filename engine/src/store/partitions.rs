@@ -20,7 +20,7 @@ impl Store {
         let mut shard = self.lock(partition);
         shard.promise(partition, ballot)?;
         // Two copies that lack the same key are not equal if only one of them may have evicted it.
-        Ok(shard.index.digest(partition) ^ shard.eviction_mark(partition).0)
+        Ok(shard.index.digest(partition) ^ shard.eviction_mark(partition).stamp.0)
     }
 
     /// The highest ballot that a partition has promised; [`Ballot::NONE`] if none.
@@ -110,7 +110,8 @@ impl Store {
         let listed = places.map(|place| (shard.record(place).token(), shard.version(place)));
         let mut listed: Vec<_> =
             listed.filter(|(token, _)| *token >= first && buckets >> bucket_of(*token) & 1 != 0).collect();
-        let evicted = if shard.proofs.of.is_empty() { shard.evicted_upto } else { shard.eviction_mark(partition) };
+        let evicted =
+            if shard.proofs.of.is_empty() { shard.evicted_upto } else { shard.eviction_mark(partition).stamp };
         drop(shard);
         listed.sort_unstable();
         let beyond = listed.get(entries_max).map(|(token, _)| *token);

@@ -4,7 +4,7 @@
 //! item does the same. Both go when they are old enough and no replica can have missed them. Without room they go earlier, and
 //! that is noted: a replica that was away meanwhile must not count with its old copy. Must not know how replicas agree.
 
-use memring_protocol::version::Stamp;
+use memring_protocol::version::{EvictionMark, Stamp};
 
 use super::accounting::allocation;
 
@@ -18,11 +18,12 @@ pub(super) struct Proof {
     /// What came late came before this: it may be below `settled` of earlier, and was not known then.
     pub(super) late: Stamp,
     /// See [`Store::eviction_mark`](super::Store::eviction_mark).
-    pub(super) eviction_mark: Stamp,
+    pub(super) eviction_mark: EvictionMark,
 }
 
 /// A partition without another replica.
-const ALONE: Proof = Proof { settled: Stamp::MAX, dropped: Stamp::ZERO, late: Stamp::ZERO, eviction_mark: Stamp::ZERO };
+const ALONE: Proof =
+    Proof { settled: Stamp::MAX, dropped: Stamp::ZERO, late: Stamp::ZERO, eviction_mark: EvictionMark::NONE };
 
 /// Of the partitions of a shard. Takes no memory until there is another replica.
 #[derive(Debug, Default)]
@@ -42,7 +43,7 @@ impl Proofs {
     }
 
     /// Starts to track so many partitions, each with this eviction mark.
-    pub(super) fn allocate(&mut self, partitions: usize, eviction_mark: Stamp) {
+    pub(super) fn allocate(&mut self, partitions: usize, eviction_mark: EvictionMark) {
         self.of = vec![Proof { eviction_mark, ..ALONE }; partitions].into();
         self.bytes = allocation(size_of_val(&*self.of));
     }

@@ -2,7 +2,7 @@
 
 use memring_protocol::entry::{BodyRef, EntryRef};
 use memring_protocol::key::{KeyRef, Partition};
-use memring_protocol::version::{Ballot, Stamp};
+use memring_protocol::version::{Ballot, Stamp, Version};
 
 use super::changes::Applied;
 use super::hash::table_hash;
@@ -114,7 +114,7 @@ impl Shard {
         let held = self.find(key).map(|place| (place, self.version(place)));
         if held.map(|(_, version)| version) >= Some(entry.version)
             || moment.flushes(key.partition(), entry.version.stamp)
-            || (held.is_none() && self.may_have_evicted(key.partition(), as_of))
+            || (held.is_none() && self.may_have_evicted(key.partition(), Version { stamp: as_of, ..entry.version }))
         {
             return Applied::Superseded;
         }
@@ -174,7 +174,10 @@ impl Shard {
         }
         let record = self.record(place);
         let (stamp, token) = (record.stamp(), record.token());
-        self.raise_eviction_mark(token.partition(), stamp);
+        self.evicted_upto = self.evicted_upto.max(stamp);
+        if !self.proofs.of.is_empty() {
+            self.mark_evicted(place);
+        }
         self.count_eviction(moment, place, queue);
         self.ghost.remember(self.index.hash(token), queue.is_main());
     }

@@ -80,7 +80,7 @@ impl Shard {
         let (value_len, stream) = (item.value.len(), Stream { pool: self.pool_of(key.as_bytes()), proven: false });
         let is_superseded = match self.find(key) {
             Some(place) => self.version(place) >= entry.version,
-            None => self.may_have_evicted(key.partition(), entry.version.stamp),
+            None => self.may_have_evicted(key.partition(), entry.version),
         };
         if is_superseded
             || !is_worth_writing(tier, value_len, item.expiry, now_s)

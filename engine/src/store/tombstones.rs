@@ -147,7 +147,7 @@ impl Shard {
             // Not settled: so there is memory for it.
             let proof = &mut self.proofs.of[local];
             proof.dropped = proof.dropped.max(stamp);
-            proof.eviction_mark = proof.eviction_mark.max(stamp);
+            self.mark_evicted(place);
         }
         self.stats.tombstones_dropped += 1;
         self.remove(place);

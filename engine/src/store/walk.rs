@@ -6,7 +6,7 @@ use bytes::Bytes;
 use memring_protocol::entry::Entry;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::popularity::{PopularItems, Popularity};
-use memring_protocol::version::{Ballot, Stamp, Version};
+use memring_protocol::version::{Ballot, EvictionMark, Version};
 
 use super::disk::DiskRead;
 use super::listed::Listing;
@@ -115,7 +115,7 @@ impl Shard {
         }
         self.index.set_promised(partition, Ballot::NONE);
         if let Some(proof) = self.proofs.of.get_mut(self.index.local(partition)) {
-            proof.eviction_mark = Stamp::ZERO;
+            proof.eviction_mark = EvictionMark::NONE;
         }
         assert_eq!(self.index.digest(partition), 0, "the digest of nothing is 0");
     }

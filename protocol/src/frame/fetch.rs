@@ -3,7 +3,7 @@
 //! ```text
 //! request  codec: FetchRequest
 //! reply    codec: (partitions, flush state), count u32, entries: key, entry,
-//!          optionally: an eviction mark u64 for each partition that is given, popular items
+//!          optionally: an eviction mark (as a version) for each partition that is given, popular items
 //! ```
 //!
 //! Must not know how entries are chosen.
@@ -17,7 +17,7 @@ use crate::flush::FlushState;
 use crate::key::Key;
 use crate::limits::FETCH_PARTITIONS_MAX;
 use crate::message::{FetchReply, FetchRequest, FetchedPartition};
-use crate::version::Stamp;
+use crate::version::{EvictionMark, Version};
 
 /// Bytes that an entry takes in a fetch reply: what the answering side counts to end a page.
 pub fn fetched_entry_len(key: &Key, entry: &Entry) -> usize {
@@ -46,7 +46,7 @@ pub(super) fn put_reply(reply: &FetchReply, writer: &mut Writer<'_>) -> Result<(
     }
     if reply.has_eviction_fields() {
         for state in reply.partitions.iter().filter_map(|fetched| fetched.state.ok()) {
-            writer.u64(state.eviction_mark.0);
+            writer.version(Version { ballot: state.eviction_mark.ballot, stamp: state.eviction_mark.stamp });
         }
         popularity::put_items(&reply.popular, writer)?;
     }
@@ -64,7 +64,7 @@ pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<FetchReply, FrameErr
     let mut popular = Vec::new();
     if !reader.rest().is_empty() {
         for state in partitions.iter_mut().filter_map(|fetched| fetched.state.as_mut().ok()) {
-            state.eviction_mark = Stamp(reader.u64()?);
+            state.eviction_mark = EvictionMark::of(reader.version()?);
         }
         popular = popularity::take_items(reader)?;
     }

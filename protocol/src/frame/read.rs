@@ -3,7 +3,7 @@
 //! ```text
 //! request  epoch u64, want u8 (1 value, 2 digest, 3 look: ballot u64), noticed u8, count u16, keys
 //! reply    count u16, results: 1 absent | 2 digest: version | 3 found: entry, seen | 4 refused: refusal | 5 later
-//!          | 6 maybe evicted: stamp u64
+//!          | 6 maybe evicted: the eviction mark as a version
 //! ```
 //!
 //! Must not know how a read is decided.
@@ -14,7 +14,7 @@ use super::reader::Reader;
 use crate::limits::READ_KEYS_MAX;
 use crate::message::{ReadRequest, ReadResult, Want};
 use crate::ring::Epoch;
-use crate::version::{Ballot, Stamp};
+use crate::version::{Ballot, EvictionMark, Version};
 
 const VALUE: u8 = 1;
 const DIGEST: u8 = 2;
@@ -86,7 +86,7 @@ pub(super) fn put_reply(results: &[ReadResult], writer: &mut Writer<'_>) -> Resu
             ReadResult::Later => writer.u8(LATER),
             ReadResult::MaybeEvicted(mark) => {
                 writer.u8(MAYBE_EVICTED);
-                writer.u64(mark.0);
+                writer.version(Version { ballot: mark.ballot, stamp: mark.stamp });
             }
         }
     }
@@ -104,7 +104,7 @@ pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<Vec<ReadResult>, Fra
             FOUND => ReadResult::Found(reader.entry()?, reader.seen()?),
             REFUSED => ReadResult::Refused(reader.refusal()?),
             LATER => ReadResult::Later,
-            MAYBE_EVICTED => ReadResult::MaybeEvicted(Stamp(reader.u64()?)),
+            MAYBE_EVICTED => ReadResult::MaybeEvicted(EvictionMark::of(reader.version()?)),
             other => return Err(no("result of a read", other)),
         });
     }

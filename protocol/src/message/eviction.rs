@@ -2,7 +2,7 @@
 
 use super::{FetchReply, Message, ReadResult, Replicate, Reply, Request, WriteRequest};
 use crate::popularity::Popularity;
-use crate::version::Stamp;
+use crate::version::{EvictionMark, Stamp};
 
 /// Why an entry is sent that is not a new write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,7 +32,7 @@ impl Message {
                 let mut page = page.clone();
                 page.popular.clear();
                 for state in page.partitions.iter_mut().filter_map(|fetched| fetched.state.as_mut().ok()) {
-                    state.eviction_mark = Stamp::ZERO;
+                    state.eviction_mark = EvictionMark::NONE;
                 }
                 Some(Self::Reply(*id, Reply::Fetch(page)))
             }
@@ -45,7 +45,7 @@ impl FetchReply {
     /// Whether it has anything that an earlier release cannot decode.
     pub(crate) fn has_eviction_fields(&self) -> bool {
         let mut states = self.partitions.iter().filter_map(|fetched| fetched.state.ok());
-        !self.popular.is_empty() || states.any(|state| state.eviction_mark > Stamp::ZERO)
+        !self.popular.is_empty() || states.any(|state| state.eviction_mark != EvictionMark::NONE)
     }
 }
 

@@ -8,7 +8,7 @@ use crate::flush::FlushState;
 use crate::key::{Key, Partition};
 use crate::popularity::PopularItems;
 use crate::ring::Epoch;
-use crate::version::{Ballot, Stamp};
+use crate::version::{Ballot, EvictionMark, Stamp};
 
 /// [`super::Request::Fetch`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -64,7 +64,7 @@ pub struct PartitionState {
     /// Tombstones up to this stamp have gone here before all homes were known to have them: who was away must not count with
     /// anything older than this answer.
     pub dropped: Stamp,
-    /// The highest stamp that this replica has evicted from the partition; zero if it has evicted nothing.
+    /// What this replica has evicted from the partition.
     #[serde(skip)]
-    pub eviction_mark: Stamp,
+    pub eviction_mark: EvictionMark,
 }

@@ -27,7 +27,7 @@ use crate::flush::FlushState;
 use crate::key::{Key, KeyRef, Partition};
 use crate::popularity::PopularItems;
 use crate::ring::{Epoch, NodeName};
-use crate::version::{Ballot, Slot, Stamp, Version};
+use crate::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 
 /// Pairs a reply with its request; unique on the node that asked, and its own business. Acknowledgements are short where the
 /// upper 44 bits of ids go up and the lower 20 stay near each other.
@@ -117,8 +117,8 @@ pub struct ReadRequest {
 pub enum ReadResult {
     /// Nothing: never written, evicted, expired, or a tombstone already dropped.
     Absent,
-    /// Nothing, but it has evicted entries of the partition up to this stamp. Only the answer to a [`Want::Look`].
-    MaybeEvicted(Stamp),
+    /// Nothing, but it has evicted entries of the partition up to this mark. Only the answer to a [`Want::Look`].
+    MaybeEvicted(EvictionMark),
     /// This version of it; the answer to a digest read.
     Digest(Version),
     /// This entry (an item or a tombstone) and how this copy had been read; the answer to a value read.

@@ -16,7 +16,7 @@ use memring_protocol::message::{
 };
 use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::ring::{Epoch, NODE_NAME_BYTES_MAX, NodeName};
-use memring_protocol::version::{Ballot, SLOTS_MAX, Slot, Stamp, Version};
+use memring_protocol::version::{Ballot, EvictionMark, SLOTS_MAX, Slot, Stamp, Version};
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::{BoxedStrategy, Just, Strategy, any, prop_oneof};
@@ -116,7 +116,7 @@ fn compare_request() -> BoxedStrategy<CompareRequest> {
 fn read_result() -> BoxedStrategy<ReadResult> {
     prop_oneof![
         Just(ReadResult::Absent),
-        stamp().prop_map(ReadResult::MaybeEvicted),
+        version().prop_map(EvictionMark::of).prop_map(ReadResult::MaybeEvicted),
         version().prop_map(ReadResult::Digest),
         (entry(), seen()).prop_map(|(entry, seen)| ReadResult::Found(entry, seen)),
         refusal().prop_map(ReadResult::Refused),
@@ -279,9 +279,9 @@ fn fetch_request() -> BoxedStrategy<FetchRequest> {
 }
 
 fn fetch_reply() -> BoxedStrategy<FetchReply> {
-    let state = (ballot(), any::<u64>(), stamp(), stamp()).prop_map(|(promised, digest, dropped, eviction_mark)| {
-        PartitionState { eviction_mark, promised, digest, dropped }
-    });
+    let state = (ballot(), any::<u64>(), stamp(), version().prop_map(EvictionMark::of)).prop_map(
+        |(promised, digest, dropped, eviction_mark)| PartitionState { eviction_mark, promised, digest, dropped },
+    );
     let state = prop_oneof![state.prop_map(Ok), refusal().prop_map(Err)];
     let fetched = (partition(), state, option::of(any::<u64>()))
         .prop_map(|(partition, state, cursor)| FetchedPartition { partition, state, cursor });

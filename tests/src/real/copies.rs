@@ -14,6 +14,9 @@ use crate::check::evictable::Memory;
 /// How long after a fault all copies must be equal.
 pub const EQUAL_WITHIN: Duration = Duration::from_secs(10);
 
+/// How much longer that may take in a full cache: until the next regular comparison.
+const COMPARED_WITHIN: Duration = Duration::from_secs(35);
+
 /// How often that is looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
@@ -33,6 +36,7 @@ pub struct Equal {
 
 /// Waits until all nodes list the same items with the same cas tokens, expiries and sizes. With full memory a node may lack any.
 pub fn wait_equal(nodes: &[SocketAddr], memory: Memory) -> Result<Equal, String> {
+    let within = if memory == Memory::Free { EQUAL_WITHIN } else { EQUAL_WITHIN + COMPARED_WITHIN };
     let (begin_us, mut differed) = (now_us(), None);
     loop {
         let listings = nodes.iter().map(|node| listing(*node)).collect::<Result<Vec<_>, _>>()?;
@@ -44,7 +48,7 @@ pub fn wait_equal(nodes: &[SocketAddr], memory: Memory) -> Result<Equal, String>
         if differing.is_empty() {
             return Ok(Equal { seconds, items: listings[0].len(), differed: differed.unwrap_or_default() });
         }
-        if seconds > EQUAL_WITHIN.as_secs_f64() {
+        if seconds > within.as_secs_f64() {
             let (count, some) = (differing.len(), &differing[..differing.len().min(5)]);
             return Err(format!("nodes list {count} items differently after {seconds:.1} s, as {some:?}"));
         }

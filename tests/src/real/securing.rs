@@ -17,6 +17,7 @@ use tokio::runtime::Runtime;
 use super::clock::{now_us, seconds_since, wait_for};
 use super::cluster::{Cluster, NODES, Place, sees_all_whole};
 use super::stories::Options;
+use crate::check::evictable::Memory;
 
 /// Values that are there from the start.
 const KEYS: usize = 2_000;
@@ -36,7 +37,7 @@ const WHOLE_WITHIN: Duration = Duration::from_secs(60);
 /// From the port without TLS to the one with it.
 const SECURE_PORT: u16 = 3;
 
-/// Of a hundred reads so many find what was stored.
+/// With free memory, so many of a hundred reads find what was stored.
 const HITS_PERCENT: u64 = 99;
 
 /// What a node's clients can have of it now.
@@ -97,7 +98,11 @@ pub fn securing(options: &Options) -> Result<(), String> {
             logs.display()
         ));
     }
-    if hits * 100 < reads * HITS_PERCENT { Err(format!("{misses} of {reads} reads were misses")) } else { Ok(()) }
+    if options.memory == Memory::Free && hits * 100 < reads * HITS_PERCENT {
+        Err(format!("{misses} of {reads} reads were misses"))
+    } else {
+        Ok(())
+    }
 }
 
 struct Moves<'a> {

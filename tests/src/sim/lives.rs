@@ -29,6 +29,10 @@ const CONVERGES_WITHIN: Duration = Duration::from_secs(10);
 /// seconds later.
 const CONVERGES_ON_DISKS_WITHIN: Duration = Duration::from_secs(60);
 
+/// How much longer that takes in a full cache: if a hint is dropped and its holder evicts the value, only the regular comparison of
+/// the other replicas finds the outdated copy.
+const COMPARED_WITHIN: Duration = Duration::from_secs(35);
+
 /// A hint memory that a short fault fills.
 const FEW_HINTS_BYTES: usize = 600;
 
@@ -321,7 +325,7 @@ fn met(cluster: &mut Cluster, ending: &Ending) -> Met {
 /// Homes hold the same some time after the last fault.
 fn check_convergence(cluster: &mut Cluster, ending: &Ending, within: Duration) -> Vec<Violation> {
     if cluster.memory() == Memory::Full {
-        return check_agreement(cluster, &ending.members, within);
+        return check_agreement(cluster, &ending.members, within + COMPARED_WITHIN);
     }
     let differing = |cluster: &Cluster| match ending.with_tombstones {
         true => cluster.differing(&ending.members),

@@ -11,7 +11,7 @@ use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Item, ItemRef, Val
 use memring_protocol::key::Key;
 use memring_protocol::message::{Mutation, Outcome, WriteRequest};
 use memring_protocol::ring::Epoch;
-use memring_protocol::version::{Ballot, Slot, Stamp, Version};
+use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 
 use super::order::Order;
 use crate::cluster::look::{Look, OwnCopy};
@@ -57,7 +57,7 @@ impl Lookup {
         self.look.is_waiting() && !self.look.proves_newest(own)
     }
 
-    fn own_copy(&self, turn: &Turn<'_>, key: &Key, version: Option<Version>, eviction_mark: Stamp) -> OwnCopy {
+    fn own_copy(&self, turn: &Turn<'_>, key: &Key, version: Option<Version>, eviction_mark: EvictionMark) -> OwnCopy {
         let was_quiet = turn.shared.standings.changes_begun(key.partition()) == self.changes_ended;
         OwnCopy { version, eviction_mark, was_quiet }
     }
@@ -124,9 +124,8 @@ pub(crate) fn apply_order(turn: &Turn<'_>, order: &Order, lead: Lead) -> Applied
             }
             Made::Same(outcome) => {
                 let entry = base.map(|entry| Entry { version: version(entry.version.stamp), ..entry });
-                let kept = entry
-                    .as_ref()
-                    .filter(|entry| !request.is_background || !held.may_have_evicted(entry.version.stamp));
+                let kept =
+                    entry.as_ref().filter(|entry| !request.is_background || !held.may_have_evicted(entry.version));
                 let change = unchanged(held, kept, noticed);
                 (change, Applied::Unchanged(outcome, entry.map(|entry| (entry, shared.clock.latest()))))
             }
@@ -157,7 +156,7 @@ fn unchanged<'a>(held: &Held<'_>, entry: Option<&Entry>, noticed: bool) -> store
 fn knows_newest(turn: &Turn<'_>, request: &WriteRequest, held: &Held<'_>, lead: Lead) -> bool {
     match held.version() {
         Some(version) => lead.whole || version.ballot == lead.ballot,
-        None => lead.whole && (held.eviction_mark() == Stamp::ZERO || !has_other_replicas(turn, request)),
+        None => lead.whole && (held.eviction_mark() == EvictionMark::NONE || !has_other_replicas(turn, request)),
     }
 }
 

@@ -13,7 +13,7 @@ use memring_protocol::key::Partition;
 use memring_protocol::message::{
     Message, ReadRequest, ReadResult, Refusal, Reply, Request, RequestId, Want, WriteReply, WriteRequest,
 };
-use memring_protocol::version::{Ballot, Slot, Stamp};
+use memring_protocol::version::{Ballot, EvictionMark, Slot};
 
 use super::apply::{Applied, Lookup, apply_order, apply_unordered, confirm_again_later};
 use super::contact::Renewal;
@@ -299,11 +299,11 @@ impl Orders {
             _ => None,
         };
         match result {
-            Some(ReadResult::Absent) => look.on_absent(from, Stamp::ZERO),
+            Some(ReadResult::Absent) => look.on_absent(from, EvictionMark::NONE),
             Some(ReadResult::MaybeEvicted(mark)) => look.on_absent(from, mark),
             Some(ReadResult::Found(entry, _)) if turn.shared.store.is_flushed(now, partition, entry.version.stamp) => {
                 // That home does not know of a flush yet.
-                look.on_absent(from, Stamp::ZERO);
+                look.on_absent(from, EvictionMark::NONE);
             }
             Some(ReadResult::Found(entry, _)) => look.on_found(from, entry),
             Some(ReadResult::Refused(Refusal::Fenced(later))) if later > ballot => {
