@@ -54,12 +54,14 @@ fn evict_a_neighbour(cluster: &mut Cluster, node: usize, key: &str) {
     evict(cluster, node, neighbour(key));
 }
 
-/// A ring in which only the third replica of "key" holds it, in an old version: its hint was dropped, and the others have evicted the
-/// new one. Returns the leader, the second replica and the outdated one.
+/// A ring in which only one replica of "key" holds it, in an old version: its hint was dropped, and the others have evicted the
+/// new one. Returns the leader, the other replica that has evicted, and the outdated one.
 fn ring_with_an_outdated_copy(seed: u64) -> (Cluster, [usize; 3]) {
     let mut cluster = Cluster::started(ClusterOptions { hint_memory_bytes: 0, ..ClusterOptions::default() }, seed);
     set(&mut cluster, 0, "key", "old");
-    let [leader, second, outdated] = cluster.homes(0, "key")[..] else { panic!("three replicas") };
+    let [leader, next, last] = cluster.homes(0, "key")[..] else { panic!("three replicas") };
+    // With an even seed the outdated replica is the one that would take over.
+    let (second, outdated) = if seed.is_multiple_of(2) { (last, next) } else { (next, last) };
     cluster.freeze(outdated);
     set(&mut cluster, leader, "key", "new");
     evict(&cluster, leader, "key");
@@ -226,8 +228,10 @@ fn what_a_write_did_not_find_does_not_return_with_a_replica_that_was_away() {
 #[test]
 fn a_leader_does_not_use_the_single_copy_of_a_replica_that_missed_a_write() {
     for command in ["append key 0 0 1\r\n!", "gat 100 key"] {
-        let (mut cluster, [leader, ..]) = ring_with_an_outdated_copy(1);
+        let (mut cluster, [leader, _, outdated]) = ring_with_an_outdated_copy(1);
         assert!(says_absent(&cluster.ask(leader, command).expect("an answer")), "{command}");
+        cluster.run_for(Duration::from_secs(5));
+        assert!(!holds(&cluster, outdated, "key"), "{command}");
     }
 }
 
@@ -245,7 +249,7 @@ fn a_new_leader_does_not_use_an_outdated_copy() {
         let (mut cluster, [leader, second, outdated]) = ring_with_an_outdated_copy(seed);
         cluster.crash(leader);
         cluster.run_for(Duration::from_secs(5));
-        let asked = [second, outdated][seed as usize % 2];
+        let asked = [second, outdated][seed as usize / 2 % 2];
         assert_eq!(get(&mut cluster, asked, "key", "quorum"), None);
         assert_eq!(cluster.ask(asked, "append key 0 0 1\r\n!"), Some(Response::NotStored));
     });
