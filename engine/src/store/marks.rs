@@ -4,8 +4,8 @@
 //! above the mark here. The store also refuses a late copy that the mark covers, because it may have evicted a newer version
 //! of that key. So the version that it holds of a key is always the newest that it has ever stored.
 
-use memring_protocol::key::{PARTITIONS, Partition, Token};
-use memring_protocol::version::{EvictionMark, Slot, Version};
+use memring_protocol::key::{PARTITIONS, Partition};
+use memring_protocol::version::{EvictionMark, Version};
 
 use super::popularity::Reports;
 use super::shard::Shard;
@@ -15,28 +15,6 @@ impl Store {
     /// What was evicted from a partition. Nothing, if the store has never had another replica.
     pub fn eviction_mark(&self, partition: Partition) -> EvictionMark {
         self.lock(partition).eviction_mark(partition)
-    }
-
-    /// The holder of a partition's promised ballot, if anything was evicted from the partition.
-    pub fn leader_after_eviction(&self, partition: Partition) -> Option<Slot> {
-        let shard = self.lock(partition);
-        shard.index.promised(partition).holder().filter(|_| shard.eviction_mark(partition) != EvictionMark::NONE)
-    }
-
-    /// Takes over the mark of the replicas that a partition was copied from, and evicts the entries that `is_proven` rejects.
-    pub fn inherit_eviction_mark(
-        &self,
-        partition: Partition,
-        mark: EvictionMark,
-        is_proven: &dyn Fn(Token, Version) -> bool,
-    ) {
-        let mut shard = self.lock(partition);
-        for place in shard.members_where(partition, |_| true) {
-            if !is_proven(shard.record(place).token(), shard.version(place)) {
-                shard.discard(place);
-            }
-        }
-        shard.raise_eviction_mark(partition, mark);
     }
 }
 
@@ -56,7 +34,7 @@ impl Shard {
         self.proofs.get(self.index.local(partition)).eviction_mark
     }
 
-    fn raise_eviction_mark(&mut self, partition: Partition, mark: EvictionMark) {
+    pub(super) fn raise_eviction_mark(&mut self, partition: Partition, mark: EvictionMark) {
         if let Some(proof) = self.proofs.of.get_mut(self.index.local(partition)) {
             proof.eviction_mark = proof.eviction_mark.merge(mark);
         }
@@ -72,11 +50,5 @@ impl Shard {
     #[inline]
     pub(super) fn may_have_evicted(&self, partition: Partition, version: Version) -> bool {
         self.eviction_mark(partition).covers(version)
-    }
-
-    /// Removes a live entry without counting an eviction.
-    pub(super) fn discard(&mut self, place: u32) {
-        self.mark_evicted(place);
-        self.remove(place);
     }
 }

@@ -7,7 +7,7 @@ use memring_protocol::entry::{Entry, UnixMillis};
 use memring_protocol::key::{Key, PARTITIONS, Partition, Token};
 use memring_protocol::limits::BUCKETS;
 use memring_protocol::popularity::PopularItems;
-use memring_protocol::version::{Ballot, Stamp, Version};
+use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 
 use super::Store;
 use super::hash::digest_share;
@@ -70,6 +70,28 @@ impl Store {
         let moment = self.moment(now);
         let page = self.lock(partition).page(moment, partition, None, cursor, limit_bytes, known);
         with_keys(page)
+    }
+
+    /// The holder of a partition's promised ballot, if anything was evicted from the partition.
+    pub fn leader_after_eviction(&self, partition: Partition) -> Option<Slot> {
+        let shard = self.lock(partition);
+        shard.index.promised(partition).holder().filter(|_| shard.eviction_mark(partition) != EvictionMark::NONE)
+    }
+
+    /// Takes over the mark of the replicas that a partition was copied from, and evicts the entries that `is_proven` rejects.
+    pub fn inherit_eviction_mark(
+        &self,
+        partition: Partition,
+        mark: EvictionMark,
+        is_proven: &dyn Fn(Token, Version) -> bool,
+    ) {
+        let mut shard = self.lock(partition);
+        for place in shard.members_where(partition, |_| true) {
+            if !is_proven(shard.record(place).token(), shard.version(place)) {
+                shard.discard(place);
+            }
+        }
+        shard.raise_eviction_mark(partition, mark);
     }
 
     /// Forgets a partition: its entries, its promised ballot and its eviction mark.

@@ -182,6 +182,12 @@ impl Shard {
         self.ghost.remember(self.index.hash(token), queue.is_main());
     }
 
+    /// Removes a live entry without counting an eviction.
+    pub(super) fn discard(&mut self, place: u32) {
+        self.mark_evicted(place);
+        self.remove(place);
+    }
+
     /// Removes a record, whatever it is.
     pub(super) fn remove(&mut self, place: u32) {
         self.count_out(place);
