@@ -346,6 +346,26 @@ fn what_is_read_on_one_replica_is_not_evicted_as_unread_on_the_others() {
 }
 
 #[test]
+fn a_hot_set_that_is_read_through_one_node_survives_that_node() {
+    let hits = |cluster: &mut Cluster, node| {
+        (0..HOT_KEYS).filter(|key| get(cluster, node, &format!("hot-{key}"), "one").is_some()).count()
+    };
+    let (mut cluster, value) = (ring_with_a_hot_set(), "x".repeat(8000));
+    for number in 0..1500 {
+        assert_eq!(cluster.ask(0, &format!("set cold-{number} 0 0 8000\r\n{value}")), Some(Response::Stored));
+        if number % 100 == 0 {
+            hits(&mut cluster, 0);
+        }
+    }
+    assert!(cluster.stat(1, "evictions") > Some(900));
+    cluster.crash(0);
+    cluster.run_for(Duration::from_secs(5));
+    let found = hits(&mut cluster, 1);
+    println!("hot set: {found} of {HOT_KEYS} are hits on the next node");
+    assert!(found * 100 >= HOT_KEYS * 95);
+}
+
+#[test]
 fn a_recovered_item_arrives_with_its_popularity() {
     let mut cluster = ring_with_a_hot_set();
     restart(&mut cluster, 1);
