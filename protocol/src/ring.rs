@@ -108,6 +108,9 @@ pub enum Standing {
     Leaving,
     /// In, and about to have another share: in the next placement it counts with this one.
     Changing(Share),
+    /// In, and leading the ring's change to this number of replicas, which the next placement has. Releases up to b9dcb62 cannot
+    /// decode it, so it is proposed only when all members have asked for the change.
+    ChangingReplicas(u8),
 }
 
 /// Which part of the ring a member takes.
@@ -180,6 +183,7 @@ impl RingConfig {
         let faults = [
             (self.epoch == Epoch::default(), "epoch 0"),
             (self.replicas == 0 || self.vnodes == 0, "no replicas or vnodes"),
+            (self.next_replicas().is_some_and(|next| next == 0 || next.abs_diff(self.replicas) != 1), "next replicas"),
             (self.voters().next().is_none(), "nobody votes"),
             (movers > 1, "more than one member moves"),
             (slots.windows(2).any(|pair| pair[0] == pair[1]), "two members share a slot"),
@@ -206,6 +210,14 @@ impl RingConfig {
     /// Those who decide the next config: everyone but joiners.
     pub fn voters(&self) -> impl Iterator<Item = &RingMember> {
         self.members.iter().filter(|member| member.standing != Standing::Joining)
+    }
+
+    /// The number of replicas that the ring is changing to.
+    pub fn next_replicas(&self) -> Option<u8> {
+        self.members.iter().find_map(|member| match member.standing {
+            Standing::ChangingReplicas(next) => Some(next),
+            _ => None,
+        })
     }
 
     /// Whether a member is coming, changing or going, so that the current and the next placement differ.

@@ -87,6 +87,13 @@ pub enum RingMessage {
         /// The step.
         step: VoteStep,
     },
+    /// The sender was started with another number of replicas than its ring has. It repeats this to the ring's first member.
+    WantsReplicas {
+        /// The ring.
+        ring: RingId,
+        /// The sender's `--replicas`.
+        replicas: u8,
+    },
 }
 
 /// The steps of single-decree Paxos for one config, and of a voter that lost its memory.

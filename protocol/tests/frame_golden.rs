@@ -20,7 +20,8 @@ use memring_protocol::message::{
     SurveyRequest, Surveyed, TouchRequest, Want, WriteReply, WriteRequest,
 };
 use memring_protocol::popularity::Popularity;
-use memring_protocol::ring::{Epoch, NodeName};
+use memring_protocol::ring::{Epoch, NodeName, RingId};
+use memring_protocol::ring_message::RingMessage;
 use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 
 const ID: RequestId = RequestId(0x0807_0605_0403_0201);
@@ -512,6 +513,13 @@ fn requests_without_values() {
     );
     let touch = TouchRequest { epoch, key: key("k"), from: version(4), to: version(5), expiry: Expiry::at_millis(6) };
     check_request(Request::Touch(Box::new(touch)), "09000000010d0000 016b09030403050106");
+}
+
+#[test]
+fn a_wanted_number_of_replicas_has_a_kind_that_earlier_releases_refuse() {
+    let message = RingMessage::WantsReplicas { ring: RingId(7), replicas: 2 };
+    let request = ControlRequest::Ring { from: NodeName::new("n").expect("a legal name"), message };
+    check_request(Request::Control(request), "06000000011c0000 04016e090702");
 }
 
 #[test]

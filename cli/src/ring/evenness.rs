@@ -179,7 +179,7 @@ impl Spread {
 pub(super) fn standing(standing: &Standing) -> &'static str {
     match standing {
         Standing::Joining => "joining",
-        Standing::Active => "active",
+        Standing::Active | Standing::ChangingReplicas(_) => "active",
         Standing::Leaving => "leaving",
         Standing::Changing(_) => "changing",
     }

@@ -20,6 +20,9 @@ impl Control {
             return;
         }
         tracing::info!(epoch = config.epoch.0, members = config.members.len(), ring = %config.ring_id, "ring config adopted");
+        if let Some(change) = self.shared.topology().layout().and_then(|old| replicas_change(&old.config, &config)) {
+            tracing::info!("{change}");
+        }
         for level in self.shared.levels_above(config.replicas) {
             tracing::error!(
                 "{level}: this ring has only {} copies of each key, so such requests always fail",
@@ -110,10 +113,25 @@ impl Control {
     }
 }
 
+/// Describes the start or the end of a change of the number of replicas.
+fn replicas_change(old: &RingConfig, new: &RingConfig) -> Option<String> {
+    let replicas = new.replicas;
+    match (old.next_replicas(), new.next_replicas()) {
+        (_, Some(next)) => Some(format!("changing the number of copies of each item from {replicas} to {next}")),
+        (Some(next), None) if next == replicas => Some(format!("the number of copies of each item is now {next}")),
+        (Some(next), None) => Some(format!("the change to {next} copies is postponed until all members are up")),
+        (None, None) => None,
+    }
+}
+
 /// Describes zones of different size or without a name. Copies go to different zones first in any case.
 fn uneven_zones(config: &RingConfig) -> Option<String> {
     let mut zones: BTreeMap<&str, u32> = BTreeMap::new();
-    for member in config.members.iter().filter(|member| member.standing == Standing::Active) {
+    for member in config
+        .members
+        .iter()
+        .filter(|member| matches!(member.standing, Standing::Active | Standing::ChangingReplicas(_)))
+    {
         *zones.entry(&member.share.zone).or_default() += member.share.weight;
     }
     let without = zones.remove("");

@@ -23,6 +23,8 @@ impl Control {
     pub(super) fn refresh_members(&mut self, now: Now) -> Vec<VisibleNode> {
         let members: Vec<_> = self.membership.members().collect();
         self.note_whereabouts(&members);
+        let stopped = members.iter().filter(|member| member.state == MemberState::Restarting);
+        self.keeper.note_stopped(stopped.map(|member| member.id.name.clone()).collect());
         let topology = self.shared.topology();
         let mut peers = Vec::new();
         for member in &members {

@@ -245,6 +245,7 @@ impl Control {
         let mut keeper = RingKeeper::new(keeper, Mono(0), settings.seed ^ 0x5eed);
         // Until the node knows the time.
         keeper.hold_founding(true);
+        keeper.want_replicas(settings.is_replicas_given.then_some(settings.replicas));
         Self {
             membership: Membership::new(id, &settings.cluster, MembershipConfig::default(), settings.seed),
             keeper,

@@ -79,6 +79,8 @@ pub struct Settings {
     pub weight: u32,
     /// N, when it founds a ring.
     pub replicas: u8,
+    /// Whether `replicas` is not merely the default. A ring changes to a number that all its members were given.
+    pub is_replicas_given: bool,
     /// Vnodes of weight 100, when it founds a ring.
     pub vnodes: u16,
     /// The read level; `None` by default: quorum, or one where N is 2.
@@ -170,6 +172,7 @@ impl Settings {
             zone: String::new(),
             weight: 100,
             replicas: 1,
+            is_replicas_given: false,
             vnodes: 256,
             read: None,
             write: None,

@@ -6,7 +6,8 @@ use bytes::{BufMut, BytesMut};
 
 use super::{FrameError, WIRE_VERSION};
 use crate::limits::FRAME_BYTES_MAX;
-use crate::message::{Reply, Request, RequestId};
+use crate::message::{ControlRequest, Reply, Request, RequestId};
+use crate::ring_message::RingMessage;
 
 /// Bytes of a frame before its body.
 pub const HEADER_BYTES: usize = 16;
@@ -52,6 +53,8 @@ pub(super) enum Kind {
     RefetchRequest = 0x0c,
     TouchRequest = 0x0d,
     PopularRequest = 0x0e,
+    /// A control request that releases up to b9dcb62 cannot decode. They refuse an unknown kind, but end the link for an unknown body.
+    NewControlRequest = 0x1c,
     ExactWriteRequest = 0x42,
     ExactReplicate = 0x43,
     ReadReply = 0x81,
@@ -68,7 +71,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    const ALL: [Self; 23] = [
+    const ALL: [Self; 24] = [
         Self::ReadRequest,
         Self::WriteRequest,
         Self::Replicate,
@@ -92,6 +95,7 @@ impl Kind {
         Self::RefetchRequest,
         Self::TouchRequest,
         Self::PopularRequest,
+        Self::NewControlRequest,
     ];
 
     /// The kind of this number.
@@ -134,6 +138,9 @@ impl Kind {
             Request::Touch(_) => Self::TouchRequest,
             Request::Popular(_) => Self::PopularRequest,
             Request::Survey(_) => Self::SurveyRequest,
+            Request::Control(ControlRequest::Ring { message: RingMessage::WantsReplicas { .. }, .. }) => {
+                Self::NewControlRequest
+            }
             Request::Control(_) => Self::ControlRequest,
         }
     }

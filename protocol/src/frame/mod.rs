@@ -296,7 +296,7 @@ fn take_body(kind: Kind, id: RequestId, reader: &mut Reader<'_>) -> Result<Messa
         Kind::RefetchRequest => request(Request::Refetch(valueless::take_refetch(reader)?)),
         Kind::TouchRequest => request(Request::Touch(valueless::take_touch(reader)?)),
         Kind::PopularRequest => request(Request::Popular(popularity::take_items(reader)?)),
-        Kind::ControlRequest => request(Request::Control(control::take_request(reader)?)),
+        Kind::ControlRequest | Kind::NewControlRequest => request(Request::Control(control::take_request(reader)?)),
         Kind::SurveyRequest => request(Request::Survey(survey::take_request(reader)?)),
         Kind::ReadReply | Kind::ExactReadReply => reply(Reply::Read(read::take_reply(reader)?)),
         Kind::CompareReply => reply(Reply::Compare(reader.truth()?)),

@@ -26,10 +26,8 @@ impl Placement {
     /// Where the copies are now: joiners own nothing yet, those who leave own still.
     pub fn current(config: &RingConfig) -> Self {
         let stay = config.members.iter().filter(|member| member.standing != Standing::Joining);
-        Self::of(
-            config,
-            stay.map(|member| Owner { name: &member.name, slot: member.slot, share: &member.share }).collect(),
-        )
+        let owners = stay.map(|member| Owner { name: &member.name, slot: member.slot, share: &member.share });
+        Self::of(config, config.replicas, owners.collect())
     }
 
     /// Where the copies will be when the move in progress is complete; the same as now when there is none.
@@ -39,7 +37,7 @@ impl Placement {
             let share = if let Standing::Changing(next) = &member.standing { next } else { &member.share };
             Owner { name: &member.name, slot: member.slot, share }
         });
-        Self::of(config, owners.collect())
+        Self::of(config, config.next_replicas().unwrap_or(config.replicas), owners.collect())
     }
 
     /// The preference list: the homes of a partition, the first clockwise first.
@@ -58,10 +56,10 @@ impl Placement {
         self.homes(partition) == other.homes(partition)
     }
 
-    fn of(config: &RingConfig, mut owners: Vec<Owner<'_>>) -> Self {
+    fn of(config: &RingConfig, replicas: u8, mut owners: Vec<Owner<'_>>) -> Self {
         // Points of equal tokens go by name, so that the order of the list they came in does not matter.
         owners.sort_unstable_by(|a, b| a.name.cmp(b.name));
-        let replicas = usize::from(config.replicas).min(owners.len());
+        let replicas = usize::from(replicas).min(owners.len());
         let mut homes = Vec::with_capacity(usize::from(PARTITIONS) * replicas);
         if replicas > 0 {
             let points = points_of(&owners, config.vnodes);
@@ -304,6 +302,23 @@ mod tests {
         for bad in [zone("a", 0), zone("a", u32::MAX), zone(&"z".repeat(254), 100)] {
             changing.members[2].standing = Standing::Changing(bad);
             assert!(changing.check().is_err());
+        }
+    }
+
+    #[test]
+    fn one_more_replica_is_added_to_the_present_ones() {
+        let nodes = [("n1", "a", 100), ("n2", "a", 100), ("n3", "b", 100), ("n4", "", 100), ("n5", "b", 40)];
+        for replicas in 1..5 {
+            let mut growing = config(replicas, 32, &nodes);
+            growing.members[0].standing = Standing::ChangingReplicas(replicas + 1);
+            assert_eq!(growing.check(), Ok(()));
+            let (current, next) = (Placement::current(&growing), Placement::next(&growing));
+            assert!(next == Placement::current(&config(replicas + 1, 32, &nodes)));
+            assert!(Partition::all().all(|partition| next.homes(partition).starts_with(current.homes(partition))));
+            for bad in [0, replicas, replicas + 2] {
+                growing.members[0].standing = Standing::ChangingReplicas(bad);
+                assert!(growing.check().is_err(), "{replicas} to {bad}");
+            }
         }
     }
 

@@ -99,6 +99,8 @@ pub fn ring_text(told: Option<&ToldRing>) -> String {
             Standing::Joining => write!(text, "joining"),
             Standing::Active => write!(text, "active"),
             Standing::Leaving => write!(text, "leaving"),
+            // Earlier clients ignore an unknown word, but refuse an unknown standing.
+            Standing::ChangingReplicas(next) => write!(text, "active next_replicas={next}"),
             Standing::Changing(next) => {
                 write!(text, "changing next_zone={} next_weight={}", encoded(&next.zone), next.weight)
             }
@@ -167,6 +169,9 @@ fn read_member(words: Words<'_>) -> Result<(RingMember, ToldMember), RingTextErr
     let slot = Slot::new(words.parsed("slot")?).ok_or(RingTextError::Malformed("slot"))?;
     let standing = match words.find("standing") {
         Some("joining") => Standing::Joining,
+        Some("active") if words.find("next_replicas").is_some() => {
+            Standing::ChangingReplicas(words.parsed("next_replicas")?)
+        }
         Some("active") => Standing::Active,
         Some("leaving") => Standing::Leaving,
         Some("changing") => {
@@ -251,7 +256,11 @@ mod tests {
         );
         assert_eq!(read_ring_text(text.as_bytes()), Ok(Some(ring())));
         assert_eq!(read_ring_text(ring_text(None).as_bytes()), Ok(None));
-        for (word, standing) in [("joining", Standing::Joining), ("leaving", Standing::Leaving)] {
+        for (word, standing) in [
+            ("joining", Standing::Joining),
+            ("leaving", Standing::Leaving),
+            ("active next_replicas=2", Standing::ChangingReplicas(2)),
+        ] {
             let mut told = ring();
             told.config.members[1].standing = standing;
             let text = ring_text(Some(&told));

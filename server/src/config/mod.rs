@@ -125,6 +125,8 @@ pub struct Config {
     pub expect: Option<usize>,
     /// N, when this node founds a ring.
     pub replicas: u8,
+    /// Whether `replicas` is not merely the default.
+    pub is_replicas_given: bool,
     /// Vnodes of weight 1, when this node founds a ring.
     pub vnodes: u16,
     /// The read level.
@@ -270,6 +272,7 @@ impl Default for Config {
             join: Vec::new(),
             expect: None,
             replicas: 3,
+            is_replicas_given: false,
             vnodes: 256,
             read: None,
             write: None,

@@ -98,7 +98,7 @@ pub(super) const CHOICES: &[Choice] = &[
     choice("advertise", None, Value("HOST"), "detected at the start", "Address at which other nodes reach this node", |c, t| put(&mut c.advertise, one_host(t).map(Some))),
     choice("join", None, Values("HOST[:PEERPORT],…"), "", "Nodes to join; a host name stands for all its addresses", |c, t| put(&mut c.join, join::targets(t))),
     choice("expect", None, Value("NUMBER"), "two nodes, after 10 s", "Number of nodes in a new cluster. It starts when all nodes have found each other, or after 10 s with more than half of them; 1 starts alone", |c, t| put(&mut c.expect, number(t, 1, 1024).map(Some))),
-    choice("replicas", None, Value("NUMBER"), "3", "Copies of each item; has an effect only when a new cluster starts", |c, t| put(&mut c.replicas, number(t, 1, 15))),
+    choice("replicas", None, Value("NUMBER"), "3", "Copies of each item; a running ring changes to a number that all its nodes are given", |c, t| put(&mut c.replicas, number(t, 1, 15))),
     choice("vnodes", None, Value("NUMBER"), "256", "", |c, t| put(&mut c.vnodes, number(t, 1, 4096))),
     choice("read", None, Value("LEVEL"), "quorum; one with 2 replicas", "Copies that a read waits for: one, quorum, all or a number", |c, t| put(&mut c.read, level(t).map(Some))),
     choice("write", None, Value("LEVEL"), "quorum; one with 2 replicas", "Copies that a write waits for: one, quorum, all or a number", |c, t| put(&mut c.write, level(t).map(Some))),

@@ -31,6 +31,7 @@ impl Config {
             zone: self.zone.clone(),
             weight: self.weight,
             replicas: self.replicas,
+            is_replicas_given: self.is_replicas_given,
             vnodes: self.vnodes,
             read: self.read,
             write: self.write,

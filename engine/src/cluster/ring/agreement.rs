@@ -1,18 +1,18 @@
-//! How members agree on the next config: which move is wanted, who proposes it and when, and the votes on it.
+//! How members agree on the next config: who proposes a move and when, and the votes on it.
 //!
 //! A config's voters decide the next one by single-decree Paxos (Lamport, "Paxos Made Simple", 2001). Must not know how
 //! a decided config spreads: see `standing`.
 
 use std::time::Duration;
 
-use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId, Share, Standing};
+use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId, Share};
 use memring_protocol::ring_message::{Lives, RingBallot, RingMessage, VoteStep};
 use memring_protocol::version::SLOTS_MAX;
 
 use super::acceptor::{Acceptor, VotingRight};
 use super::change::{self, Move};
 use super::proposal::Proposal;
-use super::standing::{Ring, WATCH_GAP_MAX};
+use super::standing::Ring;
 use super::{RingEffect, RingKeeper, send};
 use crate::now::Mono;
 
@@ -35,13 +35,6 @@ const JOIN_WISH_TIME: Duration = Duration::from_secs(3);
 
 /// The most newcomers that one member remembers. The others ask again.
 const JOIN_WISHES_MAX: usize = 64;
-
-/// How long a member that joins or changes may be away before its move is taken back.
-const ABORT_AFTER: Duration = Duration::from_secs(10);
-
-/// How long another member may be away before a move no longer waits for it. Its copies are lost for now in any case,
-/// and a ring that waited could neither complete the move nor remove the member.
-const UNSYNCED_AFTER: Duration = Duration::from_secs(30);
 
 /// A newcomer that asked to be let in.
 pub(super) struct JoinWish {
@@ -86,35 +79,9 @@ impl RingKeeper {
         }
     }
 
-    /// The move that this node would propose now. The present move comes first, because there is one at a time.
-    fn wish(&self, now: Mono) -> Option<Move> {
-        let ring = self.ring.as_ref().filter(|_| self.is_member())?;
-        if let Some(mover) = change::mover(&ring.config) {
-            let is_joiner = mover.standing == Standing::Joining;
-            let away = |name: &NodeName, wait| ring.absent.get(name).is_some_and(|since| now.since(*since) >= wait);
-            let gives_up = (mover.name == self.own.name && self.leaving)
-                || ring.removals.contains(&mover.name)
-                || away(&mover.name, ABORT_AFTER);
-            if mover.standing != Standing::Leaving && gives_up {
-                return Some(Move::Abort);
-            }
-            let is_done =
-                ring.config.members.iter().filter(|member| member.standing != Standing::Leaving).all(|member| {
-                    let waits_for_ever = is_joiner && member.name == mover.name;
-                    ring.synced.contains(&member.name) || (!waits_for_ever && away(&member.name, UNSYNCED_AFTER))
-                });
-            return (is_done && self.collectors().contains(&self.own.name)).then_some(Move::Complete);
-        }
-        if ring.config.members.len() > 1 {
-            let removed = ring.removals.iter().find(|name| ring.config.member_named(name).is_some());
-            let leaver = removed.or(self.leaving.then_some(&self.own.name)).or_else(|| self.gone_for_good(now));
-            if let Some(name) = leaver {
-                return Some(Move::Leave(name.clone()));
-            }
-        }
-        if self.own.share.is_legal() && self.own_member().is_some_and(|member| member.share != self.own.share) {
-            return Some(Move::Change(self.own.name.clone(), self.own.share.clone()));
-        }
+    /// The newcomer to admit next.
+    pub(super) fn next_join(&self, now: Mono) -> Option<Move> {
+        let ring = self.ring.as_ref()?;
         if ring.config.members.len() + ring.freed.len() >= usize::from(SLOTS_MAX) {
             return None;
         }
@@ -122,22 +89,12 @@ impl RingKeeper {
         Some(Move::Join(name.clone(), wish.share.clone()))
     }
 
-    /// A member that gossip has had as failed for so long that it is not expected back. After a pause, or without a
-    /// majority in sight, this node may have missed a member's return: it starts its count again.
-    fn gone_for_good(&self, now: Mono) -> Option<&NodeName> {
-        let (ring, wait) = (self.ring.as_ref()?, self.own.remove_after?);
-        if now.since(self.watching_since) < wait || now.since(self.watched_at) > WATCH_GAP_MAX {
-            return None;
-        }
-        ring.absent.iter().find(|(_, since)| now.since(**since) >= wait).map(|(name, _)| name)
-    }
-
     /// Sets a time to propose if there is a move to propose, and none otherwise. Runs after everything that can change
     /// a wish. Changes by time alone are seen at the next gossip.
     pub(super) fn consider(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let wish = self.wish(now);
         let mover = self.ring.as_ref().and_then(|ring| change::mover(&ring.config));
-        let stands_in = mover.is_some_and(|mover| mover.name != self.own.name);
+        let stands_in = mover.is_some_and(|mover| self.is_alive(&mover.name));
         let wait = self.jitter(if stands_in { PROPOSE_LATE } else { PROPOSE_SOON });
         let Some(ring) = &mut self.ring else { return };
         match wish {
@@ -225,18 +182,14 @@ impl RingKeeper {
 
     fn begin_phase_two(&mut self, now: Mono, mut proposal: Proposal, out: &mut Vec<RingEffect>) {
         let wish = self.wish(now);
-        let gone = self.gone_for_good(now).filter(|name| wish == Some(Move::Leave((*name).clone()))).cloned();
+        let warning = wish.as_ref().and_then(|wish| self.removal_warning(now, wish));
         let Some(ring) = &mut self.ring else { return };
         let wished = || change::after(&ring.config, wish.as_ref()?, &ring.freed);
         let Some(value) = proposal.bound_to().cloned().or_else(wished) else {
             ring.proposal = None;
             return;
         };
-        if let (Some(name), Some(wait)) = (gone, self.own.remove_after) {
-            out.push(RingEffect::Warn(format!(
-                "{name} has been down for {wait:?}: proposing to remove it from the ring"
-            )));
-        }
+        out.extend(warning.map(RingEffect::Warn));
         proposal.value = Some(value.clone());
         proposal.resend_at = now.after(RESEND_PERIOD);
         proposal.give_up_at = now.after(ATTEMPT_TIME);

@@ -14,6 +14,8 @@ pub(super) enum Move {
     Change(NodeName, Share),
     /// Others begin to copy a member's share.
     Leave(NodeName),
+    /// The ring begins to change to this number of replicas, one more or one less than it has. The member leads the move.
+    Replicas(NodeName, u8),
     /// The move is complete: the newcomer is in, the leaving member is out, or the new share counts.
     Complete,
     /// The move is taken back: the newcomer is out, or the old share stays.
@@ -41,6 +43,10 @@ pub(super) fn after(config: &RingConfig, change: &Move, freed: &[Slot]) -> Optio
             let member = next.members.iter_mut().find(|member| member.name == *name && member.share != *share)?;
             member.standing = Standing::Changing(share.clone());
         }
+        (Move::Replicas(name, replicas), None) => {
+            next.members.iter_mut().find(|member| member.name == *name)?.standing =
+                Standing::ChangingReplicas(*replicas);
+        }
         (Move::Leave(name), None) if config.members.len() > 1 => {
             next.members.iter_mut().find(|member| member.name == *name)?.standing = Standing::Leaving;
         }
@@ -50,8 +56,10 @@ pub(super) fn after(config: &RingConfig, change: &Move, freed: &[Slot]) -> Optio
         (Move::Complete | Move::Abort, Some(standing)) if *standing != Standing::Leaving => {
             let member = next.members.iter_mut().find(|member| member.standing != Standing::Active)?;
             let was = std::mem::replace(&mut member.standing, Standing::Active);
-            if let (Standing::Changing(share), Move::Complete) = (was, change) {
-                member.share = share;
+            match (was, change) {
+                (Standing::Changing(share), Move::Complete) => member.share = share,
+                (Standing::ChangingReplicas(replicas), Move::Complete) => next.replicas = replicas,
+                _ => {}
             }
         }
         _ => return None,
@@ -67,6 +75,7 @@ pub(super) fn is_step(config: &RingConfig, next: &RingConfig) -> bool {
         Standing::Joining => Some(Move::Join(name.clone(), share.clone())),
         Standing::Changing(share) => Some(Move::Change(name.clone(), share.clone())),
         Standing::Leaving => Some(Move::Leave(name.clone())),
+        Standing::ChangingReplicas(replicas) => Some(Move::Replicas(name.clone(), *replicas)),
         Standing::Active => None,
     }));
     let same_but_for_slot = |mut made: RingConfig| {

@@ -6,7 +6,9 @@
 //! ```text
 //! bootstrap       a node without a place in a ring: asks, founds with others' consent, asks to be admitted
 //! standing        what a node knows of its ring: hears and tells configs, adopts the newest
-//! agreement       which move is wanted next, and the vote on it
+//! agreement       who proposes a move and when, and the vote on it
+//! next_move       which move this node wants next
+//! replica_count   when the number of replicas changes
 //! voter_recovery  a voter that forgot asks before it votes again
 //! change, acceptor, proposal    the pure parts of that: one move, one voter, one attempt
 //! waiting         what a node without a place waits for, in words
@@ -16,7 +18,9 @@ mod acceptor;
 mod agreement;
 mod bootstrap;
 mod change;
+mod next_move;
 mod proposal;
+mod replica_count;
 mod standing;
 #[cfg(test)]
 mod tests;
@@ -34,6 +38,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use self::bootstrap::Seek;
+use self::replica_count::ReplicaCount;
 use self::standing::Ring;
 pub use self::waiting::Waiting;
 use crate::now::Mono;
@@ -131,6 +136,11 @@ pub struct RingKeeper {
     seek: Option<Seek>,
     /// Whether it has asked for its own removal.
     leaving: bool,
+    /// Whether it is about to stop, and wants absent members removed first.
+    replaces_absent: bool,
+    /// Nodes that have stopped as planned and have not returned.
+    stopped: BTreeSet<NodeName>,
+    replica_count: ReplicaCount,
     /// Peers that were reported as members of another ring.
     rivals: BTreeSet<NodeName>,
     gossip_at: Mono,
@@ -155,6 +165,9 @@ impl RingKeeper {
             ring: None,
             seek: None,
             leaving: false,
+            replaces_absent: false,
+            stopped: BTreeSet::new(),
+            replica_count: ReplicaCount::default(),
             rivals: BTreeSet::new(),
             gossip_at: now,
             started_at: now,
@@ -193,6 +206,7 @@ impl RingKeeper {
                 _ => true,
             });
         }
+        self.replica_count.retain(|name| visible.get(name).is_some_and(|seen| Some(seen) == self.visible.get(name)));
         self.visible = visible;
         self.note_absent(now);
         self.consider(now, out);
@@ -215,6 +229,7 @@ impl RingKeeper {
             }
             RingMessage::Founded { config, lives } => self.on_founded(now, from, config, &lives, out),
             RingMessage::Vote { ring, epoch, step } => self.on_vote(now, from, ring, epoch, step, out),
+            RingMessage::WantsReplicas { ring, replicas } => self.on_wants_replicas(now, from, ring, replicas),
         }
         self.consider(now, out);
     }
@@ -226,6 +241,7 @@ impl RingKeeper {
             self.gossip_at = now.after(self.jitter(GOSSIP_PERIOD));
             self.note_absent(now);
             self.gossip(out);
+            self.report_replicas(out);
             self.forget_old_joins(now);
         }
         self.announce_on(now, out);

@@ -373,12 +373,14 @@ impl RingKeeper {
     }
 
     fn warn_of_differences(&self, config: &RingConfig, out: &mut Vec<RingEffect>) {
-        let differences = [
-            ("replicas", u64::from(self.own.replicas), u64::from(config.replicas)),
-            ("vnodes", u64::from(self.own.vnodes), u64::from(config.vnodes)),
-        ];
-        for (what, own, ring) in differences.into_iter().filter(|(_, own, ring)| own != ring) {
-            out.push(RingEffect::Warn(format!("{what} {own} is ignored: the ring has {ring}")));
+        let (replicas, vnodes) = (config.replicas, config.vnodes);
+        if let Some(own) = self.replica_count.wanted(config) {
+            out.push(RingEffect::Warn(format!(
+                "the ring keeps {replicas} copies of each item until all members are started with --replicas {own}"
+            )));
+        }
+        if self.own.vnodes != vnodes {
+            out.push(RingEffect::Warn(format!("vnodes {} is ignored: the ring has {vnodes}", self.own.vnodes)));
         }
     }
 }

@@ -376,10 +376,10 @@ fn joiners_come_into_a_founders_ring_one_at_a_time() {
         assert!(world.is_one_ring(&["n1"]));
         world.start(config("n2", true));
         world.run_until(20 * SECOND, "the second", |world| world.is_one_ring(&["n1", "n2"]));
-        world.start(KeeperConfig { replicas: 2, ..config("n3", true) });
+        world.start(KeeperConfig { replicas: 2, vnodes: 8, ..config("n3", true) });
         world.run_until(20 * SECOND, "the third", |world| world.is_one_ring(&["n1", "n2", "n3"]));
         assert_eq!(world.keeper("n3").config().expect("a ring").epoch, Epoch(5));
-        assert_eq!(world.host("n3").warnings, ["replicas 2 is ignored: the ring has 3"]);
+        assert_eq!(world.host("n3").warnings, ["vnodes 8 is ignored: the ring has 256"]);
         assert!(world.host("n2").warnings.is_empty() && world.host("n2").fatal.is_empty());
     }
 }

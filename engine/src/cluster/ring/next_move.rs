@@ -1,0 +1,140 @@
+//! Which move this node wants next. The move in progress comes first, because there is one at a time; then removals, a change of
+//! this node's share, newcomers, and a change of the number of replicas.
+//!
+//! Must not know how members agree on it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use memring_protocol::ring::{NodeName, RingId, RingMember, Standing};
+use memring_protocol::ring_message::RingMessage;
+
+use super::change::{self, Move};
+use super::standing::{Ring, WATCH_GAP_MAX};
+use super::{RingEffect, RingKeeper, send};
+use crate::now::Mono;
+
+/// How long a member that a move needs may be away before the move is taken back.
+const ABORT_AFTER: Duration = Duration::from_secs(10);
+
+/// How long another member may be away before a move no longer waits for it. Its copies are lost for now in any case,
+/// and a ring that waited could neither complete the move nor remove the member.
+const UNSYNCED_AFTER: Duration = Duration::from_secs(30);
+
+/// How long a member that stopped as planned may be away before a stopping node has it removed. A restart takes less, and a
+/// replacement must fit into the ten seconds that Docker allows for a stop.
+const REPLACE_STOPPED_AFTER: Duration = Duration::from_secs(3);
+
+/// The same for a member that has failed, or is cut off.
+const REPLACE_FAILED_AFTER: Duration = Duration::from_secs(30);
+
+impl RingKeeper {
+    /// This node was explicitly given this number of replicas. The ring changes to it once all members were.
+    pub fn want_replicas(&mut self, replicas: Option<u8>) {
+        self.replica_count.set_own(replicas);
+    }
+
+    /// Whether this node is about to stop and wants the ring to remove absent members first, without waiting for `--remove-after`.
+    pub fn replace_absent(&mut self, is_wanted: bool) {
+        self.replaces_absent = is_wanted && self.own.remove_after.is_some();
+    }
+
+    /// The nodes that have stopped as planned and have not returned. Call it before [`RingKeeper::on_members`].
+    pub fn note_stopped(&mut self, stopped: BTreeSet<NodeName>) {
+        self.stopped = stopped;
+    }
+
+    /// The move that this node would propose now.
+    pub(super) fn wish(&self, now: Mono) -> Option<Move> {
+        let ring = self.ring.as_ref().filter(|_| self.is_member())?;
+        if let Some(mover) = change::mover(&ring.config) {
+            return self.end_of_move(now, ring, mover);
+        }
+        if ring.config.members.len() > 1 {
+            let removed = ring.removals.iter().find(|name| ring.config.member_named(name).is_some());
+            let leaver = removed.or(self.leaving.then_some(&self.own.name));
+            if let Some(name) = leaver.or_else(|| self.gone_for_good(now)).or_else(|| self.replaced(now)) {
+                return Some(Move::Leave(name.clone()));
+            }
+        }
+        if self.own.share.is_legal() && self.own_member().is_some_and(|member| member.share != self.own.share) {
+            return Some(Move::Change(self.own.name.clone(), self.own.share.clone()));
+        }
+        self.next_join(now).or_else(|| {
+            let replicas = self.replica_count.next_step(now, &ring.config, &self.own.name)?;
+            Some(Move::Replicas(self.own.name.clone(), replicas))
+        })
+    }
+
+    /// Completes the move in progress or takes it back, if it is time for either.
+    fn end_of_move(&self, now: Mono, ring: &Ring, mover: &RingMember) -> Option<Move> {
+        let is_away = |name: &NodeName, time| ring.absent.get(name).is_some_and(|since| now.since(*since) >= time);
+        let needs_all = matches!(mover.standing, Standing::ChangingReplicas(_));
+        let is_needed = |name: &NodeName| needs_all || *name == mover.name;
+        let has_given_up = |name: &NodeName| {
+            (*name == self.own.name && self.leaving) || ring.removals.contains(name) || is_away(name, ABORT_AFTER)
+        };
+        let mut names = ring.config.members.iter().map(|member| &member.name);
+        if mover.standing != Standing::Leaving && names.any(|name| is_needed(name) && has_given_up(name)) {
+            return Some(Move::Abort);
+        }
+        // A stopped member compares all its copies when it returns. Waiting for it helps only if it would get copies from a member
+        // that is about to go.
+        let skips_stopped = mover.standing == Standing::Joining || ring.absent.contains_key(&mover.name);
+        let is_skipped = |name: &NodeName| {
+            !is_needed(name) && (is_away(name, UNSYNCED_AFTER) || (skips_stopped && self.stopped.contains(name)))
+        };
+        let mut staying = ring.config.members.iter().filter(|member| member.standing != Standing::Leaving);
+        let is_done = staying.all(|member| ring.synced.contains(&member.name) || is_skipped(&member.name));
+        (is_done && self.collectors().contains(&self.own.name)).then_some(Move::Complete)
+    }
+
+    /// A member that gossip has had as failed for so long that it is not expected back.
+    fn gone_for_good(&self, now: Mono) -> Option<&NodeName> {
+        let time = self.own.remove_after?;
+        self.absent_for(now, |_| time)
+    }
+
+    /// An absent member that must be removed before this node stops.
+    fn replaced(&self, now: Mono) -> Option<&NodeName> {
+        let time = |name: &NodeName| match self.stopped.contains(name) {
+            true => REPLACE_STOPPED_AFTER,
+            false => REPLACE_FAILED_AFTER,
+        };
+        self.absent_for(now, time).filter(|_| self.replaces_absent)
+    }
+
+    /// A member that has been absent for so long. After a pause, or without a majority in sight, this node may have missed a
+    /// member's return: it starts its count again.
+    fn absent_for(&self, now: Mono, time: impl Fn(&NodeName) -> Duration) -> Option<&NodeName> {
+        let ring = self.ring.as_ref().filter(|_| now.since(self.watched_at) <= WATCH_GAP_MAX)?;
+        let mut absent = ring.absent.iter();
+        absent.find(|(name, since)| now.since((**since).max(self.watching_since)) >= time(name)).map(|(name, _)| name)
+    }
+
+    /// The log line for a removal that no operator has asked for.
+    pub(super) fn removal_warning(&self, now: Mono, wish: &Move) -> Option<String> {
+        let Move::Leave(name) = wish else { return None };
+        let reason = match self.own.remove_after {
+            Some(time) if self.gone_for_good(now) == Some(name) => format!("has been down for {time:?}"),
+            _ if self.replaced(now) == Some(name) => "is still away, and this node is about to stop".to_owned(),
+            _ => return None,
+        };
+        Some(format!("{name} {reason}: proposing to remove it from the ring"))
+    }
+
+    /// Sends this node's number of replicas to the first member, if the ring has another one.
+    pub(super) fn report_replicas(&self, out: &mut Vec<RingEffect>) {
+        let Some(Ring { config, .. }) = &self.ring else { return };
+        let first = config.members.first().filter(|first| self.is_alive(&first.name));
+        if let (Some(first), Some(replicas)) = (first, self.replica_count.wanted(config)) {
+            out.push(send(&first.name, RingMessage::WantsReplicas { ring: config.ring_id, replicas }));
+        }
+    }
+
+    pub(super) fn on_wants_replicas(&mut self, now: Mono, from: &NodeName, ring_id: RingId, replicas: u8) {
+        if let Some(ring) = self.ring.as_ref().filter(|ring| ring.config.ring_id == ring_id && self.is_alive(from)) {
+            self.replica_count.on_report(now, &ring.config, from, replicas);
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! When the ring changes its number of replicas: once all members were started with the same other number.
+//!
+//! Each such member reports its number to the ring's first member, which proposes the move. A member with the default number, or of
+//! an earlier release, reports nothing, and so prevents the change.
+//!
+//! A move adds or drops one replica. A node may still read by the old placement when others have completed the move, and only
+//! for a step of one does every old majority overlap every new one. Unlike other moves it never completes without a member: the only
+//! replica that stays could be the absent one, with an outdated copy.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use memring_protocol::ring::{NodeName, RingConfig};
+
+use crate::now::Mono;
+
+/// How long a report counts: several gossip periods.
+const REPORT_LIFETIME: Duration = Duration::from_secs(5);
+
+/// The numbers of replicas that the members were started with.
+#[derive(Debug, Default)]
+pub(super) struct ReplicaCount {
+    /// This node's `--replicas`, unless that is the default.
+    own: Option<u8>,
+    /// The last report of each member, and when it came.
+    reports: BTreeMap<NodeName, (u8, Mono)>,
+}
+
+impl ReplicaCount {
+    pub(super) fn set_own(&mut self, replicas: Option<u8>) {
+        self.own = replicas;
+    }
+
+    /// The number that this node wants, if the ring has another one.
+    pub(super) fn wanted(&self, config: &RingConfig) -> Option<u8> {
+        self.own.filter(|own| *own != config.replicas)
+    }
+
+    pub(super) fn on_report(&mut self, now: Mono, config: &RingConfig, from: &NodeName, replicas: u8) {
+        if config.member_named(from).is_some() {
+            self.reports.insert(from.clone(), (replicas, now));
+        }
+    }
+
+    /// Keeps the reports of these members only. One that has restarted may have another number now.
+    pub(super) fn retain(&mut self, is_same_process: impl Fn(&NodeName) -> bool) {
+        self.reports.retain(|name, _| is_same_process(name));
+    }
+
+    /// The number of replicas after the next move, if all members want the same change.
+    pub(super) fn next_step(&self, now: Mono, config: &RingConfig, me: &NodeName) -> Option<u8> {
+        let wanted = self.wanted(config)?;
+        let agrees = |name: &NodeName| {
+            let report = self.reports.get(name).filter(|(_, at)| now.since(*at) < REPORT_LIFETIME);
+            name == me || report.is_some_and(|(replicas, _)| *replicas == wanted)
+        };
+        let step = wanted.clamp(config.replicas - 1, config.replicas.saturating_add(1));
+        config.members.iter().all(|member| agrees(&member.name)).then_some(step)
+    }
+}
