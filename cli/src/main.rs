@@ -25,6 +25,7 @@ mod manual;
 mod members;
 mod memcached;
 mod outcome;
+mod outlook;
 mod ping;
 mod prestop;
 mod ring;

@@ -6,6 +6,8 @@ use std::fmt::Write;
 
 use serde::Deserialize;
 
+use crate::outlook::Outlook;
+
 /// The answer of `/api/cluster`.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default)]
@@ -15,6 +17,8 @@ pub(crate) struct ClusterState {
     pub(crate) epoch: u64,
     pub(crate) partitions: u64,
     pub(crate) waiting: Option<String>,
+    #[serde(flatten)]
+    pub(crate) outlook: Outlook,
     pub(crate) members: Vec<Member>,
     pub(crate) namespaces: Vec<Namespace>,
 }
@@ -125,7 +129,8 @@ impl ClusterState {
 
     /// Whether there is a ring, and none of its members has failed.
     pub(crate) fn is_whole(&self) -> bool {
-        !self.members.is_empty() && self.members.iter().all(|member| member.state != "failed")
+        let has_failed = self.members.iter().any(|member| member.state == "failed");
+        !self.members.is_empty() && !has_failed && !self.outlook.has_lost_quorum()
     }
 
     /// A table for people.
@@ -158,12 +163,14 @@ impl ClusterState {
             row
         }));
         let mut text = format!(
-            "cluster {}: ring {}, epoch {}, {} of {} nodes alive\n\n{}",
+            "{}cluster {}: ring {}, epoch {}, {} of {} nodes alive\n{}\n{}",
+            self.outlook.headline(),
             self.cluster,
             dash(&self.ring_id),
             self.epoch,
             self.alive(),
             self.members.len(),
+            self.outlook.details(),
             table(&rows),
         );
         if !self.namespaces.is_empty() {

@@ -31,6 +31,15 @@ groups:
           summary: "memring members have failed"
           description: "Failed members of the ring: {{ $value }}. After --remove-after (15 minutes by default), the other nodes replace their copies."
           runbook_url: docs/operations.md#memringmemberfailed
+      - alert: MemringQuorumLost
+        expr: memring_partitions_without_quorum > 0 or memring_majority_lost == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "memring node {{ $labels.instance }} has lost its quorum"
+          description: "Too few members are up. Writes fail and reads miss, or no node can join or leave the ring."
+          runbook_url: docs/operations.md#memringquorumlost
       - alert: MemringRingDisagrees
         # The second part finds separate rings with the same epoch: more nodes are in a ring than any node knows as members.
         expr: >-

@@ -35,6 +35,23 @@ tests:
               summary: "memring node n1:11213 is not in a ring"
               description: "The /readyz probe fails, so clients are not sent to the node. It finds no ring, or it takes long to stop."
               runbook_url: docs/operations.md#memringnotready
+  - name: MemringQuorumLost
+    interval: 1m
+    input_series:
+      - series: 'memring_partitions_without_quorum{instance="n1:11213", job="memring"}'
+        values: '0x5 16384x30'
+      - series: 'memring_majority_lost{instance="n1:11213", job="memring"}'
+        values: '0x5 1x30'
+    alert_rule_test:
+      - {eval_time: 6m, alertname: MemringQuorumLost, exp_alerts: []}
+      - eval_time: 8m
+        alertname: MemringQuorumLost
+        exp_alerts:
+          - exp_labels: {severity: "critical", instance: "n1:11213", job: "memring"}
+            exp_annotations:
+              summary: "memring node n1:11213 has lost its quorum"
+              description: "Too few members are up. Writes fail and reads miss, or no node can join or leave the ring."
+              runbook_url: docs/operations.md#memringquorumlost
   - name: MemringMemberFailed
     interval: 1m
     input_series:

@@ -13,6 +13,7 @@ mod live;
 mod others;
 mod page;
 mod profile;
+mod stop;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -113,6 +114,7 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<Guard>)
         .route("/startupz", get(startupz).options(startupz))
         .route("/metrics", get(metrics))
         .route("/api/cluster", get(cluster))
+        .route("/api/safe-to-stop", get(stop::safe_to_stop))
         .route("/api/drain", post(drain).get(drain_progress))
         .route("/api/prestop", post(prestop).layer(DefaultBodyLimit::max(REPORT_BYTES_MAX)))
         .fallback(not_found)

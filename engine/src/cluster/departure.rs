@@ -23,6 +23,11 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 /// How long to wait for an answer.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(1);
 
+/// How many of so many replicas or voters must remain when one of them stops: a majority, or all others if those are fewer.
+pub fn needed_to_stop(count: usize) -> usize {
+    majority(count).min(count.saturating_sub(1))
+}
+
 /// A partition that this node holds, and the homes that must hold it when the node goes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Claim {
@@ -35,10 +40,9 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// For a node that will be back: a majority of the homes, or all others if those are fewer. Homes that are down, or
-    /// that stop too, are not in `others`, and nobody waits for them.
+    /// For a node that will be back. If `others` are too few, the claim is unmet until a replica returns or is replaced.
     pub fn of_stop(partition: Partition, homes: usize, others: Slots) -> Self {
-        let needed = majority(homes).min(others.len());
+        let needed = needed_to_stop(homes);
         Self { partition, others, needed }
     }
 
@@ -73,6 +77,11 @@ impl OtherCopies {
         if self.epoch != epoch {
             *self = Self { epoch, held: BTreeMap::new() };
         }
+    }
+
+    /// Forgets what all but these members have said. One that returns may have lost its copies.
+    pub fn retain(&mut self, members: &BTreeSet<Slot>) {
+        self.held.retain(|slot, _| members.contains(slot));
     }
 
     /// A home says for this ring config whether all its copies are complete.
@@ -152,7 +161,7 @@ mod tests {
     fn a_stop_needs_a_majority_of_others_or_all_there_are() {
         let needed = |homes, others: &[u16]| Claim::of_stop(partition(1), homes, slots(others)).needed;
         assert_eq!([needed(3, &[1, 2]), needed(2, &[1]), needed(5, &[1, 2, 3, 4]), needed(1, &[])], [2, 1, 3, 0]);
-        assert_eq!([needed(3, &[1]), needed(3, &[]), needed(5, &[1, 2])], [1, 0, 2], "those that are gone or going");
+        assert_eq!([needed(3, &[1]), needed(3, &[]), needed(5, &[1, 2])], [2, 2, 3], "also while replicas are down");
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! Pure machines and values: each takes `now` and an event, and returns what follows. This room must not know the
 //! store, the wire, or the node that carries its decisions out.
 
+pub mod availability;
 pub mod clocks;
 pub mod departure;
 pub mod health;

@@ -31,7 +31,10 @@ impl Control {
             if let Some(mut heard) = self.shared.heard.get_mut(member.id.name.as_str()) {
                 heard.client_port = member.id.client_port;
                 heard.admin_port = member.id.admin_port;
-                heard.generation = member.id.generation;
+                if std::mem::replace(&mut heard.generation, member.id.generation) != member.id.generation {
+                    // Another process has yet to report its copies.
+                    heard.synced_permille = 0;
+                }
             } else {
                 let NodeId { generation, client_port, admin_port, .. } = member.id;
                 let heard = Heard { generation, client_port, admin_port, ..Heard::default() };

@@ -14,6 +14,7 @@ use memring_protocol::message::{FetchWant, Message, Request, RequestId};
 use memring_protocol::ring::{Epoch, NodeName, RingConfig, Share};
 use memring_protocol::version::{Slot, Version};
 
+use super::availability::AvailabilityTracker;
 use crate::cluster::clocks::Clocks;
 use crate::cluster::departure::OtherCopies;
 use crate::cluster::health::PeerHealth;
@@ -214,6 +215,7 @@ pub struct Control {
     /// This node's own departure, if it was told to go.
     pub(super) departing: Option<Departing>,
     pub(super) copies_asked: CopiesAsked,
+    pub(super) availability: AvailabilityTracker,
     pub(super) started: bool,
     /// Whether all hints must go to the disk because this node stops.
     pub(super) saves_hints: bool,
@@ -273,6 +275,7 @@ impl Control {
             members_changed: true,
             departing: None,
             copies_asked: CopiesAsked::new(),
+            availability: AvailabilityTracker::default(),
             started: false,
             saves_hints: false,
             shared,

@@ -9,6 +9,7 @@
 //! pings ── health ────────────┘        └── recovery: fetches, synced
 //! ```
 
+mod availability;
 mod clocks;
 mod departing;
 mod health;
@@ -246,6 +247,7 @@ impl Control {
             let mut out = Vec::new();
             self.keeper.on_members(now.mono, &visible, &mut out);
             self.take_ring(now, out, effects);
+            self.availability.update(now.mono, &self.shared, &self.membership);
         }
         if trace::is_on() {
             self.teller().effects(effects);

@@ -25,7 +25,7 @@ impl Control {
             match effect {
                 MembershipEffect::Send { to, packet } => effects.push(Effect::Packet(to, packet)),
                 MembershipEffect::Changed(id, state) => {
-                    tracing::info!(member = %id.name, generation = id.generation, ?state, "membership changed");
+                    tracing::debug!(member = %id.name, generation = id.generation, ?state, "membership changed");
                     self.members_changed = true;
                 }
                 MembershipEffect::Renewed(id) => {

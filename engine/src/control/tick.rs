@@ -50,7 +50,8 @@ impl Control {
         self.repair(now, effects);
         let is_read = self.report_popularity(now, effects);
         self.tend_hints(now, effects);
-        self.go_on_departing(now, effects);
+        self.check_departure(now, effects);
+        self.availability.on_tick(now.mono, &self.shared, &self.membership);
         self.calls.retain(|_, call| call.expires > now.mono);
         if self.shared.crawler_enabled.load(Ordering::Relaxed) {
             let ticks = if since >= RESTING_TICK { 2 } else { 1 };

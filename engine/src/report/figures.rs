@@ -38,6 +38,10 @@ pub struct Figures {
     pub epoch: u64,
     /// N; 0 before there is a ring.
     pub replicas: u8,
+    /// Whether this node is in a ring whose majority it does not see.
+    pub is_in_minority: bool,
+    /// Partitions with too few replicas up for this node's write level; 0 before there is a ring.
+    pub partitions_without_quorum: usize,
     /// How many members are in each state; every state is there.
     pub members: Vec<(&'static str, usize)>,
     /// Partitions that this node is a home of, with complete copies and with incomplete ones.
@@ -114,6 +118,7 @@ pub fn figures(shared: &Shared, now: UnixMillis) -> Figures {
     let counters = shared.counters.sums();
     let total = (counters.get_hits.value(), counters.get_misses.value());
     let (partitions, partitions_led) = partition_figures(shared, &topology);
+    let availability = topology.me().map(|_| shared.availability());
     let repairs = shared.repairs.lock();
     let repairs = (repairs.len(), repairs.bytes(), REPAIR_QUEUE_BYTES_MAX);
     Figures {
@@ -127,6 +132,8 @@ pub fn figures(shared: &Shared, now: UnixMillis) -> Figures {
         repairs_pending: shared.repairs_pending.load(Ordering::Relaxed),
         epoch: topology.epoch().0,
         replicas: topology.layout().map_or(0, |layout| layout.config.replicas),
+        is_in_minority: availability.as_ref().is_some_and(|availability| !availability.has_majority),
+        partitions_without_quorum: availability.map_or(0, |availability| availability.partitions_without_quorum),
         members: member_figures(shared),
         partitions,
         partitions_led,

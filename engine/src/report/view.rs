@@ -10,6 +10,7 @@ use memring_protocol::ring::{MemberState, Standing};
 use serde::Serialize;
 
 use super::stats::NamespaceRow;
+use crate::cluster::availability::Availability;
 use crate::state::{DrainView, Heard, LevelsView, Shared, Topology};
 
 /// Clients' commands for keys, by the names of `stats`: their sum is a member's `operations`.
@@ -38,6 +39,14 @@ pub struct ClusterView {
     pub partitions: u16,
     /// N.
     pub replicas: u8,
+    /// The number of replicas that the ring is changing to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_replicas: Option<u8>,
+    /// This node's `--replicas`, if it was given and the ring has another number.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wanted_replicas: Option<u8>,
+    /// What the ring can do with the members that are up.
+    pub health: Availability,
     /// The node that answers.
     pub node: String,
     /// How many copies this node's reads ask and its writes wait for.
@@ -130,6 +139,9 @@ pub fn cluster_view(shared: &Shared) -> ClusterView {
         epoch: topology.epoch().0,
         partitions: PARTITIONS,
         replicas: shared.settings().replicas,
+        next_replicas: None,
+        wanted_replicas: None,
+        health: Availability::clone(&shared.availability()),
         node: shared.settings().name.to_string(),
         levels: shared.levels_view(&topology),
         waiting: shared.waiting().map(|waiting| waiting.to_string()),
@@ -138,7 +150,9 @@ pub fn cluster_view(shared: &Shared) -> ClusterView {
     if let Some(layout) = topology.layout() {
         view.cluster = layout.config.cluster.clone();
         view.ring_id = layout.config.ring_id.to_string();
-        view.replicas = layout.config.replicas;
+        view.wanted_replicas =
+            Some(view.replicas).filter(|own| shared.settings().is_replicas_given && *own != layout.config.replicas);
+        (view.replicas, view.next_replicas) = (layout.config.replicas, layout.config.next_replicas());
         view.members = layout.config.members.iter().map(|member| row(shared, &topology, member)).collect();
     }
     view

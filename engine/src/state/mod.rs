@@ -2,6 +2,7 @@
 //!
 //! A thread holds at most one of these locks at a time, and calls nothing else while it holds it.
 
+mod availability;
 pub(crate) mod contact;
 pub(crate) mod counters;
 pub(crate) mod details;
@@ -55,6 +56,7 @@ use self::wanted::Wanted;
 use self::whereabouts::ALWAYS;
 pub use self::whereabouts::{Pass, Whereabouts};
 use crate::clock::HybridClock;
+use crate::cluster::availability::Availability;
 use crate::cluster::hints::Hints;
 use crate::cluster::repair::Agreements;
 use crate::cluster::ring::Waiting;
@@ -124,6 +126,7 @@ pub struct Shared {
     pub(crate) crawls: AtomicU64,
     pub(crate) stopping: AtomicBool,
     departure: Mutex<(DrainView, bool)>,
+    availability: ArcSwap<Availability>,
     /// A client has asked this node to leave the ring; the control thread has not begun yet.
     pub(crate) drain_wanted: AtomicBool,
     /// How far the clients' wall clock is ahead of cluster time: see `wall`.
@@ -184,6 +187,7 @@ impl Shared {
             crawls: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
             departure: Mutex::default(),
+            availability: ArcSwap::default(),
             drain_wanted: AtomicBool::new(false),
             wall_ahead_ms: AtomicI64::new(0),
             clock_offset_ms: AtomicI64::new(0),

@@ -205,6 +205,18 @@ fn tell_ring(figures: &Figures, families: &mut Families) {
     families.add_one(("memring_replicas", Gauge, "Copies of each item. 0 means no ring."), whole(figures.replicas));
     let members = figures.members.iter().map(|(state, count)| (label("state", *state), whole(*count)));
     families.add(("memring_members", Gauge, "Ring members, as this node sees them."), members);
+    families.add_one(
+        ("memring_majority_lost", Gauge, "1 while this node sees no majority of the ring's members."),
+        whole(u8::from(figures.is_in_minority)),
+    );
+    families.add_one(
+        (
+            "memring_partitions_without_quorum",
+            Gauge,
+            "Partitions with too few replicas up for this node's write level.",
+        ),
+        whole(figures.partitions_without_quorum),
+    );
     let (synced, recovering) = figures.partitions;
     let partitions = [(label("state", "synced"), whole(synced)), (label("state", "recovering"), whole(recovering))];
     families.add(("memring_partitions", Gauge, "Partitions that this node holds a copy of."), partitions);

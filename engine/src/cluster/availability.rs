@@ -1,0 +1,285 @@
+//! What the ring can do with the members that are up, and which of them may stop.
+//!
+//! Must not know how members are found to be up.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use memring_protocol::key::{PARTITIONS, Partition};
+use memring_protocol::level::{Level, majority};
+use memring_protocol::ring::{NodeName, RingConfig, RingMember, Standing};
+use memring_protocol::version::Slot;
+use serde::Serialize;
+
+use super::departure::needed_to_stop;
+
+/// A sentence names so many members, and counts the rest.
+const NAMES_MAX: usize = 5;
+
+/// What a member contributes to the ring.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Presence {
+    /// It is up, with all its copies.
+    Ready,
+    /// It is up, and some of its copies may be incomplete.
+    Copying,
+    /// It is up, and about to stop.
+    Stopping,
+    /// It has stopped as planned.
+    Stopped,
+    /// It has failed, or is cut off.
+    Down,
+}
+
+impl Presence {
+    /// Whether it answers.
+    pub fn is_up(self) -> bool {
+        !matches!(self, Self::Stopped | Self::Down)
+    }
+}
+
+/// How well the cluster works.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    /// All members are up.
+    Ok,
+    /// Members are away, but all keys can be written.
+    Degraded,
+    /// Writes of some keys or of all fail.
+    Down,
+}
+
+/// The cluster's health as one node sees it: the object `health` of `/api/cluster`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Availability {
+    /// How well the cluster works.
+    pub level: Severity,
+    /// The same in one sentence.
+    pub summary: String,
+    /// Whether enough members are up to change the ring.
+    pub has_majority: bool,
+    /// Partitions with too few replicas up for this node's write level.
+    pub partitions_without_quorum: usize,
+    /// The members of which any one may stop now.
+    pub safe_to_stop: Vec<NodeName>,
+    /// Why the other members may not; `None` if all may.
+    pub stop_blocker: Option<String>,
+}
+
+impl Default for Availability {
+    /// Before there is a ring.
+    fn default() -> Self {
+        Self {
+            level: Severity::Down,
+            summary: "no ring yet".to_owned(),
+            has_majority: false,
+            partitions_without_quorum: usize::from(PARTITIONS),
+            safe_to_stop: Vec::new(),
+            stop_blocker: Some("no ring yet".to_owned()),
+        }
+    }
+}
+
+/// A ring and the state of its members.
+pub struct Census<'a> {
+    /// The ring.
+    pub config: &'a RingConfig,
+    /// The replicas of a partition.
+    pub replicas: &'a dyn Fn(Partition) -> &'a [Slot],
+    /// The state of every member.
+    pub presence: &'a BTreeMap<Slot, Presence>,
+    /// The write level.
+    pub level: Level,
+}
+
+/// What the partitions and the votes add up to.
+#[derive(Default)]
+struct Totals {
+    without_quorum: usize,
+    /// Partitions that one more failure can leave without a quorum.
+    at_risk: usize,
+    /// Members that others depend on for a quorum or for the majority.
+    indispensable: BTreeSet<Slot>,
+}
+
+impl Census<'_> {
+    /// The cluster's health.
+    pub fn availability(&self) -> Availability {
+        let Totals { without_quorum, at_risk, indispensable } = self.totals();
+        let members = &self.config.members;
+        let is_up = |member: &&RingMember| self.of(member.slot).is_up();
+        let has_majority = self.config.voters().filter(is_up).count() >= majority(self.config.voters().count());
+        let up = members.iter().filter(is_up).count();
+        let away = [
+            self.clause(Presence::Down, "is down", "are down"),
+            self.clause(Presence::Stopped, "is stopped", "are stopped"),
+        ];
+        let busy = [
+            self.clause(Presence::Stopping, "is stopping", "are stopping"),
+            self.clause(Presence::Copying, "is copying data", "are copying data"),
+        ];
+        let count = match (up, members.len()) {
+            (1, 1) => "the only node is up".to_owned(),
+            (1, all) => format!("1 of {all} nodes is up"),
+            (up, all) => format!("{up} of {all} nodes are up"),
+        };
+        let (level, effect) = match (without_quorum, at_risk) {
+            (0, _) if up == members.len() => (Severity::Ok, None),
+            (0, 0) => (Severity::Degraded, None),
+            (0, _) => (Severity::Degraded, Some(format!("writes{} stop if one more fails", of_keys(at_risk)))),
+            (lost, _) => (Severity::Down, Some(format!("quorum lost: writes{} fail", of_keys(lost)))),
+        };
+        let minority = (!has_majority).then(|| "without a majority no node can join or leave".to_owned());
+        let voters = self.config.voters().count();
+        let has_successor = |member: &RingMember| voters > 1 || member.standing == Standing::Joining;
+        let may_stop = |member: &&RingMember| has_successor(member) && !indispensable.contains(&member.slot);
+        let safe_to_stop: Vec<_> =
+            members.iter().filter(is_up).filter(may_stop).map(|member| member.name.clone()).collect();
+        let stop_blocker = (safe_to_stop.len() < up).then(|| match voters {
+            1 => "no other node can take over".to_owned(),
+            _ => sentence(away.iter().chain(&busy).cloned()),
+        });
+        Availability {
+            level,
+            summary: sentence(away.into_iter().chain([Some(count), effect, minority])),
+            has_majority,
+            partitions_without_quorum: without_quorum,
+            safe_to_stop,
+            stop_blocker,
+        }
+    }
+
+    fn of(&self, slot: Slot) -> Presence {
+        self.presence.get(&slot).copied().unwrap_or(Presence::Down)
+    }
+
+    fn totals(&self) -> Totals {
+        let mut totals = Totals::default();
+        // If all members are ready, one partition stands for all.
+        let all_are_ready = self.presence.values().all(|presence| *presence == Presence::Ready);
+        let (partitions, weight) = if all_are_ready { (1, usize::from(PARTITIONS)) } else { (usize::MAX, 1) };
+        for replicas in Partition::all().take(partitions).map(self.replicas) {
+            let up = replicas.iter().filter(|slot| self.of(**slot).is_up()).count();
+            let needed = match self.level.needed(replicas.len()) {
+                1 => 1,
+                needed => needed.max(majority(replicas.len())),
+            };
+            totals.without_quorum += weight * usize::from(up < needed);
+            totals.at_risk += weight * usize::from(up == needed);
+            self.note_indispensable(replicas, |presence| presence == Presence::Ready, &mut totals);
+        }
+        let voters: Vec<Slot> = self.config.voters().map(|voter| voter.slot).collect();
+        self.note_indispensable(
+            &voters,
+            |presence| matches!(presence, Presence::Ready | Presence::Copying),
+            &mut totals,
+        );
+        totals
+    }
+
+    /// Notes the members of a group without which too few of it would count.
+    fn note_indispensable(&self, group: &[Slot], counts: fn(Presence) -> bool, totals: &mut Totals) {
+        let counting = group.iter().filter(|slot| counts(self.of(**slot))).count();
+        let needed = needed_to_stop(group.len());
+        if counting <= needed {
+            totals.indispensable.extend(group.iter().filter(|slot| counting < needed || counts(self.of(**slot))));
+        }
+    }
+
+    /// "n1 and n2 are down", if any members are in that state.
+    fn clause(&self, presence: Presence, one: &str, many: &str) -> Option<String> {
+        let members = self.config.members.iter().filter(|member| self.of(member.slot) == presence);
+        let mut names: Vec<String> = members.map(|member| member.name.to_string()).collect();
+        if names.len() > NAMES_MAX {
+            let more = names.drain(NAMES_MAX - 1..).count();
+            names.push(format!("{more} more"));
+        }
+        let last = names.pop()?;
+        Some(if names.is_empty() { format!("{last} {one}") } else { format!("{} and {last} {many}", names.join(", ")) })
+    }
+}
+
+fn sentence(clauses: impl Iterator<Item = Option<String>>) -> String {
+    clauses.flatten().collect::<Vec<_>>().join("; ")
+}
+
+/// " of 12 % of the keys", or nothing for all of them.
+fn of_keys(partitions: usize) -> String {
+    match usize::from(PARTITIONS) {
+        all if partitions == all => String::new(),
+        all => format!(" of {} % of the keys", (partitions * 100 / all).max(1)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use memring_protocol::ring::{Epoch, Placement, RingId, Share};
+
+    use super::Presence::{Copying, Down, Ready, Stopped, Stopping};
+    use super::*;
+
+    fn availability(replicas: u8, level: Level, zones: &str, states: &[Presence]) -> Availability {
+        let member = |number: usize| RingMember {
+            name: NodeName::new(&format!("n{}", number + 1)).unwrap(),
+            slot: Slot::new(number as u16).unwrap(),
+            share: Share { zone: zones.get(number..=number).unwrap_or_default().to_owned(), weight: 100 },
+            standing: Standing::Active,
+        };
+        let (cluster, members) = (String::new(), (0..states.len()).map(member).collect());
+        let config = RingConfig { ring_id: RingId(1), epoch: Epoch(1), cluster, replicas, vnodes: 64, members };
+        let placement = Placement::current(&config);
+        let presence = config.members.iter().map(|member| member.slot).zip(states.iter().copied()).collect();
+        Census { config: &config, replicas: &|partition| placement.homes(partition), presence: &presence, level }
+            .availability()
+    }
+
+    #[test]
+    fn the_summary_says_who_is_away_and_what_follows() {
+        let no_majority = "without a majority no node can join or leave";
+        for (states, level, summary) in [
+            (&[Ready][..], Severity::Ok, "the only node is up".to_owned()),
+            (&[Ready, Copying, Ready], Severity::Ok, "3 of 3 nodes are up".to_owned()),
+            (
+                &[Ready, Ready, Down],
+                Severity::Degraded,
+                "n3 is down; 2 of 3 nodes are up; writes stop if one more fails".to_owned(),
+            ),
+            (
+                &[Ready, Stopped, Down],
+                Severity::Down,
+                format!("n3 is down; n2 is stopped; 1 of 3 nodes is up; quorum lost: writes fail; {no_majority}"),
+            ),
+        ] {
+            let found = availability(3, Level::Quorum, "", states);
+            assert_eq!((found.level, found.summary), (level, summary));
+        }
+        let two_of_five = availability(3, Level::Quorum, "", &[Ready, Ready, Ready, Down, Down]);
+        assert!(two_of_five.has_majority && two_of_five.level == Severity::Down, "{two_of_five:?}");
+        assert!(
+            two_of_five.summary.starts_with("n4 and n5 are down;")
+                && two_of_five.summary.ends_with("% of the keys fail")
+        );
+        let pair = availability(2, Level::One, "", &[Ready, Down]);
+        assert!(pair.level == Severity::Degraded && pair.summary.ends_with(no_majority), "{pair:?}");
+        let many = availability(3, Level::Quorum, "", &[Down, Down, Down, Down, Down, Down, Ready]);
+        assert!(many.summary.starts_with("n1, n2, n3, n4 and 2 more are down;"), "{many:?}");
+    }
+
+    #[test]
+    fn a_member_may_stop_if_the_others_keep_every_quorum_and_the_majority() {
+        for (replicas, zones, states, safe, blocker) in [
+            (3, "", &[Ready, Ready, Ready][..], "n1 n2 n3", None),
+            (3, "", &[Ready], "", Some("no other node can take over")),
+            (3, "", &[Ready, Ready, Down], "", Some("n3 is down")),
+            (3, "", &[Ready, Copying, Ready], "n2", Some("n2 is copying data")),
+            (3, "", &[Stopping, Ready, Ready], "n1", Some("n1 is stopping")),
+            (3, "aabbcc", &[Down, Ready, Ready, Ready, Ready, Ready], "n2", Some("n1 is down")),
+            (2, "aabb", &[Down, Ready, Ready, Ready], "", Some("n1 is down")),
+            (1, "", &[Ready, Ready], "n1 n2", None),
+        ] {
+            let found = availability(replicas, Level::Quorum, zones, states);
+            let names: Vec<&str> = found.safe_to_stop.iter().map(NodeName::as_str).collect();
+            assert_eq!((names.join(" ").as_str(), found.stop_blocker.as_deref()), (safe, blocker), "{states:?}");
+        }
+    }
+}

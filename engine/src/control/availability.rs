@@ -1,0 +1,119 @@
+//! Keeps the cluster's health current for reports, and logs when members go and return.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use memring_protocol::level::Level;
+use memring_protocol::ring::{Epoch, MemberState, NodeName, RingId, RingMember, Standing};
+use memring_protocol::version::Slot;
+
+use crate::cluster::availability::{Availability, Census, Presence, Severity};
+use crate::cluster::membership::{MemberView, Membership};
+use crate::now::Mono;
+use crate::state::{Layout, Shared};
+
+/// How often it looks whether members have completed their copies.
+const UPDATE_EVERY: Duration = Duration::from_millis(500);
+
+/// How long gossip may take to bring news of a member that the ring lists. Until then the member does not count as down.
+const DISCOVERY_TIME: Duration = Duration::from_secs(3);
+
+/// The inputs of the last [`Availability`].
+#[derive(Debug, Default)]
+pub(super) struct AvailabilityTracker {
+    due_at: Mono,
+    config: Option<(RingId, Epoch, Level)>,
+    presence: BTreeMap<Slot, Presence>,
+    /// When this node first saw each member in the ring.
+    listed_at: BTreeMap<NodeName, Mono>,
+    /// What the log last said of each other member: `Ready`, `Stopped` or `Down`, and of which process.
+    logged: BTreeMap<NodeName, (Presence, u64)>,
+}
+
+impl AvailabilityTracker {
+    pub(super) fn on_tick(&mut self, now: Mono, shared: &Shared, membership: &Membership) {
+        // While all are ready, changes usually come by gossip or with a ring config, and those call `update`.
+        let is_calm = || shared.is_synced() && self.presence.values().all(|presence| *presence == Presence::Ready);
+        if self.due_at <= now {
+            self.due_at = now.after(if is_calm() { UPDATE_EVERY * 4 } else { UPDATE_EVERY });
+            self.update(now, shared, membership);
+        }
+    }
+
+    /// Call it when the members or the ring config have changed.
+    pub(super) fn update(&mut self, now: Mono, shared: &Shared, membership: &Membership) {
+        let topology = Arc::clone(&shared.topology());
+        let Some(layout) = topology.layout() else {
+            if self.config.take().is_some() {
+                shared.set_availability(Availability::default());
+            }
+            return;
+        };
+        let config = &*layout.config;
+        let known: BTreeMap<NodeName, MemberView> =
+            membership.members().map(|view| (view.id.name.clone(), view)).collect();
+        self.listed_at.retain(|name, _| config.member_named(name).is_some());
+        self.logged.retain(|name, _| config.member_named(name).is_some());
+        let of = |member: &RingMember| {
+            let is_new = now.since(*self.listed_at.entry(member.name.clone()).or_insert(now)) < DISCOVERY_TIME;
+            (member.slot, presence(shared, layout, member, known.get(&member.name), is_new))
+        };
+        let presence: BTreeMap<Slot, Presence> = config.members.iter().map(of).collect();
+        if presence.values().any(|presence| *presence != Presence::Ready) {
+            self.due_at = self.due_at.min(now.after(UPDATE_EVERY));
+        }
+        let level = shared.write_level(&topology, b"");
+        let inputs = Some((config.ring_id, config.epoch, level));
+        if (inputs, &presence) != (self.config, &self.presence) {
+            let replicas = &|partition| layout.homes(partition);
+            shared.set_availability(Census { config, replicas, presence: &presence, level }.availability());
+            (self.config, self.presence) = (inputs, presence);
+        }
+        let availability = shared.availability();
+        for member in config.members.iter().filter(|member| Some(member.slot) != topology.me()) {
+            self.log_change(member, known.get(&member.name), &availability);
+        }
+    }
+
+    fn log_change(&mut self, member: &RingMember, view: Option<&MemberView>, availability: &Availability) {
+        let (name, summary) = (&member.name, &availability.summary);
+        let state = match (self.presence[&member.slot], view) {
+            (presence, Some(view)) if presence.is_up() => (Presence::Ready, view.id.generation),
+            (presence, None) if presence.is_up() => return,
+            (presence, _) => (presence, 0),
+        };
+        let before = self.logged.insert(name.clone(), state);
+        match (state, view) {
+            _ if before == Some(state) => {}
+            ((Presence::Ready, generation), Some(view)) => {
+                let again = if before.is_some() { " again" } else { "" };
+                tracing::info!(generation, address = %view.id.peer, "{name} is up{again}; {summary}");
+            }
+            ((Presence::Stopped, _), _) if availability.level != Severity::Down && availability.has_majority => {
+                tracing::info!("{summary}");
+            }
+            _ => tracing::warn!("{summary}"),
+        }
+    }
+}
+
+fn presence(
+    shared: &Shared,
+    layout: &Layout,
+    member: &RingMember,
+    view: Option<&MemberView>,
+    is_new: bool,
+) -> Presence {
+    let is_me = member.name == shared.settings().name;
+    let is_synced = if is_me { shared.is_synced() } else { shared.has_synced(member, layout) };
+    match view.map(|view| (view.state, view.is_stopping)) {
+        Some((MemberState::Restarting, _)) => Presence::Stopped,
+        Some((MemberState::Failed, _)) => Presence::Down,
+        None if !is_me && !is_new => Presence::Down,
+        Some((_, true)) => Presence::Stopping,
+        _ if member.standing == Standing::Leaving => Presence::Stopping,
+        _ if is_synced => Presence::Ready,
+        _ => Presence::Copying,
+    }
+}

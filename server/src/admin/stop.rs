@@ -1,0 +1,28 @@
+//! `/api/safe-to-stop`: whether the other nodes can do without this one now.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Json, Response};
+use serde::Serialize;
+
+use super::Admin;
+
+#[derive(Serialize)]
+struct Answer<'a> {
+    node: &'a str,
+    safe: bool,
+    /// Why it is not.
+    reason: Option<&'a str>,
+}
+
+/// Answers 200 or 503, so that `curl -f` can wait for it.
+pub(super) async fn safe_to_stop(State(admin): State<Arc<Admin>>) -> Response {
+    let (name, availability) = (&admin.shared.settings().name, admin.shared.availability());
+    // A node outside of the ring holds nothing.
+    let safe = admin.shared.topology().me().is_none() || availability.safe_to_stop.contains(name);
+    let reason = availability.stop_blocker.as_deref().filter(|_| !safe);
+    let status = if safe { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (status, Json(Answer { node: name.as_str(), safe, reason })).into_response()
+}
