@@ -1,9 +1,12 @@
 //! This node's own departure: the process must stop, or the node leaves the ring for good.
 //!
-//! A node that stops waits until other homes have complete copies of what it holds. If it has the only copy (N is 1),
-//! it leaves the ring and joins again at its next start: the others copy its share while it serves. That costs four
-//! ring configs for a restart, but moves are needed anyway. A second placement for lent items would need rules of its
-//! own. If `--stop-wait` ends first, the move goes on without this node, and what was not copied is lost.
+//! A node that stops waits until the others have a quorum for everything that it holds, and a majority of the ring's votes. If a
+//! member is away, that takes its return or its removal, which this node proposes. Nodes that stop at the same time go in the order
+//! of their names, each as if the earlier ones were gone. If all stop, none waits.
+//!
+//! If it has the only copy (N is 1), or the other member of a ring of two would be left without a majority, it leaves the ring and
+//! joins again at its next start: the others copy its share while it serves. That costs four ring configs for a restart, but moves are
+//! needed anyway. If `--stop-wait` ends first, the move goes on without this node, and what was not copied is lost.
 //!
 //! Other homes are asked by a survey without entries: a home answers it only if its copy is complete, and every release
 //! knows the question. `cluster::departure` decides what is needed. Must not end anything: the server does.
@@ -14,12 +17,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use memring_protocol::key::Partition;
+use memring_protocol::level::majority;
 use memring_protocol::message::{List, Refusal, Request, Survey, SurveyReply, SurveyRequest, Surveyed};
-use memring_protocol::ring::Standing;
+use memring_protocol::ring::{MemberState, RingMember, Standing};
 use memring_protocol::version::{Slot, Stamp};
 
 use super::machine::{Asked, Control, Departing};
-use crate::cluster::departure::Claim;
+use crate::cluster::departure::{Claim, needed_to_stop};
 use crate::cluster::quorum::Slots;
 use crate::effect::Effect;
 use crate::now::Now;
@@ -28,15 +32,36 @@ use crate::state::{DrainState, Layout, Topology};
 /// How often the others hear that this node is stopping, because packets get lost.
 const SAY_EVERY: Duration = Duration::from_secs(1);
 
+/// How long a stopping node listens for others that stop at the same time. Meanwhile it announces its own stop at each tick.
+const ANNOUNCE_FOR: Duration = Duration::from_millis(300);
+
+/// How often a node that has to wait checks its partitions again. That takes a millisecond.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+
+/// The fewest members of which one can be away.
+const FAULT_TOLERANT_MEMBERS: usize = 3;
+
 /// How long a node that has left the ring still answers. From its refusals others learn that its keys have moved.
 const LINGER: Duration = Duration::from_millis(300);
+
+/// The other members, as a departing node sees them.
+struct Others {
+    /// They are up, and neither stop nor leave.
+    staying: BTreeSet<Slot>,
+    /// The same, and those that wait for this node before they stop.
+    outlasting: BTreeSet<Slot>,
+    /// Nobody stays, and a majority goes on purpose. Otherwise this node may merely be cut off.
+    is_shutdown: bool,
+}
 
 impl Control {
     /// The process must stop. It may end when [`Shared::may_stop`](crate::state::Shared::may_stop) says so, after
     /// `wait` at the latest, and serves until then. A node with the only copies leaves the ring, and joins again at its
     /// next start.
     pub fn depart(&mut self, now: Now, wait: Duration, effects: &mut Vec<Effect>) {
-        self.departing.get_or_insert_default().give_up_at = Some(now.mono.after(wait));
+        let departing = self.departing.get_or_insert_default();
+        (departing.asked_at, departing.give_up_at) = (now.mono, Some(now.mono.after(wait)));
+        self.keeper.want_replicas(None);
         self.go_on_departing(now, effects);
         self.settle(now, effects);
     }
@@ -53,12 +78,23 @@ impl Control {
     }
 
     /// Runs at each tick.
+    pub(super) fn check_departure(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let is_due = |departing: &Departing| {
+            let is_waiting = departing.has_logged_wait && departing.give_up_at.is_some_and(|at| now.mono < at);
+            !is_waiting || departing.check_at <= now.mono
+        };
+        if self.departing.as_ref().is_none_or(is_due) {
+            self.go_on_departing(now, effects);
+        }
+    }
+
     pub(super) fn go_on_departing(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if self.shared.drain_wanted.swap(false, Ordering::Relaxed) {
             tracing::info!("a client has asked this node to leave the ring");
             return self.drain(now, effects);
         }
         let Some(mut departing) = self.departing.take() else { return };
+        departing.check_at = now.mono.after(CHECK_EVERY);
         self.weigh_departure(now, &mut departing, effects);
         let state = match (departing.is_leaving, departing.out_since) {
             (false, _) => DrainState::None,
@@ -70,8 +106,9 @@ impl Control {
     }
 
     fn weigh_departure(&mut self, now: Now, departing: &mut Departing, effects: &mut Vec<Effect>) {
+        let is_announcing = now.mono.since(departing.asked_at) < ANNOUNCE_FOR;
         if departing.give_up_at.is_some() && departing.say_at <= now.mono {
-            departing.say_at = now.mono.after(SAY_EVERY);
+            departing.say_at = now.mono.after(if is_announcing { ANNOUNCE_FOR / 6 } else { SAY_EVERY });
             let mut out = Vec::new();
             self.membership.say_stopping(&mut out);
             self.take_membership(out, effects);
@@ -84,46 +121,88 @@ impl Control {
             return;
         };
         departing.out_since = None;
-        let staying = self.staying(&topology, layout, me);
-        let lends = departing.is_leaving || (layout.replicas() == 1 && !staying.is_empty());
+        let others = self.others(&topology, layout, me);
+        let must_leave = layout.replicas() == 1 || (!is_announcing && self.leaves_ring_of_two(layout, me));
+        let lends = departing.is_leaving || (must_leave && !others.staying.is_empty());
         let moves_itself = layout.config.member(me).is_some_and(|member| member.standing != Standing::Active);
         if lends && !departing.is_leaving && (moves_itself || !layout.config.is_in_transition()) {
             departing.is_leaving = true;
-            tracing::info!("this node has the only copy of some data: it leaves the ring until its next start");
+            let reason = match layout.replicas() {
+                1 => "this node has the only copy of some data",
+                _ => "the other member would have no majority alone",
+            };
+            tracing::info!("{reason}: this node leaves the ring until its next start");
             let mut out = Vec::new();
             self.keeper.leave(now.mono, &mut out);
             self.take_ring(now, out, effects);
         }
-        let claims = self.claims(layout, me, lends, &staying);
+        let claims = self.claims(layout, me, lends, &others.outlasting);
         departing.copies.go_by(layout.config.epoch);
-        for slot in &staying {
-            let holds_all = layout.config.member(*slot).is_some_and(|member| {
-                let heard = self.shared.heard.get(member.name.as_str());
-                heard.is_some_and(|heard| heard.synced_permille == 1000 && heard.epoch == layout.config.epoch)
-            });
+        departing.copies.retain(&others.outlasting);
+        for slot in &others.outlasting {
+            let holds_all = layout.config.member(*slot).is_some_and(|member| self.shared.has_synced(member, layout));
             departing.copies.note_all(*slot, holds_all);
         }
         (departing.total, departing.left) = (claims.len(), departing.copies.unmet(&claims));
-        let is_late = departing.give_up_at.is_some_and(|at| at <= now.mono);
-        if is_late && !departing.may_stop {
-            let Departing { left, total, .. } = departing;
-            tracing::warn!("{left} of {total} partitions have too few copies on other nodes: stopping anyway");
-        }
-        // A node that lends its share is safe to stop once it is no member. If all others stop too, nobody can take the
-        // share.
-        let is_safe = if lends { staying.is_empty() } else { departing.left == 0 };
-        departing.may_stop = departing.give_up_at.is_some() && (is_late || is_safe);
+        // A node that lends its share is safe to stop once it is no member.
+        let has_successors = !lends && departing.left == 0 && keeps_majority(layout, me, &others.outlasting);
+        let is_safe = others.is_shutdown || (has_successors && !is_announcing && layout.replicas() > 1);
+        let is_joiner = layout.config.voters().all(|voter| voter.slot != me);
+        self.decide_stop(now, departing, is_safe || is_joiner, layout, &others);
         self.ask_for_copies(now, departing, &topology, &claims, effects);
     }
 
-    /// The other members that are up and stay.
-    fn staying(&self, topology: &Topology, layout: &Layout, me: Slot) -> BTreeSet<Slot> {
+    /// Lets a stopping node end if that is safe or its time is over. Until then it has absent members removed where that helps.
+    fn decide_stop(&mut self, now: Now, departing: &mut Departing, is_safe: bool, layout: &Layout, others: &Others) {
+        let Some(give_up_at) = departing.give_up_at else { return };
+        let (waited, time_left) = (now.mono.since(departing.asked_at), give_up_at.since(now.mono));
+        let Departing { left, total, .. } = *departing;
+        let lack = || match left {
+            0 => "the other nodes are not enough for a majority of the ring".to_owned(),
+            _ => format!("{left} of {total} partitions have too few copies on other nodes"),
+        };
+        let is_late = time_left.is_zero();
+        if !is_safe && is_late && !departing.may_stop {
+            tracing::warn!("{}: stopping anyway", lack());
+        } else if !is_safe && waited >= SAY_EVERY && !std::mem::replace(&mut departing.has_logged_wait, true) {
+            let seconds = time_left.as_secs();
+            tracing::info!("{}: waiting for up to {seconds} s (--stop-wait); a second signal stops at once", lack());
+        }
+        departing.may_stop |= is_late || is_safe;
+        let remaining = 1 + others.outlasting.len();
+        let are_enough = remaining >= usize::from(layout.config.replicas).max(FAULT_TOLERANT_MEMBERS);
+        // A ring with fewer copies is better than one without a majority. But nodes that keep their items are expected back.
+        let is_last_resort = waited >= time_left && !self.shared.keeps_items();
+        self.keeper.replace_absent(!departing.may_stop && waited >= ANNOUNCE_FOR && (are_enough || is_last_resort));
+    }
+
+    /// Whether this node leaves a ring of two when it stops. Without `--join` it would not find the ring again. With two copies
+    /// the other member serves alone at the default level, so a node that keeps its items can stay.
+    fn leaves_ring_of_two(&self, layout: &Layout, me: Slot) -> bool {
+        let voters: Vec<Slot> = layout.config.voters().map(|voter| voter.slot).collect();
+        let is_expected_back = layout.config.replicas == 2 && self.shared.keeps_items();
+        voters.len() == 2 && voters.contains(&me) && self.shared.settings().joining && !is_expected_back
+    }
+
+    fn others(&self, topology: &Topology, layout: &Layout, me: Slot) -> Others {
         let stopping: BTreeSet<_> =
             self.membership.members().filter(|member| member.is_stopping).map(|member| member.id.name).collect();
-        let others = layout.config.members.iter().filter(|member| {
-            member.slot != me && member.standing != Standing::Leaving && !stopping.contains(&member.name)
-        });
-        others.map(|member| member.slot).filter(|slot| topology.is_up(*slot)).collect()
+        let (mut staying, mut outlasting, mut going) = (BTreeSet::new(), BTreeSet::new(), 1);
+        for RingMember { name, slot, standing, .. } in layout.config.members.iter().filter(|member| member.slot != me) {
+            if !topology.is_up(*slot) {
+                going += usize::from(topology.peer(*slot).is_some_and(|peer| peer.state == MemberState::Restarting));
+            } else if *standing == Standing::Leaving {
+                going += 1;
+            } else if stopping.contains(name) {
+                going += 1;
+                outlasting.extend(Some(*slot).filter(|_| *name > self.shared.settings().name));
+            } else {
+                staying.insert(*slot);
+                outlasting.insert(*slot);
+            }
+        }
+        let is_shutdown = staying.is_empty() && going >= majority(layout.config.members.len());
+        Others { staying, outlasting, is_shutdown }
     }
 
     /// The partitions that this node holds, and the homes that must hold them when it goes.
@@ -186,6 +265,12 @@ impl Control {
         departing.copies.on_answer(now.mono, epoch, from, &answers);
         self.go_on_departing(now, effects);
     }
+}
+
+/// Whether the members that outlast this node can still change the ring.
+fn keeps_majority(layout: &Layout, me: Slot, outlasting: &BTreeSet<Slot>) -> bool {
+    let remaining = layout.config.voters().filter(|voter| voter.slot != me && outlasting.contains(&voter.slot));
+    remaining.count() >= needed_to_stop(layout.config.voters().count())
 }
 
 /// A list without entries that asks for none.

@@ -54,6 +54,12 @@ pub(super) struct Departing {
     pub(super) give_up_at: Option<Mono>,
     pub(super) copies: OtherCopies,
     pub(super) say_at: Mono,
+    /// When it was asked to stop.
+    pub(super) asked_at: Mono,
+    /// When it next checks all partitions without a reason.
+    pub(super) check_at: Mono,
+    /// Whether the log has said what the stop waits for.
+    pub(super) has_logged_wait: bool,
     /// It has asked to leave the ring.
     pub(super) is_leaving: bool,
     /// Since when it is no member.
