@@ -4,6 +4,8 @@
 #   own         six nodes, two copies: WRITES writes on one connection, each read back at once (100000)
 #   kills       kill -9, restart, SIGSTOP, at the defaults, until WRITES writes are acknowledged (100000)
 #   restarts    SIGTERM and restart, node by node, with one copy: how much of the cache is kept
+#   replace     all nodes replaced under new names, with a client at work: hits and failed requests
+#   copies      the same while the ring goes from two copies to three and back
 #   disks       two copies, most values on disk: SIGTERM and kill -9 of one node, and what it fetches afterwards
 #   tls         node by node to TLS, other certificates and keys, and back, with clients at work
 #   minority    one node cut off: every command on both sides, and how soon the copies are equal afterwards

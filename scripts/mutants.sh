@@ -247,10 +247,16 @@ mutant writes_pass_over_new_homes rules/a_write_during engine/src/worker/write/s
   'Some(Quorum::of_writes(layout.homes(partition), None, request.copies))'
 # Planned stops that lend nothing, or wait for nobody.
 mutant stops_without_lending restarts/a_rolling_restart_keeps_every_item_where_there_is_one_copy engine/src/control/departing.rs \
-  'let lends = departing.is_leaving || (layout.replicas() == 1 && !staying.is_empty());' \
+  'let lends = departing.is_leaving || (must_leave && !others.staying.is_empty());' \
   'let lends = departing.is_leaving;'
+mutant stops_without_replacing reconfiguration/all_nodes_are_replaced engine/src/cluster/ring/next_move.rs \
+  'self.replaces_absent = is_wanted && self.own.remove_after.is_some();' \
+  'self.replaces_absent = false;'
+mutant drops_replica_without_all reconfiguration/no_replica_is_dropped engine/src/cluster/ring/next_move.rs \
+  'let is_needed = |name: &NodeName| needs_all || *name == mover.name;' \
+  'let is_needed = |name: &NodeName| *name == mover.name;'
 mutant stops_without_copies restarts/a_stop_waits_until engine/src/cluster/departure.rs \
-  'let needed = majority(homes).min(others.len());' \
+  'let needed = needed_to_stop(homes);' \
   'let needed = 0;'
 mutant reads_pass_over_new_homes rules/no_read engine/src/worker/read/gather.rs \
   'let next = layout.and_then(|layout| layout.next_homes(partition));' \

@@ -5,6 +5,7 @@
 // Test support.
 mod certificates;
 mod guarded;
+mod quorum;
 mod real;
 mod repository;
 mod terminal;

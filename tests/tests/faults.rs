@@ -52,6 +52,18 @@ fn a_rolling_restart_of_real_nodes_with_one_copy_keeps_the_cache() {
 
 #[test]
 #[ignore = "real processes: scripts/faults.sh"]
+fn real_nodes_are_replaced_under_new_names_without_a_loss_of_hits() {
+    run("replace", &[]);
+}
+
+#[test]
+#[ignore = "real processes: scripts/faults.sh"]
+fn real_nodes_change_their_number_of_copies_without_a_loss_of_hits() {
+    run("copies", &[]);
+}
+
+#[test]
+#[ignore = "real processes: scripts/faults.sh"]
 fn a_cluster_moves_to_tls_and_back_and_changes_its_keys_while_it_serves() {
     tell("tls");
 }

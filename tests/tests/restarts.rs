@@ -248,13 +248,16 @@ fn a_stop_waits_no_longer_than_it_is_told() {
 }
 
 #[test]
-fn a_home_that_is_down_or_stops_too_is_not_waited_for() {
+fn nodes_that_all_stop_do_not_wait_for_each_other() {
     for_seeds(|seed| {
         let mut cluster = with_one_behind(seed);
         cluster.terminate(2, STOP_WAIT);
         until_ended(&mut cluster, 2, seconds(3));
         cluster.terminate(0, STOP_WAIT);
-        until_ended(&mut cluster, 0, seconds(3));
+        cluster.run_for(seconds(3));
+        assert!(cluster.is_running(0), "node 1 would have no quorum");
+        cluster.terminate(1, STOP_WAIT);
+        [0, 1].into_iter().for_each(|node| until_ended(&mut cluster, node, seconds(3)));
         let mut cluster = with_one_behind(seed + 100);
         ALL.into_iter().for_each(|node| cluster.terminate(node, STOP_WAIT));
         ALL.into_iter().for_each(|node| until_ended(&mut cluster, node, seconds(5)));

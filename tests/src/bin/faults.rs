@@ -4,7 +4,7 @@
 //! The working set is several times the memory. With `--free-memory` or `--older` it fits, and then nothing may be missing.
 //!
 //! With `--older` the first N of the three nodes (one by default) run another release; the story `upgrade` replaces one by
-//! the other. Stories: calm, weak, own, kills, restarts, tls, minority, partitions, relay, upgrade; all but `calm` and `upgrade` by
+//! the other. Stories: calm, weak, own, kills, restarts, replace, copies, disks, tls, minority, partitions, relay, upgrade; all but `calm` and `upgrade` by
 //! default. Those with namespaces (minority, partitions) need
 //! root, and run in a copy of this program that is started in a namespace of its own. Ends with 1 if a promise was broken.
 
@@ -17,18 +17,21 @@ use memring_tests::real::disks;
 use memring_tests::real::kills;
 use memring_tests::real::namespaces::{Namespaces, Owned};
 use memring_tests::real::own_writes;
+use memring_tests::real::reconfiguration;
 use memring_tests::real::restarts;
 use memring_tests::real::securing;
 use memring_tests::real::stories::{self, Options};
 use memring_tests::real::upgrade;
 
 /// The stories in their order, and whether each needs namespaces.
-const STORIES: [(&str, bool); 11] = [
+const STORIES: [(&str, bool); 13] = [
     ("calm", false),
     ("weak", false),
     ("own", false),
     ("kills", false),
     ("restarts", false),
+    ("replace", false),
+    ("copies", false),
     ("disks", false),
     ("tls", false),
     ("minority", true),
@@ -38,7 +41,7 @@ const STORIES: [(&str, bool); 11] = [
 ];
 
 /// Those that run where none is named.
-const BY_DEFAULT: std::ops::Range<usize> = 1..10;
+const BY_DEFAULT: std::ops::Range<usize> = 1..12;
 
 struct Arguments {
     options: Options,
@@ -91,7 +94,7 @@ fn arguments() -> Result<Arguments, String> {
             "--inside" => found.inside = Some(number(value()?)? as u32),
             story if STORIES.iter().any(|(name, _)| *name == story) => found.stories.push(word),
             _ => {
-                let known = "calm, weak, own, kills, restarts, tls, minority, partitions, relay or upgrade";
+                let known = "calm, weak, own, kills, restarts, replace, copies, disks, tls, minority, partitions, relay or upgrade";
                 return Err(format!("{word} is no story: {known}"));
             }
         }
@@ -140,6 +143,8 @@ fn tell(story: &str, options: &Options, namespaces: Option<&Namespaces>) -> Resu
         ("upgrade", _) => upgrade::upgrade(options),
         ("disks", _) => disks::disks(options),
         ("restarts", _) => restarts::restarts(options),
+        ("replace", _) => reconfiguration::replace(options),
+        ("copies", _) => reconfiguration::copies(options),
         ("tls", _) => securing::securing(options),
         ("relay", _) => stories::relayed(options),
         ("minority", Some(namespaces)) => stories::minority(options, namespaces),

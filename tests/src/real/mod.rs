@@ -14,7 +14,7 @@
 //! upgrade     one release after the other       stories   the other runs
 //! restarts    planned ones, of an only copy         straight  the client library: homes, a kill, memcached
 //! own_writes  two copies: read back at once          securing  to TLS and back, node by node
-//! pressure    full memory
+//! pressure    full memory                       reconfiguration  new names; another number of copies
 //! ```
 
 pub mod clock;
@@ -31,6 +31,7 @@ pub mod namespaces;
 pub mod node;
 pub mod own_writes;
 mod pressure;
+pub mod reconfiguration;
 pub mod registers;
 pub mod relay;
 pub mod restarts;

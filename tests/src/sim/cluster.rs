@@ -205,6 +205,8 @@ pub struct Cluster {
     pub(super) pressure: Option<Pressure>,
     /// Each node's share of the ring in hundredths, from when it next joins on.
     pub weights: Vec<u32>,
+    /// Each node's `--replicas`, if it is given one, from its next start on.
+    pub given_replicas: Vec<Option<u8>>,
     /// What nodes keep from one life to the next; without one a node is told of none, from its next start on.
     pub disks: Vec<Option<Disk>>,
     /// Their files for values.
@@ -256,6 +258,7 @@ impl Cluster {
             memory_bytes: vec![options.memory_limit_bytes; options.nodes],
             pressure: None,
             weights: vec![100; options.nodes],
+            given_replicas: vec![None; options.nodes],
             disks: (0..options.nodes as u64).map(|node| disk(&options, seed, node)).collect(),
             value_files: (0..options.nodes as u64).map(|node| ValueFile::new(seed << 8 | node)).collect(),
             names: (1..=options.nodes).collect(),
@@ -360,7 +363,8 @@ impl Cluster {
 
     fn settings(&mut self, node: usize) -> Settings {
         let mut settings = Settings {
-            replicas: self.options.replicas,
+            replicas: self.given_replicas[node].unwrap_or(self.options.replicas),
+            is_replicas_given: self.given_replicas[node].is_some(),
             vnodes: 64,
             // Keys of these prefixes are written to one copy or to all, and read from one.
             namespaces: [("fast:", Level::One), ("all:", Level::All)]

@@ -165,9 +165,7 @@ fn live_through_events(nodes: usize, count: usize, seed: u64) -> Report {
         scene.until_whole();
         scene.end_trouble();
     }
-    let Scene { mut cluster, mut clients, members, past, met, .. } = scene;
-    let ending = Ending { members: members.into_iter().collect(), with_tombstones, past: format!("{past:?}"), met };
-    conclude(seed, &mut cluster, &ending, &mut clients)
+    scene.conclude(seed, with_tombstones)
 }
 
 fn removed_soon(settings: &mut Settings) {
@@ -175,15 +173,15 @@ fn removed_soon(settings: &mut Settings) {
 }
 
 /// A cluster with its clients, and what is wrong with it.
-struct Scene {
-    cluster: Cluster,
+pub(super) struct Scene {
+    pub(super) cluster: Cluster,
     clients: Clients,
-    random: StdRng,
-    members: BTreeSet<usize>,
+    pub(super) random: StdRng,
+    pub(super) members: BTreeSet<usize>,
     /// What else goes wrong, from and until when, in microseconds.
     trouble: Option<(u64, u64, Trouble)>,
     in_trouble: bool,
-    past: Vec<(u64, String)>,
+    pub(super) past: Vec<(u64, String)>,
     met: Met,
 }
 
@@ -206,6 +204,11 @@ impl Scene {
         Pressure::prepare(&mut cluster, memory_of(seed), seed);
         // Every other node has a disk.
         cluster.disks.iter_mut().skip(seed as usize % 2).step_by(2).for_each(|disk| *disk = None);
+        Self::started(cluster, members, random, seed)
+    }
+
+    /// Starts these members of a cluster, and its clients.
+    pub(super) fn started(mut cluster: Cluster, members: BTreeSet<usize>, random: StdRng, seed: u64) -> Self {
         members.iter().for_each(|node| cluster.start(*node));
         let mut scene = Self {
             cluster,
@@ -224,7 +227,14 @@ impl Scene {
         scene
     }
 
-    fn all(&self) -> Vec<usize> {
+    /// Checks all that the clients have seen, and what the nodes hold.
+    pub(super) fn conclude(self, seed: u64, with_tombstones: bool) -> Report {
+        let Self { mut cluster, mut clients, members, past, met, .. } = self;
+        let ending = Ending { members: members.into_iter().collect(), with_tombstones, past: format!("{past:?}"), met };
+        conclude(seed, &mut cluster, &ending, &mut clients)
+    }
+
+    pub(super) fn all(&self) -> Vec<usize> {
         self.members.iter().copied().collect()
     }
 
@@ -233,13 +243,18 @@ impl Scene {
         all[self.random.random_range(0..all.len())]
     }
 
-    fn note(&mut self, what: &'static str, text: String) {
+    pub(super) fn note(&mut self, what: &'static str, text: String) {
         *self.met.entry(what).or_default() += 1;
         self.past.push((self.cluster.now_us() / 1000, text));
     }
 
     /// Chooses what else goes wrong, and when.
-    fn plan_trouble(&mut self) {
+    pub(super) fn plan_trouble(&mut self) {
+        self.plan_trouble_within(Duration::from_millis(BEGINS_MAX_MS));
+    }
+
+    /// The same, to begin within this time.
+    pub(super) fn plan_trouble_within(&mut self, time: Duration) {
         let node = self.any_member();
         let others: Vec<usize> = self.all().into_iter().filter(|other| *other != node).collect();
         let other = others[self.random.random_range(0..others.len())];
@@ -252,13 +267,13 @@ impl Scene {
             6 => Trouble::OneWay(node, other),
             _ => Trouble::Frozen(node),
         };
-        let begins = self.cluster.now_us() + self.random.random_range(0..BEGINS_MAX_MS) * 1000;
+        let begins = self.cluster.now_us() + self.random.random_range(0..time.as_millis() as u64) * 1000;
         let ends = begins + self.random.random_range(LASTS_MS) * 1000;
         self.trouble = Some((begins, ends, trouble));
     }
 
     /// Lets clients work for so long; what else goes wrong begins and ends in its time.
-    fn pass(&mut self, time: Duration) {
+    pub(super) fn pass(&mut self, time: Duration) {
         let until = self.cluster.now_us() + time.as_micros() as u64;
         while self.cluster.now_us() < until {
             let now = self.cluster.now_us();
@@ -303,7 +318,7 @@ impl Scene {
         }
     }
 
-    fn end_trouble(&mut self) {
+    pub(super) fn end_trouble(&mut self) {
         let Some((_, _, trouble)) = self.trouble.take() else { return };
         if !std::mem::take(&mut self.in_trouble) {
             return;
@@ -319,12 +334,12 @@ impl Scene {
     }
 
     /// Whether the other thing that is wrong, or will be, is about this node's process.
-    fn is_troubled(&self, node: usize) -> bool {
+    pub(super) fn is_troubled(&self, node: usize) -> bool {
         matches!(self.trouble, Some((_, _, Trouble::Frozen(frozen))) if frozen == node)
     }
 
     /// A member whose process nothing else happens to.
-    fn victim(&mut self) -> usize {
+    pub(super) fn victim(&mut self) -> usize {
         loop {
             let node = self.any_member();
             if !self.is_troubled(node) {
@@ -346,7 +361,7 @@ impl Scene {
         }
     }
 
-    fn told(&mut self, what: &str, node: usize) {
+    pub(super) fn told(&mut self, what: &str, node: usize) {
         self.past.push((self.cluster.now_us() / 1000, format!("{what} {node}")));
     }
 
@@ -359,7 +374,7 @@ impl Scene {
         self.start(node);
     }
 
-    fn start(&mut self, node: usize) {
+    pub(super) fn start(&mut self, node: usize) {
         self.told("start", node);
         self.cluster.start(node);
         self.pass(Duration::from_millis(200));
@@ -446,7 +461,7 @@ impl Scene {
     }
 
     /// Clients work until all members are one ring again and whole.
-    fn until_whole(&mut self) {
+    pub(super) fn until_whole(&mut self) {
         let members = self.all();
         let until = self.cluster.now_us() + WHOLE_WITHIN.as_micros() as u64;
         while !(self.cluster.is_whole(&members) && self.has_members(&members)) {

@@ -1,0 +1,83 @@
+//! What an operator sees of real nodes while members go: `status`, the log, the metrics and `/api/safe-to-stop`.
+
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
+use crate::real::{Node, ended, eventually, memring, signal};
+
+const LOG_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Three nodes with complete copies.
+fn ring() -> [Node; 3] {
+    let first = Node::start(&["--name", "n1", "-t", "1"]);
+    let [second, third] = ["n2", "n3"].map(|name| Node::start(&["--name", name, "-t", "1", "--join", &first.peers]));
+    eventually("a whole ring", || {
+        let is_whole = |node: &&Node| {
+            node.ask("/api/cluster").matches(r#""state":"alive""#).count() == 3
+                && node.ask("/api/cluster").contains(r#""stop_blocker":null"#)
+        };
+        [&first, &second, &third].iter().all(is_whole).then_some(())
+    });
+    [first, second, third]
+}
+
+fn status(node: &Node) -> (Option<i32>, String) {
+    let (code, output, _) = ended(&mut memring(&["status", "--server", &node.address]));
+    (code, output)
+}
+
+/// The first log line with this text. The node is killed if that does not come, which ends its log.
+fn log_line(node: &mut Node, text: &str) -> String {
+    let (process, (found, is_found)) = (node.process.0.id(), mpsc::channel::<()>());
+    std::thread::scope(|scope| {
+        scope.spawn(move || {
+            if is_found.recv_timeout(LOG_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
+                signal("KILL", process);
+            }
+        });
+        let line = node.log.by_ref().map_while(Result::ok).find(|line| line.contains(text));
+        drop(found);
+        line.unwrap_or_else(|| panic!("not logged: {text}"))
+    })
+}
+
+#[test]
+fn a_stop_waits_while_another_node_is_down_and_a_lost_quorum_is_reported() {
+    let [mut first, mut second, third] = ring();
+    assert!(status(&first).1.contains("\nsafe to stop: any one node\n"));
+    assert!(first.ask("/api/safe-to-stop").starts_with("HTTP/1.0 200"));
+
+    drop(third);
+    let degraded = "n3 is down; 2 of 3 nodes are up; writes stop if one more fails";
+    assert!(log_line(&mut first, degraded).contains("WARN"));
+    let (code, output) = status(&first);
+    assert_eq!((code, output.lines().next()), (Some(1), Some(degraded)));
+    assert!(output.contains("\nsafe to stop: no node (n3 is down"), "{output}");
+    let answer = first.ask("/api/safe-to-stop");
+    assert!(answer.starts_with("HTTP/1.0 503") && answer.contains(r#""safe":false,"reason":"n3 is down"#), "{answer}");
+
+    signal("TERM", second.process.0.id());
+    log_line(&mut second, "waiting for up to");
+    assert_eq!(ended(&mut memring(&["set", "k", "v", "--server", &second.address])).0, Some(0));
+    signal("TERM", second.process.0.id());
+    assert!(log_line(&mut first, "1 of 3 nodes is up; quorum lost: writes fail").contains("WARN"));
+    assert!(status(&first).1.lines().next().is_some_and(|line| line.contains("quorum lost")));
+    let metrics = first.ask("/metrics");
+    assert!(
+        metrics.contains("\nmemring_majority_lost 1\n")
+            && metrics.contains("\nmemring_partitions_without_quorum 16384\n")
+    );
+}
+
+#[test]
+fn status_says_that_a_new_number_of_copies_waits_for_the_other_nodes() {
+    let first = Node::start(&["--name", "n1", "-t", "1"]);
+    let mut second = Node::start(&["--name", "n2", "-t", "1", "--replicas", "2", "--join", &first.peers]);
+    assert!(
+        log_line(&mut second, "keeps 3 copies of each item until all members are started with --replicas 2")
+            .contains("WARN")
+    );
+    eventually("the line", || {
+        status(&second).1.contains("\ncopies: 3, until all nodes run with --replicas 2\n").then_some(())
+    });
+}

@@ -1,0 +1,215 @@
+//! Real nodes with a full cache are replaced under new names, and their ring goes from two copies to three and back.
+//!
+//! A client reads through all nodes in turn and stores what it misses. Nine reads of ten go to a hot set, which fits the cache with
+//! three copies too. The others go to new keys, which keep the nodes evicting.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::clock::{now_us, pause, seconds_since, wait_for};
+use super::cluster::{Cluster, NODES, Place};
+use super::node::Node;
+use super::stories::Options;
+use super::wire::{Ends, Wire};
+
+const HOT_KEYS: usize = 2000;
+
+const VALUE_BYTES: usize = 2000;
+
+/// `-m`: three times the hot set.
+const MEMORY: &str = "12m";
+
+/// Items that fill the cache at the start, also with two copies.
+const FILLERS: usize = 12_000;
+
+/// Reads before the hit rate of the calm cluster is measured, and in that measurement.
+const CALM_READS: u64 = 20_000;
+
+const STEP_WITHIN: Duration = Duration::from_secs(90);
+
+/// How far the hit rate may fall, in points.
+const HIT_LOSS_MAX: f64 = 2.0;
+
+/// What the client has seen since the last step.
+#[derive(Clone, Default)]
+struct Counts {
+    reads: u64,
+    hits: u64,
+    /// Requests on a connection that a stopping node closed.
+    interrupted: u64,
+    /// Any other failures.
+    errors: Vec<String>,
+}
+
+impl Counts {
+    fn hit_rate(&self) -> f64 {
+        self.hits as f64 * 100.0 / self.reads.max(1) as f64
+    }
+}
+
+/// What the scenario and its client share.
+#[derive(Default)]
+struct Load {
+    /// The nodes that the client uses, and whether each is stopping.
+    targets: Mutex<BTreeMap<SocketAddr, bool>>,
+    counts: Mutex<Counts>,
+    is_over: AtomicBool,
+}
+
+/// Replaces all nodes in turn: starts a new one, and stops an old one.
+pub fn replace(options: &Options) -> Result<(), String> {
+    under_load("replace", "3", options, |cluster, load, calm| {
+        for old in 0..NODES {
+            let new = cluster.add(&options.binary, &["-m", MEMORY])?;
+            load.start(new)?;
+            load.stop(&mut cluster.nodes[old])?;
+            load.check(&format!("replace: n{} by n{}", old + 1, NODES + old + 1), calm)?;
+        }
+        load.read_on(CALM_READS / 2)?;
+        load.check("replace: afterwards", calm)
+    })
+}
+
+/// Restarts all nodes in turn with three copies, and again with two.
+pub fn copies(options: &Options) -> Result<(), String> {
+    under_load("copies", "2", options, |cluster, load, calm| {
+        for replicas in [3, 2] {
+            for node in &mut cluster.nodes {
+                load.stop(node)?;
+                node.tell(vec!["--replicas".to_owned(), replicas.to_string()]);
+                load.start(node)?;
+            }
+            let has_changed = |node: &Node| match node.admin("/api/cluster")? {
+                (_, view) if view.contains(&format!("\"replicas\":{replicas},")) => Ok(()),
+                (_, view) => Err(view),
+            };
+            wait_for(STEP_WITHIN, || cluster.nodes.iter().try_for_each(has_changed))?;
+            load.check(&format!("copies: change to {replicas}"), calm)?;
+            load.read_on(CALM_READS / 2)?;
+            load.check(&format!("copies: with {replicas}"), calm)?;
+        }
+        Ok(())
+    })
+}
+
+/// Runs `steps` on a full cluster under load. They get the hit rate of the calm cluster.
+fn under_load(
+    name: &str,
+    replicas: &str,
+    options: &Options,
+    steps: impl FnOnce(&mut Cluster, &Load, f64) -> Result<(), String>,
+) -> Result<(), String> {
+    let (more, logs) = (["--replicas", replicas, "-m", MEMORY], options.logs.join(name));
+    let mut random = options.random(name);
+    let mut cluster = Cluster::new([options.binary.as_str(); NODES], Place::Loopback, &more, &logs, &mut random)?;
+    cluster.start()?;
+    let mut wire = Wire::connect(cluster.nodes[0].client).map_err(|error| error.to_string())?;
+    (0..FILLERS).try_for_each(|key| store(&mut wire, &format!("filler-{key}"))).map_err(|error| error.to_string())?;
+    let load =
+        Load { targets: Mutex::new(cluster.clients().into_iter().map(|at| (at, false)).collect()), ..Load::default() };
+    std::thread::scope(|scope| {
+        scope.spawn(|| load.run(options.seed));
+        let outcome = load.calm_hit_rate().and_then(|calm| {
+            let evictions = cluster.nodes[0].stats()?["evictions"];
+            println!("{name}: {calm:.1} % hits when calm, after {evictions} evictions on n1");
+            if evictions == 0 { Err("the cache is not full".to_owned()) } else { steps(&mut cluster, &load, calm) }
+        });
+        load.is_over.store(true, Ordering::Relaxed);
+        outcome
+    })
+}
+
+impl Load {
+    fn run(&self, seed: u64) {
+        let (mut random, mut wires) = (StdRng::seed_from_u64(seed), BTreeMap::new());
+        for turn in (0_usize..).take_while(|_| !self.is_over.load(Ordering::Relaxed)) {
+            let targets: Vec<SocketAddr> = self.targets.lock().keys().copied().collect();
+            let target = targets[random.random_range(0..targets.len())];
+            let key = match turn % 10 {
+                0 => format!("cold-{turn}"),
+                _ => format!("hot-{}", random.random_range(0..HOT_KEYS)),
+            };
+            let outcome = wires.remove(&target).map_or_else(|| Wire::connect(target), Ok).and_then(|mut wire| {
+                let is_hit = wire.ask(&format!("get {key}"), Ends::WithEnd)?.block.is_some();
+                if !is_hit {
+                    store(&mut wire, &key)?;
+                }
+                wires.insert(target, wire);
+                Ok(is_hit)
+            });
+            let is_stopping = self.targets.lock().get(&target).is_none_or(|is_stopping| *is_stopping);
+            let mut counts = self.counts.lock();
+            match outcome {
+                Ok(is_hit) => (counts.reads, counts.hits) = (counts.reads + 1, counts.hits + u64::from(is_hit)),
+                Err(error) if is_stopping && error.kind() != std::io::ErrorKind::Other => {
+                    counts.interrupted += 1;
+                    self.targets.lock().remove(&target);
+                }
+                Err(error) => counts.errors.push(format!("{target}: {error}")),
+            }
+            drop(counts);
+            wires.retain(|address, _| targets.contains(address));
+            pause(Duration::from_micros(100));
+        }
+    }
+
+    fn read_on(&self, reads: u64) -> Result<(), String> {
+        let until = self.counts.lock().reads + reads;
+        wait_for(
+            STEP_WITHIN,
+            || if self.counts.lock().reads >= until { Ok(()) } else { Err("too few reads".to_owned()) },
+        )
+    }
+
+    fn calm_hit_rate(&self) -> Result<f64, String> {
+        self.read_on(CALM_READS)?;
+        *self.counts.lock() = Counts::default();
+        self.read_on(CALM_READS / 2)?;
+        Ok(std::mem::take(&mut *self.counts.lock()).hit_rate())
+    }
+
+    fn start(&self, node: &mut Node) -> Result<(), String> {
+        node.start()?;
+        wait_for(STEP_WITHIN, || match node.admin("/startupz")? {
+            (200, _) => Ok(()),
+            (_, why) => Err(format!("{}: {why}", node.name)),
+        })?;
+        self.targets.lock().insert(node.client, false);
+        Ok(())
+    }
+
+    fn stop(&self, node: &mut Node) -> Result<(), String> {
+        let began = now_us();
+        self.targets.lock().insert(node.client, true);
+        node.stop()?;
+        self.targets.lock().remove(&node.client);
+        println!("  {} stopped after {:.1} s", node.name, seconds_since(began));
+        Ok(())
+    }
+
+    /// Judges what the client has seen since the last call.
+    fn check(&self, step: &str, calm: f64) -> Result<(), String> {
+        let counts = std::mem::take(&mut *self.counts.lock());
+        let Counts { reads, interrupted, errors, .. } = &counts;
+        let (rate, failed) = (counts.hit_rate(), errors.len());
+        println!(
+            "{step}: {rate:.1} % hits of {reads} reads; {interrupted} requests interrupted by a stop, {failed} others failed"
+        );
+        match errors.first() {
+            Some(error) => Err(format!("{step}: {error}")),
+            None if rate < calm - HIT_LOSS_MAX => Err(format!("{step}: hits fell from {calm:.1} to {rate:.1} %")),
+            None => Ok(()),
+        }
+    }
+}
+
+fn store(wire: &mut Wire, key: &str) -> std::io::Result<()> {
+    let reply = wire.ask(&format!("set {key} 0 0 {VALUE_BYTES}\r\n{}", "x".repeat(VALUE_BYTES)), Ends::AtOnce)?;
+    if reply.line == "STORED" { Ok(()) } else { Err(std::io::Error::other(reply.line)) }
+}

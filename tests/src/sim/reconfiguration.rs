@@ -1,0 +1,170 @@
+//! Two things that operators do with nothing but starts and SIGTERM, each while something else is wrong: they replace all nodes by
+//! nodes with new names, and they change the number of replicas.
+
+use std::time::Duration;
+
+use memring_engine::cluster::availability::Severity;
+use memring_engine::state::Settings;
+use memring_protocol::level::Level;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::cluster::{Cluster, ClusterOptions};
+use super::events::Scene;
+use super::lives::Report;
+use super::pressure::{Pressure, memory_of};
+
+/// `--stop-wait`. No stop in these scenarios may take so long.
+const STOP_WAIT: Duration = Duration::from_secs(120);
+
+const POLL: Duration = Duration::from_millis(100);
+
+/// The orders in which orchestrators replace nodes.
+pub const ORDERS: [&str; 3] = ["start, then stop", "stop, then start", "start all, then stop all"];
+
+/// What a long run of [`change_replicas`] has met.
+pub const CHANGES: [&str; 4] = ["more replicas", "fewer replicas", "several steps", "crash during the change"];
+
+/// The checkers need one order of writes, also with two replicas. Only a planned stop may remove a member in time.
+fn at_quorum(settings: &mut Settings) {
+    (settings.read, settings.write) = (Some(Level::Quorum), Some(Level::Quorum));
+    settings.remove_after = Some(Duration::from_secs(900));
+}
+
+fn prepared(places: usize, members: usize, replicas: u8, seed: u64) -> Cluster {
+    let options = ClusterOptions {
+        nodes: places,
+        workers: 1,
+        replicas,
+        expect: Some(members),
+        adjust: at_quorum,
+        ..ClusterOptions::default()
+    };
+    let mut cluster = Cluster::new(options, seed);
+    Pressure::prepare(&mut cluster, memory_of(seed), seed);
+    cluster
+}
+
+/// Replaces every node of a ring of two or three. The ring must keep its majority, and all promises.
+pub fn replace_all(seed: u64) -> Report {
+    let mut random = StdRng::seed_from_u64(seed ^ 0x7265_706c_6163);
+    let (size, replicas) = [(3, 3), (3, 3), (3, 2), (2, 3)][random.random_range(0..4)];
+    let order = ORDERS[seed as usize % ORDERS.len()];
+    let mut scene = Scene::started(prepared(2 * size, size, replicas, seed), (0..size).collect(), random, seed);
+    scene.note(order, format!("{order}: {size} nodes, {replicas} replicas"));
+    scene.plan_trouble();
+    if order == ORDERS[2] {
+        (size..2 * size).for_each(|new| add(&mut scene, new));
+        until_admitted(&mut scene);
+        stop(&mut scene, &Vec::from_iter(0..size));
+    }
+    for old in (0..size).filter(|_| order != ORDERS[2]) {
+        if order == ORDERS[0] {
+            add(&mut scene, size + old);
+            let pause = scene.random.random_range(500..3_000);
+            scene.pass(Duration::from_millis(pause));
+            stop(&mut scene, &[old]);
+        } else {
+            stop(&mut scene, &[old]);
+            add(&mut scene, size + old);
+            until_admitted(&mut scene);
+        }
+    }
+    scene.end_trouble();
+    until_admitted(&mut scene);
+    // The last old node is still a member, and its restart is an ordinary one.
+    let listed = scene.cluster.view(size).expect("a new node runs").members;
+    let returning = (0..size).filter(|old| listed.iter().any(|member| member.name == format!("n{}", old + 1)));
+    returning.for_each(|old| add(&mut scene, old));
+    scene.until_whole();
+    scene.conclude(seed, true)
+}
+
+fn add(scene: &mut Scene, node: usize) {
+    scene.members.insert(node);
+    scene.start(node);
+}
+
+/// Sends SIGTERM to these nodes at once, and waits until they have ended.
+fn stop(scene: &mut Scene, nodes: &[usize]) {
+    // A frozen process takes no signal.
+    if nodes.iter().any(|node| scene.is_troubled(*node)) {
+        scene.end_trouble();
+    }
+    for node in nodes {
+        scene.told("stop", *node);
+        scene.members.remove(node);
+        scene.cluster.terminate(*node, STOP_WAIT);
+    }
+    until(scene, "the stop", |cluster| nodes.iter().all(|node| !cluster.is_running(*node)));
+}
+
+/// Waits until all running nodes are members with all their copies, and each of them can write every key.
+fn until_admitted(scene: &mut Scene) {
+    let members = scene.all();
+    let can_write = |cluster: &Cluster, node: usize| {
+        let shared = cluster.shared(node).expect("a member runs");
+        shared.is_settled() && shared.availability().level != Severity::Down && shared.availability().has_majority
+    };
+    until(scene, "a quorum", |cluster| members.iter().all(|node| can_write(cluster, *node)));
+}
+
+fn until(scene: &mut Scene, what: &str, is_done: impl Fn(&Cluster) -> bool) {
+    let deadline = scene.cluster.now_us() + (STOP_WAIT / 2).as_micros() as u64;
+    while !is_done(&scene.cluster) {
+        let views = || (0..scene.cluster.size()).filter_map(|node| scene.cluster.view(node)).collect::<Vec<_>>();
+        assert!(scene.cluster.now_us() < deadline, "waited in vain for {what} after {:?}: {:#?}", scene.past, views());
+        scene.pass(POLL);
+    }
+}
+
+/// Changes the number of replicas by the last restart of a rolling one: the other nodes have the new number already.
+pub fn change_replicas(seed: u64) -> Report {
+    let mut random = StdRng::seed_from_u64(seed ^ 0x636f_7069_6573);
+    let changes = [(3, 2, 3), (3, 3, 2), (4, 3, 4), (3, 3, 1), (3, 1, 3), (4, 3, 2), (4, 2, 3), (4, 4, 3)];
+    let (size, from, to): (usize, u8, u8) = changes[seed as usize % changes.len()];
+    let mut cluster = prepared(size, size, from.max(to), seed);
+    cluster.given_replicas.fill(Some(to));
+    // The first name founds the ring.
+    cluster.given_replicas[0] = Some(from);
+    let crashes = from.min(to) > 1 && random.random_bool(0.4);
+    let mut scene = Scene::started(cluster, (0..size).collect(), random, seed);
+    scene.note(CHANGES[usize::from(to < from)], format!("{size} nodes, {from} to {to} replicas"));
+    if from.abs_diff(to) > 1 {
+        scene.note(CHANGES[2], String::new());
+    }
+    scene.pass(Duration::from_secs(2));
+    assert_eq!(replicas(&scene.cluster, 1), (from, None), "one member has not asked for the change");
+    stop(&mut scene, &[0]);
+    scene.cluster.given_replicas[0] = Some(to);
+    add(&mut scene, 0);
+    until(&mut scene, "the start of the change", |cluster| replicas(cluster, 1) != (from, None));
+    scene.plan_trouble_within(Duration::from_millis(400));
+    if crashes {
+        until(&mut scene, "the first node's copies", |cluster| has_restored(cluster, 0));
+        let node = scene.victim();
+        scene.note(CHANGES[3], format!("crash {node}"));
+        scene.cluster.crash(node);
+        let away = scene.random.random_range(300..13_000);
+        scene.pass(Duration::from_millis(away));
+        scene.start(node);
+    }
+    until(&mut scene, "the change", |cluster| {
+        (0..size).all(|node| replicas(cluster, node) == (to, None) && cluster.is_whole(&Vec::from_iter(0..size)))
+    });
+    scene.pass(Duration::from_secs(1));
+    scene.end_trouble();
+    scene.until_whole();
+    assert_eq!(scene.cluster.homes(0, "key").len(), usize::from(to));
+    scene.conclude(seed, true)
+}
+
+/// The ring's number of replicas, and the one that it is changing to.
+fn replicas(cluster: &Cluster, node: usize) -> (u8, Option<u8>) {
+    let view = cluster.view(node).expect("it runs");
+    (view.replicas, view.next_replicas)
+}
+
+fn has_restored(cluster: &Cluster, node: usize) -> bool {
+    cluster.shared(node).is_some_and(|shared| shared.is_synced())
+}

@@ -1,0 +1,184 @@
+//! Nodes that are replaced under new names, stops while other nodes are away, and changes of the number of replicas.
+
+use std::time::Duration;
+
+use memring_engine::state::Settings;
+use memring_protocol::text::Response;
+use memring_tests::sim::reconfiguration::{CHANGES, ORDERS, change_replicas, replace_all};
+use memring_tests::sim::seeds::{live, must_have_met, number};
+use memring_tests::sim::{Cluster, ClusterOptions};
+
+const STOP_WAIT: Duration = Duration::from_secs(60);
+
+const KEYS: usize = 50;
+
+fn seconds(count: u64) -> Duration {
+    Duration::from_secs(count)
+}
+
+fn removes_late(settings: &mut Settings) {
+    settings.remove_after = Some(seconds(900));
+}
+
+fn options(nodes: usize, replicas: u8) -> ClusterOptions {
+    ClusterOptions {
+        nodes,
+        replicas,
+        expect: Some(nodes),
+        workers: 1,
+        adjust: removes_late,
+        ..ClusterOptions::default()
+    }
+}
+
+fn set_all(cluster: &mut Cluster, node: usize, value: char) {
+    for key in 0..KEYS {
+        assert_eq!(cluster.ask(node, &format!("set key-{key} 0 0 1\r\n{value}")), Some(Response::Stored));
+    }
+}
+
+fn count(cluster: &mut Cluster, node: usize, value: char) -> usize {
+    let has = |key: &usize| {
+        let answer = cluster.ask(node, &format!("get key-{key}"));
+        matches!(answer, Some(Response::Values { values, .. }) if values.iter().any(|(_, item)| item.value[..] == [value as u8]))
+    };
+    (0..KEYS).filter(has).count()
+}
+
+fn members(cluster: &Cluster, node: usize) -> String {
+    let members = cluster.view(node).expect("it runs").members;
+    members.into_iter().map(|member| member.name).collect::<Vec<_>>().join(" ")
+}
+
+#[track_caller]
+fn stop(cluster: &mut Cluster, node: usize, within: Duration) {
+    cluster.terminate(node, STOP_WAIT);
+    assert!(cluster.run_until(within, |cluster| !cluster.is_running(node)), "node {node} still runs");
+}
+
+#[test]
+fn all_nodes_are_replaced_under_new_names_under_faults() {
+    let count = number("SIM_SEEDS").unwrap_or(1);
+    must_have_met("sim replace", &live("sim replace", count, replace_all), &ORDERS, count >= 3);
+}
+
+#[test]
+fn the_number_of_replicas_changes_under_faults() {
+    let count = number("SIM_SEEDS").unwrap_or(2);
+    must_have_met("sim replicas", &live("sim replicas", count, change_replicas), &CHANGES, count >= 50);
+}
+
+#[test]
+fn a_stop_waits_for_a_member_that_is_down_and_goes_on_when_it_is_back() {
+    let mut cluster = Cluster::started(options(3, 3), 1);
+    set_all(&mut cluster, 0, 'a');
+    cluster.crash(2);
+    cluster.run_for(seconds(4));
+    let health = cluster.view(0).expect("it runs").health;
+    assert_eq!(health.summary, "n3 is down; 2 of 3 nodes are up; writes stop if one more fails");
+    assert_eq!(health.safe_to_stop, []);
+    cluster.terminate(0, STOP_WAIT);
+    cluster.run_for(seconds(20));
+    set_all(&mut cluster, 0, 'b');
+    cluster.start(2);
+    assert!(cluster.run_until(seconds(10), |cluster| !cluster.is_running(0)));
+    assert_eq!((count(&mut cluster, 1, 'b'), members(&cluster, 1).as_str()), (KEYS, "n1 n2 n3"));
+}
+
+#[test]
+fn a_restart_under_the_same_name_changes_no_ring_config() {
+    let mut cluster = Cluster::started(options(4, 3), 2);
+    stop(&mut cluster, 0, seconds(1));
+    // The next node is stopped too early, and the first one returns within the usual time.
+    cluster.terminate(1, STOP_WAIT);
+    cluster.run_for(seconds(2));
+    assert!(cluster.is_running(1));
+    cluster.start(0);
+    assert!(cluster.run_until(seconds(10), |cluster| !cluster.is_running(1)));
+    cluster.run_for(seconds(40));
+    assert_eq!(cluster.view(2).expect("it runs").epoch, 1);
+}
+
+#[test]
+fn a_stop_has_a_failed_member_removed_unless_removals_are_switched_off() {
+    for (adjust, left) in
+        [(removes_late as fn(&mut Settings), "n2 n3 n4"), (|settings| settings.remove_after = None, "n1 n2 n3 n4")]
+    {
+        let mut cluster = Cluster::started(ClusterOptions { adjust, ..options(4, 3) }, 3);
+        cluster.crash(0);
+        cluster.run_for(seconds(3));
+        stop(&mut cluster, 1, STOP_WAIT + seconds(1));
+        assert_eq!(members(&cluster, 2), left);
+    }
+}
+
+#[test]
+fn nodes_that_are_stopped_for_good_leave_the_last_one_a_ring_that_works() {
+    let mut cluster = Cluster::started(options(3, 3), 4);
+    set_all(&mut cluster, 0, 'a');
+    stop(&mut cluster, 0, seconds(1));
+    stop(&mut cluster, 1, STOP_WAIT - seconds(10));
+    assert_eq!((count(&mut cluster, 2, 'a'), members(&cluster, 2).as_str()), (KEYS, "n3"));
+    set_all(&mut cluster, 2, 'b');
+}
+
+#[test]
+fn a_ring_of_two_takes_writes_while_one_node_restarts() {
+    let mut cluster = Cluster::started(options(2, 3), 5);
+    for (node, value) in [(0, 'a'), (1, 'b')] {
+        stop(&mut cluster, node, seconds(5));
+        set_all(&mut cluster, 1 - node, value);
+        cluster.start(node);
+        assert!(cluster.run_until(seconds(10), |cluster| cluster.is_whole(&[0, 1])));
+        assert_eq!(count(&mut cluster, node, value), KEYS);
+    }
+}
+
+/// A ring with `from` replicas whose first node has just been restarted. All nodes now have the number `to`, the last one `last`.
+fn restarted_with(from: u8, to: u8, last: Option<u8>, nodes: usize) -> Cluster {
+    let mut cluster = Cluster::new(options(nodes, to), 6);
+    cluster.given_replicas.fill(Some(to));
+    (cluster.given_replicas[0], cluster.given_replicas[nodes - 1]) = (Some(from), last);
+    (0..nodes).for_each(|node| cluster.start(node));
+    assert!(cluster.run_until(seconds(20), |cluster| cluster.is_whole(&Vec::from_iter(0..nodes))));
+    set_all(&mut cluster, 1, 'a');
+    stop(&mut cluster, 0, seconds(10));
+    cluster.given_replicas[0] = Some(to);
+    cluster.start(0);
+    cluster
+}
+
+fn next_replicas(cluster: &Cluster) -> Option<u8> {
+    cluster.view(1).expect("it runs").next_replicas
+}
+
+#[test]
+fn the_default_number_of_replicas_changes_no_ring() {
+    let mut cluster = restarted_with(2, 3, None, 3);
+    cluster.run_for(seconds(15));
+    let view = cluster.view(1).expect("it runs");
+    assert_eq!((view.epoch, view.replicas, view.wanted_replicas), (1, 2, Some(3)));
+}
+
+#[test]
+fn the_default_level_changes_when_the_copies_are_complete() {
+    let mut cluster = restarted_with(2, 3, Some(3), 3);
+    assert!(cluster.run_until(seconds(15), |cluster| next_replicas(cluster) == Some(3)));
+    assert_eq!(cluster.view(1).expect("it runs").levels.write, "one");
+    assert!(cluster.run_until(seconds(15), |cluster| next_replicas(cluster).is_none()));
+    assert_eq!(cluster.view(1).expect("it runs").levels.write, "quorum");
+    (0..3).for_each(|node| assert_eq!(cluster.stat(node, "curr_items"), Some(KEYS as u64)));
+}
+
+#[test]
+fn no_replica_is_dropped_while_a_member_is_away() {
+    let mut cluster = restarted_with(3, 2, Some(2), 3);
+    assert!(cluster.run_until(seconds(15), |cluster| next_replicas(cluster) == Some(2)));
+    cluster.freeze(2);
+    cluster.run_for(seconds(45));
+    assert_eq!((cluster.view(1).expect("it runs").replicas, next_replicas(&cluster)), (3, None));
+    set_all(&mut cluster, 1, 'b');
+    cluster.thaw(2);
+    assert!(cluster.run_until(seconds(30), |cluster| cluster.view(2).is_some_and(|view| view.replicas == 2)));
+    assert_eq!(count(&mut cluster, 2, 'b'), KEYS);
+}
