@@ -252,13 +252,15 @@ impl Plan {
         for node in 0..self.nodes {
             let port = self.port(node);
             lines.push(format!(
-                "  n{:<3} clients {host}:{port}   admin {scheme}://{peer_host}:{}/api/cluster",
+                "  n{:<3} clients {host}:{port}   admin {scheme}://{peer_host}:{}/",
                 node + 1,
                 port + 2
             ));
         }
         let last = self.port(self.nodes - 1);
         lines.extend([
+            String::new(),
+            format!("Open {scheme}://{peer_host}:{}/ to see the cluster in a browser.", self.base_port + 2),
             String::new(),
             "Any memcached client works with any of these nodes. Try:".to_owned(),
             String::new(),

@@ -3,7 +3,7 @@
 //! Must not know which servers hold them.
 
 use std::ffi::OsString;
-use std::io::{BufWriter, Write};
+use std::io::{BufWriter, IsTerminal, Write};
 use std::process::ExitCode;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
@@ -32,9 +32,9 @@ pub(crate) fn command() -> Command {
         .about("List the keys of a cluster, with their size, time to live and last access")
         .arg(
             Arg::new("prefix")
-                .value_name("PREFIX")
+                .value_name("PATTERN")
                 .value_parser(value_parser!(OsString))
-                .help("List only keys that begin with this text"),
+                .help("List only keys with this prefix, or that match this pattern, in which * stands for any text"),
         )
         .args(servers::arguments())
         .arg(json::argument(
@@ -43,8 +43,9 @@ pub(crate) fn command() -> Command {
         .after_help(
             "The command asks all nodes and lists each key once, in no particular order. Unprintable bytes are escaped. The size\n\
              includes the key and what the node stores with it. The exit code is 1 if keys may be missing because nodes do not\n\
-             answer.\n\n\
-             Examples:\n  memring keys\n  memring keys session: | wc -l\n  memring keys --json --server memring-0:11211",
+             answer. The header is printed only to a terminal.\n\n\
+             Examples:\n  memring keys\n  memring keys session: | wc -l\n  memring keys 'user:*:name'\n  \
+             memring keys --json --server memring-0:11211",
         )
 }
 
@@ -53,17 +54,19 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 }
 
 async fn list(matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let prefix = matches.get_one::<OsString>("prefix").map_or(&b""[..], |prefix| prefix.as_encoded_bytes());
+    let pattern = matches.get_one::<OsString>("prefix").map_or(&b""[..], |pattern| pattern.as_encoded_bytes());
     let as_json = json::is_wanted(matches);
     let cache = Cache::source(Servers::of(matches)?).await?;
     // Times are those of the servers.
     let ahead_s = cache.time(0).await? as i64 - now_s();
     let mut listing = cache.list().await;
     let mut out = BufWriter::with_capacity(WRITE_BYTES, std::io::stdout());
-    let mut written =
-        if as_json { Ok(()) } else { writeln!(out, "{}", row("SIZE", "TIME LEFT", "LAST ACCESS", "KEY")) };
+    let has_header = !as_json && std::io::stdout().is_terminal();
+    let mut written = if has_header { writeln!(out, "{}", row("SIZE", "TTL", "LAST ACCESS", "KEY")) } else { Ok(()) };
+    let mut is_empty = true;
     let mut peers: Vec<Peer<'_>> = (0..cache.places()).map(|place| Peer::of(&cache, place)).collect();
     let mut print = |listed: &Listed| {
+        is_empty = false;
         let now = u64::try_from(now_s() + ahead_s).unwrap_or_default();
         writeln!(out, "{}", if as_json { object(listed, now).to_string() } else { line(listed, now) })
     };
@@ -71,7 +74,7 @@ async fn list(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     // Whoever reads the list may stop at any time: that is no failure of ours.
     while written.is_ok() && !has_ended {
         match listing.next().await.map_err(|trouble| trouble.why)? {
-            Some(entry) if !entry.listed.key.starts_with(prefix) => {}
+            Some(entry) if !is_match(pattern, &entry.listed.key) => {}
             // A binary get would count as a use of the item, so keys that need one are not checked.
             Some(entry) if entry.is_certain || needs_binary_protocol(&entry.listed.key) => {
                 written = print(&entry.listed)
@@ -85,7 +88,23 @@ async fn list(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         }
     }
     let _ = out.flush();
+    if is_empty && pattern.iter().any(|byte| b"?[^$".contains(byte)) {
+        outcome::complain("no key matches; the only wildcard is *, and text without it is a prefix");
+    }
     Ok(if listing.is_whole() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
+}
+
+/// A pattern with `*` must match the whole key; any other is a prefix. `?` and `[` are common in keys, so they are plain text.
+fn is_match(pattern: &[u8], key: &[u8]) -> bool {
+    let mut parts = pattern.split(|byte| *byte == b'*');
+    let Some(rest) = key.strip_prefix(parts.next().unwrap_or_default()) else { return false };
+    let Some(rest) = rest.strip_suffix(parts.next_back().unwrap_or_default()) else { return false };
+    let mut inner = parts.filter(|part| !part.is_empty());
+    inner
+        .try_fold(rest, |rest, part| {
+            rest.windows(part.len()).position(|window| window == part).map(|start| &rest[start + part.len()..])
+        })
+        .is_some()
 }
 
 /// The keys that a get would hit.
@@ -125,6 +144,28 @@ fn object(listed: &Listed, now: u64) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pattern_is_a_prefix_or_has_wildcards() {
+        for (pattern, key, expected) in [
+            ("", "a", true),
+            ("gr", "greeting", true),
+            ("gr", "agree", false),
+            ("gr*", "gr", true),
+            ("*", "a", true),
+            ("*ing", "greeting", true),
+            ("*ing", "greetings", false),
+            ("a*a", "a", false),
+            ("user:*:*:name", "user:1:2:name", true),
+            ("user:*:*:name", "user:1:name", false),
+            ("**b*c*", "abac", true),
+            ("*c*b*", "abac", false),
+            ("page?id=", "page?id=7", true),
+            ("a?", "ab", false),
+        ] {
+            assert_eq!(is_match(pattern.as_bytes(), key.as_bytes()), expected, "{pattern} {key}");
+        }
+    }
 
     #[test]
     fn a_key_is_a_line_or_an_object() {

@@ -37,6 +37,7 @@ mod tls;
 mod top;
 mod touch;
 mod ttl;
+mod version;
 
 use std::io::Write;
 use std::path::Path;
@@ -107,6 +108,8 @@ fn main() -> ExitCode {
         Some(("import", matches)) => import::run(matches),
         Some(("completions", matches)) => completions::run(matches),
         Some(("manual", matches)) => manual::run(matches),
+        Some(("version", _)) => version::run(),
+        None => help(),
         _ => ExitCode::from(USAGE),
     }
 }
@@ -116,7 +119,6 @@ fn command() -> Command {
         .version(env!("CARGO_PKG_VERSION"))
         .about("A distributed cache for any memcached client")
         .after_help(EXAMPLES)
-        .subcommand_required(true)
         .subcommand(serve::command())
         .subcommand(memcached::command())
         .subcommand(cluster::command())
@@ -142,6 +144,13 @@ fn command() -> Command {
         .subcommand(import::command())
         .subcommand(completions::command())
         .subcommand(manual::command())
+        .subcommand(version::command())
+}
+
+fn help() -> ExitCode {
+    // The reader may have closed the pipe.
+    let _ = command().print_help();
+    ExitCode::SUCCESS
 }
 
 /// To standard output. Whoever reads it may stop at any time (`memring status | head -1`): that is no failure of ours.

@@ -52,15 +52,14 @@ pub(crate) struct Namespace {
 }
 
 impl Namespace {
-    const HEAD: [&str; 7] = ["NAMESPACE", "HITS", "ITEMS", "MEMORY", "SHARE", "EVICTED", "UNREAD FOR"];
+    const HEAD: [&str; 7] = ["NAMESPACE", "HIT RATE", "ITEMS", "MEMORY", "SHARE", "EVICTIONS", "EVICTION AGE"];
 
     fn shown(&self) -> Vec<String> {
         let share = match (self.memory_min, self.memory_max) {
             (None, None) => "-".to_owned(),
-            (min, max) => {
-                let end = |bytes: Option<u64>| bytes.map_or_else(String::new, megabytes);
-                format!("{}..{}", end(min), end(max))
-            }
+            (Some(min), None) => format!("min {}", megabytes(min)),
+            (None, Some(max)) => format!("max {}", megabytes(max)),
+            (Some(min), Some(max)) => format!("min {}, max {}", megabytes(min), megabytes(max)),
         };
         vec![
             if self.prefix.is_empty() { "(others)".to_owned() } else { self.prefix.clone() },
@@ -83,6 +82,13 @@ pub(crate) struct Load {
     get_hits: u64,
     get_misses: u64,
     operations: u64,
+    // Earlier releases do not report disks.
+    #[serde(default)]
+    disk_bytes: u64,
+    #[serde(default)]
+    disk_limit_bytes: u64,
+    #[serde(default)]
+    disks_failing: u64,
 }
 
 impl Load {
@@ -95,6 +101,15 @@ impl Load {
             self.operations.to_string(),
         ]
     }
+
+    /// The use of its disks, if it has any.
+    fn disks(self) -> Option<String> {
+        let used = format!("{} of {}", megabytes(self.disk_bytes), megabytes(self.disk_limit_bytes));
+        match self.disks_failing {
+            0 => (self.disk_limit_bytes > 0).then_some(used),
+            failing => Some(format!("{used}, {failing} failing")),
+        }
+    }
 }
 
 fn hit_rate(hits: u64, misses: u64) -> String {
@@ -104,7 +119,11 @@ fn hit_rate(hits: u64, misses: u64) -> String {
 
 fn megabytes(bytes: u64) -> String {
     let tenths = bytes.saturating_mul(10) / (1024 * 1024);
-    if tenths < 100 { format!("{}.{} MB", tenths / 10, tenths % 10) } else { format!("{} MB", tenths / 10) }
+    if tenths < 100 && (tenths == 0 || !tenths.is_multiple_of(10)) {
+        format!("{}.{} MB", tenths / 10, tenths % 10)
+    } else {
+        format!("{} MB", tenths / 10)
+    }
 }
 
 impl Member {
@@ -138,8 +157,11 @@ impl ClusterState {
         let mut head = vec!["NAME", "STATE", "ZONE", "WEIGHT", "CLIENTS", "PEERS", "ADMIN", "SYNCED"];
         let has_loads = self.members.iter().any(|member| member.load.is_some());
         if has_loads {
-            head.extend(["ITEMS", "MEMORY", "HITS", "OPERATIONS"]);
+            head.extend(["ITEMS", "MEMORY", "HIT RATE", "OPERATIONS"]);
         }
+        let disks = |member: &Member| member.load.and_then(Load::disks);
+        let has_disks = self.members.iter().any(|member| disks(member).is_some());
+        head.extend(has_disks.then_some("DISK"));
         let mut rows: Vec<Vec<String>> = vec![head.into_iter().map(str::to_owned).collect()];
         rows.extend(self.members.iter().map(|member| {
             let mut row = vec![
@@ -155,6 +177,7 @@ impl ClusterState {
             if has_loads {
                 row.extend(member.load.map_or_else(|| ["-"; 4].map(str::to_owned), Load::shown));
             }
+            row.extend(has_disks.then(|| dash(&disks(member))));
             row
         }));
         let mut text = format!(
@@ -223,19 +246,19 @@ mod tests {
             table.lines().skip(2).map(|line| line.split("  ").map(str::trim).collect()).collect();
         let last =
             |row: &[&str]| row.iter().filter(|cell| !cell.is_empty()).skip(8).copied().collect::<Vec<_>>().join("|");
-        assert_eq!(last(&rows[0]), "ITEMS|MEMORY|HITS|OPERATIONS");
-        assert_eq!((last(&rows[1]).as_str(), last(&rows[2]).as_str()), ("12|5.0 MB of 64 MB|66.6 %|9", "-|-|-|-"));
+        assert_eq!(last(&rows[0]), "ITEMS|MEMORY|HIT RATE|OPERATIONS");
+        assert_eq!((last(&rows[1]).as_str(), last(&rows[2]).as_str()), ("12|5 MB of 64 MB|66.6 %|9", "-|-|-|-"));
         let state: ClusterState = serde_json::from_str(
             r#"{"members": [{"name": "n1", "state": "alive"}], "namespaces": [
-                {"prefix": "", "get_hits": 1, "get_misses": 2, "items": 3, "bytes": 4194304, "evictions": 0, "evicted_age": 0},
+                {"prefix": "", "get_hits": 1, "get_misses": 2, "items": 3, "bytes": 4194304, "evictions": 0, "memory_max": 4194304},
                 {"prefix": "blooms:", "items": 5, "bytes": 6291456, "evictions": 7, "evicted_age": 61, "memory_min": 134217728}]}"#,
         )
         .expect("the contract's JSON");
         assert_eq!(
             state.table().lines().skip(5).collect::<Vec<_>>().join("\n"),
-            "NAMESPACE  HITS    ITEMS  MEMORY  SHARE     EVICTED  UNREAD FOR\n\
-             (others)   33.3 %  3      4.0 MB  -         0        -\n\
-             blooms:    -       5      6.0 MB  128 MB..  7        61 s"
+            "NAMESPACE  HIT RATE  ITEMS  MEMORY  SHARE       EVICTIONS  EVICTION AGE\n\
+             (others)   33.3 %    3      4 MB    max 4 MB    0          -\n\
+             blooms:    -         5      6 MB    min 128 MB  7          61 s"
         );
         let state: ClusterState =
             serde_json::from_str(r#"{"cluster": "memring", "waiting": "no ring yet: 1 of 2 expected nodes is here"}"#)

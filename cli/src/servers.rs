@@ -6,8 +6,8 @@ use std::fs;
 use std::time::Duration;
 
 use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches};
-use memring_client::{Access, Connection, Error, Limits, Login, Tls, with_port};
+use clap::{Arg, ArgMatches, value_parser};
+use memring_client::{Access, Connection, Error, Limits, Login, Tls, with_port, with_port_or};
 
 use crate::http::Admin;
 use crate::outcome::Failure;
@@ -39,10 +39,11 @@ const WANTS_LOGIN: &str =
 const BEGIN: &str = "--";
 
 const SERVER: &str = "server";
+const PORT: &str = "port";
 const USER: &str = "user";
 const PASSWORD_FILE: &str = "password-file";
 
-/// The flags `--server`, `--user` and `--password-file`, and those of TLS.
+/// The flags `--server`, `--port`, `--user` and `--password-file`, and those of TLS.
 pub(crate) fn arguments() -> impl Iterator<Item = Arg> {
     let told = |name: &'static str, variable: &'static str, shown: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name(shown).env(variable).hide_env_values(true).help(help)
@@ -55,6 +56,12 @@ pub(crate) fn arguments() -> impl Iterator<Item = Arg> {
             "Client ports of nodes, or paths of their Unix sockets; the first node that answers is used",
         )
         .default_value(HERE),
+        Arg::new(PORT)
+            .short('p')
+            .long(PORT)
+            .value_name("PORT")
+            .value_parser(value_parser!(u16).range(1..))
+            .help("Client port on this host, or on the hosts of --server that have no port"),
         told(USER, "MEMRING_USER", "USER", "User name, if the servers require a login (--auth-file)"),
         told(
             PASSWORD_FILE,
@@ -85,10 +92,14 @@ impl Servers {
     /// The same with this TLS.
     pub(crate) fn with(matches: &ArgMatches, tls: Option<Tls>) -> Result<Self, Failure> {
         let servers = text(matches, SERVER).unwrap_or(HERE).split(',').map(str::trim);
-        let all: Vec<String> = servers.filter(|server| !server.is_empty()).map(with_port).collect();
-        if all.is_empty() {
+        let servers: Vec<&str> = servers.filter(|server| !server.is_empty()).collect();
+        if servers.is_empty() {
             return Err(Failure::Failed("--server: expected at least one server".to_owned()));
         }
+        let all = match matches.get_one::<u16>(PORT) {
+            Some(port) => at_port(&servers, *port, matches.value_source(SERVER) == Some(ValueSource::CommandLine))?,
+            None => servers.into_iter().map(with_port).collect(),
+        };
         let login = login(BEGIN, text(matches, USER), text(matches, PASSWORD_FILE))?;
         Ok(Self { begin: BEGIN, all, login, tls })
     }
@@ -181,6 +192,23 @@ impl Servers {
     }
 }
 
+/// The addresses of servers with `--port`. It overrides the ports of the environment and the default, but not those of
+/// `--server`. It is never ignored, because the command would then change another node than the user meant.
+fn at_port(servers: &[&str], port: u16, are_flags: bool) -> Result<Vec<String>, Failure> {
+    let address = |server: &&str| {
+        let address = with_port_or(server, port);
+        match address.rsplit_once(':') {
+            Some((host, _)) if !are_flags && !address.contains('/') => format!("{host}:{port}"),
+            _ => address,
+        }
+    };
+    let all: Vec<String> = servers.iter().map(address).collect();
+    if all.iter().any(|address| address.ends_with(&format!(":{port}"))) {
+        return Ok(all);
+    }
+    Err(Failure::Usage(format!("--port {port}: conflicts with the server {}; leave one of them out", all.join(","))))
+}
+
 /// What the first of the servers that answers says to `ask`. A request that is refused, or that failed, is answered.
 pub(crate) async fn first_of<T>(
     matches: &ArgMatches,
@@ -268,6 +296,20 @@ fn without_role(text: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_port_completes_flags_and_overrides_the_environment() {
+        for (servers, are_flags, expected) in [
+            (&["a", "b:1", "::1"][..], true, Some("a:7,b:1,[::1]:7")),
+            (&["a", "b:1", "::1", "[::2]:1"], false, Some("a:7,b:7,[::1]:7,[::2]:7")),
+            (&["a:7"], true, Some("a:7")),
+            (&["a:1"], true, None),
+            (&["/run/memring.sock"], false, None),
+        ] {
+            let all = at_port(servers, 7, are_flags).map(|all| all.join(","));
+            assert_eq!(all.ok().as_deref(), expected, "{servers:?}");
+        }
+    }
 
     #[test]
     fn a_password_file_is_a_password_or_a_server_s_file() {

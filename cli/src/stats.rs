@@ -5,10 +5,16 @@
 use std::process::ExitCode;
 
 use clap::{Arg, ArgMatches, Command};
+use memring_client::Error;
 use serde_json::{Map, Value};
 
 use crate::outcome::{self, Failure};
-use crate::{json, say, servers};
+use crate::servers::{self, Servers};
+use crate::{json, keys, say};
+
+/// What can follow `stats`.
+const GROUPS: &str = "cluster, settings, namespaces, latency, hotkeys, slow, conns, tls, items, slabs, sizes, extstore, \
+                      cachedump CLASS LIMIT, detail on|off|dump, reset";
 
 pub(crate) fn command() -> Command {
     Command::new("stats")
@@ -17,7 +23,7 @@ pub(crate) fn command() -> Command {
             Arg::new("of")
                 .value_name("GROUP")
                 .num_args(0..)
-                .help("Group of statistics: settings, items, slabs, conns, sizes, cluster … [general statistics]"),
+                .help(format!("Group of statistics: {GROUPS} [general statistics]")),
         )
         .args(servers::arguments())
         .arg(json::argument("Print one JSON object with names and values"))
@@ -34,10 +40,39 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 
 async fn stats(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let words: Vec<&str> = matches.get_many::<String>("of").into_iter().flatten().map(String::as_str).collect();
-    let of = words.join(" ");
-    let stats = servers::first_of(matches, async |connection| connection.stats(&of).await).await?;
-    say(&if json::is_wanted(matches) { as_json(&stats) } else { table(&stats) });
+    let (of, wants_json) = (words.join(" "), json::is_wanted(matches));
+    let text = match of.split_whitespace().collect::<Vec<_>>()[..] {
+        ["cachedump"] | ["cachedump", _] => {
+            let usage = "expected cachedump CLASS LIMIT, with a class of `stats items` and a limit of 0 for all; \
+                         `memring keys` lists the keys of all classes and nodes";
+            return Err(Failure::Usage(usage.to_owned()));
+        }
+        ["cachedump", ..] | ["detail", "dump", ..] => dump(matches, &of, wants_json).await?,
+        _ if wants_json => as_json(&group(matches, &of).await?),
+        _ => table(&group(matches, &of).await?),
+    };
+    say(&text);
     Ok(ExitCode::SUCCESS)
+}
+
+async fn group(matches: &ArgMatches, name: &str) -> Result<Vec<(String, String)>, Failure> {
+    let stats = servers::first_of(matches, async |connection| match connection.stats(name).await {
+        Err(Error::Refused(words)) if words == "ERROR" && !name.is_empty() => Ok(None),
+        answer => answer.map(Some),
+    });
+    stats.await?.ok_or_else(|| Failure::Failed(format!("the server has no group \"{name}\"; memring has {GROUPS}")))
+}
+
+/// A list whose lines have the form `ITEM key …` or `PREFIX prefix …`.
+async fn dump(matches: &ArgMatches, arguments: &str, wants_json: bool) -> Result<String, Failure> {
+    let servers = Servers::of(matches)?;
+    let ask = async |server: &str| servers.connect(server).await?.stats_lines(arguments).await.map_err(servers::told);
+    let lines: Vec<String> = servers.first(ask).await?.iter().map(|line| keys::escaped(line)).collect();
+    if !wants_json {
+        return Ok(lines.into_iter().map(|line| line + "\n").collect());
+    }
+    let pairs = lines.iter().filter_map(|line| line.split_once(' ')?.1.split_once(' '));
+    Ok(as_json(&pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect::<Vec<_>>()))
 }
 
 fn as_json(stats: &[(String, String)]) -> String {

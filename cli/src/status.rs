@@ -20,9 +20,10 @@ pub(crate) fn command() -> Command {
         .arg(json::argument("Print the JSON of /api/cluster, with the items and operations of each node"))
         .arg(Arg::new("admin").long("admin").value_name("HOST:PORT").help("Ask this admin port instead: it answers while a node restores its items"))
         .after_help(
-            "SYNCED is how much of its share of the data a node holds. HITS is the share of gets that found a value.\n\
-             OPERATIONS is the number of client requests since the node started. The exit code is 1 if a member has failed,\n\
-             or if the cluster has no ring yet.\n\n\
+            "SYNCED is how much of its share of the data a node holds. HIT RATE is the share of gets that found a value.\n\
+             OPERATIONS is the number of client requests since the node started. DISK is the use of its --disk files.\n\
+             EVICTION AGE is how long the last evicted item had not been read. The exit code is 1 if a member is down, or if\n\
+             the cluster has no ring yet.\n\n\
              Examples:\n  memring status\n  memring status --server memring-0:11211,memring-1:11211 --json\n  \
              memring status --server /run/memring/memring.sock",
         )

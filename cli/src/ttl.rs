@@ -14,7 +14,10 @@ const TTL: &str = "ttl";
 
 /// The `--ttl` flag.
 pub(crate) fn argument() -> Arg {
-    Arg::new(TTL).long(TTL).value_name("TIME").help("Time until the key expires, 1s to 720h [never]")
+    Arg::new(TTL)
+        .long(TTL)
+        .value_name("TIME")
+        .help("Time until the key expires, such as 90, 5m or 1d; at most 30d [never]")
 }
 
 /// Seconds as the protocol has them: 0 for ever.

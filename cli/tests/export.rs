@@ -64,7 +64,7 @@ fn a_cut_file_changes_nothing_unless_its_whole_items_are_wanted() {
     let requests: String = (0..50).map(|number| format!("ms {number} 20 q\r\n{number:020}\r\n")).collect();
     ask(&node, requests.as_bytes());
     let run = |words: &[&str]| ended(memring(words).args(["--server", &node.address]).current_dir(&folder));
-    let items = || run(&["keys"]).1.lines().skip(1).count();
+    let items = || run(&["keys"]).1.lines().count();
     assert_eq!((run(&["export", "whole"]).0, items()), (Some(0), 50));
     ask(&node, b"flush_all\r\n");
     let mut whole = Vec::new();

@@ -109,7 +109,7 @@ fn a_flush_told_to_programs_is_an_object_a_line() {
 #[test]
 fn what_cannot_be_flushed_is_one_line() {
     for (arguments, code, line) in [
-        (&["flush", "--over", "8d"][..], 2, "memring: --over 8d: expected a duration such as 500ms, 30s or 15m\n"),
+        (&["flush", "--over", "1w"][..], 2, "memring: --over 1w: expected a duration such as 500ms, 30s or 15m\n"),
         (&["flush", "--over", "0s"], 2, "memring: --over 0s: expected whole seconds, from 1s to 168h\n"),
         (&["flush", "--server", ""], 1, "memring: --server: expected at least one server\n"),
     ] {

@@ -481,5 +481,5 @@ fn a_lone_node_that_hides_its_ring_is_a_source_and_a_target() {
     let done = |text: &str| (Some(0), text.to_owned(), String::new());
     assert_eq!(run(&["import", "--from", &from]), done("1 copied, 0 already there, 0 gone meanwhile, 0 refused\n"));
     assert_eq!(run(&["export", "items"]), done("2 exported, 0 gone meanwhile\n"));
-    assert_eq!(run(&["keys"]).1.lines().count(), 3);
+    assert_eq!(run(&["keys"]).1.lines().count(), 2);
 }

@@ -7,6 +7,7 @@ use std::net::TcpStream;
 use serde_json::Value;
 
 use crate::real::{Node, ended, memring};
+use crate::terminal::Terminal;
 
 fn store(node: &Node, requests: &str) {
     let mut stream = TcpStream::connect(&node.address).expect("it listens");
@@ -27,8 +28,6 @@ fn the_keys_of_all_nodes_are_listed_once() {
     let (code, listed, errors) = keys(&["keys"]);
     assert_eq!((code, errors.as_str()), (Some(0), ""));
     let mut lines = listed.lines();
-    let head = lines.next().expect("a head").split_whitespace().collect::<Vec<_>>();
-    assert_eq!(head, ["SIZE", "TIME", "LEFT", "LAST", "ACCESS", "KEY"]);
     let names: Vec<&str> = lines.clone().filter_map(|line| line.split(' ').next_back()).collect();
     let expected: BTreeSet<String> =
         (0..300).map(|number| format!("user:{number}")).chain(["grün".to_owned(), "a\\u{1b}[2J".to_owned()]).collect();
@@ -50,11 +49,27 @@ fn the_keys_of_all_nodes_are_listed_once() {
 }
 
 #[test]
+fn a_pattern_selects_keys_and_only_a_terminal_gets_the_header() {
+    let node = Node::alone();
+    store(&node, "ms greeting 1\r\nx\r\nms green 1\r\nx\r\nms morning 1\r\nx\r\n");
+    let keys = |pattern: &str| memring(&["keys", pattern, "--server", &node.address]);
+    for (pattern, expected) in [("gr*", ["green", "greeting"]), ("*ing", ["greeting", "morning"])] {
+        let (code, listed, errors) = ended(&mut keys(pattern));
+        let mut names: Vec<&str> = listed.lines().filter_map(|line| line.split(' ').next_back()).collect();
+        names.sort_unstable();
+        assert_eq!((code, &names[..], errors.as_str()), (Some(0), &expected[..], ""));
+    }
+    let (code, listed, errors) = ended(&mut keys("gree?"));
+    assert!(code == Some(0) && listed.is_empty() && errors.contains("the only wildcard is *"), "{errors}");
+    Terminal::run(&keys("m*"), 80, 24).shows(&["SIZE", "TTL", "LAST ACCESS", "KEY", "morning"]);
+}
+
+#[test]
 fn a_node_that_is_gone_is_made_up_for_by_its_copies_or_told() {
     let [first, mut second] = Node::pair(["a", "b"]);
     store(&first, &(0..100).map(|number| format!("ms {number} 1\r\nx\r\n")).collect::<String>());
     second.process.0.kill().expect("it ran");
     second.process.0.wait().expect("it ended");
     let (code, listed, errors) = ended(&mut memring(&["keys", "--server", &first.address]));
-    assert_eq!((code, listed.lines().count(), errors.as_str()), (Some(0), 101, ""));
+    assert_eq!((code, listed.lines().count(), errors.as_str()), (Some(0), 100, ""));
 }

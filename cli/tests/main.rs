@@ -49,5 +49,6 @@ mod stopping;
 mod tls;
 mod top;
 mod traces;
+mod usage;
 mod waiting;
 mod wall_clock;

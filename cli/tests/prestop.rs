@@ -188,7 +188,7 @@ fn without_a_set_or_an_api_server_nothing_is_drained() {
 #[test]
 fn a_wrong_flag_is_one_line() {
     for (arguments, line) in [
-        (&["--wait", "5"][..], "memring: --wait 5: expected a duration such as 500ms, 30s or 15m\n"),
+        (&["--wait", "5x"][..], "memring: --wait 5x: expected a duration such as 500ms, 30s or 15m\n"),
         (&["--statefulset", "a"], "memring: --pod is missing: --statefulset needs it\n"),
         (
             &["--statefulset", "a", "--pod", "b-0", "--namespace", "c"],

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use crate::connection::{Connection, Limits};
 use crate::error::Error;
+use crate::pipeline::Pipeline;
 use crate::stream::Stream;
 
 /// Bytes to make room for before each read: some hundred lines.
@@ -78,6 +79,36 @@ impl Connection {
             }
         }
         Err(Error::Refused(refused.strip_prefix("CLIENT_ERROR ").unwrap_or(&refused).to_owned()))
+    }
+
+    /// The lines before `END` of a `stats` command that does not answer with `STAT` lines: `cachedump` or `detail dump`.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Refused`] if the server does not know the arguments, or does not list keys.
+    pub async fn stats_lines(self, arguments: &str) -> Result<Vec<Bytes>, Error> {
+        if self.is_binary() {
+            return Err(Error::InvalidRequest("the binary protocol cannot list keys"));
+        }
+        let mut request = Pipeline::new();
+        request.stats(arguments)?;
+        let (stream, server, limits) = self.into_stream().ok_or(Error::OutOfStep)?;
+        let mut dump = Dump { stream, server, received: BytesMut::new(), first: None, limits, has_ended: false };
+        dump.ask(&request.into_only().0).await.map_err(|error| Error::Broken(error).of_server(&dump.server))?;
+        let (mut lines, mut bytes) = (Vec::new(), 0);
+        while bytes <= limits.answer_bytes_max {
+            let line = dump.line().await?;
+            let text = String::from_utf8_lossy(&line);
+            match text.split_once(' ').unwrap_or((&text, "")) {
+                ("END", _) => return Ok(lines),
+                ("ERROR", "") => return Err(Error::Refused("ERROR".to_owned())),
+                ("ERROR" | "CLIENT_ERROR", words) => return Err(Error::Refused(words.to_owned())),
+                ("SERVER_ERROR", words) => return Err(Error::Failed(words.to_owned())),
+                _ => bytes += size_of::<Bytes>() + line.len(),
+            }
+            lines.push(line);
+        }
+        Err(Error::OutOfProtocol(format!("a list of more than {} bytes", limits.answer_bytes_max)))
     }
 }
 

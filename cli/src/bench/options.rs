@@ -114,7 +114,7 @@ pub(super) fn command() -> Command {
         .arg(value("value-size", "SIZE", "100", "Value size in bytes: SIZE, a range FROM..TO, or a list SIZE:WEIGHT,…"))
         .arg(value("ratio", "GETS:SETS", "9:1", "Ratio of gets to sets"))
         .arg(value("multi-get", "NUMBER", "1", "Number of keys in each get"))
-        .arg(value("ttl", "TIME", "", "Time until values expire, 1s to 720h [never]"))
+        .arg(value("ttl", "TIME", "", "Time until values expire, such as 90, 5m or 1d; at most 30d [never]"))
         .arg(value("protocol", "NAME", "ascii", "Protocol of the requests: ascii or binary"))
         .arg(value("connections", "NUMBER", "16", "Total number of connections, of all threads to all servers"))
         .arg(value("threads", "NUMBER", "1", "Number of threads"))

@@ -171,7 +171,7 @@ impl Report {
         let asked_for = self.hits + self.misses;
         if asked_for > 0 {
             let percent = self.hits as f64 * 100.0 / asked_for as f64;
-            writeln!(out, "{} gets, {percent:.2} % of {asked_for} keys found; {} sets", self.gets, self.sets)?;
+            writeln!(out, "{} gets of {asked_for} keys, hit rate {percent:.2} %; {} sets", self.gets, self.sets)?;
         } else {
             writeln!(out, "{} sets", self.sets)?;
         }
@@ -192,7 +192,7 @@ impl Report {
             from_due.write("from due", out)?;
         }
         from_sent.write("from sent", out)?;
-        writeln!(out, "\nsecond   requests  found %   errors       p50       p99       max")?;
+        writeln!(out, "\nsecond   requests    hit %   errors       p50       p99       max")?;
         for row in self.series.iter().take(SECONDS_SHOWN_MAX) {
             writeln!(out, "{}", row.line())?;
         }
@@ -411,7 +411,7 @@ mod tests {
              keys zipf:0.99, values of 100 bytes"
         );
         assert_eq!(lines[2], "1001 requests in 2.00 s, interrupted: 500 per second");
-        assert_eq!(lines[3], "1000 gets, 50.00 % of 2000 keys found; 1 sets");
+        assert_eq!(lines[3], "1000 gets of 2000 keys, hit rate 50.00 %; 1 sets");
         assert_eq!(lines[5], "1 errors: 1 failed (first: out of memory)");
         for (line, begin) in lines[8..14].iter().zip([
             "from due, all ",

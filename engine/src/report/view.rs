@@ -88,6 +88,12 @@ pub struct MemberLoad {
     pub get_misses: u64,
     /// Clients' commands for keys.
     pub operations: u64,
+    /// The bytes of its values on disk.
+    pub disk_bytes: u64,
+    /// The size of its disks; 0 without disks.
+    pub disk_limit_bytes: u64,
+    /// Disks that fail to read or write.
+    pub disks_failing: u64,
 }
 
 impl MemberLoad {
@@ -101,6 +107,9 @@ impl MemberLoad {
             get_hits: count("get_hits"),
             get_misses: count("get_misses"),
             operations: OPERATIONS.into_iter().map(count).fold(0, u64::saturating_add),
+            disk_bytes: count("extstore_bytes_used"),
+            disk_limit_bytes: count("extstore_limit_maxbytes"),
+            disks_failing: count("disks_failing"),
         }
     }
 }

@@ -40,7 +40,7 @@ impl Origin {
 /// Options, namespaces and limits as they would hold.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Effective {
-    /// In the order of the help.
+    /// In the order of the table of options.
     pub options: Vec<EffectiveOption>,
     /// Levels and shares by key prefix.
     pub namespaces: Vec<Namespace>,

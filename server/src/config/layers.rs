@@ -11,7 +11,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 
 use super::nearest::nearest;
 use super::options::{CHOICES, Choice, Takes};
-use super::{Config, ConfigError, Otlp, check, limits, namespaces};
+use super::{Config, ConfigError, Otlp, check, headings, limits, namespaces};
 
 /// The largest config file: far above any real one, far below what would hurt.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -20,7 +20,9 @@ const CONFIG: &str = "config";
 
 /// Adds the options to a command.
 pub fn command(command: Command) -> Command {
-    let options = CHOICES.iter().map(argument);
+    let mut options: Vec<Arg> = CHOICES.iter().map(argument).collect();
+    // The help lists headings and options in the order in which they are added.
+    options.sort_by_cached_key(|option| headings::grouped().position(|(_, name)| option.get_id() == name));
     command.args(options).arg(
         Arg::new(CONFIG)
             .long(CONFIG)
@@ -38,7 +40,8 @@ fn argument(choice: &Choice) -> Arg {
         "" => choice.help.to_owned(),
         default => format!("{} [{default}]", choice.help),
     };
-    argument = argument.help(help);
+    let heading = headings::grouped().find(|(_, name)| *name == choice.name).map(|(heading, _)| heading);
+    argument = argument.help(help).help_heading(heading);
     match choice.takes {
         Takes::Value(name) => argument.value_name(name).allow_hyphen_values(true),
         Takes::Values(name) => argument.value_name(name).allow_hyphen_values(true).action(ArgAction::Append),

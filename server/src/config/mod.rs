@@ -18,6 +18,7 @@ mod check;
 mod ciphers;
 mod disks;
 mod effective;
+mod headings;
 mod join;
 mod layers;
 mod limits;

@@ -54,7 +54,7 @@ type Setter = fn(&mut Config, &str) -> Result<(), String>;
 
 use Takes::{Count, Nothing, Value, Values};
 
-/// All of them, in the order of the help.
+/// All of them. `headings` groups them for the help.
 #[rustfmt::skip]
 pub(super) const CHOICES: &[Choice] = &[
     choice("port", Some('p'), Value("PORT"), "11211", "Client port", |c, t| put(&mut c.port, number(t, 0, 65_535))),
@@ -66,8 +66,8 @@ pub(super) const CHOICES: &[Choice] = &[
     choice("disable-evictions", Some('M'), Nothing, "", "Return an error when memory is full, instead of evicting items", |c, t| put(&mut c.disable_evictions, truth(t))),
     choice("conn-limit", Some('c'), Value("NUMBER"), "16384", "Maximum number of client connections", |c, t| put(&mut c.conn_limit, number(t, 1, 1_000_000))),
     choice("conn-limit-per-address", None, Value("NUMBER"), "0", "Maximum number of client connections from one address; 0 for no limit", |c, t| put(&mut c.conn_limit_per_address, number(t, 0, 1_000_000))),
-    choice("request-timeout", None, Value("SECONDS"), "300", "Close client connections that take longer to send one request; values above 64k have limits of their own; 0 for never", |c, t| put(&mut c.request_timeout_s, seconds(t, IDLE_TIMEOUT_MAX_S))),
-    choice("idle-timeout", None, Value("SECONDS"), "0", "Close client connections without a command for this time; 0 for never", |c, t| put(&mut c.idle_timeout_s, seconds(t, IDLE_TIMEOUT_MAX_S))),
+    choice("request-timeout", None, Value("TIME"), "300", "Close client connections that take longer to send one request; values above 64k have limits of their own; 0 for never", |c, t| put(&mut c.request_timeout_s, seconds(t, IDLE_TIMEOUT_MAX_S))),
+    choice("idle-timeout", None, Value("TIME"), "0", "Close client connections without a command for this time; 0 for never", |c, t| put(&mut c.idle_timeout_s, seconds(t, IDLE_TIMEOUT_MAX_S))),
     choice("protocol", Some('B'), Value("NAME"), "auto", "Protocol of clients: auto, ascii or binary", |c, t| put(&mut c.repeated.protocol, protocol(t))),
     choice("auth-file", Some('Y'), Value("FILE"), "", "Require clients to log in with a user:password line of this file; SIGHUP reloads it", |c, t| put(&mut c.auth_file, auth_file(t, c.user.as_ref()).map(Some))),
     choice("tls-cert", None, Value("FILE"), "", "Certificate (PEM): with it, the client port and the admin port speak TLS. Files of certificates and keys are read again when they change", |c, t| put(&mut c.security.tls_cert, file(t))),
@@ -148,7 +148,9 @@ fn number<T: TryFrom<u64>>(text: &str, min: u64, max: u64) -> Result<T, String> 
 }
 
 fn seconds(text: &str, max: u64) -> Result<u32, String> {
-    number(text, 0, max).map_err(|_| format!("expected whole seconds, from 0 to {max}"))
+    let time = duration(text)?;
+    let seconds = u32::try_from(time.as_secs()).ok().filter(|_| time.subsec_nanos() == 0 && time.as_secs() <= max);
+    seconds.ok_or_else(|| format!("expected whole seconds, from 0 to {max}"))
 }
 
 fn size(text: &str, bare_unit: u64, min: u64, max: u64) -> Result<usize, String> {

@@ -21,7 +21,7 @@ pub fn bytes(text: &str, bare_unit: u64) -> Result<u64, String> {
     digits.parse::<u64>().ok().and_then(|number| number.checked_mul(unit)).ok_or_else(expected)
 }
 
-/// A duration: a whole number with its unit, ms, s, m or h.
+/// A duration: a whole number with the unit ms, s, m, h or d. A bare number means seconds.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let expected = || "expected a duration such as 500ms, 30s or 15m".to_owned();
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
@@ -29,9 +29,10 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     let number: u64 = number.parse().map_err(|_| expected())?;
     let unit_ms = match unit {
         "ms" => 1,
-        "s" => 1000,
+        "" | "s" => 1000,
         "m" => 60 * 1000,
         "h" => 60 * 60 * 1000,
+        "d" => 24 * 60 * 60 * 1000,
         _ => return Err(expected()),
     };
     number.checked_mul(unit_ms).map(Duration::from_millis).ok_or_else(expected)
@@ -93,14 +94,17 @@ mod tests {
     }
 
     #[test]
-    fn durations_need_a_unit() {
+    fn a_duration_without_a_unit_is_seconds() {
         for (text, ms) in [
             ("500ms", Some(500)),
             ("30s", Some(30_000)),
             ("15m", Some(900_000)),
             ("1h", Some(3_600_000)),
             ("0s", Some(0)),
-            ("30", None),
+            ("90", Some(90_000)),
+            ("1d", Some(86_400_000)),
+            ("", None),
+            ("1w", None),
             ("s", None),
             ("1.5s", None),
             ("-1s", None),

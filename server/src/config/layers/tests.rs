@@ -81,7 +81,7 @@ fn a_bad_value_is_one_line_that_names_it() {
         (&[("socket-mode", "0800")], "--socket-mode 0800: expected octal digits from 0 to 777"),
         (&[("socket-mode", "1777")], "--socket-mode 1777: expected octal digits from 0 to 777"),
         (&[("socket-mode", "")], "--socket-mode : expected octal digits from 0 to 777"),
-        (&[("idle-timeout", "1m")], "--idle-timeout 1m: expected whole seconds, from 0 to 1000000000"),
+        (&[("idle-timeout", "1500ms")], "--idle-timeout 1500ms: expected whole seconds, from 0 to 1000000000"),
         (&[("enable-shutdown", "perhaps")], "--enable-shutdown perhaps: expected true or false"),
     ];
     for (flags, error) in flags {
@@ -92,7 +92,7 @@ fn a_bad_value_is_one_line_that_names_it() {
         Err("MEMRING_UNMET=maybe: expected miss or error".to_owned())
     );
     for (file, error) in [
-        ("refound-after = 30", "memring.toml: refound-after = 30: expected a duration such as 500ms, 30s or 15m"),
+        ("refound-after = 0.5", "memring.toml: refound-after = 0.5: expected a duration such as 500ms, 30s or 15m"),
         ("prt = 1", "memring.toml: unknown key prt; did you mean port?"),
         ("[port]\na = 1", "memring.toml: port = { a = 1 }: expected one value"),
         ("[[namespace]]\nread = 'one'", "memring.toml: namespace: the prefix is missing"),
