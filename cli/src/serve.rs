@@ -22,6 +22,8 @@ The file can also set levels for all keys with a prefix:
   read = \"all\"
   write = \"quorum\"
 
+SIGHUP applies changes of the memory limit, levels, shares and rate limits in the file, and logs each of them.
+
 A TIME is a number of seconds, or has a unit: 500ms, 90s, 5m, 12h, 1d.
 
 --check validates all options, and tries the files and addresses that they name. It writes nothing and listens on no

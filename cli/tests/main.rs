@@ -40,6 +40,7 @@ mod promised;
 mod query_tiers;
 mod records;
 mod refusals;
+mod reload;
 mod renewals;
 mod ring;
 mod secure;

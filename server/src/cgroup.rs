@@ -50,6 +50,13 @@ pub(crate) fn fit(config: &Config) -> Option<Config> {
     Some(Config { memory_limit_bytes: memory, hint_memory_bytes: hints, item_bytes_max, ..config.clone() })
 }
 
+/// The highest memory limit that fits into the control group's now, beside the hints and disks of a running node.
+pub(crate) fn memory_limit_max(config: &Config) -> Option<usize> {
+    let others = (config.hint_memory_bytes as u64).saturating_add(config.disks.len() as u64 * DISK_BYTES);
+    let (memory, _) = fitting(u64::MAX, 0, limit_bytes()?.saturating_sub(others))?;
+    usize::try_from(memory).ok()
+}
+
 /// The most memory that this process may have now, if there is a limit: it can be changed while the process runs.
 pub(crate) fn limit_bytes() -> Option<u64> {
     let own = fs::read_to_string("/proc/self/cgroup").ok()?;

@@ -75,7 +75,7 @@ impl FactSources {
             auth_errors: connections.failed_logins.value(),
             logins_delayed: connections.delayed_logins.value(),
             commands_denied: connections.denied.value(),
-            requests_limited: self.rates.refused().map(|(_, reads, writes)| reads + writes).sum(),
+            requests_limited: self.rates.refused_total(),
             accepting: connections.is_accepting(),
             listen_disabled_num: connections.pauses(),
             listen_disabled_us: connections.paused_us(),

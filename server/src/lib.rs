@@ -16,7 +16,7 @@
 //!   backlog      replies that wait for all clients         large        room for large values
 //!   rates        limits by user, address and key prefix    logins       who guesses passwords
 //!   budget       how much is left until when               ledger       a budget for each of many
-//!   watch        who is told what happens
+//!   watch        who is told what happens                  reload       applies a changed configuration file
 //!   hint_disk    one thread: files of hints               data_dir     the folder they are in
 //!   snapshot/    the file of a lone node's items
 //!   admin        HTTP; admin_door lets visitors in         metrics/     what a scrape is told
@@ -69,6 +69,7 @@ mod profile;
 mod rates;
 mod reactor;
 mod registry;
+mod reload;
 mod run;
 mod security;
 mod signals;

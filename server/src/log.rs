@@ -20,6 +20,9 @@ use crate::config::{Config, LogFormat};
 /// How many lines one place in the code may log in a window.
 const LINES_A_WINDOW: u64 = 20;
 
+/// The target of lines that are never suppressed, because an operator has asked for them and their number is bounded.
+pub(crate) const UNLIMITED: &str = "memring_server::operator";
+
 /// How long a window is.
 const WINDOW: Duration = Duration::from_secs(10);
 
@@ -137,7 +140,7 @@ impl<S: Subscriber> Layer<S> for Bounded {
 }
 
 fn is_asked_for(metadata: &Metadata<'_>) -> bool {
-    *metadata.level() > Level::INFO
+    *metadata.level() > Level::INFO || metadata.target() == UNLIMITED
 }
 
 fn place_of(metadata: &Metadata<'static>) -> (&'static str, u32) {

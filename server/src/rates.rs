@@ -1,11 +1,12 @@
 //! Rate limits: which of them a client is under, and what is left of them.
 //!
-//! A client finds its budgets once, when it comes or logs in; from then on each request takes two atomics a rule. Writes
+//! A client finds its budgets when it connects or logs in, and after a reload; otherwise each request takes two atomics a rule. Writes
 //! are refused when half of a budget is gone, and reads when all of it is. So a client that both reads and writes too
 //! much loses writes first. Must not know commands or sockets.
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use memring_engine::now::Mono;
@@ -22,7 +23,11 @@ const SECOND: Duration = Duration::from_secs(1);
 /// All limits of the process.
 #[derive(Debug)]
 pub(crate) struct Rates {
-    rules: Vec<Arc<Rule>>,
+    rules: Mutex<Vec<Arc<Rule>>>,
+    /// How often the rules were replaced.
+    generation: AtomicU64,
+    /// Requests that any rule has refused, including rules that are gone.
+    refused_total: Arc<SharedCounter>,
 }
 
 /// One limit.
@@ -31,9 +36,14 @@ struct Rule {
     limit: Limit,
     /// By user and address, where those have budgets of their own.
     purses: Mutex<Ledger<Owner, Purse>>,
-    /// Reads refused.
+    refused: Arc<Refused>,
+    refused_total: Arc<SharedCounter>,
+}
+
+/// Requests that a limit has refused. The counts continue when its rates change.
+#[derive(Debug, Default)]
+struct Refused {
     reads: SharedCounter,
-    /// Writes refused.
     writes: SharedCounter,
 }
 
@@ -55,17 +65,41 @@ pub(crate) struct Share {
 
 impl Rates {
     pub(crate) fn new(limits: &[Limit]) -> Self {
-        let rule = |limit: &Limit| {
-            let purses = Mutex::new(Ledger::new(Purse::of(limit)));
-            let (reads, writes) = (SharedCounter::default(), SharedCounter::default());
-            Arc::new(Rule { limit: limit.clone(), purses, reads, writes })
+        let rates = Self { rules: Mutex::default(), generation: AtomicU64::new(0), refused_total: Arc::default() };
+        rates.replace(limits);
+        rates
+    }
+
+    /// Replaces the limits. Unchanged ones keep their budgets. Clients keep their shares until they ask for new ones.
+    pub(crate) fn replace(&self, limits: &[Limit]) {
+        let mut rules = self.rules.lock();
+        let rule = |limit: &Limit| match rules.iter().find(|rule| rule.limit.to_string() == limit.to_string()) {
+            Some(rule) if rule.limit == *limit => Arc::clone(rule),
+            previous => Arc::new(Rule {
+                limit: limit.clone(),
+                purses: Mutex::new(Ledger::new(Purse::of(limit))),
+                refused: previous.map(|rule| Arc::clone(&rule.refused)).unwrap_or_default(),
+                refused_total: Arc::clone(&self.refused_total),
+            }),
         };
-        Self { rules: limits.iter().map(rule).collect() }
+        *rules = limits.iter().map(rule).collect();
+        self.generation.fetch_add(1, Ordering::Release);
+    }
+
+    /// A number that changes whenever the limits are replaced.
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
     }
 
     /// The name of each, and the reads and writes that it has refused.
     pub(crate) fn refused(&self) -> impl Iterator<Item = (String, u64, u64)> {
-        self.rules.iter().map(|rule| (rule.limit.to_string(), rule.reads.value(), rule.writes.value()))
+        let rules = self.rules.lock().clone();
+        rules.into_iter().map(|rule| (rule.limit.to_string(), rule.refused.reads.value(), rule.refused.writes.value()))
+    }
+
+    /// Requests refused since the start.
+    pub(crate) fn refused_total(&self) -> u64 {
+        self.refused_total.value()
     }
 
     /// Those that this client is under. Without logins there is no user, and on a Unix socket no address.
@@ -84,7 +118,8 @@ impl Rates {
             let purse = rule.purses.lock().open(now, (user, address), || Purse::of(&rule.limit));
             Some(Share { rule: Arc::clone(rule), purse })
         };
-        self.rules.iter().filter_map(share).collect()
+        let rules = self.rules.lock().clone();
+        rules.iter().filter_map(share).collect()
     }
 }
 
@@ -120,9 +155,10 @@ impl Share {
         let admits = [operations, bytes].into_iter().flatten().all(|budget| budget.has_some_for(now, claim));
         if !admits {
             match claim {
-                Claim::First => self.rule.reads.increment(),
-                Claim::Second => self.rule.writes.increment(),
+                Claim::First => self.rule.refused.reads.increment(),
+                Claim::Second => self.rule.refused.writes.increment(),
             }
+            self.rule.refused_total.increment();
         }
         admits
     }

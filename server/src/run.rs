@@ -33,7 +33,7 @@ use crate::attending::{Progress, Waiting};
 use crate::backlog::Backlog;
 use crate::client_socket::ClientListener;
 use crate::clock::Clock;
-use crate::config::{self, Config, Whereabouts};
+use crate::config::{Config, Whereabouts};
 use crate::context::{Auth, ServerContext};
 use crate::control::{self, Outside};
 use crate::data_dir::DataDir;
@@ -48,8 +48,9 @@ use crate::pid_file::PidFile;
 use crate::profile::Profiler;
 use crate::rates::Rates;
 use crate::reactor::Remote;
+use crate::reload::Reloader;
 use crate::security::gossip::Gossip;
-use crate::signals::{self, Signals, Stop};
+use crate::signals::{Hangups, Signals, Stop};
 use crate::spans::Traces;
 use crate::stopwatch::Latencies;
 use crate::value_disks::ValueDisks;
@@ -124,8 +125,8 @@ struct Process {
     latencies: Vec<Arc<Latencies>>,
     room: Arc<Room>,
     phase: watch::Sender<Phase>,
-    /// By which workers are told to look at the phase.
-    remotes: RefCell<Vec<Arc<Remote>>>,
+    /// By which workers are told to look at the phase, and at the rate limits.
+    remotes: Rc<RefCell<Vec<Arc<Remote>>>>,
     stopping: Arc<AtomicBool>,
     reading_back: Arc<Progress>,
     findings: Arc<Findings>,
@@ -144,6 +145,7 @@ async fn run(
     let (stops, told) = mpsc::channel(STOPS_MAX);
     let mut signals =
         Signals::new(config.until_stdin_closes, told).map_err(|error| format!("cannot watch signals: {error}"))?;
+    let hangups = Hangups::new().map_err(|error| format!("cannot watch for SIGHUP: {error}"))?;
     let (clock, security) = (identity.clock, Arc::clone(&identity.security));
     let sockets = sockets::bind(config).await?;
     let _pid_file = config.pid_file.as_deref().and_then(PidFile::write_or_warn);
@@ -152,7 +154,7 @@ async fn run(
     let drain = Arc::new(Notify::new());
     tokio::task::spawn_local(admin::serve(sockets.admin, process.admin(config, &drain), Rc::clone(&guard)));
     tokio::task::spawn_local(log::keep_telling());
-    process.keep_files_read(config);
+    process.keep_files_read(config, hangups);
     if !process.take_items_back(dir.as_ref(), &mut signals).await? {
         return Ok(());
     }
@@ -240,7 +242,7 @@ impl Process {
             context,
             latencies: (0..timed).map(|_| Arc::new(Latencies::new())).collect(),
             phase: watch::Sender::new(Phase::Serving),
-            remotes: RefCell::default(),
+            remotes: Rc::default(),
             stopping: Arc::new(AtomicBool::new(false)),
             reading_back: Arc::new(Progress::new()),
             findings,
@@ -296,12 +298,14 @@ impl Process {
         }
     }
 
-    /// Reads accounts, shares of namespaces, certificates and keys again at SIGHUP, and the latter when they change.
-    fn keep_files_read(&self, config: &Config) {
-        let (context, shared, config) = (Arc::clone(&self.context), Arc::clone(&self.shared), config.clone());
-        tokio::task::spawn_local(signals::at_hangup(move || {
+    /// Reads the configuration, accounts, certificates and keys again at SIGHUP, and the latter when they change.
+    fn keep_files_read(&self, config: &Config, hangups: Hangups) {
+        let (context, remotes) = (Arc::clone(&self.context), Rc::clone(&self.remotes));
+        let mut reloader = Reloader::new(config, Arc::clone(&context));
+        tokio::task::spawn_local(hangups.for_each(move || {
             context.auth.iter().for_each(Auth::reload);
-            reload_shares(&shared, &config);
+            reloader.reload();
+            remotes.borrow().iter().for_each(|remote| remote.call());
             // It is told there if a file is wrong.
             let _ = context.security.reload();
         }));
@@ -334,22 +338,6 @@ impl Process {
                 reception.accept_clients(listener).await;
             });
         }
-    }
-}
-
-/// Reads again what each namespace is entitled to. A file that is wrong changes nothing.
-fn reload_shares(shared: &Shared, config: &Config) {
-    if config.file.is_none() {
-        return;
-    }
-    match config::namespaces_again(config) {
-        Ok(namespaces) if shared.reload_shares(&namespaces) => {
-            tracing::info!("read the namespaces' shares of the memory again");
-        }
-        Ok(_) => tracing::warn!(
-            "read the namespaces' shares of the memory again; new prefixes, and other levels, hold from the next start on"
-        ),
-        Err(error) => tracing::warn!("{error}; the namespaces' shares of the memory stay as they were"),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Why and how a process is told to stop.
+//! Why and how a process is told to stop, or to reload.
 //!
 //! Must not know how it stops.
 
@@ -91,14 +91,19 @@ impl Signals {
     }
 }
 
-/// Calls this at every SIGHUP, for ever. The signal's own action, to end the process, is off from then on.
-pub(crate) async fn at_hangup(reload: impl Fn()) {
-    match signal(SignalKind::hangup()) {
-        Ok(mut hangups) => {
-            while hangups.recv().await.is_some() {
-                reload();
-            }
+/// Receives SIGHUP, which would otherwise end the process.
+pub(crate) struct Hangups(Signal);
+
+impl Hangups {
+    /// Watches from now on. A signal that arrives before [`Hangups::for_each`] runs is handled then.
+    pub(crate) fn new() -> io::Result<Self> {
+        signal(SignalKind::hangup()).map(Self)
+    }
+
+    /// Calls `reload` at every SIGHUP, for ever.
+    pub(crate) async fn for_each(mut self, mut reload: impl FnMut()) {
+        while self.0.recv().await.is_some() {
+            reload();
         }
-        Err(error) => tracing::warn!(%error, "cannot watch for SIGHUP"),
     }
 }

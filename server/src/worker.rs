@@ -90,6 +90,7 @@ impl Worker {
             if thread.reactor.remote().take_called() {
                 self.take_some(thread);
                 self.take_read(thread);
+                thread.surroundings.notice_new_limits();
                 match *self.phase.borrow_and_update() {
                     Phase::Serving => {}
                     // Those too that were on their way here.

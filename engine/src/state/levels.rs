@@ -2,13 +2,16 @@
 //!
 //! Must not know requests: a level that a request asks for comes before all of these.
 
+use std::sync::Arc;
+
 use memring_protocol::key::{Key, KeyRef};
 use memring_protocol::level::{Level, majority};
 use memring_protocol::message::Mutation;
 use serde::Serialize;
 
 use super::Shared;
-use super::settings::{Namespace, Unmet};
+use super::live_levels::Levels;
+use super::settings::Unmet;
 use super::topology::Topology;
 use crate::cluster::mutation::is_unordered_at_one;
 
@@ -39,11 +42,20 @@ pub struct NamespaceView {
 }
 
 impl Shared {
+    /// The configured levels in force.
+    pub fn levels(&self) -> Arc<Levels> {
+        self.levels.current()
+    }
+
+    /// Replaces the levels for the requests that start from now on.
+    pub fn set_levels(&self, levels: Levels) {
+        self.levels.replace(levels);
+    }
+
     /// The read level for a key.
     #[inline(always)]
     pub(crate) fn read_level(&self, topology: &Topology, key: &[u8]) -> Level {
-        let namespaced = self.namespace(key).and_then(|namespace| namespace.read);
-        namespaced.or(self.settings().read).unwrap_or_else(|| default_level(topology))
+        self.levels.read(key).unwrap_or_else(|| default_level(topology))
     }
 
     /// Whether this node may read the key alone: one copy is enough, its own copy is complete, and it stays a home
@@ -62,8 +74,7 @@ impl Shared {
     /// The write level for a key.
     #[inline(always)]
     pub(crate) fn write_level(&self, topology: &Topology, key: &[u8]) -> Level {
-        let namespaced = self.namespace(key).and_then(|namespace| namespace.write);
-        namespaced.or(self.settings().write).unwrap_or_else(|| default_level(topology))
+        self.levels.write(key).unwrap_or_else(|| default_level(topology))
     }
 
     /// How many copies a write waits for. More than there are homes means that the level can never be met. If hints
@@ -72,7 +83,7 @@ impl Shared {
     pub(crate) fn copies_wanted(&self, topology: &Topology, key: &Key, level: Level, mutation: &Mutation) -> usize {
         let homes = topology.layout().map_or(&[][..], |layout| layout.homes(key.partition()));
         let needed = if *mutation == Mutation::Confirm { 1 } else { level.needed(homes.len()) };
-        let can_be_sloppy = self.settings().sloppy && needed > 1 && needed <= homes.len();
+        let can_be_sloppy = self.levels.is_sloppy() && needed > 1 && needed <= homes.len();
         if can_be_sloppy && is_unordered_at_one(mutation) {
             let there = homes.iter().filter(|slot| self.is_usable(topology, **slot)).count();
             if there < needed.max(majority(homes.len())) {
@@ -82,15 +93,6 @@ impl Shared {
         needed
     }
 
-    #[inline]
-    fn namespace(&self, key: &[u8]) -> Option<&Namespace> {
-        // Most have none.
-        if self.settings().namespaces.is_empty() {
-            return None;
-        }
-        self.namespace_index(key).map(|index| &self.settings().namespaces[index])
-    }
-
     /// Which of the namespaces a key is in.
     pub(crate) fn namespace_index(&self, key: &[u8]) -> Option<usize> {
         self.store.namespace_of(key).checked_sub(1)
@@ -98,7 +100,8 @@ impl Shared {
 
     /// The levels in force.
     pub(crate) fn levels_view(&self, topology: &Topology) -> LevelsView {
-        let namespaces = self.settings().namespaces.iter().map(|namespace| NamespaceView {
+        let levels = self.levels();
+        let namespaces = levels.namespaces.iter().map(|namespace| NamespaceView {
             prefix: namespace.prefix.escape_ascii().to_string(),
             read: self.read_level(topology, &namespace.prefix).to_string(),
             write: self.write_level(topology, &namespace.prefix).to_string(),
@@ -106,11 +109,11 @@ impl Shared {
         LevelsView {
             read: self.read_level(topology, b"").to_string(),
             write: self.write_level(topology, b"").to_string(),
-            unmet: match self.settings().unmet {
+            unmet: match levels.unmet {
                 Unmet::Miss => "miss",
                 Unmet::Error => "error",
             },
-            sloppy: self.settings().sloppy,
+            sloppy: levels.sloppy,
             namespaces: namespaces.collect(),
         }
     }
@@ -118,15 +121,7 @@ impl Shared {
     /// The node's levels that need more than `replicas` copies, in words. At the start they were checked against the
     /// node's own `--replicas`, but the ring may have fewer.
     pub(crate) fn levels_above(&self, replicas: u8) -> Vec<String> {
-        let settings = self.settings();
-        let own = [("--read".to_owned(), settings.read), ("--write".to_owned(), settings.write)];
-        let namespaced = settings.namespaces.iter().flat_map(|namespace| {
-            let of = |what: &str| format!("namespace \"{}\": {what}", namespace.prefix.escape_ascii());
-            [(of("read ="), namespace.read), (of("write ="), namespace.write)]
-        });
-        let given = own.into_iter().chain(namespaced).filter_map(|(name, level)| Some((name, level?)));
-        let above = given.filter(|(_, level)| level.needed(replicas.into()) > replicas.into());
-        above.map(|(name, level)| format!("{name} {level}")).collect()
+        self.levels().above(replicas)
     }
 }
 
@@ -142,14 +137,14 @@ fn default_level(topology: &Topology) -> Level {
 mod tests {
     use memring_protocol::ring::NodeName;
 
-    use super::super::settings::Settings;
+    use super::super::settings::{Namespace, Settings};
     use super::*;
 
     fn level(word: &str) -> Option<Level> {
         Some(word.parse().expect("a level"))
     }
 
-    fn shared() -> std::sync::Arc<Shared> {
+    fn shared() -> Arc<Shared> {
         let namespace =
             |prefix: &[u8], read, write| Namespace { prefix: prefix.to_vec(), read, write, ..Namespace::default() };
         Shared::new(Settings {

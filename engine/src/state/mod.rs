@@ -8,6 +8,8 @@ pub(crate) mod details;
 mod disks;
 mod drain;
 mod levels;
+mod live_levels;
+mod memory_limit;
 mod namespaces;
 pub(crate) mod peers;
 mod portion;
@@ -40,6 +42,8 @@ pub use self::counters::{Counter, Counters};
 use self::details::Details;
 pub use self::drain::{DrainState, DrainView};
 pub use self::levels::{LevelsView, NamespaceView};
+pub use self::live_levels::Levels;
+use self::live_levels::LiveLevels;
 pub use self::namespaces::NamespaceFigures;
 pub(crate) use self::namespaces::NamespaceReads;
 use self::namespaces::{Entitled, NamespaceSets};
@@ -81,6 +85,7 @@ pub(crate) struct Heard {
 /// Shared by the threads of one process.
 pub struct Shared {
     settings: Settings,
+    pub(crate) levels: LiveLevels,
     pub(crate) store: Store,
     pub(crate) clock: HybridClock,
     pub(crate) standings: Standings,
@@ -155,6 +160,7 @@ impl Shared {
         let shared = Self {
             store: Store::with_namespaces(config, &prefixes),
             shares: Mutex::default(),
+            levels: LiveLevels::new(settings.levels()),
             clock: HybridClock::default(),
             standings: Standings::new(),
             contact: Contact::new(),
@@ -198,7 +204,7 @@ impl Shared {
         Arc::new(shared)
     }
 
-    /// The node's settings.
+    /// The node's settings at its start. Levels, shares and the memory limit may have changed since.
     pub fn settings(&self) -> &Settings {
         &self.settings
     }

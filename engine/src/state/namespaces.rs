@@ -96,9 +96,9 @@ impl Shared {
         self.namespace_index(key).map_or(0, |index| index + 1)
     }
 
-    /// Takes the shares of namespaces that were read again. False if others are there than at the start: what only a new start
-    /// changes is left as it is, and a namespace that is gone has no share any more.
-    pub fn reload_shares(&self, read: &[Namespace]) -> bool {
+    /// Replaces the shares of the namespaces that the node was started with. Those that `read` lacks lose their share.
+    /// Other prefixes are ignored, because the store has not counted their items.
+    pub fn reload_shares(&self, read: &[Namespace]) {
         let own = &self.settings().namespaces;
         let entitled = |namespace: &Namespace| {
             let again = read.iter().rfind(|again| again.prefix == namespace.prefix);
@@ -106,10 +106,6 @@ impl Shared {
         };
         *self.shares.lock() = own.iter().map(entitled).collect();
         self.share_out();
-        let is_same = |(own, read): (&Namespace, &Namespace)| {
-            (&own.prefix, own.read, own.write) == (&read.prefix, read.read, read.write)
-        };
-        own.len() == read.len() && own.iter().zip(read).all(is_same)
     }
 
     /// Tells the store what the shares come to under its present limit.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use memring_protocol::level::Level;
 use memring_protocol::ring::NodeName;
 
+use super::live_levels::Levels;
 use super::portion::Portion;
 
 /// What to answer when too few replicas can answer a read.
@@ -160,6 +161,11 @@ pub struct Settings {
 }
 
 impl Settings {
+    pub(super) fn levels(&self) -> Levels {
+        let Self { read, write, unmet, sloppy, .. } = *self;
+        Levels { read, write, unmet, sloppy, namespaces: self.namespaces.clone() }
+    }
+
     /// A node that founds a ring of its own with one copy of each item, and lets clients do everything but shut it
     /// down. Tests and benchmarks start from it: 16 MiB of memory, items up to 1 MiB, ports of 127.0.0.1, one worker,
     /// always the same generation and seed.

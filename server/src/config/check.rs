@@ -9,13 +9,18 @@ use super::layers::Givens;
 use super::{Config, ConfigError, Limit, ListenAddress, ListenTls, Whose, namespaces};
 
 pub(super) fn check(config: &Config, givens: &Givens) -> Result<(), ConfigError> {
+    check_values(config, givens)?;
+    check_security(config)
+}
+
+/// The checks that read no certificates or keys.
+pub(super) fn check_values(config: &Config, givens: &Givens) -> Result<(), ConfigError> {
     check_item_size(config, givens)?;
     check_ports(config, givens)?;
     check_prefixes(config)?;
     check_limits(config)?;
     check_levels(config, givens)?;
-    namespaces::check(&config.namespaces, config.memory_limit_bytes, !config.disable_evictions).map_err(ConfigError)?;
-    check_security(config)
+    namespaces::check(&config.namespaces, config.memory_limit_bytes, !config.disable_evictions).map_err(ConfigError)
 }
 
 fn check_security(config: &Config) -> Result<(), ConfigError> {

@@ -11,7 +11,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 
 use super::nearest::nearest;
 use super::options::{CHOICES, Choice, Takes};
-use super::{Config, ConfigError, Otlp, check, headings, limits, namespaces};
+use super::{Config, ConfigError, Otlp, Sources, check, headings, limits, namespaces};
 
 /// The largest config file: far above any real one, far below what would hurt.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -27,7 +27,7 @@ pub fn command(command: Command) -> Command {
         Arg::new(CONFIG)
             .long(CONFIG)
             .value_name("FILE.toml")
-            .help("Configuration file; its keys are the option names without leading dashes"),
+            .help("Configuration file; its keys are the option names without leading dashes. SIGHUP reloads it"),
     )
 }
 
@@ -117,9 +117,12 @@ pub(super) struct File {
 impl File {
     /// The one that a flag, or else the environment, names.
     pub(super) fn open(path: Option<String>) -> Result<Option<Self>, ConfigError> {
-        let Some(path) = path.or_else(|| process_environment("MEMRING_CONFIG")) else { return Ok(None) };
+        path.or_else(|| process_environment("MEMRING_CONFIG")).map(Self::read).transpose()
+    }
+
+    pub(super) fn read(path: String) -> Result<Self, ConfigError> {
         let text = read_file(&path)?;
-        Ok(Some(Self { path, text }))
+        Ok(Self { path, text })
     }
 }
 
@@ -179,12 +182,9 @@ pub(super) fn merge(
         None => toml::Table::new(),
     };
     config.file = file.map(|file| file.path.clone());
-    if let (Some(file), Some(tables)) = (file, table.remove("namespace")) {
-        config.namespaces =
-            namespaces::namespaces(tables).map_err(|why| ConfigError(format!("{}: {why}", file.path)))?;
-    }
-    if let (Some(file), Some(tables)) = (file, table.remove("limit")) {
-        config.limits = limits::limits(tables).map_err(|why| ConfigError(format!("{}: {why}", file.path)))?;
+    let whole_file = table.clone();
+    if let Some(file) = file {
+        take_tables(&mut config, file, &mut table)?;
     }
     let mut givens = Givens::new();
     for choice in CHOICES {
@@ -198,17 +198,33 @@ pub(super) fn merge(
         (choice.set)(&mut config, &given.text).map_err(|why| ConfigError(format!("{given}: {why}")))?;
         givens.insert(choice.name, given);
     }
-    if let (Some(file), Some(unknown)) = (file, table.keys().next()) {
-        let near = nearest(unknown, CHOICES.iter().map(|choice| choice.name));
-        let near = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
-        return Err(ConfigError(format!("{}: unknown key {unknown}{near}", file.path)));
+    if let Some(file) = file {
+        refuse_unknown_keys(file, &table)?;
     }
     // As in memcached a Unix socket takes the place of the ports, unless they are asked for too.
     let tcp_is_wanted = config.port != 0 && (givens.contains_key("port") || givens.contains_key("listen"));
     config.tcp_for_clients = config.socket.is_none() || tcp_is_wanted;
     config.otlp = Otlp::read(config.traces_to.as_ref(), environment);
     check::check(&config, &givens)?;
+    let defaults = defaults.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+    config.sources = Sources { givens: givens.clone(), file: whole_file, defaults };
     Ok((config, givens))
+}
+
+/// Moves the `[[namespace]]` and `[[limit]]` tables of a file into the configuration.
+pub(super) fn take_tables(config: &mut Config, file: &File, table: &mut toml::Table) -> Result<(), ConfigError> {
+    let in_file = |why: String| ConfigError(format!("{}: {why}", file.path));
+    config.namespaces = table.remove("namespace").map_or(Ok(Vec::new()), namespaces::namespaces).map_err(in_file)?;
+    config.limits = table.remove("limit").map_or(Ok(Vec::new()), limits::limits).map_err(in_file)?;
+    Ok(())
+}
+
+/// `rest` is what is left of a file after all known keys were taken.
+pub(super) fn refuse_unknown_keys(file: &File, rest: &toml::Table) -> Result<(), ConfigError> {
+    let Some(unknown) = rest.keys().next() else { return Ok(()) };
+    let near = nearest(unknown, CHOICES.iter().map(|choice| choice.name));
+    let near = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
+    Err(ConfigError(format!("{}: unknown key {unknown}{near}", file.path)))
 }
 
 fn given(
@@ -226,9 +242,13 @@ fn given(
         return Ok(Some(Given { source: Source::Environment, name, text }));
     }
     let (Some(file), Some(value)) = (file, in_file) else { return Ok(None) };
+    value_in_file(file, name, &value).map(Some)
+}
+
+pub(super) fn value_in_file(file: &File, name: &'static str, value: &toml::Value) -> Result<Given, ConfigError> {
     let text =
-        text_of(&value).ok_or_else(|| ConfigError(format!("{}: {name} = {value}: expected one value", file.path)))?;
-    Ok(Some(Given { source: Source::File(file.path.clone()), name, text }))
+        text_of(value).ok_or_else(|| ConfigError(format!("{}: {name} = {value}: expected one value", file.path)))?;
+    Ok(Given { source: Source::File(file.path.clone()), name, text })
 }
 
 /// The variable of an option.

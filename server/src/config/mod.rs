@@ -9,7 +9,7 @@
 //! layers   which source a value comes from     check                          what values mean together
 //! effective  what holds, option by option       variables, nearest   what was written amiss
 //! memcached   the same for a node that is started like memcached          security  files of certificates, keys and tokens
-//! otlp     the variables of OpenTelemetry
+//! otlp     the variables of OpenTelemetry      headings  groups of the help      reread  what has changed in the file
 //! ciphers     OpenSSL's cipher lists                                      user      whom root changes to
 //! ```
 
@@ -29,6 +29,7 @@ mod nearest;
 mod options;
 mod otlp;
 mod receiver;
+mod reread;
 mod security;
 mod settings;
 mod units;
@@ -53,10 +54,12 @@ pub use self::layers::{command, config_file_argument, from_arguments, given_flag
 pub use self::limits::{Limit, Network, Whose};
 pub use self::listen::{ListenAddress, ListenTls};
 pub use self::memcached::{Meant, from_memcached, sasl_users};
-pub use self::namespaces::namespaces_again;
+pub(crate) use self::namespaces::check as check_shares;
 pub use self::options::THREADS_MAX;
 pub use self::otlp::{Otlp, TraceExport};
 pub use self::receiver::TraceReceiver;
+pub use self::reread::Sources;
+pub(crate) use self::reread::{Change, Reread, reread};
 pub use self::security::SecurityOptions;
 pub use self::settings::Whereabouts;
 pub use self::units::{bytes, duration};
@@ -164,6 +167,8 @@ pub struct Config {
     pub cluster_name: String,
     /// The file that some of it came from.
     pub file: Option<String>,
+    /// Where each value came from, for a reload.
+    pub sources: Sources,
     /// Levels and shares of the memory by key prefix.
     pub namespaces: Vec<Namespace>,
     /// Rate limits.
@@ -290,6 +295,7 @@ impl Default for Config {
             rejoin_empty: false,
             cluster_name: "memring".to_owned(),
             file: None,
+            sources: Sources::default(),
             namespaces: Vec::new(),
             limits: Vec::new(),
             metrics: true,

@@ -6,9 +6,8 @@ use memring_engine::state::{Namespace, Portion};
 use memring_protocol::key::KEY_BYTES_MAX;
 use memring_protocol::level::Level;
 
-use super::layers::{File, parse_file, text_of};
+use super::layers::text_of;
 use super::units::bytes;
-use super::{Config, ConfigError};
 
 /// The most namespaces: each request's key is compared with them.
 const NAMESPACES_MAX: usize = 256;
@@ -19,17 +18,6 @@ pub(super) fn namespaces(value: toml::Value) -> Result<Vec<Namespace>, String> {
         return Err(format!("{} namespaces exceed the limit of {NAMESPACES_MAX}", tables.len()));
     }
     tables.into_iter().map(namespace).collect()
-}
-
-/// The namespaces that the configuration's file names by now, checked as at a start.
-pub fn namespaces_again(config: &Config) -> Result<Vec<Namespace>, ConfigError> {
-    let Some(path) = &config.file else { return Ok(Vec::new()) };
-    let Some(file) = File::open(Some(path.clone()))? else { return Ok(Vec::new()) };
-    let Some(tables) = parse_file(&file)?.remove("namespace") else { return Ok(Vec::new()) };
-    let named = |why: String| ConfigError(format!("{path}: {why}"));
-    let again = namespaces(tables).map_err(named)?;
-    check(&again, config.memory_limit_bytes, !config.disable_evictions).map_err(named)?;
-    Ok(again)
 }
 
 fn namespace(value: toml::Value) -> Result<Namespace, String> {
@@ -77,7 +65,7 @@ fn portion(text: &str) -> Result<Portion, String> {
 }
 
 /// Whether the shares can be had together under this limit.
-pub(super) fn check(namespaces: &[Namespace], limit_bytes: usize, evicts: bool) -> Result<(), String> {
+pub(crate) fn check(namespaces: &[Namespace], limit_bytes: usize, evicts: bool) -> Result<(), String> {
     let of = |portion: Option<Portion>, none: usize| portion.map_or(none, |portion| portion.of(limit_bytes));
     for Namespace { prefix, memory_min, memory_max, .. } in namespaces {
         let prefix = prefix.escape_ascii();

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use memring_engine::state::Settings;
+use memring_engine::state::{Levels, Settings};
 use memring_protocol::ring::NodeName;
 
 use super::Config;
@@ -23,6 +23,12 @@ pub struct Whereabouts {
 }
 
 impl Config {
+    /// The consistency options, which a running node can replace.
+    pub(crate) fn levels(&self) -> Levels {
+        let Self { read, write, unmet, sloppy, .. } = *self;
+        Levels { read, write, unmet, sloppy, namespaces: self.namespaces.clone() }
+    }
+
     /// What the engine is told.
     pub fn settings(&self, name: NodeName, at: Whereabouts, generation: u64, seed: u64, workers: u16) -> Settings {
         Settings {

@@ -200,6 +200,7 @@ impl Connection {
     pub(super) fn take_rights(&mut self, user: Option<&[u8]>, rights: Rights) {
         let now = self.thread.reactor.now().mono;
         let shares = self.thread.surroundings.context.facts.rates.shares(now, user, self.entry().from().address());
+        self.account = user.map(Box::from);
         self.guard = Guard::of(rights, shares, self.admission.prefix.clone());
         self.filter_replies();
     }

@@ -88,6 +88,20 @@ impl Guard {
 }
 
 impl Connection {
+    /// Looks up the client's rate limits again. Its rights stay the same.
+    #[cold]
+    pub(super) fn renew_limits(&mut self) {
+        if !self.logged_in {
+            return;
+        }
+        let (rights, let_in) = self.guard.take().map(|guard| (guard.rights, guard.let_in.get())).unwrap_or_default();
+        let account = self.account.take();
+        self.take_rights(account.as_deref(), rights);
+        if let Some(guard) = &self.guard {
+            guard.let_in.set(let_in);
+        }
+    }
+
     /// Turns the command at the front into a malformed one if the client may not send it, or not now.
     #[inline(never)]
     pub(super) fn judge(&self, now: Now, guard: &Guard, step: &mut Step<'_>) {

@@ -105,6 +105,8 @@ struct Connection {
     batched: bool,
     /// Whether commands are taken; until then only logins are.
     logged_in: bool,
+    /// The name in the file of accounts, after a login.
+    account: Option<Box<[u8]>>,
     /// Looks at commands first, if the client may not do everything at any rate.
     guard: Option<Box<Guard>>,
     /// When the login at the front is looked at, if it has to wait.
@@ -217,6 +219,7 @@ impl Connection {
             mode: Mode::Opening,
             batched: false,
             logged_in: clients.context.auth.is_none(),
+            account: None,
             guard: None,
             login_at: None,
             sasl: None,
@@ -254,7 +257,7 @@ impl Connection {
             if ahead.is_none() {
                 self.read(input)?;
             }
-            if was_resting && !self.socket.has_opened() && !self.mailbox.is_stopping() {
+            if was_resting && !self.socket.has_opened() && !self.mailbox.has_notice() {
                 if ahead.is_none() && self.looks_ahead(input) {
                     return Ok(Next::Together);
                 }
@@ -268,12 +271,16 @@ impl Connection {
             self.end_for(now, lapse, input)?;
         }
         let mut stall = self.advance_received(now, input)?;
-        if self.mailbox.is_stopping() && stall == Stall::Input && !self.ending {
-            // What had arrived before the stop is still answered: a client cannot tell whether a request that is dropped
-            // was done.
-            self.read(input)?;
-            stall = self.advance_received(now, input)?;
-            self.ending |= stall == Stall::Input;
+        if self.mailbox.has_notice() {
+            if self.mailbox.take_new_limits() {
+                self.renew_limits();
+            } else if stall == Stall::Input && !self.ending {
+                // What had arrived before the stop is still answered: a client cannot tell whether a request that is
+                // dropped was done.
+                self.read(input)?;
+                stall = self.advance_received(now, input)?;
+                self.ending |= stall == Stall::Input;
+            }
         }
         let unsent = self.flush(now)?;
         self.settle(now, stall, unsent, input)

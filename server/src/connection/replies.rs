@@ -99,7 +99,7 @@ impl Replies {
 
     /// Counts the bytes of all replies from now on, if those are limited, and cuts this prefix from their keys.
     pub(super) fn treat(&mut self, are_limited: bool, port_prefix: Option<KeyPrefix>) {
-        self.aside = Aside::of(are_limited.then(|| Meter::new(self.next_sequence())), port_prefix);
+        self.aside = Aside::of(are_limited.then(|| Meter::new(self.pipeline.next_reply())), port_prefix);
         self.skip(self.skipping);
     }
 

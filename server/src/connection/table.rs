@@ -34,12 +34,33 @@ pub(super) struct Mailbox {
     pub(super) replies: RefCell<Replies>,
     /// Called when an answer came, or the node stops.
     pub(super) waker: Rc<LocalWaker>,
-    stopping: Cell<bool>,
+    notice: Cell<Notice>,
+}
+
+/// What the worker wants of a connection. It is one value, so that a request checks for all of them at once.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Notice {
+    None,
+    NewLimits,
+    Stop,
 }
 
 impl Mailbox {
     pub(super) fn is_stopping(&self) -> bool {
-        self.stopping.get()
+        self.notice.get() == Notice::Stop
+    }
+
+    pub(super) fn has_notice(&self) -> bool {
+        self.notice.get() != Notice::None
+    }
+
+    /// Whether the rate limits have changed since the last call.
+    pub(super) fn take_new_limits(&self) -> bool {
+        let are_new = self.notice.get() == Notice::NewLimits;
+        if are_new {
+            self.notice.set(Notice::None);
+        }
+        are_new
     }
 }
 
@@ -60,6 +81,8 @@ pub(crate) struct Clients {
     /// Requests that may become slow.
     pub(super) suspects: Suspects,
     pub(super) context: Arc<ServerContext>,
+    /// The generation of the rate limits that the connections were last told about.
+    limits_generation: Cell<u64>,
     /// The thread's number.
     worker: u16,
 }
@@ -82,6 +105,7 @@ impl Clients {
             traffic,
             stopwatch,
             suspects: Suspects::new(Arc::clone(&context.slow)),
+            limits_generation: Cell::new(context.facts.rates.generation()),
             context,
             worker,
         }
@@ -90,7 +114,19 @@ impl Clients {
     /// Has every connection send what it owes and close.
     pub(crate) fn stop(&self) {
         for mailbox in self.shelves.borrow().values() {
-            mailbox.stopping.set(true);
+            mailbox.notice.set(Notice::Stop);
+            mailbox.waker.wake();
+        }
+    }
+
+    /// Has every connection look up its rate limits again, if they were replaced.
+    pub(crate) fn notice_new_limits(&self) {
+        let generation = self.context.facts.rates.generation();
+        if self.limits_generation.replace(generation) == generation {
+            return;
+        }
+        for mailbox in self.shelves.borrow().values().filter(|mailbox| !mailbox.is_stopping()) {
+            mailbox.notice.set(Notice::NewLimits);
             mailbox.waker.wake();
         }
     }
@@ -100,7 +136,7 @@ impl Clients {
         let mailbox = Rc::new(Mailbox {
             replies: RefCell::new(Replies::new(Arc::clone(&self.context.facts.large), Rc::clone(&self.spare_output))),
             waker,
-            stopping: Cell::new(false),
+            notice: Cell::new(Notice::None),
         });
         self.shelves.borrow_mut().insert(id, Rc::clone(&mailbox));
         mailbox

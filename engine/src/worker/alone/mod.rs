@@ -85,9 +85,7 @@ enum Unset {
 pub(crate) fn answers_alone(shared: &Shared, topology: &Topology) -> bool {
     topology.layout().is_some_and(|layout| {
         let replicas = layout.replicas();
-        replicas == 1
-            || !shared.settings().namespaces.is_empty()
-            || shared.read_level(topology, b"").needed(replicas) == 1
+        replicas == 1 || shared.levels.has_namespaces() || shared.read_level(topology, b"").needed(replicas) == 1
     })
 }
 

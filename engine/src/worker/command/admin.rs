@@ -19,9 +19,6 @@ use crate::worker::runtime::turn::Turn;
 /// Places that one step of a crawl looks at: well under a millisecond of work.
 const CRAWL_STEP: usize = 4096;
 
-/// Records that one step of a shrinking store drops from each shard: a fraction of a millisecond with 16 shards.
-const SHRINK_STEP: usize = 32;
-
 /// The pause between two steps, in which clients are served.
 const STEP_AFTER: Duration = Duration::from_millis(1);
 
@@ -53,10 +50,9 @@ impl Commands {
 
     fn set_memory_limit(&mut self, turn: &mut Turn<'_>, megabytes: u32) -> Response {
         let bytes = usize::try_from(u64::from(megabytes) << 20).unwrap_or(usize::MAX);
-        if !turn.shared.store.set_limit(bytes) {
+        if !turn.shared.set_memory_limit(bytes) {
             return Response::Failed(ErrorReply::MemoryLimitFailed);
         }
-        turn.shared.share_out();
         self.start_chore(turn, Chore::Shrink);
         Response::Ok
     }
@@ -101,7 +97,7 @@ impl Commands {
                 }
                 done
             }
-            Some(Chore::Shrink) => store.fit(now, SHRINK_STEP),
+            Some(Chore::Shrink) => turn.shared.shrink(now),
             _ => return,
         };
         if done {

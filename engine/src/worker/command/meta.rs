@@ -213,7 +213,7 @@ impl Commands {
     /// Too few copies could answer: mg is a miss without a lease, the other commands are in doubt.
     fn answer_meta_unmet(&mut self, turn: &mut Turn<'_>, key: &Key, call: &MetaCall, copies: Option<(usize, usize)>) {
         let reads = call.is_read();
-        if reads && turn.shared.settings().unmet == Unmet::Miss {
+        if reads && turn.shared.levels.unmet() == Unmet::Miss {
             return self.answer_fetched(turn, key, call, None);
         }
         if !reads {

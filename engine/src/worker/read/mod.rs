@@ -345,7 +345,7 @@ impl<M> Reads<M> {
                     let size = read.found().map(|(item, _)| item.value.len());
                     turn.tell_fetch(ticket, &read.key, size.ok_or(*why));
                 }
-                let response = if unmet && turn.shared.settings().unmet == Unmet::Error {
+                let response = if unmet && turn.shared.levels.unmet() == Unmet::Error {
                     Response::Unmet(turn.shared.unmet_text(turn.topology, None))
                 } else {
                     values_response(turn, reads, with_cas, touching)

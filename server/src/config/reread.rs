@@ -1,0 +1,164 @@
+//! Reads the configuration file of a running node again, and finds what has changed since the start.
+//!
+//! Unchanged options are not validated again: some name files that only root could read before the node changed its user.
+//! Must not know how a change is applied.
+
+use super::layers::{File, Given, Givens, Source, parse_file, refuse_unknown_keys, take_tables, value_in_file};
+use super::options::{CHOICES, Choice, Takes};
+use super::{Config, ConfigError, check};
+
+/// The options that a running node can change.
+const LIVE_OPTIONS: [&str; 5] = ["memory-limit", "read", "write", "unmet", "sloppy"];
+
+/// Where the values of a configuration came from.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Sources {
+    pub(super) givens: Givens,
+    /// The whole file, with the values that flags and variables override.
+    pub(super) file: toml::Table,
+    /// Defaults that replace those of the table of options.
+    pub(super) defaults: Vec<(String, String)>,
+}
+
+/// The result of reading the file again.
+#[derive(Debug)]
+pub(crate) struct Reread {
+    /// The configuration that the file asks for now.
+    pub(crate) config: Config,
+    /// Whether the memory limit is only a default.
+    pub(crate) is_memory_limit_default: bool,
+    /// Changes that cannot have an effect on this process, each with the reason.
+    pub(crate) ignored: Vec<(Change, String)>,
+}
+
+/// A setting with its old and new value, as the log shows them.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Change {
+    pub(crate) name: String,
+    pub(crate) from: String,
+    pub(crate) to: String,
+}
+
+/// Reads the file at `path` for a node that was started with `started`.
+pub(crate) fn reread(started: &Config, path: &str) -> Result<Reread, ConfigError> {
+    // A pipe would block the node, or read as an empty file and reset every option.
+    if std::fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
+        return Err(ConfigError(format!("--config {path}: not a regular file")));
+    }
+    compare(started, &File::read(path.to_owned())?)
+}
+
+fn compare(started: &Config, file: &File) -> Result<Reread, ConfigError> {
+    let sources = &started.sources;
+    let mut table = parse_file(file)?;
+    let mut config = Config { read: None, write: None, ..started.clone() };
+    take_tables(&mut config, file, &mut table)?;
+    let (mut givens, mut ignored) = (Givens::new(), Vec::new());
+    for choice in CHOICES {
+        let name = choice.name;
+        let old = sources.file.get(name).and_then(|value| value_in_file(file, name, value).ok());
+        let new = table.remove(name).map(|value| value_in_file(file, name, &value)).transpose()?;
+        let overriding = sources.givens.get(name).filter(|given| !matches!(given.source, Source::File(_)));
+        let default = sources.default_of(choice);
+        let text = |given: &Option<Given>| given.as_ref().map(|given| given.text.clone());
+        let shown = |given: &Option<Given>| text(given).or(default.map(str::to_owned)).unwrap_or("(default)".into());
+        let change = Change { name: name.to_owned(), from: shown(&old), to: shown(&new) };
+        let is_edited = text(&old) != text(&new);
+        if let (Some(overriding), Some(new)) = (overriding, &new)
+            && is_edited
+            && overriding.text != new.text
+        {
+            ignored.push((change.clone(), format!("{overriding} overrides the file")));
+        }
+        let given = overriding.cloned().or(new);
+        if LIVE_OPTIONS.contains(&name) {
+            set(&mut config, choice, given.as_ref(), default)?;
+        } else if is_edited && overriding.is_none() {
+            let before = config.clone();
+            set(&mut config, choice, given.as_ref(), default)?;
+            // Another spelling of the same value is no change.
+            if config != before || (given.is_none() && default.is_none()) {
+                ignored.push((change, "it needs a restart".to_owned()));
+            }
+        }
+        givens.extend(given.map(|given| (name, given)));
+    }
+    refuse_unknown_keys(file, &table)?;
+    check::check_values(&config, &givens)?;
+    Ok(Reread { config, is_memory_limit_default: !givens.contains_key("memory-limit"), ignored })
+}
+
+fn set(config: &mut Config, choice: &Choice, given: Option<&Given>, default: Option<&str>) -> Result<(), ConfigError> {
+    match (given, default) {
+        (Some(given), _) => (choice.set)(config, &given.text).map_err(|why| ConfigError(format!("{given}: {why}"))),
+        (None, Some(text)) => {
+            (choice.set)(config, text).map_err(|why| ConfigError(format!("--{} {text}: {why}", choice.name)))
+        }
+        (None, None) => Ok(()),
+    }
+}
+
+impl Sources {
+    /// `None` if the option has no default, or one that depends on other things.
+    fn default_of(&self, choice: &Choice) -> Option<&str> {
+        let replaced = self.defaults.iter().find(|(name, _)| name == choice.name);
+        replaced.map(|(_, value)| value.as_str()).or(match choice.takes {
+            Takes::Nothing => Some("false"),
+            Takes::Count => Some("0"),
+            Takes::Value(_) | Takes::Values(_) => {
+                Some(choice.default).filter(|text| !text.is_empty() && !text.contains(' '))
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::layers::merge;
+
+    /// Starts with one file and these variables, and reads another file.
+    fn edit(variables: &[(&str, &str)], old: &str, new: &str) -> Result<Reread, ConfigError> {
+        let file = |text: &str| File { path: "m.toml".to_owned(), text: text.to_owned() };
+        let environment = |name: &str| variables.iter().find(|(key, _)| *key == name).map(|(_, text)| (*text).into());
+        let merged = merge(Config::default(), &|_| None, &environment, Some(&file(old)), &[("threads", "4")]);
+        compare(&merged.expect("a valid file").0, &file(new))
+    }
+
+    fn ignored(variables: &[(&str, &str)], old: &str, new: &str) -> Vec<String> {
+        let ignored = edit(variables, old, new).expect("a valid file").ignored.into_iter();
+        ignored.map(|(Change { name, from, to }, reason)| format!("{name} {from} {to}: {reason}")).collect()
+    }
+
+    #[test]
+    fn only_real_changes_need_a_restart() {
+        assert_eq!(ignored(&[], "stop-wait = '1m'\nport = 11211", "stop-wait = 60\nthreads = 4"), [""; 0]);
+        assert_eq!(
+            ignored(&[], "threads = 2\nzone = 'a'", "replicas = 5\nread = 'one'"),
+            [
+                "threads 2 4: it needs a restart",
+                "zone a (default): it needs a restart",
+                "replicas 3 5: it needs a restart"
+            ]
+        );
+    }
+
+    #[test]
+    fn the_environment_still_overrides_the_file() {
+        let variables = [("MEMRING_READ", "all")];
+        assert_eq!(ignored(&variables, "read = 'one'", "read = 'one'"), [""; 0]);
+        assert_eq!(
+            ignored(&variables, "read = 'one'", "read = 2"),
+            ["read one 2: MEMRING_READ=all overrides the file"]
+        );
+        assert_eq!(edit(&variables, "", "read = 2").expect("valid").config.read, "all".parse().ok());
+    }
+
+    #[test]
+    fn what_the_file_no_longer_sets_returns_to_its_default() {
+        let old = "write = 'one'\nsloppy = true\nmemory-limit = 128\n[[limit]]\nbytes = 1\n[[namespace]]\nprefix = 'a'";
+        let Reread { config, is_memory_limit_default, .. } = edit(&[], old, "").expect("valid");
+        assert_eq!((config.write, config.sloppy, config.memory_limit_bytes), (None, false, 64 << 20));
+        assert!(is_memory_limit_default && config.limits.is_empty() && config.namespaces.is_empty());
+    }
+}
