@@ -33,6 +33,7 @@ mod memcached;
 mod names;
 mod networks;
 mod openssl;
+mod operator_log;
 mod otlp;
 mod prestop;
 mod profile;

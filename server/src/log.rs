@@ -1,15 +1,17 @@
 //! Log lines on stderr, for people or for machines.
 //!
 //! A flood is limited: in each [`WINDOW`] every place in the code logs at most [`LINES_A_WINDOW`] lines, and then one
-//! line gives the number of the others and their place. Lines that only `-v` shows have no limit. Keys and values
+//! line gives the number of the others, with the first of them. Lines that only `-v` shows have no limit. Keys and values
 //! appear only from debug on. Must not know what is logged.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::fmt::{self, Write as _};
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tracing::field::Field;
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::fmt::writer::MakeWriterExt;
@@ -70,8 +72,13 @@ pub(crate) fn start(config: &Config) {
 pub(crate) async fn keep_telling() {
     loop {
         tokio::time::sleep(WINDOW).await;
-        for (place, lines) in PLACES.begin_window() {
-            tracing::warn!(place, lines, "suppressed repeated log lines");
+        for (place, Logged { lines, first_suppressed }) in PLACES.begin_window() {
+            let (lines, seconds) = (lines - LINES_A_WINDOW, WINDOW.as_secs());
+            tracing::warn!(
+                place,
+                lines,
+                "suppressed repeated log lines in the last {seconds} s, such as: {first_suppressed}"
+            );
         }
     }
 }
@@ -107,23 +114,47 @@ pub(crate) fn left_out() -> u64 {
 
 /// Lines of this window, by the place in the code where they come from.
 #[derive(Debug)]
-struct Places(Mutex<BTreeMap<(&'static str, u32), u64>>);
+struct Places(Mutex<BTreeMap<(&'static str, u32), Logged>>);
+
+/// What one place has tried to log in a window.
+#[derive(Debug, Default)]
+struct Logged {
+    lines: u64,
+    first_suppressed: String,
+}
 
 impl Places {
-    /// Whether one more line of a place is logged.
-    fn admit(&self, place: (&'static str, u32)) -> bool {
+    /// Whether this line is logged.
+    fn admit(&self, event: &Event<'_>) -> bool {
         let mut places = self.0.lock();
-        let lines = places.entry(place).or_default();
-        *lines += 1;
-        *lines <= LINES_A_WINDOW
+        let logged = places.entry(place_of(event.metadata())).or_default();
+        logged.lines += 1;
+        if logged.lines == LINES_A_WINDOW + 1 {
+            logged.first_suppressed = text_of(event);
+        }
+        logged.lines <= LINES_A_WINDOW
     }
 
-    /// Which places had lines left out in the window that ends, and how many.
-    fn begin_window(&self) -> Vec<(String, u64)> {
+    /// The places that had lines left out in the window that ends.
+    fn begin_window(&self) -> Vec<(String, Logged)> {
         let places = std::mem::take(&mut *self.0.lock());
-        let over = places.into_iter().filter(|(_, lines)| *lines > LINES_A_WINDOW);
-        over.map(|((file, line), lines)| (format!("{file}:{line}"), lines - LINES_A_WINDOW)).collect()
+        let over = places.into_iter().filter(|(_, logged)| logged.lines > LINES_A_WINDOW);
+        over.map(|((file, line), logged)| (format!("{file}:{line}"), logged)).collect()
     }
+}
+
+/// The message and the fields of a line.
+fn text_of(event: &Event<'_>) -> String {
+    let mut text = String::new();
+    event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
+        // Writing to a string does not fail.
+        let _ = match field.name() {
+            "message" => write!(text, "{value:?}"),
+            name => write!(text, " {name}={value:?}"),
+        };
+    });
+    text.truncate(text.floor_char_boundary(RECENT_LINE_BYTES_MAX));
+    text
 }
 
 /// Lets lines pass while there are few of them.
@@ -131,7 +162,7 @@ struct Bounded(&'static Places);
 
 impl<S: Subscriber> Layer<S> for Bounded {
     fn event_enabled(&self, event: &Event<'_>, _context: Context<'_, S>) -> bool {
-        let passes = is_asked_for(event.metadata()) || self.0.admit(place_of(event.metadata()));
+        let passes = is_asked_for(event.metadata()) || self.0.admit(event);
         if !passes {
             LEFT_OUT.fetch_add(1, Ordering::Relaxed);
         }
@@ -180,7 +211,7 @@ mod tests {
         tracing::subscriber::with_default(subscriber, || {
             let storm = |lines: u64| {
                 for _ in 0..lines {
-                    tracing::warn!("storm");
+                    tracing::warn!(peer = 1, "storm");
                     tracing::debug!("asked for");
                 }
             };
@@ -190,7 +221,8 @@ mod tests {
             assert!(left_out() >= before + 7);
             let told = PLACES.begin_window();
             assert_eq!(told.len(), 1);
-            assert!(told[0].0.contains("log.rs:") && told[0].1 == 7, "{told:?}");
+            assert!(told[0].0.contains("log.rs:") && told[0].1.lines == LINES_A_WINDOW + 7, "{told:?}");
+            assert_eq!(told[0].1.first_suppressed, "storm peer=1");
             storm(1);
             assert_eq!(count("storm"), LINES_A_WINDOW + 1, "a new window");
             assert!(PLACES.begin_window().is_empty());

@@ -105,7 +105,10 @@ pub fn serve_and_tell(config: &Config, listens: impl FnOnce()) -> ExitCode {
         outcome
     });
     match outcome {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(()) => {
+            tracing::info!("stopped");
+            ExitCode::SUCCESS
+        }
         Err(reason) => {
             tracing::error!("{reason}");
             ExitCode::FAILURE

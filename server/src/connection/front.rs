@@ -121,6 +121,9 @@ impl Connection {
             Command::Watch(kinds) => self.start_watch(*kinds),
             Command::Crawler(Crawler::Metadump(classes)) => self.start_dump(Form::Metadump, *classes),
             Command::Crawler(Crawler::Mgdump(classes)) => self.start_dump(Form::Mgdump, *classes),
+            Command::FlushAll { .. } | Command::FlushOver { .. } | Command::MemoryLimit { .. } => {
+                self.start_logged(now, command)
+            }
             command => self.start(now, part_of(command), &Ask::Command(command)),
         }
     }

@@ -11,6 +11,7 @@
 
 mod ahead;
 mod aside;
+mod audit;
 mod binary;
 mod closing;
 mod commands;
