@@ -121,6 +121,9 @@ impl Connection {
             Command::Watch(kinds) => self.start_watch(*kinds),
             Command::Crawler(Crawler::Metadump(classes)) => self.start_dump(Form::Metadump, *classes),
             Command::Crawler(Crawler::Mgdump(classes)) => self.start_dump(Form::Mgdump, *classes),
+            Command::FlushAll { .. } | Command::FlushOver { .. } | Command::MemoryLimit { .. } => {
+                self.start_logged(now, command)
+            }
             command => self.start(now, part_of(command), &Ask::Command(command)),
         }
     }
@@ -200,6 +203,7 @@ impl Connection {
     pub(super) fn take_rights(&mut self, user: Option<&[u8]>, rights: Rights) {
         let now = self.thread.reactor.now().mono;
         let shares = self.thread.surroundings.context.facts.rates.shares(now, user, self.entry().from().address());
+        self.account = user.map(Box::from);
         self.guard = Guard::of(rights, shares, self.admission.prefix.clone());
         self.filter_replies();
     }
