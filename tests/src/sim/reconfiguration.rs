@@ -104,7 +104,9 @@ fn until_admitted(scene: &mut Scene) {
     let members = scene.all();
     let can_write = |cluster: &Cluster, node: usize| {
         let shared = cluster.shared(node).expect("a member runs");
-        shared.is_settled() && shared.availability().level != Severity::Down && shared.availability().has_majority
+        // A quorum of two replicas needs the stopped one.
+        let has_quorum = shared.availability().level != Severity::Down || cluster.options().replicas == 2;
+        shared.is_settled() && has_quorum && shared.availability().has_majority
     };
     until(scene, "a quorum", |cluster| members.iter().all(|node| can_write(cluster, *node)));
 }
