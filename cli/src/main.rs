@@ -10,6 +10,7 @@ mod count;
 mod delete;
 mod doctor;
 mod drain;
+mod explain;
 mod export;
 mod flush;
 mod get;
@@ -56,7 +57,8 @@ Examples:
   memring status                                show the members of the cluster
   memring doctor                                look for mistakes in the setup of the cluster
   memring top                                   watch the load of each node
-  memring ring greeting                         show which nodes hold a key, and why
+  memring ring greeting                         show which nodes a key belongs on
+  memring explain greeting                      show why a key is missing
   memring set greeting hello                    store a value
   memring get greeting                          print a value
   memring flush --over 10m                      empty the cluster in ten minutes
@@ -102,6 +104,7 @@ fn main() -> ExitCode {
         Some(("bench", matches)) => bench::run(matches),
         Some(("certs", matches)) => certs::run(matches),
         Some(("ring", matches)) => ring::run(matches),
+        Some(("explain", matches)) => explain::run(matches),
         Some(("keys", matches)) => key_list::run(matches),
         Some(("export", matches)) => export::run(matches),
         Some(("import", matches)) => import::run(matches),
@@ -137,6 +140,7 @@ fn command() -> Command {
         .subcommand(bench::command())
         .subcommand(certs::command())
         .subcommand(ring::command())
+        .subcommand(explain::command())
         .subcommand(key_list::command())
         .subcommand(export::command())
         .subcommand(import::command())

@@ -20,6 +20,7 @@ fn a_ring_and_a_key_are_shown() {
     assert!(code == Some(0) && text.contains("\nn1    a       1.00  active    alive "), "{text}");
     let (code, text, _) = ended(&mut memring(&["ring", "greeting", "--server", &node.address]));
     assert!(code == Some(0) && text.starts_with("key greeting: token ") && text.contains("1. n1"), "{text}");
+    assert!(!text.contains("hold") && text.contains("memring explain"), "the key was never written: {text}");
     let (code, _, stderr) = ended(&mut memring(&["ring", "a b", "--server", &node.address]));
     assert_eq!((code, stderr.lines().count()), (Some(2), 1), "{stderr}");
 }

@@ -84,7 +84,7 @@ fn a_killed_node_shows_at_once_and_the_next_one_tells_of_the_cluster() {
     first.process.0.wait().expect("it ends");
     let text = terminal.shows_so("n1 failed", |text| line(text, "n1").contains("failed"));
     assert!(line(&text, "n2").contains("alive"), "{text}");
-    terminal.shows(&["1 of 2 nodes alive"]);
+    terminal.shows(&["1 of 2 nodes alive; n1 is down"]);
 }
 
 #[test]
@@ -230,6 +230,18 @@ fn without_a_terminal_there_is_one_table() {
     assert!(code == Some(2) && complaint.contains("expected a time from 100ms to 1h"), "{complaint}");
 }
 
+#[test]
+fn disks_have_a_column() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let disk = format!("{}:64m", folder.path().join("values").display());
+    let node = Node::start(&["--replicas", "1", "--name", "n1", "--disk", &disk]);
+    let terminal = Terminal::run(&top(&node.address), 100, 24);
+    let text = terminal.shows(&["DISK", "disk 0B/"]);
+    assert_eq!(line(&text, "n1").matches('/').count(), 2, "{text}");
+    let json: serde_json::Value = serde_json::from_str(&ended(top(&node.address).arg("--json")).1).expect("JSON");
+    assert!(json["nodes"][0]["disk_limit_bytes"].as_u64() > Some(32 << 20), "{json}");
+}
+
 /// A node of one's own, which tells a key that would clear the screen and name the window.
 fn serve_one_key(listener: &TcpListener) {
     let address = listener.local_addr().expect("bound");
@@ -267,7 +279,7 @@ fn keys_are_shown_and_steer_nothing() {
     let terminal = Terminal::run(&top(&address), 80, 24);
     terminal.shows(&["told: 1 of 1 nodes alive", "240µs"]);
     terminal.press("\r");
-    terminal.shows(&["p99.9 900µs", r"12k \u{1b}[2J\u{1b}]0;owned\u{7}"]);
+    terminal.shows(&["p99.9 900 µs", r"12k \u{1b}[2J\u{1b}]0;owned\u{7}"]);
     terminal.press(RIGHT);
     terminal.shows(&["100s  15ms get    hit    a b"]);
 }

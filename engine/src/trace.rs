@@ -69,6 +69,7 @@ impl<'a> Teller<'a> {
             Command::MetaDelete(request) => one("md", request.key().to_key().as_bytes()),
             Command::MetaArithmetic { request, .. } => one("ma", request.key().to_key().as_bytes()),
             Command::MetaDebug { key } => one("me", key.to_key().as_bytes()),
+            Command::Explain { key } => one("explain", key.to_key().as_bytes()),
             other => name_of(other),
         };
         self.tell(format_args!("client {}/{} asks: {what}", ticket.connection, ticket.sequence));
@@ -151,6 +152,7 @@ impl<'a> Teller<'a> {
             Request::Refetch(refetch) => format!("fetch all but {} values", refetch.known.len()),
             Request::Touch(_) => "keep a new expiry".to_owned(),
             Request::Popular(items) => format!("note {} popular items", items.len()),
+            Request::Explain(key) => format!("explain {}", self.keys([key.as_bytes()].into_iter())),
             Request::Survey(_) => "survey".to_owned(),
             Request::Control(control) => match control {
                 ControlRequest::Ping(_) => "ping".to_owned(),
@@ -227,6 +229,7 @@ fn answer(reply: &Reply) -> String {
         Reply::Replicate(said) => acknowledged(*said),
         Reply::Fetch(page) => format!("{} entries", page.entries.len()),
         Reply::Survey(_) => "survey".to_owned(),
+        Reply::Explain(_) => "report on a key".to_owned(),
         Reply::Control(ControlReply::Refused(refusal)) => format!("refused: {refusal:?}"),
         Reply::Control(other) => name_of(other),
     }

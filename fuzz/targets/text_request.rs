@@ -111,7 +111,7 @@ fn check_keys(command: &Command<'_>) {
             check_meta(request);
             assert!(value.len() < LIMITS.item_bytes_max, "an item over the limit");
         }
-        Command::MetaDebug { key } => check_meta_key(*key),
+        Command::MetaDebug { key } | Command::Explain { key } => check_meta_key(*key),
         Command::FlushAll { .. }
         | Command::FlushOver { .. }
         | Command::Version

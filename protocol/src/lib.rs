@@ -19,6 +19,7 @@ pub mod frame;
 pub mod gossip;
 mod hashing;
 pub mod key;
+pub mod key_report;
 pub mod level;
 pub mod limits;
 pub mod message;

@@ -11,6 +11,7 @@ use memring_protocol::frame::{
     put_leave,
 };
 use memring_protocol::key::{Key, Partition, Token};
+use memring_protocol::key_report::{KeyCopy, KeyEvent, KeyEventKind, KeyReport, UntrackedLoss};
 use memring_protocol::limits::WHOLE_BYTES_MAX;
 use memring_protocol::message::{
     Acknowledgement, Agreed, CompareRequest, ControlReply, ControlRequest, CopyDigest, Count, Counted, Difference,
@@ -512,6 +513,21 @@ fn requests_without_values() {
     );
     let touch = TouchRequest { epoch, key: key("k"), from: version(4), to: version(5), expiry: Expiry::at_millis(6) };
     check_request(Request::Touch(Box::new(touch)), "09000000010d0000 016b09030403050106");
+}
+
+#[test]
+fn a_report_on_a_key_has_these_bytes() {
+    check_request(Request::Explain(key("k")), "0200000001190000 016b");
+    let version = Version { ballot: Ballot(3), stamp: Stamp(4) };
+    let report = KeyReport {
+        copy: KeyCopy::Item { version, bytes: 5, expires_ms: Some(6), is_on_disk: true },
+        removal: Some(KeyEvent { kind: KeyEventKind::Dropped, at_ms: 7 }),
+        failed_write: Some(KeyEvent { kind: KeyEventKind::TooLarge, at_ms: 8 }),
+        was_evicted: true,
+        untracked: Some(UntrackedLoss::Flush(9)),
+        is_synced: true,
+    };
+    check_reply(Reply::Explain(Box::new(report)), "1200000001990000 030304050106010105070103080101010901");
 }
 
 #[test]

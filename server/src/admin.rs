@@ -6,13 +6,15 @@
 //!
 //! ```text
 //! page    the page's files        live    what it asks for        others    the same of other nodes
-//! profile    where processor time goes
+//! profile    where processor time goes        explain    why a key is missing        usage    who uses the cache
 //! ```
 
+mod explain;
 mod live;
 mod others;
 mod page;
 mod profile;
+mod usage;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -106,6 +108,10 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<Guard>)
         .route("/api/node", get(live::node))
         .route("/api/live", get(live::live))
         .route("/api/homes", get(live::homes))
+        .route("/api/explain", get(explain::cluster))
+        .route(explain::NODE_PATH, get(explain::node))
+        .route("/api/usage", get(usage::cluster))
+        .route(usage::NODE_PATH, get(usage::node))
         .route("/debug/flamegraph", get(profile::flame_graph))
         .route("/debug/pprof/profile", get(profile::for_programs))
         .route("/livez", get(livez).options(livez))

@@ -17,6 +17,7 @@ use crate::logins::Failures;
 use crate::security::Security;
 use crate::signals::Stop;
 use crate::spans::{Exemplars, SpanCounts};
+use crate::usage::Usage;
 use crate::value_disks::ValueDisks;
 use crate::watch::Watchers;
 
@@ -37,6 +38,7 @@ pub(crate) struct ServerContext {
     pub(crate) security: Arc<Security>,
     pub(crate) history: History,
     pub(crate) slow: Arc<SlowRequests>,
+    pub(crate) usage: Arc<Usage>,
     pub(crate) exemplars: Arc<Exemplars>,
     pub(crate) spans: Arc<SpanCounts>,
     /// Files for values, if there are any.
@@ -69,6 +71,7 @@ impl ServerContext {
             security,
             history: History::default(),
             slow: Arc::default(),
+            usage: Arc::default(),
             exemplars: Arc::default(),
             spans: Arc::default(),
             disks,

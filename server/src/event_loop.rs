@@ -33,6 +33,7 @@ use crate::link::{Links, Outbox};
 use crate::machine::Machine;
 use crate::reactor::{Poller, Reactor};
 use crate::spans::Tracer;
+use crate::usage::RequestSampler;
 
 /// How often a loop turns at least: what `/livez` looks at.
 const HEARTBEAT: Duration = Duration::from_secs(1);
@@ -51,6 +52,7 @@ pub(crate) struct EventLoop<M, S> {
     pub(crate) reactor: Reactor,
     /// `None` where nothing is traced.
     pub(crate) tracer: Option<Box<Tracer>>,
+    pub(crate) sampler: RequestSampler,
     /// An empty list of effects, kept for its memory.
     spare: Cell<Vec<Effect>>,
     lost: RefCell<BTreeSet<SocketAddr>>,
@@ -77,6 +79,7 @@ impl<M: Machine, S: Surroundings> EventLoop<M, S> {
             links,
             clock,
             reactor: Reactor::new(poller, clock),
+            sampler: RequestSampler::new(tracer.is_some(), clock.unix_us()),
             tracer,
             spare: Cell::default(),
             lost: RefCell::default(),
@@ -108,19 +111,19 @@ impl<M: Machine, S: Surroundings> EventLoop<M, S> {
                 self.reactor.woken().call_host();
             }
         }
-        if let Some(tracer) = &self.tracer
-            && tracer.is_busy()
-        {
-            self.follow(tracer, &effects);
+        if self.sampler.is_following() {
+            self.follow(now, &effects);
         }
         take(&mut effects);
         self.perform(now, &mut effects);
         self.spare.set(effects);
     }
 
-    /// Lets traces see the effects of a turn, and tells peers which trace their next request belongs to.
+    /// Lets samples and traces see the effects of a turn, and tells peers which trace their next request belongs to.
     #[cold]
-    fn follow(self: &Rc<Self>, tracer: &Tracer, effects: &[Effect]) {
+    fn follow(self: &Rc<Self>, now: Now, effects: &[Effect]) {
+        self.sampler.follow(now.mono, effects);
+        let Some(tracer) = self.tracer.as_ref().filter(|tracer| tracer.is_busy()) else { return };
         let tell = |peer, id, context: &_| self.send(peer, |outbox| outbox.tell_context(id, context));
         tracer.follow(effects, &*self.machine.borrow(), tell);
     }
@@ -202,6 +205,7 @@ impl<M: Machine, S: Surroundings> EventLoop<M, S> {
     fn run_timers(self: &Rc<Self>, now: Now) {
         self.heartbeat.store(now.mono.0, Ordering::Relaxed);
         self.links.tell_queues(now.mono);
+        self.sampler.on_timer(now.mono);
         // In a statement of its own, so that the borrow is over before the machine is called. One that sends to a lost peer as soon
         // as it hears of the loss is told again in the next turn: it must not starve the others.
         let lost = std::mem::take(&mut *self.lost.borrow_mut());
@@ -228,26 +232,12 @@ impl<S: Surroundings> EventLoop<Node, S> {
         out: &mut BytesMut,
         told: impl FnMut(&Command<'c>, Answered),
     ) -> usize {
-        if self.tracer.as_ref().is_some_and(|tracer| tracer.picks_one_of(commands)) {
-            return 0;
-        }
-        let answered = self.machine.borrow_mut().answer_together(now, commands, known, reply_bytes_max, out, told);
-        if let Some(tracer) = &self.tracer {
-            tracer.pass(answered);
-        }
-        answered
+        self.machine.borrow_mut().answer_together(now, commands, known, reply_bytes_max, out, told)
     }
 
     /// [`Node::answer_binary`]: has no effects and sets no timers.
     pub(crate) fn answer_binary(&self, now: Now, request: &Plain<'_>, out: &mut BytesMut) -> Option<Answered> {
-        if self.tracer.as_ref().is_some_and(|tracer| tracer.picks_one_of(&[request.command()])) {
-            return None;
-        }
-        let answered = self.machine.borrow_mut().answer_binary(now, request, out);
-        if let Some(tracer) = self.tracer.as_ref().filter(|_| answered.is_some()) {
-            tracer.pass(1);
-        }
-        answered
+        self.machine.borrow_mut().answer_binary(now, request, out)
     }
 
     /// [`Node::look_ahead`].

@@ -20,7 +20,7 @@
 //!   hint_disk    one thread: files of hints               data_dir     the folder they are in
 //!   snapshot/    the file of a lone node's items
 //!   admin        HTTP; admin_door lets visitors in         metrics/     what a scrape is told
-//!   profile/     where processor time goes
+//!   profile/     where processor time goes                 usage/       the busiest clients and key prefixes
 //!   health       what the probes say                       hello        the first lines of a log
 //!   spans/       the way of traced requests             chance       random numbers
 //!   stopwatch    how long clients wait                     signals, sockets, client_socket, gossip_socket,
@@ -68,6 +68,7 @@ mod process;
 mod profile;
 mod rates;
 mod reactor;
+mod readable;
 mod registry;
 mod run;
 mod security;
@@ -77,6 +78,7 @@ mod sockets;
 mod spans;
 mod stopwatch;
 mod threads;
+mod usage;
 mod value_disks;
 mod watch;
 mod worker;
@@ -84,3 +86,4 @@ mod worker;
 pub use memring_engine::report::{OPERATIONS, VERSION as MEMCACHED_VERSION};
 pub use process::raise_open_files_max;
 pub use run::{check_start, serve, serve_and_tell};
+pub use usage::{UsageReport, UsageRow};

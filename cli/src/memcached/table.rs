@@ -71,7 +71,7 @@ pub(super) const ROWS: &[Row] = &[
     row('L', "enable-largepages", Nothing, Ignored, "the operating system manages large pages"),
     row('r', "enable-coredumps", Nothing, Ignored, "set the size of core files with ulimit -c"),
     row('C', "disable-cas", Nothing, Ignored, "every item has a cas value, because copies need it"),
-    row('D', "", Value("CHARACTER"), Ignored, "memring has no statistics by key prefix"),
+    row('D', "", Value("CHARACTER"), Ignored, "stats detail always uses a colon; memring top --usage needs no option"),
     row('e', "memory-file", Value("FILE"), Ignored, "memring does not keep items in this file over a restart"),
     row('N', "napi-ids", Value("NUMBER"), Ignored, "memring gives connections to its threads in turn"),
     row('Z', "enable-ssl", Nothing, Honoured, "speak TLS with -o ssl_chain_cert=FILE,ssl_key=FILE"),

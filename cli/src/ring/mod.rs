@@ -1,4 +1,4 @@
-//! `memring ring`: how evenly a ring is divided, and which members have a key and why.
+//! `memring ring`: how evenly a ring is divided, and which members a key belongs on and why.
 //!
 //! It places keys with the servers' own code (`memring_client::Ring`). Must not know how members find each other.
 //!
@@ -24,12 +24,12 @@ use crate::{json, keys, say, servers};
 
 pub(crate) fn command() -> Command {
     Command::new("ring")
-        .about("Show how the ring distributes the data, or which nodes hold a key")
+        .about("Show how the ring distributes the data, or which nodes a key belongs on")
         .arg(
             Arg::new(keys::KEY)
                 .value_name("KEY")
                 .value_parser(value_parser!(OsString))
-                .help("Show the replicas of this key in ring order, and why they hold it [the shares of all members]"),
+                .help("Show the replicas for this key in ring order, whether it exists or not [the shares of all members]"),
         )
         .args(servers::arguments())
         .arg(json::argument("Print one JSON object with the shares of all members, or the replicas of the key"))

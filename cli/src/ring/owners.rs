@@ -1,4 +1,4 @@
-//! Which members have a key, in the ring's order, and why.
+//! Which members a key belongs on, in the ring's order, and why.
 //!
 //! Must not know where the ring came from.
 
@@ -84,7 +84,7 @@ impl Owners {
         if let Some(next) = &self.next {
             writeln!(out, "\nafter the current change of the ring: {}", next.join(", "))?;
         }
-        Ok(())
+        writeln!(out, "\nThe key belongs on these nodes. `memring explain` shows whether they have it.")
     }
 
     fn token_shown(&self) -> String {
@@ -151,6 +151,6 @@ mod tests {
         let of_n1 = (0..100).map(|key| Owners::of(&ring, format!("k{key}").as_bytes()));
         let owners = of_n1.into_iter().find(|owners| owners.homes[0].name == "n1").expect("one of a hundred keys");
         assert_eq!(owners.next.as_deref(), Some(&["n2".to_owned()][..]));
-        assert!(owners.text(PLAIN).ends_with("\nafter the current change of the ring: n2\n"), "{}", owners.text(PLAIN));
+        assert!(owners.text(PLAIN).contains("\nafter the current change of the ring: n2\n"), "{}", owners.text(PLAIN));
     }
 }

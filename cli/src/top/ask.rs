@@ -28,6 +28,7 @@ pub(super) enum Group {
     Settings,
     HotKeys,
     Slow,
+    Usage,
 }
 
 impl Group {
@@ -39,6 +40,7 @@ impl Group {
             Self::Settings => "settings",
             Self::HotKeys => "hotkeys",
             Self::Slow => "slow",
+            Self::Usage => "usage",
         }
     }
 }

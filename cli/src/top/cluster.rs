@@ -29,6 +29,8 @@ pub(super) struct Totals {
     pub(super) items: u64,
     pub(super) bytes: u64,
     pub(super) limit_bytes: u64,
+    pub(super) disk_bytes: u64,
+    pub(super) disk_limit_bytes: u64,
     /// `None` while no node's is known, as of the others.
     pub(super) operations_per_s: Option<f64>,
     pub(super) hit_rate: Option<f64>,
@@ -49,6 +51,8 @@ impl Totals {
             items: count(|row| row.items),
             bytes: count(|row| row.bytes),
             limit_bytes: count(|row| row.limit_bytes),
+            disk_bytes: count(|row| row.disk_bytes),
+            disk_limit_bytes: count(|row| row.disk_limit_bytes),
             operations_per_s: speed(|row| row.operations_per_s),
             hit_rate: hits.filter(|_| gets > 0.0).map(|hits| hits / gets),
             evictions_per_s: speed(|row| row.evictions_per_s),
@@ -74,6 +78,8 @@ pub(super) struct Cluster {
     history: VecDeque<Totals>,
     /// The node that is looked into.
     within: Option<String>,
+    /// Whether all nodes are asked who uses them.
+    asks_usage: bool,
 }
 
 impl Cluster {
@@ -91,6 +97,7 @@ impl Cluster {
             is_round_open: false,
             history: VecDeque::new(),
             within: None,
+            asks_usage: false,
         }
     }
 
@@ -119,6 +126,18 @@ impl Cluster {
         }
     }
 
+    /// Asks all nodes who uses them from now on, or no longer.
+    pub(super) fn ask_usage(&mut self, is_wanted: bool) {
+        let begins = is_wanted && !self.asks_usage;
+        self.asks_usage = is_wanted;
+        self.nodes.values_mut().for_each(|node| node.is_due |= begins);
+    }
+
+    /// Whether the nodes are asked who uses them.
+    pub(super) fn asks_usage(&self) -> bool {
+        self.asks_usage
+    }
+
     /// What to ask now: of each server one question at a time.
     pub(super) fn next_asks(&mut self) -> Vec<Ask> {
         let mut asks = Vec::new();
@@ -131,6 +150,7 @@ impl Cluster {
             let Some((address, is_door)) = node.address() else { continue };
             let within = WITHIN.into_iter().filter(|_| self.within.as_ref() == Some(name));
             let groups = ALWAYS.into_iter().chain(within).chain(BEHIND_DOOR.into_iter().filter(|_| is_door));
+            let groups = groups.chain(self.asks_usage.then_some(Group::Usage));
             let about = About::Node(name.clone(), groups.filter(|group| !node.refuses(*group)).collect());
             asks.push(Ask { about, address: address.to_owned() });
             node.is_asked = true;
@@ -228,6 +248,11 @@ impl Cluster {
     /// Totals of each round, the latest first.
     pub(super) fn history(&self) -> impl Iterator<Item = &Totals> {
         self.history.iter()
+    }
+
+    /// All nodes, by name.
+    pub(super) fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.values()
     }
 
     /// A node by its name.

@@ -17,6 +17,7 @@ pub(super) enum Column {
     Zone,
     Items,
     Memory,
+    Disk,
     Operations,
     Hits,
     HitRate,
@@ -25,12 +26,13 @@ pub(super) enum Column {
 }
 
 /// From left to right.
-pub(super) const ALL: [Column; 10] = [
+pub(super) const ALL: [Column; 11] = [
     Column::Name,
     Column::State,
     Column::Zone,
     Column::Items,
     Column::Memory,
+    Column::Disk,
     Column::Operations,
     Column::Hits,
     Column::HitRate,
@@ -39,11 +41,12 @@ pub(super) const ALL: [Column; 10] = [
 ];
 
 /// Which columns leave first where there is no room for all.
-const DISPENSABLE: [Column; 8] = [
+const DISPENSABLE: [Column; 9] = [
     Column::Zone,
     Column::Hits,
     Column::Evictions,
     Column::Items,
+    Column::Disk,
     Column::P99,
     Column::Memory,
     Column::HitRate,
@@ -62,6 +65,7 @@ impl Column {
             Self::Zone => "ZONE",
             Self::Items => "ITEMS",
             Self::Memory => "MEMORY",
+            Self::Disk => "DISK",
             Self::Operations => "OPS/S",
             Self::Hits => "HITS/S",
             Self::HitRate => "HIT%",
@@ -79,7 +83,7 @@ impl Column {
     fn width_usual(self) -> usize {
         match self {
             // 1023K/1.5G
-            Self::Memory => 10,
+            Self::Memory | Self::Disk => 10,
             // 99.9%, 999µs
             Self::HitRate | Self::P99 => 5,
             _ => 0,
@@ -96,6 +100,11 @@ impl Column {
             Self::Memory => {
                 row.bytes.zip(row.limit_bytes).map(|(used, limit)| format!("{}/{}", bytes(used), bytes(limit)))
             }
+            Self::Disk if row.disks_failing.is_some_and(|failing| failing > 0) => Some("failing".to_owned()),
+            Self::Disk => row
+                .disk_bytes
+                .zip(row.disk_limit_bytes)
+                .map(|(used, limit)| format!("{}/{}", bytes(used), bytes(limit))),
             Self::Operations => row.operations_per_s.map(count),
             Self::Hits => row.hits_per_s.map(count),
             Self::HitRate => row.hit_rate.map(percent),
@@ -119,6 +128,7 @@ impl Column {
             Self::Items => figure(|row| row.items.map(|items| items as f64)),
             // By what is used of the limit: that is what runs out.
             Self::Memory => figure(|row| Some(row.bytes? as f64 / row.limit_bytes?.max(1) as f64)),
+            Self::Disk => figure(|row| Some(row.disk_bytes? as f64 / row.disk_limit_bytes?.max(1) as f64)),
             Self::Operations => figure(|row| row.operations_per_s),
             Self::Hits => figure(|row| row.hits_per_s),
             Self::HitRate => figure(|row| row.hit_rate),
@@ -132,9 +142,13 @@ impl Column {
         order.then_with(|| natural(&left.name, &right.name))
     }
 
-    /// Whether it says nothing of any node: many clusters have no zones.
+    /// Whether it says nothing of any node: many clusters have no zones, or no disks.
     pub(super) fn is_unused(self, rows: &[Row]) -> bool {
-        self == Self::Zone && rows.iter().all(|row| row.zone.is_empty())
+        match self {
+            Self::Zone => rows.iter().all(|row| row.zone.is_empty()),
+            Self::Disk => rows.iter().all(|row| row.disk_limit_bytes.is_none()),
+            _ => false,
+        }
     }
 
     /// The next one to sort by, in this direction.

@@ -11,10 +11,11 @@ use ratatui::widgets::{RenderDirection, Sparkline, Widget};
 
 use super::cluster::Totals;
 use super::columns::{Column, Fit, cut};
-use super::figures::{bytes, count, micros, percent};
+use super::figures::{bytes, count, percent, spaced_micros};
 use super::model::{Model, PARTS, Page};
 use super::node::{Node, Row};
 use super::page::summary;
+use super::usage::ClusterUsage;
 
 /// Rows of the table that matter more than what stands above it.
 const ROWS_MIN: usize = 6;
@@ -25,6 +26,7 @@ Up, Down     choose a node
 Enter        look into it
 Left, Right  sort by another column
 r            reverse the order
+u            busiest clients, prefixes
 Esc          back
 q, Ctrl-C    leave
 Ctrl-Z       suspend; fg returns
@@ -34,15 +36,17 @@ the part. Up and Down scroll.
 
 OPS/S    commands for keys a second
 HIT%     share of gets with a value
-P99      99 of 100 requests are faster
+P99      99th percentile of latency
 EVICT/S  items removed to make room
+DISK     values on disk, of its size
 
 silent       no answer for two seconds
 unreachable  alive, but not reached here";
 
 /// What a line of keys has room for, the most important first.
-pub(super) const TABLE_KEYS: &str = "q quit  ? help  Enter look inside  ←→ sort  r reverse";
+pub(super) const TABLE_KEYS: &str = "q quit  ? help  Enter look inside  u usage  ←→ sort  r reverse";
 pub(super) const PAGE_KEYS: &str = "q quit  ? help  Esc back  ←→ part  ↑↓ scroll";
+pub(super) const USAGE_KEYS: &str = "q quit  ? help  Esc back";
 pub(super) const HELP_KEYS: &str = "q quit  any other key: back";
 
 /// Fewer lines than this have more to say than the keys.
@@ -125,6 +129,10 @@ pub(super) fn draw(frame: &mut Frame<'_>, model: &Model, has_colours: bool) {
         _ if model.has_help => {
             HELP.lines().for_each(|line| paper.line(line, Style::new()));
             HELP_KEYS
+        }
+        _ if model.cluster.asks_usage() => {
+            draw_usage(&mut paper, model);
+            USAGE_KEYS
         }
         Some(page) => {
             draw_page(&mut paper, model, page);
@@ -227,8 +235,15 @@ fn draw_head(paper: &mut Paper<'_>, model: &Model, rows: usize) {
     let totals = model.cluster.totals();
     let name = model.cluster.name().unwrap_or("servers");
     let alive = format!("{} of {} nodes alive", totals.alive, totals.nodes);
-    let title = format!("{name}: {alive}");
-    paper.line(if Span::raw(&title).width() <= paper.width() { &title } else { &alive }, BOLD);
+    let down: Vec<String> = model.rows().into_iter().filter(|row| row.state == "failed").map(|row| row.name).collect();
+    let down = match &down[..] {
+        [node] if totals.alive > 0 => format!("; {node} is down"),
+        [_, _, ..] if totals.alive > 0 => format!("; {} are down", down.join(", ")),
+        _ => String::new(),
+    };
+    let titles = [format!("{name}: {alive}{down}"), format!("{name}: {alive}")];
+    let title = titles.iter().find(|title| Span::raw(*title).width() <= paper.width());
+    paper.line(title.unwrap_or(&alive), BOLD);
     if let Some(trouble) = model.cluster.trouble() {
         let style = paper.colour(Color::Red);
         // The head of the table and a node have their lines first.
@@ -261,12 +276,16 @@ fn draw_head(paper: &mut Paper<'_>, model: &Model, rows: usize) {
 
 /// What the nodes have together.
 fn pieces(totals: &Totals) -> Vec<String> {
-    vec![
-        format!("memory {}/{}", bytes(totals.bytes), bytes(totals.limit_bytes)),
+    let mut pieces = vec![format!("memory {}/{}", bytes(totals.bytes), bytes(totals.limit_bytes))];
+    if totals.disk_limit_bytes > 0 {
+        pieces.push(format!("disk {}/{}", bytes(totals.disk_bytes), bytes(totals.disk_limit_bytes)));
+    }
+    pieces.extend([
         format!("items {}", count(totals.items as f64)),
         format!("evictions/s {}", totals.evictions_per_s.map_or_else(dash, count)),
-        format!("slowest p99 {}", totals.p99_us.map_or_else(dash, micros)),
-    ]
+        format!("max p99 {}", totals.p99_us.map_or_else(dash, spaced_micros)),
+    ]);
+    pieces
 }
 
 fn dash() -> String {
@@ -292,6 +311,18 @@ fn curve(
     sparkline.absent_value_symbol(" ").style(style).render(bars, paper.buffer);
 }
 
+fn draw_usage(paper: &mut Paper<'_>, model: &Model) {
+    let usage = ClusterUsage::of(&model.cluster);
+    paper.line(&usage.title(), BOLD);
+    let style = paper.colour(Color::Yellow);
+    usage.notes.iter().take(TROUBLE_LINES_MAX).for_each(|note| paper.line(note, style));
+    for table in usage.tables(paper.room()) {
+        paper.line("", Style::new());
+        paper.line(&table.head, BOLD);
+        table.rows.iter().for_each(|row| paper.line(row, Style::new()));
+    }
+}
+
 fn row_of(model: &Model, page: &Page) -> Row {
     model.cluster.rows().into_iter().find(|row| row.name == page.node).unwrap_or_default()
 }
@@ -302,7 +333,8 @@ fn draw_page(paper: &mut Paper<'_>, model: &Model, page: &Page) {
     };
     let row = row_of(model, page);
     let about = about(node, &row, paper.area);
-    paper.line(&format!("{}: {}", row.name, row.state), BOLD);
+    let state = if row.state == "failed" { " is down".to_owned() } else { format!(": {}", row.state) };
+    paper.line(&format!("{}{state}", row.name), BOLD);
     about.iter().for_each(|line| paper.line(line, Style::new()));
     let open = format!("[{}]", page.part.title());
     let titles = PARTS.map(|part| if part == page.part { open.clone() } else { part.title().to_owned() }).join(" ");

@@ -80,6 +80,7 @@ fn meaning(key: KeyEvent) -> Option<Press> {
         KeyCode::Char('q') => Press::Leave,
         KeyCode::Char('?' | 'h') | KeyCode::F(1) => Press::Help,
         KeyCode::Char('r') => Press::Reverse,
+        KeyCode::Char('u') => Press::Usage,
         KeyCode::Char('k') | KeyCode::Up => Press::Move(-1),
         KeyCode::Char('j') | KeyCode::Down => Press::Move(1),
         KeyCode::PageUp => Press::Move(-PAGE_LINES),

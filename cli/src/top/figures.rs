@@ -22,6 +22,13 @@ pub(super) fn micros(number: u64) -> String {
     scaled(number as f64, 1000.0, &["µs", "ms", "s", "ks"])
 }
 
+/// The same in a sentence, with a space before the unit.
+pub(super) fn spaced_micros(number: u64) -> String {
+    let mut text = micros(number);
+    text.insert(text.find(char::is_alphabetic).unwrap_or_default(), ' ');
+    text
+}
+
 /// A share, as its tenths of a percent.
 pub(super) fn percent(share: f64) -> String {
     let tenths = (share * 1000.0).floor();
@@ -106,6 +113,7 @@ mod tests {
         }
         assert_eq!([0, 1023, 1024, 1_288_490_189].map(bytes), ["0B", "1023B", "1K", "1.2G"]);
         assert_eq!([61, 1240, 15_320, 2_000_000].map(micros), ["61µs", "1.2ms", "15ms", "2s"]);
+        assert_eq!([61, 22_400].map(spaced_micros), ["61 µs", "22 ms"]);
         assert_eq!([0.0, 0.9815, 0.99999, 1.0].map(percent), ["0.0%", "98.1%", "99.9%", "100%"]);
         assert_eq!(
             [5, 119, 300, 7200, 999_999].map(|s| age(Duration::from_secs(s))),

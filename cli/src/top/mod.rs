@@ -3,7 +3,7 @@
 //! ```text
 //! mod ── the loop: hands keys, time and answers to the model, performs its questions, draws it
 //!   model    what a person sees and chose ──► cluster ──► node, sources, sample, view    no clock, no socket, no terminal
-//!   draw, page, columns, figures           the model as text
+//!   draw, page, usage, columns, figures    the model as text
 //!   calls, events, screen                  connections; keys and signals; the terminal
 //! ```
 //!
@@ -25,6 +25,7 @@ mod sources;
 mod table;
 #[cfg(test)]
 mod tests;
+mod usage;
 mod view;
 
 use std::io::IsTerminal;
@@ -53,7 +54,7 @@ const STOPPING: Duration = Duration::from_millis(50);
 
 pub(crate) fn command() -> Command {
     Command::new("top")
-        .about("Watch the nodes of a cluster, their load and their hot keys")
+        .about("Watch the nodes of a cluster, their load, hot keys and busiest clients")
         .args(servers::arguments())
         .arg(
             Arg::new("interval")
@@ -69,12 +70,18 @@ pub(crate) fn command() -> Command {
                 .action(ArgAction::SetTrue)
                 .help("Measure for one interval and print a table; default if the output is no terminal"),
         )
+        .arg(
+            Arg::new("usage")
+                .long("usage")
+                .action(ArgAction::SetTrue)
+                .help("Show the busiest client addresses, users and key prefixes, as the key u does"),
+        )
         .arg(json::argument("Measure for one interval and print one JSON object"))
         .after_help(
             "Press ? for the keys and columns, and q to leave. The servers in --server are the first to be asked. If they are\n\
              gone, the other nodes are asked.\n\n\
              Examples:\n  memring top\n  memring top --server memring-0:11211,memring-1:11211 --interval 5s\n  \
-             memring top --once --interval 10s",
+             memring top --once --interval 10s\n  memring top --usage",
         )
 }
 
@@ -89,7 +96,8 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
         Err(failure) => return outcome::told(Err(failure)),
     };
     let interval = matches.get_one("interval").copied().unwrap_or(*INTERVALS.start());
-    let cluster = Cluster::new(servers.all(), interval);
+    let mut cluster = Cluster::new(servers.all(), interval);
+    cluster.ask_usage(matches.get_flag("usage"));
     let as_json = json::is_wanted(matches);
     if as_json || matches.get_flag("once") || !has_screen() {
         return outcome::of(async {

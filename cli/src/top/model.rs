@@ -1,4 +1,4 @@
-//! What a person sees and does: the order of the table, the chosen node, its page, and the help.
+//! What a person sees and does: the order of the table, the chosen node, its page, the usage, and the help.
 //!
 //! It takes the keys pressed. Must not know the keyboard, terminals, nor how a cluster is asked.
 
@@ -16,6 +16,7 @@ pub(super) enum Press {
     Left,
     Right,
     Reverse,
+    Usage,
     Enter,
     Back,
     Help,
@@ -90,6 +91,8 @@ impl Model {
             Press::Suspend => return Wish::Suspend,
             Press::Help => self.has_help = !self.has_help,
             _ if self.has_help => self.has_help = false,
+            Press::Usage => self.cluster.ask_usage(!self.cluster.asks_usage()),
+            _ if self.cluster.asks_usage() => self.cluster.ask_usage(press != Press::Back),
             press => match self.page.take() {
                 Some(page) => self.page = self.on_page(page, press, overflow),
                 None => self.on_table(press),

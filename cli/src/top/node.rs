@@ -25,6 +25,10 @@ pub(super) struct Row {
     pub(super) items: Option<u64>,
     pub(super) bytes: Option<u64>,
     pub(super) limit_bytes: Option<u64>,
+    /// Only of a node with disks, as the next two.
+    pub(super) disk_bytes: Option<u64>,
+    pub(super) disk_limit_bytes: Option<u64>,
+    pub(super) disks_failing: Option<u64>,
     pub(super) operations_per_s: Option<f64>,
     pub(super) hits_per_s: Option<f64>,
     #[serde(skip)]
@@ -211,6 +215,7 @@ impl Node {
         let series = if self.own.last.is_some() { self.own } else { self.told };
         let load = series.last.filter(|_| runs).map(|sample| sample.load);
         let speed = series.speed.filter(|_| runs);
+        let disks = load.filter(|load| load.disk_limit_bytes > 0 || load.disks_failing > 0);
         let latency = self.stats(Group::Latency).filter(|_| runs);
         Row {
             name: self.member.name.clone(),
@@ -219,6 +224,9 @@ impl Node {
             items: load.map(|load| load.items),
             bytes: load.map(|load| load.bytes),
             limit_bytes: load.map(|load| load.limit_bytes),
+            disk_bytes: disks.map(|load| load.disk_bytes),
+            disk_limit_bytes: disks.map(|load| load.disk_limit_bytes),
+            disks_failing: disks.map(|load| load.disks_failing),
             operations_per_s: speed.map(|speed| speed.operations),
             hits_per_s: speed.map(|speed| speed.hits),
             misses_per_s: speed.map(|speed| speed.misses),

@@ -8,7 +8,7 @@ use percent_encoding::percent_decode_str;
 
 use super::ask::Group;
 use super::columns::Column;
-use super::figures::{age, count, micros, plain};
+use super::figures::{age, count, micros, plain, spaced_micros};
 use super::model::Part;
 use super::node::{Node, Row};
 use super::sample::{Stats, figure};
@@ -45,7 +45,7 @@ impl Part {
 }
 
 /// Why a group is missing.
-fn refused(group: Group, words: &str) -> String {
+pub(super) fn refused(group: Group, words: &str) -> String {
     match words {
         "ERROR" => format!("This node does not know \"stats {}\".", group.words()),
         words => format!("The node refuses \"stats {}\": {}", group.words(), plain(words.as_bytes())),
@@ -56,13 +56,14 @@ fn refused(group: Group, words: &str) -> String {
 pub(super) fn summary(node: &Node, row: &Row) -> Vec<String> {
     let count_of = |name| figure(node.stats(Group::Counts)?, name);
     let cell = |(name, column): (&str, Column)| format!("{name} {}", column.cell(row));
-    let time = |(shown, name)| Some(format!("{shown} {}", micros(figure(node.stats(Group::Latency)?, name)?)));
+    let time = |(shown, name)| Some(format!("{shown} {}", spaced_micros(figure(node.stats(Group::Latency)?, name)?)));
     let mut pieces = Vec::new();
     pieces.extend(node.address().map(|(address, _)| plain(address.as_bytes())));
     pieces.extend(Some(format!("zone {}", row.zone)).filter(|_| !row.zone.is_empty()));
     pieces.extend(count_of("uptime").map(|seconds| format!("up {}", age(Duration::from_secs(seconds)))));
     pieces.extend(count_of("curr_connections").map(|connections| format!("connections {connections}")));
     pieces.extend([("memory", Column::Memory), ("items", Column::Items), ("ops/s", Column::Operations)].map(cell));
+    pieces.extend(row.disk_limit_bytes.map(|_| cell(("disk", Column::Disk))));
     pieces.extend([("hits", Column::HitRate), ("evictions/s", Column::Evictions)].map(cell));
     pieces.extend([("p50", "p50_us"), ("p99", "p99_us"), ("p99.9", "p999_us")].into_iter().filter_map(time));
     pieces

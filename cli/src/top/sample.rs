@@ -39,6 +39,9 @@ impl Sample {
             get_hits: count("get_hits"),
             get_misses: count("get_misses"),
             operations: OPERATIONS.into_iter().map(count).fold(0, u64::saturating_add),
+            disk_bytes: count("extstore_bytes_used"),
+            disk_limit_bytes: count("extstore_limit_maxbytes"),
+            disks_failing: count("disks_failing"),
         };
         Some(Self { at, load, evictions: figure(stats, "evictions") })
     }

@@ -7,6 +7,7 @@ use serde_json::json;
 use super::cluster::Cluster;
 use super::columns::{Column, Fit};
 use super::node::Row;
+use super::usage::ClusterUsage;
 
 fn rows(cluster: &Cluster) -> Vec<Row> {
     let mut rows = cluster.rows();
@@ -14,7 +15,7 @@ fn rows(cluster: &Cluster) -> Vec<Row> {
     rows
 }
 
-/// A line for each node, and one for each that could not be asked.
+/// A line for each node, and one for each that could not be asked. Then the usage, if it was asked for.
 pub(super) fn text(cluster: &Cluster) -> String {
     let rows = rows(cluster);
     let mut lines = Vec::new();
@@ -26,10 +27,19 @@ pub(super) fn text(cluster: &Cluster) -> String {
         lines.extend(rows.iter().map(|row| fit.line(|column| column.cell(row))));
     }
     lines.extend(rows.iter().filter_map(|row| Some(format!("{}: {}", row.name, row.trouble.as_ref()?))));
+    if cluster.asks_usage() {
+        let usage = ClusterUsage::of(cluster);
+        lines.extend([String::new(), usage.title()]);
+        lines.extend(usage.notes.iter().cloned());
+        for table in usage.tables(usize::MAX) {
+            lines.extend([String::new(), table.head].into_iter().chain(table.rows));
+        }
+    }
     lines.iter().map(|line| format!("{}\n", line.trim_end())).collect()
 }
 
 /// The same with exact figures.
 pub(super) fn json(cluster: &Cluster) -> String {
-    format!("{}\n", json!({ "cluster": cluster.name(), "nodes": rows(cluster) }))
+    let usage = cluster.asks_usage().then(|| ClusterUsage::of(cluster).report);
+    format!("{}\n", json!({ "cluster": cluster.name(), "nodes": rows(cluster), "usage": usage }))
 }

@@ -8,7 +8,7 @@ use ratatui::layout::Rect;
 
 use super::ask::{About, Ask, Group, Kind, Reply, Told, Trouble};
 use super::cluster::Cluster;
-use super::draw::{HELP_KEYS, PAGE_KEYS, TABLE_KEYS, draw, overflow};
+use super::draw::{HELP_KEYS, PAGE_KEYS, TABLE_KEYS, USAGE_KEYS, draw, overflow};
 use super::model::{Model, Press, Wish};
 use super::sample::tests::stats;
 
@@ -95,6 +95,12 @@ impl Story {
             _ if number == 3 => Err("ERROR".to_owned()),
             Group::Latency => one("p99_us", (100 * number).to_string()),
             Group::Slow if number == 2 => Err("command not allowed for this user".to_owned()),
+            Group::Usage => {
+                let row = |name: &str| format!("ops=600 bytes=2048 reads=400 hits={} name={name}", 100 * number);
+                let mut stats = vec![("seconds".to_owned(), "30".to_owned()), ("client_1".to_owned(), row("10.0.0.7"))];
+                stats.extend((0..9).map(|rank| (format!("prefix_{rank}"), row(&format!("{number}{rank}%1B:")))));
+                Ok(stats)
+            }
             Group::Settings => one("node_name", format!("n{number}")),
             Group::HotKeys => one("1", format!("reads=12800 key={}", self.hot_key)),
             Group::Slow => one("1", "at=1766553600.123 us=15320 command=get outcome=hit key=slow%0Akey".to_owned()),
@@ -121,7 +127,7 @@ impl Story {
 #[test]
 fn a_cluster_is_a_table_with_its_totals() {
     let story = Story::new().after(3);
-    let table = "memory 3M/192M  items 36  evictions/s 0  slowest p99 200µs\n\
+    let table = "memory 3M/192M  items 36  evictions/s 0  max p99 200 µs\n\
         \n\
         NAME▲  STATE  ZONE  ITEMS      MEMORY  OPS/S  HITS/S   HIT%    P99  EVICT/S\n\
         n1     alive  z        12      1M/64M     1k     500  50.0%  100µs        0\n\
@@ -129,7 +135,7 @@ fn a_cluster_is_a_table_with_its_totals() {
         n3     alive  z        12      1M/64M     3k    1.5k  50.0%      -        0\n\
         \n\
         \n\
-        q quit  ? help  Enter look inside  ←→ sort  r reverse\n";
+        q quit  ? help  Enter look inside  u usage  ←→ sort  r reverse\n";
     let history = format!("{:78}██\n{:78}▄▄\n", "ops/s    6k", "hits  50.0%");
     assert_eq!(story.drawn(80, 12), format!("prod: 3 of 3 nodes alive\n{history}{table}"));
 }
@@ -142,7 +148,10 @@ fn a_node_that_dies_has_failed_before_the_others_know() {
     let mut story = story.after(1);
     assert_eq!(state(&story), "failed");
     let text = story.drawn(80, 24);
-    assert!(text.contains("prod: 2 of 3 nodes alive") && text.contains("n1: connection refused"), "{text}");
+    assert!(
+        text.contains("prod: 2 of 3 nodes alive; n1 is down\n") && text.contains("n1: connection refused"),
+        "{text}"
+    );
     let next = Ask { about: About::Cluster, address: "n2:1".to_owned() };
     assert_eq!(story.asked.last(), Some(&next));
     story.states[0] = "suspect";
@@ -187,7 +196,7 @@ fn when_nobody_answers_all_are_asked_again_each_round() {
     assert_eq!(story.drawn(20, 5), smallest);
     story.alive[2] = true;
     let text = story.after(1).drawn(80, 24);
-    assert!(text.contains("prod: 1 of 3 nodes alive\nops/s"), "{text}");
+    assert!(text.contains("prod: 1 of 3 nodes alive; n1, n2 are down\nops/s"), "{text}");
 }
 
 #[test]
@@ -215,6 +224,31 @@ fn the_page_of_a_node_has_all_that_it_tells() {
     story.press(Press::Enter);
     let text = story.drawn(80, 24);
     assert!(text.starts_with("n3: alive\n") && text.contains("This node does not know \"stats hotkeys\"."), "{text}");
+}
+
+#[test]
+fn the_usage_of_all_nodes_is_summed_while_it_is_shown() {
+    let asks_usage = |ask: &Ask| matches!(&ask.about, About::Node(_, groups) if groups.contains(&Group::Usage));
+    let mut story = Story::new().after(2);
+    assert!(!story.asked.iter().any(asks_usage));
+    story.press(Press::Usage);
+    let lines = [
+        "Usage in the last 30 s, sampled",
+        "n3: This node does not know \"stats usage\".",
+        "",
+        "OPS/S BYTES/S  HIT% CLIENT",
+        " 1.2k      4K 37.5% 10.0.0.7",
+        "",
+        "OPS/S BYTES/S  HIT% PREFIX",
+        r"  600      2K 25.0% 10\u{1b}:",
+        r"  600      2K 25.0% 11\u{1b}:",
+        USAGE_KEYS,
+    ];
+    assert_eq!(story.drawn(80, 10).lines().collect::<Vec<_>>(), lines);
+    story.press(Press::Back);
+    story.asked.clear();
+    let story = story.after(1);
+    assert!(story.drawn(80, 10).contains("NAME▲") && !story.asked.iter().any(asks_usage));
 }
 
 #[test]
@@ -268,12 +302,12 @@ fn the_chosen_node_stays_chosen_wherever_it_moves() {
 #[test]
 fn every_size_can_be_drawn() {
     let mut story = Story::new();
-    for step in 0..6 {
+    for step in 0..7 {
         for (columns, lines) in (0..50).flat_map(|columns| (0..30).map(move |lines| (columns, lines))) {
             let text = story.drawn(columns, lines);
             // Nothing else is on the line of the keys.
             let last = text.lines().last().unwrap_or_default();
-            let has_keys = [TABLE_KEYS, PAGE_KEYS, HELP_KEYS].iter().any(|keys| keys.starts_with(last));
+            let has_keys = [TABLE_KEYS, PAGE_KEYS, USAGE_KEYS, HELP_KEYS].iter().any(|keys| keys.starts_with(last));
             assert!(has_keys || lines < 4 || columns < 6, "{columns} x {lines}:\n{text}");
         }
         match step {
@@ -281,6 +315,7 @@ fn every_size_can_be_drawn() {
             1 => story.alive = [false, true, false],
             2 => story = story.after(1),
             3 => assert_eq!(story.press(Press::Enter), Wish::Stay),
+            4 => assert_eq!(story.press(Press::Usage), Wish::Stay),
             _ => assert_eq!(story.press(Press::Help), Wish::Stay),
         }
     }

@@ -44,6 +44,13 @@ pub(super) struct Load {
     pub(super) get_hits: u64,
     pub(super) get_misses: u64,
     pub(super) operations: u64,
+    // Earlier releases do not report disks here. The limit is 0 without disks.
+    #[serde(default)]
+    pub(super) disk_bytes: u64,
+    #[serde(default)]
+    pub(super) disk_limit_bytes: u64,
+    #[serde(default)]
+    pub(super) disks_failing: u64,
 }
 
 impl View {

@@ -72,6 +72,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
             items.into_iter().for_each(|(token, popularity)| shared.store.raise_popularity(token, popularity));
             Some(Reply::Control(ControlReply::Done))
         }
+        Request::Explain(key) => Some(Reply::Explain(Box::new(shared.key_report(topology, now, &key)))),
         Request::Survey(survey) => Some(Reply::Survey(survey::answer(shared, topology, now, survey))),
         Request::Control(ControlRequest::Prepare { epoch, proposals }) => {
             let promise =

@@ -100,6 +100,7 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
         // These versions are only compared, and not stored.
         | Request::Compare(_)
         | Request::Popular(_)
+        | Request::Explain(_)
         | Request::Refetch(_)
         | Request::Fetch(_) => true,
     }
@@ -147,6 +148,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
             ControlReply::Done | ControlReply::Refused(_) | ControlReply::Stats(_) | ControlReply::Working,
         )
         | Reply::Compare(_)
+        | Reply::Explain(_)
         | Reply::Write(_) => true,
     }
 }

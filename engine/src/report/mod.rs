@@ -5,11 +5,13 @@
 
 pub(crate) mod discovery;
 mod dump;
+mod explain;
 mod figures;
 pub(crate) mod stats;
 mod view;
 
 pub use self::dump::{DumpCursor, dump};
+pub use self::explain::{Explanation, MemberAnswer, ReplicaRow, explain};
 pub use self::figures::{Figures, HintFigures, PeerFigures, figures, hot_keys, reads_and_evictions};
 pub use self::stats::{NamespaceRow, VERSION, stat_lines};
 pub use self::view::{ClusterView, MemberLoad, MemberRow, OPERATIONS, StatusText, StatusView, cluster_view};

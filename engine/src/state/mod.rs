@@ -7,6 +7,7 @@ pub(crate) mod counters;
 pub(crate) mod details;
 mod disks;
 mod drain;
+mod key_reports;
 mod levels;
 mod namespaces;
 pub(crate) mod peers;
@@ -39,6 +40,7 @@ use self::counters::CounterSets;
 pub use self::counters::{Counter, Counters};
 use self::details::Details;
 pub use self::drain::{DrainState, DrainView};
+use self::key_reports::{DroppedKeys, FailedWrites};
 pub use self::levels::{LevelsView, NamespaceView};
 pub use self::namespaces::NamespaceFigures;
 pub(crate) use self::namespaces::NamespaceReads;
@@ -116,6 +118,8 @@ pub struct Shared {
     /// The facts at the last `stats reset`: their counts start there.
     pub(crate) process_at_reset: ArcSwap<ProcessFacts>,
     pub(crate) details: Details,
+    pub(crate) failed_writes: FailedWrites,
+    pub(crate) dropped_keys: DroppedKeys,
     /// Whether the store looks for expired items.
     pub(crate) crawler_enabled: AtomicBool,
     /// Whether a client's crawl is running.
@@ -179,6 +183,8 @@ impl Shared {
             process: ArcSwap::default(),
             process_at_reset: ArcSwap::default(),
             details: Details::default(),
+            failed_writes: FailedWrites::default(),
+            dropped_keys: DroppedKeys::new(),
             crawler_enabled: AtomicBool::new(true),
             crawling: AtomicBool::new(false),
             crawls: AtomicU64::new(0),

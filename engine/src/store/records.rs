@@ -149,6 +149,7 @@ impl Shard {
     /// Removes a dead record, and counts it. Where another replica may have missed an item that has expired here, a tombstone
     /// takes its place, which this returns: the other's older copy may not have expired.
     pub(super) fn reclaim(&mut self, moment: Moment, place: u32) -> Option<u32> {
+        self.note_removal(moment, place);
         let record = self.record(place);
         let (is_item, is_flushed) = (!record.is_tombstone(), moment.is_flushed(record));
         if is_item {

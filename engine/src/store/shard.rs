@@ -25,6 +25,7 @@ use super::popularity::Reports;
 use super::proofs::Proofs;
 use super::queue::{Logs, Queue};
 use super::record::{Record, second_of};
+use super::removals::Removals;
 use super::segments::{EXPIRIES_BYTES, Segments};
 use super::stats::StoreStats;
 use super::sync::Mutex;
@@ -100,6 +101,7 @@ pub(super) struct Shard {
     pub(super) reports: Reports,
     pub(super) index: Index,
     pub(super) ghost: Ghost,
+    pub(super) removals: Removals,
     pub(super) hot: HotKeys,
     /// After so many reads the next one is sampled.
     pub(super) hot_in: u64,
@@ -144,7 +146,8 @@ impl Shard {
         let memory_bytes = commons.limit_bytes();
         let share = memory_bytes / shards;
         let (index, hot) = (Index::new(shards, memory_bytes, config.hash_seed), HotKeys::new());
-        let fixed_bytes = size_of::<Mutex<Self>>() + index.fixed_bytes() + hot.bytes();
+        let removals = Removals::new(share);
+        let fixed_bytes = size_of::<Mutex<Self>>() + index.fixed_bytes() + hot.bytes() + removals.bytes();
         Self {
             segments: Segments::new(share),
             logs: Logs::new(),
@@ -154,6 +157,7 @@ impl Shard {
             reports: Reports::default(),
             index,
             ghost: Ghost::new(),
+            removals,
             hot,
             hot_in: HOT_SAMPLE,
             hot_age_at_s: 0,

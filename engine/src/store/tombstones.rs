@@ -132,7 +132,10 @@ impl Shard {
     pub(super) fn drop_old_tombstones(&mut self, moment: Moment) {
         for _ in 0..OLD_TOMBSTONES_MAX {
             match self.logs[Queue::TOMBSTONES].tail(&mut self.segments) {
-                Tail::Live(place) if self.is_outlived(self.record(place), moment) => self.remove(place),
+                Tail::Live(place) if self.is_outlived(self.record(place), moment) => {
+                    self.note_removal(moment, place);
+                    self.remove(place);
+                }
                 Tail::Dead(_) => {}
                 Tail::Live(_) | Tail::Empty => return,
             }

@@ -146,6 +146,7 @@ impl Machine {
             Timer::Flush(id) => commands.end_flush_round(turn, id),
             Timer::Sum(id) => commands.finish_sum(turn, id),
             Timer::List(id) => commands.finish_listing(turn, id),
+            Timer::Explain(id) => commands.inquiries.finish(turn, id),
             Timer::Chore(id) => commands.step_chore(turn, id),
             Timer::Takeover(partition, ballot) => {
                 commands.writes.orders.on_takeover_timer(turn, partition, ballot);
@@ -183,6 +184,7 @@ impl Machine {
             (Purpose::FlushCommit(op), reply) => commands.on_flush_reply(turn, op, from, true, reply),
             (Purpose::Sum(op), reply) => commands.on_stats_reply(turn, op, from, reply),
             (Purpose::List(op), reply) => commands.on_told(turn, op, from, reply),
+            (Purpose::Explain(op), reply) => commands.inquiries.on_reply(turn, op, from, reply),
             (Purpose::Replay(missed, bytes), reply) => replays.on_reply(turn, *missed, bytes, reply),
         }
     }
@@ -206,6 +208,7 @@ impl Machine {
             | Purpose::FlushCommit(_)
             | Purpose::Sum(_)
             | Purpose::List(_)
+            | Purpose::Explain(_)
             | Purpose::Replay(..) => {}
         }
     }

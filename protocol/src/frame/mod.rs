@@ -22,6 +22,7 @@
 //!   one request and go on. An unknown reply kind ends the link: nobody asked for it.
 //! - Surveys are asked of anyone: a node that does not know them refuses each, and its copies are not compared.
 //! - So are refetches and touches: after a refusal the node gets a fetch, or the whole entry.
+//! - So is the report on a key: a node that refuses it is named as unable to answer.
 //! - Flags 0..8 say things that may be missed: unknown ones are ignored. Flags 8..16 change how the body is read: an
 //!   unknown one ends the link.
 //! - A new field of a hot body needs a new kind, announced by a feature bit of the [`Preamble`].
@@ -43,6 +44,7 @@ mod acknowledgements;
 mod compare;
 mod context;
 mod control;
+mod explain;
 mod fetch;
 mod fields;
 mod fragment;
@@ -263,6 +265,7 @@ fn put_body(message: &Message, writer: &mut Writer<'_>) -> Result<(), FrameError
             Request::Refetch(request) => valueless::put_refetch(request, writer),
             Request::Touch(request) => valueless::put_touch(request, writer),
             Request::Popular(items) => popularity::put_items(items, writer),
+            Request::Explain(key) => explain::put_request(key, writer),
             Request::Survey(request) => survey::put_request(request, writer),
             Request::Control(request) => control::put_request(request, writer),
         },
@@ -279,6 +282,7 @@ fn put_body(message: &Message, writer: &mut Writer<'_>) -> Result<(), FrameError
             }
             Reply::Fetch(reply) => fetch::put_reply(reply, writer),
             Reply::Survey(reply) => survey::put_reply(reply, writer),
+            Reply::Explain(report) => explain::put_reply(report, writer),
             Reply::Control(reply) => control::put_reply(reply, writer),
         },
     }
@@ -296,6 +300,7 @@ fn take_body(kind: Kind, id: RequestId, reader: &mut Reader<'_>) -> Result<Messa
         Kind::RefetchRequest => request(Request::Refetch(valueless::take_refetch(reader)?)),
         Kind::TouchRequest => request(Request::Touch(valueless::take_touch(reader)?)),
         Kind::PopularRequest => request(Request::Popular(popularity::take_items(reader)?)),
+        Kind::ExplainRequest => request(Request::Explain(explain::take_request(reader)?)),
         Kind::ControlRequest => request(Request::Control(control::take_request(reader)?)),
         Kind::SurveyRequest => request(Request::Survey(survey::take_request(reader)?)),
         Kind::ReadReply | Kind::ExactReadReply => reply(Reply::Read(read::take_reply(reader)?)),
@@ -305,5 +310,6 @@ fn take_body(kind: Kind, id: RequestId, reader: &mut Reader<'_>) -> Result<Messa
         Kind::FetchReply | Kind::ExactFetchReply => reply(Reply::Fetch(fetch::take_reply(reader)?)),
         Kind::ControlReply | Kind::ExactControlReply => reply(Reply::Control(control::take_reply(reader)?)),
         Kind::SurveyReply => reply(Reply::Survey(survey::take_reply(reader)?)),
+        Kind::ExplainReply => reply(Reply::Explain(explain::take_reply(reader)?)),
     })
 }

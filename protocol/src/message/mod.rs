@@ -25,6 +25,7 @@ pub use self::valueless::{RefetchRequest, TouchRequest};
 use crate::entry::{Entry, EntryRef, Seen, UnixMillis};
 use crate::flush::FlushState;
 use crate::key::{Key, KeyRef, Partition};
+use crate::key_report::KeyReport;
 use crate::popularity::PopularItems;
 use crate::ring::{Epoch, NodeName};
 use crate::version::{Ballot, EvictionMark, Slot, Stamp, Version};
@@ -64,6 +65,8 @@ pub enum Request {
     Survey(SurveyRequest),
     /// These items are read here: do not evict them as unread. Answered by [`ControlReply::Done`].
     Popular(PopularItems),
+    /// What do you know about this key? It changes nothing.
+    Explain(Key),
     /// Everything rare.
     Control(ControlRequest),
 }
@@ -83,6 +86,8 @@ pub enum Reply {
     Fetch(FetchReply),
     /// Where copies differ.
     Survey(SurveyReply),
+    /// What is known about the key.
+    Explain(Box<KeyReport>),
     /// Everything rare.
     Control(ControlReply),
 }

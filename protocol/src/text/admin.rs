@@ -8,8 +8,10 @@ use super::command::{Classes, Command, Crawler, ShutdownMode, WatchKinds};
 use super::error_reply::ErrorReply;
 use super::grammar::Fallible;
 use super::keys::{Tokens, tokens};
+use super::meta::MetaKey;
 use super::{names, number};
 use crate::flush::FLUSH_OVER_MAX_S;
+use crate::key::KEY_BYTES_MAX;
 
 /// The longest `sleep` of the LRU crawler, in microseconds.
 const CRAWLER_SLEEP_US_MAX: u32 = 1_000_000;
@@ -149,6 +151,21 @@ pub(super) fn watch(arguments: Tokens<'_>) -> Fallible<Command<'_>> {
         kinds = Some(kinds.unwrap_or(WatchKinds::NONE).with(kind));
     }
     Ok(Command::Watch(kinds.unwrap_or(WatchKinds::FETCHERS)))
+}
+
+/// `stats explain <key> [b]` names a key, which rights and prefixes apply to. The node reads the arguments of any other `stats`.
+#[cold]
+pub(super) fn stats(arguments: &[u8]) -> Fallible<Command<'_>> {
+    let mut words = tokens(arguments);
+    if words.next() != Some(b"explain") {
+        return Ok(Command::Stats { arguments });
+    }
+    let key = match (words.next(), words.next(), words.next()) {
+        (Some(key), None, None) if key.len() <= KEY_BYTES_MAX => Some(MetaKey::plain(key)),
+        (Some(key), Some(b"b"), None) => MetaKey::base64(key),
+        _ => None,
+    };
+    key.map(|key| Command::Explain { key }).ok_or(ErrorReply::BadLineFormat)
 }
 
 /// `config get cluster`, that ElastiCache's clients send, and memring's own: `config get ring`, `config get status` and

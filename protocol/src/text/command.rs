@@ -109,6 +109,11 @@ pub enum Command<'a> {
         /// The item's key.
         key: MetaKey<'a>,
     },
+    /// `stats explain`, memring's own: what each replica holds of a key, and why a read misses.
+    Explain {
+        /// The key.
+        key: MetaKey<'a>,
+    },
     /// `mn`: answers `MN`, so that a client knows that all before it has been answered.
     MetaNoop,
     /// What means nothing here and is answered `OK`: verbosity, lru tune, slabs automove, lru_crawler sleep ….
@@ -174,6 +179,7 @@ impl Command<'_> {
             | Self::MetaDelete(_)
             | Self::MetaArithmetic { .. }
             | Self::MetaDebug { .. }
+            | Self::Explain { .. }
             | Self::MetaNoop
             | Self::Crawler(_)
             | Self::Watch(_)

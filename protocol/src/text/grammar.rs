@@ -86,7 +86,7 @@ pub(super) fn read_line(line: &[u8]) -> Statement<'_> {
         names::FLUSH_OVER => return with_noreply(rest, admin::flush_over),
         names::VERBOSITY => return with_noreply(rest, admin::verbosity),
         names::VERSION => Ok(Command::Version),
-        names::STATS => Ok(Command::Stats { arguments: trimmed(rest) }),
+        names::STATS => admin::stats(trimmed(rest)),
         names::QUIT => Ok(Command::Quit),
         names::REFRESH_CERTS => Ok(Command::RefreshCerts),
         names::SHUTDOWN => return with_noreply(rest, admin::shutdown),

@@ -52,7 +52,7 @@ impl<'a> Command<'a> {
             | Self::MetaSet { request, .. }
             | Self::MetaDelete(request)
             | Self::MetaArithmetic { request, .. } => *request = request.of_key(request.key().within(prefix, longer)?),
-            Self::MetaDebug { key } => *key = key.within(prefix, longer)?,
+            Self::MetaDebug { key } | Self::Explain { key } => *key = key.within(prefix, longer)?,
             Self::FlushAll { .. }
             | Self::FlushOver { .. }
             | Self::Version

@@ -72,6 +72,7 @@ fn request() -> BoxedStrategy<Request> {
         )),
         survey_request().prop_map(Request::Survey),
         popular_items().prop_map(Request::Popular),
+        key().prop_map(Request::Explain),
         control_request().prop_map(Request::Control),
     ]
     .boxed()

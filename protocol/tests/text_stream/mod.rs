@@ -102,7 +102,7 @@ fn check_keys(command: &Command<'_>) {
         | Command::Delete { key, .. } => check(key),
         Command::MetaGet(request) | Command::MetaDelete(request) => check_meta_key(request.key()),
         Command::MetaSet { request, .. } | Command::MetaArithmetic { request, .. } => check_meta_key(request.key()),
-        Command::MetaDebug { key } => check_meta_key(*key),
+        Command::MetaDebug { key } | Command::Explain { key } => check_meta_key(*key),
         _ => {}
     }
 }
@@ -184,6 +184,7 @@ fn write_command(command: &Command<'_>, out: &mut String) -> std::fmt::Result {
             write!(out, " {direction:?}")?;
         }
         Command::MetaDebug { key } => write!(out, "me {key:?}")?,
+        Command::Explain { key } => write!(out, "stats explain {key:?}")?,
         Command::MetaNoop => write!(out, "mn")?,
         Command::Accepted { .. } => write!(out, "accepted")?,
         Command::MemoryLimit { megabytes, .. } => write!(out, "cache_memlimit {megabytes}")?,

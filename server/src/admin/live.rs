@@ -19,6 +19,7 @@ use super::{Admin, others};
 use crate::admin_door::Visitor;
 use crate::inspect::{HOT_KEYS_TOLD, Step};
 use crate::log;
+use crate::readable::readable;
 use crate::stopwatch::BOUNDS_US;
 
 /// What is wanted.
@@ -204,22 +205,6 @@ impl SlowView {
     }
 }
 
-/// A key as text: what is no printable character is shown by its bytes, as `\x00`.
-fn readable(key: &[u8]) -> String {
-    let mut text = String::with_capacity(key.len());
-    for chunk in key.utf8_chunks() {
-        for letter in chunk.valid().chars() {
-            match letter {
-                '\\' => text.push_str("\\\\"),
-                letter if letter.is_control() => text.extend(letter.escape_default()),
-                letter => text.push(letter),
-            }
-        }
-        chunk.invalid().iter().for_each(|byte| text.push_str(&format!("\\x{byte:02x}")));
-    }
-    text
-}
-
 /// The homes of a key.
 #[derive(Serialize)]
 struct HomesView {
@@ -243,21 +228,4 @@ pub(super) async fn homes(State(admin): State<Arc<Admin>>, request: axum::extrac
         |slot| layout.config.members.iter().find(|member| member.slot == slot).map(|member| member.name.to_string());
     let homes = layout.homes(partition).iter().filter_map(|slot| name(*slot)).collect();
     Json(HomesView { partition: partition.number(), homes }).into_response()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn any_key_is_readable() {
-        for (key, shown) in [
-            (&b"loki/chunk:1"[..], "loki/chunk:1"),
-            ("größe 大".as_bytes(), "größe 大"),
-            (b"a\\b\x00\x1b[2J\xff", "a\\\\b\\u{0}\\u{1b}[2J\\xff"),
-            (b"<b onclick=1>", "<b onclick=1>"),
-        ] {
-            assert_eq!(readable(key), shown);
-        }
-    }
 }

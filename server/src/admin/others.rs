@@ -31,6 +31,9 @@ const ANSWER_BYTES_MAX: usize = 1024 * 1024;
 /// So many visitors have all nodes asked at a time; the next ones wait.
 const ROUNDS_MAX: usize = 4;
 
+/// Why a node has not answered whose release lacks the path.
+pub(super) const UNKNOWN_PATH: &str = "its release cannot tell";
+
 /// What they say, and the names of those that do not, with the reason.
 pub(super) async fn ask(
     admin: &Admin,
@@ -38,15 +41,10 @@ pub(super) async fn ask(
     wish: Wish,
     headers: &HeaderMap,
 ) -> (Vec<Value>, Vec<(String, String)>) {
-    // Nobody closes it.
-    let _round = admin.rounds.acquire().await;
-    let others = cluster.members.iter().filter(|member| member.name != cluster.node);
-    let asked = others.map(|member| async {
-        let answer = tokio::time::timeout(PATIENCE, ask_one(admin, member, wish, headers)).await;
-        (member.name.clone(), answer.unwrap_or_else(|_elapsed| Err("it does not answer".to_owned())))
-    });
+    let Wish { since, keys } = wish;
+    let path = format!("/api/node?since={since}&keys={keys}");
     let (mut told, mut silent) = (Vec::new(), Vec::new());
-    for (name, answer) in join_all(asked).await {
+    for (name, answer) in fetch(admin, cluster, &path, keys.then_some(headers)).await {
         match answer {
             Ok(view) => told.push(view),
             Err(why) => silent.push((name, why)),
@@ -55,20 +53,36 @@ pub(super) async fn ask(
     (told, silent)
 }
 
+/// The JSON at a path of each other member, by name. The token in the visitor's `headers` is passed on, if they are given.
+pub(super) async fn fetch(
+    admin: &Admin,
+    cluster: &ClusterView,
+    path: &str,
+    headers: Option<&HeaderMap>,
+) -> Vec<(String, Result<Value, String>)> {
+    // Nobody closes it.
+    let _round = admin.rounds.acquire().await;
+    let others = cluster.members.iter().filter(|member| member.name != cluster.node);
+    let asked = others.map(|member| async {
+        let answer = tokio::time::timeout(PATIENCE, ask_one(admin, member, path, headers)).await;
+        (member.name.clone(), answer.unwrap_or_else(|_elapsed| Err("it does not answer".to_owned())))
+    });
+    join_all(asked).await
+}
+
 /// Limits how often others are asked.
 pub(crate) fn rounds() -> Semaphore {
     Semaphore::new(ROUNDS_MAX)
 }
 
-async fn ask_one(admin: &Admin, member: &MemberRow, wish: Wish, headers: &HeaderMap) -> Result<Value, String> {
+async fn ask_one(admin: &Admin, member: &MemberRow, path: &str, headers: Option<&HeaderMap>) -> Result<Value, String> {
     let unknown = |_| "its address is not known".to_owned();
     let (place, peer): (SocketAddr, SocketAddr) =
         (member.admin.parse().map_err(unknown)?, member.peer.parse().map_err(unknown)?);
     let stream = TcpStream::connect(place).await.map_err(|error| error.to_string())?;
     let security = &admin.metrics.context.security;
-    let Wish { since, keys } = wish;
-    let mut request = Request::get(format!("/api/node?since={since}&keys={keys}")).header(header::HOST, &member.admin);
-    if let Some(token) = headers.get(header::AUTHORIZATION).filter(|_| keys) {
+    let mut request = Request::get(path).header(header::HOST, &member.admin);
+    if let Some(token) = headers.and_then(|headers| headers.get(header::AUTHORIZATION)) {
         request = request.header(header::AUTHORIZATION, token);
     }
     let request = request.body(Body::empty()).map_err(|error| error.to_string())?;
@@ -96,7 +110,7 @@ async fn exchange(
         match (status, body) {
             (StatusCode::OK, Ok(body)) => serde_json::from_slice(&body).map_err(|error| error.to_string()),
             // A release without this page.
-            (StatusCode::NOT_FOUND, _) => Err("its release cannot tell".to_owned()),
+            (StatusCode::NOT_FOUND, _) => Err(UNKNOWN_PATH.to_owned()),
             (status, Ok(_)) => Err(format!("it answers {status}")),
             (_, Err(error)) => Err(error.to_string()),
         }

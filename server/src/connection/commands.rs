@@ -10,7 +10,6 @@ use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::Now;
 use memring_engine::store::WARMED_MAX;
 use memring_engine::worker::{Node, Unkept};
-use memring_protocol::key::Token;
 use memring_protocol::text::{Command, Keys, MetaKey, Step, parse};
 use smallvec::SmallVec;
 
@@ -106,9 +105,7 @@ impl Connection {
             return None;
         }
         let allowance = self.mailbox.replies.borrow().allowance();
-        let stopwatch = &self.thread.surroundings.stopwatch;
-        let told = |command: &Command<'_>, answered| stopwatch.answered_alone(command, answered);
-        let answer = |out: &mut _| self.thread.answer_together(now, &commands, None, allowance, out, told);
+        let answer = |out: &mut _| self.answer_locally(now, &commands, None, allowance, out);
         let answered = self.mailbox.replies.borrow_mut().pass_together(answer);
         let last = answered.checked_sub(1)?;
         Some((ends[last], commands[last] == Command::MetaNoop))
@@ -222,11 +219,9 @@ impl Connection {
 
     /// Has the node answer here and now, if it can alone.
     fn answer_alone(&self, now: Now, part: Part, command: &Command<'_>) -> bool {
-        let stopwatch = &self.thread.surroundings.stopwatch;
-        let told = |command: &Command<'_>, answered| stopwatch.answered_alone(command, answered);
         let command = slice::from_ref(command);
         let allowance = self.mailbox.replies.borrow().allowance();
-        let answer = |out: &mut _| self.thread.answer_together(now, command, None, allowance, out, told);
+        let answer = |out: &mut _| self.answer_locally(now, command, None, allowance, out);
         self.mailbox.replies.borrow_mut().pass_alone(part, answer)
     }
 
@@ -350,14 +345,10 @@ impl Connection {
             now,
             |node, now, fx| {
                 asked.set(timed.and_then(|command| self.timed(command, node)));
-                let tracer = self.thread.tracer.as_deref().zip(command);
-                if let Some((tracer, command)) = tracer {
-                    let key = || Demand::of(command).first_key().map(|key| Token::of(&key).0);
-                    tracer.begin(now.mono, ticket, command, || (self.timed(command, node), key()));
-                }
+                let is_observed = self.observe_start(now, ticket, command, node);
                 begun.set(ask(ticket, node, now, fx));
-                if let (Some((tracer, _)), false) = (tracer, begun.get()) {
-                    tracer.forget(ticket);
+                if is_observed && !begun.get() {
+                    self.stop_observing(ticket);
                 }
             },
             |effects| {
@@ -383,7 +374,7 @@ impl Connection {
     }
 
     /// A command as the histograms tell it.
-    fn timed(&self, command: &Command<'_>, node: &mut Node) -> Option<Asked> {
+    pub(super) fn timed(&self, command: &Command<'_>, node: &mut Node) -> Option<Asked> {
         let level = node.level_of(command);
         if self.is_binary() { Asked::of_binary(command, level) } else { Asked::of(command, level) }
     }

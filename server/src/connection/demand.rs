@@ -52,7 +52,7 @@ impl<'a> Demand<'a> {
             Command::MetaSet { request, .. }
             | Command::MetaDelete(request)
             | Command::MetaArithmetic { request, .. } => (Access::Write, Named::Meta(request.key())),
-            Command::MetaDebug { key } => (Access::Read, Named::Meta(*key)),
+            Command::MetaDebug { key } | Command::Explain { key } => (Access::Read, Named::Meta(*key)),
             Command::Stats { arguments } => (access_of_stats(arguments), Named::None),
             Command::Version | Command::MetaNoop | Command::ConfigGetStatus | Command::Quit => {
                 (Access::Any, Named::None)
@@ -108,7 +108,7 @@ fn access_of_get(request: &MetaRequest<'_>) -> Access {
 fn access_of_stats(arguments: &[u8]) -> Access {
     match arguments.split(|&byte| byte == b' ').next() {
         Some(b"reset") => Access::Administer,
-        Some(b"detail" | b"cachedump" | b"hotkeys" | b"slow") => Access::AllKeys,
+        Some(b"detail" | b"cachedump" | b"hotkeys" | b"slow" | b"usage") => Access::AllKeys,
         _ => Access::Any,
     }
 }
@@ -139,7 +139,7 @@ mod tests {
                 ][..],
             ),
             (Access::ListNodes, &["config get cluster", "config get ring"]),
-            (Access::Read, &["get a", "gets a b", "mg a v", "mg a v C5 E7 k", "me a", "mg YQ== b"]),
+            (Access::Read, &["get a", "gets a b", "mg a v", "mg a v C5 E7 k", "me a", "mg YQ== b", "stats explain a"]),
             (
                 Access::Write,
                 &[
@@ -190,6 +190,7 @@ mod tests {
                     "stats cachedump 1 5",
                     "stats hotkeys",
                     "stats slow",
+                    "stats usage",
                 ],
             ),
         ] {

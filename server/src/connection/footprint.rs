@@ -24,7 +24,7 @@ pub(super) fn of(command: &Command<'_>) -> Footprint {
         Command::MetaSet { request, .. } | Command::MetaDelete(request) | Command::MetaArithmetic { request, .. } => {
             of_meta(&request.key(), true)
         }
-        Command::MetaDebug { key } => of_meta(key, false),
+        Command::MetaDebug { key } | Command::Explain { key } => of_meta(key, false),
         Command::Version
         | Command::MetaNoop
         | Command::Accepted { .. }

@@ -116,6 +116,9 @@ impl Connection {
             Command::Stats { arguments: b"latency" } => {
                 self.answer_here(|own| own.tell(|context| lines::latency(&context.history)))
             }
+            Command::Stats { arguments: b"usage" } => {
+                self.answer_here(|own| own.tell(|context| lines::usage(&context.usage, now.mono)))
+            }
             Command::RefreshCerts => self.answer_here(Self::refresh_certificates),
             Command::Shutdown { mode, quiet } => self.shut_down(*mode, *quiet),
             Command::Watch(kinds) => self.start_watch(*kinds),
@@ -191,6 +194,7 @@ impl Connection {
             return false;
         };
         self.logged_in = true;
+        self.user = Some(name.into());
         // Rate limits go by the name in the file, so that another spelling does not evade them.
         self.take_rights(Some(name), rights.clone());
         true

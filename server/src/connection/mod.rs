@@ -26,6 +26,7 @@ mod large_block;
 mod long_get;
 mod long_line;
 mod meter;
+mod observing;
 mod pipeline;
 mod queueing;
 mod received;
@@ -42,6 +43,7 @@ mod watching;
 
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use memring_engine::now::{Mono, Now};
 use memring_engine::worker::Node;
@@ -105,6 +107,8 @@ struct Connection {
     batched: bool,
     /// Whether commands are taken; until then only logins are.
     logged_in: bool,
+    /// The name that the client has logged in with.
+    user: Option<Arc<[u8]>>,
     /// Looks at commands first, if the client may not do everything at any rate.
     guard: Option<Box<Guard>>,
     /// When the login at the front is looked at, if it has to wait.
@@ -217,6 +221,7 @@ impl Connection {
             mode: Mode::Opening,
             batched: false,
             logged_in: clients.context.auth.is_none(),
+            user: None,
             guard: None,
             login_at: None,
             sasl: None,

@@ -77,7 +77,7 @@ impl Connection {
         let Some(request) = plain(bytes) else { return Ok(None) };
         let mut reply = clients.spare_output.take();
         clients.stopwatch.begin_turn(now.mono);
-        let answered = self.thread.answer_binary(now, &request, &mut reply);
+        let answered = self.answer_binary_locally(now, &request, &mut reply);
         if let Some(answered) = answered {
             clients.stopwatch.answered_alone(&request.command(), answered);
         }
@@ -124,8 +124,7 @@ impl Connection {
     fn answer_now(&self, now: Now, command: &Command<'_>, known: Option<KeyRef<'_>>, reply: &mut BytesMut) -> bool {
         let stopwatch = &self.thread.surroundings.stopwatch;
         stopwatch.begin_turn(now.mono);
-        let told = |command: &Command<'_>, answered| stopwatch.answered_alone(command, answered);
-        let answered = self.thread.answer_together(now, slice::from_ref(command), known, OUTPUT_BYTES_MAX, reply, told);
+        let answered = self.answer_locally(now, slice::from_ref(command), known, OUTPUT_BYTES_MAX, reply);
         stopwatch.end_turn(|| self.thread.reactor.read_clock().mono);
         answered == 1
     }

@@ -1,14 +1,16 @@
-//! `stats hotkeys`, `stats slow` and `stats latency`: lines of names and values.
+//! `stats hotkeys`, `stats slow`, `stats latency` and `stats usage`: lines of names and values.
 //!
 //! Keys are encoded as `lru_crawler metadump` does it, so that a line has no more words than it seems. Must not know who may ask.
 
 use std::borrow::Cow;
 
+use memring_engine::now::Mono;
 use memring_engine::report;
 use memring_engine::state::Shared;
 use memring_protocol::text::put_uri_encoded;
 
 use super::{History, SlowRequests};
+use crate::usage::Usage;
 
 /// Hot keys that are told.
 pub(crate) const HOT_KEYS_TOLD: usize = 32;
@@ -35,6 +37,11 @@ pub(crate) fn latency(history: &History) -> Lines {
     let shares = [("p50_us", 0.5), ("p99_us", 0.99), ("p999_us", 0.999)];
     let line = |(name, share)| Some((Cow::Borrowed(name), history.percentile_us(share)?.to_string()));
     shares.into_iter().filter_map(line).collect()
+}
+
+/// The busiest client addresses, users and key prefixes of this node.
+pub(crate) fn usage(usage: &Usage, now: Mono) -> Lines {
+    usage.report(now).to_stats().into_iter().map(|(name, value)| (Cow::Owned(name), value)).collect()
 }
 
 fn numbered(values: impl Iterator<Item = String>) -> Lines {

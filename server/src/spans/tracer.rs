@@ -263,6 +263,7 @@ fn name_of(request: &Request) -> &'static str {
         Request::Fetch(_) | Request::Refetch(_) => "fetch",
         Request::Touch(_) => "touch",
         Request::Popular(_) => "popular",
+        Request::Explain(_) => "explain",
         Request::Survey(_) => "survey",
         Request::Control(_) => "control",
     }
@@ -277,6 +278,7 @@ fn name_of_answer(reply: &Reply) -> &'static str {
         Reply::Replicate(_) => REPLICATE,
         Reply::Fetch(_) => "fetch",
         Reply::Survey(_) => "survey",
+        Reply::Explain(_) => "explain",
         Reply::Control(_) => "control",
     }
 }

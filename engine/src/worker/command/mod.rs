@@ -5,6 +5,7 @@
 mod admin;
 mod call;
 mod events;
+mod explain;
 mod flush;
 mod listing;
 mod meta;
@@ -21,6 +22,7 @@ use memring_protocol::text::{Command, Direction, ErrorReply, Keys, MetaKey, Resp
 use self::admin::Chore;
 use self::call::MetaCall;
 use self::events::{tell_unkept, tell_write};
+use self::explain::Inquiries;
 use self::flush::{Flush, When};
 use self::listing::Listing;
 pub use self::parent::Unkept;
@@ -45,6 +47,7 @@ pub(crate) struct Commands {
     flushes: Ops<Flush>,
     sums: Ops<Sum>,
     lists: Ops<Listing>,
+    pub(crate) inquiries: Inquiries,
     chores: Ops<Chore>,
     /// Writes the answer to `config get status`. Without it the command is unknown.
     pub(crate) status_text: Option<StatusText>,
@@ -58,6 +61,7 @@ impl Commands {
             flushes: Ops::new(Timer::Flush),
             sums: Ops::new(Timer::Sum),
             lists: Ops::new(Timer::List),
+            inquiries: Inquiries::new(),
             chores: Ops::new(Timer::Chore),
             status_text: None,
         }
@@ -66,7 +70,7 @@ impl Commands {
     /// How many operations are under way.
     pub(crate) fn len(&self) -> usize {
         let own = self.flushes.len() + self.sums.len() + self.lists.len() + self.chores.len();
-        own + self.reads.len() + self.writes.len()
+        own + self.reads.len() + self.writes.len() + self.inquiries.ops.len()
     }
 
     /// Whether a timer still counts. Only operations cancel their timers.
@@ -77,6 +81,7 @@ impl Commands {
             Timer::Flush(id) => self.flushes.wake_at(id),
             Timer::Sum(id) => self.sums.wake_at(id),
             Timer::List(id) => self.lists.wake_at(id),
+            Timer::Explain(id) => self.inquiries.ops.wake_at(id),
             Timer::Chore(id) => self.chores.wake_at(id),
             Timer::Takeover(..) | Timer::Replay => return true,
         };
@@ -91,6 +96,7 @@ impl Commands {
             Timer::Flush(id) => self.flushes.woken(id),
             Timer::Sum(id) => self.sums.woken(id),
             Timer::List(id) => self.lists.woken(id),
+            Timer::Explain(id) => self.inquiries.ops.woken(id),
             Timer::Chore(id) => self.chores.woken(id),
             Timer::Takeover(..) | Timer::Replay => {}
         }
@@ -113,6 +119,8 @@ impl Commands {
     pub(crate) fn end_write(&mut self, turn: &mut Turn<'_>, write: Write<Parent>, end: WriteEnd) {
         if let (Who::Client(_) | Who::Meta(_), WriteEnd::Done(outcome)) = (&write.parent.who, &end) {
             turn.tally.count_cas(write.key.len(), &write.mutation, outcome);
+        } else if let (Who::Client(_) | Who::Meta(_), Mutation::Store(_)) = (&write.parent.who, &write.mutation) {
+            turn.shared.failed_writes.note_unmet(&write.key, turn.cluster());
         }
         tell_write(turn, &write, &end);
         let Write { key, mutation, parent, .. } = write;
@@ -230,6 +238,7 @@ impl Commands {
             Command::Accepted { .. } => Response::Ok,
             Command::MetaNoop => Response::MetaNoop,
             Command::Quit => return,
+            Command::Explain { key } => return self.inquiries.start(turn, ticket, key.to_key()),
             Command::Stats { .. }
             | Command::MemoryLimit { .. }
             | Command::Crawler(_)
@@ -274,6 +283,7 @@ impl Commands {
             Unkept::TooLarge => {
                 turn.counters.store_too_large.increment();
                 turn.shared.tell_too_large();
+                turn.shared.failed_writes.note_too_large(&key.to_key(), turn.cluster());
             }
             Unkept::NoMemory => turn.counters.store_no_memory.increment(),
         }

@@ -32,6 +32,8 @@ pub(crate) enum Purpose {
     Sum(OpId),
     /// Counts, for the version of the list of nodes.
     List(OpId),
+    /// A report on a key.
+    Explain(OpId),
     /// With the number of bytes of the value.
     Replay(Box<Missed>, usize),
 }
@@ -86,13 +88,18 @@ impl Purpose {
             | Self::Prepare(..)
             | Self::Contact(_)
             | Self::Replay(..) => true,
-            Self::Write(_) | Self::FlushProbe(_) | Self::FlushCommit(_) | Self::Sum(_) | Self::List(_) => false,
+            Self::Write(_)
+            | Self::FlushProbe(_)
+            | Self::FlushCommit(_)
+            | Self::Sum(_)
+            | Self::List(_)
+            | Self::Explain(_) => false,
         }
     }
 
     /// Whether the operation should ask elsewhere when the peer becomes silent. A count over all members keeps waiting.
     pub(super) fn is_rerouted(&self) -> bool {
-        !matches!(self, Self::FlushProbe(_) | Self::FlushCommit(_) | Self::Sum(_) | Self::List(_))
+        !matches!(self, Self::FlushProbe(_) | Self::FlushCommit(_) | Self::Sum(_) | Self::List(_) | Self::Explain(_))
     }
 }
 
@@ -108,7 +115,7 @@ pub(crate) fn hops_of<'a>(counters: &'a Counters, purpose: &Purpose) -> &'a Coun
         Purpose::Prepare(..) => &counters.hops_promise,
         Purpose::Contact(_) => &counters.hops_touch,
         Purpose::FlushProbe(_) | Purpose::FlushCommit(_) => &counters.hops_flush,
-        Purpose::Sum(_) | Purpose::List(_) => &counters.hops_stats,
+        Purpose::Sum(_) | Purpose::List(_) | Purpose::Explain(_) => &counters.hops_stats,
         Purpose::Replay(..) => &counters.hops_replay,
     }
 }

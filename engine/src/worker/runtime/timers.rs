@@ -23,6 +23,7 @@ pub(crate) enum Timer {
     Flush(OpId),
     Sum(OpId),
     List(OpId),
+    Explain(OpId),
     Chore(OpId),
     Takeover(Partition, Ballot),
     Replay,

@@ -108,7 +108,8 @@ pub(crate) fn apply_order(turn: &Turn<'_>, order: &Order, lead: Lead) -> Applied
             // A read may miss now and hit later.
             Knowledge::Incomplete => request.mutation != Mutation::Confirm,
         };
-        let change = if must_stay_absent && change == Change::Keep { Change::Delete } else { change };
+        let (change, is_dropped) =
+            if must_stay_absent && change == Change::Keep { (Change::Delete, true) } else { (change, false) };
         let floor = held.version().max(found.map(|entry| entry.version)).unwrap_or_default().stamp;
         if matches!(change, Change::Put(_) | Change::Delete) {
             shared.standings.begin_change(partition);
@@ -117,7 +118,12 @@ pub(crate) fn apply_order(turn: &Turn<'_>, order: &Order, lead: Lead) -> Applied
         let version = |stamp| Version { ballot: lead.ballot, stamp };
         match make(&request.mutation, outcome, change, || version(shared.clock.stamp(now, me, floor))) {
             // A touch counts as a change too: a client may see its effect, whatever a later attempt meets.
-            Made::New(outcome, change, entry) => (change, Applied::Changed(outcome, entry)),
+            Made::New(outcome, change, entry) => {
+                if is_dropped {
+                    shared.dropped_keys.note(&request.key, entry.version.stamp);
+                }
+                (change, Applied::Changed(outcome, entry))
+            }
             Made::Same(outcome) if knowledge == Knowledge::NoCopy => (store::Change::Keep, Applied::Absent(outcome)),
             Made::Same(outcome) if knowledge == Knowledge::Incomplete => {
                 (store::Change::Keep, Applied::Undecided(outcome))

@@ -1,0 +1,163 @@
+//! Explains a key: what each replica holds, and why a read misses.
+//!
+//! The caller collects the reports of the members, over the links between nodes or from their admin ports. Members that are no
+//! replicas are asked too, because only the coordinator of a write knows that it has failed.
+
+mod verdict;
+
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+
+use memring_protocol::entry::UnixMillis;
+use memring_protocol::key::Key;
+use memring_protocol::key_report::{KeyCopy, KeyReport};
+use memring_protocol::text::put_uri_encoded;
+use serde::Serialize;
+
+use self::verdict::Evidence;
+use crate::state::{Shared, Topology};
+
+/// What came of asking a member about a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MemberAnswer {
+    /// Its report.
+    Report(KeyReport),
+    /// It serves reads, but its release does not know the request.
+    Unsupported,
+    /// It is down, or has not answered in time.
+    Silent,
+}
+
+/// The answer to `stats explain`, and the JSON of `/api/explain` without the key.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Explanation {
+    /// Whether enough replicas answer, and the newest entry among them is a live item.
+    pub found: bool,
+    /// Why not: `expired`, `deleted`, `flushed`, `probably_evicted`, `too_large`, `quorum_not_reached` or `unknown`.
+    pub reason: Option<&'static str>,
+    /// The same as one sentence.
+    pub summary: String,
+    /// The key's replicas in ring order.
+    pub replicas: Vec<ReplicaRow>,
+}
+
+/// What one replica holds.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct ReplicaRow {
+    /// The member's name.
+    pub node: String,
+    /// `item`, `tombstone`, `nothing` or `no_answer`.
+    pub holds: &'static str,
+    /// Ballot and stamp in hexadecimal, of an item or a tombstone.
+    pub version: Option<String>,
+    /// The length of an item's value.
+    pub bytes: Option<u64>,
+    /// The time that an item has left, rounded up. `None` if it never expires.
+    pub ttl_seconds: Option<u64>,
+    /// Where an item's value is: `memory` or `disk`.
+    pub location: Option<&'static str>,
+    /// What else is known, for people.
+    pub note: Option<String>,
+}
+
+/// Explains a key from this node's own state and the answers of other members, by name. A member without an answer counts as
+/// silent. The error is for a node that has no ring.
+pub fn explain(
+    shared: &Shared,
+    topology: &Topology,
+    now: UnixMillis,
+    key: &Key,
+    mut answers: Vec<(String, MemberAnswer)>,
+) -> Result<Explanation, String> {
+    let layout = topology.layout().ok_or_else(|| shared.no_ring_text())?;
+    answers.push((shared.settings().name.to_string(), MemberAnswer::Report(shared.key_report(topology, now, key))));
+    let members = layout.homes(key.partition()).iter().filter_map(|slot| layout.config.member(*slot));
+    let replicas: Vec<Replica<'_>> = members
+        .map(|member| {
+            let name = member.name.as_str();
+            let answer = answers.iter().find(|(other, _)| other == name).map(|(_, answer)| *answer);
+            Replica { name, answer: answer.unwrap_or(MemberAnswer::Silent), is_up: topology.is_up(member.slot) }
+        })
+        .collect();
+    let evidence = Evidence {
+        replicas: &replicas,
+        answers: &answers,
+        needed: shared.read_level(topology, key.as_bytes()).needed(replicas.len()),
+        item_bytes_max: shared.settings().item_bytes_max,
+        now,
+    };
+    let (reason, summary) = evidence.verdict();
+    let replicas = replicas.iter().map(|replica| replica.row(now)).collect();
+    Ok(Explanation { found: reason.is_none(), reason, summary, replicas })
+}
+
+impl Explanation {
+    /// The lines of `stats explain`. A replica is one line of `name=value` words with percent-encoded values.
+    pub(crate) fn lines(self) -> Vec<(Cow<'static, str>, String)> {
+        let mut lines = vec![(Cow::Borrowed("found"), if self.found { "yes" } else { "no" }.to_owned())];
+        lines.extend(self.reason.map(|reason| (Cow::Borrowed("reason"), reason.to_owned())));
+        lines.push((Cow::Borrowed("summary"), self.summary));
+        for (number, row) in (1..).zip(self.replicas) {
+            let fields = [
+                ("node", Some(row.node)),
+                ("holds", Some(row.holds.to_owned())),
+                ("version", row.version),
+                ("bytes", row.bytes.map(|bytes| bytes.to_string())),
+                ("ttl_seconds", row.ttl_seconds.map(|seconds| seconds.to_string())),
+                ("location", row.location.map(str::to_owned)),
+                ("note", row.note),
+            ];
+            let words = fields.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", encoded(&value?))));
+            lines.push((Cow::Owned(format!("replica_{number}")), words.collect::<Vec<_>>().join(" ")));
+        }
+        lines
+    }
+}
+
+/// One replica of the key, with its answer.
+#[derive(Clone, Copy, Debug)]
+struct Replica<'a> {
+    name: &'a str,
+    answer: MemberAnswer,
+    /// Whether gossip expects it to answer.
+    is_up: bool,
+}
+
+impl Replica<'_> {
+    fn row(&self, now: UnixMillis) -> ReplicaRow {
+        let row = ReplicaRow { node: self.name.to_owned(), note: self.note(now), ..ReplicaRow::default() };
+        let MemberAnswer::Report(report) = self.answer else { return ReplicaRow { holds: "no_answer", ..row } };
+        let version = report.copy.version().map(|version| format!("{:x}-{:x}", version.ballot.0, version.stamp.0));
+        match report.copy {
+            KeyCopy::Absent | KeyCopy::Dead(_) => ReplicaRow { holds: "nothing", ..row },
+            KeyCopy::Tombstone(_) => ReplicaRow { holds: "tombstone", version, ..row },
+            KeyCopy::Item { bytes, expires_ms, is_on_disk, .. } => ReplicaRow {
+                holds: "item",
+                version,
+                bytes: Some(bytes),
+                ttl_seconds: expires_ms.map(|at_ms| at_ms.saturating_sub(now.0).div_ceil(1000)),
+                location: Some(if is_on_disk { "disk" } else { "memory" }),
+                ..row
+            },
+        }
+    }
+
+    fn note(&self, now: UnixMillis) -> Option<String> {
+        Some(match self.answer {
+            MemberAnswer::Unsupported => "runs an older release that cannot explain keys".to_owned(),
+            MemberAnswer::Silent if self.is_up => "does not answer".to_owned(),
+            MemberAnswer::Silent => "is down".to_owned(),
+            MemberAnswer::Report(KeyReport { is_synced: false, .. }) => "is recovering; reads skip it".to_owned(),
+            MemberAnswer::Report(KeyReport { was_evicted: true, .. }) => "evicted".to_owned(),
+            MemberAnswer::Report(report) => verdict::describe(report.removal?, now),
+        })
+    }
+}
+
+fn encoded(text: &str) -> String {
+    let mut encoded = Vec::with_capacity(text.len());
+    put_uri_encoded(text.as_bytes(), &mut encoded);
+    String::from_utf8(encoded).unwrap_or_default()
+}

@@ -1,0 +1,166 @@
+//! Derives the reason for a miss from the members' reports.
+//!
+//! Certain evidence comes before likely evidence, and a later event before an earlier one.
+
+use memring_protocol::entry::UnixMillis;
+use memring_protocol::key_report::{KeyCopy, KeyEvent, KeyEventKind, KeyReport, UntrackedLoss};
+
+use super::{MemberAnswer, Replica};
+
+/// A set that is too large deletes the old value. A tombstone that is at most this much younger than the refusal is its effect.
+const FAILED_WRITE_MS: u64 = 1000;
+
+/// The reason for a miss, `None` for a hit, and the sentence that says so.
+pub(super) type Verdict = (Option<&'static str>, String);
+
+/// All that is known about a key.
+pub(super) struct Evidence<'a> {
+    pub(super) replicas: &'a [Replica<'a>],
+    /// The answers of all members, whether they are replicas or not.
+    pub(super) answers: &'a [(String, MemberAnswer)],
+    /// How many replicas a read needs.
+    pub(super) needed: usize,
+    pub(super) item_bytes_max: usize,
+    pub(super) now: UnixMillis,
+}
+
+impl Evidence<'_> {
+    pub(super) fn verdict(&self) -> Verdict {
+        let known = self.unmet_read().or_else(|| self.hit()).or_else(|| self.latest_event());
+        known.or_else(|| self.likely_loss()).unwrap_or_else(|| self.unknown())
+    }
+
+    /// The reports of the replicas that count in reads.
+    fn reports(&self) -> impl Iterator<Item = (&str, &KeyReport)> {
+        self.replicas.iter().filter_map(|replica| match &replica.answer {
+            MemberAnswer::Report(report) if report.is_synced => Some((replica.name, report)),
+            _ => None,
+        })
+    }
+
+    fn older_replicas(&self) -> Vec<&str> {
+        let older = self.replicas.iter().filter(|replica| replica.answer == MemberAnswer::Unsupported);
+        older.map(|replica| replica.name).collect()
+    }
+
+    fn evicting_replicas(&self) -> Vec<&str> {
+        self.reports().filter(|(_, report)| report.was_evicted).map(|(name, _)| name).collect()
+    }
+
+    fn unmet_read(&self) -> Option<Verdict> {
+        let (available, all, needed) =
+            (self.reports().count() + self.older_replicas().len(), self.replicas.len(), self.needed);
+        let summary =
+            format!("Quorum not reached: {available} of {all} replicas can answer, and a read needs {needed}.");
+        (available < needed).then_some((Some("quorum_not_reached"), summary))
+    }
+
+    fn hit(&self) -> Option<Verdict> {
+        let newest = self.reports().filter_map(|(_, report)| report.copy.version()).max();
+        let is_newest_item = |copy| matches!(copy, KeyCopy::Item { version, .. } if Some(version) == newest);
+        let holders = self.reports().filter(|(_, report)| is_newest_item(report.copy)).count();
+        let older = self.older_replicas();
+        let caveat = if !older.is_empty() {
+            format!("; {}", cannot_answer(&older))
+        } else if holders < self.needed {
+            ", so a read may miss it".to_owned()
+        } else {
+            String::new()
+        };
+        let summary = format!("The item is on {holders} of {} replicas{caveat}.", self.replicas.len());
+        (holders > 0).then_some((None, summary))
+    }
+
+    fn latest_event(&self) -> Option<Verdict> {
+        // Once most replicas have evicted a key, a read can replace the last copy by a tombstone that no client has asked for. The
+        // leader says so, unless it has forgotten.
+        let is_evicted = 2 * self.evicting_replicas().len() >= self.replicas.len();
+        let removals = self.reports().filter_map(|(_, report)| report.removal);
+        let removal = removals.max_by_key(|event| (event.at_ms, event.kind != KeyEventKind::Deleted));
+        let removal = removal.filter(|event| !(is_evicted && event.kind == KeyEventKind::Deleted));
+        let failed_writes = self.answers.iter().filter_map(|(name, answer)| match answer {
+            MemberAnswer::Report(report) => Some((name.as_str(), report.failed_write?)),
+            MemberAnswer::Unsupported | MemberAnswer::Silent => None,
+        });
+        let is_latest = |(_, failed): &(&str, KeyEvent)| {
+            removal.is_none_or(|removal| {
+                let is_effect = removal.kind == KeyEventKind::Deleted && failed.kind == KeyEventKind::TooLarge;
+                removal.at_ms <= failed.at_ms.saturating_add(if is_effect { FAILED_WRITE_MS } else { 0 })
+            })
+        };
+        let failed = failed_writes.max_by_key(|(_, event)| event.at_ms).filter(is_latest);
+        let (node, event) = failed.or(removal.map(|removal| ("", removal)))?;
+        let (ago, limit) = (ago(event.at_ms, self.now), self.item_bytes_max);
+        let (reason, summary) = match event.kind {
+            KeyEventKind::Expired => ("expired", format!("The item expired {ago}.")),
+            KeyEventKind::Flushed => ("flushed", format!("The item was flushed {ago}.")),
+            KeyEventKind::Deleted => ("deleted", format!("The item was deleted {ago}.")),
+            KeyEventKind::Dropped => (
+                "probably_evicted",
+                format!("The item was probably evicted on some replicas; its other copies were dropped {ago}."),
+            ),
+            KeyEventKind::TooLarge => (
+                "too_large",
+                format!(
+                    "{node} refused a value as too large {ago}: --max-item-size allows {limit} bytes with the key."
+                ),
+            ),
+            KeyEventKind::WriteUnmet => {
+                ("quorum_not_reached", format!("Quorum not reached: a write through {node} failed {ago}."))
+            }
+        };
+        Some((Some(reason), summary))
+    }
+
+    fn likely_loss(&self) -> Option<Verdict> {
+        let evicting = self.evicting_replicas();
+        if !evicting.is_empty() {
+            let summary = format!("The item was probably evicted to make room on {}.", evicting.join(", "));
+            return Some((Some("probably_evicted"), summary));
+        }
+        // A replica that has lost nothing, or that cannot answer, may contradict the others.
+        let losses: Option<Vec<UntrackedLoss>> = self.reports().map(|(_, report)| report.untracked).collect();
+        let (reason, cause) = match losses.filter(|_| self.older_replicas().is_empty())?.first()? {
+            UntrackedLoss::Evictions => ("probably_evicted", "evicted, because the replicas have run full".to_owned()),
+            UntrackedLoss::Flush(at_ms) => ("flushed", format!("flushed {}", ago(*at_ms, self.now))),
+        };
+        Some((Some(reason), format!("No replica has a trace of the key: if it was written, it was probably {cause}.")))
+    }
+
+    fn unknown(&self) -> Verdict {
+        let older = self.older_replicas();
+        let summary = if older.is_empty() {
+            "No replica has a trace of the key: it was never written, or was lost long ago or in a restart.".to_owned()
+        } else {
+            format!("No replica that answers has a trace of the key; {}.", cannot_answer(&older))
+        };
+        (Some("unknown"), summary)
+    }
+}
+
+/// An event in a few words, such as "expired 5 s ago".
+pub(super) fn describe(event: KeyEvent, now: UnixMillis) -> String {
+    let what = match event.kind {
+        KeyEventKind::Expired => "expired",
+        KeyEventKind::Flushed => "flushed",
+        KeyEventKind::Deleted => "deleted",
+        KeyEventKind::Dropped => "dropped",
+        KeyEventKind::TooLarge => "too large",
+        KeyEventKind::WriteUnmet => "write failed",
+    };
+    format!("{what} {}", ago(event.at_ms, now))
+}
+
+fn cannot_answer(older: &[&str]) -> String {
+    format!("{} cannot answer (older release)", older.join(", "))
+}
+
+fn ago(at_ms: u64, now: UnixMillis) -> String {
+    match now.0.saturating_sub(at_ms) / 1000 {
+        0 => "just now".to_owned(),
+        seconds @ 1..120 => format!("{seconds} s ago"),
+        seconds @ 120..7200 => format!("{} min ago", seconds / 60),
+        seconds @ 7200..172_800 => format!("{} h ago", seconds / 3600),
+        seconds => format!("{} days ago", seconds / 86_400),
+    }
+}

@@ -1,0 +1,87 @@
+//! `stats explain`: asks all members about a key, and answers with what `report` makes of their replies.
+
+use std::time::Duration;
+
+use memring_protocol::key::Key;
+use memring_protocol::message::{ControlReply, Reply, Request};
+use memring_protocol::text::Response;
+use memring_protocol::version::Slot;
+
+use crate::effect::{Effect, Ticket};
+use crate::report::{MemberAnswer, explain};
+use crate::worker::runtime::ops::{OpId, Ops};
+use crate::worker::runtime::purpose::Purpose;
+use crate::worker::runtime::timers::Timer;
+use crate::worker::runtime::turn::Turn;
+
+/// After this time, members without an answer count as silent.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The requests of one worker that wait for other members.
+#[derive(Debug)]
+pub(crate) struct Inquiries {
+    pub(super) ops: Ops<Inquiry>,
+}
+
+#[derive(Debug)]
+pub(super) struct Inquiry {
+    ticket: Ticket,
+    key: Key,
+    /// The members that have been asked and have not answered, with their names.
+    waiting: Vec<(Slot, String)>,
+    answers: Vec<(String, MemberAnswer)>,
+}
+
+impl Inquiries {
+    pub(super) fn new() -> Self {
+        Self { ops: Ops::new(Timer::Explain) }
+    }
+
+    #[cold]
+    pub(super) fn start(&mut self, turn: &mut Turn<'_>, ticket: Ticket, key: Key) {
+        let id = self.ops.insert(Inquiry { ticket, key: key.clone(), waiting: Vec::new(), answers: Vec::new() });
+        let topology = turn.topology;
+        let mut waiting = Vec::new();
+        for member in topology.layout().iter().flat_map(|layout| &layout.config.members) {
+            let is_asked = Some(member.slot) != topology.me() && topology.is_up(member.slot);
+            if is_asked && turn.call(member.slot, Purpose::Explain(id), Request::Explain(key.clone())) {
+                waiting.push((member.slot, member.name.to_string()));
+            }
+        }
+        match self.ops.get_mut(id) {
+            Some(inquiry) if !waiting.is_empty() => {
+                inquiry.waiting = waiting;
+                self.ops.set_timer(turn.mono().after(TIMEOUT), id, turn);
+            }
+            _ => self.finish(turn, id),
+        }
+    }
+
+    /// Takes a member's reply, which is `None` if it is lost.
+    #[cold]
+    pub(crate) fn on_reply(&mut self, turn: &mut Turn<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
+        let Some(inquiry) = self.ops.get_mut(id) else { return };
+        let Some(index) = inquiry.waiting.iter().position(|(slot, _)| *slot == from) else { return };
+        let answer = match reply {
+            Some(Reply::Explain(report)) => MemberAnswer::Report(*report),
+            // A node refuses every kind of request that it does not know.
+            Some(Reply::Control(ControlReply::Refused(_))) => MemberAnswer::Unsupported,
+            _ => MemberAnswer::Silent,
+        };
+        inquiry.answers.push((inquiry.waiting.swap_remove(index).1, answer));
+        if inquiry.waiting.is_empty() {
+            self.finish(turn, id);
+        }
+    }
+
+    /// Answers with the replies that have arrived.
+    #[cold]
+    pub(crate) fn finish(&mut self, turn: &mut Turn<'_>, id: OpId) {
+        let Some(Inquiry { ticket, key, answers, .. }) = self.ops.close(id, turn) else { return };
+        let response = match explain(turn.shared, turn.topology, turn.cluster(), &key, answers) {
+            Ok(explanation) => Response::Stats(explanation.lines()),
+            Err(why) => Response::ServerError(why),
+        };
+        turn.effects.push(Effect::Respond(ticket, response));
+    }
+}

@@ -1,0 +1,142 @@
+//! Shows a connection's requests to the tracer and to the usage sampler, on each of the ways that a request can take.
+//!
+//! Unobserved requests only pass the sampler's countdown. Everything else here is cold.
+
+use bytes::BytesMut;
+use memring_engine::effect::Ticket;
+use memring_engine::now::Now;
+use memring_engine::worker::{AnswerStatus, Answered, Node};
+use memring_protocol::binary::Plain;
+use memring_protocol::key::{KeyRef, Token};
+use memring_protocol::text::Command;
+
+use super::Connection;
+use super::demand::Demand;
+use crate::usage::Sample;
+
+impl Connection {
+    /// Lets the node answer commands from its own store, times them, and returns how many it has answered.
+    #[inline(always)]
+    pub(super) fn answer_locally(
+        &self,
+        now: Now,
+        commands: &[Command<'_>],
+        known: Option<KeyRef<'_>>,
+        reply_bytes_max: usize,
+        out: &mut BytesMut,
+    ) -> usize {
+        let (thread, stopwatch) = (&self.thread, &self.thread.surroundings.stopwatch);
+        if thread.sampler.observes(commands.len()) {
+            return self.answer_observed(now, commands, known, reply_bytes_max, out);
+        }
+        let told = |command: &Command<'_>, answered| stopwatch.answered_alone(command, answered);
+        let answered = thread.answer_together(now, commands, known, reply_bytes_max, out, told);
+        thread.sampler.pass(answered);
+        answered
+    }
+
+    /// Answers the commands before the next sample, or the sampled command alone so that its reply can be told apart.
+    #[cold]
+    #[inline(never)]
+    fn answer_observed(
+        &self,
+        now: Now,
+        commands: &[Command<'_>],
+        known: Option<KeyRef<'_>>,
+        reply_bytes_max: usize,
+        out: &mut BytesMut,
+    ) -> usize {
+        let (thread, stopwatch) = (&self.thread, &self.thread.surroundings.stopwatch);
+        let commands = &commands[..commands.len().min(thread.sampler.gap_left().max(1))];
+        if thread.tracer.as_ref().is_some_and(|tracer| tracer.picks_one_of(commands)) {
+            return 0;
+        }
+        let start = out.len();
+        let told = |command: &Command<'_>, answered| stopwatch.answered_alone(command, answered);
+        let answered = thread.answer_together(now, commands, known, reply_bytes_max, out, told);
+        for command in &commands[..answered] {
+            self.count_answered(now, command, |sample| sample.on_text_reply(&out[start..]));
+        }
+        answered
+    }
+
+    /// The same as [`Self::answer_locally`] for a request of the binary protocol, which the caller times. `out` is empty.
+    #[inline(always)]
+    pub(super) fn answer_binary_locally(&self, now: Now, request: &Plain<'_>, out: &mut BytesMut) -> Option<Answered> {
+        if self.thread.sampler.observes(1) {
+            return self.answer_binary_observed(now, request, out);
+        }
+        self.thread.answer_binary(now, request, out).inspect(|_| self.thread.sampler.pass(1))
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn answer_binary_observed(&self, now: Now, request: &Plain<'_>, out: &mut BytesMut) -> Option<Answered> {
+        let command = request.command();
+        if self.thread.tracer.as_ref().is_some_and(|tracer| tracer.picks_one_of(std::slice::from_ref(&command))) {
+            return None;
+        }
+        let answered = self.thread.answer_binary(now, request, out)?;
+        self.count_answered(now, &command, |sample| {
+            if answered.status == AnswerStatus::Hit {
+                sample.on_binary_success(out);
+            }
+        });
+        Some(answered)
+    }
+
+    fn count_answered(&self, now: Now, command: &Command<'_>, count_hits: impl FnOnce(&mut Sample)) {
+        if let Some(tracer) = &self.thread.tracer {
+            tracer.pass(1);
+        }
+        if let Some(mut sample) = self.next_sample(now, Some(command)) {
+            count_hits(&mut sample);
+            self.thread.surroundings.context.usage.add(now.mono, &sample);
+        }
+    }
+
+    /// Counts a request that is about to start as an operation of the node. Returns whether it is observed.
+    #[inline(always)]
+    pub(super) fn observe_start(
+        &self,
+        now: Now,
+        ticket: Ticket,
+        command: Option<&Command<'_>>,
+        node: &mut Node,
+    ) -> bool {
+        let is_observed = self.thread.sampler.observes(1);
+        if is_observed {
+            self.begin_observing(now, ticket, command, node);
+        } else {
+            self.thread.sampler.pass(1);
+        }
+        is_observed
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn begin_observing(&self, now: Now, ticket: Ticket, command: Option<&Command<'_>>, node: &mut Node) {
+        if let Some((tracer, command)) = self.thread.tracer.as_deref().zip(command) {
+            let key = || Demand::of(command).first_key().map(|key| Token::of(&key).0);
+            tracer.begin(now.mono, ticket, command, || (self.timed(command, node), key()));
+        }
+        if let Some(sample) = self.next_sample(now, command) {
+            self.thread.sampler.await_response(ticket, sample, &self.thread.surroundings.context.usage);
+        }
+    }
+
+    /// The node has not taken an observed request after all.
+    #[cold]
+    pub(super) fn stop_observing(&self, ticket: Ticket) {
+        if let Some(tracer) = &self.thread.tracer {
+            tracer.forget(ticket);
+        }
+        self.thread.sampler.forget(ticket);
+    }
+
+    /// Counts one request, and returns its sample if it is due.
+    fn next_sample(&self, now: Now, command: Option<&Command<'_>>) -> Option<Sample> {
+        let weight = self.thread.sampler.next_weight(now.mono)?;
+        Sample::of(command?, weight, self.entry().from(), self.user.as_ref())
+    }
+}

@@ -1,0 +1,34 @@
+//! Keys and other bytes of clients as text for people.
+
+/// A key as text: what is no printable character is shown by its bytes, as `\x00`.
+pub(crate) fn readable(key: &[u8]) -> String {
+    let mut text = String::with_capacity(key.len());
+    for chunk in key.utf8_chunks() {
+        for letter in chunk.valid().chars() {
+            match letter {
+                '\\' => text.push_str("\\\\"),
+                letter if letter.is_control() => text.extend(letter.escape_default()),
+                letter => text.push(letter),
+            }
+        }
+        chunk.invalid().iter().for_each(|byte| text.push_str(&format!("\\x{byte:02x}")));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_key_is_readable() {
+        for (key, shown) in [
+            (&b"loki/chunk:1"[..], "loki/chunk:1"),
+            ("größe 大".as_bytes(), "größe 大"),
+            (b"a\\b\x00\x1b[2J\xff", "a\\\\b\\u{0}\\u{1b}[2J\\xff"),
+            (b"<b onclick=1>", "<b onclick=1>"),
+        ] {
+            assert_eq!(readable(key), shown);
+        }
+    }
+}
