@@ -14,7 +14,7 @@ use crate::{json, keys, say};
 
 /// What can follow `stats`.
 const GROUPS: &str = "cluster, settings, namespaces, latency, hotkeys, slow, conns, tls, items, slabs, sizes, extstore, \
-                      cachedump CLASS LIMIT, detail on|off|dump, reset";
+                      usage, explain KEY, cachedump CLASS LIMIT, detail on|off|dump, reset";
 
 pub(crate) fn command() -> Command {
     Command::new("stats")

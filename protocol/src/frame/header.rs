@@ -53,6 +53,7 @@ pub(super) enum Kind {
     RefetchRequest = 0x0c,
     TouchRequest = 0x0d,
     PopularRequest = 0x0e,
+    ExplainRequest = 0x19,
     /// A control request that releases up to b9dcb62 cannot decode. They refuse an unknown kind, but end the link for an unknown body.
     NewControlRequest = 0x1c,
     ExactWriteRequest = 0x42,
@@ -64,6 +65,7 @@ pub(super) enum Kind {
     ControlReply = 0x85,
     CompareReply = 0x89,
     SurveyReply = 0x8a,
+    ExplainReply = 0x99,
     ExactReadReply = 0xc1,
     ExactWriteReply = 0xc2,
     ExactFetchReply = 0xc4,
@@ -71,7 +73,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    const ALL: [Self; 24] = [
+    const ALL: [Self; 26] = [
         Self::ReadRequest,
         Self::WriteRequest,
         Self::Replicate,
@@ -96,6 +98,8 @@ impl Kind {
         Self::TouchRequest,
         Self::PopularRequest,
         Self::NewControlRequest,
+        Self::ExplainRequest,
+        Self::ExplainReply,
     ];
 
     /// The kind of this number.
@@ -137,6 +141,7 @@ impl Kind {
             Request::Refetch(_) => Self::RefetchRequest,
             Request::Touch(_) => Self::TouchRequest,
             Request::Popular(_) => Self::PopularRequest,
+            Request::Explain(_) => Self::ExplainRequest,
             Request::Survey(_) => Self::SurveyRequest,
             Request::Control(ControlRequest::Ring { message: RingMessage::WantsReplicas { .. }, .. }) => {
                 Self::NewControlRequest
@@ -153,6 +158,7 @@ impl Kind {
             Reply::Replicate(_) => Self::Acknowledgement,
             Reply::Fetch(_) => Self::FetchReply,
             Reply::Survey(_) => Self::SurveyReply,
+            Reply::Explain(_) => Self::ExplainReply,
             Reply::Control(_) => Self::ControlReply,
         }
     }

@@ -25,7 +25,7 @@ impl Connection {
             }
             _ => return Ok(()),
         };
-        let user = self.account.as_ref().map(|name| format!(" (user {})", name.escape_ascii())).unwrap_or_default();
+        let user = self.user.as_ref().map(|name| format!(" (user {})", name.escape_ascii())).unwrap_or_default();
         let from = self.entry().from();
         tracing::info!("client {from}{user} asked to {action}");
         Ok(())

@@ -116,6 +116,9 @@ impl Connection {
             Command::Stats { arguments: b"latency" } => {
                 self.answer_here(|own| own.tell(|context| lines::latency(&context.history)))
             }
+            Command::Stats { arguments: b"usage" } => {
+                self.answer_here(|own| own.tell(|context| lines::usage(&context.usage, now.mono)))
+            }
             Command::RefreshCerts => self.answer_here(Self::refresh_certificates),
             Command::Shutdown { mode, quiet } => self.shut_down(*mode, *quiet),
             Command::Watch(kinds) => self.start_watch(*kinds),
@@ -203,7 +206,7 @@ impl Connection {
     pub(super) fn take_rights(&mut self, user: Option<&[u8]>, rights: Rights) {
         let now = self.thread.reactor.now().mono;
         let shares = self.thread.surroundings.context.facts.rates.shares(now, user, self.entry().from().address());
-        self.account = user.map(Box::from);
+        self.user = user.map(Into::into);
         self.guard = Guard::of(rights, shares, self.admission.prefix.clone());
         self.filter_replies();
     }

@@ -95,8 +95,8 @@ impl Connection {
             return;
         }
         let (rights, let_in) = self.guard.take().map(|guard| (guard.rights, guard.let_in.get())).unwrap_or_default();
-        let account = self.account.take();
-        self.take_rights(account.as_deref(), rights);
+        let user = self.user.take();
+        self.take_rights(user.as_deref(), rights);
         if let Some(guard) = &self.guard {
             guard.let_in.set(let_in);
         }
