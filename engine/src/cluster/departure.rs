@@ -79,9 +79,9 @@ impl OtherCopies {
         }
     }
 
-    /// Forgets what all but these members have said. One that returns may have lost its copies.
-    pub fn retain(&mut self, members: &BTreeSet<Slot>) {
-        self.held.retain(|slot, _| members.contains(slot));
+    /// Forgets what absent members have said. One that returns may have lost its copies.
+    pub fn retain(&mut self, is_up: impl Fn(Slot) -> bool) {
+        self.held.retain(|slot, _| is_up(*slot));
     }
 
     /// A home says for this ring config whether all its copies are complete.

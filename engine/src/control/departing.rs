@@ -138,7 +138,7 @@ impl Control {
         }
         let claims = self.claims(layout, me, lends, &others.outlasting);
         departing.copies.go_by(layout.config.epoch);
-        departing.copies.retain(&others.outlasting);
+        departing.copies.retain(|slot| topology.is_up(slot));
         for slot in &others.outlasting {
             let holds_all = layout.config.member(*slot).is_some_and(|member| self.shared.has_synced(member, layout));
             departing.copies.note_all(*slot, holds_all);
