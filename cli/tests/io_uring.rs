@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use crate::real::Process;
 
 /// What a node logs once it has started.
-const STARTED: &str = "ring config adopted";
+const STARTED: &str = "the ring has 1 node";
 
 /// The log of a node that may open so many files, until it has started or exited.
 fn start_log(io: &str, files: u32) -> String {

@@ -7,6 +7,7 @@ use memring_protocol::key::Partition;
 use memring_protocol::ring::{Epoch, RingConfig, Standing};
 
 use super::machine::Control;
+use super::ring_log;
 use crate::cluster::quorum::Slots;
 use crate::cluster::witness::{witnesses_needed, witnesses_to_copy};
 use crate::now::Now;
@@ -19,10 +20,9 @@ impl Control {
         if ring_before == Some(config.ring_id) && config.epoch <= before {
             return;
         }
-        tracing::info!(epoch = config.epoch.0, members = config.members.len(), ring = %config.ring_id, "ring config adopted");
-        if let Some(change) = self.shared.topology().layout().and_then(|old| replicas_change(&old.config, &config)) {
-            tracing::info!("{change}");
-        }
+        let old = self.shared.topology().layout().map(|layout| Arc::clone(&layout.config));
+        let change = ring_log::describe(old.as_deref(), &config, &self.shared.settings().name);
+        tracing::info!(epoch = config.epoch.0, members = config.members.len(), ring = %config.ring_id, "{change}");
         for level in self.shared.levels_above(config.replicas) {
             tracing::error!(
                 "{level}: this ring has only {} copies of each key, so such requests always fail",
@@ -110,17 +110,6 @@ impl Control {
         }
         self.count_synced();
         self.recovery_moved = true;
-    }
-}
-
-/// Describes the start or the end of a change of the number of replicas.
-fn replicas_change(old: &RingConfig, new: &RingConfig) -> Option<String> {
-    let replicas = new.replicas;
-    match (old.next_replicas(), new.next_replicas()) {
-        (_, Some(next)) => Some(format!("changing the number of copies of each item from {replicas} to {next}")),
-        (Some(next), None) if next == replicas => Some(format!("the number of copies of each item is now {next}")),
-        (Some(next), None) => Some(format!("the change to {next} copies is postponed until all members are up")),
-        (None, None) => None,
     }
 }
 

@@ -24,6 +24,7 @@ mod recovering;
 mod refetching;
 mod repairing;
 mod ring;
+mod ring_log;
 mod tick;
 mod waiting;
 

@@ -1,0 +1,82 @@
+//! Describes a new ring config for the log: what has changed, in an operator's words.
+
+use memring_protocol::ring::{NodeName, RingConfig, RingMember, Standing};
+
+/// What `new` changes. `old` is the config that this node had before, which may be several epochs older.
+pub(super) fn describe(old: Option<&RingConfig>, new: &RingConfig, me: &NodeName) -> String {
+    let Some(old) = old.filter(|old| old.ring_id == new.ring_id) else {
+        let (nodes, copies) = (new.members.len(), new.replicas);
+        return format!("the ring has {nodes} {} and --replicas {copies}", if nodes == 1 { "node" } else { "nodes" });
+    };
+    let subject =
+        |member: &RingMember| if member.name == *me { "this node".to_owned() } else { member.name.to_string() };
+    let gone = old.members.iter().filter(|member| new.member_named(&member.name).is_none());
+    let gone = gone.map(|member| match member.standing {
+        Standing::Joining => format!("{} went away before it had joined the ring", subject(member)),
+        _ => format!("{} has left the ring", subject(member)),
+    });
+    let changed = new.members.iter().filter_map(|member| {
+        let (before, who, replicas) = (old.member_named(&member.name), subject(member), new.replicas);
+        Some(match (before.map(|before| &before.standing), &member.standing) {
+            (Some(before), now) if before == now => return None,
+            (_, Standing::Joining) => format!("{who} is joining the ring, and copies its share"),
+            (_, Standing::Leaving) => format!("{who} is leaving the ring, and the others copy its share"),
+            (_, Standing::Changing(_)) => format!("{who} is changing its weight or zone"),
+            (_, Standing::ChangingReplicas(next)) => format!("changing the number of copies from {replicas} to {next}"),
+            (None | Some(Standing::Joining), _) => format!("{who} has joined the ring"),
+            (Some(Standing::Leaving), _) => format!("{who} stays in the ring"),
+            (Some(Standing::Changing(share)), _) if *share == member.share => {
+                format!("{who} has its new weight or zone")
+            }
+            (Some(Standing::ChangingReplicas(next)), _) if *next == replicas => {
+                format!("the number of copies is now {next}")
+            }
+            (Some(_), _) => "the change is postponed, because a member is away".to_owned(),
+        })
+    });
+    let changes: Vec<String> = gone.chain(changed).collect();
+    if changes.is_empty() { "the ring config has changed".to_owned() } else { changes.join("; ") }
+}
+
+#[cfg(test)]
+mod tests {
+    use memring_protocol::ring::Standing::{Active, ChangingReplicas, Joining, Leaving};
+    use memring_protocol::ring::{Epoch, RingId, Share};
+    use memring_protocol::version::Slot;
+
+    use super::*;
+
+    fn config(replicas: u8, standings: &[Standing]) -> RingConfig {
+        let member = |(number, standing): (u16, &Standing)| RingMember {
+            name: NodeName::new(&format!("n{number}")).unwrap(),
+            slot: Slot::new(number).unwrap(),
+            share: Share { zone: String::new(), weight: 100 },
+            standing: standing.clone(),
+        };
+        let (cluster, members) = (String::new(), (1..).zip(standings).map(member).collect());
+        RingConfig { ring_id: RingId(1), epoch: Epoch(1), cluster, replicas, vnodes: 1, members }
+    }
+
+    #[test]
+    fn each_config_is_described_by_what_it_changes() {
+        let (me, mut old) = (NodeName::new("n2").unwrap(), None);
+        for (new, expected) in [
+            (config(2, &[Active]), "the ring has 1 node and --replicas 2"),
+            (config(2, &[Active, Joining]), "this node is joining the ring, and copies its share"),
+            (
+                config(2, &[Active, Active, Joining]),
+                "this node has joined the ring; n3 is joining the ring, and copies its share",
+            ),
+            (config(2, &[Active, Active]), "n3 went away before it had joined the ring"),
+            (config(2, &[ChangingReplicas(3), Active]), "changing the number of copies from 2 to 3"),
+            (config(2, &[Active, Active]), "the change is postponed, because a member is away"),
+            (config(2, &[ChangingReplicas(3), Active]), "changing the number of copies from 2 to 3"),
+            (config(3, &[Active, Active]), "the number of copies is now 3"),
+            (config(3, &[Active, Leaving]), "this node is leaving the ring, and the others copy its share"),
+            (config(3, &[Active]), "this node has left the ring"),
+        ] {
+            assert_eq!(describe(old.as_ref(), &new, &me), expected);
+            old = Some(new);
+        }
+    }
+}
