@@ -66,7 +66,8 @@ fn the_shares_for_mimir_fit_its_keys() {
     let series_for_postings = format!("SP2:tenant:{block}:all:Zm9vOmJhcg");
     let expanded = format!("E2:tenant:{block}:sS8RcHcjtCf41YSwwEguene6pzoSXQJrnwJimQoqLKU:strategy");
     // pkg/frontend/querymiddleware/labels_query_cache.go and split_and_cache.go: cacheHashKey, with and without a prefix
-    let labels = format!("ln:{}", hashed("user-1:1688515200000"));
+    // dskit, cache/versioned.go: the keys of results begin with the version of their format
+    let labels = format!("1@ln:{}", hashed("user-1:1688515200000"));
     hold(
         "Mimir",
         &[
@@ -80,8 +81,8 @@ fn the_shares_for_mimir_fit_its_keys() {
             (&series, Some("S")),
             (&series_for_postings, Some("S")),
             (&expanded, None),
-            (&labels, None),
-            (&hashed("user-1:up:60000:19000"), None),
+            (&labels, Some("1@")),
+            (&format!("1@{}", hashed("user-1:up:60000:19000")), Some("1@")),
         ],
     );
 }
@@ -96,6 +97,9 @@ fn the_shares_for_tempo_fit_its_keys() {
             ("sj:foo:42:00000000-0000-0000-0000-000000000123:1:2", Some("sj:")),
             // modules/frontend/cache_keys.go: queryRangeCacheKey
             ("qr:foo:42:00000000-0000-0000-0000-000000000123:1:2", Some("qr:")),
+            // modules/frontend/cache_keys.go: cacheKeyPrefixSearchTag, cacheKeyPrefixSearchTagValues
+            ("st:foo:42:00000000-0000-0000-0000-000000000123:1:2", Some("st:")),
+            ("stv:foo:42:00000000-0000-0000-0000-000000000123:1:2", Some("stv:")),
             // tempodb/backend/cache/cache.go: key, and the key of a range of a file, for any role
             ("test:00000000-0000-0000-0000-000000000123:bloom-0", None),
             ("test:00000000-0000-0000-0000-000000000123:4096:65536", None),
@@ -119,6 +123,18 @@ fn each_port_for_tempo_has_shares_for_its_prefix() {
     for prefix in of_ports {
         let whole = format!("{prefix}{key}");
         assert!(prefixes("Ports for Tempo").iter().filter(|other| whole.starts_with(*other)).eq([prefix]));
+    }
+}
+
+#[test]
+fn the_chart_s_values_for_tempo_have_the_shares_of_the_page() {
+    for product in ["Tempo", "Ports for Tempo"] {
+        for namespace in example(product)["namespace"].as_array().expect("namespaces") {
+            let share = |key: &str, value: &str| Some(format!("{value}: {}", namespace.get(key)?.as_str()?));
+            let share = share("memory_min", "memoryMin").or_else(|| share("memory_max", "memoryMax")).expect("a share");
+            let entry = format!("{{prefix: \"{}\", {share}}}", namespace["prefix"].as_str().expect("text"));
+            assert!(CHART_FOR_TEMPO.contains(&entry), "{entry}");
+        }
     }
 }
 

@@ -7,3 +7,11 @@ maxItemSize: 5m
 clientPorts:
   - {name: blooms, port: 11221, prefix: "blooms:"}
   - {name: footers, port: 11222, prefix: "footers:"}
+# Pages have no share: they use what the others leave.
+namespaces:
+  - {prefix: "blooms:", memoryMin: 30%}
+  - {prefix: "footers:", memoryMin: 10%}
+  - {prefix: "sj:", memoryMax: 10%}
+  - {prefix: "qr:", memoryMax: 10%}
+  - {prefix: "st:", memoryMax: 5%}
+  - {prefix: "stv:", memoryMax: 5%}
