@@ -16,6 +16,38 @@ use tokio::net::TcpStream;
 use crate::http;
 use crate::tls::read_token;
 
+/// Where Kubernetes mounts what a pod asks the API server with.
+pub(crate) const CREDENTIALS: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+
+/// The longest name of an object, as in RFC 1123.
+const NAME_BYTES_MAX: usize = 253;
+
+/// A pod of a StatefulSet.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Pod {
+    pub(crate) stateful_set: String,
+    pub(crate) namespace: String,
+    pub(crate) ordinal: u32,
+}
+
+impl Pod {
+    /// From the pod's name, which is its set's and its number.
+    pub(crate) fn new(stateful_set: String, pod: &str, namespace: String) -> Result<Self, String> {
+        for (flag, name) in [("statefulset", stateful_set.as_str()), ("namespace", &namespace)] {
+            let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'.');
+            if name.len() > NAME_BYTES_MAX || !name.bytes().all(fits) {
+                return Err(format!("--{flag} {name}: expected a Kubernetes name"));
+            }
+        }
+        let number = pod.strip_prefix(&stateful_set).and_then(|rest| rest.strip_prefix('-'));
+        // A sign would be read too.
+        let number = number.filter(|number| number.bytes().all(|byte| byte.is_ascii_digit()));
+        let ordinal = number.and_then(|number| number.parse().ok());
+        let ordinal = ordinal.ok_or_else(|| format!("--pod {pod}: not a pod of --statefulset {stateful_set}"))?;
+        Ok(Self { stateful_set, namespace, ordinal })
+    }
+}
+
 /// Where the API server is, and how to ask it.
 pub(crate) struct ApiServer<'a> {
     /// Its address or name.
@@ -32,6 +64,8 @@ pub(crate) struct ApiServer<'a> {
 pub(crate) struct StatefulSet {
     metadata: Metadata,
     spec: Spec,
+    #[serde(default)]
+    status: Status,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
@@ -41,8 +75,11 @@ struct Metadata {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct Spec {
     replicas: u32,
+    #[serde(default)]
+    pod_management_policy: String,
     #[serde(default)]
     ordinals: Ordinals,
 }
@@ -51,6 +88,14 @@ struct Spec {
 #[serde(default)]
 struct Ordinals {
     start: u32,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Status {
+    /// Includes pods that are terminating.
+    replicas: u32,
+    ready_replicas: u32,
 }
 
 impl StatefulSet {
@@ -62,6 +107,22 @@ impl StatefulSet {
     /// How many pods it is to have.
     pub(crate) fn replicas(&self) -> u32 {
         self.spec.replicas
+    }
+
+    /// Whether pods that a scale-in removes still exist.
+    pub(crate) fn is_scaling_in(&self) -> bool {
+        self.status.replicas > self.replicas()
+    }
+
+    /// How many pods start before any is ready. `None` if this pod is not among them, or a pod may be in a ring already.
+    pub(crate) fn first_pods(&self, ordinal: u32) -> Option<u32> {
+        let first = if self.spec.pod_management_policy == "OrderedReady" { 1 } else { self.replicas() };
+        let is_among_them = self.wants(ordinal) && ordinal - self.spec.ordinals.start < first;
+        (is_among_them && !self.has_ready_pod() && self.status.replicas <= first).then_some(first)
+    }
+
+    pub(crate) fn has_ready_pod(&self) -> bool {
+        self.status.ready_replicas > 0
     }
 
     /// Whether it is to have a pod of this number. Numbers begin with `spec.ordinals.start`, which may be raised later.
@@ -77,18 +138,21 @@ pub(crate) struct Unanswered {
     pub(crate) why: String,
     /// Whether the same question may be answered in some seconds: the server is busy, restarts, or is not reached.
     pub(crate) may_pass: bool,
+    /// Whether the account does not exist, or may not read the StatefulSet.
+    pub(crate) is_refusal: bool,
 }
 
 impl Unanswered {
     /// By HTTP status: 429 and 5xx are about the server's state, all others about the question.
     fn status(status: u16) -> Self {
-        Self { why: format!("HTTP status {status}"), may_pass: status == 429 || (500..600).contains(&status) }
+        let may_pass = status == 429 || (500..600).contains(&status);
+        Self { why: format!("HTTP status {status}"), may_pass, is_refusal: matches!(status, 401 | 403) }
     }
 }
 
 impl From<String> for Unanswered {
     fn from(why: String) -> Self {
-        Self { why, may_pass: false }
+        Self { why, may_pass: false, is_refusal: false }
     }
 }
 
@@ -101,7 +165,7 @@ impl From<TlsError> for Unanswered {
 impl From<io::Error> for Unanswered {
     /// What cannot be understood, a certificate of another CA too, is `InvalidData`; all else is the network.
     fn from(error: io::Error) -> Self {
-        Self { why: error.to_string(), may_pass: error.kind() != io::ErrorKind::InvalidData }
+        Self { why: error.to_string(), may_pass: error.kind() != io::ErrorKind::InvalidData, is_refusal: false }
     }
 }
 
@@ -109,7 +173,8 @@ impl ApiServer<'_> {
     /// The StatefulSet of this name, if there is one. Nothing is changed by an error.
     pub(crate) async fn stateful_set(&self, namespace: &str, name: &str) -> Result<Option<StatefulSet>, Unanswered> {
         let path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}");
-        let late = || Unanswered { why: format!("no answer within {:?}", self.patience), may_pass: true };
+        let late =
+            || Unanswered { why: format!("no answer within {:?}", self.patience), may_pass: true, is_refusal: false };
         match tokio::time::timeout(self.patience, self.get(&path)).await.map_err(|_elapsed| late())?? {
             (200, body) => serde_json::from_slice(&body)
                 .map(Some)
@@ -148,6 +213,27 @@ mod tests {
 
     fn set(json: &str) -> StatefulSet {
         serde_json::from_str(json).expect("understood")
+    }
+
+    fn ordinal(set: &str, pod: &str) -> Option<u32> {
+        Pod::new(set.to_owned(), pod, "default".to_owned()).ok().map(|pod| pod.ordinal)
+    }
+
+    #[test]
+    fn a_pod_is_its_set_and_a_number() {
+        for (set, pod, expected) in [
+            ("memring", "memring-0", Some(0)),
+            ("r-memring", "r-memring-12", Some(12)),
+            ("memring", "memring-1-2", None),
+            ("memring", "memring-", None),
+            ("memring", "memring-+1", None),
+            ("memring", "memring-4294967296", None),
+            ("memring", "memring0", None),
+            ("memring", "other-0", None),
+            ("memring/x", "memring/x-0", None),
+        ] {
+            assert_eq!(ordinal(set, pod), expected, "{set} {pod}");
+        }
     }
 
     #[test]

@@ -26,6 +26,7 @@ mod members;
 mod memcached;
 mod outcome;
 mod ping;
+mod pod_start;
 mod prestop;
 mod ring;
 mod serve;

@@ -6,6 +6,9 @@
 //! restart, which is the safe guess: a node that is gone after all is removed after `--remove-after`, and its copies
 //! are made again.
 //!
+//! Two restarts need more than SIGTERM. A pod that restarts during a scale-in first waits for the pods that drain into
+//! it. A node of a ring of two drains if a quorum is required, because the other node is a quorum only when it is alone.
+//!
 //! Must not know how a share moves (`drain` asks the node), and must not hold the pod: errors are reported, and the
 //! stop continues.
 
@@ -14,17 +17,15 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use memring_server::config;
+use serde::Deserialize;
 use tokio::time::Instant;
 
 use crate::http::Admin;
-use crate::kubernetes::{ApiServer, StatefulSet, Unanswered};
+use crate::kubernetes::{ApiServer, CREDENTIALS, Pod, StatefulSet, Unanswered};
 use crate::tls::{self, NodeFiles, Trust};
 use crate::{drain, outcome, say};
-
-/// Where Kubernetes mounts what a pod asks the API server with.
-const CREDENTIALS: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 /// How long one answer of the API server may take.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -37,9 +38,6 @@ const REPORT_MAX: Duration = Duration::from_secs(1);
 
 /// Where a node's admin HTTP is unless told otherwise.
 pub(crate) const ADMIN_PORT: u16 = 11_213;
-
-/// The longest name of an object, as in RFC 1123.
-const NAME_BYTES_MAX: usize = 253;
 
 pub(crate) fn command() -> Command {
     let told = |name: &'static str, variable: &'static str, help: &'static str| {
@@ -80,10 +78,19 @@ pub(crate) fn command() -> Command {
                 .value_parser(value_parser!(PathBuf))
                 .help("Folder with the files token and ca.crt"),
         )
+        .arg(
+            Arg::new("refusal-means-deleted")
+                .long("refusal-means-deleted")
+                .env("PRESTOP_REFUSAL_MEANS_DELETED")
+                .hide_env_values(true)
+                .action(ArgAction::SetTrue)
+                .help("The pod's Role is deleted with the StatefulSet, so a refused request is no failure"),
+        )
         .after_help(
             "The command asks the API server how many pods the StatefulSet will have. If scaling in removes this pod, the\n\
-             command drains the node, as memring drain does. Otherwise it does nothing, because SIGTERM is enough for a\n\
-             restart. If the StatefulSet is deleted or the request fails, the command assumes a restart.\n\n\
+             command drains the node, as memring drain does. A pod that will restart waits until a scale-in has ended. It\n\
+             drains only if its ring has two nodes and a quorum needs both. Nothing is drained if the StatefulSet is deleted\n\
+             or scaled to 0, or if the request fails.\n\n\
              The result is in the log of the node. The exit code is 1 if the request or the drain failed. Kubernetes then\n\
              records an event for the pod, and stops it anyway.\n\n\
              Examples:\n  memring prestop --wait 5m --linger 5s          in a pod, as its preStop hook",
@@ -132,21 +139,19 @@ struct Hook {
     api_port: u16,
     api_wait: Duration,
     credentials: PathBuf,
-}
-
-/// A pod of a StatefulSet.
-#[derive(Clone, PartialEq, Eq, Debug)]
-struct Pod {
-    stateful_set: String,
-    namespace: String,
-    ordinal: u32,
+    refusal_means_deleted: bool,
 }
 
 /// Whether a pod is to come back.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Verdict {
     Restart,
+    /// It restarts, and the set has one other pod.
+    RestartOfPair,
+    /// It restarts while other pods are removed.
+    RestartDuringScaleIn,
     Deleted,
+    ScaledToZero,
     /// Of a set of so many pods it is none.
     ScaledIn(u32),
 }
@@ -157,9 +162,43 @@ impl Verdict {
         match set {
             None => Self::Deleted,
             Some(set) if set.is_being_deleted() => Self::Deleted,
-            Some(set) if set.wants(ordinal) => Self::Restart,
-            Some(set) => Self::ScaledIn(set.replicas()),
+            Some(set) if set.replicas() == 0 => Self::ScaledToZero,
+            Some(set) if !set.wants(ordinal) => Self::ScaledIn(set.replicas()),
+            Some(set) if set.is_scaling_in() => Self::RestartDuringScaleIn,
+            Some(set) if set.replicas() == 2 => Self::RestartOfPair,
+            Some(_) => Self::Restart,
         }
+    }
+}
+
+/// The part of `/api/cluster` that shows whether requests fail while this node is away.
+#[derive(Deserialize)]
+struct Cluster {
+    replicas: u8,
+    levels: Levels,
+    members: Vec<Member>,
+}
+
+#[derive(Deserialize)]
+struct Levels {
+    read: String,
+    write: String,
+    #[serde(default)]
+    namespaces: Vec<Levels>,
+}
+
+#[derive(Deserialize)]
+struct Member {
+    state: String,
+}
+
+impl Cluster {
+    /// Whether the ring has two healthy members, and some level needs both.
+    fn needs_both_members(&self) -> bool {
+        let is_pair = self.members.len() == 2 && self.members.iter().all(|member| member.state == "alive");
+        let levels = self.levels.namespaces.iter().chain([&self.levels]);
+        let mut levels = levels.flat_map(|levels| [levels.read.as_str(), levels.write.as_str()]);
+        is_pair && self.replicas > 1 && levels.any(|level| !matches!(level, "one" | "1"))
     }
 }
 
@@ -198,6 +237,7 @@ impl Hook {
             api_port: matches.get_one::<NonZeroU16>("api-port").map_or(0, |port| port.get()),
             api_wait: time("api-wait")?,
             credentials: matches.get_one("credentials").cloned().unwrap_or_default(),
+            refusal_means_deleted: matches.get_flag("refusal-means-deleted"),
         })
     }
 
@@ -209,8 +249,18 @@ impl Hook {
     async fn drain_if_scaled_in(&self) -> bool {
         let end = Instant::now() + self.wait;
         let Some(pod) = &self.pod else { return self.done("no StatefulSet is set: assuming a restart").await };
-        match self.verdict(pod, end).await {
-            Ok(Verdict::Restart) => self.done("the pod will restart: nothing to drain").await,
+        match self.verdict_after_scale_in(pod, end).await {
+            Ok(Verdict::RestartOfPair) if self.ring_needs_both_members().await => {
+                self.done("the pod will restart, and a quorum needs both nodes: leaving the ring until then").await;
+                self.drain(end).await
+            }
+            Ok(Verdict::Restart | Verdict::RestartOfPair) => self.done("the pod will restart: nothing to drain").await,
+            Ok(Verdict::RestartDuringScaleIn) => {
+                self.failed(&format!("the scale-in has not ended within {:?}: the pod stops anyway", self.wait)).await
+            }
+            Ok(Verdict::ScaledToZero) => {
+                self.done(&format!("StatefulSet {} scales to 0 pods: nothing to drain", pod.stateful_set)).await
+            }
             Ok(Verdict::Deleted) => {
                 self.done(&format!("StatefulSet {} is deleted: nothing to drain", pod.stateful_set)).await
             }
@@ -221,6 +271,25 @@ impl Hook {
             }
             Err(error) => self.failed(&format!("the API server request failed, assuming a restart: {error}")).await,
         }
+    }
+
+    /// Holds a restart while other pods drain, because this node may be the only one that takes their items.
+    async fn verdict_after_scale_in(&self, pod: &Pod, end: Instant) -> Result<Verdict, String> {
+        let mut verdict = self.verdict(pod, end).await?;
+        if verdict == Verdict::RestartDuringScaleIn {
+            self.report("the pod will restart: waiting until the scale-in has ended", false).await;
+        }
+        while verdict == Verdict::RestartDuringScaleIn && Instant::now() + ASK_AGAIN_AFTER < end {
+            tokio::time::sleep(ASK_AGAIN_AFTER).await;
+            verdict = self.verdict(pod, end).await?;
+        }
+        Ok(verdict)
+    }
+
+    /// A node that does not answer could not drain either.
+    async fn ring_needs_both_members(&self) -> bool {
+        let Ok(Ok(body)) = tokio::time::timeout(ANSWER_MAX, self.admin.get("/api/cluster")).await else { return false };
+        serde_json::from_slice::<Cluster>(&body).is_ok_and(|cluster| cluster.needs_both_members())
     }
 
     /// Asks again while the answer may be another one in some seconds.
@@ -235,6 +304,7 @@ impl Hook {
                 Err(Unanswered { may_pass: true, .. }) if Instant::now() + ASK_AGAIN_AFTER < end => {
                     tokio::time::sleep(ASK_AGAIN_AFTER).await;
                 }
+                Err(Unanswered { is_refusal: true, .. }) if self.refusal_means_deleted => return Ok(Verdict::Deleted),
                 Err(Unanswered { why, .. }) => return Err(why),
             }
         }
@@ -272,61 +342,48 @@ impl Hook {
     }
 }
 
-impl Pod {
-    /// From the pod's name, which is its set's and its number.
-    fn new(stateful_set: String, pod: &str, namespace: String) -> Result<Self, String> {
-        for (flag, name) in [("statefulset", stateful_set.as_str()), ("namespace", &namespace)] {
-            let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'.');
-            if name.len() > NAME_BYTES_MAX || !name.bytes().all(fits) {
-                return Err(format!("--{flag} {name}: expected a Kubernetes name"));
-            }
-        }
-        let number = pod.strip_prefix(&stateful_set).and_then(|rest| rest.strip_prefix('-'));
-        // A sign would be read too.
-        let number = number.filter(|number| number.bytes().all(|byte| byte.is_ascii_digit()));
-        let ordinal = number.and_then(|number| number.parse().ok());
-        let ordinal = ordinal.ok_or_else(|| format!("--pod {pod}: not a pod of --statefulset {stateful_set}"))?;
-        Ok(Self { stateful_set, namespace, ordinal })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn ordinal(set: &str, pod: &str) -> Option<u32> {
-        Pod::new(set.to_owned(), pod, "default".to_owned()).ok().map(|pod| pod.ordinal)
-    }
-
-    #[test]
-    fn a_pod_is_its_set_and_a_number() {
-        for (set, pod, expected) in [
-            ("memring", "memring-0", Some(0)),
-            ("r-memring", "r-memring-12", Some(12)),
-            ("memring", "memring-1-2", None),
-            ("memring", "memring-", None),
-            ("memring", "memring-+1", None),
-            ("memring", "memring-4294967296", None),
-            ("memring", "memring0", None),
-            ("memring", "other-0", None),
-            ("memring/x", "memring/x-0", None),
-        ] {
-            assert_eq!(ordinal(set, pod), expected, "{set} {pod}");
-        }
-    }
 
     #[test]
     fn only_a_pod_past_the_wanted_ones_is_scaled_in() {
         let set = |json: &str| serde_json::from_str::<StatefulSet>(json).expect("understood");
         let three = set(r#"{"metadata": {}, "spec": {"replicas": 3}}"#);
         let going = set(r#"{"metadata": {"deletionTimestamp": "2026-11-23T00:00:00Z"}, "spec": {"replicas": 3}}"#);
+        let none = set(r#"{"metadata": {}, "spec": {"replicas": 0}, "status": {"replicas": 3}}"#);
+        let shrinking = set(r#"{"metadata": {}, "spec": {"replicas": 2}, "status": {"replicas": 3}}"#);
+        let two = set(r#"{"metadata": {}, "spec": {"replicas": 2}, "status": {"replicas": 2}}"#);
         for (ordinal, set, expected) in [
+            (0, Some(&none), Verdict::ScaledToZero),
+            (1, Some(&shrinking), Verdict::RestartDuringScaleIn),
+            (2, Some(&shrinking), Verdict::ScaledIn(2)),
+            (1, Some(&two), Verdict::RestartOfPair),
             (2, Some(&three), Verdict::Restart),
             (3, Some(&three), Verdict::ScaledIn(3)),
             (3, Some(&going), Verdict::Deleted),
             (3, None, Verdict::Deleted),
         ] {
             assert_eq!(Verdict::of(ordinal, set), expected, "{ordinal} {set:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_healthy_pair_with_a_level_above_one_needs_both_members() {
+        for (copies, level, prefix_level, states, expected) in [
+            (3, "quorum", "one", &["alive", "alive"][..], true),
+            (2, "one", "all", &["alive", "alive"], true),
+            (2, "one", "1", &["alive", "alive"], false),
+            (1, "quorum", "quorum", &["alive", "alive"], false),
+            (3, "quorum", "quorum", &["alive", "failed"], false),
+            (3, "quorum", "quorum", &["alive", "alive", "alive"], false),
+        ] {
+            let members: Vec<_> = states.iter().map(|state| serde_json::json!({ "state": state })).collect();
+            let namespaces = [serde_json::json!({ "read": "one", "write": prefix_level })];
+            let levels = serde_json::json!({ "read": level, "write": level, "namespaces": namespaces });
+            let json = serde_json::json!({ "replicas": copies, "levels": levels, "members": members });
+            let cluster: Cluster = serde_json::from_value(json.clone()).expect("valid");
+            assert_eq!(cluster.needs_both_members(), expected, "{json}");
         }
     }
 }

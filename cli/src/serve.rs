@@ -48,7 +48,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
         return outcome::told(check(matches));
     }
     match config::from_arguments(matches) {
-        Ok(config) => node(&config, || {}),
+        Ok(config) => crate::pod_start::prepare(config).map_or(ExitCode::SUCCESS, |config| node(&config, || {})),
         Err(error) => outcome::told(Err(Failure::Usage(error.to_string()))),
     }
 }

@@ -124,6 +124,7 @@ fn a_pod_that_comes_back_and_a_set_that_goes_drain_nothing() {
     for (answer, line, code) in [
         (set(r#""replicas": 3"#), back(), 0),
         (set(r#""replicas": 1, "ordinals": {"start": 2}"#), back(), 0),
+        (set(r#""replicas": 0"#), "StatefulSet memring scales to 0 pods: nothing to drain".to_owned(), 0),
         (format!("HTTP/1.0 200 OK\r\n\r\n{going}"), gone(), 0),
         ("HTTP/1.0 404 Not Found\r\n\r\n{}".to_owned(), gone(), 0),
         ("HTTP/1.0 401 Unauthorized\r\n\r\n{}".to_owned(), unreachable("HTTP status 401"), 1),
@@ -139,6 +140,35 @@ fn a_pod_that_comes_back_and_a_set_that_goes_drain_nothing() {
         assert!(asked.starts_with("GET /apis/apps/v1/namespaces/cache/statefulsets/memring HTTP/1.0\r\n"), "{asked}");
         assert!(asked.contains(&format!("\r\nAuthorization: Bearer {TOKEN}\r\n")), "{asked}");
     }
+}
+
+#[test]
+fn a_refusal_is_no_failure_if_the_role_is_deleted_with_the_set() {
+    let authority = Authority::new();
+    let environment = [("PRESTOP_REFUSAL_MEANS_DELETED", "true".to_owned())];
+    for (status, expected) in [("401 Unauthorized", 0), ("403 Forbidden", 0), ("400 Bad Request", 1)] {
+        let answers = vec![Some(format!("HTTP/1.0 {status}\r\n\r\n{{}}"))];
+        let Ended { code, said, .. } =
+            prestop_with(&["--admin", &nobody()], &environment, &authority, &authority, answers);
+        assert_eq!(code, Some(expected), "{said}");
+    }
+}
+
+#[test]
+fn a_pod_that_restarts_waits_for_the_pods_that_a_scale_in_removes() {
+    let authority = Authority::new();
+    let pods = |count: u32| {
+        let body = format!(r#"{{"metadata": {{}}, "spec": {{"replicas": 3}}, "status": {{"replicas": {count}}}}}"#);
+        Some(format!("HTTP/1.0 200 OK\r\n\r\n{body}"))
+    };
+    let waiting = "prestop: the pod will restart: waiting until the scale-in has ended\n";
+    let Ended { code, said, .. } = prestop(&["--admin", &nobody()], &authority, &authority, vec![pods(5), pods(3)]);
+    assert_eq!((code, said), (Some(0), format!("{waiting}prestop: the pod will restart: nothing to drain\n")));
+
+    let Ended { code, said, .. } =
+        prestop(&["--admin", &nobody(), "--wait", "1s"], &authority, &authority, vec![pods(5)]);
+    let late = "prestop: the scale-in has not ended within 1s: the pod stops anyway\n";
+    assert_eq!((code, said), (Some(1), format!("{waiting}{late}")));
 }
 
 #[test]
@@ -295,9 +325,9 @@ fn a_drain_that_takes_too_long_is_left_to_the_stop() {
     });
     node.expect("a thread");
     let authority = Authority::new();
-    let none = set(r#""replicas": 0"#);
+    let one = set(r#""replicas": 1"#);
     let Ended { code, said, .. } =
-        prestop(&["--admin", &admin, "--wait", "1s"], &authority, &authority, vec![Some(none)]);
+        prestop(&["--admin", &admin, "--wait", "1s"], &authority, &authority, vec![Some(one)]);
     assert_eq!(code, Some(1));
     assert!(said.contains("25 %: 3 of 4 partitions left\n"), "{said}");
     assert!(said.ends_with("prestop: not drained within 1s: the pod stops anyway\n"), "{said}");

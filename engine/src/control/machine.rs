@@ -239,6 +239,7 @@ impl Control {
             vnodes: settings.vnodes,
             joining: settings.joining,
             expect: settings.expect,
+            nodes_total: settings.nodes_total,
             rejoin_empty: settings.rejoin_empty,
             remove_after: settings.remove_after,
         };

@@ -101,6 +101,8 @@ pub struct Settings {
     pub joining: bool,
     /// `--expect`.
     pub expect: Option<usize>,
+    /// How many nodes exist, if that is known from outside. When all are here, they found a ring at once.
+    pub nodes_total: Option<usize>,
     /// `--rejoin-empty`.
     pub rejoin_empty: bool,
     /// How long other homes wait for a failed one before the complete copies that are left count as the truth.
@@ -181,6 +183,7 @@ impl Settings {
             evict: true,
             joining: false,
             expect: None,
+            nodes_total: None,
             rejoin_empty: false,
             refound_after: Duration::from_secs(30),
             remove_after: Some(Duration::from_secs(15 * 60)),

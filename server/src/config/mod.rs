@@ -123,6 +123,8 @@ pub struct Config {
     pub join: Vec<JoinTarget>,
     /// How many joiners must see each other before one founds a ring.
     pub expect: Option<usize>,
+    /// How many nodes exist, if that is known from outside. When all are here, they found a ring at once. Not an option.
+    pub nodes_total: Option<usize>,
     /// N, when this node founds a ring.
     pub replicas: u8,
     /// Vnodes of weight 1, when this node founds a ring.
@@ -269,6 +271,7 @@ impl Default for Config {
             advertise: None,
             join: Vec::new(),
             expect: None,
+            nodes_total: None,
             replicas: 3,
             vnodes: 256,
             read: None,

@@ -42,6 +42,7 @@ impl Config {
             evict: !self.disable_evictions,
             joining: !self.join.is_empty(),
             expect: self.expect,
+            nodes_total: self.nodes_total,
             rejoin_empty: self.rejoin_empty,
             refound_after: self.refound_after,
             remove_after: Some(self.remove_after).filter(|wait| !wait.is_zero()),

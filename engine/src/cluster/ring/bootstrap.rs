@@ -100,6 +100,7 @@ impl KeeperConfig {
     /// Whether all expected nodes are here, so that nobody else can know of a ring. A single node cannot tell.
     fn are_all(&self, here: usize) -> bool {
         self.expect.is_some_and(|expected| expected > 1 && here >= expected)
+            || self.nodes_total.is_some_and(|total| here >= total)
     }
 
     /// How many nodes may found a ring without the others: more than half of those expected, because two halves would

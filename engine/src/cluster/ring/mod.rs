@@ -72,6 +72,8 @@ pub struct KeeperConfig {
     pub joining: bool,
     /// How many joiners to expect (`--expect`). All of them found a ring at once, and more than half after a while.
     pub expect: Option<usize>,
+    /// How many nodes exist, if that is known from outside. When all are here, they found a ring at once.
+    pub nodes_total: Option<usize>,
     /// Whether it leaves a ring in which it is alone when it hears of another one (`--rejoin-empty`).
     pub rejoin_empty: bool,
     /// How long a member must have failed before this one proposes to remove it (`--remove-after`); `None`: never.

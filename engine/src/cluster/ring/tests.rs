@@ -76,6 +76,7 @@ fn config(text: &str, joining: bool) -> KeeperConfig {
         vnodes: 256,
         joining,
         expect: None,
+        nodes_total: None,
         rejoin_empty: false,
         remove_after: None,
     }

@@ -55,6 +55,22 @@ fn all_who_are_expected_found_at_once_and_more_than_half_after_ten_seconds() {
     }
 }
 
+#[test]
+fn nodes_that_know_their_total_found_at_once_if_all_are_here_and_otherwise_as_usual() {
+    for (here, total, after) in [(1, 1, 0), (3, 3, 0), (2, 3, 10)] {
+        for seed in 0..20 {
+            let mut world = World::new(seed);
+            for node in &ALL[..here] {
+                world.start(KeeperConfig { expect: None, nodes_total: Some(total), ..config(node, true) });
+            }
+            let case = format!("{here} of {total}, seed {seed}");
+            world.run((after * SECOND).saturating_sub(100 * MS));
+            assert_eq!(rings(&world), 0, "{case}: too early");
+            world.run_until(6 * SECOND, &case, |world| world.is_one_ring(&ALL[..here]));
+        }
+    }
+}
+
 /// A name that enters DNS long after the nodes have started, and is looked up by each of them at another moment.
 #[test]
 fn nodes_that_see_each_other_late_form_one_ring() {
