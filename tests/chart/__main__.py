@@ -11,6 +11,7 @@ import sys
 import documents
 import lint
 import tiers
+import upgrades
 from charts import Chart, ROOT
 from kubernetes import Schemas
 from report import Report
@@ -23,6 +24,7 @@ def main():
         documents.write(chart)
     documents.check(report, chart)
     tiers.check(report, chart)
+    upgrades.check(report, chart)
     lint.check_sets(report, chart, Schemas(ROOT / "deploy/chart/schemas"))
     lint.check_unit_tests(report, chart)
     lint.check_score(report, chart)

@@ -38,7 +38,7 @@ image:
 
 # -- Number of nodes, unless `autoscaling` or `keda` sets it
 replicas: 3
-# -- Copies of each item. A cluster with fewer nodes keeps one copy per node
+# -- Copies of each item. A cluster with fewer nodes keeps one copy per node. A change takes effect when all pods are replaced
 copies: 3
 # -- Memory for items per node, in MiB or with `Mi` or `Gi`
 memory: 1Gi
@@ -108,7 +108,7 @@ extraEnvFrom: []
 # -- Seconds that a stopping node still serves clients, until services drop it
 lingerSeconds: 5
 drainOnScaleIn:
-  # -- Drain a node before a scale-in removes it
+  # -- Let nodes read their StatefulSet, to [drain before a scale-in](#stops-and-restarts) and to start sooner
   enabled: true
   # -- Longest drain
   # @default -- 60 + 1 per 32 MiB of `memory`, 120 to 1800
@@ -163,7 +163,7 @@ hostAliases: []
 dnsPolicy: ""
 # -- Kubernetes field
 dnsConfig: {}
-# -- `Parallel`: pods start the ring together. `OrderedReady`: pod 0 starts it alone, after 10 seconds
+# -- `Parallel`: pods start the ring together. `OrderedReady`: pod 0 starts it alone
 podManagementPolicy: Parallel
 # -- Update strategy of the StatefulSet
 updateStrategy:
@@ -215,9 +215,9 @@ startupProbe:
   httpGet:
     path: /startupz
     port: http-metrics
-  periodSeconds: 5
+  periodSeconds: 1
   timeoutSeconds: 3
-  failureThreshold: 720
+  failureThreshold: 3600
   terminationGracePeriodSeconds: 30
 # -- Passes while the node is in a ring and not stopping
 # @default -- `/readyz`
@@ -468,3 +468,5 @@ networkPolicy:
 tests:
   # -- Create pods for `helm test`, which write and read a key. Not with `auth`
   enabled: true
+  # -- Keep the pods of a test that has passed, as `helm test --logs` needs. `helm uninstall` does not delete them
+  keepPods: false

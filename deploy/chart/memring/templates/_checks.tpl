@@ -49,7 +49,7 @@
 {{- fail (printf "memring: namespaces: their memoryMin come to %d Mi, more than memory %v" (div $shares 1024) .Values.memory) -}}
 {{- end -}}
 {{- $file := include "memring.diskFileMiB" . | int64 -}}
-{{- if and .Values.disk.size (or (lt $file 64) (gt $file 8388608)) -}}
+{{- if and (include "memring.hasDisk" .) (or (lt $file 64) (gt $file 8388608)) -}}
 {{- fail (printf "memring: disk.size %v is not between 68Mi and 8Ti" .Values.disk.size) -}}
 {{- end -}}
 {{- if .Values.persistence.enabled -}}

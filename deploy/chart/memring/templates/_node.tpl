@@ -1,6 +1,9 @@
 {{- /* Arguments, environment, configuration and volumes of a node. */ -}}
 
-{{- /* Flags of `memring serve`, sorted by name. `extraArgs` override the others. */ -}}
+{{- /*
+Flags of `memring serve`, sorted by name. `extraArgs` override the others. None may depend on the number of pods, or a change of that
+number would restart them. So there is no `--expect`: a node reads the number from its StatefulSet.
+*/ -}}
 {{- define "memring.args" -}}
 {{- $flags := dict
   "listen" (include "memring.listen" .)
@@ -9,7 +12,6 @@
   "conn-limit" .Values.connectionLimit
   "threads" .Values.threads
   "replicas" .Values.copies
-  "expect" (include "memring.expect" .)
   "join" (printf "%s-peers.%s.svc.%s" (include "memring.fullname" .) .Release.Namespace .Values.clusterDomain)
   "cluster-name" (include "memring.clusterName" .)
   "hint-memory" (printf "%sm" (include "memring.hintMemoryMiB" .))
@@ -23,7 +25,7 @@
 {{- $_ := set $flags "data-dir" "/data" -}}
 {{- $_ := set $flags "hint-disk" (printf "%sm" (include "memring.hintDiskMiB" .)) -}}
 {{- end -}}
-{{- if .Values.disk.size -}}
+{{- if include "memring.hasDisk" . -}}
 {{- /* Pods on one machine share a host path. */ -}}
 {{- $_ := set $flags "disk" (printf "/disk/$(POD_NAMESPACE).$(POD_NAME).values:%sm" (include "memring.diskFileMiB" .)) -}}
 {{- end -}}
@@ -77,20 +79,6 @@ Addresses for clients. With `tls.allowPlainClients`, each address also has a por
 {{- join "," $addresses -}}
 {{- end -}}
 
-{{- /*
-Number of nodes that found the ring together. It is enough to hold all copies, so that the cache works while other nodes still
-start. It is at least two if there are two nodes, so that no node founds a ring of its own. With `OrderedReady`, pod 0 starts
-before the others and founds the ring alone.
-*/ -}}
-{{- define "memring.expect" -}}
-{{- $nodes := include "memring.nodesMin" . | int64 -}}
-{{- if eq .Values.podManagementPolicy "OrderedReady" -}}
-1
-{{- else -}}
-{{- min $nodes (max 2 (int64 .Values.copies)) -}}
-{{- end -}}
-{{- end -}}
-
 {{- /* Formats a flag's value: whole numbers without an exponent, lists with commas. */ -}}
 {{- define "memring.word" -}}
 {{- if kindIs "slice" . -}}
@@ -128,6 +116,16 @@ before the others and founds the ring alone.
 {{- if .Values.drainOnScaleIn.enabled }}
 - name: MEMRING_STATEFULSET
   value: {{ include "memring.fullname" . }}
+{{- if .Values.rbac.create }}
+{{- /* `helm uninstall` deletes the Role before the hooks ask. */}}
+- name: PRESTOP_REFUSAL_MEANS_DELETED
+  value: "true"
+{{- end }}
+{{- end }}
+{{- if .Values.auth.existingSecret }}
+{{- /* Commands in the pod log in as the first user of the file. */}}
+- name: MEMRING_PASSWORD_FILE
+  value: /etc/memring/auth/{{ .Values.auth.key }}
 {{- end }}
 {{- /* The preStop hook reads the files of the node from the environment, too. */}}
 {{- if include "memring.hasTls" . }}
@@ -169,7 +167,7 @@ memory_max = {{ toString . | toJson }}
 - name: data
   mountPath: /data
 {{- end }}
-{{- if .Values.disk.size }}
+{{- if include "memring.hasDisk" . }}
 - name: disk
   mountPath: /disk
 {{- end }}

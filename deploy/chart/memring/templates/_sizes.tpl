@@ -30,8 +30,13 @@
 {{- div (include "memring.kibibytes" (dict "text" .Values.hintMemory "unit" 1024)) 1024 -}}
 {{- end -}}
 
+{{- /* `disk` is missing after an upgrade with `--reuse-values` from a chart without it. */ -}}
+{{- define "memring.hasDisk" -}}
+{{- if (.Values.disk).size -}}true{{- end -}}
+{{- end -}}
+
 {{- define "memring.diskMiB" -}}
-{{- div (include "memring.kibibytes" (dict "text" .Values.disk.size "unit" 1024)) 1024 -}}
+{{- div (include "memring.kibibytes" (dict "text" ((.Values.disk).size | default 0) "unit" 1024)) 1024 -}}
 {{- end -}}
 
 {{- /* What is left of `disk.size` when the file system has taken its part. */ -}}
@@ -56,7 +61,7 @@ connection and the hints, which is more on a small node. Values on their way to 
 {{- $memory := include "memring.memoryMiB" . | int64 -}}
 {{- $resident := div (add (mul $memory 21) 19) 20 -}}
 {{- $connections := div (add (mul (int64 .Values.connectionLimit) 4) 1023) 1024 -}}
-{{- $disk := ternary 64 0 (ne (toString .Values.disk.size) "") -}}
+{{- $disk := ternary 64 0 (eq (include "memring.hasDisk" .) "true") -}}
 {{- $beside := add 32 $connections (include "memring.hintMemoryMiB" . | int64) $disk -}}
 {{- max (add (div (add (mul $memory 6) 4) 5) $disk) (add $resident $beside) -}}
 {{- end -}}
@@ -138,7 +143,8 @@ copies: with `Parallel`, a second rollout does not wait for it. A given grace pe
 {{- /*
 `spec.replicas` of the StatefulSet. With an autoscaler it is the live number: another number would undo the autoscaler's work, and
 removing the field from a running release would scale it to 1. If the StatefulSet was deleted without its pods, the autoscaler
-still has the number. Empty if there is no live number, or Helm cannot read it.
+still has the number. A first install has the minimum, because a rollback to a revision without the field would scale to 1, too.
+Empty if Helm has no cluster to read, as in Argo CD.
 */ -}}
 {{- define "memring.replicas" -}}
 {{- if or .Values.autoscaling.enabled .Values.keda.enabled -}}
@@ -149,7 +155,12 @@ still has the number. Empty if there is no live number, or Helm cannot read it.
 {{- $live := lookup "autoscaling/v2" "HorizontalPodAutoscaler" .Release.Namespace $autoscaler -}}
 {{- $number = dig "status" "desiredReplicas" nil $live -}}
 {{- end -}}
-{{- if not (kindIs "invalid" $number) -}}{{- int64 $number -}}{{- end -}}
+{{- if not (kindIs "invalid" $number) -}}
+{{- int64 $number -}}
+{{- else if lookup "apps/v1" "StatefulSet" .Release.Namespace "" -}}
+{{- /* A cluster answers with a list, even if it is empty. */ -}}
+{{- include "memring.nodesMin" . -}}
+{{- end -}}
 {{- else -}}
 {{- int64 .Values.replicas -}}
 {{- end -}}

@@ -31,7 +31,7 @@ spec:
       {{- end }}
     spec:
       {{- include "memring.podSpec" . | nindent 6 }}
-  {{- $claimsDisk := and .Values.disk.size (not .Values.disk.hostPath) }}
+  {{- $claimsDisk := and (include "memring.hasDisk" .) (not (.Values.disk).hostPath) }}
   {{- with .Values.persistence }}
   {{- if or .enabled $claimsDisk }}
   persistentVolumeClaimRetentionPolicy:

@@ -234,7 +234,7 @@ tests:
           value:
             helm.sh/hook: test
             helm.sh/hook-weight: "2"
-            helm.sh/hook-delete-policy: before-hook-creation
+            helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
       - equal:
           path: metadata.labels["app.kubernetes.io/component"]
           value: test

@@ -68,10 +68,6 @@ tests:
       - template: statefulset.yaml
         notExists:
           path: spec.replicas
-      - template: statefulset.yaml
-        contains:
-          path: spec.template.spec.containers[0].args
-          content: --expect=3
       - template: scaledobject.yaml
         equal:
           path: spec.minReplicaCount
@@ -148,6 +144,16 @@ tests:
       - equal:
           path: spec.replicas
           value: 5
+
+  - it: takes a CPU target above the request
+    template: horizontalpodautoscaler.yaml
+    set:
+      autoscaling.enabled: true
+      autoscaling.targetCPUUtilizationPercentage: 250
+    asserts:
+      - equal:
+          path: spec.metrics[0].containerResource.target.averageUtilization
+          value: 250
 
   - it: has one owner of the number
     template: statefulset.yaml

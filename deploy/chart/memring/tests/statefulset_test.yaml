@@ -27,7 +27,6 @@ tests:
             - serve
             - --cluster-name=r-memring
             - --conn-limit=16384
-            - --expect=3
             - --hint-memory=64m
             - --join=r-memring-peers.cache.svc.cluster.local
             - "--listen=::"
@@ -39,40 +38,39 @@ tests:
             - --stop-wait=92s
             - --threads=4
 
-  - it: waits for no more nodes than there will be
+  - it: lets no pod found a ring by its arguments, because kubectl scale would give them to more pods
     set:
       replicas: 1
+      podManagementPolicy: OrderedReady
     asserts:
-      - contains:
+      - notContains:
           path: spec.template.spec.containers[0].args
           content: --expect=1
       - contains:
           path: spec.template.spec.containers[0].args
           content: --replicas=3
 
-  - it: lets the first pod found alone where the next is started only when that is ready
+  - it: lets commands in the pod log in
     set:
-      podManagementPolicy: OrderedReady
+      auth.existingSecret: users
     asserts:
       - contains:
-          path: spec.template.spec.containers[0].args
-          content: --expect=1
+          path: spec.template.spec.containers[0].env
+          content: {name: MEMRING_PASSWORD_FILE, value: /etc/memring/auth/users}
 
-  - it: lets none found alone that is started with others, though each item has one copy
-    set:
-      copies: 1
+  - it: lets the hook take a refusal for an uninstall if the Role is the chart's
     asserts:
       - contains:
-          path: spec.template.spec.containers[0].args
-          content: --expect=2
+          path: spec.template.spec.containers[0].env
+          content: &refusal {name: PRESTOP_REFUSAL_MEANS_DELETED, value: "true"}
 
-  - it: waits for no more nodes than copies
+  - it: lets the hook report a refusal if the Role is the user's
     set:
-      replicas: 9
+      rbac.create: false
     asserts:
-      - contains:
-          path: spec.template.spec.containers[0].args
-          content: --expect=3
+      - notContains:
+          path: spec.template.spec.containers[0].env
+          content: *refusal
 
   - it: names a node by its pod, which keeps its name, and reaches it by its address, which it does not
     asserts:
@@ -164,9 +162,9 @@ tests:
             httpGet:
               path: /startupz
               port: http-metrics
-            periodSeconds: 5
+            periodSeconds: 1
             timeoutSeconds: 3
-            failureThreshold: 720
+            failureThreshold: 3600
             terminationGracePeriodSeconds: 30
       - equal:
           path: spec.template.spec.containers[0].readinessProbe.httpGet.path
@@ -275,7 +273,6 @@ tests:
             - -v
             - --cluster-name=r-memring
             - --conn-limit=1000000
-            - --expect=3
             - --hint-memory=64m
             - --join=r-memring-peers.cache.svc.cluster.local
             - "--listen=0.0.0.0,::"

@@ -1,20 +1,24 @@
 {{- /*
 `helm test` writes a key through the client service and reads it back. Each step is a pod with one container, because
-`helm test --logs` reads no others. The pods stay until the next test. With `auth` there are no tests: the pods have no password.
+`helm test --logs` reads no others. `helm uninstall` does not delete hooks, so the pods are deleted when they have passed. With `auth` there
+are no tests: the pods have no password.
 */ -}}
 {{- if and .Values.tests.enabled (not .Values.auth.existingSecret) }}
 {{- $service := printf "%s%s" (include "memring.fullname" .) (ternary "-tls" "" (eq (include "memring.hasPlainClients" .) "true")) }}
 {{- $server := printf "%s.%s.svc.%s:%v" $service .Release.Namespace .Values.clusterDomain .Values.service.port }}
 {{- $key := "memring-helm-test" }}
+{{- $deletion := ternary "before-hook-creation" "before-hook-creation,hook-succeeded" (eq (toString .Values.tests.keepPods) "true") }}
 {{- range $number, $args := list (list "stats" "cluster") (list "set" $key "ok" "--ttl" "5m") (list "get" $key) }}
-{{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-weight" (toString $number) "helm.sh/hook-delete-policy" "before-hook-creation" }}
+{{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-weight" (toString $number) "helm.sh/hook-delete-policy" $deletion }}
 ---
 apiVersion: v1
 kind: Pod
 metadata:
   {{- include "memring.metadata" (dict "root" $ "suffix" (printf "-test-%s" (first $args)) "component" "test" "annotations" $hook) | nindent 2 }}
 spec:
-  restartPolicy: Never
+  {{- /* Right after an install, no node is ready yet. */}}
+  restartPolicy: OnFailure
+  activeDeadlineSeconds: 180
   automountServiceAccountToken: false
   enableServiceLinks: false
   {{- with include "memring.imagePullSecrets" $ }}
