@@ -281,11 +281,14 @@ fn the_node_s_own_environment_opens_its_admin_port() {
     };
     let first = node("memring-0", "");
     let second = node("memring-2", &first.peers);
-    eventually("both hold their share", || {
-        let mut status = memring(&["status", "--server", &first.address, "--ca", &path("ca.crt")]);
-        let told = String::from_utf8(status.output().expect("it runs").stdout).expect("text");
-        (told.matches(" 100 % ").count() == 2).then_some(())
-    });
+    for asked in [&first, &second] {
+        eventually("both are members and hold their share", || {
+            let mut status = memring(&["status", "--server", &asked.address, "--ca", &path("ca.crt")]);
+            let told = String::from_utf8(status.output().expect("it runs").stdout).expect("text");
+            (told.lines().filter(|line| line.contains(" alive ") && line.contains(" 100 % ")).count() == 2)
+                .then_some(())
+        });
+    }
     let authority = Authority::new();
     let two = set(r#""replicas": 2"#);
     let with = |environment: Vec<(&'static str, String)>| {
