@@ -7,7 +7,7 @@ PREFIX ?= /usr/local
 DESTDIR ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help run install deb check test test-all lint fmt sim sim-events repair cycles mutants faults idle abuse upgrade shuttle fuzz bench bench-check bench-rooms bench-memory bench-hits bench-store bench-disk e2e chart survive kubelet page dskit clean
+.PHONY: help run install deb image check test test-all lint fmt sim sim-events repair cycles mutants faults idle abuse upgrade shuttle fuzz bench bench-check bench-rooms bench-memory bench-hits bench-store bench-disk e2e chart survive kubernetes page dskit clean
 
 ##@ Every day
 
@@ -50,6 +50,10 @@ deb: ## build, then make a Debian package in target/debian
 	$(CARGO) build --profile dist --locked --package memring
 	mkdir -p $${CARGO_TARGET_DIR:-target}/debian
 	scripts/deb.sh $${CARGO_TARGET_DIR:-target}/dist/memring $${CARGO_TARGET_DIR:-target}/debian
+
+image: ## build, then make the container image as an OCI archive, target/image/memring.tar (needs no Docker)
+	$(if $(MEMRING_BIN),,$(CARGO) build --profile dist --locked --package memring)
+	scripts/image.py $(or $(MEMRING_BIN),$${CARGO_TARGET_DIR:-target}/dist/memring) target/image/memring.tar
 
 clean: ## remove what was built and installed here
 	$(CARGO) clean
@@ -98,8 +102,8 @@ dskit: ## the cache client of Grafana's products while a node is killed, with me
 chart: ## the Helm chart, without a cluster: lint, schemas of ten Kubernetes versions, unit tests (installs Helm 3 and 4)
 	scripts/chart.sh
 
-kubelet: ## the chart's pods as real processes: a rollout, a scale-out and a scale-in with clients at work, without and with TLS (root)
-	scripts/kubelet.sh
+kubernetes: ## the chart on a real Kubernetes, with clients at work (SCENARIOS="name name" or list; HELM=3 or 4; root)
+	scripts/kubernetes.sh $(SCENARIOS)
 
 fuzz: ## fuzz every decoder, and the store, for a minute
 	scripts/fuzz.sh 60

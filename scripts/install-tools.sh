@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs, once, what the tests need beyond Rust: scripts/install-tools.sh
 # [clients|fuzzing|counting|memcached|memcached-tls|charts|debian-memcached|nutcracker|redis|valkey|prometheus|tracing|faults|survive|container|packages|
-# dskit|ycsb|licences|browser|qemu|terminal|linters]…, by default the first five.
+# dskit|ycsb|licences|browser|qemu|terminal|linters|kubernetes]…, by default the first five.
 #   clients  libmemcached, its tools and a C compiler, php-memcached, iproute2, Node where there is none (Debian),
 #            Dalli, and the caches of Rails and Symfony (Debian), pymemcache, pylibmc, python-binary-memcached and PyYAML (PyPI, in a
 #            venv of our own), Go (the machine's, else from PyPI), memcached and memjs (npm), memcached_exporter (Go), mtop (crates.io),
@@ -30,6 +30,8 @@
 #   qemu     qemu and a static BusyBox (Debian), for scripts/old-kernel.sh
 #   terminal tmux (Debian), for `memring top`
 #   linters  ruff and mypy (PyPI, in .tools/linters) and shellcheck (Debian)
+#   kubernetes  Kubernetes, etcd and CoreDNS (conda-forge, by micromamba), and containerd, runc, CNI plugins, a registry and skopeo
+#            (Debian, unpacked), in .tools/kubernetes
 #   ycsb     YCSB's core (Maven Central), and Java and Maven where there are none (Debian), in .tools/ycsb
 # Everything but the Debian packages lands in .tools/. Quiet unless something fails. Run again, it does nothing.
 set -euo pipefail
@@ -109,6 +111,12 @@ install_debian() {
     command -v ip >/dev/null || missing+=(iproute2)
     command -v pgrep >/dev/null || missing+=(procps)
     command -v strip >/dev/null || missing+=(binutils)
+  fi
+  if wants kubernetes; then
+    # The libraries of skopeo and runc.
+    for package in libgpgme11 libdevmapper1.02.1 libseccomp2; do
+      dpkg -s "$package" >/dev/null 2>&1 || missing+=("$package")
+    done
   fi
   if wants tracing; then
     command -v strace >/dev/null || missing+=(strace)
@@ -400,6 +408,30 @@ install_valkey() {
   echo "install-tools: Valkey cannot be had ($(tail -n 1 "$log")): comparing without it" >&2
 }
 
+# Debian's packages are only unpacked, so that no service starts.
+install_kubernetes() {
+  local folder=$tools/kubernetes package
+  if [ ! -x "$folder/conda/bin/kubelet" ]; then
+    if ! command -v micromamba >/dev/null; then
+      echo "install-tools: Kubernetes comes from conda-forge: install micromamba first" >&2
+      exit 1
+    fi
+    quietly micromamba create --yes --quiet --prefix "$folder/conda" --channel conda-forge \
+      kubernetes-{server,node,client}=1.34 etcd coredns
+  fi
+  if [ -e "$folder/debian/complete" ]; then return; fi
+  mkdir -p "$folder/debian"
+  (
+    cd "$folder/debian"
+    quietly as_root apt-get update --option DPkg::Lock::Timeout=300 --option Acquire::Retries=3
+    quietly apt-get download --option Acquire::Retries=3 --option APT::Sandbox::User= \
+      busybox-static containerd containernetworking-plugins docker-registry runc skopeo
+    for package in ./*.deb; do dpkg-deb --extract "$package" .; done
+    rm ./*.deb
+    touch complete
+  )
+}
+
 # Where the machine has it already, that one serves. Whoever needs it fails without it.
 install_prometheus() {
   local folder=$tools/prometheus package
@@ -496,7 +528,7 @@ install_rust_components() {
 
 for part in $parts; do
   case $part in
-    clients | fuzzing | counting | memcached | memcached-tls | charts | debian-memcached | nutcracker | redis | valkey | prometheus | tracing | faults | survive | container | packages | dskit | ycsb | licences | browser | qemu | terminal | linters) ;;
+    clients | fuzzing | counting | memcached | memcached-tls | charts | debian-memcached | nutcracker | redis | valkey | prometheus | tracing | faults | survive | container | packages | dskit | ycsb | licences | browser | qemu | terminal | linters | kubernetes) ;;
     *)
       echo "install-tools: unknown part $part: see the head of scripts/install-tools.sh" >&2
       exit 2
@@ -553,6 +585,9 @@ if wants packages; then
 fi
 if wants licences; then
   install_cargo_deny
+fi
+if wants kubernetes; then
+  install_kubernetes
 fi
 if wants prometheus; then
   install_prometheus

@@ -1,0 +1,230 @@
+"""A client that keeps a full cache evicting, and checks each value that it reads. Must not know Kubernetes."""
+
+import random
+import socket
+import threading
+from collections import Counter
+from dataclasses import dataclass, field
+
+KEYS = 600
+# The other keys are written once for each step, so that no write hides their loss.
+CHANGING_KEYS = 150
+PADDING = b"." * 500
+FILLER = b"f" * 16_000
+FILL_BATCH = 32
+FILL_BATCHES_MAX = 4000
+CONNECTIONS = 6
+PAUSE_SECONDS = 0.01
+TIMEOUT_SECONDS = 5
+
+
+class ServerError(Exception):
+    """The node has answered with an error."""
+
+
+class Connection:
+    """Connects when it is first used, and again after an error."""
+
+    def __init__(self, host, tls):
+        self.host, self.tls, self.stream = host, tls, None
+
+    def close(self):
+        stream, self.stream = self.stream, None
+        if stream:
+            try:
+                stream.close()
+            except OSError:
+                pass  # It could not send the rest of a request.
+
+    def ask(self, request):
+        """The first line of the reply, and the value if there is one."""
+        try:
+            if not self.stream:
+                self.stream = self.connect()
+            self.stream.write(request)
+            self.stream.flush()
+            line, value = self.line(), None
+            if line.startswith(b"VA "):
+                value = self.line()
+        except OSError:
+            self.close()
+            raise
+        if b"ERROR" in line:
+            raise ServerError(line.decode())
+        return line, value
+
+    def connect(self):
+        plain = socket.create_connection((self.host, 11211), TIMEOUT_SECONDS)
+        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        with self.tls.wrap_socket(plain, server_hostname=self.host) if self.tls else plain as connected:
+            return connected.makefile("rwb")
+
+    def line(self):
+        line = self.stream.readline()
+        if not line.endswith(b"\r\n"):
+            raise ConnectionResetError("closed by the node")
+        return line[:-2]
+
+    def evictions(self):
+        lines = [self.ask(b"stats\r\n")[0]]
+        while lines[-1] != b"END":
+            lines.append(self.line())
+        return next(int(line.split()[2]) for line in lines if line.startswith(b"STAT evictions "))
+
+
+@dataclass
+class Key:
+    """What a read may return. Each set and each delete takes the next version."""
+
+    name: bytes
+    last_version: int = 0
+    # The version of the last acknowledged set; None after an acknowledged delete.
+    current: int | None = None
+    # A write without an acknowledgement may take effect at any later time.
+    sets_in_doubt: set = field(default_factory=set)
+    delete_in_doubt: bool = False
+
+    def value(self, version):
+        return b"%d %s %s" % (version, self.name, PADDING)
+
+    def allows(self, value):
+        return any(value == self.value(version) for version in {self.current, *self.sets_in_doubt} - {None})
+
+    def is_expected(self):
+        return self.current is not None and not self.delete_in_doubt
+
+
+class Counts(Counter):
+    """`hits` of `gets` that should have hit, `stale` values, `refused` and `failed` requests."""
+
+    def hit_rate(self):
+        return 100 * self["hits"] / max(1, self["gets"])
+
+
+class Client:
+    """One request at a time, over several connections, so that reads and writes of a key meet different nodes."""
+
+    def __init__(self, host, log):
+        self.log, self.connections = log, []
+        self.keys = [Key(b"key:%d" % number) for number in range(KEYS)]
+        self.random = random.Random(1)
+        self.counts, self.fillers = Counts(), 0
+        self.stopping, self.thread, self.crash = threading.Event(), None, None
+        self.connect_to(host)
+
+    def connect_to(self, host, tls=None):
+        self.close()
+        self.connections = [Connection(host, tls) for _ in range(CONNECTIONS)]
+
+    def close(self):
+        for connection in self.connections:
+            connection.close()
+
+    def ask(self, request):
+        """The reply or None, and whether the first attempt got it. Like careful clients, it retries once on a closed connection."""
+        connection = self.random.choice(self.connections)
+        for attempt in range(2):
+            try:
+                return connection.ask(request), attempt == 0
+            except ServerError as error:
+                self.counts["refused"] += 1
+                self.log(f"client: {request[:20]!r}: {error}")
+                return None, False
+            except OSError as error:
+                if attempt or isinstance(error, TimeoutError):
+                    self.log(f"client: {request[:20]!r}: {error!r}")
+                    break
+        self.counts["failed"] += 1
+        return None, False
+
+    def get(self, key):
+        reply, _ = self.ask(b"mg %s v\r\n" % key.name)
+        value = reply and reply[1]
+        if value and not key.allows(value):
+            self.counts["stale"] += 1
+            self.log(f"client: stale value {value[:30]!r}, expected version {key.current}")
+        if key.is_expected():
+            self.counts.update(gets=1, hits=int(bool(value)))
+
+    def set(self, key):
+        key.last_version += 1
+        value = key.value(key.last_version)
+        reply, is_certain = self.ask(b"ms %s %d\r\n%s\r\n" % (key.name, len(value), value))
+        if reply and reply[0] == b"HD":
+            key.current = key.last_version
+        if not is_certain:
+            key.sets_in_doubt.add(key.last_version)
+
+    def delete(self, key):
+        reply, is_certain = self.ask(b"md %s\r\n" % key.name)
+        if reply:
+            key.current = None
+        key.delete_in_doubt |= not is_certain
+
+    def filler(self, flags=b""):
+        self.fillers += 1
+        return b"ms filler:%d %d%s\r\n%s\r\n" % (self.fillers, len(FILLER), flags, FILLER)
+
+    def fill(self):
+        """Writes until a node evicts, and half as much again so that all do. Returns whether the cache is full."""
+        for batches in range(1, FILL_BATCHES_MAX):
+            self.write_fillers()
+            if self.has_evicted():
+                for _ in range(batches // 2):
+                    self.write_fillers()
+                return True
+        return False
+
+    def has_evicted(self):
+        try:
+            return self.connections[0].evictions() > 0
+        except OSError:
+            self.connections[0].close()
+            return False
+
+    def write_fillers(self):
+        if self.ask(b"".join(self.filler(b" q") for _ in range(FILL_BATCH)) + b"mn\r\n")[0] is None:
+            self.close()  # More replies may follow an error.
+
+    def write_all(self):
+        for key in self.keys:
+            self.set(key)
+
+    def read_all(self):
+        self.counts = Counts()
+        for key in self.keys:
+            self.get(key)
+        return self.counts
+
+    def start(self, overwrites):
+        self.counts = Counts()
+        self.stopping.clear()
+        self.thread = threading.Thread(target=self.work, args=(overwrites,), daemon=True)
+        self.thread.start()
+
+    def stop(self):
+        self.stopping.set()
+        self.thread.join()
+        if self.crash:
+            raise self.crash
+        return self.counts
+
+    def work(self, overwrites):
+        try:
+            while not self.stopping.wait(PAUSE_SECONDS):
+                choice, changing = self.random.random(), self.random.choice(self.keys[:CHANGING_KEYS])
+                if choice < 0.005:
+                    # New connections meet the pods that the Service leads to now.
+                    self.random.choice(self.connections).close()
+                elif choice < 0.03:
+                    self.ask(self.filler())
+                elif choice < 0.15 and overwrites:
+                    self.set(changing)
+                    self.get(changing)
+                elif choice < 0.17 and overwrites:
+                    self.delete(changing)
+                    self.get(changing)
+                else:
+                    self.get(self.random.choice(self.keys))
+        except Exception as error:  # noqa: BLE001 - `stop` raises it in the scenario's thread.
+            self.crash = error

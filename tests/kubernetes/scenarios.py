@@ -1,0 +1,319 @@
+"""What operators do to a release. `Release.step` checks each step for one ring, no stale value, and the hit rate."""
+
+import os
+import signal
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import datetime
+from enum import Enum
+
+import api
+import environment
+from api import wait_until
+from release import NAME, ready_condition
+
+
+class Phase(Enum):
+    """Phases run in this order."""
+
+    # Alone, because it measures a time.
+    FIRST = 1
+    # At the same time as others. The longest come first.
+    SHARED = 2
+    # Alone, because it stops the pods of a machine.
+    LAST = 3
+
+
+@dataclass
+class Scenario:
+    run: Callable
+    phase: Phase
+
+
+SCENARIOS = {}
+
+
+def scenario(phase=Phase.SHARED):
+    def register(function):
+        SCENARIOS[function.__name__.replace("_", "-")] = Scenario(function, phase)
+        return function
+
+    return register
+
+
+def seconds_to_ready(release):
+    """From the start of the first container until the last pod was ready."""
+    pods = release.pods().values()
+    started = min(pod["status"]["containerStatuses"][0]["state"]["running"]["startedAt"] for pod in pods)
+    ready = max(ready_condition(pod)["lastTransitionTime"] for pod in pods)
+    return f"{(datetime.fromisoformat(ready) - datetime.fromisoformat(started)).total_seconds():.0f} s"
+
+
+def run_notes(release):
+    """Runs the commands under "Check the cluster" in the chart's notes."""
+    release.run(release.run("helm get notes cache").split("Check the cluster:\n\n")[1].split("\n\n")[0])
+
+
+def wait_until_gone(release, name):
+    start = time.monotonic()
+    wait_until("no pod is left", lambda: not release.objects("pods"))
+    release.figures.append(f"{name} {time.monotonic() - start:.0f} s")
+    release.check_hooks(name)
+
+
+def delete_pods(release, names, flags=""):
+    """Returns when each has been replaced."""
+    before = release.uids()
+    release.run(f"kubectl delete pod {' '.join(names)} --wait=false {flags}")
+    wait_until("the pods are replaced", lambda: all(release.uids().get(name) not in (None, before[name]) for name in names))
+
+
+@scenario(Phase.FIRST)
+def install(release):
+    """The first commands of the README, those of the notes, and an uninstall that leaves nothing."""
+    release.run_readme("make image", registry="readme")
+    release.settle(3)
+    release.figures.append(f"one ring, Ready {seconds_to_ready(release)} after the pods' start (the target is 20 s)")
+    release.log_state()
+    zones = {member["zone"] for member in release.views()[0]["members"]}
+    release.check(zones == {"zone1", "zone2", "zone3"}, f"the nodes' zones are {sorted(zones)}")
+    release.start_client(fill=False)
+    with release.step("test", restarts=False):
+        run_notes(release)
+    release.run("helm uninstall cache")
+    wait_until_gone(release, "uninstall")
+
+
+@scenario()
+def rollout(release):
+    """A rolling restart, an upgrade and a rollback."""
+    release.begin()
+    with release.step("rollout"):
+        release.run(f"kubectl rollout restart statefulset {NAME}")
+    with release.step("upgrade"):
+        release.upgrade("memory=20Mi")
+    with release.step("rollback"):
+        release.helm("rollback cache 1")
+
+
+@scenario()
+def copies(release):
+    """An upgrade that changes `copies`, up and down."""
+    release.begin(replicas=4)
+    for number in (4, 2):
+        # Two copies use the level `one`, which allows stale reads.
+        with release.step(f"to {number} copies", 4, overwrites=number > 2):
+            release.upgrade(f"copies={number}")
+            release.settle(4)
+            wait_until(f"the ring has {number} copies", lambda n=number: all(view["replicas"] == n for view in release.views()))
+
+
+@scenario()
+def tls_move(release):
+    """The README's certificates, its move of a running cluster to TLS, and a scale-in with TLS."""
+    # As on OpenShift, the user is not the image's.
+    release.begin("podSecurityContext.runAsUser=1000680000,securityContext.runAsUser=1000680000")
+    with release.step("certificates", restarts=False):
+        release.run_readme("memring certs create")
+        release.run_readme("--reuse-values --set tls.existingSecret")
+    with release.step("accept TLS"):
+        release.run_readme("tls.allowPlainPeers=true")
+    release.client.connect_to(release.host("-tls"), release.tls())
+    with release.step("require TLS"):
+        release.run_readme("tls.allowPlainPeers=false")
+    run_notes(release)
+    with release.step("3 to 2", 2, restarts=False):
+        release.scale(2)
+
+
+@scenario()
+def volumes(release):
+    """The README's way to add volumes, then all pods deleted at once."""
+    release.begin()
+    with release.step("add volumes"):
+        release.run_readme("--cascade=orphan")
+        for number in range(3):
+            delete_pods(release, [f"{NAME}-{number}"])
+            wait_until("the pods are ready", lambda: len(release.ready_pods()) == 3)
+    with release.step("all pods deleted", outage=True):
+        delete_pods(release, list(release.pods()))
+
+
+@scenario()
+def released(release):
+    """An upgrade from the chart and image of the last release, and a rollback."""
+    release.begin(chart=environment.released_chart(), registry="released")
+    with release.step("upgrade"):
+        release.upgrade(f"image.registry={environment.registry()}")
+    with release.step("rollback"):
+        release.helm("rollback cache 1")
+
+
+@scenario()
+def scale(release):
+    """3, 5, 1, 3, 1 and 0 pods, by kubectl and by Helm."""
+    release.begin()
+    with release.step("3 to 5", 5, restarts=False):
+        release.scale(5)
+    for before, after in ((5, 1), (1, 3), (3, 1)):
+        with release.step(f"{before} to {after}", after, restarts=False):
+            release.upgrade(f"replicas={after}")
+    release.scale(0)
+    wait_until_gone(release, "to 0")
+
+
+@scenario()
+def two_pods(release):
+    """An upgrade that removes a pod and restarts the others, then a rollout of two pods."""
+    release.begin()
+    with release.step("3 to 2 with restarts", 2):
+        release.upgrade("replicas=2,memory=20Mi")
+    with release.step("rollout", 2):
+        release.run(f"kubectl rollout restart statefulset {NAME}")
+    # Each pod leaves the ring and joins it, and the client has one request in flight each time.
+    refused = release.last_counts["refused"]
+    release.check(refused <= 4, f"rollout: {refused} requests refused")
+    release.scale(0)
+    wait_until_gone(release, "to 0")
+
+
+@scenario()
+def autoscaling(release):
+    """A rollback to the first revision with an autoscaler, and the autoscaler off and on."""
+    release.begin("autoscaling.enabled=true")
+    with release.step("to 5 and upgrade", 5, restarts=False):
+        # Without metrics, the autoscaler keeps any number within its limits.
+        release.scale(5)
+        release.upgrade("autoscaling.maxReplicas=8")
+    with release.step("rollback", restarts=False):
+        release.helm("rollback cache 1")
+    with release.step("off", restarts=False):
+        release.upgrade("autoscaling.enabled=false")
+    with release.step("on", 4, restarts=False):
+        release.upgrade("autoscaling.enabled=true,autoscaling.minReplicas=4,autoscaling.targetCPUUtilizationPercentage=200")
+
+
+@scenario()
+def disk(release):
+    """A full file on a host path that is larger than the pod's memory limit, and a restart."""
+    for node in environment.NODES:
+        path = environment.machine_folder(node, "values")
+    release.begin(f"disk.size=256Mi,disk.hostPath={path},hintMemory=8Mi,connectionLimit=1024")
+    release.check_no_crash("fill")
+    release.figures.append(f"limit {release.pods()[f'{NAME}-0']['spec']['containers'][0]['resources']['limits']['memory']}")
+    with release.step("restart"):
+        delete_pods(release, [f"{NAME}-0"])
+
+
+@scenario()
+def tls_install(release):
+    """The README's installs with TLS: with files of one's own, and with the objects of cert-manager."""
+    release.run_readme("memring certs create")
+    release.run_readme("tls.enabled=true,tls.existingSecret")
+    release.settle(3)
+    run_notes(release)
+    release.run("helm uninstall cache")
+    wait_until_gone(release, "uninstall")
+    release.run_readme("create secret generic cache-gossip")
+    # cert-manager is not installed. Its kinds are accepted, and the Secret that it would make is there already.
+    for kind in ("Certificate", "Issuer"):
+        define_cert_manager_kind(kind)
+    release.run(
+        f"""kubectl wait --for condition=Established crd --all
+        kubectl create secret generic {NAME}-tls --from-file=tls.crt=tls/nodes.crt --from-file=tls.key=tls/nodes.key \\
+          --from-file=tls/ca.crt"""
+    )
+    release.run_readme("base64 --decode > ca.crt")
+    # The test starts before the nodes are ready.
+    release.run("cmp ca.crt tls/ca.crt; helm test cache")
+    release.settle(3)
+    release.figures.append("one ring after each install")
+
+
+def define_cert_manager_kind(kind):
+    plural = f"{kind.lower()}s"
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    spec = {
+        "group": "cert-manager.io",
+        "scope": "Namespaced",
+        "names": {"kind": kind, "plural": plural},
+        "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+    }
+    definition = {"metadata": {"name": f"{plural}.cert-manager.io"}, "spec": spec}
+    api.request("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
+
+
+@scenario()
+def forced_delete(release):
+    """A pod is deleted without a grace period."""
+    release.begin()
+    with release.step("delete", forced=True):
+        delete_pods(release, [f"{NAME}-0"], "--force --grace-period=0")
+
+
+@scenario()
+def one_pod(release):
+    """A single pod with a volume restarts. Its image is loaded into the machines, as for kind and k3s."""
+    release.begin("persistence.enabled=true", replicas=1, registry=None)
+    with release.step("restart", 1, outage=True):
+        delete_pods(release, [f"{NAME}-0"])
+    release.figures.append(f"Ready {seconds_to_ready(release)} after its start")
+
+
+@scenario()
+def early_scale(release):
+    """One pod is installed, and scaled to three before it has settled."""
+    release.install("replicas=1")
+    time.sleep(5)
+    release.scale(3)
+    release.settle(3)
+    release.figures.append("one ring")
+    release.start_client()
+
+
+@scenario()
+def ordered(release):
+    """Pods that start one after the other, without a pause."""
+    release.begin("podManagementPolicy=OrderedReady,minReadySeconds=0")
+    with release.step("pod 0 deleted"):
+        delete_pods(release, [f"{NAME}-0"])
+
+
+@scenario()
+def auth(release):
+    """The commands of the notes work where clients must log in."""
+    release.run("kubectl create secret generic users --from-literal=users=reader:not-a-secret")
+    release.install("auth.existingSecret=users")
+    release.settle(3)
+    run_notes(release)
+    release.figures.append("one ring")
+
+
+def other_machine(release):
+    """A machine with a pod, but not the one through which the client reaches Services."""
+    return max(pod["spec"]["nodeName"] for pod in release.pods().values())
+
+
+@scenario(Phase.LAST)
+def drain(release):
+    """A machine is drained."""
+    release.begin()
+    node = other_machine(release)
+    try:
+        with release.step("drain"):
+            release.run(f"kubectl drain {node} --force --timeout={api.TIMEOUT_SECONDS}s")
+    finally:
+        release.run(f"kubectl uncordon {node}")
+
+
+@scenario(Phase.LAST)
+def dead_machine(release):
+    """A machine dies, and is then declared out of service. It does not return, so this scenario is the last."""
+    release.begin()
+    node = other_machine(release)
+    with release.step("death and replacement", forced=True):
+        release.run(f"ip link set {node} down")
+        os.kill(int((environment.state() / node / "pid").read_text()), signal.SIGKILL)
+        wait_until("Kubernetes notices", lambda: len(release.ready_pods()) < 3)
+        release.run(f"kubectl taint node {node} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute")
