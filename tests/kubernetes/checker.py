@@ -145,6 +145,7 @@ class Client:
             self.log(f"client: stale value {value[:30]!r}, expected version {key.current}")
         if key.is_expected():
             self.counts.update(gets=1, hits=int(bool(value)))
+        return value
 
     def set(self, key):
         key.last_version += 1
@@ -196,10 +197,10 @@ class Client:
             self.get(key)
         return self.counts
 
-    def start(self, overwrites):
+    def start(self, overwrites, refills):
         self.counts = Counts()
         self.stopping.clear()
-        self.thread = threading.Thread(target=self.work, args=(overwrites,), daemon=True)
+        self.thread = threading.Thread(target=self.work, args=(overwrites, refills), daemon=True)
         self.thread.start()
 
     def stop(self):
@@ -209,7 +210,7 @@ class Client:
             raise self.crash
         return self.counts
 
-    def work(self, overwrites):
+    def work(self, overwrites, refills):
         try:
             while not self.stopping.wait(PAUSE_SECONDS):
                 choice, changing = self.random.random(), self.random.choice(self.keys[:CHANGING_KEYS])
@@ -225,6 +226,8 @@ class Client:
                     self.delete(changing)
                     self.get(changing)
                 else:
-                    self.get(self.random.choice(self.keys))
+                    key = self.random.choice(self.keys)
+                    if not self.get(key) and refills:
+                        self.set(key)
         except Exception as error:  # noqa: BLE001 - `stop` raises it in the scenario's thread.
             self.crash = error

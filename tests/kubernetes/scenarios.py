@@ -144,9 +144,9 @@ def volumes(release):
 def released(release):
     """An upgrade from the chart and image of the last release, and a rollback."""
     release.begin(chart=environment.released_chart(), registry="released")
-    with release.step("upgrade"):
+    with release.step("upgrade", mixed=True):
         release.upgrade(f"image.registry={environment.registry()}")
-    with release.step("rollback"):
+    with release.step("rollback", mixed=True):
         release.helm("rollback cache 1")
 
 
