@@ -3,7 +3,7 @@
 # `list` names the scenarios. It prints a line for each, and keeps logs in target/kubernetes. Needs root and cgroup v1.
 #   HELM         3, 4 or both (default). Each gets a cluster of its own: Helm 3 with IPv4, Helm 4 with IPv6
 #   IP_FAMILY    4 or 6, for all clusters
-#   JOBS         scenarios that run at the same time (default: 4)
+#   JOBS         scenarios that run at the same time (default: 6)
 #   MEMRING_BIN  the binary for the image, instead of a build
 #   OLDER_BIN    the binary of the release b9dcb62, instead of a build
 set -euo pipefail

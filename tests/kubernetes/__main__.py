@@ -38,7 +38,7 @@ def run(names):
     environment.prepare(with_release="released" in names)
     passed = []
     for phase in Phase:
-        jobs = int(os.environ.get("JOBS", "4")) if phase is Phase.SHARED else 1
+        jobs = int(os.environ.get("JOBS", "6")) if phase is Phase.SHARED else 1
         with ThreadPoolExecutor(jobs) as pool:
             passed += pool.map(run_scenario, [name for name in names if SCENARIOS[name].phase is phase])
     if all(passed) and names == list(SCENARIOS):
