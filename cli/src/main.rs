@@ -28,6 +28,7 @@ mod memcached;
 mod outcome;
 mod outlook;
 mod ping;
+mod pod_start;
 mod prestop;
 mod ring;
 mod serve;
