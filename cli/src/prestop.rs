@@ -6,8 +6,7 @@
 //! restart, which is the safe guess: a node that is gone after all is removed after `--remove-after`, and its copies
 //! are made again.
 //!
-//! Two restarts need more than SIGTERM. A pod that restarts during a scale-in first waits for the pods that drain into
-//! it. A node of a ring of two drains if a quorum is required, because the other node is a quorum only when it is alone.
+//! A pod that restarts during a scale-in first waits for the pods that drain into it.
 //!
 //! Must not know how a share moves (`drain` asks the node), and must not hold the pod: errors are reported, and the
 //! stop continues.
@@ -19,7 +18,6 @@ use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use memring_server::config;
-use serde::Deserialize;
 use tokio::time::Instant;
 
 use crate::http::Admin;
@@ -88,9 +86,8 @@ pub(crate) fn command() -> Command {
         )
         .after_help(
             "The command asks the API server how many pods the StatefulSet will have. If scaling in removes this pod, the\n\
-             command drains the node, as memring drain does. A pod that will restart waits until a scale-in has ended. It\n\
-             drains only if its ring has two nodes and a quorum needs both. Nothing is drained if the StatefulSet is deleted\n\
-             or scaled to 0, or if the request fails.\n\n\
+             command drains the node, as memring drain does. A pod that will restart waits until a scale-in has ended.\n\
+             Nothing is drained if the StatefulSet is deleted or scaled to 0, or if the request fails.\n\n\
              The result is in the log of the node. The exit code is 1 if the request or the drain failed. Kubernetes then\n\
              records an event for the pod, and stops it anyway.\n\n\
              Examples:\n  memring prestop --wait 5m --linger 5s          in a pod, as its preStop hook",
@@ -146,8 +143,6 @@ struct Hook {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Verdict {
     Restart,
-    /// It restarts, and the set has one other pod.
-    RestartOfPair,
     /// It restarts while other pods are removed.
     RestartDuringScaleIn,
     Deleted,
@@ -165,40 +160,8 @@ impl Verdict {
             Some(set) if set.replicas() == 0 => Self::ScaledToZero,
             Some(set) if !set.wants(ordinal) => Self::ScaledIn(set.replicas()),
             Some(set) if set.is_scaling_in() => Self::RestartDuringScaleIn,
-            Some(set) if set.replicas() == 2 => Self::RestartOfPair,
             Some(_) => Self::Restart,
         }
-    }
-}
-
-/// The part of `/api/cluster` that shows whether requests fail while this node is away.
-#[derive(Deserialize)]
-struct Cluster {
-    replicas: u8,
-    levels: Levels,
-    members: Vec<Member>,
-}
-
-#[derive(Deserialize)]
-struct Levels {
-    read: String,
-    write: String,
-    #[serde(default)]
-    namespaces: Vec<Levels>,
-}
-
-#[derive(Deserialize)]
-struct Member {
-    state: String,
-}
-
-impl Cluster {
-    /// Whether the ring has two healthy members, and some level needs both.
-    fn needs_both_members(&self) -> bool {
-        let is_pair = self.members.len() == 2 && self.members.iter().all(|member| member.state == "alive");
-        let levels = self.levels.namespaces.iter().chain([&self.levels]);
-        let mut levels = levels.flat_map(|levels| [levels.read.as_str(), levels.write.as_str()]);
-        is_pair && self.replicas > 1 && levels.any(|level| !matches!(level, "one" | "1"))
     }
 }
 
@@ -250,11 +213,7 @@ impl Hook {
         let end = Instant::now() + self.wait;
         let Some(pod) = &self.pod else { return self.done("no StatefulSet is set: assuming a restart").await };
         match self.verdict_after_scale_in(pod, end).await {
-            Ok(Verdict::RestartOfPair) if self.ring_needs_both_members().await => {
-                self.done("the pod will restart, and a quorum needs both nodes: leaving the ring until then").await;
-                self.drain(end).await
-            }
-            Ok(Verdict::Restart | Verdict::RestartOfPair) => self.done("the pod will restart: nothing to drain").await,
+            Ok(Verdict::Restart) => self.done("the pod will restart: nothing to drain").await,
             Ok(Verdict::RestartDuringScaleIn) => {
                 self.failed(&format!("the scale-in has not ended within {:?}: the pod stops anyway", self.wait)).await
             }
@@ -284,12 +243,6 @@ impl Hook {
             verdict = self.verdict(pod, end).await?;
         }
         Ok(verdict)
-    }
-
-    /// A node that does not answer could not drain either.
-    async fn ring_needs_both_members(&self) -> bool {
-        let Ok(Ok(body)) = tokio::time::timeout(ANSWER_MAX, self.admin.get("/api/cluster")).await else { return false };
-        serde_json::from_slice::<Cluster>(&body).is_ok_and(|cluster| cluster.needs_both_members())
     }
 
     /// Asks again while the answer may be another one in some seconds.
@@ -358,32 +311,13 @@ mod tests {
             (0, Some(&none), Verdict::ScaledToZero),
             (1, Some(&shrinking), Verdict::RestartDuringScaleIn),
             (2, Some(&shrinking), Verdict::ScaledIn(2)),
-            (1, Some(&two), Verdict::RestartOfPair),
+            (1, Some(&two), Verdict::Restart),
             (2, Some(&three), Verdict::Restart),
             (3, Some(&three), Verdict::ScaledIn(3)),
             (3, Some(&going), Verdict::Deleted),
             (3, None, Verdict::Deleted),
         ] {
             assert_eq!(Verdict::of(ordinal, set), expected, "{ordinal} {set:?}");
-        }
-    }
-
-    #[test]
-    fn only_a_healthy_pair_with_a_level_above_one_needs_both_members() {
-        for (copies, level, prefix_level, states, expected) in [
-            (3, "quorum", "one", &["alive", "alive"][..], true),
-            (2, "one", "all", &["alive", "alive"], true),
-            (2, "one", "1", &["alive", "alive"], false),
-            (1, "quorum", "quorum", &["alive", "alive"], false),
-            (3, "quorum", "quorum", &["alive", "failed"], false),
-            (3, "quorum", "quorum", &["alive", "alive", "alive"], false),
-        ] {
-            let members: Vec<_> = states.iter().map(|state| serde_json::json!({ "state": state })).collect();
-            let namespaces = [serde_json::json!({ "read": "one", "write": prefix_level })];
-            let levels = serde_json::json!({ "read": level, "write": level, "namespaces": namespaces });
-            let json = serde_json::json!({ "replicas": copies, "levels": levels, "members": members });
-            let cluster: Cluster = serde_json::from_value(json.clone()).expect("valid");
-            assert_eq!(cluster.needs_both_members(), expected, "{json}");
         }
     }
 }

@@ -176,12 +176,12 @@ impl Control {
         self.keeper.replace_absent(!departing.may_stop && waited >= ANNOUNCE_FOR && (are_enough || is_last_resort));
     }
 
-    /// Whether this node leaves a ring of two when it stops. Without `--join` it would not find the ring again. With two copies
-    /// the other member serves alone at the default level, so a node that keeps its items can stay.
+    /// Whether this node leaves a ring of two when it stops. Without `--join` it would not find the ring again. If no level
+    /// needs both members, a node that keeps its items can stay.
     fn leaves_ring_of_two(&self, layout: &Layout, me: Slot) -> bool {
         let voters: Vec<Slot> = layout.config.voters().map(|voter| voter.slot).collect();
-        let is_expected_back = layout.config.replicas == 2 && self.shared.keeps_items();
-        voters.len() == 2 && voters.contains(&me) && self.shared.settings().joining && !is_expected_back
+        let can_stay = || self.shared.keeps_items() && self.shared.needs_only_one_copy(&self.shared.topology());
+        voters.len() == 2 && voters.contains(&me) && self.shared.settings().joining && !can_stay()
     }
 
     fn others(&self, topology: &Topology, layout: &Layout, me: Slot) -> Others {

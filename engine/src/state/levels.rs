@@ -98,6 +98,13 @@ impl Shared {
         self.store.namespace_of(key).checked_sub(1)
     }
 
+    /// Whether all reads and writes are at level one, unless a request asks for more.
+    pub(crate) fn needs_only_one_copy(&self, topology: &Topology) -> bool {
+        let levels = self.levels();
+        let mut prefixes = levels.namespaces.iter().map(|namespace| &namespace.prefix[..]).chain([&b""[..]]);
+        prefixes.all(|key| self.read_level(topology, key).is_one() && self.write_level(topology, key).is_one())
+    }
+
     /// The levels in force.
     pub(crate) fn levels_view(&self, topology: &Topology) -> LevelsView {
         let levels = self.levels();
