@@ -126,7 +126,10 @@ fn nodes_that_are_stopped_for_good_leave_the_last_one_a_ring_that_works() {
 fn a_ring_of_two_takes_writes_while_one_node_restarts() {
     let mut cluster = Cluster::started(options(2, 3), 5);
     for (node, value) in [(0, 'a'), (1, 'b')] {
-        stop(&mut cluster, node, seconds(5));
+        cluster.terminate(node, STOP_WAIT);
+        while cluster.is_running(node) {
+            set_all(&mut cluster, 1 - node, 'x');
+        }
         set_all(&mut cluster, 1 - node, value);
         cluster.start(node);
         assert!(cluster.run_until(seconds(10), |cluster| cluster.is_whole(&[0, 1])));

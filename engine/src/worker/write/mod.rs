@@ -117,6 +117,8 @@ impl<P> Writes<P> {
             parent,
             copies,
             copies_asked: copies_asked(level, copies),
+            level,
+            replicas: homes as u8,
             asked: None,
             tried: Slots::new(),
             named: None,
@@ -297,9 +299,12 @@ impl<P> Writes<P> {
     }
 
     pub(crate) fn on_timer(&mut self, turn: &mut Turn<'_>, id: OpId) {
-        let Some(write) = self.writes.get(id) else { return };
+        let Some(write) = self.writes.get_mut(id) else { return };
         match write.asked {
-            None => self.attempt(turn, id),
+            None => {
+                follow_replica_count(turn, write);
+                self.attempt(turn, id);
+            }
             Some(slot) if turn.mono() < write.deadline => {
                 let silent = Some(slot) != turn.topology.me() && !turn.shared.is_usable(turn.topology, slot);
                 if silent && is_repeatable(&write.mutation) {
@@ -344,6 +349,16 @@ impl<P> Writes<P> {
             end => end,
         };
         self.ended.push_back((write, end));
+    }
+}
+
+/// Counts the copies of a retried write again if the ring has changed their number: a quorum of two is out of reach for one replica.
+fn follow_replica_count<P>(turn: &Turn<'_>, write: &mut Write<P>) {
+    let replicas = turn.topology.layout().map_or(0, |layout| layout.homes(write.key.partition()).len());
+    if replicas != 0 && replicas != usize::from(write.replicas) {
+        write.replicas = replicas as u8;
+        write.copies = turn.shared.copies_wanted(turn.topology, &write.key, write.level, &write.mutation);
+        write.copies_asked = copies_asked(write.level, write.copies);
     }
 }
 
