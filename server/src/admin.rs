@@ -98,6 +98,7 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<Guard>)
     let (security, admin) = (Arc::clone(&guard.security), Arc::new(admin));
     let history = Arc::clone(&admin);
     tokio::task::spawn_local(async move { history.keep_history().await });
+    tokio::task::spawn_local(live::sample_members(Arc::clone(&admin)));
     let routes = Router::new()
         .route("/", get(index).options(readyz))
         .route("/page.css", get(page::style))

@@ -68,6 +68,9 @@ pub struct MemberRow {
     pub admin: String,
     /// The part of its partitions whose copies are complete.
     pub synced: f64,
+    /// When its process started, in milliseconds since 1970; 0 if it has not been heard.
+    #[serde(skip)]
+    pub started_at_ms: u64,
     /// Its load, if it was asked.
     #[serde(flatten, skip_serializing_if = "Option::is_none")]
     pub load: Option<MemberLoad>,
@@ -176,6 +179,7 @@ fn row(shared: &Shared, topology: &Topology, member: &memring_protocol::ring::Ri
         peer: at(None),
         admin: at(Some(heard.admin_port)),
         synced: f64::from(heard.synced_permille) / 1000.0,
+        started_at_ms: heard.generation,
         load: None,
     }
 }

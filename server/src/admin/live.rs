@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Admin, others};
 use crate::admin_door::Visitor;
-use crate::inspect::{HOT_KEYS_TOLD, Step};
+use crate::inspect::{Change, HOT_KEYS_TOLD, MemberSample, SAMPLE_INTERVAL, Step};
 use crate::log;
 use crate::stopwatch::BOUNDS_US;
 
@@ -64,6 +64,8 @@ struct NodeView {
     /// The upper bounds of `waits` in `steps`, but for the last one.
     bounds_us: [u64; BOUNDS_US.len()],
     steps: Vec<Step>,
+    /// When members started and changed their state, as this node saw it.
+    changes: Vec<Change>,
     /// What only some may see.
     #[serde(flatten)]
     secrets: Option<Secrets>,
@@ -147,6 +149,19 @@ pub(super) async fn live(
     Json(LiveView { cluster, shows_keys, links_profile, nodes, silent }).into_response()
 }
 
+/// Records failures and restarts while nobody has the page open. It never returns.
+pub(super) async fn sample_members(admin: Arc<Admin>) {
+    loop {
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
+        let members = cluster_view(&admin.shared).members;
+        let samples: Vec<_> = members
+            .iter()
+            .map(|member| MemberSample { name: &member.name, state: member.state, started_at_ms: member.started_at_ms })
+            .collect();
+        admin.metrics.context.history.sample_members(admin.clock.now().cluster, &samples);
+    }
+}
+
 fn view(admin: &Admin, wish: Wish) -> NodeView {
     let (shared, context, now) = (&admin.shared, &admin.metrics.context, admin.clock.now());
     context.facts.tell(shared);
@@ -187,6 +202,7 @@ fn view(admin: &Admin, wish: Wish) -> NodeView {
         namespaces: namespaces.collect(),
         bounds_us: BOUNDS_US,
         steps: context.history.since(wish.since),
+        changes: context.history.changes(),
         secrets: wish.keys.then(secrets),
     }
 }

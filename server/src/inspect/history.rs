@@ -1,4 +1,4 @@
-//! How the node did in the last minutes, in steps of five seconds.
+//! How the node did in the last minutes, in steps of five seconds, and what happened to the members meanwhile.
 //!
 //! Must not know where the totals come from.
 
@@ -9,6 +9,7 @@ use memring_protocol::entry::UnixMillis;
 use parking_lot::Mutex;
 use serde::Serialize;
 
+use super::timeline::{Change, MemberSample, Timeline};
 use crate::stopwatch::BOUNDS_US;
 
 /// How long a step is.
@@ -32,6 +33,13 @@ pub(crate) struct Totals {
     pub(crate) evictions: u64,
 }
 
+/// The store's memory at the end of a step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+pub(crate) struct Memory {
+    pub(crate) memory_bytes: u64,
+    pub(crate) memory_limit_bytes: u64,
+}
+
 /// What was counted in one step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub(crate) struct Step {
@@ -42,9 +50,11 @@ pub(crate) struct Step {
     pub(crate) hits: u64,
     pub(crate) misses: u64,
     pub(crate) evictions: u64,
+    #[serde(flatten)]
+    pub(crate) memory: Memory,
 }
 
-/// See the top of the file.
+/// The latest steps of this node, and the latest changes of the members.
 #[derive(Debug, Default)]
 pub(crate) struct History(Mutex<Kept>);
 
@@ -52,12 +62,13 @@ pub(crate) struct History(Mutex<Kept>);
 struct Kept {
     last: Totals,
     steps: VecDeque<Step>,
+    timeline: Timeline,
 }
 
 impl History {
     /// A step ends. Totals that were reset count from zero.
-    pub(crate) fn end_step(&self, now: UnixMillis, totals: Totals) {
-        let Kept { last, steps } = &mut *self.0.lock();
+    pub(crate) fn end_step(&self, now: UnixMillis, totals: Totals, memory: Memory) {
+        let Kept { last, steps, .. } = &mut *self.0.lock();
         let before = std::mem::replace(last, totals);
         let more = |now: u64, before: u64| now.checked_sub(before).unwrap_or(now);
         let mut waits = totals.waits;
@@ -71,7 +82,18 @@ impl History {
             hits: more(totals.hits, before.hits),
             misses: more(totals.misses, before.misses),
             evictions: more(totals.evictions, before.evictions),
+            memory,
         });
+    }
+
+    /// Records how the members differ from the last sample.
+    pub(crate) fn sample_members(&self, now: UnixMillis, members: &[MemberSample<'_>]) {
+        self.0.lock().timeline.sample(now, members);
+    }
+
+    /// When members started and changed their state.
+    pub(crate) fn changes(&self) -> Vec<Change> {
+        self.0.lock().timeline.changes()
     }
 
     /// The steps that have ended after this time.
@@ -120,13 +142,13 @@ mod tests {
         let history = History::default();
         let totals = |hits, first| Totals { waits: waits(&[(0, first)]), hits, ..Totals::default() };
         for (at, told) in [(5, totals(100, 7)), (10, totals(130, 9)), (15, totals(20, 2)), (20, totals(20, 2))] {
-            history.end_step(UnixMillis(at), told);
+            history.end_step(UnixMillis(at), told, Memory::default());
         }
         let steps = history.since(0);
         let told: Vec<_> = steps.iter().map(|step| (step.at_ms, step.hits, step.waits[0])).collect();
         assert_eq!(told, [(5, 100, 7), (10, 30, 2), (15, 20, 2), (20, 0, 0)]);
         for at in 0..2 * STEPS_MAX as u64 {
-            history.end_step(UnixMillis(100 + at), totals(0, 0));
+            history.end_step(UnixMillis(100 + at), totals(0, 0), Memory::default());
         }
         assert_eq!(history.since(0).len(), STEPS_MAX);
     }

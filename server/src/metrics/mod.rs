@@ -28,7 +28,7 @@ use memring_engine::report::{self, Figures};
 
 use self::families::Families;
 use crate::context::ServerContext;
-use crate::inspect::Totals;
+use crate::inspect::{Memory, Totals};
 use crate::spans::{Exemplar, Place};
 use crate::stopwatch::{Latencies, Summed};
 use crate::{cgroup, log, process};
@@ -94,7 +94,9 @@ impl Metrics {
             totals.waits.iter_mut().zip(sum.counts).for_each(|(total, count)| *total += count);
         }
         (totals.hits, totals.misses, totals.evictions) = report::reads_and_evictions(&self.context.shared);
-        self.context.history.end_step(now.cluster, totals);
+        let store = report::figures(&self.context.shared, now.cluster).store;
+        let memory = Memory { memory_bytes: store.used_bytes, memory_limit_bytes: store.limit_maxbytes };
+        self.context.history.end_step(now.cluster, totals, memory);
     }
 
     fn gather(&self, now: Now) -> Families {
