@@ -14,14 +14,55 @@ fn get(node: &OneNode, path: &str, more: &str) -> (String, String) {
 #[test]
 fn the_page_allows_nothing_from_elsewhere() {
     let node = OneNode::start(Config::default());
-    for (path, kind) in
-        [("/", "text/html"), ("/page.css", "text/css"), ("/page.js", "text/javascript"), ("/page.svg", "image/svg+xml")]
-    {
+    for (path, kind) in [
+        ("/", "text/html"),
+        ("/page.css", "text/css"),
+        ("/page.js", "text/javascript"),
+        ("/page.svg", "image/svg+xml"),
+        ("/uplot/uPlot.iife.min.js", "text/javascript"),
+        ("/uplot/LICENSE", "text/plain"),
+    ] {
         let (head, body) = get(&node, path, "");
         assert!(head.starts_with("http/1.1 200 ") && head.contains(&format!("content-type: {kind}")), "{head}");
         assert!(head.contains("content-security-policy: default-src 'none'; script-src 'self'"), "{head}");
         assert!(!body.contains("//cdn") && !body.contains("style=\"") && !body.contains("onclick"), "{path}");
     }
+}
+
+#[test]
+fn every_module_that_the_page_imports_is_served() {
+    let node = OneNode::start(Config::default());
+    let mut modules = vec!["page.js".to_owned()];
+    let mut checked = 0;
+    while let Some(module) = modules.get(checked) {
+        let (head, body) = get(&node, &format!("/{module}"), "");
+        assert!(
+            head.starts_with("http/1.1 200 ") && head.contains("content-type: text/javascript"),
+            "{module}: {head}"
+        );
+        assert!(!body.contains("innerHTML"), "{module} could turn a key into markup");
+        for import in body.lines().filter_map(|line| line.split_once(" from './")?.1.strip_suffix("';")) {
+            if !modules.iter().any(|known| known == import) {
+                modules.push(import.to_owned());
+            }
+        }
+        checked += 1;
+    }
+    assert!(checked > 1, "no import was found");
+}
+
+#[test]
+fn the_history_has_the_memory_and_the_start_of_the_node() {
+    let node = OneNode::start(Config::default());
+    node.connect().check("set a 0 0 1\r\nx\r\n", "STORED\r\n");
+    let view = || serde_json::from_str::<serde_json::Value>(&get(&node, "/api/node", "").1).expect("JSON");
+    until(|| view()["steps"].as_array().is_some_and(|steps| !steps.is_empty()) && view()["changes"][0].is_object());
+    let view = view();
+    let (step, change) = (&view["steps"][0], &view["changes"][0]);
+    assert_eq!(step["memory_limit_bytes"], view["memory_limit_bytes"]);
+    assert!(step["memory_bytes"].as_u64() > Some(0), "{step}");
+    assert_eq!((change["node"].as_str(), change["state"].as_str()), (Some("n1"), Some("started")));
+    assert!(change["at_ms"].as_u64() < step["at_ms"].as_u64(), "{change} {step}");
 }
 
 #[test]

@@ -1,32 +1,48 @@
-//! The page for people at `/`: three files that are a part of the program. It loads nothing from elsewhere.
+//! The page for people at `/`: its files are a part of the program, and it loads nothing from elsewhere.
 //!
 //! Must not know what it shows: that is asked of `live`.
 
+use axum::Router;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use axum::routing::get;
 
 /// Nothing but this node's own files and answers. Even if a key got into the page as markup, no script of it would run.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+const STYLE: &str = "text/css; charset=utf-8";
+
+/// The path, type and content of each file that the page loads.
+const FILES: [(&str, &str, &str); 13] = [
+    ("/page.css", STYLE, include_str!("page/page.css")),
+    ("/page.svg", "image/svg+xml", include_str!("page/page.svg")),
+    ("/page.js", SCRIPT, include_str!("page/page.js")),
+    ("/charts.js", SCRIPT, include_str!("page/charts.js")),
+    ("/cluster.js", SCRIPT, include_str!("page/cluster.js")),
+    ("/dom.js", SCRIPT, include_str!("page/dom.js")),
+    ("/events.js", SCRIPT, include_str!("page/events.js")),
+    ("/format.js", SCRIPT, include_str!("page/format.js")),
+    ("/history.js", SCRIPT, include_str!("page/history.js")),
+    ("/keys.js", SCRIPT, include_str!("page/keys.js")),
+    ("/uplot/uPlot.iife.min.js", SCRIPT, include_str!("page/uplot/uPlot.iife.min.js")),
+    ("/uplot/uPlot.min.css", STYLE, include_str!("page/uplot/uPlot.min.css")),
+    // The licence asks to be included in every copy, and the binary is one.
+    ("/uplot/LICENSE", "text/plain; charset=utf-8", include_str!("page/uplot/LICENSE")),
+];
+
 pub(super) async fn index() -> Response {
-    file("text/html; charset=utf-8", include_str!("page/index.html"))
+    document("text/html; charset=utf-8", include_str!("page/index.html"))
 }
 
-pub(super) async fn style() -> Response {
-    file("text/css; charset=utf-8", include_str!("page/page.css"))
-}
-
-pub(super) async fn script() -> Response {
-    file("text/javascript; charset=utf-8", include_str!("page/page.js"))
-}
-
-pub(super) async fn icon() -> Response {
-    file("image/svg+xml", include_str!("page/page.svg"))
-}
-
-fn file(kind: &'static str, text: &'static str) -> Response {
-    document(kind, text)
+/// A route for each file.
+pub(super) fn files<S: Clone + Send + Sync + 'static>() -> Router<S> {
+    let mut routes = Router::new();
+    for (path, kind, text) in FILES {
+        routes = routes.route(path, get(move || async move { document(kind, text) }));
+    }
+    routes
 }
 
 /// Anything that a browser shows, under the same policy.
