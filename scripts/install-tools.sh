@@ -26,7 +26,7 @@
 #   dskit    the program around grafana/dskit's cache client (Go, as above; wants survive too)
 #   survive  pymemcache, matplotlib and PyYAML (PyPI, in another venv), Go as above, and the load of scripts/survive.sh
 #   licences cargo-deny: from conda-forge where micromamba is there, else built (crates.io), which takes minutes
-#   browser  Chromium and a font (Debian), and what drives it (npm), for the page on the admin port
+#   browser  Chromium and fonts (Debian), and what drives it (npm), for the page on the admin port
 #   qemu     qemu and a static BusyBox (Debian), for scripts/old-kernel.sh
 #   terminal tmux (Debian), for `memring top`
 #   linters  ruff and mypy (PyPI, in .tools/linters) and shellcheck (Debian)
@@ -83,7 +83,7 @@ install_debian() {
     command -v mvn >/dev/null || missing+=(maven)
   fi
   if wants browser; then
-    command -v chromium >/dev/null || command -v chromium-browser >/dev/null || missing+=(chromium fonts-dejavu-core)
+    command -v chromium >/dev/null || command -v chromium-browser >/dev/null || missing+=(chromium fonts-dejavu-core fonts-inter)
     command -v node >/dev/null || missing+=(nodejs)
     command -v npm >/dev/null || missing+=(npm)
   fi

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# The page on the admin port in a real browser: scripts/page.sh [--write]. With --write, the pictures in docs/page are made anew.
+# The page on the admin port in a real browser: scripts/page.sh [--write]. With --write, the picture in docs/page is made anew.
+# Screenshots land in SCREENSHOTS (target/page), after LOAD_SECONDS (240; at least 150, to fill the cache) of load.
 # MEMRING_BIN names another binary. See tests/page/page.js.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -8,10 +9,10 @@ if [ -z "${MEMRING_BIN:-}" ]; then
   cargo build --release --locked --quiet --package memring
   MEMRING_BIN=${CARGO_TARGET_DIR:-target}/release/memring
 fi
-pictures=()
-if [ "${1:-}" = --write ]; then
-  mkdir -p docs/page
-  pictures=(docs/page)
-fi
+screenshots=${SCREENSHOTS:-${CARGO_TARGET_DIR:-target}/page}
+mkdir -p "$screenshots"
 export NODE_PATH=$PWD/.tools/page/node_modules
-exec node tests/page/page.js "$(realpath "$MEMRING_BIN")" "$(command -v chromium || command -v chromium-browser)" "${pictures[@]}"
+node tests/page/page.js "$(realpath "$MEMRING_BIN")" "$(command -v chromium || command -v chromium-browser)" "$screenshots" "${LOAD_SECONDS:-240}"
+if [ "${1:-}" = --write ]; then
+  cp "$screenshots/overview.png" docs/page/page-light.png
+fi

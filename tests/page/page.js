@@ -1,167 +1,282 @@
-// The page at `/` in a real browser, over three real nodes: node page.js MEMRING CHROMIUM [FOLDER]. It writes screenshots into
-// the folder, if one is named. Prints a line for each check; ends with 1 if one fails.
+// The page at `/` in a real browser, over three real nodes under load: node page.js MEMRING CHROMIUM FOLDER SECONDS.
+// It writes screenshots into the folder after that many seconds of load, prints a line for each check, and exits with 1 if one fails.
 
 'use strict';
 
-const { spawn } = require('node:child_process');
 const { readFile } = require('node:fs/promises');
-const net = require('node:net');
 const path = require('node:path');
 const { setTimeout: sleep } = require('node:timers/promises');
 
 const { chromium } = require('playwright-core');
 
-const [memring, browserPath, folder] = process.argv.slice(2);
-const MARKUP = "<img/src=x/onerror=document.title='owned'>";
-const NAMES = ['cache-0', 'cache-1', 'cache-2'];
+const { Cluster, TOKEN, api, send, until } = require('./cluster');
+const { MARKUP, startLoad } = require('./load');
+
+const [memring, browserPath, folder, loadSeconds] = process.argv.slice(2);
+const WIDTHS = [390, 1280, 1440];
+const DESKTOP = { width: 1280, height: 900 };
+const CHARTS = ['operations', 'hit-rate', 'latency', 'memory', 'evictions'];
 const FAILED_WITHIN_MS = 5000;
 let failures = 0;
 
-function check(what, right, told = '') {
-  console.log(`page: ${right ? 'ok' : 'WRONG'}: ${what}${right ? '' : ` ${told}`}`);
-  if (!right) failures += 1;
+function check(what, isRight, seen = '') {
+  console.log(`page: ${isRight ? 'ok' : 'WRONG'}: ${what}${isRight ? '' : `: ${seen}`}`);
+  if (!isRight) failures += 1;
 }
 
-async function freePort() {
-  const server = net.createServer();
-  await new Promise((resolve) => server.listen(0, '127.0.0.1', resolve));
-  const { port } = server.address();
-  await new Promise((resolve) => server.close(resolve));
-  return port;
+const text = async (page, selector) => (await page.locator(selector).allTextContents()).join('\n');
+
+/** Checks that the text of these elements comes to contain a string or to match a pattern. */
+async function shows(what, page, selector, expected) {
+  const matches = (seen) => (typeof expected === 'string' ? seen.includes(expected) : expected.test(seen));
+  check(what, await until(async () => matches(await text(page, selector))), await text(page, selector));
 }
 
-/** Waits until it gives something true; the last answer after so long. */
-async function until(look, patience = 30000) {
-  const end = Date.now() + patience;
-  let seen = await look();
-  while (!seen && Date.now() < end) {
-    await sleep(50);
-    seen = await look();
-  }
-  return seen;
-}
-
-async function startNodes(running) {
-  const nodes = [];
-  for (const name of NAMES) nodes.push({ name, client: await freePort(), peer: await freePort(), admin: await freePort() });
-  const join = nodes.map((node) => `127.0.0.1:${node.peer}`).join(',');
-  for (const [at, node] of nodes.entries()) {
-    const told = ['serve', '--name', node.name, '--port', node.client, '--peer-port', node.peer, '--admin-port', node.admin,
-      '--join', join, '--expect', 3, '--memory-limit', '64m', '--zone', `zone-${at}`];
-    node.process = spawn(memring, told.map(String), { stdio: 'ignore' });
-    running.push(node.process);
-  }
-  const isReady = async (node) => {
-    try {
-      return (await fetch(`http://127.0.0.1:${node.admin}/readyz`)).ok;
-    } catch {
-      return false;
-    }
-  };
-  for (const node of nodes) if (!await until(() => isReady(node))) throw new Error(`${node.name} is not ready`);
-  return nodes;
-}
-
-/** Sends requests in one go, and waits for the answer to the last, which is `version`. */
-async function say(node, requests) {
-  const socket = net.connect(node.client, '127.0.0.1');
-  socket.write(`${requests}version\r\n`);
-  let answer = '';
-  for await (const part of socket) {
-    answer = answer.slice(-100) + part.toString('latin1');
-    if (/VERSION .*\r\n$/.test(answer)) break;
-  }
-  socket.destroy();
-}
-
-async function seriousFindings(page) {
-  // As the browser's own tools do it: the page itself lets no foreign script in.
+async function open(browser, node, prepare = () => {}) {
+  const page = await (await browser.newContext({ viewport: DESKTOP })).newPage();
+  page.errors = [];
+  // The browser logs each refused request, which the page expects and handles.
+  const isRefusal = (message) => message.text().startsWith('Failed to load resource') && message.location().url.includes('/api/');
+  page.on('console', (message) => { if (message.type() === 'error' && !isRefusal(message)) page.errors.push(message.text()); });
+  page.on('pageerror', (error) => page.errors.push(error.stack));
+  page.on('request', (request) => { if (!request.url().startsWith(node.url)) page.errors.push(`requests ${request.url()}`); });
+  await prepare(page);
+  await page.goto(node.url);
+  // As the browser's own tools do it: the page's policy lets no foreign script in.
   await page.evaluate(await readFile(require.resolve('axe-core/axe.min.js'), 'utf8'));
-  const { violations } = await page.evaluate(() => window.axe.run());
-  return violations.filter(({ impact }) => ['serious', 'critical'].includes(impact)).map(({ id, nodes }) => `${id}: ${nodes[0].html}`);
-}
-
-async function open(browser, address, options) {
-  const context = await browser.newContext(options);
-  const page = await context.newPage();
-  page.troubles = [];
-  page.on('console', (message) => { if (message.type() === 'error') page.troubles.push(message.text()); });
-  page.on('pageerror', (error) => page.troubles.push(String(error)));
-  page.on('request', (request) => { if (!request.url().startsWith(address)) page.troubles.push(`asks ${request.url()}`); });
-  await page.goto(address);
   return page;
 }
 
-async function look(browser, nodes) {
-  const [node] = nodes;
-  const address = `http://127.0.0.1:${node.admin}/`;
-  const page = await open(browser, address, { viewport: { width: 1280, height: 1100 } });
-  const text = (selector) => page.locator(selector).textContent();
-  const isNumber = async (selector) => /[1-9]/.test(await text(selector));
+async function close(name, page) {
+  check(`${name}: no error, and no request to another server`, page.errors.length === 0, page.errors.join('; '));
+  await page.context().close();
+}
 
-  check('it shows what clients do', await until(() => isNumber('#operations')), await text('#operations'));
-  check('and how long they wait', await until(() => isNumber('#p99')), await text('#p99'));
-  const rows = await page.locator('#nodes tr').allTextContents();
-  check('all nodes are there, each with figures', rows.length === 3 && rows.every((row) => /MiB/.test(row)), rows.join('; '));
-  const items = () => page.locator('#nodes tr').first().textContent();
-  const before = await items();
-  await say(node, Array.from({ length: 500 }, (_, at) => `set more:${at} 0 0 1 noreply\r\nx\r\n`).join(''));
-  check('it updates by itself', await until(async () => await items() !== before));
+async function checkAccessibility(name, page) {
+  const { violations } = await page.evaluate(() => window.axe.run({ resultTypes: ['violations'] }));
+  const serious = violations.filter(({ impact }) => ['serious', 'critical'].includes(impact));
+  check(`${name}: axe finds nothing serious`, serious.length === 0, serious.map(({ id, nodes }) => `${id}: ${nodes[0].html}`).join('; '));
+}
 
-  check('a key with markup is text', await until(async () => (await text('#hot')).includes(MARKUP)), await text('#hot'));
-  check('and no more than text', await page.locator('#hot img').count() === 0 && /memring/.test(await page.title()), await page.title());
-
-  await page.fill('#key', 'größe 1');
-  await page.keyboard.press('Enter');
-  const other = await (await fetch(`http://127.0.0.1:${nodes[1].admin}/api/homes?key=${encodeURIComponent('größe 1')}`)).json();
-  const homes = `Partition ${other.partition}: ${other.homes.join(', ')}`;
-  check('it finds the homes of a key', await until(async () => await text('#homes') === homes, 5000), await text('#homes'));
-  check('and marks them in the ring', await page.locator('#ring path.home').count() === other.homes.length);
-
-  const findings = await seriousFindings(page);
-  check('no serious finding of axe', findings.length === 0, findings.join('; '));
-  for (const [name, options] of [
-    ['light', { viewport: { width: 1280, height: 1100 } }],
-    ['dark', { viewport: { width: 1280, height: 1100 }, colorScheme: 'dark' }],
-    ['phone', { viewport: { width: 390, height: 844 }, colorScheme: 'dark', deviceScaleFactor: 2, isMobile: true, hasTouch: true }],
-  ]) {
-    const shown = await open(browser, address, options);
-    await until(async () => /[1-9]/.test(await shown.locator('#p99').textContent()));
-    const wide = await shown.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth);
-    check(`${name}: nothing is wider than the screen`, wide <= 0, wide);
-    const serious = await seriousFindings(shown);
-    check(`${name}: no serious finding of axe`, serious.length === 0, serious.join('; '));
-    if (folder) await shown.screenshot({ path: path.join(folder, `page-${name}.png`) });
-    check(`${name}: no error, and nothing asked of others`, shown.troubles.length === 0, shown.troubles.join('; '));
-    await shown.context().close();
+/** Runs in the browser, and lists what is wrong with the layout. */
+function layoutFaults() {
+  const all = (selector) => [...document.querySelectorAll(selector)].filter((node) => node.checkVisibility());
+  const box = (node) => node.getBoundingClientRect();
+  const faults = [];
+  for (const node of all('html, .card, .scroll')) {
+    if (node.scrollWidth > node.clientWidth) faults.push(`${node.id || node.textContent.slice(0, 20)} overflows`);
   }
+  const cards = all('.card').map(box);
+  const edge = box(document.getElementById('health')).right;
+  for (const card of cards) {
+    if (!cards.some((other) => other.top === card.top && other.right > edge - 1)) faults.push(`the row at ${card.top} is not full`);
+  }
+  for (const key of all('.code')) {
+    const range = document.createRange();
+    range.selectNodeContents(key);
+    const lines = new Set([...range.getClientRects()].map((line) => line.top)).size;
+    if (lines > 1 + key.textContent.length / 12) faults.push(`${key.textContent} takes ${lines} lines`);
+  }
+  return faults;
+}
 
-  const killed = nodes[2];
-  killed.process.kill('SIGKILL');
+async function photograph(page, state) {
+  for (const width of WIDTHS) {
+    for (const colorScheme of ['light', 'dark']) {
+      const name = `${state}-${width}-${colorScheme}`;
+      await page.setViewportSize({ ...DESKTOP, width });
+      await page.emulateMedia({ colorScheme });
+      await until(() => page.evaluate(() => [...document.querySelectorAll('.plot')].every((plot) => plot.clientWidth === plot.querySelector('canvas').clientWidth)));
+      const faults = await page.evaluate(layoutFaults);
+      check(`${name}: rows are full, nothing overflows, and keys are readable`, faults.length === 0, faults.join('; '));
+      await checkAccessibility(name, page);
+      await page.screenshot({ path: path.join(folder, `${name}.png`), fullPage: true });
+    }
+  }
+  await page.setViewportSize(DESKTOP);
+  await page.emulateMedia({ colorScheme: 'light' });
+}
+
+/** The top of the page, down to the table of nodes, for the README. */
+async function photographOverview(page) {
+  const height = await page.locator('#nodes').evaluate((nodes) => Math.round(nodes.getBoundingClientRect().bottom + window.scrollY) + 16);
+  await page.screenshot({ path: path.join(folder, 'overview.png'), fullPage: true, clip: { x: 0, y: 0, width: DESKTOP.width, height } });
+}
+
+/** For each chart, the share of its width in which there is a blue, teal or violet pixel, and the share with a red one. */
+function chartColours(page) {
+  return page.locator('.plot canvas').evaluateAll((canvases) => canvases.map((canvas) => {
+    const { data, width } = canvas.getContext('2d').getImageData(0, 0, canvas.width, canvas.height);
+    const [curve, red] = [new Set(), new Set()];
+    for (let at = 0; at < data.length; at += 4) {
+      if (data[at + 3] > 128 && data[at + 2] > data[at] + 60) curve.add(at / 4 % width);
+      if (data[at + 3] > 0 && data[at] > data[at + 2] + 60) red.add(at / 4 % width);
+    }
+    return { curve: curve.size / width, red: red.size / width };
+  }));
+}
+
+async function checkHealth(page, node, level) {
+  const isShown = async () => {
+    const { health } = await api(node, 'cluster');
+    return health?.level === level && await page.getAttribute('#health', 'data-level') === level && await text(page, '#summary') === health.summary;
+  };
+  check(`it leads with the cluster's health: ${level}`, await until(isShown), await text(page, '#health'));
+}
+
+async function unlock(page) {
+  await shows('without the token, keys are hidden', page, '#hot', 'Hidden');
+  await shows('and so are clients', page, '#usage', 'Hidden');
+  await shows('but not the charts', page, '#operations dd', /[1-9]/);
+  await checkAccessibility('locked', page);
+  await page.fill('#token', 'wrong');
+  await page.keyboard.press('Enter');
+  await shows('a wrong token is reported', page, '#unlock-error', 'does not accept');
+  await page.fill('#token', TOKEN);
+  await page.keyboard.press('Enter');
+  check('the right token is accepted', await until(() => page.locator('#unlock').isHidden()));
+}
+
+async function explain(page, key) {
+  await page.fill('#key', key);
+  await page.keyboard.press('Enter');
+}
+
+async function checkKeys(page, node) {
+  await send(node, 'ms größe&1 1 q\r\nx\r\nmd größe&1 q\r\n');
+  await explain(page, 'größe&1');
+  await shows('it explains a deleted key', page, '#explanation', /Missing: deleted größe&1.*tombstone/s);
+  await explain(page, MARKUP);
+  await shows('it explains a key that is there', page, '#explanation', `Found ${MARKUP}`);
+  check('with a row for each replica', await page.locator('#explanation tbody tr').count() === 3, await text(page, '#explanation'));
+  await shows('a hot key with markup is text', page, '#hot', MARKUP);
+  for (const name of ['127.0.0.11', 'web', 'session', MARKUP.split(':')[0]]) await shows(`it lists who uses the cache: ${name}`, page, '#usage', name);
+  check('and no key has become an element', await page.locator('main img').count() === 0 && /memring/.test(await page.title()), await page.title());
+}
+
+async function checkFigures(page) {
+  await shows('it shows the latency', page, '#latency .values', /p50[\d.]+\s.?sp99[\d.]+\s.?s/);
+  const rows = await page.locator('#nodes tbody tr').allTextContents();
+  check('all nodes are there, each with figures', rows.length === 3 && rows.every((row) => /[KM]iB/.test(row)), rows.join('; '));
+  const before = await text(page, '#nodes');
+  check('it updates by itself', await until(async () => await text(page, '#nodes') !== before));
+  const times = await page.locator('#events tbody th').allTextContents();
+  check('each event has its time in one cell', times.length > 0 && times.every((time) => /^(\w+ \d+ )?\d\d:\d\d:\d\d$/.test(time)), times.join('; '));
+}
+
+async function checkCharts(page) {
+  const colours = await chartColours(page);
+  check('the curves fill the charts', colours.length === CHARTS.length && colours.every(({ curve }) => curve > 0.65), JSON.stringify(colours));
+  check('each chart marks the outage', colours.every(({ red }) => red > 0), JSON.stringify(colours));
+  await shows('the cache is full and evicts', page, '#evictions dd', /[1-9]/);
+  await page.hover('#operations .u-over');
+  await shows('the pointer picks a time in all charts', page, '#memory figcaption', /at \d\d:\d\d:\d\d/);
+  await page.mouse.move(0, 0);
+  await page.selectOption('#scope', 'cache-0');
+  await shows('the charts can show one node', page, '#memory .values', /limit16\sMiB/);
+  await page.selectOption('#scope', '');
+  await shows('or all of them', page, '#memory .values', /limit48\sMiB/);
+}
+
+/** Two nodes whose steps end at different times, with 100 and 20 operations per second, and 50 µs for each. */
+async function checkSums(page) {
+  const points = await page.evaluate(async () => {
+    const { History } = await import('./history.js');
+    const step = (at, count) => ({ at_ms: at, waits: [count, 0], hits: count, misses: count, evictions: 0, memory_bytes: 3, memory_limit_bytes: 4 });
+    const node = (name, offset, count) => ({
+      name, at_ms: 1_030_000, uptime_s: 100, bounds_us: [100], steps: [1, 2, 3, 4, 5].map((at) => step(1_000_000 + offset + 5000 * at, count)),
+    });
+    const history = new History();
+    history.add({ nodes: [node('a', 1000, 500), node('b', 3500, 100)] });
+    return history.series('', 60000).map(({ operations, hitRate, p50, memory }) => [Math.round(operations), hitRate, Math.round(p50), memory]);
+  });
+  check('steps of different nodes add up evenly', points.length === 4 && points.every((point) => point.join() === '120,0.5,50,6'), points.join(' '));
+}
+
+async function checkRefusals(browser, node) {
+  const { partition, homes } = await api(node, 'homes?key=a');
+  for (const [status, reason] of [[401, 'Hidden'], [403, 'Hidden'], [404, 'does not offer']]) {
+    const page = await open(browser, node, (fresh) => fresh.route(/api\/(findings|usage|explain)/, (route) => route.fulfill({ status, body: '' })));
+    await explain(page, 'a');
+    for (const part of ['#findings', '#usage', '#explanation']) await shows(`${status}: ${part} says why it is empty`, page, part, reason);
+    await shows(`${status}: it still says where a key belongs`, page, '#explanation', `partition ${partition}, on ${homes.join(', ')}`);
+    await shows(`${status}: the charts still work`, page, '#operations dd', /[1-9]/);
+    await close(status, page);
+  }
+}
+
+async function kill(page, cluster, node) {
+  cluster.kill(node);
   const start = Date.now();
-  const row = page.locator('#nodes tr', { hasText: killed.name });
-  const isFailed = await until(async () => /failed/.test(await row.textContent()), 20000);
+  const isDown = await until(async () => (await text(page, '#nodes tr.bad')).includes(node.name));
   const taken = Date.now() - start;
-  check(`a killed node is failed after ${(taken / 1000).toFixed(1)} s`, isFailed && taken <= FAILED_WITHIN_MS, await row.textContent());
-  check('no error, and nothing asked of others', page.troubles.length === 0, page.troubles.join('; '));
+  check(`${node.name} is shown as down ${(taken / 1000).toFixed(1)} s after it is killed`, isDown && taken <= FAILED_WITHIN_MS, await text(page, '#nodes'));
+}
+
+async function checkDeadNode(browser, page, [first, restarted, dead]) {
+  await checkHealth(page, first, 'degraded');
+  await shows('a finding names the dead node', page, '#findings li', dead.name);
+  const strokes = await page.locator('#ring path').evaluateAll((arcs) => arcs.map((arc) => getComputedStyle(arc).stroke.match(/\d+/g).map(Number)));
+  check('only the dead node is red in the ring', strokes.map(([red, green, blue]) => red > green + 80 && red > blue + 80).join() === 'false,false,true', strokes.join(' '));
+  await explain(page, MARKUP);
+  await shows('the explanation shows the replica that does not answer', page, '#explanation tbody tr', `${dead.name}no answer`);
+  // It has seen nothing itself, and its node was not running during the first outage.
+  const late = await open(browser, restarted);
+  await shows('a page that is opened later has the same marks', late, '#marks', /cache-1 was down.*cache-1 started.*cache-2 has been down/s);
+  await shows('and says which history is lost', late, '#missing', /cache-1 before .*cache-2/);
+  await close('opened later', late);
+}
+
+async function run(browser, cluster) {
+  const [first, second, third] = cluster.nodes;
+  const start = Date.now();
+  // These waits give the curves their length. No check depends on them to see a change.
+  const loadUntil = (share) => sleep(Math.max(0, start + share * 1000 * loadSeconds - Date.now()));
+  const page = await open(browser, first);
+  await unlock(page);
+  await checkFigures(page);
+  await checkSums(page);
+  await checkKeys(page, first);
+  await checkRefusals(browser, first);
+
+  await loadUntil(0.5);
+  await kill(page, cluster, second);
+  await sleep(100 * loadSeconds);
+  await cluster.start(second);
+  await shows('the outage and the restart are marked', page, '#marks', /cache-1 was down for \d.*cache-1 started/s);
+  await loadUntil(1);
+  await checkHealth(page, first, 'ok');
+  await checkCharts(page);
+  await photographOverview(page);
+  await photograph(page, 'healthy');
+
+  await kill(page, cluster, third);
+  await checkDeadNode(browser, page, cluster.nodes);
+  await photograph(page, 'dead');
+
+  cluster.kill(second);
+  await checkHealth(page, first, 'down');
+  await checkAccessibility('down', page);
+  cluster.kill(first);
+  await shows('it says when its own node does not answer', page, '#summary', `${first.name} does not answer`);
+  await close('open all the time', page);
 }
 
 async function main() {
-  const running = [];
+  const cluster = new Cluster(memring);
   let browser;
+  let stopLoad;
   try {
-    const nodes = await startNodes(running);
-    const load = ['bench', '--server', `127.0.0.1:${nodes[0].client}`, '--rate', '500', '--connections', '4', '--keys', '20000',
-      '--value-size', '1k', '--duration', '300s'];
-    running.push(spawn(memring, load, { stdio: 'ignore' }));
-    await say(nodes[0], `set ${MARKUP} 0 0 1 noreply\r\nx\r\n${`get ${MARKUP}\r\n`.repeat(20000)}`);
-    browser = await chromium.launch({ executablePath: browserPath, args: ['--disable-background-networking', '--disable-quic'] });
-    await look(browser, nodes);
+    await cluster.found();
+    stopLoad = startLoad(cluster.nodes);
+    browser = await chromium.launch({ executablePath: browserPath, args: ['--disable-background-networking', '--disable-quic', '--disable-lcd-text'] });
+    await run(browser, cluster);
   } catch (error) {
     check('the test itself', false, error.stack);
   } finally {
+    stopLoad?.();
+    cluster.stop();
     await browser?.close();
-    running.forEach((one) => one.kill('SIGKILL'));
   }
   process.exit(failures ? 1 : 0);
 }
