@@ -20,15 +20,8 @@ export function drawHealth(level, summary, detail) {
   document.title = [level === 'ok' ? '' : LEVELS[level], name, 'memring'].filter(Boolean).join(' · ');
 }
 
-function healthOf({ health, members, waiting }) {
-  if (health) return health;
-  const up = members.filter((member) => !isDown(member.state)).length;
-  return { level: up === members.length && !waiting ? 'ok' : 'degraded', summary: `${up} of ${plural(members.length, 'node')} up` };
-}
-
 export function drawCluster(live, history) {
-  const { cluster, node, replicas, levels, waiting } = live.cluster;
-  const { level, summary } = healthOf(live.cluster);
+  const { cluster, node, replicas, levels, waiting, health: { level, summary } } = live.cluster;
   const connections = sum(live.nodes.map((view) => view.connections));
   const facts = [plural(replicas, 'replica'), `read level ${levels.read}`, `write level ${levels.write}`, plural(connections, 'connection')];
   update(byId('cluster'), cluster === 'memring' ? '' : cluster);
