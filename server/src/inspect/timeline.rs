@@ -14,6 +14,9 @@ pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Changes that are kept: enough for a rolling restart of a hundred nodes.
 const CHANGES_MAX: usize = 512;
 
+/// A member that was wrongly declared failed raises its start time a little to return. That is no restart.
+const RENEWAL_MS_MAX: u64 = 100;
+
 /// A member at the time of a sample.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MemberSample<'a> {
@@ -49,7 +52,7 @@ impl Timeline {
             // On a busy network, suspicions are frequent, and would displace the failures.
             let state = if state == "suspect" { "alive" } else { state };
             let (old_state, old_start) = previous.remove(name).unwrap_or((state, 0));
-            if started_at_ms > old_start {
+            if started_at_ms > old_start.saturating_add(RENEWAL_MS_MAX) {
                 self.push(started_at_ms, name, "started");
             }
             if state != old_state {
@@ -87,28 +90,30 @@ mod tests {
     fn failures_restarts_and_removals_are_recorded_once() {
         let mut timeline = Timeline::default();
         for (now, members) in [
-            (10, &n2("failed", 0)[..]),
-            (11, &n2("alive", 5)),
-            (12, &n2("suspect", 5)),
-            (20, &n2("failed", 5)),
-            (21, &n2("failed", 0)),
-            (30, &n2("alive", 28)),
+            (1000, &n2("failed", 0)[..]),
+            (1100, &n2("alive", 500)),
+            (1200, &n2("suspect", 500)),
+            // It has refuted its failure.
+            (1300, &n2("alive", 501)),
+            (2000, &n2("failed", 501)),
+            (2100, &n2("failed", 0)),
+            (3000, &n2("alive", 2800)),
             // A restart between two samples.
-            (40, &n2("alive", 39)),
-            (50, &[]),
-            (51, &[]),
+            (4000, &n2("alive", 3900)),
+            (5000, &[]),
+            (5100, &[]),
         ] {
             timeline.sample(UnixMillis(now), members);
         }
         let changes: Vec<_> = timeline.changes().iter().map(|change| (change.at_ms, change.state)).collect();
         let expected = [
-            (5, "started"),
-            (11, "alive"),
-            (20, "failed"),
-            (28, "started"),
-            (30, "alive"),
-            (39, "started"),
-            (50, "removed"),
+            (500, "started"),
+            (1100, "alive"),
+            (2000, "failed"),
+            (2800, "started"),
+            (3000, "alive"),
+            (3900, "started"),
+            (5000, "removed"),
         ];
         assert_eq!(changes, expected);
     }
@@ -116,8 +121,8 @@ mod tests {
     #[test]
     fn a_crash_loop_keeps_only_the_latest_changes() {
         let mut timeline = Timeline::default();
-        let last = 2 * CHANGES_MAX as u64;
-        (1..=last).for_each(|now| timeline.sample(UnixMillis(now), &n2("alive", now)));
+        let last = 2000 * CHANGES_MAX as u64;
+        (1000..=last).step_by(1000).for_each(|now| timeline.sample(UnixMillis(now), &n2("alive", now)));
         let changes = timeline.changes();
         assert_eq!((changes.len(), changes[CHANGES_MAX - 1].at_ms), (CHANGES_MAX, last));
     }

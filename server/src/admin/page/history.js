@@ -6,6 +6,7 @@ const KEPT_MS = 30 * 60 * 1000;
 const CURRENT_STEPS = 2;
 /** A node whose last step is older than this no longer holds back the end of the series. */
 const LATE_MS = 2.5 * STEP_MS;
+const SAME_START_MS = 100;
 
 export const sum = (values) => values.reduce((total, value) => total + value, 0);
 export const isDown = (state) => state === 'failed' || state === 'restarting';
@@ -149,8 +150,14 @@ function changesOf(live) {
   const [own] = live.nodes;
   const oldest = live.nodes.filter((node) => node.changes).reduce((a, b) => (b.uptime_s > a.uptime_s ? b : a));
   const all = [...oldest.changes.filter((change) => change.at_ms < startOf(own)), ...own.changes];
-  const unique = new Map(all.map((change) => [`${change.at_ms} ${change.state} ${change.node}`, change]));
-  return [...unique.values()].sort((a, b) => a.at_ms - b.at_ms);
+  const starts = new Map();
+  // Both report a member's start, with times that can differ by some milliseconds.
+  return all.sort((a, b) => a.at_ms - b.at_ms).filter(({ at_ms: at, node, state }) => {
+    if (state !== 'started') return true;
+    const isNew = at > (starts.get(node) ?? 0) + SAME_START_MS;
+    starts.set(node, at);
+    return isNew;
+  });
 }
 
 /**
