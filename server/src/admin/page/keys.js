@@ -90,11 +90,12 @@ export function drawKeys(live) {
 export function drawUsage({ value: usage, error }) {
   const groups = [['Clients', 'Address', usage?.clients], ['Users', 'User', usage?.users], ['Key prefixes', 'Prefix', usage?.prefixes]];
   const cards = groups.filter(([, , rows]) => rows?.length).map(([title, heading, rows]) => element('div', 'card', element('h3', '', title), table([
-    [heading, 'key', ({ name }) => code(name)],
+    [heading, 'key', ({ name }) => (name ? code(name) : 'No prefix')],
     ['Ops/s', 'number', (row) => count(row.operations_per_second)],
     ['Bytes/s', 'number', (row) => bytes(row.bytes_per_second)],
     ['Hit rate', 'number', (row) => percent(row.hit_rate)],
   ], rows.slice(0, ROWS_MAX))));
-  update(byId('usage-span'), cards.length ? `Estimated from samples of the last ${duration(usage.seconds)}` : '');
+  const without = usage?.missing?.length ? `, without ${usage.missing.join(', ')}` : '';
+  update(byId('usage-span'), cards.length ? `Estimated from samples of the last ${duration(usage.seconds)}${without}` : '');
   update(byId('usage'), ...(cards.length ? cards : [element('div', 'card', note(error ?? 'No recent requests.'))]));
 }
