@@ -59,6 +59,11 @@ class Cluster {
       return { name: `cache-${at}`, zone: `zone-${zone}`, client, peer, admin, url: `http://127.0.0.1:${admin}/` };
     });
     await Promise.all(this.nodes.map((node) => this.start(node)));
+    await this.synced();
+  }
+
+  /** Waits until every node has all its copies. */
+  async synced() {
     const isSynced = async () => (await api(this.nodes[0], 'cluster')).members.every((member) => member.synced === 1);
     if (!await until(isSynced, 180000)) throw new Error('the nodes do not get in sync');
   }

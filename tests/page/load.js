@@ -9,16 +9,16 @@ const { connect } = require('./cluster');
 const TICK_MS = 20;
 const RECONNECT_MS = 1000;
 
-/** It would run a script if the page took it for markup. The part before the colon is a key prefix, too. */
+/** It would run a script if the page took it for markup. Its start is a key prefix, too. */
 const MARKUP = "<img/src=x/onerror=document.title='owned'>:1";
 
 /** The rate of each is in reads per second, and swings around its mean by a third within the period. */
 const APPLICATIONS = [
-  { user: 'web', address: '127.0.0.11', rate: 120, periodS: 95, keys: 1500, bytes: 600, key: (n) => `session:${n}` },
-  { user: 'web', address: '127.0.0.12', rate: 110, periodS: 140, keys: 30000, bytes: 6000, key: (n) => `page:/products/${n}/reviews?sort=newest` },
-  { user: 'api', address: '127.0.0.13', rate: 60, periodS: 37, keys: 5000, bytes: 2000, key: (n) => `user:${n}:profile` },
-  { user: 'reports', address: '127.0.0.14', rate: 15, periodS: 60, keys: 100000, bytes: 9000, key: (n) => `report:daily:${n}` },
-  { user: 'api', address: '127.0.0.13', rate: 15, periodS: 60, keys: 1, bytes: 10, key: () => MARKUP },
+  { user: 'web', address: '127.0.0.11', rate: 70, periodS: 95, keys: 1500, bytes: 600, key: (n) => `session:${n}` },
+  { user: 'web', address: '127.0.0.12', rate: 60, periodS: 140, keys: 30000, bytes: 6000, key: (n) => `page:/products/${n}/reviews?sort=newest` },
+  { user: 'api', address: '127.0.0.13', rate: 30, periodS: 37, keys: 5000, bytes: 2000, key: (n) => `user:${n}:profile` },
+  { user: 'reports', address: '127.0.0.14', rate: 10, periodS: 60, keys: 100000, bytes: 9000, key: (n) => `report:daily:${n}` },
+  { user: 'api', address: '127.0.0.13', rate: 10, periodS: 60, keys: 1, bytes: 10, key: () => MARKUP },
 ];
 
 /** Keeps a connection to a node, as far as the node runs. */

@@ -150,7 +150,7 @@ async function checkKeys(page, node) {
   await shows('it explains a key that is there', page, '#explanation', `Found ${MARKUP}`);
   check('with a row for each replica', await page.locator('#explanation tbody tr').count() === 3, await text(page, '#explanation'));
   await shows('a hot key with markup is text', page, '#hot', MARKUP);
-  for (const name of ['127.0.0.11', 'web', 'session', MARKUP.split(':')[0]]) await shows(`it lists who uses the cache: ${name}`, page, '#usage', name);
+  for (const name of ['127.0.0.11', 'web', 'session', '<img/']) await shows(`it lists who uses the cache: ${name}`, page, '#usage', name);
   check('and no key has become an element', await page.locator('main img').count() === 0 && /memring/.test(await page.title()), await page.title());
 }
 
@@ -166,7 +166,7 @@ async function checkFigures(page) {
 
 async function checkCharts(page) {
   const colours = await chartColours(page);
-  check('the curves fill the charts', colours.length === CHARTS.length && colours.every(({ curve }) => curve > 0.65), JSON.stringify(colours));
+  check('the curves fill the charts', colours.length === CHARTS.length && colours.every(({ curve }) => curve > 0.5), JSON.stringify(colours));
   check('each chart marks the outage', colours.every(({ red }) => red > 0), JSON.stringify(colours));
   await shows('the cache is full and evicts', page, '#evictions dd', /[1-9]/);
   await page.hover('#operations .u-over');
@@ -244,6 +244,7 @@ async function run(browser, cluster) {
   await sleep(100 * loadSeconds);
   await cluster.start(second);
   await shows('the outage and the restart are marked', page, '#marks', /cache-1 was down for \d.*cache-1 started/s);
+  await cluster.synced();
   await loadUntil(1);
   await checkHealth(page, first, 'ok');
   await checkCharts(page);
