@@ -1,7 +1,7 @@
 // Keys and who uses them: the explanation of one key, hot keys, slow requests, namespaces, and the busiest clients.
 
 import { badge, bar, byId, code, element, note, table, update } from './dom.js';
-import { bytes, count, duration, latency, percent, shortName, timestamp } from './format.js';
+import { bytes, clock, count, duration, latency, percent, shortName, timestamp } from './format.js';
 import { sum } from './history.js';
 
 const ROWS_MAX = 8;
@@ -28,8 +28,11 @@ export function drawExplanation(key, { value: explanation, error }, placement) {
     ['Version', 'line', ({ version }) => (version ? code(version) : '–')],
     ...(replicas.some((replica) => replica.note) ? [['Note', 'line prose', (replica) => replica.note ?? '–']] : []),
   ];
+  const verdict = found ? badge('good', 'Found') : badge('warn', missing);
+  // Unlike the rest of the page, it is not updated.
+  const time = element('span', 'note', `at\u00a0${clock(Date.now())}`);
   target.replaceChildren(
-    element('div', 'verdict', element('p', '', found ? badge('good', 'Found') : badge('warn', missing), ' ', code(explanation.key)), element('p', '', summary)),
+    element('div', 'verdict', element('p', '', verdict, ' ', code(explanation.key), ' ', time), element('p', '', summary)),
     ...(replicas.length ? [table(columns, replicas)] : []),
   );
 }
