@@ -334,6 +334,18 @@ mutant replaced_flush_comes_back flush/a_delayed_flush_that_was_replaced engine/
 mutant a_majority_of_the_ring_is_enough flush/a_flush_that_misses engine/src/worker/command/flush.rs \
   'if is_on_each_majority(layout, &took) {' \
   'if is_on_each_majority(layout, &took) || took.len() >= needed {'
+mutant prefixes_not_compared prefix_flush/a_leader_that_was_cut_off engine/src/control/prefixes.rs \
+  'Some(digest) if digest == own.digest() =>' \
+  'Some(digest) if digest == own.digest() || digest != 0 =>'
+mutant prefixes_not_in_pages prefix_flush/a_leader_that_was_cut_off engine/src/worker/write/contact.rs \
+  'turn.shared.merge_flushes_of(&page);' \
+  'turn.shared.take_flush(page.flush);'
+mutant prefix_ends_without_absent_node prefix_flush/a_prefix_flush_ends_only engine/src/cluster/prefix_retention.rs \
+  'if compared.is_none_or(|compared| compared <= batch.begins) {' \
+  'if compared.is_none() || now <= batch.begins {'
+mutant absent_earlier_release_ignored prefix_flush/a_ring_with_a_node engine/src/worker/command/flush_support.rs \
+  ' || self.reported.get(slot) == Some(&false)' \
+  ''
 
 # Time: whose clock it is, and how it is followed.
 mutant own_clock_kept clocks/an_expiry_comes engine/src/control/clocks.rs \

@@ -1,4 +1,4 @@
-//! `memring flush`: empties a cluster, at once or over a time.
+//! `memring flush`: empties a cluster, at once or over a time, or removes the keys with a prefix.
 //!
 //! The nodes spread the flush by themselves, and a paced one continues without this command. Must not know how.
 
@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Command};
-use memring_client::Connection;
+use memring_client::{Connection, Error, Pipeline};
 use memring_server::config;
 
 use crate::outcome::{self, Failure, INTERRUPTED};
@@ -25,24 +25,54 @@ const OVER_MAX_S: u64 = 7 * 24 * 60 * 60;
 
 pub(crate) fn command() -> Command {
     Command::new("flush")
-        .about("Remove all items of a cluster, at once or gradually")
+        .about("Remove all items of a cluster, at once or gradually, or those with a key prefix")
         .arg(Arg::new("over").long("over").value_name("TIME").help(
             "Spread the flush evenly over this time, 1s to 168h, to protect the source of the data",
+        ))
+        .arg(Arg::new("prefix").long("prefix").value_name("TEXT").conflicts_with("over").help(
+            "Remove only the items whose keys start with this text; * is no wildcard",
         ))
         .args(servers::arguments())
         .arg(json::argument("Print one JSON object per line: with --over one per percent, and a last one when all is flushed"))
         .after_help(
             "Items that you store after the command has started are kept. With --over, the nodes continue by themselves,\n\
              even if they restart or this command stops. To flush the rest at once, run the command without --over.\n\n\
-             Examples:\n  memring flush\n  memring flush --over 10m --server memring-0:11211,memring-1:11211",
+             Examples:\n  memring flush\n  memring flush --prefix session:\n  memring flush --over 10m --server memring-0:11211,memring-1:11211",
         )
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     outcome::of(async {
+        if let Some(prefix) = matches.get_one::<String>("prefix") {
+            check_prefix(prefix).map_err(Failure::Usage)?;
+            return flush_prefix(&Servers::of(matches)?, prefix, json::is_wanted(matches)).await;
+        }
         let over = matches.get_one::<String>("over").map(|text| over(text)).transpose().map_err(Failure::Usage)?;
         flush(&Servers::of(matches)?, over, json::is_wanted(matches)).await
     })
+}
+
+fn check_prefix(prefix: &str) -> Result<(), String> {
+    let request = Pipeline::new().flush_prefix(prefix.as_bytes());
+    request.map_err(|why| format!("--prefix {prefix:?}: expected the start of a key, and {why}"))
+}
+
+async fn flush_prefix(servers: &Servers, prefix: &str, as_json: bool) -> Result<ExitCode, Failure> {
+    let explain = |error| match error {
+        Error::Refused(words) if words == "ERROR" => {
+            "cannot flush a prefix: the server is memcached or an earlier release; upgrade all nodes first".to_owned()
+        }
+        error => servers::told(error),
+    };
+    let flush =
+        async |server: &str| servers.connect(server).await?.flush_prefix(prefix.as_bytes()).await.map_err(explain);
+    servers.first(flush).await?;
+    if as_json {
+        say(&format!("{}\n", serde_json::json!({ "flushed": true, "prefix": prefix })));
+    } else {
+        say(&format!("flushed the keys that start with {prefix:?}\n"));
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 fn over(text: &str) -> Result<u32, String> {

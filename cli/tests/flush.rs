@@ -1,9 +1,9 @@
-//! `memring flush` against a real node: at once, over a time, and stopped half way. Must not know how a flush spreads.
+//! `memring flush` against a real node: at once, over a time, stopped half way, and by prefix. Must not know how a flush spreads.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Output, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::real::{self, Node, Process, memring, nobody};
 
@@ -116,4 +116,73 @@ fn what_cannot_be_flushed_is_one_line() {
         let Output { status, stdout, stderr } = memring(arguments).output().expect("it runs");
         assert_eq!((status.code(), text(&stdout), text(&stderr)), (Some(code), "", line), "{arguments:?}");
     }
+}
+
+#[test]
+fn a_prefix_flush_removes_the_keys_with_the_prefix() {
+    let node = Node::alone();
+    fill(&node);
+    let flush = |arguments: &[&str]| real::ended(memring(&["flush", "--server", &node.address]).args(arguments));
+    let done = |text: &str| (Some(0), format!("{text}\n"), String::new());
+    assert_eq!(flush(&["--prefix", "key-1"]), done("flushed the keys that start with \"key-1\""));
+    assert_eq!(flush(&["--prefix", "key-29", "--json"]), done(r#"{"flushed":true,"prefix":"key-29"}"#));
+    // An empty prefix must not mean all keys.
+    for arguments in [&["--prefix", ""][..], &["--prefix", "key- 2"], &["--prefix", "key-", "--over", "1s"]] {
+        let (code, _, error) = flush(arguments);
+        assert!(code == Some(2) && error.contains("--prefix"), "{arguments:?}: {error}");
+    }
+    assert_eq!(found(&node), KEYS - 111 - 11);
+}
+
+#[tokio::test]
+async fn the_client_library_flushes_a_prefix() {
+    let node = Node::alone();
+    fill(&node);
+    let client = memring_client::Client::connect([node.address.clone()]).await.expect("it connects");
+    client.flush_prefix("key-2").await.expect("it is flushed");
+    assert!(matches!(client.flush_prefix("").await, Err(memring_client::Error::InvalidKey)));
+    assert_eq!(found(&node), KEYS - 111);
+}
+
+#[test]
+fn a_prefix_flush_is_off_where_flush_all_is() {
+    let node = Node::start(&["--replicas", "1", "--disable-flush-all"]);
+    fill(&node);
+    assert_eq!(ask(&node, "flush_prefix key\r\n", "\r\n"), "CLIENT_ERROR flush_all not allowed\r\n");
+    assert_eq!(found(&node), KEYS);
+}
+
+/// Prints how long the flush takes, and asserts only what it does. `MEMRING_ITEMS` sets another number of items.
+#[test]
+#[ignore = "slow: make test-all PARTS=simulator"]
+#[expect(clippy::disallowed_methods, reason = "a measurement, with its own variable")]
+fn a_prefix_flush_of_a_million_items_leaves_the_other_million() {
+    const BATCH: usize = 1000;
+    let items: usize = std::env::var("MEMRING_ITEMS").map_or(2_000_000, |count| count.parse().expect("a number"));
+    let node = Node::start(&["--replicas", "1", "--memory-limit", "512"]);
+    let keys = |prefix: &'static str, batch: usize| (0..BATCH).map(move |key| format!("{prefix}{batch}-{key}"));
+    let batches = items / 2 / BATCH;
+    for batch in 0..batches {
+        let sets =
+            keys("gone:", batch).chain(keys("kept:", batch)).map(|key| format!("set {key} 0 0 1 noreply\r\nv\r\n"));
+        assert_eq!(ask(&node, &(sets.collect::<String>() + "mn\r\n"), "MN\r\n"), "MN\r\n");
+    }
+    let holds = |count: usize| ask(&node, "stats\r\n", "END\r\n").contains(&format!("STAT curr_items {count}\r\n"));
+    let hits = |prefix, batch| {
+        let line: String = keys(prefix, batch).map(|key| format!(" {key}")).collect();
+        ask(&node, &format!("get{line}\r\n"), "END\r\n").matches("VALUE ").count()
+    };
+    assert!(holds(items));
+
+    let began = Instant::now();
+    assert_eq!(ask(&node, "flush_prefix gone:\r\n", "\r\n"), "OK\r\n");
+    let answered = began.elapsed();
+    assert_eq!(hits("gone:", 0) + hits("gone:", batches - 1), 0);
+    real::eventually("the memory is reclaimed", || holds(items / 2).then_some(()));
+    println!(
+        "prefix flush of {} of {items} items: answered in {answered:.2?}, reclaimed in {:.1?}",
+        items / 2,
+        began.elapsed()
+    );
+    assert_eq!((0..batches).map(|batch| hits("kept:", batch)).sum::<usize>(), items / 2);
 }

@@ -154,8 +154,6 @@ fn refuses_what_concerns_other_keys(whole: &str, prefixed: &str) {
     let denied = "CLIENT_ERROR not allowed on a port with a key prefix: use another port of this node\r\n";
     let too_long = "k".repeat(250 - PREFIX.len() + 1);
     for (request, expected) in [
-        ("flush_all", denied),
-        ("flush_all noreply", ""),
         ("flush_over 5", denied),
         ("lru_crawler metadump all", denied),
         ("lru_crawler mgdump all", denied),
@@ -164,6 +162,7 @@ fn refuses_what_concerns_other_keys(whole: &str, prefixed: &str) {
         ("stats hotkeys", denied),
         ("config get ring", "ERROR\r\n"),
         ("config get cluster", "ERROR\r\n"),
+        (&format!("flush_prefix {too_long}"), "CLIENT_ERROR bad command line format\r\n"),
         (&format!("get k {too_long}"), "CLIENT_ERROR bad command line format\r\n"),
         (&format!("set {too_long} 0 0 4\r\nquit"), "CLIENT_ERROR bad command line format\r\n"),
         (&format!("set {too_long} 0 0 4 noreply\r\nquit"), ""),
@@ -186,6 +185,35 @@ fn serves_clients_that_look_for_a_ring(whole: &str, prefixed: &str) {
         let there = say_text(whole, &format!("get {key} {PREFIX}{key}\r\n"));
         assert_eq!(there, format!("VALUE {PREFIX}{key} 0 1\r\nv\r\nEND\r\nMN\r\n"));
     }
+}
+
+#[test]
+fn a_flush_on_a_port_with_a_prefix_removes_only_its_keys() {
+    let prefixed = &format!("127.0.0.1:{}", unused_port());
+    let node = Node::start(&["--replicas", "1", "--listen", &format!("127.0.0.1,{prefixed}/{PREFIX}")]);
+    eventually("the node has a ring", || node.ask("/startupz").starts_with("HTTP/1.0 200").then_some(()));
+    let whole = &node.address;
+    let binary = |opcode: u8| [&[0x80, opcode][..], &[0; 22]].concat();
+    let stored = |keys: &[&str]| {
+        keys.iter().map(|key| format!("VALUE {key} 0 1\r\nx\r\n")).collect::<String>() + "END\r\nMN\r\n"
+    };
+    for (request, answer, left) in [
+        (b"flush_prefix a\r\n".to_vec(), b"OK\r\n".to_vec(), &["a1", "blooms:b1"][..]),
+        (b"flush_all\r\n".to_vec(), b"OK\r\n".to_vec(), &["a1"]),
+        (b"flush_all 0 noreply\r\nmn\r\n".to_vec(), b"MN\r\n".to_vec(), &["a1"]),
+        (binary(0x08), [&[0x81, 0x08][..], &[0; 22]].concat(), &["a1"]),
+    ] {
+        let sets = ["a1", "blooms:a1", "blooms:b1"].map(|key| format!("set {key} 0 0 1\r\nx\r\n")).concat();
+        assert_eq!(say_text(whole, &sets), "STORED\r\n".repeat(3) + "MN\r\n");
+        assert_eq!(say(prefixed, &request, &answer[answer.len() - 4..]), answer);
+        assert_eq!(say_text(whole, "get a1 blooms:a1 blooms:b1\r\n"), stored(left), "{}", request.escape_ascii());
+    }
+    assert_eq!(say_text(prefixed, "set a1 0 0 1\r\nx\r\nflush_all 3600\r\n"), "STORED\r\nOK\r\nMN\r\n");
+    assert_eq!(say_text(whole, "get a1 blooms:a1\r\n"), stored(&["a1", "blooms:a1"]));
+    assert_eq!(say_text(prefixed, "flush_all 1\r\n"), "OK\r\nMN\r\n");
+    eventually("the delayed flush happens", || {
+        (say_text(whole, "get a1 blooms:a1\r\n") == stored(&["a1"])).then_some(())
+    });
 }
 
 /// A user's prefix is one of whole keys, and so is that of a limit. The port is given by the environment.
@@ -218,6 +246,10 @@ fn users_and_limits_know_whole_keys_and_tls_works_as_at_other_ports() {
         let (code, _, error) = run("bob", server, &["set", key, "v"]);
         assert!(code == Some(1) && error.contains("key not allowed for this user"), "{key}: {error}");
     }
+    // The user's prefix is longer than the port's, and limits its flush.
+    assert_eq!(run("ann", &prefixed, &["set", "a1", "v"]).0, Some(0));
+    assert_eq!(run("bob", &prefixed, &["flush"]), (Some(0), "flushed\n".to_owned(), String::new()));
+    assert_eq!(["a1", "b1"].map(|key| run("ann", &prefixed, &["get", key]).1), ["v", ""]);
     let limited = |_| run("ann", &prefixed, &["get", "limited"]).2.contains("rate limit exceeded");
     assert!((0..100).any(limited), "the limit is for the whole key");
 }

@@ -133,6 +133,11 @@ impl Connection {
         self.call(add, is_ok).await
     }
 
+    /// Removes all items whose keys start with the prefix, which must be a valid key. memcached answers ERROR.
+    pub async fn flush_prefix(&mut self, prefix: &[u8]) -> Result<(), Error> {
+        self.call(|requests| requests.flush_prefix(prefix), is_ok).await
+    }
+
     /// The server's version.
     pub async fn version(&mut self) -> Result<String, Error> {
         let add = |requests: &mut Pipeline| {

@@ -6,9 +6,10 @@ use bytes::{Bytes, BytesMut};
 use memring_protocol::level::Level;
 use memring_protocol::text::{
     Direction, MetaRead, StoreVerb, encode_arithmetic, encode_config_drain, encode_config_get, encode_delete,
-    encode_flush_all, encode_flush_over, encode_get, encode_get_and_touch, encode_meta_arithmetic, encode_meta_delete,
-    encode_meta_get, encode_meta_invalidate, encode_meta_lease, encode_meta_release, encode_meta_store,
-    encode_meta_touch, encode_stats, encode_store, encode_touch, encode_version, is_sendable_key, is_sendable_line,
+    encode_flush_all, encode_flush_over, encode_flush_prefix, encode_get, encode_get_and_touch, encode_meta_arithmetic,
+    encode_meta_delete, encode_meta_get, encode_meta_invalidate, encode_meta_lease, encode_meta_release,
+    encode_meta_store, encode_meta_touch, encode_stats, encode_store, encode_touch, encode_version, is_sendable_key,
+    is_sendable_line,
 };
 
 use crate::answer::MetaAsked;
@@ -181,6 +182,14 @@ impl Pipeline {
     pub fn flush_over(&mut self, seconds: u32) {
         encode_flush_over(seconds, false, &mut self.bytes);
         self.expected.push(Expected::Line);
+    }
+
+    /// flush_prefix: removes all items whose keys start with the prefix, which must be a valid key. memring's own command.
+    pub fn flush_prefix(&mut self, prefix: &[u8]) -> Result<(), Error> {
+        check_key(prefix)?;
+        encode_flush_prefix(prefix, false, &mut self.bytes);
+        self.expected.push(Expected::Line);
+        Ok(())
     }
 
     /// version.

@@ -151,6 +151,7 @@ impl<'a> Teller<'a> {
             Request::Refetch(refetch) => format!("fetch all but {} values", refetch.known.len()),
             Request::Touch(_) => "keep a new expiry".to_owned(),
             Request::Popular(items) => format!("note {} popular items", items.len()),
+            Request::Prefixes(request) => format!("merge {} flushed prefixes", request.table.len()),
             Request::Survey(_) => "survey".to_owned(),
             Request::Control(control) => match control {
                 ControlRequest::Ping(_) => "ping".to_owned(),
@@ -228,6 +229,7 @@ fn answer(reply: &Reply) -> String {
         Reply::Fetch(page) => format!("{} entries", page.entries.len()),
         Reply::Survey(_) => "survey".to_owned(),
         Reply::Control(ControlReply::Refused(refusal)) => format!("refused: {refusal:?}"),
+        Reply::Prefixes(reply) => format!("{} flushed prefixes", reply.table.len()),
         Reply::Control(other) => name_of(other),
     }
 }

@@ -23,6 +23,7 @@ pub mod level;
 pub mod limits;
 pub mod message;
 pub mod popularity;
+pub mod prefix_flush;
 pub mod ring;
 pub mod ring_message;
 pub mod text;

@@ -15,11 +15,12 @@ use memring_protocol::limits::WHOLE_BYTES_MAX;
 use memring_protocol::message::{
     Acknowledgement, Agreed, CompareRequest, ControlReply, ControlRequest, CopyDigest, Count, Counted, Difference,
     Fetch, FetchReply, FetchRequest, FetchWant, Fetched, FetchedPartition, Holdings, Invalidate, List, Message,
-    Mutation, NewValue, NodeStatus, Outcome, PartitionState, PromiseReply, ReadRequest, ReadResult, RefetchRequest,
-    Refusal, Remove, Replicate, Reply, Request, RequestId, Resend, Step, Store, StoreMode, Survey, SurveyReply,
-    SurveyRequest, Surveyed, TouchRequest, Want, WriteReply, WriteRequest,
+    Mutation, NewValue, NodeStatus, Outcome, PartitionState, PrefixReply, PrefixRequest, PromiseReply, ReadRequest,
+    ReadResult, RefetchRequest, Refusal, Remove, Replicate, Reply, Request, RequestId, Resend, Step, Store, StoreMode,
+    Survey, SurveyReply, SurveyRequest, Surveyed, TouchRequest, Want, WriteReply, WriteRequest,
 };
 use memring_protocol::popularity::Popularity;
+use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::ring::{Epoch, NodeName};
 use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 
@@ -219,6 +220,7 @@ fn replies_have_these_bytes() {
             entries: vec![(key("key"), entry())],
             flush: flush(),
             popular: Vec::new(),
+            prefixes: None,
         }),
         "4f00000001840000 02fb34120007050901fb2c01fb3412010300060107fbe803010508fa01000000036b657900010000000000000\
          3020000000000000211000000220000000000000000000000050500000076616c7565",
@@ -361,6 +363,7 @@ fn messages_with_milliseconds_have_these_bytes() {
         entries: vec![(key("a"), entry.clone())],
         flush: flush(),
         popular: Vec::new(),
+        prefixes: None,
     };
     let wall = Some(UnixMillis(0x0102_0304_0506));
     for (message, expected) in [
@@ -498,6 +501,7 @@ fn status() -> NodeStatus {
         now: UnixMillis(0x1_0000_0000),
         settled: true,
         wall: None,
+        prefix_digest: None,
         flush: flush(),
     }
 }
@@ -547,7 +551,7 @@ fn eviction_fields_and_what_an_earlier_release_gets_instead() {
     let page = |eviction_mark, popular| {
         let state = Ok(PartitionState { promised: Ballot(7), digest: 5, dropped: Stamp(9), eviction_mark });
         let partitions = vec![FetchedPartition { partition: Partition::new(1).unwrap(), state, cursor: None }];
-        Reply::Fetch(FetchReply { partitions, entries: Vec::new(), flush: flush(), popular })
+        Reply::Fetch(FetchReply { partitions, entries: Vec::new(), flush: flush(), popular, prefixes: None })
     };
     let (request, reply) =
         (|request| Message::Request(RequestId(1), request), |reply| Message::Reply(RequestId(1), reply));
@@ -560,5 +564,33 @@ fn eviction_fields_and_what_an_earlier_release_gets_instead() {
     ] {
         assert_eq!(old.without_eviction_fields(), None);
         assert_eq!(new.without_eviction_fields(), Some(old));
+    }
+}
+
+#[test]
+fn prefix_flushes_and_what_an_earlier_release_gets_instead() {
+    let table = PrefixTable::single(b"a:", Stamp(5));
+    let request = PrefixRequest { table: table.clone(), digest: 7 };
+    check_request(Request::Prefixes(Box::new(request)), "0800000001160000 000102613a050007");
+    let support = vec![(Slot::new(1).unwrap(), true)];
+    let reply = PrefixReply { table: table.clone(), flush: FlushState::default(), latest: Stamp(9), support };
+    check_reply(Reply::Prefixes(Box::new(reply)), "0e00000001960000 000102613a050000000009010101");
+
+    let page = |prefixes| {
+        let flush = FlushState::default();
+        Reply::Fetch(FetchReply { partitions: Vec::new(), entries: Vec::new(), flush, popular: Vec::new(), prefixes })
+    };
+    check_reply(page(Some(table.clone().into())), "1300000001840000 000000000000000000000000000102613a0500");
+    let pong = |prefix_digest| Reply::Control(ControlReply::Pong(NodeStatus { prefix_digest, ..status() }));
+    for (new, old, added) in [
+        (pong(Some(7)), pong(None), &[7, 0, 0, 0, 0, 0, 0, 0][..]),
+        (page(Some(table.into())), page(None), b"a:\x05\0"),
+    ] {
+        let (new, old, mut bytes) = (Message::Reply(ID, new), Message::Reply(ID, old), BytesMut::new());
+        encode_whole(&new, Ends::Milliseconds, &mut bytes).unwrap();
+        assert!(bytes.ends_with(added));
+        assert_eq!(decode(&mut bytes), Ok(Some(new.clone())));
+        assert_eq!(old.without_prefix_fields(), None);
+        assert_eq!(new.without_prefix_fields(), Some(old));
     }
 }

@@ -370,6 +370,14 @@ fn delete_takes_a_zero_and_a_noreply_but_not_five_words() {
 }
 
 #[test]
+fn flush_prefix_takes_one_word_as_long_as_a_key() {
+    let bad = "CLIENT_ERROR bad command line format";
+    check("flush_prefix a:\r\nflush_prefix a: noreply\r\n", &["flush_prefix a:", "flush_prefix a: (quiet)"]);
+    check("flush_prefix noreply\r\n", &["flush_prefix noreply"]);
+    check(&format!("flush_prefix\r\nflush_prefix a b\r\nflush_prefix {}\r\n", "k".repeat(251)), &[bad; 3]);
+}
+
+#[test]
 fn flush_over_takes_seconds_up_to_a_week() {
     let bad = "CLIENT_ERROR bad command line format";
     check("flush_over 1\r\nflush_over 604800 noreply\r\n", &["flush_over 1", "flush_over 604800 (quiet)"]);

@@ -41,6 +41,7 @@ const REQUEST_WORDS: &[&[u8]] = &[
     b"delete ",
     b"flush_all",
     b"flush_over ",
+    b"flush_prefix ",
     b"version",
     b"verbosity ",
     b"stats ",

@@ -84,7 +84,7 @@ impl Asked {
             Command::MetaSet { .. } => 13,
             Command::MetaDelete(_) => 14,
             Command::MetaArithmetic { .. } => 15,
-            Command::FlushAll { .. } | Command::FlushOver { .. } => 16,
+            Command::FlushAll { .. } | Command::FlushOver { .. } | Command::FlushPrefix { .. } => 16,
             _ => return None,
         };
         let level = match level {

@@ -117,8 +117,8 @@ fn a_reader_changes_nothing_by_any_command() {
 fn what_concerns_the_whole_node_is_for_admins() {
     let node = node(Config { enable_shutdown: true, ..Config::default() });
     let commands = [
-        "flush_all\r\n",
-        "flush_all 60\r\n",
+        "flush_prefix t:a\r\n",
+        "flush_prefix a\r\n",
         "flush_over 60\r\n",
         "cache_memlimit 64\r\n",
         "lru_crawler disable\r\n",
@@ -143,13 +143,36 @@ fn what_concerns_the_whole_node_is_for_admins() {
     }
     // Those that list or drop others' keys are for no user with a prefix.
     let mut keeper = enter(&node, "keeper", "k");
-    for command in ["flush_all\r\n", "lru_crawler mgdump all\r\n", "watch\r\n", "stats detail dump\r\n"] {
+    for command in ["flush_over 60\r\n", "lru_crawler mgdump all\r\n", "watch\r\n", "stats detail dump\r\n"] {
         keeper.check(command, COMMAND);
     }
     keeper.check("cache_memlimit 64\r\nset a 0 0 1\r\nx\r\n", ["OK\r\n", KEY].concat());
     let refused = commands.len() * 3 * 4 + 5;
     let stats = enter(&node, "writer", "w").stats("stats\r\n");
     assert!(stats.contains(&format!("commands_denied {refused}")), "{refused}: {stats:?}");
+}
+
+#[test]
+fn the_flush_all_of_a_user_with_a_prefix_removes_only_its_keys() {
+    let node = node(Config::default());
+    let mut owner = enter(&node, "old", "pass:word");
+    for (user, password, command, reply, left) in [
+        ("tenant", "t", "flush_all", "OK\r\n", &["a"][..]),
+        ("tenant", "t", "flush_prefix t:", "OK\r\n", &["a"]),
+        ("tenant", "t", "flush_all 600", "OK\r\n", &["a", "t:a", "t:b"]),
+        ("keeper", "k", "flush_all 0", "OK\r\n", &["a"]),
+        ("keeper", "k", "flush_prefix t:a", "OK\r\n", &["a", "t:b"]),
+        ("keeper", "k", "flush_prefix t", KEY, &["a", "t:a", "t:b"]),
+        ("guest", "g", "flush_all", COMMAND, &["a", "t:a", "t:b"]),
+        ("writer", "w", "flush_all", COMMAND, &["a", "t:a", "t:b"]),
+        ("writer", "w", "flush_all 60", COMMAND, &["a", "t:a", "t:b"]),
+        ("reader", "r", "flush_all 60", COMMAND, &["a", "t:a", "t:b"]),
+    ] {
+        ["a", "t:a", "t:b"].iter().for_each(|key| owner.check(format!("set {key} 0 0 1\r\nx\r\n"), "STORED\r\n"));
+        check(&mut enter(&node, user, password), &[(&format!("{command}\r\n"), reply)]);
+        let values: String = left.iter().map(|key| format!("VALUE {key} 0 1\r\nx\r\n")).collect();
+        owner.check("get a t:a t:b\r\n", values + "END\r\n");
+    }
 }
 
 #[test]

@@ -15,6 +15,7 @@ mod idle;
 mod levels;
 mod node_lists;
 mod own_writes;
+mod prefix_flush;
 mod releases;
 mod repair;
 mod restarts;

@@ -222,6 +222,22 @@ impl Client {
     pub async fn flush_all(&self, exptime: Option<i32>) -> Result<(), Error> {
         let mut request = Pipeline::new();
         request.flush_all(exptime);
+        self.flush(request).await
+    }
+
+    /// Removes all items whose keys start with the prefix, at once and on all nodes.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidKey`] unless the prefix is a valid key. A cluster refuses the flush while it has a node of an earlier
+    /// release, or while too many prefixes are pending. memcached does not have this command.
+    pub async fn flush_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<(), Error> {
+        let mut request = Pipeline::new();
+        request.flush_prefix(prefix.as_ref())?;
+        self.flush(request).await
+    }
+
+    async fn flush(&self, request: Pipeline) -> Result<(), Error> {
         let (bytes, expected) = request.into_only();
         let fits = |answer: &Answer| *answer == Answer::Ok;
         let asking = || Asking::Say { bytes: bytes.clone(), expected, fits: Fits::If(fits) };

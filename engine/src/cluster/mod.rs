@@ -11,6 +11,7 @@ pub mod look;
 pub mod membership;
 pub mod mutation;
 pub mod pace;
+pub mod prefix_retention;
 pub mod quorum;
 pub mod read;
 pub mod recovery;

@@ -77,9 +77,6 @@ impl Control {
     pub(super) fn on_pong(&mut self, now: Now, from: SocketAddr, sent: Mono, status: &NodeStatus) {
         self.hear_clock(now, sent, status);
         self.hear(status);
-        if let Some(slot) = self.shared.topology().slot_at(from) {
-            self.shared.contact.note(slot, sent);
-        }
         self.hear_pong(now, from, sent);
     }
 

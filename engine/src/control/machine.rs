@@ -14,6 +14,7 @@ use memring_protocol::message::{FetchWant, Message, Request, RequestId};
 use memring_protocol::ring::{Epoch, NodeName, RingConfig, Share};
 use memring_protocol::version::{Slot, Version};
 
+use super::prefixes::PrefixSync;
 use crate::cluster::clocks::Clocks;
 use crate::cluster::departure::OtherCopies;
 use crate::cluster::health::PeerHealth;
@@ -96,7 +97,7 @@ pub(super) struct Watch {
 pub(super) struct News {
     /// Its number; 0: there is none.
     pub(super) number: u64,
-    pub(super) told: (u16, FlushState),
+    pub(super) told: (u16, FlushState, u64),
 }
 
 /// How fast copies are fetched, and in which order.
@@ -160,6 +161,10 @@ pub(super) enum Asked {
         sent: Mono,
         news: u64,
     },
+    /// An exchange of the tables of prefix flushes.
+    Prefixes {
+        sent: Mono,
+    },
     Fetch(Slot, AskedFetch),
     Survey(Slot),
     Copies(Slot),
@@ -208,6 +213,7 @@ pub struct Control {
     pub(super) counts_majority: bool,
     pub(super) rounds: Rounds,
     pub(super) news: News,
+    pub(super) prefix_sync: PrefixSync,
     /// The config for which the keeper knows that everything is copied.
     pub(super) synced_told: Epoch,
     pub(super) members_changed: bool,
@@ -268,6 +274,7 @@ impl Control {
             counts_majority: false,
             rounds: Rounds::default(),
             news: News::default(),
+            prefix_sync: PrefixSync::default(),
             synced_told: Epoch(0),
             members_changed: true,
             departing: None,

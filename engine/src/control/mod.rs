@@ -19,6 +19,7 @@ mod machine;
 mod naming;
 mod pinging;
 mod popularity;
+mod prefixes;
 mod recovering;
 mod refetching;
 mod repairing;
@@ -147,7 +148,9 @@ impl Control {
             (Asked::Ping { sent, news }, Some(Reply::Control(ControlReply::Pong(status)))) => {
                 self.watch.note_exchange(from, news);
                 self.on_pong(now, from, sent, &status);
+                self.compare_prefixes(now, (from, sent), &status, effects);
             }
+            (Asked::Prefixes { sent }, Some(Reply::Prefixes(reply))) => self.on_prefixes(from, sent, &reply),
             (Asked::Fetch(slot, asked), Some(Reply::Fetch(page))) => self.on_page(now, slot, page, &asked, effects),
             (Asked::Fetch(slot, asked), _) => self.on_fetch_refused(now, slot, !asked.known.is_empty()),
             (Asked::Copies(slot), Some(Reply::Survey(reply))) => self.on_copies(now, slot, Some(reply), effects),
@@ -155,7 +158,7 @@ impl Control {
             (Asked::Survey(slot), Some(Reply::Survey(reply))) => self.on_surveyed(now, slot, Some(reply), effects),
             (Asked::Survey(slot), Some(_)) => self.on_surveyed(now, slot, None, effects),
             (Asked::Survey(slot), None) => self.on_survey_lost(now, slot),
-            (Asked::Ping { .. } | Asked::Ring | Asked::Start | Asked::Popular, _) => {}
+            (Asked::Ping { .. } | Asked::Prefixes { .. } | Asked::Ring | Asked::Start | Asked::Popular, _) => {}
         }
         self.settle(now, effects);
     }
@@ -178,7 +181,7 @@ impl Control {
                 Asked::Fetch(slot, _) => self.recovery.on_lost(now.mono, slot),
                 Asked::Survey(slot) => self.on_survey_lost(now, slot),
                 Asked::Copies(slot) => self.on_copies(now, slot, None, effects),
-                Asked::Ping { .. } | Asked::Start | Asked::Ring | Asked::Popular => {}
+                Asked::Ping { .. } | Asked::Prefixes { .. } | Asked::Start | Asked::Ring | Asked::Popular => {}
             }
         }
         if self.watch.answers(peer) {
@@ -233,6 +236,8 @@ impl Control {
             now: now.cluster,
             settled: self.time.settled,
             wall: self.own_wall(now),
+            // Read before the flush state, which then covers what the table has dropped for it.
+            prefix_digest: Some(self.shared.store.prefixes().digest()),
             flush: self.shared.store.flush(),
         }
     }

@@ -77,7 +77,7 @@ impl Control {
         asked: &AskedFetch,
         effects: &mut Vec<Effect>,
     ) {
-        self.shared.take_flush(page.flush);
+        self.shared.merge_flushes_of(&page);
         let bytes: usize = page.entries.iter().map(|(key, entry)| key.len() + entry.value_len()).sum();
         self.fetching.room -= bytes as i64;
         self.shared.counters.control.recovery_bytes.add(bytes as u64);

@@ -56,7 +56,9 @@ impl Control {
             let ticks = if since >= RESTING_TICK { 2 } else { 1 };
             self.shared.store.tidy(now.cluster, ticks * TIDY_BYTES);
         }
+        let reclaims = self.prefix_sync.on_tick(now, &self.shared);
         let repairs = self.shared.repairs_pending.load(Ordering::Relaxed);
         self.ticks.rests = !watches && !is_read && self.recovery.is_empty() && repairs == 0 && self.departing.is_none();
+        self.ticks.rests &= !reclaims;
     }
 }

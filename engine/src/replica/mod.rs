@@ -72,6 +72,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
             items.into_iter().for_each(|(token, popularity)| shared.store.raise_popularity(token, popularity));
             Some(Reply::Control(ControlReply::Done))
         }
+        Request::Prefixes(request) => Some(Reply::Prefixes(shared.answer_prefix_request(&request))),
         Request::Survey(survey) => Some(Reply::Survey(survey::answer(shared, topology, now, survey))),
         Request::Control(ControlRequest::Prepare { epoch, proposals }) => {
             let promise =
@@ -262,8 +263,8 @@ pub(crate) fn answer_fetch(
     known: Known<'_>,
 ) -> (FetchReply, Vec<Hole>) {
     let mut holes = Vec::new();
-    let mut reply =
-        FetchReply { partitions: Vec::new(), entries: Vec::new(), flush: shared.store.flush(), popular: Vec::new() };
+    let (prefixes, flush) = (shared.pending_prefixes(), shared.store.flush());
+    let mut reply = FetchReply { partitions: Vec::new(), entries: Vec::new(), flush, popular: Vec::new(), prefixes };
     let mut room = FETCH_REPLY_BYTES;
     for want in &fetch.wants {
         let before = (reply.entries.len(), holes.len());

@@ -9,6 +9,7 @@ use memring_protocol::message::{
     Acknowledgement, ControlReply, ControlRequest, PromiseReply, ReadResult, Refusal, ReplicateRef, Reply, Request,
     Survey, Want, WriteReply,
 };
+use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::version::{Ballot, EvictionMark, STAMP_EPOCH_UNIX_MS, Stamp, Version};
 
 /// How far a stamp or a ballot's round may be ahead of this node's clock: far more than the clocks of a cluster differ.
@@ -42,6 +43,11 @@ impl Horizon {
     /// may not.
     fn flush(self, flush: FlushState) -> bool {
         self.stamp(flush.latest())
+    }
+
+    #[cold]
+    fn prefixes(self, table: &PrefixTable) -> bool {
+        self.stamp(table.latest())
     }
 
     fn promise(self, promise: &PromiseReply) -> bool {
@@ -85,6 +91,7 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
         Request::Write(write) => horizon.ballot(write.above),
         Request::Control(ControlRequest::FlushCommit(flush)) => horizon.flush(*flush),
         Request::Control(ControlRequest::Ping(status)) => horizon.flush(status.flush),
+        Request::Prefixes(request) => horizon.prefixes(&request.table),
         Request::Survey(survey) => {
             let is_plausible = match &survey.what {
                 Survey::Lists(lists) => {
@@ -135,12 +142,16 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
         Reply::Fetch(page) => {
             let mut states = page.partitions.iter().filter_map(|fetched| fetched.state.ok());
             horizon.flush(page.flush)
+                && page.prefixes.as_deref().is_none_or(|table| horizon.prefixes(table))
                 && page.entries.iter().all(|(_, entry)| horizon.version(entry.version))
                 && states.all(|state| horizon.ballot(state.promised) && horizon.mark(state.eviction_mark))
         }
         Reply::Control(ControlReply::Promises(promises)) => promises.iter().all(|promise| horizon.promise(promise)),
         Reply::Control(ControlReply::FlushStamp(stamp)) => horizon.stamp(*stamp),
         Reply::Control(ControlReply::Pong(status)) => horizon.flush(status.flush),
+        Reply::Prefixes(reply) => {
+            horizon.prefixes(&reply.table) && horizon.flush(reply.flush) && horizon.stamp(reply.latest)
+        }
         Reply::Survey(surveyed) => horizon.stamp(surveyed.latest),
         Reply::Write(WriteReply::Refused(refusal)) => horizon.refusal(*refusal),
         Reply::Control(

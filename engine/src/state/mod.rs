@@ -11,6 +11,8 @@ mod levels;
 mod namespaces;
 pub(crate) mod peers;
 mod portion;
+mod prefix_support;
+mod prefixes;
 mod process;
 mod settings;
 pub mod snapshot;
@@ -45,6 +47,7 @@ pub(crate) use self::namespaces::NamespaceReads;
 use self::namespaces::{Entitled, NamespaceSets};
 use self::peers::Peers;
 pub use self::portion::Portion;
+use self::prefix_support::PrefixSupport;
 pub use self::process::ProcessFacts;
 pub use self::settings::{Namespace, Repeated, Settings, TlsSettings, Unmet};
 use self::standings::Standings;
@@ -85,6 +88,7 @@ pub struct Shared {
     pub(crate) clock: HybridClock,
     pub(crate) standings: Standings,
     pub(crate) contact: Contact,
+    pub(crate) prefix_support: PrefixSupport,
     pub(crate) wanted: Wanted,
     pub(crate) hints: Mutex<Hints>,
     /// What other homes were found to lack. These entries are kept and sent like hints, but at their own pace, and an
@@ -158,6 +162,7 @@ impl Shared {
             clock: HybridClock::default(),
             standings: Standings::new(),
             contact: Contact::new(),
+            prefix_support: PrefixSupport::default(),
             wanted: Wanted::new(),
             hints: Mutex::new(match settings.hint_disk_bytes {
                 0 => Hints::new(settings.hint_memory_bytes),

@@ -7,6 +7,7 @@ use memring_protocol::level::Level;
 use memring_protocol::ring::NodeName;
 
 use super::portion::Portion;
+use crate::cluster::prefix_retention::PREFIX_RETENTION;
 
 /// What to answer when too few replicas can answer a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -105,6 +106,8 @@ pub struct Settings {
     pub rejoin_empty: bool,
     /// How long other homes wait for a failed one before the complete copies that are left count as the truth.
     pub refound_after: Duration,
+    /// How long a prefix flush is kept after every member has it: [`PREFIX_RETENTION`], except in simulations.
+    pub prefix_retention: Duration,
     /// How long a member must have failed before the others remove it from the ring; `None`: never.
     pub remove_after: Option<Duration>,
     /// The most memory for hints.
@@ -183,6 +186,7 @@ impl Settings {
             expect: None,
             rejoin_empty: false,
             refound_after: Duration::from_secs(30),
+            prefix_retention: PREFIX_RETENTION,
             remove_after: Some(Duration::from_secs(15 * 60)),
             hint_memory_bytes: 1 << 20,
             hint_disk_bytes: 0,

@@ -140,7 +140,7 @@ impl Shard {
         self.clean_stubs(moment);
         let held = self.find(key);
         if held.map(|place| self.version(place)) >= Some(entry.version)
-            || moment.flushes(key.partition(), entry.version.stamp)
+            || moment.flushes(key, entry.version.stamp)
             || (held.is_none() && self.may_have_evicted(key.partition(), entry.version))
         {
             return Applied::Superseded;

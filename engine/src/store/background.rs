@@ -15,6 +15,9 @@ const TIDY_STEP_BYTES: usize = 256 << 10;
 /// Segments that one tidying goes past: some 50 ns each.
 const TIDY_SEGMENTS_MAX: usize = 4096;
 
+/// Searching a table of the index costs as much as this many of its entries, even if it is empty.
+const TABLE_COST_ENTRIES: usize = 4;
+
 /// A key that is read much: one in 64 reads or so is counted, and counts fade.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HotKey {
@@ -89,6 +92,26 @@ impl Store {
             self.settle(moment, None);
         }
         removed
+    }
+
+    /// Reclaims the entries of flushed prefixes, searching about `entries_max` entries. Returns whether more is to be searched.
+    /// Only one thread may call it.
+    pub fn reclaim_prefixes(&self, now: UnixMillis, entries_max: usize) -> bool {
+        if !self.flush.is_reclaiming() {
+            return false;
+        }
+        let tables = self.shards.len() * self.shards[0].lock().index.tables().len();
+        let mut searched = 0;
+        while searched < entries_max {
+            let Some(table) = self.flush.next_table(tables as u64).map(|table| table as usize) else { return false };
+            let (moment, mut shard) = (self.moment(now), self.shards[table % self.shards.len()].lock());
+            searched += shard.reclaim_flushed_in(moment, table / self.shards.len()) + TABLE_COST_ENTRIES;
+            // Large values are freed without the lock.
+            let gone = shard.take_gone();
+            drop(shard);
+            drop(gone);
+        }
+        true
     }
 
     /// The keys that clients have read most of late, hottest first, `keys_max` of them at most.

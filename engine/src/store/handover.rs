@@ -110,7 +110,7 @@ impl Shard {
         if let Some((stub, _)) = self.stub_of(moment, key).filter(|(stub, _)| self.version(*stub) <= entry.version) {
             self.remove(stub);
         }
-        if self.find(key).is_some() || moment.flushes(key.partition(), entry.version.stamp) {
+        if self.find(key).is_some() || moment.flushes(key, entry.version.stamp) {
             return Applied::Superseded;
         }
         if reads.proven {

@@ -16,7 +16,7 @@ pub struct Held<'a> {
     pub(super) place: Option<u32>,
     pub(super) version: Option<Version>,
     pub(super) partition: Partition,
-    pub(super) moment: Moment,
+    pub(super) moment: Moment<'a>,
     /// Whether it was asked for and found dead.
     pub(super) met_dead: Cell<bool>,
 }

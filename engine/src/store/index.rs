@@ -188,6 +188,11 @@ impl Index {
         places.filter(move |&place| segments.record(place).partition() == partition)
     }
 
+    /// The places of all records. A key stays in its table wherever its record moves.
+    pub(super) fn tables(&self) -> &[HashTable<u32>] {
+        &self.tables
+    }
+
     pub(super) fn digest(&self, partition: Partition) -> u64 {
         self.partitions[self.local(partition)].digest
     }

@@ -49,6 +49,7 @@ mod namespaces;
 mod partitions;
 mod pools;
 mod popularity;
+mod prefixes;
 mod proofs;
 mod queue;
 mod reading;
@@ -74,10 +75,12 @@ mod warm;
 mod writing;
 
 use std::cell::Cell;
+use std::sync::Arc;
 
 use memring_protocol::entry::{Entry, EntryRef, Item, Seen, UnixMillis};
 use memring_protocol::flush::FlushState;
-use memring_protocol::key::{Key, KeyRef, Partition};
+use memring_protocol::key::{Key, KeyRef};
+use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::version::{Ballot, Stamp, Version};
 
 pub use self::background::HotKey;
@@ -90,6 +93,7 @@ pub use self::held::Held;
 pub use self::listed::{Evictions, Listing, Missing};
 pub use self::namespaces::NamespaceStats;
 pub use self::partitions::{Heat, Paged, Versions};
+pub use self::prefixes::Prefixes;
 pub use self::reading::ItemView;
 use self::shard::NoRoom;
 pub use self::shards::Store;
@@ -315,8 +319,23 @@ impl Store {
         self.flush.merge(other);
     }
 
-    /// Whether what is stamped so in a partition is flushed.
-    pub fn is_flushed(&self, now: UnixMillis, partition: Partition, stamp: Stamp) -> bool {
-        self.moment(now).flushes(partition, stamp)
+    /// The flushed prefixes.
+    pub fn prefixes(&self) -> Arc<Prefixes> {
+        self.flush.prefixes()
+    }
+
+    /// Merges a table of prefix flushes.
+    pub fn merge_prefixes(&self, other: &PrefixTable) {
+        self.flush.merge_prefixes(other);
+    }
+
+    /// Merges a new prefix flush. False if the table is full.
+    pub fn add_prefix(&self, flush: &PrefixTable) -> bool {
+        self.flush.add_prefix(flush)
+    }
+
+    /// Whether an entry with this key and stamp is flushed, by a flush of all keys or of a prefix.
+    pub fn is_flushed(&self, now: UnixMillis, key: &Key, stamp: Stamp) -> bool {
+        self.moment(now).flushes(&key.into(), stamp)
     }
 }

@@ -113,7 +113,7 @@ impl Shard {
         }
         let held = self.find(key).map(|place| (place, self.version(place)));
         if held.map(|(_, version)| version) >= Some(entry.version)
-            || moment.flushes(key.partition(), entry.version.stamp)
+            || moment.flushes(key, entry.version.stamp)
             || (held.is_none() && self.may_have_evicted(key.partition(), Version { stamp: as_of, ..entry.version }))
         {
             return Applied::Superseded;

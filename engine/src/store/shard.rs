@@ -6,14 +6,14 @@
 use std::sync::Arc;
 
 use memring_protocol::entry::UnixMillis;
-use memring_protocol::key::{KeyRef, Partition};
+use memring_protocol::key::KeyRef;
 use memring_protocol::version::Stamp;
 
 use super::classes::Classes;
 use super::commons::Commons;
 use super::config::StoreConfig;
 use super::disk::Disks;
-use super::flush::Floors;
+use super::flush::{Floors, FlushRegister};
 use super::ghost::Ghost;
 use super::hot::{HOT_SAMPLE, HotKeys};
 use super::index::Index;
@@ -39,37 +39,43 @@ const LOG_VALUE_BYTES: std::ops::Range<usize> = 16 << 10..256 << 10;
 
 /// What decides whether a record is gone.
 #[derive(Clone, Copy)]
-pub(super) struct Moment {
+pub(super) struct Moment<'a> {
     /// Cluster time.
     pub(super) now: UnixMillis,
     /// What is flushed.
-    pub(super) floors: Floors,
+    pub(super) floors: Floors<'a>,
     /// Whether somebody wants to be told what is evicted.
     pub(super) notes_evictions: bool,
 }
 
-impl Moment {
+impl Moment<'_> {
     #[inline]
     pub(super) fn is_flushed(self, record: Record<'_>) -> bool {
-        let stamp = record.stamp();
-        stamp <= self.floors.highest && self.flushes_in(record.partition(), stamp)
+        record.stamp() <= self.floors.highest && covers_record(self.floors.register, record)
     }
 
-    /// Whether what is stamped so in a partition is flushed.
+    /// Whether an entry with this key and stamp is flushed.
     #[inline]
-    pub(super) fn flushes(self, partition: Partition, stamp: Stamp) -> bool {
-        stamp <= self.floors.highest && self.flushes_in(partition, stamp)
-    }
-
-    #[cold]
-    fn flushes_in(self, partition: Partition, stamp: Stamp) -> bool {
-        stamp <= self.floors.everywhere || partition.index() < self.floors.reached
+    pub(super) fn flushes(self, key: &KeyRef<'_>, stamp: Stamp) -> bool {
+        stamp <= self.floors.highest && covers_key(self.floors.register, key, stamp)
     }
 
     /// Flushed or expired: absent for every reader, there only until it is reclaimed.
     pub(super) fn is_dead(self, record: Record<'_>) -> bool {
         self.is_flushed(record) || record.is_expired(self.now)
     }
+}
+
+#[cold]
+#[inline(never)]
+fn covers_record(register: &FlushRegister, record: Record<'_>) -> bool {
+    register.covers(record.partition(), record.key(), record.stamp())
+}
+
+#[cold]
+#[inline(never)]
+fn covers_key(register: &FlushRegister, key: &KeyRef<'_>, stamp: Stamp) -> bool {
+    register.covers(key.partition(), key.as_bytes(), stamp)
 }
 
 /// Why a record was not kept.

@@ -104,7 +104,7 @@ impl Store {
         self.disks.get().is_some()
     }
 
-    pub(super) fn moment(&self, now: UnixMillis) -> Moment {
+    pub(super) fn moment(&self, now: UnixMillis) -> Moment<'_> {
         Moment { now, floors: self.flush.floors(now), notes_evictions: self.notes_evictions.load(Ordering::Relaxed) }
     }
 

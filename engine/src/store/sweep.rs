@@ -106,7 +106,7 @@ impl Shard {
         let segment = self.segments.get(number);
         let next = segment.expiries.as_ref().and_then(|expiries| expiries.next());
         let ends = next.is_some_and(|second| second <= second_of(moment.now));
-        // While a paced flush goes on, any record up to its stamp.
+        // While a paced flush goes on or a prefix is pending, any record up to its stamp.
         ends || segment.floor < moment.floors.highest || segment.queue == Queue::TOMBSTONES
     }
 

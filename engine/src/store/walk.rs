@@ -99,6 +99,19 @@ impl Shard {
         }
     }
 
+    /// Reclaims the flushed entries of one table of the index, and returns how many entries it has looked at. Unlike a walk over
+    /// segments, this cannot miss a record that moves between two calls.
+    pub(super) fn reclaim_flushed_in(&mut self, moment: Moment, table: usize) -> usize {
+        let places = &self.index.tables()[table];
+        let searched = places.len();
+        let flushed: Vec<u32> = places.iter().copied().filter(|&place| moment.is_flushed(self.record(place))).collect();
+        for place in flushed {
+            self.count_look(place, true);
+            self.reclaim(moment, place);
+        }
+        searched
+    }
+
     pub(super) fn heat(&self, place: u32) -> Heat {
         let queue = self.queue(place);
         match self.record(place).frequency() {

@@ -218,7 +218,7 @@ impl Shard {
             self.note_expiry(place, second_of(moment.now));
             self.give_back_excess();
         }
-        if moment.flushes(draft.key.partition(), draft.entry.version.stamp) {
+        if moment.flushes(draft.key, draft.entry.version.stamp) {
             // It is flushed already: a sweep is to find it.
             let (number, _) = self.segments.split(place);
             self.segments.get_mut(number).floor = Stamp::ZERO;

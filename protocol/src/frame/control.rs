@@ -1,6 +1,7 @@
 //! Bodies of control messages: `codec`'s bytes, with the limits that it cannot know.
 //!
-//! A pong among exact kinds has one field more, behind: wall u64, in unix milliseconds, 0 if it is not known.
+//! A pong among exact kinds has one field more, behind: wall u64, in unix milliseconds, 0 if it is not known. The digest
+//! of the table of prefix flushes, u64, may follow it.
 //!
 //! Earlier releases refuse a stats reply of more than 128 entries, and ignore names that they do not know. So a longer list travels
 //! as its first 127 entries and one more, whose name holds the others: `packed/1`, then `\nCOUNT NAME` for each.
@@ -45,6 +46,7 @@ pub(super) fn put_reply(reply: &ControlReply, writer: &mut Writer<'_>) -> Result
     }
     if let (ControlReply::Pong(status), true) = (reply, writer.is_exact()) {
         writer.u64(status.wall.map_or(0, |wall| wall.0));
+        status.prefix_digest.into_iter().for_each(|digest| writer.u64(digest));
     }
     Ok(())
 }
@@ -58,6 +60,7 @@ pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<ControlReply, FrameE
     check_reply(&reply)?;
     if let (ControlReply::Pong(status), true) = (&mut reply, reader.is_exact()) {
         status.wall = Some(UnixMillis(reader.u64()?)).filter(|wall| wall.0 > 0);
+        status.prefix_digest = if reader.rest().is_empty() { None } else { Some(reader.u64()?) };
     }
     Ok(reply)
 }

@@ -3,10 +3,13 @@
 //! ```text
 //! request  codec: FetchRequest
 //! reply    codec: (partitions, flush state), count u32, entries: key, entry,
-//!          optionally: an eviction mark (as a version) for each partition that is given, popular items
+//!          optionally: an eviction mark (as a version) for each partition that is given, popular items,
+//!          and after these optionally: codec: the table of prefix flushes
 //! ```
 //!
 //! Must not know how entries are chosen.
+
+use std::sync::Arc;
 
 use super::fields::{ENTRY_BYTES_MIN, KEY_FIELD_BYTES_MIN, Writer, check_count, entry_len, key_len};
 use super::reader::Reader;
@@ -44,11 +47,14 @@ pub(super) fn put_reply(reply: &FetchReply, writer: &mut Writer<'_>) -> Result<(
         writer.key(key)?;
         writer.entry(entry)?;
     }
-    if reply.has_eviction_fields() {
+    if reply.has_eviction_fields() || reply.prefixes.is_some() {
         for state in reply.partitions.iter().filter_map(|fetched| fetched.state.ok()) {
             writer.version(Version { ballot: state.eviction_mark.ballot, stamp: state.eviction_mark.stamp });
         }
         popularity::put_items(&reply.popular, writer)?;
+    }
+    if let Some(table) = &reply.prefixes {
+        codec::encode(&**table, writer.behind())?;
     }
     Ok(())
 }
@@ -68,5 +74,6 @@ pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<FetchReply, FrameErr
         }
         popular = popularity::take_items(reader)?;
     }
-    Ok(FetchReply { partitions, entries, flush, popular })
+    let prefixes = if reader.rest().is_empty() { None } else { Some(Arc::new(codec::decode(reader.rest())?)) };
+    Ok(FetchReply { partitions, entries, flush, popular, prefixes })
 }

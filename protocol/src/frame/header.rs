@@ -52,6 +52,7 @@ pub(super) enum Kind {
     RefetchRequest = 0x0c,
     TouchRequest = 0x0d,
     PopularRequest = 0x0e,
+    PrefixRequest = 0x16,
     ExactWriteRequest = 0x42,
     ExactReplicate = 0x43,
     ReadReply = 0x81,
@@ -61,6 +62,7 @@ pub(super) enum Kind {
     ControlReply = 0x85,
     CompareReply = 0x89,
     SurveyReply = 0x8a,
+    PrefixReply = 0x96,
     ExactReadReply = 0xc1,
     ExactWriteReply = 0xc2,
     ExactFetchReply = 0xc4,
@@ -68,7 +70,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    const ALL: [Self; 23] = [
+    const ALL: [Self; 25] = [
         Self::ReadRequest,
         Self::WriteRequest,
         Self::Replicate,
@@ -92,6 +94,8 @@ impl Kind {
         Self::RefetchRequest,
         Self::TouchRequest,
         Self::PopularRequest,
+        Self::PrefixRequest,
+        Self::PrefixReply,
     ];
 
     /// The kind of this number.
@@ -133,6 +137,7 @@ impl Kind {
             Request::Refetch(_) => Self::RefetchRequest,
             Request::Touch(_) => Self::TouchRequest,
             Request::Popular(_) => Self::PopularRequest,
+            Request::Prefixes(_) => Self::PrefixRequest,
             Request::Survey(_) => Self::SurveyRequest,
             Request::Control(_) => Self::ControlRequest,
         }
@@ -146,6 +151,7 @@ impl Kind {
             Reply::Replicate(_) => Self::Acknowledgement,
             Reply::Fetch(_) => Self::FetchReply,
             Reply::Survey(_) => Self::SurveyReply,
+            Reply::Prefixes(_) => Self::PrefixReply,
             Reply::Control(_) => Self::ControlReply,
         }
     }

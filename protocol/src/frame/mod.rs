@@ -32,6 +32,8 @@
 //! - A peer that knows [`CONTEXTS`] is told which trace a request belongs to, if it belongs to one: see `context`.
 //! - Only a peer that knows [`EVICTIONS`] gets eviction marks and the reason for a resend: see
 //!   [`Message::without_eviction_fields`]. Any other peer refuses a report of popularity.
+//! - Only a peer that knows [`PREFIX_FLUSHES`] gets prefix flushes in pongs and fetch replies: see
+//!   [`Message::without_prefix_fields`]. Any other peer refuses a request about them.
 //!
 //! Bodies that carry keys and values (read, write, replicate, the entries of a fetch) are written by hand: fixed
 //! fields, then the bytes as they are. The rest is `codec`'s. Keys and values are copied out of the read buffer: a slice
@@ -50,6 +52,7 @@ mod header;
 mod in_place;
 mod popularity;
 mod preamble;
+mod prefixes;
 mod read;
 mod reader;
 mod replicate;
@@ -77,8 +80,8 @@ pub use self::fragment::{FRAGMENT_FIELDS_BYTES, Fragment, Leave, LongMessage, pu
 pub use self::header::HEADER_BYTES;
 pub use self::in_place::{InPlace, read_in_place};
 pub use self::preamble::{
-    ACKNOWLEDGEMENTS, CONTEXTS, EVICTIONS, FRAGMENTS, MILLISECONDS, PREAMBLE_BYTES_MAX, Preamble, PreambleError,
-    cluster_hash, decode_preamble, encode_preamble, is_preamble,
+    ACKNOWLEDGEMENTS, CONTEXTS, EVICTIONS, FRAGMENTS, MILLISECONDS, PREAMBLE_BYTES_MAX, PREFIX_FLUSHES, Preamble,
+    PreambleError, cluster_hash, decode_preamble, encode_preamble, is_preamble,
 };
 pub use self::streams::{Streams, Taken};
 
@@ -263,6 +266,7 @@ fn put_body(message: &Message, writer: &mut Writer<'_>) -> Result<(), FrameError
             Request::Refetch(request) => valueless::put_refetch(request, writer),
             Request::Touch(request) => valueless::put_touch(request, writer),
             Request::Popular(items) => popularity::put_items(items, writer),
+            Request::Prefixes(request) => prefixes::put_request(request, writer),
             Request::Survey(request) => survey::put_request(request, writer),
             Request::Control(request) => control::put_request(request, writer),
         },
@@ -279,6 +283,7 @@ fn put_body(message: &Message, writer: &mut Writer<'_>) -> Result<(), FrameError
             }
             Reply::Fetch(reply) => fetch::put_reply(reply, writer),
             Reply::Survey(reply) => survey::put_reply(reply, writer),
+            Reply::Prefixes(reply) => prefixes::put_reply(reply, writer),
             Reply::Control(reply) => control::put_reply(reply, writer),
         },
     }
@@ -296,6 +301,7 @@ fn take_body(kind: Kind, id: RequestId, reader: &mut Reader<'_>) -> Result<Messa
         Kind::RefetchRequest => request(Request::Refetch(valueless::take_refetch(reader)?)),
         Kind::TouchRequest => request(Request::Touch(valueless::take_touch(reader)?)),
         Kind::PopularRequest => request(Request::Popular(popularity::take_items(reader)?)),
+        Kind::PrefixRequest => request(Request::Prefixes(prefixes::take_request(reader)?)),
         Kind::ControlRequest => request(Request::Control(control::take_request(reader)?)),
         Kind::SurveyRequest => request(Request::Survey(survey::take_request(reader)?)),
         Kind::ReadReply | Kind::ExactReadReply => reply(Reply::Read(read::take_reply(reader)?)),
@@ -304,6 +310,7 @@ fn take_body(kind: Kind, id: RequestId, reader: &mut Reader<'_>) -> Result<Messa
         Kind::Acknowledgement => reply(Reply::Replicate(replicate::take_acknowledgement(reader)?)),
         Kind::FetchReply | Kind::ExactFetchReply => reply(Reply::Fetch(fetch::take_reply(reader)?)),
         Kind::ControlReply | Kind::ExactControlReply => reply(Reply::Control(control::take_reply(reader)?)),
+        Kind::PrefixReply => reply(Reply::Prefixes(prefixes::take_reply(reader)?)),
         Kind::SurveyReply => reply(Reply::Survey(survey::take_reply(reader)?)),
     })
 }

@@ -50,6 +50,9 @@ pub const CONTEXTS: u64 = 1 << 3;
 /// Feature: it decodes eviction marks, the popularity of fetched items, and the reason for a resend.
 pub const EVICTIONS: u64 = 1 << 4;
 
+/// Feature: it decodes prefix flushes in pongs and fetch replies. Every node with it has [`EVICTIONS`] too.
+pub const PREFIX_FLUSHES: u64 = 1 << 8;
+
 /// What each side of a link says first: the one that dialled, and, if that knows [`FRAGMENTS`], the other.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Preamble {
@@ -88,7 +91,7 @@ impl Preamble {
     pub fn new(cluster_name: &str, sender: NodeName, generation: u64) -> Self {
         Self {
             wire_version: WIRE_VERSION,
-            features: FRAGMENTS | ACKNOWLEDGEMENTS | MILLISECONDS | CONTEXTS | EVICTIONS,
+            features: FRAGMENTS | ACKNOWLEDGEMENTS | MILLISECONDS | CONTEXTS | EVICTIONS | PREFIX_FLUSHES,
             cluster: cluster_hash(cluster_name),
             sender,
             generation,

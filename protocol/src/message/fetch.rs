@@ -1,5 +1,7 @@
 //! The messages by which a replica copies partitions from another.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use super::Refusal;
@@ -7,6 +9,7 @@ use crate::entry::Entry;
 use crate::flush::FlushState;
 use crate::key::{Key, Partition};
 use crate::popularity::PopularItems;
+use crate::prefix_flush::PrefixTable;
 use crate::ring::Epoch;
 use crate::version::{Ballot, EvictionMark, Stamp};
 
@@ -41,6 +44,8 @@ pub struct FetchReply {
     pub flush: FlushState,
     /// Those of the entries that are read.
     pub popular: PopularItems,
+    /// The prefix flushes of the answering node, if any is pending.
+    pub prefixes: Option<Arc<PrefixTable>>,
 }
 
 /// How much of one partition a page covered.

@@ -8,6 +8,7 @@ mod compare;
 mod eviction;
 mod fetch;
 mod mutation;
+mod prefixes;
 mod survey;
 mod valueless;
 
@@ -19,6 +20,7 @@ pub use self::fetch::{FetchReply, FetchRequest, FetchWant, FetchedPartition, Par
 pub use self::mutation::{
     Count, Counted, Fetch, Fetched, Invalidate, Mutation, NewValue, Outcome, Remove, Step, Store, StoreMode,
 };
+pub use self::prefixes::{PrefixReply, PrefixRequest};
 pub use self::survey::{Agreed, CopyDigest, Difference, List, Survey, SurveyReply, SurveyRequest, Surveyed};
 pub use self::valueless::{RefetchRequest, TouchRequest};
 
@@ -64,6 +66,8 @@ pub enum Request {
     Survey(SurveyRequest),
     /// These items are read here: do not evict them as unread. Answered by [`ControlReply::Done`].
     Popular(PopularItems),
+    /// Merge these prefix flushes, and tell me yours.
+    Prefixes(Box<PrefixRequest>),
     /// Everything rare.
     Control(ControlRequest),
 }
@@ -83,6 +87,8 @@ pub enum Reply {
     Fetch(FetchReply),
     /// Where copies differ.
     Survey(SurveyReply),
+    /// The node's prefix flushes.
+    Prefixes(Box<PrefixReply>),
     /// Everything rare.
     Control(ControlReply),
 }
@@ -344,6 +350,10 @@ pub struct NodeStatus {
     /// [`MILLISECONDS`](crate::frame::MILLISECONDS).
     #[serde(skip)]
     pub wall: Option<UnixMillis>,
+    /// The digest of its table of prefix flushes. Told only in pongs, and between nodes that know
+    /// [`PREFIX_FLUSHES`](crate::frame::PREFIX_FLUSHES).
+    #[serde(skip)]
+    pub prefix_digest: Option<u64>,
     /// Its flush state.
     pub flush: FlushState,
 }

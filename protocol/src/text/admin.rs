@@ -10,6 +10,7 @@ use super::grammar::Fallible;
 use super::keys::{Tokens, tokens};
 use super::{names, number};
 use crate::flush::FLUSH_OVER_MAX_S;
+use crate::key::KEY_BYTES_MAX;
 
 /// The longest `sleep` of the LRU crawler, in microseconds.
 const CRAWLER_SLEEP_US_MAX: u32 = 1_000_000;
@@ -34,6 +35,17 @@ pub(super) fn flush_over(mut arguments: Tokens<'_>, quiet: bool) -> Fallible<Com
     let seconds = arguments.next().and_then(number::strict_u32);
     let seconds = seconds.filter(|seconds| (1..=FLUSH_OVER_MAX_S).contains(seconds));
     seconds.map(|seconds| Command::FlushOver { seconds, quiet }).ok_or(ErrorReply::BadLineFormat)
+}
+
+/// `flush_prefix <prefix>`. An only word is the prefix, even if it is `noreply`. Any further word is an error: the client
+/// may have meant a longer prefix with a space.
+pub(super) fn flush_prefix(mut arguments: Tokens<'_>, quiet: bool) -> Fallible<Command<'_>> {
+    let prefix = arguments.next().filter(|prefix| prefix.len() <= KEY_BYTES_MAX).ok_or(ErrorReply::BadLineFormat)?;
+    match arguments.count() {
+        0 => Ok(Command::FlushPrefix { prefix, exptime: None, quiet: false }),
+        1 if quiet => Ok(Command::FlushPrefix { prefix, exptime: None, quiet }),
+        _ => Err(ErrorReply::BadLineFormat),
+    }
 }
 
 /// `shutdown [graceful]`

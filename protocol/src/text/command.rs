@@ -82,6 +82,15 @@ pub enum Command<'a> {
         /// Whether to keep silent whatever happens.
         quiet: bool,
     },
+    /// `flush_prefix`, memring's own: all items whose keys start with the prefix go.
+    FlushPrefix {
+        /// 1 to 250 bytes.
+        prefix: &'a [u8],
+        /// As for [`Command::FlushAll`]. Only the `flush_all` of a client with a key prefix has one.
+        exptime: Option<i64>,
+        /// Whether to keep silent whatever happens.
+        quiet: bool,
+    },
     /// `version`.
     Version,
     /// `mg`.
@@ -163,6 +172,7 @@ impl Command<'_> {
             | Self::Delete { quiet, .. }
             | Self::FlushAll { quiet, .. }
             | Self::FlushOver { quiet, .. }
+            | Self::FlushPrefix { quiet, .. }
             | Self::Accepted { quiet }
             | Self::MemoryLimit { quiet, .. }
             | Self::Shutdown { quiet, .. } => *quiet,

@@ -108,6 +108,13 @@ pub fn encode_flush_over(seconds: u32, quiet: bool, out: &mut BytesMut) {
     end_line(quiet, out);
 }
 
+/// `flush_prefix` of a prefix that is a sendable key. memcached does not know it.
+pub fn encode_flush_prefix(prefix: &[u8], quiet: bool, out: &mut BytesMut) {
+    out.put_slice(names::FLUSH_PREFIX);
+    put_key(prefix, out);
+    end_line(quiet, out);
+}
+
 /// `version`.
 pub fn encode_version(out: &mut BytesMut) {
     out.put_slice(names::VERSION);

@@ -37,9 +37,9 @@ mod within;
 pub use base64::put_key_as_sent;
 pub use command::{Classes, Command, Crawler, Direction, ShutdownMode, StoreVerb, WatchKinds};
 pub use encode::{
-    encode_arithmetic, encode_config_drain, encode_delete, encode_flush_all, encode_flush_over, encode_get,
-    encode_get_and_touch, encode_quit, encode_stats, encode_store, encode_touch, encode_verbosity, encode_version,
-    is_sendable_key, is_sendable_line,
+    encode_arithmetic, encode_config_drain, encode_delete, encode_flush_all, encode_flush_over, encode_flush_prefix,
+    encode_get, encode_get_and_touch, encode_quit, encode_stats, encode_store, encode_touch, encode_verbosity,
+    encode_version, is_sendable_key, is_sendable_line,
 };
 pub use encode_meta::{
     MetaRead, encode_meta_arithmetic, encode_meta_delete, encode_meta_get, encode_meta_invalidate, encode_meta_lease,

@@ -37,6 +37,20 @@ impl<'a> Step<'a> {
             Self::Incomplete { .. } | Self::Reject { .. } | Self::Close => self,
         }
     }
+
+    /// What `flush_all` means for a client all of whose keys start with `prefix`, which is copied into the empty `longer`.
+    pub fn flush_within(
+        consumed: usize,
+        exptime: Option<i64>,
+        quiet: bool,
+        prefix: &[u8],
+        longer: &'a mut Vec<u8>,
+    ) -> Self {
+        match lengthened(prefix, b"", longer) {
+            Some(prefix) => Self::Command { consumed, command: Command::FlushPrefix { prefix, exptime, quiet } },
+            None => Self::Reject { consumed, swallow: 0, error: ErrorReply::BadLineFormat, quiet },
+        }
+    }
 }
 
 impl<'a> Command<'a> {
@@ -47,7 +61,8 @@ impl<'a> Command<'a> {
             Self::Store { key, .. }
             | Self::Arithmetic { key, .. }
             | Self::Touch { key, .. }
-            | Self::Delete { key, .. } => *key = lengthened(prefix, key, longer)?,
+            | Self::Delete { key, .. }
+            | Self::FlushPrefix { prefix: key, .. } => *key = lengthened(prefix, key, longer)?,
             Self::MetaGet(request)
             | Self::MetaSet { request, .. }
             | Self::MetaDelete(request)

@@ -2,6 +2,8 @@
 //!
 //! Large strategies are boxed: nested in each other, their value trees would overflow the stack. Must not know what the tests check.
 
+use std::sync::Arc;
+
 use bytes::{Bytes, BytesMut};
 use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, Seen, UnixMillis};
 use memring_protocol::flush::{FlushState, PacedFlush};
@@ -10,11 +12,12 @@ use memring_protocol::key::{KEY_BYTES_MAX, Key, PARTITIONS, Partition, Token};
 use memring_protocol::message::{
     Acknowledgement, Agreed, CompareRequest, ControlReply, ControlRequest, CopyDigest, Count, Counted, Difference,
     Fetch, FetchReply, FetchRequest, FetchWant, Fetched, FetchedPartition, Holdings, Invalidate, List, Message,
-    Mutation, NewValue, NodeStatus, Outcome, PartitionState, PromiseReply, ReadRequest, ReadResult, RefetchRequest,
-    Refusal, Remove, Replicate, Reply, Request, RequestId, Resend, Step, Store, StoreMode, Survey, SurveyReply,
-    SurveyRequest, Surveyed, TouchRequest, Want, WriteReply, WriteRequest,
+    Mutation, NewValue, NodeStatus, Outcome, PartitionState, PrefixReply, PrefixRequest, PromiseReply, ReadRequest,
+    ReadResult, RefetchRequest, Refusal, Remove, Replicate, Reply, Request, RequestId, Resend, Step, Store, StoreMode,
+    Survey, SurveyReply, SurveyRequest, Surveyed, TouchRequest, Want, WriteReply, WriteRequest,
 };
 use memring_protocol::popularity::{PopularItems, Popularity};
+use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::ring::{Epoch, NODE_NAME_BYTES_MAX, NodeName};
 use memring_protocol::version::{Ballot, EvictionMark, SLOTS_MAX, Slot, Stamp, Version};
 use proptest::collection::vec;
@@ -72,6 +75,8 @@ fn request() -> BoxedStrategy<Request> {
         )),
         survey_request().prop_map(Request::Survey),
         popular_items().prop_map(Request::Popular),
+        (prefix_table(), any::<u64>())
+            .prop_map(|(table, digest)| Request::Prefixes(Box::new(PrefixRequest { table, digest }))),
         control_request().prop_map(Request::Control),
     ]
     .boxed()
@@ -80,6 +85,9 @@ fn request() -> BoxedStrategy<Request> {
 fn reply() -> BoxedStrategy<Reply> {
     prop_oneof![
         vec(read_result(), 0..LIST_MAX).prop_map(Reply::Read),
+        (prefix_table(), flush(), stamp(), vec((slot(), any::<bool>()), 0..LIST_MAX)).prop_map(
+            |(table, flush, latest, support)| Reply::Prefixes(Box::new(PrefixReply { table, flush, latest, support }))
+        ),
         any::<bool>().prop_map(Reply::Compare),
         write_reply().prop_map(Reply::Write),
         acknowledgement().prop_map(Reply::Replicate),
@@ -250,6 +258,15 @@ fn popularity() -> impl Strategy<Value = Popularity> {
     (0..4_u8, any::<bool>()).prop_map(|(frequency, is_promoted)| Popularity { frequency, is_promoted })
 }
 
+fn prefix_table() -> BoxedStrategy<PrefixTable> {
+    let merge = |table: PrefixTable, (prefix, stamp): &(Key, Stamp)| {
+        table.merged(&PrefixTable::single(prefix.as_bytes(), *stamp))
+    };
+    (stamp(), vec((key(), stamp()), 0..LIST_MAX))
+        .prop_map(move |(ended, rows)| rows.iter().fold(PrefixTable::ended_at(ended), merge))
+        .boxed()
+}
+
 fn popular_items() -> BoxedStrategy<PopularItems> {
     vec((any::<u64>().prop_map(Token), popularity()), 0..LIST_MAX).boxed()
 }
@@ -285,8 +302,20 @@ fn fetch_reply() -> BoxedStrategy<FetchReply> {
     let state = prop_oneof![state.prop_map(Ok), refusal().prop_map(Err)];
     let fetched = (partition(), state, option::of(any::<u64>()))
         .prop_map(|(partition, state, cursor)| FetchedPartition { partition, state, cursor });
-    (vec(fetched, 0..LIST_MAX), vec((key(), entry()), 0..LIST_MAX), flush(), popular_items())
-        .prop_map(|(partitions, entries, flush, popular)| FetchReply { partitions, entries, flush, popular })
+    (
+        vec(fetched, 0..LIST_MAX),
+        vec((key(), entry()), 0..LIST_MAX),
+        flush(),
+        popular_items(),
+        option::of(prefix_table().prop_map(Arc::new)),
+    )
+        .prop_map(|(partitions, entries, flush, popular, prefixes)| FetchReply {
+            partitions,
+            entries,
+            flush,
+            popular,
+            prefixes,
+        })
         .boxed()
 }
 
@@ -374,6 +403,7 @@ fn status() -> BoxedStrategy<NodeStatus> {
             now: UnixMillis(now),
             settled,
             wall: None,
+            prefix_digest: None,
             flush,
         })
         .boxed()

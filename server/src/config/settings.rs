@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use memring_engine::cluster::prefix_retention::PREFIX_RETENTION;
 use memring_engine::state::Settings;
 use memring_protocol::ring::NodeName;
 
@@ -44,6 +45,7 @@ impl Config {
             expect: self.expect,
             rejoin_empty: self.rejoin_empty,
             refound_after: self.refound_after,
+            prefix_retention: PREFIX_RETENTION,
             remove_after: Some(self.remove_after).filter(|wait| !wait.is_zero()),
             hint_memory_bytes: self.hint_memory_bytes,
             hint_disk_bytes: self.data_dir.as_ref().map_or(0, |_| self.hint_disk_bytes),

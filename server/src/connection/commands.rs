@@ -114,7 +114,7 @@ impl Connection {
         Some((ends[last], commands[last] == Command::MetaNoop))
     }
 
-    /// Runs the command at the front. `PREFIXED` is for ports that put something before each key: others pay nothing for it.
+    /// Runs the command at the front. `PREFIXED` is for ports and users with a key prefix: others pay nothing for it.
     fn advance_command<const PREFIXED: bool>(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
         let bytes = input.bytes();
         if bytes.len() < self.needed && self.queueing.is_none() {
@@ -128,7 +128,7 @@ impl Connection {
         if let Some(guard) = &self.guard {
             if PREFIXED {
                 step = self.whole_keys(step, &mut longer);
-            } else if guard.port_prefix().is_some() {
+            } else if guard.flush_scope().is_some() {
                 return self.advance_command::<true>(now, input);
             }
             self.judge(now, guard, &mut step);

@@ -17,6 +17,8 @@ pub(super) enum Access {
     Read,
     /// Change items.
     Write,
+    /// Remove all items with a prefix, which counts as the command's key.
+    FlushPrefix,
     /// Change how the node works.
     Administer,
     /// Change or list items whatever their keys.
@@ -53,6 +55,7 @@ impl<'a> Demand<'a> {
             | Command::MetaDelete(request)
             | Command::MetaArithmetic { request, .. } => (Access::Write, Named::Meta(request.key())),
             Command::MetaDebug { key } => (Access::Read, Named::Meta(*key)),
+            Command::FlushPrefix { prefix, .. } => (Access::FlushPrefix, Named::One(prefix)),
             Command::Stats { arguments } => (access_of_stats(arguments), Named::None),
             Command::Version | Command::MetaNoop | Command::ConfigGetStatus | Command::Quit => {
                 (Access::Any, Named::None)

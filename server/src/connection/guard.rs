@@ -40,6 +40,13 @@ impl Guard {
         self.port_prefix.as_deref()
     }
 
+    /// The prefix of all keys that the client can name, if it has one: its `flush_all` removes only these. Of a port's and a
+    /// user's prefix the longer one counts.
+    pub(super) fn flush_scope(&self) -> Option<&[u8]> {
+        let (port, user) = (self.port_prefix().unwrap_or_default(), &self.rights.prefix[..]);
+        Some(if user.starts_with(port) { user } else { port }).filter(|scope| !scope.is_empty())
+    }
+
     /// More comes of a request: that a part of it was let in says nothing of the rest.
     pub(super) fn look_anew(&self) {
         self.let_in.set(None);
@@ -62,7 +69,12 @@ impl Guard {
         let is_for_role = match demand.access {
             Access::Any | Access::ListNodes | Access::Read => true,
             Access::Write => *role >= Role::ReadWrite,
-            Access::Administer => *role == Role::Admin,
+            // A user with a prefix may drop all its items, as it may delete each. Only an admin may choose the prefix, because
+            // all clients share the table of pending ones.
+            Access::FlushPrefix if !prefix.is_empty() && demand.first_key().as_deref() == self.flush_scope() => {
+                *role >= Role::ReadWrite
+            }
+            Access::Administer | Access::FlushPrefix => *role == Role::Admin,
             Access::AllKeys => *role == Role::Admin && prefix.is_empty(),
         };
         if !is_for_role {
@@ -132,9 +144,15 @@ impl Connection {
         }
     }
 
-    /// The same of a step's keys.
+    /// The same of a step's keys. The `flush_all` of a client with a prefix becomes a flush of that prefix.
     pub(super) fn whole_keys<'a>(&self, step: Step<'a>, longer: &'a mut Vec<u8>) -> Step<'a> {
-        match self.guard.as_ref().and_then(|guard| guard.port_prefix()) {
+        let Some(guard) = &self.guard else { return step };
+        if let Step::Command { consumed, command: Command::FlushAll { exptime, quiet } } = step
+            && let Some(scope) = guard.flush_scope()
+        {
+            return Step::flush_within(consumed, exptime, quiet, scope, longer);
+        }
+        match guard.port_prefix() {
             Some(prefix) => step.within(prefix, longer),
             None => step,
         }

@@ -13,7 +13,7 @@ use std::task::Waker;
 use bytes::{Buf, BytesMut};
 use memring_protocol::frame::{
     self, ACKNOWLEDGEMENTS, Batch, CONTEXTS, EVICTIONS, Ends, FRAGMENTS, FrameError, Leave, LongMessage, MILLISECONDS,
-    TraceContext, put_context, put_leave,
+    PREFIX_FLUSHES, TraceContext, put_context, put_leave,
 };
 use memring_protocol::message::{Acknowledgement, Message, ReplicateRef, Reply, Request, RequestId};
 
@@ -43,6 +43,17 @@ impl Speech {
 
     fn has_evictions(self) -> bool {
         matches!(self, Self::Known(features) if features & EVICTIONS != 0)
+    }
+
+    fn has_prefix_flushes(self) -> bool {
+        matches!(self, Self::Known(features) if features & PREFIX_FLUSHES != 0)
+    }
+
+    /// The message without some fields that the peer cannot decode, if it has any.
+    #[cold]
+    fn downgrade(self, message: &Message) -> Option<Message> {
+        let plain = message.without_prefix_fields();
+        if plain.is_some() || self.has_evictions() { plain } else { message.without_eviction_fields() }
     }
 
     /// How it is told when items end.
@@ -99,8 +110,8 @@ impl Outbox {
 
     /// Queues a message; what is queued in one turn is sent together.
     pub(crate) fn push(&self, message: &Message) {
-        if !self.speech.get().has_evictions()
-            && let Some(plain) = message.without_eviction_fields()
+        if !self.speech.get().has_prefix_flushes()
+            && let Some(plain) = self.speech.get().downgrade(message)
         {
             return self.push(&plain);
         }

@@ -264,7 +264,7 @@ fn name_of(request: &Request) -> &'static str {
         Request::Touch(_) => "touch",
         Request::Popular(_) => "popular",
         Request::Survey(_) => "survey",
-        Request::Control(_) => "control",
+        Request::Control(_) | Request::Prefixes(_) => "control",
     }
 }
 
@@ -277,6 +277,6 @@ fn name_of_answer(reply: &Reply) -> &'static str {
         Reply::Replicate(_) => REPLICATE,
         Reply::Fetch(_) => "fetch",
         Reply::Survey(_) => "survey",
-        Reply::Control(_) => "control",
+        Reply::Control(_) | Reply::Prefixes(_) => "control",
     }
 }

@@ -18,7 +18,7 @@ use memring_protocol::entry::{Expiry, Item, Marks, UnixMillis};
 use memring_protocol::frame::{self, Batch, Ends, InPlace};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::Level;
-use memring_protocol::message::{Message, Request};
+use memring_protocol::message::{ControlReply, Message, Refusal, Reply, Request};
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{Command, ReplyLine, ReplyStep, Response, Step, TextLimits, parse, parse_reply};
 use memring_protocol::version::{Slot, Version};
@@ -928,6 +928,11 @@ impl Cluster {
         let Ok(Some(Message::Request(id, request))) = frame::decode(&mut bytes) else {
             panic!("a request that does not decode")
         };
+        if self.in_seconds[to] && matches!(request, Request::Prefixes(_)) {
+            // The server of an earlier release refuses a kind of request that it does not know.
+            let refused = Message::Reply(id, Reply::Control(ControlReply::Refused(Refusal::Busy)));
+            return self.answer(to, link, &encode(&refused, Ends::Seconds));
+        }
         self.on_thread(Thread { node: to, life: to_life, thread }, |machine, now, effects| match machine {
             Machine::Control(control) => control.on_peer_request(now, link, id, request, effects),
             Machine::Worker(node) => node.on_peer_request(now, link, id, request, effects),
@@ -1177,9 +1182,11 @@ enum Machine<'a> {
     Worker(&'a mut Node),
 }
 
-/// A peer without milliseconds is of an earlier release, so it knows no eviction marks either.
+/// A peer without milliseconds is of an earlier release, so it knows no eviction marks or prefix flushes either.
 fn encode(message: &Message, ends: Ends) -> BytesMut {
     let plain = if ends == Ends::Milliseconds { None } else { message.without_eviction_fields() };
+    let message = plain.as_ref().unwrap_or(message);
+    let plain = if ends == Ends::Milliseconds { None } else { message.without_prefix_fields() };
     let message = plain.as_ref().unwrap_or(message);
     let mut bytes = BytesMut::new();
     frame::encode_whole(message, ends, &mut bytes).expect("every message of a machine fits its frame");

@@ -78,6 +78,7 @@ const NOT_ADDED: &[&str] = &[
     "peers_slow",
     "flush_over_partitions",
     "flush_over_left",
+    "flush_prefixes",
 ];
 
 /// Whether `stats cluster` adds a figure up over the nodes.
@@ -229,12 +230,13 @@ fn item_lines(store: &StoreStats, lines: &mut Lines) {
     }
 }
 
-/// The progress of the last paced flush.
+/// The progress of the last paced flush, and the number of pending prefix flushes.
 fn flush_lines(shared: &Shared, now: UnixMillis, lines: &mut Lines) {
     let flush = shared.store.flush();
     let done = flush.paced_partitions(now);
     put(lines, "flush_over_partitions", done);
     put(lines, "flush_over_left", flush.running(now).map_or(0, |_| PARTITIONS - done));
+    put(lines, "flush_prefixes", shared.store.prefixes().table().len());
 }
 
 /// memring's own figures.

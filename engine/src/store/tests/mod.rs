@@ -8,6 +8,7 @@ mod lending;
 mod limit;
 mod listing;
 mod model;
+mod prefixes;
 mod proofs;
 #[cfg(shuttle)]
 mod schedules;

@@ -1,25 +1,30 @@
-//! flush_all for the whole cluster, in two rounds.
+//! A flush of all keys or of a prefix for the whole cluster, in two rounds.
 //!
 //! The first round finds the highest stamp of a majority of the ring's members. The second sends the new flush state to
 //! everyone. OK means that every member that is up has it or has been silent for over a second, and that a majority of
 //! the homes of every partition has it. A member that is away learns of the flush from its first ping or page
 //! (`control`).
+//!
+//! The first round of a prefix flush also collects the members' tables, and finds out whether all members support it.
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::message::{ControlReply, ControlRequest, Reply, Request};
+use memring_protocol::prefix_flush::{PREFIXES_MAX, PrefixTable};
 use memring_protocol::text::Response;
 use memring_protocol::version::{SLOTS_MAX, Slot, Stamp};
 
 use super::Commands;
+use super::flush_support::Support;
 use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
-use crate::state::Layout;
 use crate::state::contact::IN_TOUCH;
+use crate::state::{Layout, Shared};
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
 use crate::worker::runtime::turn::Turn;
@@ -32,12 +37,14 @@ const PROBE_PATIENCE: Duration = Duration::from_millis(800);
 const COMMIT_PATIENCE: Duration = IN_TOUCH.saturating_add(Duration::from_millis(100));
 
 /// When a flush happens.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum When {
     Now,
     At(UnixMillis),
     /// Partition by partition, over this many milliseconds.
     Over(u64),
+    /// Only for the keys with this prefix, at this time or now.
+    Prefix(Bytes, Option<UnixMillis>),
 }
 
 /// A flush on its way.
@@ -53,6 +60,7 @@ pub(crate) struct Flush {
     took: Slots,
     waiting: Slots,
     committing: bool,
+    support: Support,
 }
 
 impl Commands {
@@ -72,23 +80,25 @@ impl Commands {
         let waiting = others_up(turn, layout, me);
         let highest = turn.shared.clock.latest();
         let took = Slots::from_slice(&[me]);
-        let flush = Flush { ticket, when, highest, needed, members, took, waiting, committing: false };
+        let mut support = Support::default();
+        let probe = if matches!(when, When::Prefix(..)) {
+            support.on_report(&turn.shared.prefix_support.of_members(&layout.config));
+            turn.shared.prefix_request(PrefixTable::default())
+        } else {
+            Request::Control(ControlRequest::FlushProbe)
+        };
+        let flush = Flush { ticket, when, highest, needed, members, took, waiting, committing: false, support };
         let id = self.flushes.insert(flush);
         self.flushes.set_timer(turn.mono().after(PROBE_PATIENCE), id, turn);
-        self.ask_flush(turn, id);
+        self.ask_flush(turn, id, &probe);
     }
 
-    fn ask_flush(&mut self, turn: &mut Turn<'_>, id: OpId) {
+    fn ask_flush(&mut self, turn: &mut Turn<'_>, id: OpId, request: &Request) {
         let Some(flush) = self.flushes.get(id) else { return };
         let (committing, slots) = (flush.committing, flush.waiting.clone());
-        let state = turn.shared.store.flush();
         for slot in slots {
-            let (purpose, request) = if committing {
-                (Purpose::FlushCommit(id), ControlRequest::FlushCommit(state))
-            } else {
-                (Purpose::FlushProbe(id), ControlRequest::FlushProbe)
-            };
-            if !turn.call(slot, purpose, Request::Control(request)) {
+            let purpose = if committing { Purpose::FlushCommit(id) } else { Purpose::FlushProbe(id) };
+            if !turn.call(slot, purpose, request.clone()) {
                 self.on_flush_reply(turn, id, slot, committing, None);
             }
         }
@@ -114,7 +124,14 @@ impl Commands {
                 flush.highest = flush.highest.max(stamp);
                 flush.took.push(from);
             }
-            Some(Reply::Control(ControlReply::Done)) => {
+            Some(Reply::Prefixes(reply)) if !committing => {
+                turn.shared.merge_prefix_reply(&reply);
+                flush.support.on_report(&reply.support);
+                flush.highest = flush.highest.max(reply.latest);
+                flush.took.push(from);
+            }
+            Some(Reply::Control(ControlReply::Refused(_))) => flush.support.on_refused(from),
+            Some(Reply::Control(ControlReply::Done) | Reply::Prefixes(_)) => {
                 flush.took.push(from);
                 self.flushes.set_timer(turn.mono().after(COMMIT_PATIENCE), id, turn);
             }
@@ -138,11 +155,14 @@ impl Commands {
     /// The members that were waited for have answered, or are silent.
     pub(crate) fn end_flush_round(&mut self, turn: &mut Turn<'_>, id: OpId) {
         let Some(flush) = self.flushes.get_mut(id) else { return };
+        if let Some(refusal) = turn.topology.layout().and_then(|layout| flush.unsupported(layout)) {
+            return self.refuse_flush(turn, id, refusal);
+        }
         if flush.took.len() < flush.needed || flush.committing {
             self.finish_flush(turn, id);
             return;
         }
-        let (highest, when) = (flush.highest, flush.when);
+        let (highest, when) = (flush.highest, flush.when.clone());
         let (Some(layout), Some(me)) = (turn.topology.layout(), turn.topology.me()) else { return };
         flush.committing = true;
         flush.members = layout.config.members.len();
@@ -150,18 +170,22 @@ impl Commands {
         flush.waiting = others_up(turn, layout, me);
         turn.shared.clock.observe(highest);
         let stamp = turn.shared.clock.stamp(turn.cluster(), me, highest);
-        let none = FlushState::default();
-        let state = match when {
-            // Also set as pending, in the past: so it replaces any flush that was still to come.
-            When::Now => FlushState { floor: stamp, pending: Some((stamp, UnixMillis(0))), ..none },
-            When::At(at) => FlushState { pending: Some((stamp, at)), ..none },
-            When::Over(over_ms) => {
-                FlushState { paced: Some(PacedFlush { stamp, from: turn.cluster(), over_ms }), ..none }
-            }
+        let Some(request) = commit(turn.shared, turn.cluster(), when, stamp) else {
+            let refusal = format!(
+                "too many prefix flushes are pending ({PREFIXES_MAX}): they end 10 to 20 minutes after every node has them; \
+                 try again later, or flush a shorter prefix that covers some of them"
+            );
+            return self.refuse_flush(turn, id, refusal);
         };
-        turn.shared.take_flush(state);
         self.flushes.set_timer(turn.mono().after(COMMIT_PATIENCE), id, turn);
-        self.ask_flush(turn, id);
+        self.ask_flush(turn, id, &request);
+    }
+
+    /// Ends a flush that has changed nothing.
+    fn refuse_flush(&mut self, turn: &mut Turn<'_>, id: OpId, reason: String) {
+        if let Some(flush) = self.flushes.close(id, turn) {
+            turn.effects.push(Effect::Respond(flush.ticket, Response::ServerError(reason)));
+        }
     }
 
     /// Answers OK if no read at quorum can miss the flush, on any node.
@@ -182,6 +206,38 @@ impl Commands {
         };
         turn.effects.push(Effect::Respond(ticket, response));
     }
+}
+
+impl Flush {
+    /// Why the members cannot apply this flush, at the end of its first round.
+    fn unsupported(&self, layout: &Layout) -> Option<String> {
+        if self.committing || !matches!(self.when, When::Prefix(..)) {
+            return None;
+        }
+        // Without a majority, the missing quorum is the better explanation.
+        let unknown =
+            || self.support.unknown_release(&layout.config, &self.took).filter(|_| self.took.len() >= self.needed);
+        self.support.earlier_release(&layout.config, &self.took).or_else(unknown)
+    }
+}
+
+/// Applies a flush on this node, and returns the request of the second round. `None` if the table of prefixes is full.
+fn commit(shared: &Shared, now: UnixMillis, when: When, stamp: Stamp) -> Option<Request> {
+    let none = FlushState::default();
+    shared.take_flush(match when {
+        // Also set as pending, in the past: so it replaces any flush that was still to come.
+        When::Now => FlushState { floor: stamp, pending: Some((stamp, UnixMillis(0))), ..none },
+        When::At(at) => FlushState { pending: Some((stamp, at)), ..none },
+        When::Over(over_ms) => FlushState { paced: Some(PacedFlush { stamp, from: now, over_ms }), ..none },
+        When::Prefix(prefix, at) => {
+            let flush = match at {
+                Some(at) => PrefixTable::single_delayed(&prefix, stamp, at),
+                None => PrefixTable::single(&prefix, stamp),
+            };
+            return shared.store.add_prefix(&flush).then(|| shared.prefix_request(flush));
+        }
+    });
+    Some(Request::Control(ControlRequest::FlushCommit(shared.store.flush())))
 }
 
 fn others_up(turn: &Turn<'_>, layout: &Layout, me: Slot) -> Slots {

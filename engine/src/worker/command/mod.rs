@@ -6,6 +6,7 @@ mod admin;
 mod call;
 mod events;
 mod flush;
+mod flush_support;
 mod listing;
 mod meta;
 pub(crate) mod meta_answers;
@@ -174,7 +175,9 @@ impl Commands {
                 let mutation = Mutation::Remove(Remove::default());
                 self.start_write(turn, Target::of(key_of(key)), mutation, client, None);
             }
-            Command::FlushAll { .. } | Command::FlushOver { .. } => self.flush(turn, ticket, command),
+            Command::FlushAll { .. } | Command::FlushOver { .. } | Command::FlushPrefix { .. } => {
+                self.flush(turn, ticket, command)
+            }
             Command::MetaGet(_)
             | Command::MetaSet { .. }
             | Command::MetaDelete(_)
@@ -192,6 +195,10 @@ impl Commands {
         }
         let when = match command {
             Command::FlushOver { seconds, .. } => When::Over(u64::from(*seconds) * 1000),
+            Command::FlushPrefix { prefix, exptime, .. } => {
+                let at = exptime.and_then(|exptime| turn.shared.flush_moment(exptime, turn.cluster()));
+                When::Prefix(Bytes::copy_from_slice(prefix), at)
+            }
             Command::FlushAll { exptime: Some(exptime), .. } => {
                 turn.shared.flush_moment(*exptime, turn.cluster()).map_or(When::Now, When::At)
             }

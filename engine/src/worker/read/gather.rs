@@ -145,8 +145,7 @@ impl Reader<'_> {
                 Some(ReadStep::Answer(found)) => {
                     // This node's copy has no item. Another home may not know of a flush yet.
                     let is_flushed = |version: Version| {
-                        op.has_missed()
-                            && self.shared.store.is_flushed(self.now.cluster, read.key.partition(), version.stamp)
+                        op.has_missed() && self.shared.store.is_flushed(self.now.cluster, &read.key, version.stamp)
                     };
                     let found = found.filter(|(entry, _)| !is_flushed(entry.version));
                     let live = found.and_then(|(entry, seen)| Some((entry.into_live_item(self.now.cluster)?, seen)));

@@ -73,7 +73,7 @@ impl Orders {
     pub(crate) fn on_touched(&mut self, turn: &mut Turn<'_>, from: Slot, sent: Mono, reply: Option<Reply>) {
         self.renewal.asked.retain(|(slot, _)| *slot != from);
         if let Some(Reply::Fetch(page)) = reply {
-            turn.shared.take_flush(page.flush);
+            turn.shared.merge_flushes_of(&page);
             turn.shared.contact.note(from, sent);
         }
         self.go_on_in_touch(turn);

@@ -301,7 +301,9 @@ impl Orders {
         match result {
             Some(ReadResult::Absent) => look.on_absent(from, EvictionMark::NONE),
             Some(ReadResult::MaybeEvicted(mark)) => look.on_absent(from, mark),
-            Some(ReadResult::Found(entry, _)) if turn.shared.store.is_flushed(now, partition, entry.version.stamp) => {
+            Some(ReadResult::Found(entry, _))
+                if turn.shared.store.is_flushed(now, &order.request.key, entry.version.stamp) =>
+            {
                 // That home does not know of a flush yet.
                 look.on_absent(from, EvictionMark::NONE);
             }

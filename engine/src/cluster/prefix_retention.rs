@@ -1,0 +1,100 @@
+//! Decides when prefix flushes may leave the table.
+//!
+//! A node that has a flush neither sends nor accepts an entry that it covers, and removes its own copies before it forgets the
+//! flush. So the flush may end once every member has it, and no message from before that time can still arrive. This takes
+//! three rounds in which this node compares its table with every member's:
+//!
+//! 1. After the first, every member has seen the stamp of the newest flush. No flush with a lower stamp can be made any more,
+//!    and this node has all that exist.
+//! 2. After the second, every member has them too.
+//! 3. The third begins after the retention time. It covers members that have joined or restarted meanwhile.
+//!
+//! A member that is away holds all of this up, until it returns or is removed. Must not know how tables are compared.
+
+use std::time::Duration;
+
+use memring_protocol::version::Stamp;
+
+use crate::now::Mono;
+
+/// How long a flush is kept after every member has it. As for a tombstone, this is far longer than any message is under way.
+pub const PREFIX_RETENTION: Duration = Duration::from_secs(10 * 60);
+
+/// The flushes that are on their way out of the table.
+#[derive(Debug, Default)]
+pub struct PrefixRetention(Option<Batch>);
+
+#[derive(Debug)]
+struct Batch {
+    newest: Stamp,
+    round: Round,
+    /// Only comparisons that began after this count for the round.
+    begins: Mono,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Round {
+    Collect,
+    Spread,
+    Confirm,
+}
+
+impl PrefixRetention {
+    /// Returns the stamp up to which flushes end now, if any do.
+    ///
+    /// `newest` is the newest flush in the table. `compared` is when the oldest of the members' last comparisons began, and
+    /// `None` if a member has had none.
+    pub fn on_tick(
+        &mut self,
+        now: Mono,
+        newest: Option<Stamp>,
+        compared: Option<Mono>,
+        retention: Duration,
+    ) -> Option<Stamp> {
+        let Some(newest) = newest else {
+            self.0 = None;
+            return None;
+        };
+        let batch = self.0.get_or_insert(Batch { newest, round: Round::Collect, begins: now });
+        if compared.is_none_or(|compared| compared <= batch.begins) {
+            return None;
+        }
+        (batch.round, batch.begins) = match batch.round {
+            Round::Collect => (Round::Spread, now),
+            Round::Spread => (Round::Confirm, now.after(retention)),
+            Round::Confirm => return self.0.take().map(|batch| batch.newest),
+        };
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RETENTION: Duration = Duration::from_micros(100);
+
+    #[test]
+    fn flushes_end_after_three_rounds_and_the_retention_time() {
+        let mut retention = PrefixRetention::default();
+        for (now, newest, compared, ended) in [
+            (10, 5, Some(9), None),
+            (20, 5, None, None),
+            (30, 7, Some(11), None),
+            // The comparisons of the first round do not count for the second.
+            (500, 7, Some(29), None),
+            (510, 7, Some(505), None),
+            (900, 7, Some(609), None),
+            (910, 7, None, None),
+            // The later flush has not had its rounds.
+            (920, 7, Some(611), Some(Stamp(5))),
+            (930, 7, Some(925), None),
+        ] {
+            assert_eq!(
+                retention.on_tick(Mono(now), Some(Stamp(newest)), compared.map(Mono), RETENTION),
+                ended,
+                "{now}"
+            );
+        }
+    }
+}

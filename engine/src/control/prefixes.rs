@@ -1,0 +1,90 @@
+//! Keeps the table of prefix flushes equal to the other members', ends flushes, and reclaims their memory.
+//!
+//! A pong carries only the digest of its sender's table. If that differs from this node's, the two exchange their tables. The
+//! pong renews the contact (`state::contact`) only when that is done, so that a leader orders no write on top of flushed data.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use memring_protocol::message::{NodeStatus, PrefixReply};
+use memring_protocol::prefix_flush::PrefixTable;
+use memring_protocol::ring::NodeName;
+
+use super::machine::{Asked, Control};
+use crate::cluster::prefix_retention::PrefixRetention;
+use crate::effect::Effect;
+use crate::now::{Mono, Now};
+use crate::state::{Shared, Topology};
+
+/// Entries that one tick searches for flushed prefixes: a few milliseconds of this thread.
+const SEARCHED_ENTRIES_PER_TICK: usize = 16_384;
+
+/// The control thread's part in prefix flushes.
+#[derive(Debug, Default)]
+pub(super) struct PrefixSync {
+    /// When the last comparison with each member began that left both with the other's flushes.
+    compared: BTreeMap<NodeName, Mono>,
+    retention: PrefixRetention,
+}
+
+impl PrefixSync {
+    /// Runs at each tick. Returns whether memory is being reclaimed.
+    pub(super) fn on_tick(&mut self, now: Now, shared: &Shared) -> bool {
+        let newest = shared.store.prefixes().table().newest();
+        let compared = newest.and_then(|_| self.all_compared(now.mono, &shared.topology()));
+        if let Some(ended) = self.retention.on_tick(now.mono, newest, compared, shared.settings().prefix_retention) {
+            tracing::debug!(stamp = ended.0, "prefix flushes have ended");
+            shared.merge_prefixes(&PrefixTable::ended_at(ended));
+        }
+        shared.store.reclaim_prefixes(now.cluster, SEARCHED_ENTRIES_PER_TICK)
+    }
+
+    /// The peer and this node have each other's flushes, as of `sent`.
+    fn on_compared(&mut self, shared: &Shared, peer: SocketAddr, sent: Mono) {
+        let topology = shared.topology();
+        let Some((layout, slot)) = topology.layout().zip(topology.slot_at(peer)) else { return };
+        let Some(member) = layout.config.member(slot) else { return };
+        shared.contact.note(slot, sent);
+        if self.compared.insert(member.name.clone(), sent).is_none() {
+            self.compared.retain(|name, _| layout.config.member_named(name).is_some());
+        }
+    }
+
+    /// The time since which this node has compared its table with that of every other member.
+    fn all_compared(&self, now: Mono, topology: &Topology) -> Option<Mono> {
+        let (layout, me) = (topology.layout()?, topology.me()?);
+        let mut others = layout.config.members.iter().filter(|member| member.slot != me);
+        others.try_fold(now, |oldest, member| Some(oldest.min(*self.compared.get(&member.name)?)))
+    }
+}
+
+impl Control {
+    /// Handles the digest in the answer to a ping that was sent at `sent`.
+    pub(super) fn compare_prefixes(
+        &mut self,
+        now: Now,
+        (peer, sent): (SocketAddr, Mono),
+        status: &NodeStatus,
+        effects: &mut Vec<Effect>,
+    ) {
+        let topology = self.shared.topology();
+        let Some(layout) = topology.layout() else { return };
+        self.shared.prefix_support.note(&layout.config, &status.name, status.prefix_digest.is_some());
+        let own = self.shared.store.prefixes();
+        match status.prefix_digest {
+            Some(digest) if digest == own.digest() => self.prefix_sync.on_compared(&self.shared, peer, sent),
+            Some(_) => {
+                let request = self.shared.prefix_request((**own.table()).clone());
+                self.call(now, peer, Asked::Prefixes { sent: now.mono }, request, effects);
+            }
+            // A node of an earlier release has no prefix flushes to tell.
+            None => topology.slot_at(peer).into_iter().for_each(|slot| self.shared.contact.note(slot, sent)),
+        }
+    }
+
+    /// Completes an exchange of tables that began at `sent`.
+    pub(super) fn on_prefixes(&mut self, peer: SocketAddr, sent: Mono, reply: &PrefixReply) {
+        self.shared.merge_prefix_reply(reply);
+        self.prefix_sync.on_compared(&self.shared, peer, sent);
+    }
+}

@@ -1,0 +1,28 @@
+//! Which members support prefix flushes.
+//!
+//! Must not know what follows if one does not.
+
+use std::collections::BTreeMap;
+
+use memring_protocol::ring::{NodeName, RingConfig};
+use memring_protocol::version::Slot;
+use parking_lot::Mutex;
+
+/// Whether each member supports prefix flushes, by its last answer to a ping. It is kept while the member is away.
+#[derive(Debug, Default)]
+pub(crate) struct PrefixSupport(Mutex<BTreeMap<NodeName, bool>>);
+
+impl PrefixSupport {
+    pub(crate) fn note(&self, config: &RingConfig, name: &NodeName, is_supported: bool) {
+        let mut members = self.0.lock();
+        if members.insert(name.clone(), is_supported).is_none() {
+            members.retain(|name, _| config.member_named(name).is_some());
+        }
+    }
+
+    /// What is known of the members of this ring.
+    pub(crate) fn of_members(&self, config: &RingConfig) -> Vec<(Slot, bool)> {
+        let known = self.0.lock();
+        config.members.iter().filter_map(|member| Some((member.slot, *known.get(&member.name)?))).collect()
+    }
+}

@@ -1,0 +1,87 @@
+//! The prefix flushes that a store applies, and the progress of removing their entries.
+//!
+//! A flush that has ended in the cluster's table still applies here until a pass over the whole index, begun after its end, is
+//! complete. Only then is the store certain to hold none of its entries. Must not know entries, nor when a flush ends.
+
+use std::sync::Arc;
+
+use memring_protocol::prefix_flush::PrefixTable;
+use memring_protocol::version::Stamp;
+
+/// The prefix flushes of a store at one time. Readers share it, so a change replaces it.
+#[derive(Debug)]
+pub struct Prefixes {
+    table: Arc<PrefixTable>,
+    digest: u64,
+    /// Flushes that have left the table, and whose last pass is not complete.
+    ending: PrefixTable,
+    newest: Stamp,
+}
+
+impl Prefixes {
+    /// The table that the node shares with others.
+    pub fn table(&self) -> &Arc<PrefixTable> {
+        &self.table
+    }
+
+    /// The digest of that table.
+    pub fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    pub(super) fn new(table: PrefixTable, ending: PrefixTable) -> Self {
+        let newest = table.newest().max(ending.newest()).unwrap_or(Stamp::ZERO);
+        Self { digest: table.digest(), table: Arc::new(table), ending, newest }
+    }
+
+    pub(super) fn ending(&self) -> &PrefixTable {
+        &self.ending
+    }
+
+    /// No entry above this stamp is covered.
+    pub(super) fn newest(&self) -> Stamp {
+        self.newest
+    }
+
+    pub(super) fn covers(&self, key: &[u8], stamp: Stamp) -> bool {
+        self.table.covers(key, stamp) || self.ending.covers(key, stamp)
+    }
+}
+
+/// Passes over the tables of the index. They go round in a circle, so a new pass begins where the current one is.
+#[derive(Debug, Default)]
+pub(super) struct Passes {
+    /// The number of tables that were handed out.
+    steps: u64,
+    /// The step at which the newest pass began.
+    begun: Option<u64>,
+    /// The step at which the last pass of the ending flushes began.
+    last_begun: Option<u64>,
+}
+
+impl Passes {
+    /// Begins a pass. `is_last`: flushes have ended, and wait for it.
+    pub(super) fn begin(&mut self, is_last: bool) {
+        self.begun = Some(self.steps);
+        if is_last {
+            self.last_begun = self.begun;
+        }
+    }
+
+    /// Whether the ending flushes have had their last pass. It is true once.
+    pub(super) fn take_last_complete(&mut self, tables: u64) -> bool {
+        self.last_begun.take_if(|begun| self.steps - *begun >= tables).is_some()
+    }
+
+    /// The next of so many tables to search. The previous one must have been searched.
+    pub(super) fn next_table(&mut self, tables: u64) -> Option<u64> {
+        self.begun.take_if(|begun| self.steps - *begun >= tables);
+        self.begun?;
+        self.steps += 1;
+        Some(self.steps % tables)
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.begun.is_some()
+    }
+}

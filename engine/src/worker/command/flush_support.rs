@@ -1,0 +1,48 @@
+//! Decides whether every member of the ring can apply a prefix flush.
+//!
+//! A node of an earlier release would keep the flushed items and serve them. Such a node refuses the first round of the flush.
+//! For a member that does not answer, what the other members have last heard from it counts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use memring_protocol::ring::RingConfig;
+use memring_protocol::version::Slot;
+
+/// What the first round of a prefix flush has found out about the members.
+#[derive(Debug, Default)]
+pub(super) struct Support {
+    /// Whether each member supports prefix flushes, by the word of others.
+    reported: BTreeMap<Slot, bool>,
+    refused: BTreeSet<Slot>,
+}
+
+impl Support {
+    /// Adds what one node knows. If two nodes disagree, the member counts as one without support.
+    pub(super) fn on_report(&mut self, report: &[(Slot, bool)]) {
+        for (slot, is_supported) in report {
+            *self.reported.entry(*slot).or_insert(true) &= is_supported;
+        }
+    }
+
+    pub(super) fn on_refused(&mut self, member: Slot) {
+        self.refused.insert(member);
+    }
+
+    /// Names a member of an earlier release among those that have not `answered`.
+    pub(super) fn earlier_release(&self, config: &RingConfig, answered: &[Slot]) -> Option<String> {
+        let is_earlier = |slot: &Slot| self.refused.contains(slot) || self.reported.get(slot) == Some(&false);
+        let member =
+            config.members.iter().find(|member| !answered.contains(&member.slot) && is_earlier(&member.slot))?;
+        Some(format!("cannot flush a prefix: {} runs an earlier release; upgrade all nodes first", member.name))
+    }
+
+    /// Names a member that has not `answered`, and of which nobody knows the release.
+    pub(super) fn unknown_release(&self, config: &RingConfig, answered: &[Slot]) -> Option<String> {
+        let is_unknown = |slot: &Slot| !answered.contains(slot) && !self.reported.contains_key(slot);
+        let member = config.members.iter().find(|member| is_unknown(&member.slot))?;
+        Some(format!(
+            "cannot flush a prefix: {} is down and may run an earlier release; start or remove it",
+            member.name
+        ))
+    }
+}

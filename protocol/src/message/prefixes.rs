@@ -1,0 +1,47 @@
+//! What nodes tell each other about prefix flushes, and what is left of it for a peer of an earlier release.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ControlReply, FetchReply, Message, NodeStatus, Reply};
+use crate::flush::FlushState;
+use crate::prefix_flush::PrefixTable;
+use crate::version::{Slot, Stamp};
+
+/// [`super::Request::Prefixes`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct PrefixRequest {
+    /// Flushes to merge: the sender's whole table, a new flush, or none.
+    pub table: PrefixTable,
+    /// The digest of the sender's whole table.
+    pub digest: u64,
+}
+
+/// The answer to a [`PrefixRequest`], after its table was merged.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct PrefixReply {
+    /// The node's table; an empty one if it has the digest of the request.
+    pub table: PrefixTable,
+    /// The node's other flushes. A table leaves out what they cover.
+    pub flush: FlushState,
+    /// The highest stamp that the node has made or seen.
+    pub latest: Stamp,
+    /// The members that have answered a ping of the node, and whether each supports prefix flushes.
+    pub support: Vec<(Slot, bool)>,
+}
+
+impl Message {
+    /// The message for a peer without [`PREFIX_FLUSHES`](crate::frame::PREFIX_FLUSHES), if that differs from this one.
+    #[cold]
+    pub fn without_prefix_fields(&self) -> Option<Self> {
+        match self {
+            Self::Reply(id, Reply::Control(ControlReply::Pong(status))) if status.prefix_digest.is_some() => {
+                let status = NodeStatus { prefix_digest: None, ..status.clone() };
+                Some(Self::Reply(*id, Reply::Control(ControlReply::Pong(status))))
+            }
+            Self::Reply(id, Reply::Fetch(page)) if page.prefixes.is_some() => {
+                Some(Self::Reply(*id, Reply::Fetch(FetchReply { prefixes: None, ..page.clone() })))
+            }
+            Self::Request(..) | Self::Reply(..) => None,
+        }
+    }
+}
