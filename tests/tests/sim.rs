@@ -8,6 +8,7 @@ use memring_tests::sim::lives::{
 };
 use memring_tests::sim::namesakes::{self, one_name_twice};
 use memring_tests::sim::on_disks::{self, live_on_bad_disks, live_on_disks};
+use memring_tests::sim::prefix_flushes::{self, flush_prefixes_through_faults};
 use memring_tests::sim::seeds::{live, must_have_met, number};
 
 /// The seeds of `make test`. CI runs 20, and `make test-all` 100.
@@ -69,4 +70,11 @@ fn one_name_has_one_process_and_no_acknowledged_write_is_lost_over_it() {
     let count = number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = live("sim names", count, one_name_twice);
     must_have_met("sim names", &met, &namesakes::KINDS, count >= MEETS_ALL);
+}
+
+#[test]
+fn no_item_of_a_flushed_prefix_returns_and_no_later_write_is_lost() {
+    let count = number("SIM_SEEDS").unwrap_or(SEEDS / 3);
+    let met = live("sim prefixes", count, flush_prefixes_through_faults);
+    must_have_met("sim prefixes", &met, &prefix_flushes::KINDS, count >= MEETS_ALL);
 }

@@ -5,12 +5,14 @@
 //! key_order   keys that everyone changes: are their histories those of one key?
 //! lease_order and those of leases?       order   how that is found out
 //! evictable   the same for keys that may be evicted
+//! flushes     keys whose prefixes are flushed
 //! ```
 //!
 //! Must not know where a history comes from.
 
 pub mod checks;
 pub mod evictable;
+pub mod flushes;
 pub mod key_order;
 pub mod lease_order;
 pub mod order;

@@ -10,6 +10,7 @@
 //! leases    clients of keys that go stale      meta      answers to meta commands
 //! events    what operators do and machines suffer, mixed with faults
 //! namesakes two processes of one name          pressure  full memory
+//! prefix_flushes  clients that flush key prefixes
 //! seeds     many seeds of one story, on all cores
 //! stories   the same for what is measured: what each seed came to
 //! disk      what of a node outlives it            value_disk  values that are not in memory
@@ -26,6 +27,7 @@ pub mod meta;
 pub mod namesakes;
 pub mod network;
 pub mod on_disks;
+pub mod prefix_flushes;
 pub mod pressure;
 pub mod seeds;
 pub mod stories;

@@ -1,0 +1,102 @@
+//! Checks a history of writes, reads and prefix flushes: no flushed value returns, and no other write is lost.
+//!
+//! Each write stores its own index in the history, and an append adds its index to the value. Must not know the simulator.
+
+use super::checks::Violation;
+
+/// What a client has asked.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Kind {
+    /// A set.
+    Set,
+    /// An append.
+    Append,
+    /// A read at quorum, with the writes that make up the value; none for a miss.
+    Read(Vec<usize>),
+    /// A flush of the prefix.
+    Flush,
+}
+
+/// One request of a client. Times are microseconds.
+#[derive(Clone, Debug)]
+pub struct Operation {
+    /// What it asked.
+    pub kind: Kind,
+    /// The key, or the prefix of a flush.
+    pub key: String,
+    /// When it was sent.
+    pub began: u64,
+    /// When it succeeded; `None` if it failed or is in doubt.
+    pub succeeded: Option<u64>,
+    /// A flush covers no write that begins after this time, whatever its outcome.
+    pub covers_until: u64,
+}
+
+impl Operation {
+    fn precedes(&self, later: &Self) -> bool {
+        self.succeeded.is_some_and(|at| at < later.began)
+    }
+}
+
+/// The result of [`check_flushes`].
+#[derive(Debug, Default)]
+pub struct Checked {
+    /// Broken promises.
+    pub violations: Vec<Violation>,
+    /// Reads that missed an item because it was flushed.
+    pub flushed_misses: u64,
+    /// Reads that had to find a write that followed a flush of its key.
+    pub hits_after_flush: u64,
+}
+
+/// Checks each successful read of the history. The cluster must not evict these keys.
+pub fn check_flushes(history: &[Operation]) -> Checked {
+    let mut checked = Checked::default();
+    let of_kind = |kind: Kind| history.iter().filter(|operation| operation.kind == kind).collect::<Vec<_>>();
+    let (all_flushes, all_sets) = (of_kind(Kind::Flush), of_kind(Kind::Set));
+    for read in history {
+        let (Kind::Read(parts), Some(answered)) = (&read.kind, read.succeeded) else { continue };
+        let flushes = || all_flushes.iter().filter(|flush| read.key.starts_with(&flush.key));
+        let steps: Vec<&Operation> = parts.iter().map(|part| &history[*part]).chain([read]).collect();
+        for pair in steps.windows(2) {
+            if let Some(flush) = flushes().find(|flush| pair[0].precedes(flush) && flush.precedes(pair[1])) {
+                checked.violations.push(Violation(format!("{:?} saw {:?} after {flush:?}", pair[1], pair[0])));
+            }
+        }
+        let Some(set) = all_sets.iter().rfind(|set| set.key == read.key && set.precedes(read)) else { continue };
+        let may_be_flushed = flushes().any(|flush| set.began <= flush.covers_until && flush.began <= answered);
+        let is_lost = parts.first().map_or(!may_be_flushed, |first| history[*first].precedes(set));
+        if is_lost {
+            checked.violations.push(Violation(format!("{read:?} has lost {set:?}")));
+        }
+        checked.flushed_misses += u64::from(parts.is_empty() && may_be_flushed);
+        checked.hits_after_flush += u64::from(!may_be_flushed && flushes().any(|flush| flush.precedes(set)));
+    }
+    checked
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The number of violations if these operations succeed one after the other.
+    fn violations(operations: &[(Kind, &str)]) -> usize {
+        let operation = |(began, (kind, key)): (u64, &(Kind, &str))| {
+            let (kind, key) = (kind.clone(), (*key).to_owned());
+            Operation { kind, key, began, succeeded: Some(began + 1), covers_until: began + 1 }
+        };
+        check_flushes(&(0..).step_by(10).zip(operations).map(operation).collect::<Vec<_>>()).violations.len()
+    }
+
+    #[test]
+    fn a_returned_value_and_a_lost_write_are_violations() {
+        let (set, append, flush) = (|| (Kind::Set, "a1"), (Kind::Append, "a1"), |prefix| (Kind::Flush, prefix));
+        let read = |parts: &[usize]| (Kind::Read(parts.to_vec()), "a1");
+        assert_eq!(violations(&[set(), flush("b"), read(&[0]), flush("a"), read(&[]), set(), read(&[5])]), 0);
+        assert_eq!(violations(&[set(), flush("a"), read(&[0])]), 1);
+        assert_eq!(violations(&[set(), flush("a"), append, read(&[0, 2])]), 1);
+        assert_eq!(violations(&[flush("a"), set(), read(&[])]), 1);
+        assert_eq!(violations(&[set(), flush("b"), read(&[])]), 1);
+        assert_eq!(violations(&[set(), set(), read(&[0])]), 1);
+    }
+}

@@ -1,0 +1,189 @@
+//! Clients that flush prefixes and write and read under them, while memory is full, values move to disk, and nodes are away.
+//!
+//! The disks have space for all that memory evicts, so a miss without a flush is a lost write.
+
+use std::time::Duration;
+
+use memring_protocol::text::Response;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::cluster::{Cluster, ClusterOptions};
+use super::faults::Troubles;
+use super::lives::{Ending, Report, check_bounds, tell};
+use super::pressure::Pressure;
+use crate::check::checks::Violation;
+use crate::check::evictable::Memory;
+use crate::check::flushes::{Kind, Operation, check_flushes};
+
+/// What a long run of seeds has met.
+pub const KINDS: [&str; 6] = [
+    "flushes",
+    "flushes while a node was away",
+    "flushes that ended during faults",
+    "misses of flushed items",
+    "hits after a flush",
+    "reads from disk",
+];
+
+/// So short that flushes end during a run.
+const RETENTION: Duration = Duration::from_secs(4);
+
+/// Prefixes of each other and of the groups. No flush covers the last group.
+const PREFIXES: [&str; 5] = ["a:", "a:x:", "a:y:", "b:", "b:x:1"];
+const GROUPS: [&str; 5] = ["a:x:", "a:y:", "b:x:", "b:y:", "ab:"];
+const KEYS_PER_GROUP: usize = 12;
+
+/// A leader that has missed a failed flush may give later writes lower stamps, by as much as the clocks differ.
+const CLOCKS_APART_US: u64 = 200_000;
+
+/// A flush without an answer has its stamp after this time, even if its node was paused.
+const UNANSWERED_US: u64 = 12_000_000;
+
+/// Runs a cluster through the faults that `seed` chooses.
+pub fn flush_prefixes_through_faults(seed: u64) -> Report {
+    let mut random = StdRng::seed_from_u64(seed ^ 0x7072_6566_6978);
+    let mut cluster = start(&mut random, seed);
+    let mut troubles = Troubles::new(&mut cluster, (0..3).collect(), 3);
+    let mut clients = Clients::new(seed);
+    clients.run(&mut cluster, Duration::from_millis(1000));
+    troubles.suffer(&mut cluster, &mut random, &mut |cluster, time| clients.run(cluster, time));
+    Pressure::end(&mut cluster);
+
+    let mut ending = Ending::of(&troubles);
+    clients.read_all(&mut cluster, &ending.members);
+    let mut violations = check_bounds(&mut cluster, &ending.members);
+    // The flushed items must stay away when the tables have forgotten them.
+    let have_ended = |cluster: &Cluster| ending.members.iter().all(|node| pending(cluster, *node) == 0);
+    if !cluster.run_until(Duration::from_secs(60), have_ended) {
+        violations.push(Violation("prefix flushes do not end in a calm cluster".to_owned()));
+    }
+    cluster.run_for(Duration::from_secs(1));
+    clients.read_all(&mut cluster, &ending.members);
+
+    let checked = check_flushes(&clients.history);
+    violations.extend(checked.violations);
+    tell(seed, &violations, &ending);
+    let succeeded = || clients.history.iter().filter(|operation| operation.succeeded.is_some());
+    let flushes = succeeded().filter(|operation| operation.kind == Kind::Flush);
+    // Only a flush that misses a member takes more than a second.
+    let slow = flushes.clone().filter(|flush| flush.succeeded > Some(flush.began + 1_000_000));
+    let from_disk = ending.members.iter().filter_map(|node| cluster.stat(*node, "get_extstore")).sum();
+    let (flushes, slow) = (flushes.count() as u64, slow.count() as u64);
+    let counts = [flushes, slow, clients.ended, checked.flushed_misses, checked.hits_after_flush, from_disk];
+    ending.met.extend(KINDS.into_iter().zip(counts));
+    let (done, searched) = (succeeded().count(), GROUPS.len() * KEYS_PER_GROUP);
+    Report { violations, done, failed: clients.history.len() - done, searched, unjudged: 0, met: ending.met }
+}
+
+/// Three members with full memory and disks. In some seeds a fourth node may join.
+fn start(random: &mut StdRng, seed: u64) -> Cluster {
+    let options = ClusterOptions {
+        nodes: if random.random_bool(0.4) { 4 } else { 3 },
+        hint_disk_bytes: 1 << 20,
+        value_segments: Some(1024),
+        adjust: |settings| settings.prefix_retention = RETENTION,
+        ..ClusterOptions::default()
+    };
+    let mut cluster = Cluster::new(options, seed);
+    Pressure::prepare(&mut cluster, Memory::Full, seed);
+    for node in 0..3 {
+        cluster.skew_ms[node] = random.random_range(-50..=50);
+        cluster.start(node);
+    }
+    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_whole(&[0, 1, 2])), "no ring at the start");
+    Pressure::begin(&mut cluster);
+    cluster
+}
+
+fn pending(cluster: &Cluster, node: usize) -> usize {
+    cluster.shared(node).map_or(0, |shared| shared.pending_prefixes().map_or(0, |table| table.len()))
+}
+
+struct Clients {
+    random: StdRng,
+    history: Vec<Operation>,
+    /// The chance that a request is a flush. With few, a flush has time to end before its prefix is flushed again.
+    flush_chance: f64,
+    /// How often the largest table of the cluster has shrunk, and its last length.
+    ended: u64,
+    longest_table: usize,
+}
+
+impl Clients {
+    fn new(seed: u64) -> Self {
+        let mut random = StdRng::seed_from_u64(seed ^ 0x6173_6b73);
+        let flush_chance = [0.003, 0.01, 0.03][random.random_range(0..3)];
+        Self { random, history: Vec::new(), flush_chance, ended: 0, longest_table: 0 }
+    }
+
+    fn run(&mut self, cluster: &mut Cluster, time: Duration) {
+        let until = cluster.now_us() + time.as_micros() as u64;
+        while cluster.now_us() < until {
+            let node = self.random.random_range(0..cluster.size());
+            let group = GROUPS[self.random.random_range(0..GROUPS.len())];
+            let key = format!("{group}{}", self.random.random_range(0..KEYS_PER_GROUP));
+            let (kind, key) = match self.random.random_range(0..10) {
+                _ if self.random.random_bool(self.flush_chance) => {
+                    (Kind::Flush, PREFIXES[self.random.random_range(0..PREFIXES.len())].to_owned())
+                }
+                0..3 => (Kind::Set, key),
+                3..5 => (Kind::Append, key),
+                _ => (Kind::Read(Vec::new()), key),
+            };
+            self.send(cluster, node, kind, key);
+            if self.random.random_bool(0.02) {
+                cluster.put_away(node);
+            }
+            let pause = self.random.random_range(1_000..20_000).min(until - cluster.now_us());
+            self.wait(cluster, pause);
+            let longest = (0..cluster.size()).map(|node| pending(cluster, node)).max().unwrap_or(0);
+            self.ended += u64::from(longest == 0 && self.longest_table > 0);
+            self.longest_table = longest;
+        }
+    }
+
+    fn read_all(&mut self, cluster: &mut Cluster, members: &[usize]) {
+        for (group, number) in GROUPS.iter().flat_map(|group| (0..KEYS_PER_GROUP).map(move |number| (group, number))) {
+            for node in members {
+                self.send(cluster, *node, Kind::Read(Vec::new()), format!("{group}{number}"));
+            }
+            self.wait(cluster, 5_000);
+        }
+        self.wait(cluster, 100_000);
+    }
+
+    fn send(&mut self, cluster: &mut Cluster, node: usize, kind: Kind, key: String) {
+        let (number, began) = (self.history.len(), cluster.now_us());
+        let line = match kind {
+            Kind::Set => format!("set {key} 0 0 8\r\n{number:7},"),
+            Kind::Append => format!("append {key} 0 0 8\r\n{number:7},"),
+            Kind::Read(_) => format!("get {key}"),
+            Kind::Flush => format!("flush_prefix {key}"),
+        };
+        if cluster.request_line(node, number as u64, &line) {
+            self.history.push(Operation { kind, key, began, succeeded: None, covers_until: began + UNANSWERED_US });
+        }
+    }
+
+    /// Lets time pass, and records the answers that have come.
+    fn wait(&mut self, cluster: &mut Cluster, micros: u64) {
+        cluster.run_for(Duration::from_micros(micros));
+        let now = cluster.now_us();
+        for answer in cluster.take_answers_to(0..self.history.len() as u64) {
+            let operation = &mut self.history[answer.operation as usize];
+            operation.covers_until = now + CLOCKS_APART_US;
+            match answer.response {
+                Response::Ok | Response::Stored => {
+                    (operation.succeeded, operation.covers_until) = (Some(now - 1), now - 1)
+                }
+                Response::Values { values, .. } => {
+                    let text: String = values.iter().map(|(_, item)| String::from_utf8_lossy(&item.value)).collect();
+                    let parts = text.split_terminator(',').map(|part| part.trim().parse().expect("a write's number"));
+                    (operation.kind, operation.succeeded) = (Kind::Read(parts.collect()), Some(now - 1));
+                }
+                _ => {}
+            }
+        }
+    }
+}
