@@ -153,6 +153,7 @@ impl<'a> Teller<'a> {
             Request::Touch(_) => "keep a new expiry".to_owned(),
             Request::Popular(items) => format!("note {} popular items", items.len()),
             Request::Explain(key) => format!("explain {}", self.keys([key.as_bytes()].into_iter())),
+            Request::Prefixes(request) => format!("merge {} flushed prefixes", request.table.len()),
             Request::Survey(_) => "survey".to_owned(),
             Request::Control(control) => match control {
                 ControlRequest::Ping(_) => "ping".to_owned(),
@@ -231,6 +232,7 @@ fn answer(reply: &Reply) -> String {
         Reply::Survey(_) => "survey".to_owned(),
         Reply::Explain(_) => "report on a key".to_owned(),
         Reply::Control(ControlReply::Refused(refusal)) => format!("refused: {refusal:?}"),
+        Reply::Prefixes(reply) => format!("{} flushed prefixes", reply.table.len()),
         Reply::Control(other) => name_of(other),
     }
 }

@@ -15,6 +15,7 @@ use memring_protocol::ring::{Epoch, NodeName, RingConfig, Share};
 use memring_protocol::version::{Slot, Version};
 
 use super::availability::AvailabilityTracker;
+use super::prefixes::PrefixSync;
 use crate::cluster::clocks::Clocks;
 use crate::cluster::departure::OtherCopies;
 use crate::cluster::health::PeerHealth;
@@ -103,7 +104,7 @@ pub(super) struct Watch {
 pub(super) struct News {
     /// Its number; 0: there is none.
     pub(super) number: u64,
-    pub(super) told: (u16, FlushState),
+    pub(super) told: (u16, FlushState, u64),
 }
 
 /// How fast copies are fetched, and in which order.
@@ -167,6 +168,10 @@ pub(super) enum Asked {
         sent: Mono,
         news: u64,
     },
+    /// An exchange of the tables of prefix flushes.
+    Prefixes {
+        sent: Mono,
+    },
     Fetch(Slot, AskedFetch),
     Survey(Slot),
     Copies(Slot),
@@ -215,6 +220,7 @@ pub struct Control {
     pub(super) counts_majority: bool,
     pub(super) rounds: Rounds,
     pub(super) news: News,
+    pub(super) prefix_sync: PrefixSync,
     /// The config for which the keeper knows that everything is copied.
     pub(super) synced_told: Epoch,
     pub(super) members_changed: bool,
@@ -278,6 +284,7 @@ impl Control {
             counts_majority: false,
             rounds: Rounds::default(),
             news: News::default(),
+            prefix_sync: PrefixSync::default(),
             synced_told: Epoch(0),
             members_changed: true,
             departing: None,

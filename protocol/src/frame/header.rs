@@ -53,6 +53,7 @@ pub(super) enum Kind {
     RefetchRequest = 0x0c,
     TouchRequest = 0x0d,
     PopularRequest = 0x0e,
+    PrefixRequest = 0x16,
     ExplainRequest = 0x19,
     /// A control request that releases up to b9dcb62 cannot decode. They refuse an unknown kind, but end the link for an unknown body.
     NewControlRequest = 0x1c,
@@ -65,6 +66,7 @@ pub(super) enum Kind {
     ControlReply = 0x85,
     CompareReply = 0x89,
     SurveyReply = 0x8a,
+    PrefixReply = 0x96,
     ExplainReply = 0x99,
     ExactReadReply = 0xc1,
     ExactWriteReply = 0xc2,
@@ -73,7 +75,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    const ALL: [Self; 26] = [
+    const ALL: [Self; 28] = [
         Self::ReadRequest,
         Self::WriteRequest,
         Self::Replicate,
@@ -100,6 +102,8 @@ impl Kind {
         Self::NewControlRequest,
         Self::ExplainRequest,
         Self::ExplainReply,
+        Self::PrefixRequest,
+        Self::PrefixReply,
     ];
 
     /// The kind of this number.
@@ -142,6 +146,7 @@ impl Kind {
             Request::Touch(_) => Self::TouchRequest,
             Request::Popular(_) => Self::PopularRequest,
             Request::Explain(_) => Self::ExplainRequest,
+            Request::Prefixes(_) => Self::PrefixRequest,
             Request::Survey(_) => Self::SurveyRequest,
             Request::Control(ControlRequest::Ring { message: RingMessage::WantsReplicas { .. }, .. }) => {
                 Self::NewControlRequest
@@ -159,6 +164,7 @@ impl Kind {
             Reply::Fetch(_) => Self::FetchReply,
             Reply::Survey(_) => Self::SurveyReply,
             Reply::Explain(_) => Self::ExplainReply,
+            Reply::Prefixes(_) => Self::PrefixReply,
             Reply::Control(_) => Self::ControlReply,
         }
     }

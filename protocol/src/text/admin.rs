@@ -38,6 +38,17 @@ pub(super) fn flush_over(mut arguments: Tokens<'_>, quiet: bool) -> Fallible<Com
     seconds.map(|seconds| Command::FlushOver { seconds, quiet }).ok_or(ErrorReply::BadLineFormat)
 }
 
+/// `flush_prefix <prefix>`. An only word is the prefix, even if it is `noreply`. Any further word is an error: the client
+/// may have meant a longer prefix with a space.
+pub(super) fn flush_prefix(mut arguments: Tokens<'_>, quiet: bool) -> Fallible<Command<'_>> {
+    let prefix = arguments.next().filter(|prefix| prefix.len() <= KEY_BYTES_MAX).ok_or(ErrorReply::BadLineFormat)?;
+    match arguments.count() {
+        0 => Ok(Command::FlushPrefix { prefix, exptime: None, quiet: false }),
+        1 if quiet => Ok(Command::FlushPrefix { prefix, exptime: None, quiet }),
+        _ => Err(ErrorReply::BadLineFormat),
+    }
+}
+
 /// `shutdown [graceful]`
 pub(super) fn shutdown(mut arguments: Tokens<'_>, quiet: bool) -> Fallible<Command<'_>> {
     let mode = match (arguments.next(), arguments.next()) {

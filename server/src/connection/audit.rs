@@ -19,6 +19,9 @@ impl Connection {
                 format!("flush all items later (flush_all {exptime})")
             }
             Command::FlushAll { .. } => "flush all items".to_owned(),
+            Command::FlushPrefix { prefix, .. } => {
+                format!("flush the keys with the prefix \"{}\"", prefix.escape_ascii())
+            }
             Command::FlushOver { seconds, .. } => format!("flush all items gradually over {seconds} s"),
             Command::MemoryLimit { megabytes, .. } => {
                 format!("set the memory limit to {megabytes} MB (cache_memlimit)")

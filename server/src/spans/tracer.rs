@@ -265,7 +265,7 @@ fn name_of(request: &Request) -> &'static str {
         Request::Popular(_) => "popular",
         Request::Explain(_) => "explain",
         Request::Survey(_) => "survey",
-        Request::Control(_) => "control",
+        Request::Control(_) | Request::Prefixes(_) => "control",
     }
 }
 
@@ -279,6 +279,6 @@ fn name_of_answer(reply: &Reply) -> &'static str {
         Reply::Fetch(_) => "fetch",
         Reply::Survey(_) => "survey",
         Reply::Explain(_) => "explain",
-        Reply::Control(_) => "control",
+        Reply::Control(_) | Reply::Prefixes(_) => "control",
     }
 }
