@@ -45,7 +45,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 }
 
 /// How the cluster is, by the clients' port alone: it may be the only one that can be reached.
-async fn ask(servers: &Servers, server: &str) -> Result<String, String> {
+pub(crate) async fn ask(servers: &Servers, server: &str) -> Result<String, String> {
     let mut connection = servers.connect(server).await?;
     match connection.status().await {
         // A node of an earlier release tells it on its admin port.

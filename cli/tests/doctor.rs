@@ -36,8 +36,8 @@ fn a_healthy_cluster_has_no_findings() {
     // Its name in the ring stays.
     let gone = second.address.clone();
     drop(second);
-    finds(&[&first.address], "n2", "it is failed");
-    finds(&[&first.address, &gone], &gone, "it does not answer: ");
+    finds(&[&first.address], "the ring", "the ring has lost its quorum: n2 is down");
+    finds(&[&first.address, &gone], &gone, &format!("{gone} does not answer: "));
 }
 
 #[test]
@@ -47,26 +47,53 @@ fn mistakes_of_one_node_are_named() {
     let mut client = TcpStream::connect(&node.address).expect("it listens");
     client.write_all(&[&b"set k 0 0 2000\r\n"[..], &[b'x'; 2000], b"\r\n"].concat()).expect("sent");
     client.read_exact(&mut [0; 10]).expect("answered");
-    finds(&[&node.address], "n1", "it has refused 1 values above 1024 bytes");
+    finds(&[&node.address], "n1", "n1 has refused 1 value above 1024 bytes");
     let crowd: Vec<TcpStream> = (0..12).filter_map(|_| TcpStream::connect(&node.address).ok()).collect();
     // They are refused when the node comes to them.
     crowd.iter().for_each(|mut client| drop(client.write_all(b"version\r\n")));
     crowd.last().map(|mut client| client.read(&mut [0; 100])).expect("one").ok();
     drop(crowd);
     eventually("refused connections are found", || {
-        found(&[&node.address]).iter().any(|(_, told)| told.ends_with(" connections; it takes 10")).then_some(())
+        found(&[&node.address])
+            .iter()
+            .any(|(_, told)| told.ends_with(" in the last 5 minutes; its limit is 10"))
+            .then_some(())
     });
     let few = Node::start(&["--expect", "1", "--name", "few"]);
-    finds(&[&few.address], "the ring", "the ring has 1 nodes for 3 copies");
+    finds(&[&few.address], "the ring", "the ring has 1 node for 3 copies");
     let waits = Node::start(&["--expect", "3", "--name", "waits", "--join", &nobody()]);
-    finds(&[&waits.address], "waits", "it has no ring: ");
+    finds(&[&waits.address], "waits", "waits has no ring: ");
 }
 
 #[test]
 fn nodes_that_do_not_belong_together_are_named() {
     let nodes = [alone("n1", &[]), alone("n1", &["--max-item-size", "2m"])];
     let servers: Vec<&str> = nodes.iter().map(|node| node.address.as_str()).collect();
-    finds(&servers, "n1", "several nodes have this name: ");
+    finds(&servers, "n1", "several nodes are named n1: ");
     finds(&servers, "the cluster", "there are several rings: ");
-    finds(&servers, "the cluster", "nodes have different limits for values (-I): ");
+    finds(&servers, "the cluster", "nodes have different limits for values: ");
+}
+
+#[test]
+fn the_admin_port_has_the_same_findings() {
+    let first = Node::start(&["--replicas", "2", "--name", "n1"]);
+    let second = Node::start(&["--replicas", "2", "--name", "n2", "--join", &first.peers, "--max-item-size", "1k"]);
+    let served = |path: &str| {
+        let answer = first.ask(path);
+        serde_json::from_str::<Value>(answer.split_once("\r\n\r\n").expect("a body").1).expect("JSON")
+    };
+    let agree_on = |texts: &[&str]| {
+        eventually("both have these findings", || {
+            let printed = ended(&mut memring(&["doctor", "--json", "--server", &first.address])).1;
+            let printed: Value = serde_json::from_str(&printed).expect("JSON");
+            (texts.iter().all(|text| printed.to_string().contains(text)) && printed == served("/api/findings"))
+                .then_some(())
+        });
+    };
+    ended(&mut memring(&["set", "k", &"x".repeat(2000), "--server", &second.address]));
+    agree_on(&["nodes have different limits for values", "n2 has refused 1 value above 1024 bytes"]);
+    // Anybody may read this port, and other settings name files with secrets.
+    assert_eq!(served("/api/report")["settings"].as_object().map(serde_json::Map::len), Some(7));
+    drop(second);
+    agree_on(&["the ring has lost its quorum: n2 is down"]);
 }

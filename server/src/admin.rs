@@ -6,14 +6,16 @@
 //!
 //! ```text
 //! page    the page's files        live    what it asks for        others    the same of other nodes
-//! profile    where processor time goes
+//! profile    where processor time goes           findings    what is wrong with the cluster
 //! ```
 
+mod findings;
 mod live;
 mod others;
 mod page;
 mod profile;
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -25,9 +27,9 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Json, Response};
 use axum::routing::{get, post};
 use memring_engine::now::Mono;
-use memring_engine::report::{ClusterView, StatusText, StatusView, cluster_view};
+use memring_engine::report::{ClusterView, StatusText, StatusView, cluster_view, stat_lines};
 use memring_engine::state::{DrainState, DrainView, Shared};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore};
 
@@ -35,6 +37,7 @@ use crate::acceptor::Guard;
 use crate::admin_door::{AdminDoor, Visitor};
 use crate::attending::Progress;
 use crate::clock::Clock;
+use crate::context::ServerContext;
 use crate::health;
 use crate::inspect::STEP;
 use crate::joining::Findings;
@@ -98,6 +101,7 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<Guard>)
     let (security, admin) = (Arc::clone(&guard.security), Arc::new(admin));
     let history = Arc::clone(&admin);
     tokio::task::spawn_local(async move { history.keep_history().await });
+    tokio::task::spawn_local(findings::keep_sampling(Arc::clone(&admin)));
     let routes = Router::new()
         .route("/", get(index).options(readyz))
         .route("/page.css", get(page::style))
@@ -113,6 +117,8 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<Guard>)
         .route("/startupz", get(startupz).options(startupz))
         .route("/metrics", get(metrics))
         .route("/api/cluster", get(cluster))
+        .route("/api/report", get(findings::report))
+        .route("/api/findings", get(findings::findings))
         .route("/api/drain", post(drain).get(drain_progress))
         .route("/api/prestop", post(prestop).layer(DefaultBodyLimit::max(REPORT_BYTES_MAX)))
         .fallback(not_found)
@@ -214,11 +220,22 @@ async fn cluster(State(admin): State<Arc<Admin>>) -> Response {
     Json(ClusterView { waiting, ..cluster_view(&admin.shared) }).into_response()
 }
 
+/// The JSON of `config get status`.
+#[derive(Serialize)]
+struct StatusJson {
+    #[serde(flatten)]
+    status: StatusView,
+    /// The counters of refusals and disk errors that have grown in the last minutes.
+    recent: BTreeMap<String, u64>,
+}
+
 /// What clients are told by `config get status`: the same, with what the engine adds.
-pub(crate) fn status_text(findings: Arc<Findings>) -> StatusText {
+pub(crate) fn status_text(findings: Arc<Findings>, context: Arc<ServerContext>) -> StatusText {
     Arc::new(move |shared, status| {
         let cluster = ClusterView { waiting: findings.waiting(shared), ..status.cluster };
-        serde_json::to_string(&StatusView { cluster, ..status }).ok()
+        context.facts.tell(shared);
+        let recent = context.recent.growth(&stat_lines(shared, context.facts.clock.now().cluster, ""));
+        serde_json::to_string(&StatusJson { status: StatusView { cluster, ..status }, recent }).ok()
     })
 }
 

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::config::{Accounts, AuthFile, Config};
+use crate::doctor::recent::RecentCounts;
 use crate::facts::FactSources;
 use crate::inspect::{History, SlowRequests};
 use crate::logins::Failures;
@@ -36,6 +37,7 @@ pub(crate) struct ServerContext {
     pub(crate) watchers: Arc<Watchers>,
     pub(crate) security: Arc<Security>,
     pub(crate) history: History,
+    pub(crate) recent: RecentCounts,
     pub(crate) slow: Arc<SlowRequests>,
     pub(crate) exemplars: Arc<Exemplars>,
     pub(crate) spans: Arc<SpanCounts>,
@@ -68,6 +70,7 @@ impl ServerContext {
             watchers,
             security,
             history: History::default(),
+            recent: RecentCounts::default(),
             slow: Arc::default(),
             exemplars: Arc::default(),
             spans: Arc::default(),

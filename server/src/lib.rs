@@ -26,6 +26,7 @@
 //!   stopwatch    how long clients wait                     signals, sockets, client_socket, gossip_socket,
 //!                                                          own_address, threads, clock, process, gauges, facts, log,
 //!                                                          pid_file, gzip
+//! doctor/        what is wrong with a cluster, and the remedies
 //! config/        what the node is told, checked once
 //! ```
 
@@ -44,6 +45,7 @@ mod connection;
 mod context;
 mod control;
 mod data_dir;
+pub mod doctor;
 mod event_loop;
 mod facts;
 mod gauges;

@@ -1,72 +1,58 @@
-//! What one node says of itself and of others, and which of its ports can be reached from here.
+//! Asks each node for its report, and tries which peer ports can be reached from here.
 //!
 //! Must not know what is right.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use memring_server::doctor::{Member, Report, Status, Visit};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::members::{ClusterState, Member};
 use crate::servers::{self, Servers};
+use crate::status;
 
-/// How long a port may take to answer.
-const PORT_PATIENCE: Duration = Duration::from_secs(2);
+/// How long a peer port may take to accept a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// See the top of the file.
-#[derive(Clone, PartialEq, Debug)]
-pub(super) struct Visit {
-    pub(super) server: String,
-    /// Or why it does not answer.
-    pub(super) said: Result<Said, String>,
-}
+/// Nodes that are asked beside those of `--server`.
+const NODES_MAX: usize = 1000;
 
-/// What a node has said.
-#[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct Said {
-    pub(super) cluster: ClusterState,
-    pub(super) stats: BTreeMap<String, String>,
-    pub(super) settings: BTreeMap<String, String>,
-    /// By our clock.
-    pub(super) at_s: u64,
-    /// Addresses for peers of the members that it knows, which cannot be reached from here.
-    pub(super) unreached: Vec<(String, String)>,
-}
-
-impl Visit {
-    pub(super) async fn to(servers: &Servers, server: &str) -> Self {
-        Self { server: server.to_owned(), said: ask(servers, server).await }
+/// Asks the servers that were named, then all nodes that those know.
+pub(super) async fn all(servers: &Servers) -> Vec<Visit> {
+    let mut visits = Vec::new();
+    for server in servers.all() {
+        visits.push(Visit { server: server.clone(), report: ask(servers, server).await });
     }
-
-    /// What the node is called.
-    pub(super) fn name(&self) -> Option<&str> {
-        self.said.as_ref().ok()?.settings.get("node_name").map(String::as_str)
-    }
-
-    /// The members that it knows.
-    pub(super) fn members(&self) -> &[Member] {
-        self.said.as_ref().map_or(&[], |said| &said.cluster.members)
-    }
-}
-
-async fn ask(servers: &Servers, server: &str) -> Result<Said, String> {
-    let mut connection = servers.connect(server).await?;
-    let status = connection.status().await.map_err(servers::told)?;
-    let cluster: ClusterState =
-        serde_json::from_str(&status).map_err(|error| format!("cannot parse the answer: {error}"))?;
-    let stats = connection.stats("").await.map_err(servers::told)?.into_iter().collect();
-    let settings = connection.stats("settings").await.map_err(servers::told)?.into_iter().collect();
-    #[expect(clippy::disallowed_methods, reason = "the clock here is what the node's is compared with")]
-    let now = SystemTime::now();
-    let at_s = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-    let mut unreached = Vec::new();
-    for member in cluster.members.iter().filter(|member| member.state == "alive") {
-        if let Some(peer) = member.peer.as_ref().filter(|peer| !peer.is_empty())
-            && !matches!(timeout(PORT_PATIENCE, TcpStream::connect(peer)).await, Ok(Ok(_)))
-        {
-            unreached.push((member.name.clone(), peer.clone()));
+    let statuses = || visits.iter().filter_map(|visit| Some(&visit.report.as_ref().ok()?.status));
+    let asked: BTreeSet<&String> = statuses().map(|status| &status.node).collect();
+    let is_new = |member: &&Member| !asked.contains(&member.name) && !member.client.is_empty();
+    let others = statuses().flat_map(|status| &status.members).filter(is_new);
+    let others: BTreeMap<String, bool> = others.map(|member| (member.client.clone(), member.is_down())).collect();
+    for (server, is_down) in others.into_iter().take(NODES_MAX) {
+        let report = ask(servers, &server).await;
+        // A member that is down has its own finding.
+        if report.is_ok() || !is_down {
+            visits.push(Visit { server, report });
         }
     }
-    Ok(Said { cluster, stats, settings, at_s, unreached })
+    visits
+}
+
+async fn ask(servers: &Servers, server: &str) -> Result<Report, String> {
+    let status = status::ask(servers, server).await?;
+    let status: Status = serde_json::from_str(&status).map_err(|error| format!("cannot parse the answer: {error}"))?;
+    let mut connection = servers.connect(server).await?;
+    let settings = connection.stats("settings").await.map_err(servers::told)?.into_iter().collect();
+    let stats = connection.stats("").await.map_err(servers::told)?.into_iter().collect();
+    #[expect(clippy::disallowed_methods, reason = "the clock here is what the node's is compared with")]
+    let now = SystemTime::now();
+    let received_at_s = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    let mut unreachable = Vec::new();
+    for member in status.members.iter().filter(|member| member.state == "alive" && !member.peer.is_empty()) {
+        if !matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(&member.peer)).await, Ok(Ok(_))) {
+            unreachable.push((member.name.clone(), member.peer.clone()));
+        }
+    }
+    Ok(Report { status, stats, settings, received_at_s, unreachable })
 }

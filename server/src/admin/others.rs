@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::{HeaderMap, Request, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, Request, StatusCode, header};
 use futures_util::future::join_all;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -23,7 +23,7 @@ use super::Admin;
 use super::live::Wish;
 
 /// How long a node may take.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The longest answer: some hundred kilobytes with the longest keys.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
@@ -31,28 +31,45 @@ const ANSWER_BYTES_MAX: usize = 1024 * 1024;
 /// So many visitors have all nodes asked at a time; the next ones wait.
 const ROUNDS_MAX: usize = 4;
 
-/// What they say, and the names of those that do not, with the reason.
+/// The error of a node that does not have the path.
+pub(super) const UNKNOWN_PATH: &str = "its release cannot tell";
+
+/// What they say at `/api/node`, and the names of those that do not, with the reason.
 pub(super) async fn ask(
     admin: &Admin,
     cluster: &ClusterView,
     wish: Wish,
     headers: &HeaderMap,
 ) -> (Vec<Value>, Vec<(String, String)>) {
-    // Nobody closes it.
-    let _round = admin.rounds.acquire().await;
-    let others = cluster.members.iter().filter(|member| member.name != cluster.node);
-    let asked = others.map(|member| async {
-        let answer = tokio::time::timeout(PATIENCE, ask_one(admin, member, wish, headers)).await;
-        (member.name.clone(), answer.unwrap_or_else(|_elapsed| Err("it does not answer".to_owned())))
-    });
+    let Wish { since, keys } = wish;
+    let path = format!("/api/node?since={since}&keys={keys}");
+    let token = headers.get(header::AUTHORIZATION).filter(|_| keys);
     let (mut told, mut silent) = (Vec::new(), Vec::new());
-    for (name, answer) in join_all(asked).await {
+    for (member, answer) in ask_all(admin, cluster, |member| get(admin, member, &path, token)).await {
         match answer {
             Ok(view) => told.push(view),
-            Err(why) => silent.push((name, why)),
+            Err(why) => silent.push((member.name.clone(), why)),
         }
     }
     (told, silent)
+}
+
+/// Asks all other members at once, each within the timeout.
+pub(super) async fn ask_all<'a, T, F: Future<Output = Result<T, String>>>(
+    admin: &Admin,
+    cluster: &'a ClusterView,
+    ask: impl Fn(&'a MemberRow) -> F,
+) -> Vec<(&'a MemberRow, Result<T, String>)> {
+    // Nobody closes it.
+    let _round = admin.rounds.acquire().await;
+    let others: Vec<&MemberRow> = cluster.members.iter().filter(|member| member.name != cluster.node).collect();
+    let mut requests = Vec::new();
+    for member in &others {
+        requests.push(tokio::time::timeout(TIMEOUT, ask(member)));
+    }
+    let answers = join_all(requests).await.into_iter();
+    let answers = answers.map(|answer| answer.unwrap_or_else(|_elapsed| Err("it does not answer".to_owned())));
+    others.into_iter().zip(answers).collect()
 }
 
 /// Limits how often others are asked.
@@ -60,15 +77,20 @@ pub(crate) fn rounds() -> Semaphore {
     Semaphore::new(ROUNDS_MAX)
 }
 
-async fn ask_one(admin: &Admin, member: &MemberRow, wish: Wish, headers: &HeaderMap) -> Result<Value, String> {
+/// The JSON at a path of a member's admin port.
+pub(super) async fn get(
+    admin: &Admin,
+    member: &MemberRow,
+    path: &str,
+    token: Option<&HeaderValue>,
+) -> Result<Value, String> {
     let unknown = |_| "its address is not known".to_owned();
     let (place, peer): (SocketAddr, SocketAddr) =
         (member.admin.parse().map_err(unknown)?, member.peer.parse().map_err(unknown)?);
     let stream = TcpStream::connect(place).await.map_err(|error| error.to_string())?;
     let security = &admin.metrics.context.security;
-    let Wish { since, keys } = wish;
-    let mut request = Request::get(format!("/api/node?since={since}&keys={keys}")).header(header::HOST, &member.admin);
-    if let Some(token) = headers.get(header::AUTHORIZATION).filter(|_| keys) {
+    let mut request = Request::get(path).header(header::HOST, &member.admin);
+    if let Some(token) = token {
         request = request.header(header::AUTHORIZATION, token);
     }
     let request = request.body(Body::empty()).map_err(|error| error.to_string())?;
@@ -95,8 +117,7 @@ async fn exchange(
         let body = axum::body::to_bytes(Body::new(response.into_body()), ANSWER_BYTES_MAX).await;
         match (status, body) {
             (StatusCode::OK, Ok(body)) => serde_json::from_slice(&body).map_err(|error| error.to_string()),
-            // A release without this page.
-            (StatusCode::NOT_FOUND, _) => Err("its release cannot tell".to_owned()),
+            (StatusCode::NOT_FOUND, _) => Err(UNKNOWN_PATH.to_owned()),
             (status, Ok(_)) => Err(format!("it answers {status}")),
             (_, Err(error)) => Err(error.to_string()),
         }

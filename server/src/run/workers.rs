@@ -98,7 +98,7 @@ pub(super) fn start_workers(process: &Process, io: Io, traces: Option<&Traces>) 
             traffic: Arc::clone(&process.traffic[index]),
             latencies: process.latencies.get(index).cloned(),
             context: Arc::clone(&process.context),
-            status_text: admin::status_text(Arc::clone(&process.findings)),
+            status_text: admin::status_text(Arc::clone(&process.findings), Arc::clone(&process.context)),
             ring_setup: by_ring.then(|| ring_setup.clone()),
             handoffs,
             phase: process.phase.subscribe(),

@@ -1,0 +1,31 @@
+//! The rules of `memring doctor` and `/api/findings`: what is wrong with a cluster, and what to do about it.
+//!
+//! Pure functions of what nodes report. Must not know how they were asked.
+//!
+//! ```text
+//! report   what one node reports          rules    the findings that follow from all reports
+//! recent   counters of the last minutes   remedy   what an operator does about a finding
+//! ```
+
+pub(crate) mod recent;
+mod remedy;
+mod report;
+mod rules;
+
+use serde::Serialize;
+
+pub use self::remedy::Remedy;
+pub use self::report::{Member, Report, Status, Visit};
+pub(crate) use self::report::{SETTINGS, STATS};
+pub use self::rules::findings;
+
+/// One problem. `memring doctor --json` and `/api/findings` are an array of these.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+pub struct Finding {
+    /// The name of the node, its address if the name is unknown, `the ring` or `the cluster`.
+    pub node: String,
+    /// A sentence that names its subject, such as "n3 is down".
+    pub finding: String,
+    /// What to do.
+    pub remedy: Remedy,
+}

@@ -1,0 +1,121 @@
+//! What an operator does about a finding.
+//!
+//! Each variant is carried out on real nodes by `cli/tests/remedies/`, which does not compile while one lacks its test.
+
+use std::fmt;
+
+use serde::{Serialize, Serializer};
+
+/// A remedy. It is displayed and serialized as its text.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Remedy {
+    /// For a server that does not answer.
+    StartNode,
+    /// For a node that finds no ring.
+    CorrectJoin,
+    /// For a member that is down while a majority is up.
+    RestartOrRemove(String),
+    /// For the members that are down while no majority is up.
+    RestartOrForce(Vec<String>),
+    /// For a ring with fewer members than copies.
+    AddNodes,
+    /// For nodes that cannot reach each other.
+    OpenPeerPort,
+    /// For a node that advertises a loopback address to other hosts.
+    SetPeerListen,
+    /// For nodes with the same name.
+    RenameNode,
+    /// For nodes in different rings.
+    JoinOneRing,
+    /// For clocks that differ.
+    SetClocks,
+    /// For a node at its limit of connections.
+    RaiseConnLimit,
+    /// For values that are too large.
+    RaiseItemSize,
+    /// For values that found no memory.
+    RaiseMemory,
+    /// For a full file system.
+    FreeDiskSpace,
+    /// For a disk that fails reads or writes.
+    ReplaceDisk,
+    /// For a slow disk.
+    UseFasterDisk,
+    /// For nodes of different releases.
+    FinishUpgrade,
+    /// For nodes that differ in this option.
+    AlignOption(&'static str),
+}
+
+impl fmt::Display for Remedy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::RestartOrRemove(name) => {
+                return write!(f, "Start {name} again. If it is gone for good, run `memring remove {}`.", word(name));
+            }
+            Self::RestartOrForce(names) => {
+                let words: Vec<String> = names.iter().map(|name| word(name)).collect();
+                return write!(
+                    f,
+                    "Start {} again. If that is impossible, run `memring remove --force {}`, which can lose items.",
+                    listed(names),
+                    words.join(" "),
+                );
+            }
+            Self::AlignOption(option) => return write!(f, "Set the same {option} on all nodes."),
+            Self::StartNode => "Start the node, and let clients reach its client port (11211) by TCP.",
+            Self::CorrectJoin => "Start the nodes that it waits for, or correct its --join and --expect.",
+            Self::AddNodes => "Run at least as many nodes as copies, and set an autoscaler's minimum to that number.",
+            Self::OpenPeerPort => "Let nodes reach each other's peer port (11212) by TCP and UDP, in both directions.",
+            Self::SetPeerListen => "Set --peer-listen to an address that other hosts can reach.",
+            Self::RenameNode => "Give each node its own --name.",
+            Self::JoinOneRing => {
+                "Stop all nodes of the smaller ring, then start them with a --join that names the other."
+            }
+            Self::SetClocks => "Synchronize both clocks with NTP.",
+            Self::RaiseConnLimit => "Raise --conn-limit, and the limit of open files (ulimit -n) if the log names it.",
+            Self::RaiseItemSize => "Raise --max-item-size (-I) on all nodes, or lower the clients' limit.",
+            Self::RaiseMemory => "Raise --memory-limit (-m), or allow evictions (without -M).",
+            Self::FreeDiskSpace => {
+                "Free some space, or give --disk a smaller size, and restart the node. Its log names the file."
+            }
+            Self::ReplaceDisk => {
+                "Repair or replace the disk, and restart the node. Its log names the file and the cause."
+            }
+            Self::UseFasterDisk => "Move --disk to a faster disk.",
+            Self::FinishUpgrade => "Finish the upgrade: some features wait for the last node.",
+        })
+    }
+}
+
+impl Serialize for Remedy {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+/// "n1", "n1 and n2", "n1, n2 and n3".
+pub(crate) fn listed(names: &[impl AsRef<str>]) -> String {
+    let names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
+    match names.split_last() {
+        Some((last, others)) if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        _ => names.concat(),
+    }
+}
+
+/// A name as one word for a shell: operators paste these commands, and a name may contain any visible character.
+fn word(name: &str) -> String {
+    let is_plain = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.:".contains(letter));
+    if is_plain { name.to_owned() } else { format!("'{}'", name.replace('\'', r"'\''")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_in_a_command_is_one_word() {
+        let text = Remedy::RestartOrForce(vec!["cache-1.eu".to_owned(), "a;b'$c".to_owned()]).to_string();
+        assert!(text.contains(r"`memring remove --force cache-1.eu 'a;b'\''$c'`"), "{text}");
+    }
+}

@@ -1,0 +1,106 @@
+//! What one node reports about itself and its ring.
+//!
+//! Fields of later releases are ignored, and those that earlier releases lack are empty.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The figures of `stats` that the rules read, apart from the counters of `recent`.
+pub(crate) const STATS: [&str; 7] =
+    ["pid", "time", "clock_offset_ms", "curr_connections", "max_connections", "disks_full", "disks_failing"];
+
+/// The lines of `stats settings` that the rules read.
+pub(crate) const SETTINGS: [&str; 7] =
+    ["node_version", "peer_port", "item_size_max", "maxbytes", "replicas", "read_level", "write_level"];
+
+/// The result of asking one node.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Visit {
+    /// The address that was asked.
+    pub server: String,
+    /// The answer, or why there is none.
+    pub report: Result<Report, String>,
+}
+
+/// The answer of a node, and the JSON of `/api/report`.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// Its view of the ring.
+    #[serde(flatten)]
+    pub status: Status,
+    /// Lines of `stats`.
+    pub stats: BTreeMap<String, String>,
+    /// Lines of `stats settings`.
+    pub settings: BTreeMap<String, String>,
+    /// When the answer arrived, in Unix seconds by the clock of whoever asked.
+    #[serde(skip)]
+    pub received_at_s: u64,
+    /// Names and peer addresses of live members to which whoever asked cannot connect.
+    #[serde(skip)]
+    pub unreachable: Vec<(String, String)>,
+}
+
+/// The part of `config get status` or `/api/cluster` that the rules read.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Status {
+    /// The name of the node that answers.
+    pub node: String,
+    /// Empty without a ring.
+    pub ring_id: String,
+    /// What the node waits for while it is not a member.
+    pub waiting: Option<String>,
+    /// The members of its ring.
+    pub members: Vec<Member>,
+    /// How much some counters of `stats` have grown in the last minutes. Earlier releases report only totals.
+    pub recent: Option<BTreeMap<String, u64>>,
+}
+
+/// A member of a ring, as one node sees it.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Member {
+    /// Its name.
+    pub name: String,
+    /// alive, suspect, failed, joining, leaving or restarting.
+    pub state: String,
+    /// Its client address; empty if unknown, like the next two.
+    pub client: String,
+    /// Its peer address.
+    pub peer: String,
+    /// Its admin address.
+    pub admin: String,
+}
+
+impl Member {
+    /// Whether it has crashed, is cut off, or has stopped as planned.
+    pub fn is_down(&self) -> bool {
+        matches!(self.state.as_str(), "failed" | "restarting")
+    }
+}
+
+impl Report {
+    /// A figure of `stats`; 0 if the node has none of this name.
+    pub(super) fn stat(&self, name: &str) -> u64 {
+        number(&self.stats, name)
+    }
+
+    /// A number of `stats settings`; 0 if the node has none of this name.
+    pub(super) fn setting(&self, name: &str) -> u64 {
+        number(&self.settings, name)
+    }
+
+    /// The growth of a counter in the last minutes, or its total if the node cannot tell.
+    pub(super) fn recent(&self, name: &str) -> u64 {
+        match &self.status.recent {
+            Some(recent) => recent.get(name).copied().unwrap_or(0),
+            None => self.stat(name),
+        }
+    }
+}
+
+fn number(lines: &BTreeMap<String, String>, name: &str) -> u64 {
+    lines.get(name).and_then(|value| value.parse().ok()).unwrap_or(0)
+}

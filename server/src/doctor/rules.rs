@@ -1,0 +1,396 @@
+//! The findings that follow from what nodes report. A healthy cluster has none.
+//!
+//! Must not know how nodes were asked.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use memring_protocol::level::majority;
+
+use super::Finding;
+use super::recent::WINDOW_MINUTES;
+use super::remedy::{Remedy, listed};
+use super::report::{Member, Report, Visit};
+
+/// Clocks that differ by less disturb nobody.
+const CLOCK_SECONDS_MAX: u64 = 2;
+
+/// The share of the connection limit that is reported before connections are refused.
+const CONNECTIONS_PERCENT_MAX: u64 = 90;
+
+/// Any disk is late or fails now and then. It is reported above one in so many operations.
+const DISK_OPERATIONS_PER_ERROR: u64 = 100;
+
+const RING: &str = "the ring";
+const CLUSTER: &str = "the cluster";
+
+/// A node that has answered, with the address that was asked.
+type Answer<'a> = (&'a str, &'a Report);
+
+/// All findings, each once. A lost quorum comes first.
+pub fn findings(visits: &[Visit]) -> Vec<Finding> {
+    let answers: Vec<Answer<'_>> =
+        visits.iter().filter_map(|visit| Some((visit.server.as_str(), visit.report.as_ref().ok()?))).collect();
+    let mut found: Vec<Finding> = visits.iter().filter_map(no_answer).collect();
+    for (_, report) in &answers {
+        found.extend(membership(report, &answers));
+        found.extend(clock(report));
+        found.extend(refusals(report));
+        found.extend(disks(report));
+    }
+    found.extend(same_names(&answers));
+    found.extend(rings(&answers));
+    found.extend(releases(&answers));
+    found.extend(options(&answers));
+    found.extend(loopback(&answers));
+    found.sort_by_cached_key(|found| (!matches!(found.remedy, Remedy::RestartOrForce(_)), found.clone()));
+    found.dedup();
+    found
+}
+
+fn finding(node: &str, finding: String, remedy: Remedy) -> Finding {
+    Finding { node: node.to_owned(), finding, remedy }
+}
+
+/// "1 value", "2 values".
+fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// The time that [`Report::recent`] covers.
+fn period(report: &Report) -> String {
+    match report.status.recent {
+        Some(_) => format!("in the last {WINDOW_MINUTES} minutes"),
+        None => "since its start".to_owned(),
+    }
+}
+
+fn no_answer(Visit { server, report }: &Visit) -> Option<Finding> {
+    let error = report.as_ref().err()?;
+    Some(finding(server, format!("{server} does not answer: {error}"), Remedy::StartNode))
+}
+
+/// The members that one node misses.
+fn membership(report: &Report, answers: &[Answer<'_>]) -> Vec<Finding> {
+    let (node, members) = (&report.status.node, &report.status.members);
+    let runs = |member: &Member| answers.iter().any(|(_, other)| other.status.node == member.name);
+    let down: Vec<&Member> = members.iter().filter(|member| member.is_down() && !runs(member)).collect();
+    // A joining member has no vote.
+    let voters = members.iter().filter(|member| member.state != "joining").count();
+    let mut found = Vec::new();
+    if !down.is_empty() && voters - down.len() < majority(voters) {
+        let names: Vec<String> = down.iter().map(|member| member.name.clone()).collect();
+        let text = format!(
+            "the ring has lost its quorum: {} {} down, and it needs {} of its {voters} members",
+            listed(&names),
+            if names.len() == 1 { "is" } else { "are" },
+            majority(voters),
+        );
+        found.push(finding(RING, text, Remedy::RestartOrForce(names)));
+    } else {
+        // A member that has stopped as planned counts as failed if it stays away.
+        for Member { name, .. } in down.into_iter().filter(|member| member.state == "failed") {
+            found.push(finding(name, format!("{name} is down"), Remedy::RestartOrRemove(name.clone())));
+        }
+        if let Some(waiting) = &report.status.waiting {
+            found.push(finding(node, format!("{node} has no ring: {waiting}"), Remedy::CorrectJoin));
+        }
+    }
+    let is_missed = |member: &&Member| matches!(member.state.as_str(), "failed" | "suspect") && runs(member);
+    for Member { name, .. } in members.iter().filter(is_missed) {
+        found.push(finding(name, format!("{name} is running, but {node} cannot reach it"), Remedy::OpenPeerPort));
+    }
+    for (name, peer) in &report.unreachable {
+        let text = format!("the peer port of {name} ({peer}) cannot be reached from here");
+        found.push(finding(name, text, Remedy::OpenPeerPort));
+    }
+    let (nodes, copies) = (members.len() as u64, report.setting("replicas"));
+    if nodes > 0 && nodes < copies {
+        let text = format!("the ring has {} for {copies} copies", counted(nodes, "node"));
+        found.push(finding(RING, text, Remedy::AddNodes));
+    }
+    found
+}
+
+fn clock(report: &Report) -> Option<Finding> {
+    let (node, time) = (&report.status.node, report.stat("time"));
+    let offset_ms = report.stats.get("clock_offset_ms").and_then(|value| value.parse::<i64>().ok()).unwrap_or(0);
+    let difference = report.received_at_s.abs_diff(time.saturating_add_signed(-(offset_ms / 1000)));
+    (time > 0 && difference > CLOCK_SECONDS_MAX).then(|| {
+        finding(node, format!("the clock of {node} and the one here differ by {difference} s"), Remedy::SetClocks)
+    })
+}
+
+fn refusals(report: &Report) -> Vec<Finding> {
+    let (node, period) = (&report.status.node, period(report));
+    let mut found = Vec::new();
+    let (open, limit) = (report.stat("curr_connections"), report.stat("max_connections"));
+    if let refused @ 1.. = report.recent("rejected_connections") {
+        let text = format!("{node} has refused {} {period}; its limit is {limit}", counted(refused, "connection"));
+        found.push(finding(node, text, Remedy::RaiseConnLimit));
+    } else if limit > 0 && open.saturating_mul(100) >= limit.saturating_mul(CONNECTIONS_PERCENT_MAX) {
+        found.push(finding(node, format!("{node} uses {open} of its {limit} connections"), Remedy::RaiseConnLimit));
+    }
+    if let refused @ 1.. = report.recent("store_too_large") {
+        let (values, limit) = (counted(refused, "value"), report.setting("item_size_max"));
+        let text = format!("{node} has refused {values} above {limit} bytes {period}");
+        found.push(finding(node, text, Remedy::RaiseItemSize));
+    }
+    if let refused @ 1.. = report.recent("store_no_memory") {
+        let text = format!("{node} had no memory for {} {period}", counted(refused, "value"));
+        found.push(finding(node, text, Remedy::RaiseMemory));
+    }
+    found
+}
+
+fn disks(report: &Report) -> Vec<Finding> {
+    let (node, period) = (&report.status.node, period(report));
+    let mut found = Vec::new();
+    if report.stat("disks_full") > 0 {
+        found.push(finding(node, format!("the file system of a disk of {node} is full"), Remedy::FreeDiskSpace));
+    }
+    if report.stat("disks_failing") > 0 {
+        found.push(finding(node, format!("a disk of {node} cannot be written"), Remedy::ReplaceDisk));
+    }
+    let (reads, failed) = (report.recent("extstore_objects_read"), report.recent("miss_from_extstore"));
+    if failed > reads / DISK_OPERATIONS_PER_ERROR {
+        let text = format!("a disk of {node} has failed {} {period}", counted(failed, "read"));
+        found.push(finding(node, text, Remedy::ReplaceDisk));
+    }
+    let late = report.recent("disk_refused_writes").saturating_add(report.recent("get_aborted_extstore"));
+    if late > report.recent("extstore_objects_written").saturating_add(reads) / DISK_OPERATIONS_PER_ERROR {
+        let text = format!("a disk of {node} was too slow for {} {period}", counted(late, "operation"));
+        found.push(finding(node, text, Remedy::UseFasterDisk));
+    }
+    found
+}
+
+fn same_names(answers: &[Answer<'_>]) -> Vec<Finding> {
+    let mut processes: BTreeMap<&str, BTreeMap<(u64, u64), &str>> = BTreeMap::new();
+    for (server, report) in answers {
+        // One process can be asked at several addresses.
+        let process = (report.stat("pid"), report.setting("peer_port"));
+        processes.entry(&report.status.node).or_default().insert(process, server);
+    }
+    let shared = processes.into_iter().filter(|(_, servers)| servers.len() > 1);
+    let describe = |(name, servers): (&str, BTreeMap<_, &str>)| {
+        let servers: Vec<&str> = servers.into_values().collect();
+        finding(name, format!("several nodes are named {name}: {}", servers.join(", ")), Remedy::RenameNode)
+    };
+    shared.map(describe).collect()
+}
+
+/// Each value that nodes report, with the first node that has it.
+fn distinct<'a>(answers: &[Answer<'a>], value: impl Fn(&'a Report) -> Option<&'a str>) -> BTreeMap<&'a str, &'a str> {
+    let values = answers.iter().rev().filter_map(|(_, report)| Some((value(report)?, report.status.node.as_str())));
+    values.collect()
+}
+
+fn rings(answers: &[Answer<'_>]) -> Option<Finding> {
+    let rings = distinct(answers, |report| Some(report.status.ring_id.as_str()).filter(|id| !id.is_empty()));
+    let mut nodes: Vec<&str> = rings.into_values().collect();
+    nodes.sort_unstable();
+    (nodes.len() > 1).then(|| {
+        let text = format!("there are several rings: {} are in different ones", listed(&nodes));
+        finding(CLUSTER, text, Remedy::JoinOneRing)
+    })
+}
+
+fn difference(what: &str, values: &BTreeMap<&str, &str>, remedy: Remedy) -> Option<Finding> {
+    let shown: Vec<String> = values.iter().map(|(value, node)| format!("{value} on {node}")).collect();
+    (shown.len() > 1).then(|| finding(CLUSTER, format!("nodes have different {what}: {}", shown.join(", ")), remedy))
+}
+
+fn releases(answers: &[Answer<'_>]) -> Option<Finding> {
+    let releases =
+        distinct(answers, |report| Some(report.settings.get("node_version").map_or("an earlier one", String::as_str)));
+    difference("releases", &releases, Remedy::FinishUpgrade)
+}
+
+/// Options that should be the same on all nodes.
+fn options(answers: &[Answer<'_>]) -> Vec<Finding> {
+    let options = [
+        ("item_size_max", "limits for values", "--max-item-size"),
+        ("maxbytes", "memory limits", "--memory-limit"),
+        ("read_level", "read levels", "--read"),
+        ("write_level", "write levels", "--write"),
+    ];
+    let compare = |(setting, what, option): (&str, &str, &'static str)| {
+        let values = distinct(answers, |report| report.settings.get(setting).map(String::as_str));
+        difference(what, &values, Remedy::AlignOption(option))
+    };
+    options.into_iter().filter_map(compare).collect()
+}
+
+/// Members that advertise a loopback address although other hosts are involved.
+fn loopback(answers: &[Answer<'_>]) -> Vec<Finding> {
+    let is_loopback = |address: &str| Some(address.parse::<SocketAddr>().ok()?.ip().is_loopback());
+    let mut found = Vec::new();
+    for (server, Report { status, .. }) in answers {
+        let is_local = is_loopback(server).unwrap_or(server.starts_with("localhost") || server.starts_with('/'));
+        if is_local && status.members.iter().all(|member| is_loopback(&member.peer) != Some(false)) {
+            continue;
+        }
+        for Member { name, .. } in status.members.iter().filter(|member| is_loopback(&member.peer) == Some(true)) {
+            let text = format!("{name} advertises a loopback address to other hosts");
+            found.push(finding(name, text, Remedy::SetPeerListen));
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::Status;
+
+    fn member(number: u8, state: &str) -> Member {
+        let (name, peer) = (format!("n{number}"), format!("10.0.0.{number}:11212"));
+        Member { name, state: state.to_owned(), peer, ..Member::default() }
+    }
+
+    fn healthy() -> Vec<Visit> {
+        let map = |pairs: &[(&str, &str)]| {
+            pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+        };
+        let visit = |number: u8| {
+            let recent = [("extstore_objects_written", 500), ("disk_refused_writes", 5)];
+            let report = Report {
+                status: Status {
+                    node: format!("n{number}"),
+                    ring_id: "1".to_owned(),
+                    waiting: None,
+                    members: [1, 2, 3].map(|number| member(number, "alive")).to_vec(),
+                    recent: Some(recent.map(|(name, count)| (name.to_owned(), count)).into()),
+                },
+                stats: map(&[
+                    ("pid", "1"),
+                    ("time", "1000"),
+                    ("curr_connections", "5"),
+                    ("max_connections", "1024"),
+                    // Long ago.
+                    ("store_too_large", "3"),
+                ]),
+                settings: map(&[
+                    ("peer_port", "11212"),
+                    ("node_version", "0.2.0"),
+                    ("item_size_max", "1048576"),
+                    ("maxbytes", "67108864"),
+                    ("replicas", "3"),
+                ]),
+                received_at_s: 1001,
+                unreachable: Vec::new(),
+            };
+            Visit { server: format!("10.0.0.{number}:11211"), report: Ok(report) }
+        };
+        [1, 2, 3].map(visit).to_vec()
+    }
+
+    fn put(map: &mut BTreeMap<String, String>, name: &str, value: &str) {
+        map.insert(name.to_owned(), value.to_owned());
+    }
+
+    fn count(report: &mut Report, name: &str, count: u64) {
+        report.status.recent.get_or_insert_default().insert(name.to_owned(), count);
+    }
+
+    /// The findings after a change to the report of the second of three healthy nodes.
+    fn found_after(change: impl FnOnce(&mut Report)) -> Vec<(String, String)> {
+        let mut visits = healthy();
+        visits[1].report.as_mut().map(change).expect("it has answered");
+        findings(&visits).into_iter().map(|found| (found.node, found.finding)).collect()
+    }
+
+    type Mistake = fn(&mut Report);
+
+    fn assert_found(rows: &[(&str, &str, Mistake)]) {
+        for (node, text, mistake) in rows {
+            assert_eq!(found_after(mistake), [((*node).to_owned(), (*text).to_owned())]);
+        }
+    }
+
+    #[test]
+    fn each_problem_of_a_node_is_named() {
+        assert_eq!(findings(&healthy()), []);
+        assert_found(&[
+            ("n2", "the clock of n2 and the one here differ by 6 s", |report| put(&mut report.stats, "time", "1007")),
+            ("n2", "n2 has refused 7 connections in the last 5 minutes; its limit is 1024", |report| {
+                count(report, "rejected_connections", 7);
+            }),
+            ("n2", "n2 uses 1000 of its 1024 connections", |report| put(&mut report.stats, "curr_connections", "1000")),
+            ("n2", "n2 has refused 1 value above 1048576 bytes in the last 5 minutes", |report| {
+                count(report, "store_too_large", 1);
+            }),
+            ("n2", "n2 has refused 3 values above 1048576 bytes since its start", |report| report.status.recent = None),
+            ("n2", "n2 had no memory for 4 values in the last 5 minutes", |report| count(report, "store_no_memory", 4)),
+            ("n2", "the file system of a disk of n2 is full", |report| put(&mut report.stats, "disks_full", "1")),
+            ("n2", "a disk of n2 cannot be written", |report| put(&mut report.stats, "disks_failing", "1")),
+            ("n2", "a disk of n2 has failed 3 reads in the last 5 minutes", |report| {
+                count(report, "miss_from_extstore", 3);
+            }),
+            ("n2", "a disk of n2 was too slow for 6 operations in the last 5 minutes", |report| {
+                count(report, "get_aborted_extstore", 1);
+            }),
+            ("n2", "n2 has no ring: it waits", |report| report.status.waiting = Some("it waits".to_owned())),
+        ]);
+        let mut visits = healthy();
+        visits[0].report = Err("connection refused".to_owned());
+        assert_eq!(findings(&visits)[0].finding, "10.0.0.1:11211 does not answer: connection refused");
+    }
+
+    #[test]
+    fn each_problem_between_nodes_is_named() {
+        assert_found(&[
+            ("n3", "n3 is running, but n2 cannot reach it", |report| report.status.members[2] = member(3, "suspect")),
+            ("n4", "n4 is down", |report| report.status.members.push(member(4, "failed"))),
+            (CLUSTER, "there are several rings: n1 and n2 are in different ones", |report| {
+                report.status.ring_id = "2".to_owned();
+            }),
+            (RING, "the ring has 2 nodes for 3 copies", |report| report.status.members.truncate(2)),
+            ("n3", "the peer port of n3 (10.0.0.3:11212) cannot be reached from here", |report| {
+                report.unreachable.push(("n3".to_owned(), "10.0.0.3:11212".to_owned()));
+            }),
+            ("n1", "several nodes are named n1: 10.0.0.1:11211, 10.0.0.2:11211", |report| {
+                report.status.node = "n1".to_owned();
+                put(&mut report.stats, "pid", "2");
+            }),
+            ("n3", "n3 advertises a loopback address to other hosts", |report| {
+                report.status.members[2].peer = "127.0.0.1:11212".to_owned();
+            }),
+            (CLUSTER, "nodes have different releases: 0.2.0 on n1, an earlier one on n2", |report| {
+                report.settings.clear();
+            }),
+            (CLUSTER, "nodes have different limits for values: 1048576 on n1, 2097152 on n2", |report| {
+                put(&mut report.settings, "item_size_max", "2097152");
+            }),
+            (CLUSTER, "nodes have different memory limits: 1 on n2, 67108864 on n1", |report| {
+                put(&mut report.settings, "maxbytes", "1");
+            }),
+        ]);
+    }
+
+    #[test]
+    fn a_full_disk_does_not_hide_a_failing_one() {
+        let found = found_after(|report| {
+            put(&mut report.stats, "disks_full", "1");
+            put(&mut report.stats, "disks_failing", "1");
+        });
+        assert_eq!(found.len(), 2, "{found:?}");
+    }
+
+    #[test]
+    fn a_quorum_is_lost_when_half_of_the_voters_are_down() {
+        let remedies = |states: &[&str]| {
+            let mut visits = healthy();
+            visits.truncate(1);
+            let members = (1..).zip(states).map(|(number, state)| member(number, state)).collect();
+            visits[0].report.as_mut().expect("it has answered").status.members = members;
+            findings(&visits).into_iter().map(|found| found.remedy).collect::<Vec<_>>()
+        };
+        let force = |names: &[&str]| [Remedy::RestartOrForce(names.iter().map(|name| (*name).to_owned()).collect())];
+        assert_eq!(remedies(&["alive", "failed", "restarting"]), force(&["n2", "n3"]));
+        assert_eq!(remedies(&["alive", "failed", "joining"]), force(&["n2"]));
+        assert_eq!(remedies(&["alive", "leaving", "failed"]), [Remedy::RestartOrRemove("n3".to_owned())]);
+        assert_eq!(remedies(&["alive", "suspect", "restarting"]), []);
+    }
+}
