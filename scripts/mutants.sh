@@ -265,6 +265,20 @@ mutant dead_leaver_waited_for a_leaver_that_dies engine/src/control/layout.rs \
   'witnesses_needed(homes.len()) - usize::from(whole)' \
   'witnesses_needed(homes.len())'
 
+# Forced removals and cancelled drains.
+mutant forced_ring_starts_empty removals/survivors_of engine/src/control/layout.rs \
+  'inherits_copies(before, &layout.config)' \
+  'inherits_copies(before, &layout.config) && false'
+mutant forced_ring_returns removals/a_forced_ring engine/src/cluster/ring/successor.rs \
+  'config.epoch.0 >= EPOCH_GAP' \
+  'config.epoch.0 == 0'
+mutant earlier_release_cancels removals/a_leave_is engine/src/cluster/ring/cancel.rs \
+  'if is_cancellation {' \
+  'if is_cancellation && false {'
+mutant only_copy_cancels removals/a_leave_is engine/src/cluster/ring/cancel.rs \
+  'config.replicas > 1 && promises == voters' \
+  'promises == voters'
+
 # What must not come back.
 mutant copies_count_down_themselves rules/an_item_ends engine/src/replica/mod.rs \
   'let applied = match replicate.resend {' \

@@ -38,7 +38,7 @@ run_part() {
     test) step "make test" scripts/test.sh ;;
     lint) step "make lint" scripts/lint.sh ;;
     simulator)
-      simulate "100 simulated clusters" SIM_SEEDS=100 --test cluster -- sim:: --include-ignored
+      simulate "100 simulated clusters" SIM_SEEDS=100 --test cluster -- sim:: removals:: --include-ignored
       simulate "simulated rings of thirty" SIM_EVENTS=12 --test cluster -- events::no_event_in_thirty --include-ignored
       simulate "simulated rings of a hundred" SIM_EVENTS=2 --test cluster -- hundred --ignored
       simulate "long simulations" RUST_TEST_THREADS=1 --tests -- million for_long --ignored
@@ -59,7 +59,7 @@ run_part_with_binary() {
     slow-tests)
       step "20 simulated clusters" env SIM_SEEDS=20 cargo test --locked --test cluster -- sim:: --skip seeds_that --show-output
       step "slow tests" cargo test --locked --tests --no-fail-fast -- --ignored --show-output \
-        --skip faults:: --skip client:: --skip hundred --skip million --skip for_long
+        --skip faults:: --skip client:: --skip hundred --skip million --skip for_long --skip older_release
       ;;
     large-values)
       step "nodes full of large values" env LARGE_MB="1024 2048" cargo test --locked --test cli -- large_values:: --ignored --show-output

@@ -56,6 +56,17 @@ mix() {
   done
 }
 
+# operate COMMIT: doctor, remove and drain beside the program `older`.
+operate() {
+  case $1 in
+    # These tests are written for the releases after 0.1.0.
+    d0da5be) ;;
+    # It reports the version of this tree, so doctor has no upgrade to advise.
+    b9dcb62) OLDER_BIN=$older cargo test --locked --quiet --test cli -- --ignored older_release:: ;;
+    *) OLDER_BIN=$older cargo test --locked --quiet --test cli -- --ignored older_release ;;
+  esac
+}
+
 if [ -n "${OLDER_BIN:-}" ]; then
   older=$OLDER_BIN
   mix "$OLDER_BIN" "$@"
@@ -66,6 +77,7 @@ for name in ${RELEASES:-$(awk '{ print $2 }' <<<"$releases")}; do
   [ -n "$commits" ] || { echo "upgrade: no release $name; there are: $(xargs <<<"$releases")" >&2; exit 2; }
   for commit in $commits; do
     build_release "$commit"
+    [ $# -gt 0 ] || operate "$commit"
     mix "$commit" "$@"
   done
 done

@@ -1,4 +1,4 @@
-//! `memring drain`: makes one node leave the ring, and shows its progress.
+//! `memring drain`: makes one node leave the ring, and shows its progress; or cancels that.
 //!
 //! The node moves its share by itself, and continues without this command. A second call only watches. Must not know
 //! how a share moves.
@@ -7,14 +7,15 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{ArgMatches, Command};
-use memring_client::{Connection, Error};
+use clap::{Arg, ArgAction, ArgMatches, Command};
+use memring_client::Error;
+use memring_server::doctor;
 use serde::{Deserialize, Serialize};
 
 use crate::http::{Admin, refusal};
 use crate::outcome::{self, Failure, INTERRUPTED};
 use crate::servers::{self, Servers};
-use crate::{json, say, status, tls};
+use crate::{json, say, tls};
 
 /// How often the node is asked how far it is.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -25,7 +26,15 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// Letters of the bar on a terminal.
 const BAR_LETTERS: usize = 30;
 
+/// A cancellation that takes this long is explained.
+const CANCEL_NOTICE_AFTER: Duration = Duration::from_secs(5);
+
 const PATH: &str = "/api/drain";
+const FORCE_PATH: &str = "/api/drain?force=true";
+const CANCEL_PATH: &str = "/api/drain/cancel";
+
+/// What helps with an admin port that answers 401.
+pub(crate) const NEEDS_TOKEN: &str = "it requires a token or a certificate: set --token-file, or --cert";
 
 /// How a node's answer ends that takes this from operators alone (`--disable-drain`).
 const DISABLED: &str = "disabled on this node";
@@ -40,6 +49,14 @@ struct Drain {
     error: Option<String>,
 }
 
+/// A line of `--json`.
+#[derive(Serialize)]
+struct Line<'a> {
+    #[serde(flatten)]
+    drain: &'a Drain,
+    node: &'a str,
+}
+
 /// How progress is shown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Shown {
@@ -52,19 +69,23 @@ enum Shown {
 }
 
 pub(crate) fn command() -> Command {
+    let flag = |name: &'static str, help: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue).help(help);
     Command::new("drain")
         .about("Remove a node from the ring, after the other nodes have copied its data")
         .args(servers::arguments())
         .mut_arg("server", |server| {
             server.value_name("HOST[:PORT]").help("Client port of the node to drain, or the path of its Unix socket")
         })
+        .arg(flag("force", "Drain although the other members would have no quorum"))
+        .arg(flag("cancel", "End the drain: the node stays in the ring, or joins it again").conflicts_with("force"))
         .arg(tls::token_argument())
         .arg(json::argument("Print one JSON object per line: one per change; the last one has the state drained"))
         .after_help(
             "No item is lost: the node serves clients until the other nodes hold all its data. Then it leaves the ring, and\n\
              forwards requests until you stop it. If you start it again with --join, it joins as a new member. The node\n\
-             continues if this command stops. Run the command again to watch the progress.\n\n\
-             Examples:\n  memring drain\n  memring drain --server memring-2:11211 --json",
+             continues if this command stops. Run the command again to watch the progress. --force and --cancel need the admin port.\n\
+             To remove a node that is down, use memring remove.\n\n\
+             Examples:\n  memring drain\n  memring drain --cancel\n  memring drain --server memring-2:11211 --json",
         )
 }
 
@@ -74,7 +95,13 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
         false if std::io::stdout().is_terminal() => Shown::Bar,
         false => Shown::Lines,
     };
-    outcome::of(async { drain(&Servers::of(matches)?, tls::token(matches)?, shown).await })
+    outcome::of(async {
+        let target = Target::of(matches).await?;
+        match matches.get_flag("cancel") {
+            true => cancel(&target, shown).await,
+            false => drain(&target, matches.get_flag("force"), shown).await,
+        }
+    })
 }
 
 /// Where a node is asked.
@@ -105,12 +132,56 @@ struct Status {
     drain: Drain,
 }
 
-async fn drain(servers: &Servers, token: Option<String>, shown: Shown) -> Result<ExitCode, Failure> {
-    let [server] = servers.all() else {
-        return Err(Failure::Usage("--server: expected one node; drain one node at a time".to_owned()));
-    };
-    let way = begin_as_client(servers, server, token).await?;
-    let mut progress = Progress { shown, last: None };
+/// The one node that `--server` names.
+struct Target {
+    servers: Servers,
+    server: String,
+    token: Option<String>,
+    name: String,
+}
+
+impl Target {
+    async fn of(matches: &ArgMatches) -> Result<Self, Failure> {
+        let (servers, token) = (Servers::of(matches)?, tls::token(matches)?);
+        let [server] = servers.all() else {
+            return Err(Failure::Usage("--server: expected one node; drain one node at a time".to_owned()));
+        };
+        let name = setting(&servers, server, "node_name").await.map_err(|error| format!("{server}: {error}"))?;
+        Ok(Self { server: server.clone(), name: outcome::one_line(&name), servers, token })
+    }
+
+    async fn admin(&self) -> Result<Admin, String> {
+        let admin = admin_of(&self.servers, &self.server, self.token.clone()).await;
+        admin.map_err(|error| format!("{}: {error}", self.server))
+    }
+
+    /// Tells the node to leave, and returns how it can be watched.
+    async fn begin(&self, force: bool) -> Result<Way<'_>, String> {
+        let Self { servers, server, .. } = self;
+        if !force {
+            let wrong = |error: String| format!("{server}: {error}");
+            match servers.connect(server).await.map_err(wrong)?.drain().await {
+                Ok(()) => return Ok(Way::Clients(servers, server)),
+                Err(Error::Failed(words)) if !words.ends_with(DISABLED) => return Err(words),
+                // Told to take it from operators alone, or of an earlier release.
+                Err(Error::Failed(_)) => {}
+                Err(Error::Refused(words)) if words == "ERROR" => {}
+                Err(error) => return Err(wrong(servers::told(error))),
+            }
+        }
+        let admin = self.admin().await?;
+        post(&admin, if force { FORCE_PATH } else { PATH }).await?;
+        Ok(Way::Admin(admin))
+    }
+}
+
+async fn drain(target: &Target, force: bool, shown: Shown) -> Result<ExitCode, Failure> {
+    let Target { name, server, .. } = target;
+    let way = target.begin(force).await?;
+    if shown != Shown::Json && !way.look().await.is_ok_and(|drain| drain.state == "drained") {
+        say(&format!("draining {name} ({server}); memring drain --cancel takes it back\n"));
+    }
+    let mut progress = Progress { shown, node: name, last: None };
     let watched = tokio::select! {
         watched = watch_shown(&way, &mut progress) => Some(watched?),
         _ = tokio::signal::ctrl_c() => None,
@@ -118,71 +189,99 @@ async fn drain(servers: &Servers, token: Option<String>, shown: Shown) -> Result
     let line_end = progress.line_end();
     match watched {
         Some(drain) if shown == Shown::Json => progress.show(&drain),
-        Some(Drain { partitions_total: total, .. }) => say(&format!(
-            "{line_end}drained: other nodes hold all {total} partitions, and the node has left the ring\n"
-        )),
+        Some(Drain { partitions_total: total, .. }) => {
+            say(&format!("{line_end}drained: other nodes hold all {total} partitions, and {name} has left the ring\n"));
+        }
         None => {
-            eprintln!("{line_end}memring: the node continues without this command; run the command again to watch it");
+            eprintln!(
+                "{line_end}memring: {name} continues to drain; run the command again to watch it, or with --cancel"
+            );
             return Ok(ExitCode::from(INTERRUPTED));
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Tells the node to leave, and how it can be watched.
-async fn begin_as_client<'a>(servers: &'a Servers, server: &'a str, token: Option<String>) -> Result<Way<'a>, String> {
-    let wrong = |error: String| format!("{server}: {error}");
-    let mut connection = servers.connect(server).await.map_err(wrong)?;
-    match connection.drain().await {
-        Ok(()) => Ok(Way::Clients(servers, server)),
-        Err(Error::Failed(words)) if !words.ends_with(DISABLED) => Err(words),
-        // Of an earlier release, or told to take it from operators alone.
-        Err(Error::Failed(_)) => begin_as_operator(servers, &mut connection, server, token).await,
-        Err(Error::Refused(words)) if words == "ERROR" => {
-            begin_as_operator(servers, &mut connection, server, token).await
+/// Ends the drain, and waits until the node is a full member.
+async fn cancel(target: &Target, shown: Shown) -> Result<ExitCode, Failure> {
+    let (admin, name) = (target.admin().await?, &target.name);
+    let drain = post(&admin, CANCEL_PATH).await?;
+    let mut waited = Duration::ZERO;
+    loop {
+        let status = cluster(&admin).await?;
+        if status.members.iter().any(|member| member.name == status.node && member.state == "alive") {
+            break;
         }
-        Err(error) => Err(wrong(servers::told(error))),
+        if waited == CANCEL_NOTICE_AFTER {
+            outcome::complain(&format!(
+                "{name} is not a full member yet: it may have to finish leaving and join again, which needs a majority of the \
+                 ring; it continues without this command"
+            ));
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+        waited += LOOK_EVERY;
     }
+    match shown {
+        Shown::Json => Progress { shown, node: name, last: None }.show(&drain),
+        Shown::Bar | Shown::Lines => say(&format!("{name} is a member of the ring, and is not draining\n")),
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
-async fn begin_as_operator(
-    servers: &Servers,
-    connection: &mut Connection,
-    server: &str,
-    token: Option<String>,
-) -> Result<Way<'static>, String> {
-    let address = status::admin_address(connection, server).await.map_err(|error| format!("{server}: {error}"))?;
-    let admin = servers.admin(address, token);
-    begin(&admin).await?;
-    Ok(Way::Admin(admin))
+/// A line of `stats settings`.
+async fn setting(servers: &Servers, server: &str, name: &str) -> Result<String, String> {
+    let settings = servers.connect(server).await?.stats("settings").await.map_err(servers::told)?;
+    let value = settings.into_iter().find_map(|(setting, value)| (setting == name).then_some(value));
+    value.ok_or_else(|| format!("the server does not report its {name}; is it a memring node?"))
 }
 
-/// Tells the node to leave; the error says why it cannot.
+/// The admin port of the node with this client address or Unix socket.
+pub(crate) async fn admin_of(servers: &Servers, server: &str, token: Option<String>) -> Result<Admin, String> {
+    let port = setting(servers, server, "admin_port").await?;
+    let host = server.rsplit_once(':').filter(|_| !server.contains('/')).map_or("127.0.0.1", |(host, _port)| host);
+    Ok(servers.admin(format!("{host}:{port}"), token))
+}
+
+/// The ring as a node sees it.
+pub(crate) async fn cluster(admin: &Admin) -> Result<doctor::Status, String> {
+    let body =
+        admin.get("/api/cluster").await.map_err(|error| format!("admin port at {}: {error}", admin.address()))?;
+    serde_json::from_slice(&body).map_err(|error| not_understood(&error))
+}
+
+/// Tells a node that will stop in any case to leave first; the error says why it cannot.
 pub(crate) async fn begin(admin: &Admin) -> Result<(), String> {
-    let wrong = |why: String| format!("admin port at {}: {why}", admin.address());
-    let (status, body) = admin.post(PATH).await.map_err(|error| wrong(error.to_string()))?;
+    post(admin, FORCE_PATH).await.map(drop)
+}
+
+async fn post(admin: &Admin, path: &str) -> Result<Drain, String> {
+    let wrong = |why: &str| format!("admin port at {}: {why}", admin.address());
+    let (status, body) = admin.post(path).await.map_err(|error| wrong(&error.to_string()))?;
     match (status, read(&body)) {
-        (202, Ok(_)) => Ok(()),
-        (401, _) => Err(wrong("it requires a token or a certificate: set --token-file, or --cert".to_owned())),
+        (202, Ok(drain)) => Ok(drain),
+        (401, _) => Err(wrong(NEEDS_TOKEN)),
+        (404, _) if path == CANCEL_PATH => {
+            Err(wrong("this release cannot cancel a drain: restart the node, and it joins again"))
+        }
         (_, Ok(Drain { error: Some(error), .. })) => Err(error),
-        (status, _) => Err(wrong(refusal(status, &body))),
+        (status, _) => Err(wrong(&refusal(status, &body))),
     }
 }
 
 /// Until all is done, with a line for each change: how many partitions that were.
 pub(crate) async fn watch(admin: &Admin) -> Result<usize, String> {
-    let mut progress = Progress { shown: Shown::Lines, last: None };
+    let mut progress = Progress { shown: Shown::Lines, node: "", last: None };
     watch_shown(&Way::Admin(admin.clone()), &mut progress).await.map(|drain| drain.partitions_total)
 }
 
 /// Until all is done: what the node says then.
-async fn watch_shown(way: &Way<'_>, progress: &mut Progress) -> Result<Drain, String> {
+async fn watch_shown(way: &Way<'_>, progress: &mut Progress<'_>) -> Result<Drain, String> {
     let mut silent = Duration::ZERO;
     loop {
         match way.look().await {
             Ok(drain) if drain.state == "drained" => return Ok(drain),
-            Ok(drain) if drain.state == "none" && silent >= SILENCE_MAX => {
-                return Err("the node is not draining; has it restarted?".to_owned());
+            Ok(drain) if drain.state == "none" && (progress.last.is_some() || silent >= SILENCE_MAX) => {
+                return Err("the node is not draining: the drain was cancelled, or the node has restarted".to_owned());
             }
             // It has been told, and begins in a moment.
             Ok(drain) if drain.state == "none" => silent += LOOK_EVERY,
@@ -206,12 +305,14 @@ fn not_understood(error: &serde_json::Error) -> String {
 }
 
 /// What was shown last.
-struct Progress {
+struct Progress<'a> {
     shown: Shown,
+    /// The name in the JSON.
+    node: &'a str,
     last: Option<Drain>,
 }
 
-impl Progress {
+impl Progress<'_> {
     fn show(&mut self, drain: &Drain) {
         if self.last.as_ref() == Some(drain) {
             return;
@@ -219,7 +320,9 @@ impl Progress {
         match self.shown {
             Shown::Bar => say(&format!("\r{} {}\x1b[K", bar(percent(drain)), sentence(drain))),
             Shown::Lines => say(&format!("{}\n", sentence(drain))),
-            Shown::Json => say(&format!("{}\n", serde_json::to_string(drain).unwrap_or_default())),
+            Shown::Json => {
+                say(&format!("{}\n", serde_json::to_string(&Line { drain, node: self.node }).unwrap_or_default()))
+            }
         }
         self.last = Some(drain.clone());
     }

@@ -58,7 +58,8 @@ impl Admin {
         self.ask("POST", path, json).await
     }
 
-    async fn ask(&self, method: &str, path: &str, json: &str) -> io::Result<(u16, Vec<u8>)> {
+    /// Any request: status and body of the answer.
+    pub(crate) async fn ask(&self, method: &str, path: &str, json: &str) -> io::Result<(u16, Vec<u8>)> {
         let (address, length) = (&self.address, json.len());
         let kind = if json.is_empty() { "" } else { "Content-Type: application/json\r\n" };
         let token = self.token.as_ref().map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();

@@ -27,6 +27,7 @@ mod memcached;
 mod outcome;
 mod ping;
 mod prestop;
+mod remove;
 mod ring;
 mod serve;
 mod servers;
@@ -61,6 +62,7 @@ Examples:
   memring get greeting                          print a value
   memring flush --over 10m                      empty the cluster in ten minutes
   memring drain --server host2                  remove a node from the cluster without losing items
+  memring remove n3                             remove a member that is down for good
   memring bench --rate 20k --duration 1m        measure response times at 20,000 requests per second
   memring certs create tls --cluster-name prod  make TLS certificates and a gossip key
 
@@ -89,6 +91,7 @@ fn main() -> ExitCode {
         Some(("doctor", matches)) => doctor::run(matches),
         Some(("flush", matches)) => flush::run(matches),
         Some(("drain", matches)) => drain::run(matches),
+        Some(("remove", matches)) => remove::run(matches),
         Some(("prestop", matches)) => prestop::run(matches),
         Some(("get", matches)) => get::run(matches),
         Some(("set", matches)) => set::run(matches),
@@ -124,6 +127,7 @@ fn command() -> Command {
         .subcommand(doctor::command())
         .subcommand(flush::command())
         .subcommand(drain::command())
+        .subcommand(remove::command())
         .subcommand(prestop::command())
         .subcommand(get::command())
         .subcommand(set::command())

@@ -64,7 +64,7 @@ async fn ask_admin(servers: &Servers, address: String) -> Result<String, String>
 }
 
 /// Where a server's admin HTTP is: it tells the port.
-pub(crate) async fn admin_address(connection: &mut Connection, server: &str) -> Result<String, String> {
+async fn admin_address(connection: &mut Connection, server: &str) -> Result<String, String> {
     let settings = connection.stats("settings").await.map_err(servers::told)?;
     let port = settings.iter().find(|(name, _)| name == "admin_port").and_then(|(_, value)| value.parse::<u16>().ok());
     let port = port.ok_or_else(|| "the server does not report its admin port; is it a memring node?".to_owned())?;

@@ -5,6 +5,7 @@
 // Test support.
 mod certificates;
 mod guarded;
+mod operator;
 mod real;
 mod repository;
 mod terminal;
@@ -32,6 +33,7 @@ mod logins;
 mod memcached;
 mod names;
 mod networks;
+mod older_release;
 mod openssl;
 mod otlp;
 mod prestop;
@@ -40,6 +42,9 @@ mod promised;
 mod query_tiers;
 mod records;
 mod refusals;
+#[cfg(target_os = "linux")]
+mod remedies;
+mod remove;
 mod renewals;
 mod ring;
 mod secure;

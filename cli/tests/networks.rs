@@ -11,7 +11,7 @@ use crate::real::{self, Node, ended, memring};
 const TWO_NETWORKS: &str = "link d0 10.9.0.1/24; link d1 10.8.0.1/24; ip route add default via 10.8.0.254 dev d1";
 
 /// The same command in a network of its own, made by these words of a shell; `link NAME ADDRESS` makes a network.
-fn within(network: &str, command: &Command) -> Command {
+pub(crate) fn within(network: &str, command: &Command) -> Command {
     let script = format!(
         "set -e\nlink() {{ ip link add $1 type veth peer name ${{1}}p; ip addr add $2 dev $1 $3; ip link set $1 up; ip link set ${{1}}p up; }}\n\
          ip link set lo up\n{network}\nexec \"$0\" \"$@\""
@@ -28,7 +28,7 @@ fn within(network: &str, command: &Command) -> Command {
 }
 
 /// Not everywhere may everyone make networks.
-fn are_there_namespaces() -> bool {
+pub(crate) fn are_there_namespaces() -> bool {
     let tried = within("link d0 10.9.0.1/24", &Command::new("true")).output();
     let may = tried.is_ok_and(|tried| tried.status.success());
     if !may {
@@ -44,7 +44,7 @@ fn serve(arguments: &[&str]) -> Command {
 }
 
 /// A command of the binary in a node's network.
-fn beside(node: &Node, arguments: &[&str]) -> Command {
+pub(crate) fn beside(node: &Node, arguments: &[&str]) -> Command {
     let mut command = Command::new("nsenter");
     let process = node.process.0.id().to_string();
     command.args(["--preserve-credentials", "-U", "-n", "-t", &process]).arg(env!("CARGO_BIN_EXE_memring"));

@@ -87,6 +87,15 @@ pub enum RingMessage {
         /// The step.
         step: VoteStep,
     },
+    /// A [`RingMessage::Vote`] about taking a member's leave back. It has a frame kind of its own, which earlier releases refuse.
+    CancelVote {
+        /// The ring.
+        ring: RingId,
+        /// The config whose voters decide.
+        epoch: Epoch,
+        /// The step.
+        step: VoteStep,
+    },
 }
 
 /// The steps of single-decree Paxos for one config, and of a voter that lost its memory.

@@ -7,6 +7,7 @@
 //! ```text
 //! page    the page's files        live    what it asks for        others    the same of other nodes
 //! profile    where processor time goes           findings    what is wrong with the cluster
+//! ring    drain and remove
 //! ```
 
 mod findings;
@@ -14,6 +15,7 @@ mod live;
 mod others;
 mod page;
 mod profile;
+mod ring;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -28,16 +30,17 @@ use axum::response::{IntoResponse, Json, Response};
 use axum::routing::{get, post};
 use memring_engine::now::Mono;
 use memring_engine::report::{ClusterView, StatusText, StatusView, cluster_view, stat_lines};
-use memring_engine::state::{DrainState, DrainView, Shared};
+use memring_engine::state::Shared;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Semaphore;
 
 use crate::acceptor::Guard;
 use crate::admin_door::{AdminDoor, Visitor};
 use crate::attending::Progress;
 use crate::clock::Clock;
 use crate::context::ServerContext;
+use crate::control::ControlHandle;
 use crate::health;
 use crate::inspect::STEP;
 use crate::joining::Findings;
@@ -62,7 +65,7 @@ pub(crate) struct Admin {
     pub(crate) heartbeats: Vec<Arc<AtomicU64>>,
     pub(crate) stopping: Arc<AtomicBool>,
     pub(crate) reading_back: Arc<Progress>,
-    pub(crate) drain: Arc<Notify>,
+    pub(crate) control: ControlHandle,
     pub(crate) metrics: Metrics,
     /// Limits how often other nodes are asked for visitors.
     pub(crate) rounds: Semaphore,
@@ -119,7 +122,9 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<Guard>)
         .route("/api/cluster", get(cluster))
         .route("/api/report", get(findings::report))
         .route("/api/findings", get(findings::findings))
-        .route("/api/drain", post(drain).get(drain_progress))
+        .route("/api/drain", post(ring::drain).get(ring::drain_progress))
+        .route("/api/drain/cancel", post(ring::cancel_drain))
+        .route("/api/remove", post(ring::remove).get(ring::remove))
         .route("/api/prestop", post(prestop).layer(DefaultBodyLimit::max(REPORT_BYTES_MAX)))
         .fallback(not_found)
         .with_state(admin)
@@ -237,23 +242,6 @@ pub(crate) fn status_text(findings: Arc<Findings>, context: Arc<ServerContext>) 
         let recent = context.recent.growth(&stat_lines(shared, context.facts.clock.now().cluster, ""));
         serde_json::to_string(&StatusJson { status: StatusView { cluster, ..status }, recent }).ok()
     })
-}
-
-/// Begins to leave the ring; asked again, it says how far that is.
-async fn drain(State(admin): State<Arc<Admin>>) -> Response {
-    let view = admin.shared.drain_view();
-    if let Some(refusal) = admin.shared.drain_refusal() {
-        return (StatusCode::CONFLICT, Json(DrainView { error: Some(refusal), ..view })).into_response();
-    }
-    if view.state != DrainState::None {
-        return (StatusCode::ACCEPTED, Json(view)).into_response();
-    }
-    admin.drain.notify_one();
-    (StatusCode::ACCEPTED, Json(DrainView { state: DrainState::Draining, ..view })).into_response()
-}
-
-async fn drain_progress(State(admin): State<Arc<Admin>>) -> Response {
-    Json(admin.shared.drain_view()).into_response()
 }
 
 /// What a pod's preStop hook says. Kubernetes shows a hook's own output to nobody; a node's log is kept.

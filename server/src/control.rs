@@ -10,7 +10,7 @@ use std::time::Duration;
 use memring_engine::control::Control;
 use memring_engine::effect::Effect;
 use memring_engine::now::Now;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::context::ServerContext;
 use crate::event_loop::{EventLoop, Surroundings};
@@ -25,6 +25,9 @@ const PACKET_BYTES_MAX: usize = 64 * 1024;
 
 /// How often the wall clock is read: a correction counts as soon.
 const CLOCK_READ_EVERY: Duration = Duration::from_secs(1);
+
+/// How long a call of the admin port waits for the control loop: less than the command line waits for the admin port.
+const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Performs the effects that only the control thread has.
 pub(crate) struct Outside {
@@ -75,12 +78,46 @@ impl Surroundings for Outside {
     }
 }
 
-/// Does all of this for ever; `drain` tells when to leave the ring.
-pub(crate) fn keep_working(thread: &Rc<ControlLoop>, drain: Arc<Notify>) {
+type Call = Box<dyn FnOnce(&mut Control, Now, &mut Vec<Effect>) + Send>;
+
+/// Lets the handlers of the admin port call the engine's control.
+#[derive(Clone)]
+pub(crate) struct ControlHandle(mpsc::Sender<Call>);
+
+/// The calls of a [`ControlHandle`].
+pub(crate) struct ControlCalls(mpsc::Receiver<Call>);
+
+impl ControlHandle {
+    pub(crate) fn new() -> (Self, ControlCalls) {
+        let (sender, receiver) = mpsc::channel(1);
+        (Self(sender), ControlCalls(receiver))
+    }
+
+    /// The result of a call; `None` if the control loop does not run, as while items are restored. The call is then never made.
+    pub(crate) async fn call<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&mut Control, Now, &mut Vec<Effect>) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (sender, result) = oneshot::channel();
+        let call: Call = Box::new(move |control, now, effects| {
+            if !sender.is_closed() {
+                let _ = sender.send(call(control, now, effects));
+            }
+        });
+        let exchange = async {
+            self.0.send(call).await.ok()?;
+            result.await.ok()
+        };
+        tokio::time::timeout(CALL_TIMEOUT, exchange).await.ok().flatten()
+    }
+}
+
+/// Does all of this for ever.
+pub(crate) fn keep_working(thread: &Rc<ControlLoop>, calls: ControlCalls) {
     tokio::task::spawn_local(keep_turning(Rc::clone(thread)));
     tokio::task::spawn_local(receive_packets(Rc::clone(thread)));
     tokio::task::spawn_local(keep_reading_clock(Rc::clone(thread)));
-    tokio::task::spawn_local(drain_when_told(Rc::clone(thread), drain));
+    tokio::task::spawn_local(run_calls(Rc::clone(thread), calls));
 }
 
 /// Turns the loop for ever. If it cannot, its heartbeat stops, and `/livez` says so.
@@ -131,11 +168,9 @@ pub(crate) async fn receive_values(thread: Rc<ControlLoop>, context: Arc<ServerC
     tokio::join!(receive, disks.watch());
 }
 
-/// Leaves the ring when the admin port is told to.
-async fn drain_when_told(thread: Rc<ControlLoop>, told: Arc<Notify>) {
-    loop {
-        told.notified().await;
-        tracing::info!("draining, as requested on the admin port");
-        thread.call(Control::drain);
+/// Runs the calls of the admin port for ever.
+async fn run_calls(thread: Rc<ControlLoop>, ControlCalls(mut calls): ControlCalls) {
+    while let Some(call) = calls.recv().await {
+        thread.call(call);
     }
 }

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use memring_engine::now::Mono;
 use memring_engine::state::Shared;
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use self::identity::Identity;
 pub use self::preflight::check_start;
@@ -149,8 +149,8 @@ async fn run(
     let _pid_file = config.pid_file.as_deref().and_then(PidFile::write_or_warn);
     let guard = Rc::new(Guard::new(&security).map_err(|error| format!("cannot start a thread: {error}"))?);
     let process = Process::new(config, identity, sockets.at, stops)?;
-    let drain = Arc::new(Notify::new());
-    tokio::task::spawn_local(admin::serve(sockets.admin, process.admin(config, &drain), Rc::clone(&guard)));
+    let (handle, calls) = control::ControlHandle::new();
+    tokio::task::spawn_local(admin::serve(sockets.admin, process.admin(config, handle), Rc::clone(&guard)));
     tokio::task::spawn_local(log::keep_telling());
     process.keep_files_read(config);
     if !process.take_items_back(dir.as_ref(), &mut signals).await? {
@@ -176,7 +176,7 @@ async fn run(
     let joining = Joining::new(config, &control, &process.shared, &process.findings, &peers, &security)?;
     listens();
     tokio::task::spawn_local(acceptor::accept_peers(peers, PeerDoor::new(&process.shared, dealer, &control, guard)));
-    control::keep_working(&control, drain);
+    control::keep_working(&control, calls);
     let context = Arc::clone(&process.context);
     tokio::task::spawn_local(async move { context.facts.keep_telling(&context.shared).await });
     if !config.join.is_empty() {
@@ -281,7 +281,7 @@ impl Process {
         Waiting { clock: self.clock, heartbeats: &self.heartbeats, signals }
     }
 
-    fn admin(&self, config: &Config, drain: &Arc<Notify>) -> Admin {
+    fn admin(&self, config: &Config, control: control::ControlHandle) -> Admin {
         Admin {
             shared: Arc::clone(&self.shared),
             findings: Arc::clone(&self.findings),
@@ -289,7 +289,7 @@ impl Process {
             heartbeats: self.heartbeats.clone(),
             stopping: Arc::clone(&self.stopping),
             reading_back: Arc::clone(&self.reading_back),
-            drain: Arc::clone(drain),
+            control,
             metrics: Metrics { context: Arc::clone(&self.context), latencies: self.latencies.clone() },
             rounds: admin::rounds(),
             profiler: config.profiling.then(Profiler::new),

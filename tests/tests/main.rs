@@ -16,6 +16,7 @@ mod levels;
 mod node_lists;
 mod own_writes;
 mod releases;
+mod removals;
 mod repair;
 mod restarts;
 mod ring;

@@ -8,6 +8,7 @@ use memring_protocol::ring::{Epoch, RingConfig, Standing};
 
 use super::machine::Control;
 use crate::cluster::quorum::Slots;
+use crate::cluster::ring::inherits_copies;
 use crate::cluster::witness::{witnesses_needed, witnesses_to_copy};
 use crate::now::Now;
 use crate::state::Layout;
@@ -40,7 +41,10 @@ impl Control {
         self.sum_up_touch();
         // Slots have moved: find the peers' new slots before anyone asks them.
         let _ = self.refresh_members(now);
-        if ring_before.is_some_and(|before| before != layout.config.ring_id) {
+        if ring_before.is_some_and(|before| inherits_copies(before, &layout.config)) {
+            // The survivors' copies are the truth now, however long they had no majority.
+            self.in_company_at = now.mono;
+        } else if ring_before.is_some_and(|before| before != layout.config.ring_id) {
             // A copy made in another ring is worthless in this one.
             self.synced_told = Epoch(0);
             Partition::all().for_each(|partition| self.note_ownership(&layout, partition, false));

@@ -17,6 +17,7 @@ mod layout;
 mod liveness;
 mod machine;
 mod naming;
+mod operator;
 mod pinging;
 mod popularity;
 mod recovering;
@@ -35,6 +36,7 @@ use memring_protocol::message::{
 
 pub use self::machine::Control;
 use self::machine::{Asked, ControlCall};
+pub use self::operator::{RemovalError, RemovalPlan};
 use crate::effect::{Effect, LinkId};
 use crate::now::{Mono, Now};
 use crate::replica;

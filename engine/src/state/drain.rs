@@ -1,9 +1,14 @@
 //! How far this node is with leaving the ring, and whether it can leave.
 
 use memring_protocol::level::majority;
+use memring_protocol::ring::MemberState;
+use memring_protocol::version::Slot;
 use serde::Serialize;
 
-use super::Shared;
+use super::{Shared, Topology};
+
+/// The most members that a refusal names: it is one line of the text protocol.
+const NAMED_MAX: usize = 3;
 
 /// How far a node is with leaving the ring: the JSON of `/api/drain`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
@@ -50,8 +55,37 @@ impl DrainView {
 }
 
 impl Shared {
-    /// Why this node cannot leave the ring now; `None` if it can.
+    /// Why this node should not leave the ring now, unless that is forced; `None` if it may.
     pub fn drain_refusal(&self) -> Option<String> {
+        self.drain_obstacle().or_else(|| self.quorum_lost_by_drain())
+    }
+
+    /// Whether a member is down, as far as an operator is concerned. A node that has lost all others without a reset of their links
+    /// has nobody to confirm their failure, so a suspect that does not answer counts too.
+    pub(crate) fn is_down(&self, topology: &Topology, slot: Slot) -> bool {
+        let is_suspect = topology.peer(slot).is_some_and(|peer| peer.state == MemberState::Suspect);
+        !topology.is_up(slot) || (is_suspect && !self.is_usable(topology, slot))
+    }
+
+    fn quorum_lost_by_drain(&self) -> Option<String> {
+        let topology = self.topology();
+        let (layout, me) = (topology.layout()?, topology.me()?);
+        let rest = || layout.config.voters().filter(|member| member.slot != me);
+        let down: Vec<&str> =
+            rest().filter(|member| self.is_down(&topology, member.slot)).map(|member| member.name.as_str()).collect();
+        let (members, name) = (rest().count(), &self.settings().name);
+        let up = members - down.len();
+        (self.drain_view().state == DrainState::None && up < majority(members)).then(|| {
+            format!(
+                "without {name} the ring would have no quorum: {up} of the {members} other members would be up. First start or \
+                 remove those that are down ({}), or use memring drain --force",
+                down.iter().take(NAMED_MAX).copied().collect::<Vec<_>>().join(", "),
+            )
+        })
+    }
+
+    /// Why this node cannot leave the ring now, not even by force; `None` if it can.
+    pub fn drain_obstacle(&self) -> Option<String> {
         let topology = self.topology();
         if self.drain_view().state != DrainState::None {
             return None;

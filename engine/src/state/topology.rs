@@ -62,9 +62,9 @@ impl Layout {
         (next != self.homes(partition)).then_some(next)
     }
 
-    /// Whether the move under way is a member's leave. Only a leave is never taken back.
+    /// Whether the move under way is a member's leave in a ring with one copy. Only that move is never taken back.
     pub fn is_leave(&self) -> bool {
-        self.config.members.iter().any(|member| member.standing == Standing::Leaving)
+        self.config.replicas == 1 && self.config.members.iter().any(|member| member.standing == Standing::Leaving)
     }
 
     /// Current and next homes, each once.

@@ -6,7 +6,8 @@ use bytes::{BufMut, BytesMut};
 
 use super::{FrameError, WIRE_VERSION};
 use crate::limits::FRAME_BYTES_MAX;
-use crate::message::{Reply, Request, RequestId};
+use crate::message::{ControlRequest, Reply, Request, RequestId};
+use crate::ring_message::RingMessage;
 
 /// Bytes of a frame before its body.
 pub const HEADER_BYTES: usize = 16;
@@ -52,6 +53,7 @@ pub(super) enum Kind {
     RefetchRequest = 0x0c,
     TouchRequest = 0x0d,
     PopularRequest = 0x0e,
+    CancelVoteRequest = 0x11,
     ExactWriteRequest = 0x42,
     ExactReplicate = 0x43,
     ReadReply = 0x81,
@@ -68,7 +70,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    const ALL: [Self; 23] = [
+    const ALL: [Self; 24] = [
         Self::ReadRequest,
         Self::WriteRequest,
         Self::Replicate,
@@ -92,6 +94,7 @@ impl Kind {
         Self::RefetchRequest,
         Self::TouchRequest,
         Self::PopularRequest,
+        Self::CancelVoteRequest,
     ];
 
     /// The kind of this number.
@@ -134,6 +137,9 @@ impl Kind {
             Request::Touch(_) => Self::TouchRequest,
             Request::Popular(_) => Self::PopularRequest,
             Request::Survey(_) => Self::SurveyRequest,
+            Request::Control(ControlRequest::Ring { message: RingMessage::CancelVote { .. }, .. }) => {
+                Self::CancelVoteRequest
+            }
             Request::Control(_) => Self::ControlRequest,
         }
     }

@@ -22,6 +22,7 @@
 //!   one request and go on. An unknown reply kind ends the link: nobody asked for it.
 //! - Surveys are asked of anyone: a node that does not know them refuses each, and its copies are not compared.
 //! - So are refetches and touches: after a refusal the node gets a fetch, or the whole entry.
+//! - Votes about taking a leave back have a kind of their own, so that a node that does not know that move refuses them.
 //! - Flags 0..8 say things that may be missed: unknown ones are ignored. Flags 8..16 change how the body is read: an
 //!   unknown one ends the link.
 //! - A new field of a hot body needs a new kind, announced by a feature bit of the [`Preamble`].
@@ -296,7 +297,7 @@ fn take_body(kind: Kind, id: RequestId, reader: &mut Reader<'_>) -> Result<Messa
         Kind::RefetchRequest => request(Request::Refetch(valueless::take_refetch(reader)?)),
         Kind::TouchRequest => request(Request::Touch(valueless::take_touch(reader)?)),
         Kind::PopularRequest => request(Request::Popular(popularity::take_items(reader)?)),
-        Kind::ControlRequest => request(Request::Control(control::take_request(reader)?)),
+        Kind::ControlRequest | Kind::CancelVoteRequest => request(Request::Control(control::take_request(reader)?)),
         Kind::SurveyRequest => request(Request::Survey(survey::take_request(reader)?)),
         Kind::ReadReply | Kind::ExactReadReply => reply(Reply::Read(read::take_reply(reader)?)),
         Kind::CompareReply => reply(Reply::Compare(reader.truth()?)),

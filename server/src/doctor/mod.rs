@@ -14,7 +14,7 @@ mod rules;
 
 use serde::Serialize;
 
-pub use self::remedy::Remedy;
+pub use self::remedy::{Remedy, listed};
 pub use self::report::{Member, Report, Status, Visit};
 pub(crate) use self::report::{SETTINGS, STATS};
 pub use self::rules::findings;

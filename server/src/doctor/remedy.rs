@@ -95,7 +95,7 @@ impl Serialize for Remedy {
 }
 
 /// "n1", "n1 and n2", "n1, n2 and n3".
-pub(crate) fn listed(names: &[impl AsRef<str>]) -> String {
+pub fn listed(names: &[impl AsRef<str>]) -> String {
     let names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
     match names.split_last() {
         Some((last, others)) if !others.is_empty() => format!("{} and {last}", others.join(", ")),

@@ -75,9 +75,9 @@ pub struct Member {
 }
 
 impl Member {
-    /// Whether it has crashed, is cut off, or has stopped as planned.
+    /// Whether it has crashed, is cut off, or has stopped as planned. It stays a suspect if nobody is left to confirm that.
     pub fn is_down(&self) -> bool {
-        matches!(self.state.as_str(), "failed" | "restarting")
+        matches!(self.state.as_str(), "failed" | "suspect" | "restarting")
     }
 }
 

@@ -88,7 +88,7 @@ fn membership(report: &Report, answers: &[Answer<'_>]) -> Vec<Finding> {
         );
         found.push(finding(RING, text, Remedy::RestartOrForce(names)));
     } else {
-        // A member that has stopped as planned counts as failed if it stays away.
+        // With a majority up, the others count as failed if they stay away.
         for Member { name, .. } in down.into_iter().filter(|member| member.state == "failed") {
             found.push(finding(name, format!("{name} is down"), Remedy::RestartOrRemove(name.clone())));
         }
@@ -391,6 +391,7 @@ mod tests {
         assert_eq!(remedies(&["alive", "failed", "restarting"]), force(&["n2", "n3"]));
         assert_eq!(remedies(&["alive", "failed", "joining"]), force(&["n2"]));
         assert_eq!(remedies(&["alive", "leaving", "failed"]), [Remedy::RestartOrRemove("n3".to_owned())]);
-        assert_eq!(remedies(&["alive", "suspect", "restarting"]), []);
+        assert_eq!(remedies(&["alive", "suspect", "suspect"]), force(&["n2", "n3"]));
+        assert_eq!(remedies(&["alive", "alive", "restarting"]), []);
     }
 }

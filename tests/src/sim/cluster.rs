@@ -516,6 +516,21 @@ impl Cluster {
         });
     }
 
+    /// Calls the control of a node as its admin port does; `None` if the node does not run.
+    pub fn operate<T>(
+        &mut self,
+        node: usize,
+        call: impl FnOnce(&mut Control, Now, &mut Vec<Effect>) -> T,
+    ) -> Option<T> {
+        let (life, mut result) = (self.places[node].life, None);
+        self.on_thread(Thread { node, life, thread: CONTROL }, |machine, now, effects| {
+            if let Machine::Control(control) = machine {
+                result = Some(call(control, now, effects));
+            }
+        });
+        result
+    }
+
     /// Asks a node one thing and waits for its answer; `None` if none comes within five seconds.
     pub fn ask(&mut self, node: usize, line: &str) -> Option<Response> {
         self.asked += 1;
@@ -928,6 +943,9 @@ impl Cluster {
         let Ok(Some(Message::Request(id, request))) = frame::decode(&mut bytes) else {
             panic!("a request that does not decode")
         };
+        if self.in_seconds[to] && super::removals::is_refused_by_earlier_releases(&request) {
+            return;
+        }
         self.on_thread(Thread { node: to, life: to_life, thread }, |machine, now, effects| match machine {
             Machine::Control(control) => control.on_peer_request(now, link, id, request, effects),
             Machine::Worker(node) => node.on_peer_request(now, link, id, request, effects),

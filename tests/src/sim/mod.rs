@@ -10,6 +10,7 @@
 //! leases    clients of keys that go stale      meta      answers to meta commands
 //! events    what operators do and machines suffer, mixed with faults
 //! namesakes two processes of one name          pressure  full memory
+//! removals  members are removed, a minority is forced to continue, a drain is cancelled
 //! seeds     many seeds of one story, on all cores
 //! stories   the same for what is measured: what each seed came to
 //! disk      what of a node outlives it            value_disk  values that are not in memory
@@ -27,6 +28,7 @@ pub mod namesakes;
 pub mod network;
 pub mod on_disks;
 pub mod pressure;
+pub mod removals;
 pub mod seeds;
 pub mod stories;
 mod trace;

@@ -10,6 +10,7 @@ use memring_protocol::ring_message::{Lives, RingBallot, RingMessage, VoteStep};
 use memring_protocol::version::SLOTS_MAX;
 
 use super::acceptor::{Acceptor, VotingRight};
+use super::cancel;
 use super::change::{self, Move};
 use super::proposal::Proposal;
 use super::standing::{Ring, WATCH_GAP_MAX};
@@ -98,6 +99,9 @@ impl RingKeeper {
             if mover.standing != Standing::Leaving && gives_up {
                 return Some(Move::Abort);
             }
+            if self.cancels(ring) {
+                return Some(Move::Abort);
+            }
             let is_done =
                 ring.config.members.iter().filter(|member| member.standing != Standing::Leaving).all(|member| {
                     let waits_for_ever = is_joiner && member.name == mover.name;
@@ -120,6 +124,11 @@ impl RingKeeper {
         }
         let (name, wish) = ring.joins.iter().find(|(_, wish)| now.since(wish.asked_at) < JOIN_WISH_TIME)?;
         Some(Move::Join(name.clone(), wish.share.clone()))
+    }
+
+    /// Whether this node tries to take its own leave back.
+    pub(super) fn cancels(&self, ring: &Ring) -> bool {
+        ring.stays && !self.leaving && cancel::is_leaving(&ring.config, &self.own.name)
     }
 
     /// A member that gossip has had as failed for so long that it is not expected back. After a pause, or without a
@@ -203,13 +212,19 @@ impl RingKeeper {
             Some(config) => VoteStep::Accept { ballot, config: config.clone() },
         };
         let missing = ring.voters().into_iter().filter(|name| !proposal.has(name, &ring.lives));
-        out.extend(missing.filter(|name| *name != self.own.name).map(|name| vote(ring, &name, step.clone())));
+        let message = cancel::message(&ring.config, self.cancels(ring), step);
+        out.extend(missing.filter(|name| *name != self.own.name).map(|name| send(&name, message.clone())));
     }
 
     /// Goes on to phase 2, or to the decided config, if the votes are enough.
     fn advance(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
+        let cancels = self.ring.as_ref().is_some_and(|ring| self.cancels(ring));
         let carried = |ring: &Ring| {
             let proposal = ring.proposal.as_ref()?;
+            let promises = || ring.voters().iter().filter(|voter| proposal.has(voter, &ring.lives)).count();
+            if cancels && proposal.value.is_none() && !cancel::is_allowed(&ring.config, promises()) {
+                return None;
+            }
             proposal.is_carried(&ring.voters(), &ring.lives).then(|| proposal.clone())
         };
         while let Some(proposal) = self.ring.as_ref().and_then(carried) {
@@ -349,5 +364,5 @@ impl RingKeeper {
 
 /// A step of the vote on the config after this ring's.
 pub(super) fn vote(ring: &Ring, to: &NodeName, step: VoteStep) -> RingEffect {
-    send(to, RingMessage::Vote { ring: ring.config.ring_id, epoch: ring.config.epoch, step })
+    send(to, cancel::message(&ring.config, false, step))
 }

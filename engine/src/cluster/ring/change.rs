@@ -16,7 +16,7 @@ pub(super) enum Move {
     Leave(NodeName),
     /// The move is complete: the newcomer is in, the leaving member is out, or the new share counts.
     Complete,
-    /// The move is taken back: the newcomer is out, or the old share stays.
+    /// The move is taken back: the newcomer is out, the leaving member stays, or the old share stays.
     Abort,
 }
 
@@ -47,7 +47,7 @@ pub(super) fn after(config: &RingConfig, change: &Move, freed: &[Slot]) -> Optio
         (Move::Complete, Some(Standing::Leaving)) | (Move::Abort, Some(Standing::Joining)) => {
             next.members.retain(|member| Some(&member.name) != moving.map(|moving| &moving.name));
         }
-        (Move::Complete | Move::Abort, Some(standing)) if *standing != Standing::Leaving => {
+        (Move::Complete | Move::Abort, Some(_)) => {
             let member = next.members.iter_mut().find(|member| member.standing != Standing::Active)?;
             let was = std::mem::replace(&mut member.standing, Standing::Active);
             if let (Standing::Changing(share), Move::Complete) = (was, change) {

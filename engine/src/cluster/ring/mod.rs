@@ -9,15 +9,19 @@
 //! agreement       which move is wanted next, and the vote on it
 //! voter_recovery  a voter that forgot asks before it votes again
 //! change, acceptor, proposal    the pure parts of that: one move, one voter, one attempt
+//! operator        a drain is cancelled (cancel), or a minority is forced to continue (successor)
 //! waiting         what a node without a place waits for, in words
 //! ```
 
 mod acceptor;
 mod agreement;
 mod bootstrap;
+mod cancel;
 mod change;
+mod operator;
 mod proposal;
 mod standing;
+mod successor;
 #[cfg(test)]
 mod tests;
 mod voter_recovery;
@@ -35,6 +39,7 @@ use rand::{Rng, SeedableRng};
 
 use self::bootstrap::Seek;
 use self::standing::Ring;
+pub use self::successor::inherits_copies;
 pub use self::waiting::Waiting;
 use crate::now::Mono;
 
@@ -214,7 +219,9 @@ impl RingKeeper {
                 self.on_found_consent(now, from, ring, bootstrap::Consenter { life, share }, out);
             }
             RingMessage::Founded { config, lives } => self.on_founded(now, from, config, &lives, out),
-            RingMessage::Vote { ring, epoch, step } => self.on_vote(now, from, ring, epoch, step, out),
+            RingMessage::Vote { ring, epoch, step } | RingMessage::CancelVote { ring, epoch, step } => {
+                self.on_vote(now, from, ring, epoch, step, out)
+            }
         }
         self.consider(now, out);
     }
@@ -270,6 +277,10 @@ impl RingKeeper {
             && ring.removals.len() < NAMES_MAX
         {
             ring.removals.insert(name);
+            // Failures of proposals that are over say nothing about this one.
+            if ring.proposal.is_none() && ring.propose_at.is_none() {
+                ring.attempts = 0;
+            }
         }
         self.consider(now, out);
     }

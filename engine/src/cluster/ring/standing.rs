@@ -18,7 +18,7 @@ use super::acceptor::{Acceptor, Recovery, VotingRight};
 use super::agreement::JoinWish;
 use super::bootstrap::Seek;
 use super::proposal::Proposal;
-use super::{GOSSIP_FANOUT, NAMES_MAX, RETURN_TIME, RingEffect, RingKeeper, change, send};
+use super::{GOSSIP_FANOUT, NAMES_MAX, RETURN_TIME, RingEffect, RingKeeper, cancel, change, send, successor};
 use crate::now::Mono;
 
 /// How long to wait before sending a new config again to those that do not show it.
@@ -58,6 +58,8 @@ pub(super) struct Ring {
     pub(super) synced: BTreeSet<NodeName>,
     /// Members that gossip does not have as alive, and since when.
     pub(super) absent: BTreeMap<NodeName, Mono>,
+    /// Whether this node has withdrawn its request to leave. It lasts until one leave has ended.
+    pub(super) stays: bool,
     announcement: Option<Announcement>,
 }
 
@@ -86,6 +88,7 @@ impl Ring {
             removals: BTreeSet::new(),
             synced: BTreeSet::new(),
             absent: BTreeMap::new(),
+            stays: false,
             announcement: None,
         }
     }
@@ -137,7 +140,13 @@ impl RingKeeper {
                 }
                 self.confirm(from, out);
             }
-            Some(_) if !self.gives_way() && !self.returns_to(&config) => self.report_rival(from, config.ring_id, out),
+            Some(ring)
+                if !self.gives_way()
+                    && !self.returns_to(&config)
+                    && !successor::follows(&self.own.name, &ring.config, &config) =>
+            {
+                self.report_rival(from, config.ring_id, out);
+            }
             _ => {
                 self.ring = None;
                 self.adopt(now, config, out);
@@ -177,7 +186,8 @@ impl RingKeeper {
         };
         let own = ring.config.epoch;
         if ring.config.ring_id != ring_id {
-            if self.gives_way() || self.has_just_founded_alone() {
+            let was_forced = successor::is_successor(ring.config.ring_id, ring_id);
+            if self.gives_way() || self.has_just_founded_alone() || was_forced {
                 out.push(self.query(from));
             } else if ring.config.member_named(from).is_some() {
                 // That node does not know yet that it belongs here. If it stays in its ring, it says so.
@@ -213,6 +223,7 @@ impl RingKeeper {
                 ring.joins = old.joins.into_iter().filter(|(name, _)| !stays(name)).collect();
                 ring.removals = old.removals.into_iter().filter(stays).collect();
                 ring.absent = old.absent;
+                ring.stays = old.stays && !cancel::is_leaving(&old.config, &self.own.name);
                 old.voting_right == VotingRight::Voting { for_good: true }
             }
         };
@@ -347,7 +358,8 @@ impl RingKeeper {
 
     fn has_just_founded_alone(&self) -> bool {
         let is_alone = self.ring.as_ref().is_some_and(|ring| ring.config.members.len() == 1);
-        is_alone && self.is_member() && self.watched_at.since(self.started_at) < RETURN_TIME
+        let was_forced = self.ring.as_ref().is_some_and(|ring| successor::is_established(&ring.config));
+        is_alone && !was_forced && self.is_member() && self.watched_at.since(self.started_at) < RETURN_TIME
     }
 
     fn report_rival(&mut self, from: &NodeName, theirs: RingId, out: &mut Vec<RingEffect>) {

@@ -1,0 +1,73 @@
+//! Every remedy of `memring doctor`, carried out on real nodes: the problem is staged, doctor prints the remedy, the test follows
+//! it, and the cluster is healthy.
+//!
+//! A new variant of `Remedy` does not compile until the table below names its test.
+
+mod machines;
+mod members;
+mod options;
+
+use std::process::Command;
+
+use memring_server::doctor::Remedy;
+
+use crate::operator::findings;
+use crate::real::eventually;
+
+/// A remedy that doctor has printed. Only [`prescribed`] makes one.
+pub(crate) struct Prescribed(Remedy);
+
+/// Waits until this `memring doctor` prints the remedy.
+pub(crate) fn prescribed(doctor: impl Fn() -> Command, remedy: Remedy) -> Prescribed {
+    let text = remedy.to_string();
+    eventually(&text, || findings(doctor()).iter().any(|(_, printed)| *printed == text).then_some(()));
+    Prescribed(remedy)
+}
+
+/// Makes a test of each function, which must return the remedy on its left. The patterns must cover all remedies.
+macro_rules! remedies {
+    ($($remedy:pat => { $($(#[$attribute:meta])* $module:ident::$test:ident),+ })+) => {
+        const _: fn(Remedy) = |remedy| match remedy {
+            $($remedy => {})+
+        };
+        $($(
+            #[test]
+            $(#[$attribute])*
+            fn $test() {
+                assert!(matches!($module::$test().0, $remedy));
+            }
+        )+)+
+    };
+}
+
+remedies! {
+    Remedy::StartNode => { members::a_node_that_does_not_answer_is_started }
+    Remedy::CorrectJoin => { members::a_wrong_join_is_corrected }
+    Remedy::RestartOrRemove(_) => {
+        #[ignore = "slow: make test-all PARTS=slow-tests"]
+        members::a_member_that_is_down_is_started_again,
+        members::a_member_that_is_gone_is_removed
+    }
+    Remedy::RestartOrForce(_) => {
+        #[ignore = "slow: make test-all PARTS=slow-tests"]
+        members::a_lost_majority_is_started_again,
+        members::new_nodes_replace_a_lost_majority_after_a_forced_removal
+    }
+    Remedy::AddNodes => { members::a_ring_with_too_few_nodes_gets_more }
+    Remedy::RenameNode => { members::a_node_with_the_name_of_another_is_renamed }
+    Remedy::JoinOneRing => { members::the_smaller_of_two_rings_joins_the_other }
+    Remedy::FinishUpgrade => {
+        #[ignore = "needs OLDER_BIN: make upgrade"]
+        members::an_older_release_is_upgraded
+    }
+    Remedy::OpenPeerPort => { options::a_peer_port_is_made_reachable }
+    Remedy::SetPeerListen => { options::a_loopback_address_is_replaced }
+    Remedy::RaiseConnLimit => { options::the_limit_of_connections_is_raised }
+    Remedy::RaiseItemSize => { options::the_limit_for_values_is_raised }
+    Remedy::RaiseMemory => { options::evictions_are_allowed }
+    Remedy::AlignOption(_) => { options::options_that_differ_are_made_equal }
+    Remedy::SetClocks => { machines::a_wrong_clock_is_set }
+    Remedy::FreeDiskSpace => { machines::a_full_file_system_gets_space }
+    Remedy::ReplaceDisk => { machines::a_failing_disk_is_replaced }
+    Remedy::UseFasterDisk => { machines::a_slow_disk_is_replaced }
+}

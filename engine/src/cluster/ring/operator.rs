@@ -1,0 +1,53 @@
+//! What only an operator may ask of the keeper: to take a leave back, and to continue without a majority.
+//!
+//! Must not judge whether that is wise: `control` does.
+
+use memring_protocol::ring::NodeName;
+use memring_protocol::ring_message::RingMessage;
+
+use super::acceptor::VotingRight;
+use super::bootstrap::Seek;
+use super::{RingEffect, RingKeeper, successor};
+use crate::now::Mono;
+
+/// After so many failed proposals in a row, which take about ten seconds, the members are taken to be unable to agree.
+const FAILED_PROPOSALS_MAX: u32 = 4;
+
+impl RingKeeper {
+    /// Withdraws [`RingKeeper::leave`]. A node that has left, or whose leave cannot be taken back, joins again.
+    pub fn stay(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
+        self.leaving = false;
+        if !self.is_member() {
+            self.seek.get_or_insert_with(|| Seek::new(now, now));
+        } else if let Some(ring) = &mut self.ring {
+            ring.stays = true;
+            // Promises that were given for another purpose do not prove that their voters know this move.
+            ring.proposal = None;
+        }
+        self.consider(now, out);
+    }
+
+    /// Whether this node's proposals keep failing. That happens with a majority up, too: a member that has restarted votes only
+    /// after it has heard enough of the others.
+    pub fn cannot_agree(&self) -> bool {
+        self.ring.as_ref().is_some_and(|ring| {
+            let is_proposing = ring.proposal.is_some() || ring.propose_at.is_some();
+            is_proposing && !self.cancels(ring) && ring.attempts >= FAILED_PROPOSALS_MAX
+        })
+    }
+
+    /// Continues without these members, under a new ring id and without a vote. The other members follow.
+    pub fn continue_without(&mut self, now: Mono, removed: &[NodeName], out: &mut Vec<RingEffect>) {
+        let Some(ring) = &mut self.ring else { return };
+        let config = successor::first_config(&ring.config, |name| match self.visible.get(name) {
+            _ if *name == self.own.name => Some(self.own.generation),
+            seen => (!removed.contains(name)).then(|| seen.map_or(0, |seen| seen.generation)),
+        });
+        if config.member_named(&self.own.name).is_some() {
+            // An earlier incarnation may have voted in the successor, so the right to vote does not carry over.
+            ring.voting_right = VotingRight::None;
+            self.adopt(now, config.clone(), out);
+            self.announce(now, RingMessage::Config(config), out);
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The ring that a minority continues as after `memring remove --force`.
+//!
+//! It has a new id, because the removed members may only be cut off and go on with the old one. The upper half of the new id is a
+//! hash of the old id and the lower half. So the other survivors recognize the successor in any config or message, and the
+//! wire format needs nothing new. Earlier releases see an unrelated ring.
+
+use memring_protocol::key::Token;
+use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId, RingMember, Standing};
+
+/// A successor starts at a multiple of this epoch, at least this far ahead. Requests between nodes carry the epoch but not the
+/// ring id, so the two rings must not use the same numbers.
+const EPOCH_GAP: u64 = 1000;
+
+/// The first config of the successor. `incarnation` gives the start of each survivor, and `None` for the members that are removed.
+///
+/// A move that was under way ends: a joining survivor becomes a member, and a leaving one stays. Survivors that are forced at the
+/// same time, and see the same members, make the same config.
+pub(super) fn first_config(config: &RingConfig, incarnation: impl Fn(&NodeName) -> Option<u64>) -> RingConfig {
+    let mut salt = config.epoch.0.to_le_bytes().to_vec();
+    let mut members = Vec::new();
+    for member in &config.members {
+        let Some(incarnation) = incarnation(&member.name) else { continue };
+        salt.extend(member.slot.number().to_le_bytes());
+        salt.extend(incarnation.to_le_bytes());
+        members.push(RingMember { standing: Standing::Active, ..member.clone() });
+    }
+    let epoch = Epoch((config.epoch.0 / EPOCH_GAP + 2).saturating_mul(EPOCH_GAP));
+    RingConfig { ring_id: successor_id(config.ring_id, Token::of(&salt).0 as u32), epoch, members, ..config.clone() }
+}
+
+/// Whether `later` was forced from `earlier`.
+pub(super) fn is_successor(earlier: RingId, later: RingId) -> bool {
+    successor_id(earlier, later.0 as u32) == later
+}
+
+/// Whether a node with config `own` changes to `other`: it is a survivor, or it was no member. A removed member does not,
+/// because its ring may have acknowledged writes since.
+pub(super) fn follows(name: &NodeName, own: &RingConfig, other: &RingConfig) -> bool {
+    is_successor(own.ring_id, other.ring_id) && (other.member_named(name).is_some() || own.member_named(name).is_none())
+}
+
+/// Whether a ring has come so far that it was forced, or at least not just founded.
+pub(super) fn is_established(config: &RingConfig) -> bool {
+    config.epoch.0 >= EPOCH_GAP
+}
+
+/// Whether copies made in the ring `earlier` count in `config`. Only the first config proves that its members are the survivors:
+/// in a later one the name may belong to a replacement.
+pub fn inherits_copies(earlier: RingId, config: &RingConfig) -> bool {
+    is_successor(earlier, config.ring_id) && config.epoch.0.is_multiple_of(EPOCH_GAP)
+}
+
+fn successor_id(earlier: RingId, salt: u32) -> RingId {
+    let hash = Token::of(&[earlier.0.to_le_bytes(), u64::from(salt).to_le_bytes()].concat()).0;
+    RingId(hash << u32::BITS | u64::from(salt))
+}

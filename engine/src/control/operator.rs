@@ -1,0 +1,134 @@
+//! An operator's changes of the ring: removing members that are down, and cancelling this node's drain.
+//!
+//! Must not know how the request arrived, nor how members agree.
+
+use std::sync::atomic::Ordering;
+
+use memring_protocol::key::Partition;
+use memring_protocol::level::majority;
+use memring_protocol::ring::{MemberState, NodeName};
+use memring_protocol::version::Slot;
+use serde::{Deserialize, Serialize};
+
+use super::machine::Control;
+use crate::effect::Effect;
+use crate::now::Now;
+use crate::state::{DrainState, Layout};
+
+/// What a removal does: the JSON of `/api/remove`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RemovalPlan {
+    /// The members that are removed. Without a quorum these are all that are down.
+    pub remove: Vec<NodeName>,
+    /// The members that remain.
+    pub remain: Vec<NodeName>,
+    /// Whether a majority can agree on the removal. Otherwise it must be forced.
+    pub quorum: bool,
+    /// Partitions whose replicas are all down: their items are lost.
+    pub partitions_lost: usize,
+    /// Other partitions with a majority of replicas down: their last writes and deletes may be lost.
+    pub partitions_at_risk: usize,
+}
+
+/// Why members are not removed.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum RemovalError {
+    /// Only a member can change the ring.
+    #[error("this node is not a member of a ring: ask a member that is up")]
+    NoRing,
+    /// Nobody has this name.
+    #[error("{0} is not a member of the ring: memring status lists the members")]
+    Unknown(NodeName),
+    /// The member can hand over its data.
+    #[error("{0} is up: run memring drain with its address, or stop it first")]
+    Up(NodeName),
+    /// The removal must be forced.
+    #[error("no majority of the ring can agree on the removal: start the members that are down, or force it")]
+    NoQuorum(RemovalPlan),
+}
+
+impl Control {
+    /// What removing these members would do. A node that is down and has been removed already is no error.
+    pub fn plan_removal(&self, names: &[NodeName]) -> Result<RemovalPlan, RemovalError> {
+        let topology = self.shared.topology();
+        let (Some(layout), Some(_)) = (topology.layout(), topology.me()) else { return Err(RemovalError::NoRing) };
+        let is_down = |slot: Slot| self.shared.is_down(&topology, slot);
+        let has_failed = |name: &NodeName| {
+            self.membership.members().any(|member| member.id.name == *name && member.state != MemberState::Alive)
+        };
+        for name in names {
+            match layout.config.member_named(name) {
+                Some(member) if !is_down(member.slot) => return Err(RemovalError::Up(name.clone())),
+                None if !has_failed(name) => return Err(RemovalError::Unknown(name.clone())),
+                _ => {}
+            }
+        }
+        let has_work = names.iter().any(|name| layout.config.member_named(name).is_some());
+        let up = layout.config.voters().filter(|member| !is_down(member.slot)).count();
+        let has_down = layout.config.members.iter().any(|member| is_down(member.slot));
+        let is_blocked = up < majority(layout.config.voters().count()) || (has_down && self.keeper.cannot_agree());
+        let quorum = !(has_work && is_blocked);
+        let (mut remove, mut remain) = (Vec::new(), Vec::new());
+        for member in &layout.config.members {
+            let goes = if quorum { names.contains(&member.name) } else { is_down(member.slot) };
+            if goes { &mut remove } else { &mut remain }.push(member.name.clone());
+        }
+        let (partitions_lost, partitions_at_risk) = losses(layout, is_down);
+        Ok(RemovalPlan { remove, remain, quorum, partitions_lost, partitions_at_risk })
+    }
+
+    /// Starts to remove members that are down. With `force` and without a quorum, the members that are up continue as a new ring.
+    pub fn remove_members(
+        &mut self,
+        now: Now,
+        names: &[NodeName],
+        force: bool,
+        effects: &mut Vec<Effect>,
+    ) -> Result<RemovalPlan, RemovalError> {
+        let plan = self.plan_removal(names)?;
+        let mut out = Vec::new();
+        if plan.quorum {
+            for name in &plan.remove {
+                tracing::warn!("removing {name} from the ring, as requested on the admin port");
+                self.keeper.remove(now.mono, name.clone(), &mut out);
+            }
+        } else if force {
+            let removed = plan.remove.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
+            tracing::warn!("continuing as a new ring without {removed}, as forced on the admin port");
+            self.keeper.continue_without(now.mono, &plan.remove, &mut out);
+        } else {
+            return Err(RemovalError::NoQuorum(plan));
+        }
+        self.take_ring(now, out, effects);
+        self.settle(now, effects);
+        Ok(plan)
+    }
+
+    /// Ends a drain: the node stays in the ring, or joins it again. The error says why not.
+    pub fn cancel_drain(&mut self, now: Now, effects: &mut Vec<Effect>) -> Result<(), &'static str> {
+        if self.departing.as_ref().is_some_and(|departing| departing.give_up_at.is_some()) {
+            return Err("the node is stopping: start it again, and it joins the ring");
+        }
+        self.shared.drain_wanted.store(false, Ordering::Relaxed);
+        if self.departing.take().is_some() {
+            tracing::info!("the drain is cancelled, as requested on the admin port");
+            self.shared.note_departure(DrainState::None, (0, 0), false);
+            let mut out = Vec::new();
+            self.keeper.stay(now.mono, &mut out);
+            self.take_ring(now, out, effects);
+            self.settle(now, effects);
+        }
+        Ok(())
+    }
+}
+
+/// How many partitions have no replica that is up, and how many others have a majority that is down.
+fn losses(layout: &Layout, is_down: impl Fn(Slot) -> bool) -> (usize, usize) {
+    let (mut lost, mut at_risk) = (0, 0);
+    for replicas in Partition::all().map(|partition| layout.homes(partition)) {
+        let down = replicas.iter().filter(|slot| is_down(**slot)).count();
+        lost += usize::from(down == replicas.len());
+        at_risk += usize::from((majority(replicas.len())..replicas.len()).contains(&down));
+    }
+    (lost, at_risk)
+}

@@ -1,0 +1,274 @@
+//! Operators' ways out: a member that is down is removed and returns, a minority is forced to continue, a drain is cancelled.
+//!
+//! Some seeds first suffer the usual faults, some operate in a storm, and clients work throughout. Must not know how members agree.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use memring_engine::control::{RemovalError, RemovalPlan};
+use memring_protocol::key::Key;
+use memring_protocol::level::majority;
+use memring_protocol::message::{ControlRequest, Request};
+use memring_protocol::ring::{NodeName, RingConfig};
+use memring_protocol::ring_message::RingMessage;
+use memring_protocol::text::Response;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
+
+use super::cluster::Cluster;
+use super::lives::{self, Clients, Ending, Report, conclude};
+use super::network::{Met, Weather};
+use super::pressure::{Pressure, memory_of};
+use crate::check::checks::Violation;
+use crate::check::evictable::Memory;
+
+/// How long any step may take. A move waits 30 s for a member that is away.
+const STEP_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Keys that are written before a majority is lost.
+const MARKERS: usize = 20;
+
+/// What a long run of seeds has met.
+pub const KINDS: [&str; 8] = [
+    "removed after a crash",
+    "removed while cut off",
+    "forced, one survivor",
+    "forced, several survivors",
+    "leave taken back",
+    "left and joined again",
+    "cancelled with a member down",
+    "cancelled beside an earlier release",
+];
+
+/// Whether a node of an earlier release refuses this request, because it does not know its frame kind.
+pub(super) fn is_refused_by_earlier_releases(request: &Request) -> bool {
+    matches!(request, Request::Control(ControlRequest::Ring { message: RingMessage::CancelVote { .. }, .. }))
+}
+
+/// Asks the node `through` to remove these nodes.
+pub fn remove(
+    cluster: &mut Cluster,
+    through: usize,
+    nodes: &[usize],
+    force: bool,
+) -> Result<RemovalPlan, RemovalError> {
+    let name = |node: &usize| NodeName::new(&format!("n{}", cluster.names[*node])).expect("a legal name");
+    let names: Vec<NodeName> = nodes.iter().map(name).collect();
+    let result = cluster.operate(through, |control, now, effects| control.remove_members(now, &names, force, effects));
+    result.expect("the node runs")
+}
+
+/// Cancels the drain of a node.
+pub fn cancel_drain(cluster: &mut Cluster, node: usize) {
+    assert_eq!(cluster.operate(node, |control, now, effects| control.cancel_drain(now, effects)), Some(Ok(())));
+}
+
+/// Whether `viewer` sees `node` in this state.
+pub fn is_seen(cluster: &Cluster, viewer: usize, node: usize, state: &str) -> bool {
+    let name = format!("n{}", cluster.names[node]);
+    cluster.view(viewer).is_some_and(|view| view.members.iter().any(|row| row.name == name && row.state == state))
+}
+
+/// Whether these nodes are a whole ring without other members.
+pub fn are_the_ring(cluster: &Cluster, nodes: &[usize]) -> bool {
+    cluster.is_whole(nodes) && cluster.view(nodes[0]).is_some_and(|view| view.members.len() == nodes.len())
+}
+
+/// One seed: one of the three operations.
+pub fn operate_through_faults(seed: u64) -> Report {
+    let mut random = StdRng::seed_from_u64(seed ^ 0x7265_6d6f_7665);
+    let (mut cluster, mut troubles) = lives::begin(&mut random, seed, memory_of(seed), None);
+    let mut clients = Clients::new(seed, memory_of(seed));
+    clients.workload.create_counters(&mut cluster);
+    clients.run(&mut cluster, Duration::from_millis(300));
+    if random.random_bool(0.3) {
+        troubles.suffer(&mut cluster, &mut random, &mut |cluster, time| clients.run(cluster, time));
+    }
+    let ending = Ending::of(&troubles);
+    let mut nodes = ending.members.clone();
+    nodes.shuffle(&mut random);
+    let (configs, violations) = (BTreeMap::new(), Vec::new());
+    let mut scene = Scene { seed, cluster, clients: Some(clients), random, ending, configs, violations };
+    // Seeds come in pairs, with full and with free memory.
+    match seed / 2 % 3 {
+        0 => scene.remove_one(&nodes),
+        1 => scene.force(&nodes),
+        _ => scene.cancel(&nodes),
+    }
+    scene.cluster.network.weather = Weather::fair();
+    scene.wait("the ring is whole", |cluster| are_the_ring(cluster, &nodes));
+    scene.pass(500);
+    let Scene { mut cluster, clients, ending, mut violations, .. } = scene;
+    violations.iter().for_each(|violation| eprintln!("seed {seed}: {}", violation.0));
+    let mut report = match clients {
+        Some(mut clients) => conclude(seed, &mut cluster, &ending, &mut clients),
+        None => Report { violations: Vec::new(), done: 0, failed: 0, searched: 0, unjudged: 0, met: ending.met },
+    };
+    report.violations.append(&mut violations);
+    report
+}
+
+struct Scene {
+    seed: u64,
+    cluster: Cluster,
+    /// `None` once their keys may be lost.
+    clients: Option<Clients>,
+    random: StdRng,
+    ending: Ending,
+    /// Every config that a node was seen with, by ring id and epoch.
+    configs: BTreeMap<(u64, u64), RingConfig>,
+    violations: Vec<Violation>,
+}
+
+impl Scene {
+    /// A member crashes or is cut off, is removed, and returns.
+    fn remove_one(&mut self, nodes: &[usize]) {
+        let (victim, rest) = (nodes[0], &nodes[1..]);
+        let is_cut_off = self.random.random_bool(0.5);
+        self.note(if is_cut_off { "removed while cut off" } else { "removed after a crash" });
+        if is_cut_off {
+            self.cluster.network.split(&[victim], rest);
+            self.cluster.unreachable.insert(victim);
+        } else {
+            self.cluster.crash(victim);
+        }
+        self.wait("it is down", |cluster| is_seen(cluster, rest[0], victim, "failed"));
+        assert!(remove(&mut self.cluster, rest[0], &[victim], false).expect("a majority is up").quorum);
+        self.maybe_storm();
+        self.wait("it is removed", |cluster| are_the_ring(cluster, rest));
+        self.cluster.network.weather = Weather::fair();
+        if !is_cut_off {
+            return self.cluster.start(victim);
+        }
+        // The removed node alone holds this item, so no tombstone hides it if the node keeps its items.
+        let mut keys = (0..).map(|number| format!("fast:left-behind-{number}"));
+        let key = keys.find(|key| self.cluster.homes(victim, key).contains(&victim)).expect("it is a replica");
+        self.wait("it is alone", |cluster| rest.iter().all(|other| !is_seen(cluster, victim, *other, "alive")));
+        self.cluster.unreachable.clear();
+        assert_eq!(self.cluster.ask(victim, &format!("set {key} 0 0 1\r\nx")), Some(Response::Stored));
+        self.cluster.unreachable.insert(victim);
+        // A write that is still being replicated would rightly follow the new config.
+        self.cluster.run_for(Duration::from_secs(5));
+        self.cluster.network.heal();
+        self.wait("it has joined again", |cluster| are_the_ring(cluster, nodes));
+        self.cluster.unreachable.clear();
+        let key = Key::copy_from(key.as_bytes()).expect("a legal key");
+        let holds = |node: &&usize| {
+            self.cluster
+                .shared(**node)
+                .is_some_and(|shared| shared.held(self.cluster.cluster_time(**node), &key).is_some())
+        };
+        let holders = nodes.iter().filter(holds);
+        self.violations.extend(holders.map(|node| Violation(format!("node {node} holds an item of a removed node"))));
+    }
+
+    /// A majority crashes after all copies have become equal. The survivors must then keep all that they hold.
+    fn force(&mut self, nodes: &[usize]) {
+        let (survivors, lost) = nodes.split_at(self.random.random_range(1..=nodes.len() - majority(nodes.len())));
+        self.note(if survivors.len() == 1 { "forced, one survivor" } else { "forced, several survivors" });
+        let markers: Vec<String> = (0..MARKERS).map(|number| format!("all:marker-{number}")).collect();
+        if let Some(clients) = &mut self.clients {
+            self.violations.extend(conclude(self.seed, &mut self.cluster, &self.ending, clients).violations);
+        }
+        for key in &markers {
+            assert_eq!(self.cluster.ask(nodes[0], &format!("set {key} 0 0 1\r\nx")), Some(Response::Stored));
+        }
+        let survives = |key: &&String| self.cluster.homes(nodes[0], key).iter().any(|node| survivors.contains(node));
+        let kept: Vec<&String> = markers.iter().filter(survives).collect();
+        let (through, ring) = (survivors[0], self.cluster.view(nodes[0]).map(|view| view.ring_id));
+        lost.iter().for_each(|node| self.cluster.crash(*node));
+        if lost.len() >= usize::from(self.cluster.options().replicas) {
+            self.clients = None;
+        }
+        self.wait("they are down", |cluster| lost.iter().all(|node| !is_seen(cluster, through, *node, "alive")));
+        // After 30 s without a majority, nodes would distrust their copies.
+        if self.random.random_bool(0.3) {
+            self.cluster.run_for(Duration::from_secs(31));
+        }
+        assert!(matches!(remove(&mut self.cluster, through, &lost[..1], false), Err(RemovalError::NoQuorum(_))));
+        let plan = remove(&mut self.cluster, through, &lost[..1], true).expect("it is forced");
+        assert_eq!((plan.remove.len(), plan.partitions_lost > 0), (lost.len(), self.clients.is_none()));
+        self.maybe_storm();
+        self.wait("the survivors are a ring", |cluster| are_the_ring(cluster, survivors));
+        assert_ne!(self.cluster.view(through).map(|view| view.ring_id), ring);
+        self.cluster.network.weather = Weather::fair();
+        for key in kept {
+            let key = Key::copy_from(key.as_bytes()).expect("a legal key");
+            let held = |node: &usize| self.cluster.shared(*node)?.held(self.cluster.cluster_time(*node), &key);
+            let holders = survivors.iter().filter_map(held).count();
+            let replicas = survivors.len().min(usize::from(self.cluster.options().replicas));
+            if holders < replicas && self.cluster.memory() == Memory::Free {
+                self.violations.push(Violation(format!("{holders} of {replicas} replicas hold {key:?} after force")));
+            }
+        }
+        Pressure::begin(&mut self.cluster);
+        self.pass(500);
+        lost.iter().for_each(|node| self.cluster.start(*node));
+    }
+
+    /// A drain is cancelled before, during or after its move.
+    fn cancel(&mut self, nodes: &[usize]) {
+        let (node, other) = (nodes[0], nodes[1]);
+        let epoch = |cluster: &Cluster| cluster.view(node).map_or(0, |view| view.epoch);
+        let (before, trouble) = (epoch(&self.cluster), self.random.random_range(0..3));
+        if trouble == 0 {
+            self.note("cancelled with a member down");
+            self.cluster.freeze(other);
+            self.wait("it is down", |cluster| is_seen(cluster, node, other, "failed"));
+        } else if trouble == 1 && self.cluster.memory() == Memory::Free {
+            self.note("cancelled beside an earlier release");
+            self.cluster.in_seconds[other] = true;
+        }
+        self.maybe_storm();
+        self.cluster.drain(node);
+        let ms = if self.random.random_bool(0.7) { 0..150 } else { 150..2_000 };
+        let ms = self.random.random_range(ms);
+        self.pass(ms);
+        cancel_drain(&mut self.cluster, node);
+        self.pass(1_000);
+        if trouble == 0 {
+            self.cluster.thaw(other);
+        }
+        self.cluster.network.weather = Weather::fair();
+        self.wait("it is a member", |cluster| are_the_ring(cluster, nodes));
+        match epoch(&self.cluster) - before {
+            2 => self.note("leave taken back"),
+            4 => self.note("left and joined again"),
+            _ => {}
+        }
+    }
+
+    fn note(&mut self, kind: &'static str) {
+        self.ending.met.extend(Met::from([(kind, 1)]));
+        self.ending.past.push_str(&format!(", {kind}"));
+    }
+
+    fn maybe_storm(&mut self) {
+        if self.random.random_bool(0.3) {
+            self.cluster.network.weather = Weather::foul();
+        }
+    }
+
+    /// Lets clients work, and checks that each epoch of a ring has one config.
+    fn pass(&mut self, ms: u64) {
+        match &mut self.clients {
+            Some(clients) => clients.run(&mut self.cluster, Duration::from_millis(ms)),
+            None => self.cluster.run_for(Duration::from_millis(ms)),
+        }
+        for shared in (0..self.cluster.size()).filter_map(|node| self.cluster.shared(node)) {
+            let Some(config) = shared.topology().layout().map(|layout| (*layout.config).clone()) else { continue };
+            let known = self.configs.entry((config.ring_id.0, config.epoch.0)).or_insert_with(|| config.clone());
+            assert_eq!(*known, config, "two configs of one epoch");
+        }
+    }
+
+    fn wait(&mut self, what: &str, is_done: impl Fn(&Cluster) -> bool) {
+        let until = self.cluster.now_us() + STEP_TIMEOUT.as_micros() as u64;
+        while !is_done(&self.cluster) {
+            let views = || (0..self.cluster.size()).map(|node| self.cluster.view(node)).collect::<Vec<_>>();
+            assert!(self.cluster.now_us() < until, "not in time: {what}, after {}: {:#?}", self.ending.past, views());
+            self.pass(100);
+        }
+    }
+}
