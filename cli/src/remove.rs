@@ -19,6 +19,9 @@ use crate::{drain, json, say, tls};
 /// How often the node is asked whether the members are gone.
 const POLL_PERIOD: Duration = Duration::from_millis(200);
 
+/// A quorum that gets lost during a removal may return: a slow member can count as failed for a moment.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// The partitions of a ring.
 const PARTITIONS: usize = 16_384;
 
@@ -93,6 +96,7 @@ impl Removal {
     async fn run(&self, names: Vec<String>) -> Result<(), String> {
         let mut plan = self.plan(&names).await?;
         self.start(&plan, &names).await?;
+        let mut without_quorum = Duration::ZERO;
         loop {
             let members = drain::cluster(&self.admin).await?.members;
             let left: Vec<_> = members.iter().filter(|member| plan.remove.contains(&member.name)).collect();
@@ -105,9 +109,13 @@ impl Removal {
             }
             // The quorum can get lost meanwhile. Other errors concern a member that has just gone or returned.
             let left: Vec<String> = left.into_iter().map(|member| member.name.clone()).collect();
-            if let Ok(latest @ Plan { quorum: false, .. }) = self.plan(&left).await {
-                self.start(&latest, &left).await?;
-                plan = latest;
+            match self.plan(&left).await {
+                Ok(Plan { quorum: false, .. }) if without_quorum < QUORUM_TIMEOUT => without_quorum += POLL_PERIOD,
+                Ok(latest @ Plan { quorum: false, .. }) => {
+                    self.start(&latest, &left).await?;
+                    plan = latest;
+                }
+                _ => without_quorum = Duration::ZERO,
             }
             tokio::time::sleep(POLL_PERIOD).await;
         }

@@ -27,9 +27,9 @@ fn a_removed_node_that_returns_starts_empty() {
     assert_eq!(run(&first, &["set", "old", "v", "--level", "all"]).0, Some(0));
     signal("STOP", third.process.0.id());
     sees(&first, "n1 alive, n2 alive, n3 failed");
-    let (code, output, _) = run(&first, &["remove", "n3", "--json"]);
+    let (code, output, error) = run(&first, &["remove", "n3", "--json"]);
     let plan = json!({"remove": ["n3"], "remain": ["n1", "n2"], "quorum": true, "partitions_lost": 0, "partitions_at_risk": 0});
-    assert_eq!((code, serde_json::from_str::<Value>(&output).ok()), (Some(0), Some(plan)));
+    assert_eq!((code, serde_json::from_str::<Value>(&output).ok()), (Some(0), Some(plan)), "{error}");
     sees(&second, "n1 alive, n2 alive");
     assert_eq!(run(&first, &["remove", "n3"]).1, "already removed: n3\n");
     eventually("it is deleted", || (run(&first, &["delete", "old"]).0 == Some(0)).then_some(()));

@@ -60,6 +60,7 @@ fn nothing_is_lost_or_stale_over_removals_and_cancelled_drains() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_leave_is_taken_back_only_where_no_reader_relies_on_its_end() {
     // Two configs: the leave and its end. Four: the node has left and joined again.
     for (nodes, replicas, has_earlier, configs) in
@@ -77,7 +78,8 @@ fn a_forced_ring_takes_nothing_from_members_that_were_only_cut_off() {
     cluster.network.split(&[0], &[1, 2]);
     cluster.run_for(Duration::from_secs(5));
     assert!(is_seen(&cluster, 0, 1, "suspect"), "nobody confirms the failure");
-    remove(&mut cluster, 0, &[1], true).expect("it is forced");
+    assert!(remove(&mut cluster, 0, &[1], true).expect("it starts").quorum, "n3 may only be slow");
+    remove(&mut cluster, 0, &[1, 2], true).expect("it is forced");
     wait(&mut cluster, |cluster| is_seen(cluster, 1, 0, "failed"));
     let ring = cluster.view(0).map(|view| view.ring_id);
     assert!(stores(&mut cluster, 0, "new"));

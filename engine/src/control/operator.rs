@@ -64,16 +64,19 @@ impl Control {
             }
         }
         let has_work = names.iter().any(|name| layout.config.member_named(name).is_some());
-        let up = layout.config.voters().filter(|member| !is_down(member.slot)).count();
-        let has_down = layout.config.members.iter().any(|member| is_down(member.slot));
-        let is_blocked = up < majority(layout.config.voters().count()) || (has_down && self.keeper.cannot_agree());
-        let quorum = !(has_work && is_blocked);
+        // A suspect may only be slow. Unless it is named, it counts as a voter until proposals fail.
+        let is_missing = |slot: Slot| {
+            !topology.is_up(slot) || layout.config.member(slot).is_some_and(|member| names.contains(&member.name))
+        };
+        let up = layout.config.voters().filter(|member| !is_missing(member.slot)).count();
+        let quorum = !has_work || (up >= majority(layout.config.voters().count()) && !self.keeper.cannot_agree());
         let (mut remove, mut remain) = (Vec::new(), Vec::new());
         for member in &layout.config.members {
             let goes = if quorum { names.contains(&member.name) } else { is_down(member.slot) };
             if goes { &mut remove } else { &mut remain }.push(member.name.clone());
         }
-        let (partitions_lost, partitions_at_risk) = losses(layout, is_down);
+        let (partitions_lost, partitions_at_risk) =
+            if quorum { losses(layout, is_missing) } else { losses(layout, is_down) };
         Ok(RemovalPlan { remove, remain, quorum, partitions_lost, partitions_at_risk })
     }
 

@@ -182,12 +182,13 @@ impl Scene {
             self.clients = None;
         }
         self.wait("they are down", |cluster| lost.iter().all(|node| !is_seen(cluster, through, *node, "alive")));
+        self.pass(1_500);
         // After 30 s without a majority, nodes would distrust their copies.
         if self.random.random_bool(0.3) {
             self.cluster.run_for(Duration::from_secs(31));
         }
-        assert!(matches!(remove(&mut self.cluster, through, &lost[..1], false), Err(RemovalError::NoQuorum(_))));
-        let plan = remove(&mut self.cluster, through, &lost[..1], true).expect("it is forced");
+        assert!(matches!(remove(&mut self.cluster, through, lost, false), Err(RemovalError::NoQuorum(_))));
+        let plan = remove(&mut self.cluster, through, lost, true).expect("it is forced");
         assert_eq!((plan.remove.len(), plan.partitions_lost > 0), (lost.len(), self.clients.is_none()));
         self.maybe_storm();
         self.wait("the survivors are a ring", |cluster| are_the_ring(cluster, survivors));
