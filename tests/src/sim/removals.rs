@@ -154,11 +154,9 @@ impl Scene {
         self.wait("it has joined again", |cluster| are_the_ring(cluster, nodes));
         self.cluster.unreachable.clear();
         let key = Key::copy_from(key.as_bytes()).expect("a legal key");
-        let holds = |node: &&usize| {
-            self.cluster
-                .shared(**node)
-                .is_some_and(|shared| shared.held(self.cluster.cluster_time(**node), &key).is_some())
-        };
+        // In a full cache the key can get a tombstone, which does no harm.
+        let held = |node: usize| self.cluster.shared(node)?.held(self.cluster.cluster_time(node), &key);
+        let holds = |node: &&usize| held(**node).is_some_and(|(_, is_item)| is_item);
         let holders = nodes.iter().filter(holds);
         self.violations.extend(holders.map(|node| Violation(format!("node {node} holds an item of a removed node"))));
     }
