@@ -46,7 +46,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 }
 
 /// How the cluster is, by the clients' port alone: it may be the only one that can be reached.
-async fn ask(servers: &Servers, server: &str) -> Result<String, String> {
+pub(crate) async fn ask(servers: &Servers, server: &str) -> Result<String, String> {
     let mut connection = servers.connect(server).await?;
     match connection.status().await {
         // A node of an earlier release tells it on its admin port.
@@ -65,7 +65,7 @@ async fn ask_admin(servers: &Servers, address: String) -> Result<String, String>
 }
 
 /// Where a server's admin HTTP is: it tells the port.
-pub(crate) async fn admin_address(connection: &mut Connection, server: &str) -> Result<String, String> {
+async fn admin_address(connection: &mut Connection, server: &str) -> Result<String, String> {
     let settings = connection.stats("settings").await.map_err(servers::told)?;
     let port = settings.iter().find(|(name, _)| name == "admin_port").and_then(|(_, value)| value.parse::<u16>().ok());
     let port = port.ok_or_else(|| "the server does not report its admin port; is it a memring node?".to_owned())?;

@@ -5,6 +5,7 @@
 // Test support.
 mod certificates;
 mod guarded;
+mod operator;
 mod quorum;
 mod real;
 mod repository;
@@ -36,6 +37,7 @@ mod logins;
 mod memcached;
 mod names;
 mod networks;
+mod older_release;
 mod openssl;
 mod operator_log;
 mod otlp;
@@ -46,6 +48,9 @@ mod query_tiers;
 mod records;
 mod refusals;
 mod reload;
+#[cfg(target_os = "linux")]
+mod remedies;
+mod remove;
 mod renewals;
 mod ring;
 mod secure;

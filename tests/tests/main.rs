@@ -18,6 +18,7 @@ mod own_writes;
 mod prefix_flush;
 mod reconfiguration;
 mod releases;
+mod removals;
 mod repair;
 mod restarts;
 mod ring;

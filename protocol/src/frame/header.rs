@@ -53,10 +53,11 @@ pub(super) enum Kind {
     RefetchRequest = 0x0c,
     TouchRequest = 0x0d,
     PopularRequest = 0x0e,
+    CancelVoteRequest = 0x11,
     PrefixRequest = 0x16,
     ExplainRequest = 0x19,
-    /// A control request that releases up to b9dcb62 cannot decode. They refuse an unknown kind, but end the link for an unknown body.
-    NewControlRequest = 0x1c,
+    /// Like the vote on a cancelled drain, a control request that releases up to b9dcb62 cannot decode. They refuse an unknown kind, but end the link for an unknown body.
+    WantsReplicasRequest = 0x1c,
     ExactWriteRequest = 0x42,
     ExactReplicate = 0x43,
     ReadReply = 0x81,
@@ -75,7 +76,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    const ALL: [Self; 28] = [
+    const ALL: [Self; 29] = [
         Self::ReadRequest,
         Self::WriteRequest,
         Self::Replicate,
@@ -99,11 +100,12 @@ impl Kind {
         Self::RefetchRequest,
         Self::TouchRequest,
         Self::PopularRequest,
-        Self::NewControlRequest,
+        Self::WantsReplicasRequest,
         Self::ExplainRequest,
         Self::ExplainReply,
         Self::PrefixRequest,
         Self::PrefixReply,
+        Self::CancelVoteRequest,
     ];
 
     /// The kind of this number.
@@ -149,7 +151,10 @@ impl Kind {
             Request::Prefixes(_) => Self::PrefixRequest,
             Request::Survey(_) => Self::SurveyRequest,
             Request::Control(ControlRequest::Ring { message: RingMessage::WantsReplicas { .. }, .. }) => {
-                Self::NewControlRequest
+                Self::WantsReplicasRequest
+            }
+            Request::Control(ControlRequest::Ring { message: RingMessage::CancelVote { .. }, .. }) => {
+                Self::CancelVoteRequest
             }
             Request::Control(_) => Self::ControlRequest,
         }

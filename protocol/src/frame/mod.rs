@@ -23,6 +23,7 @@
 //! - Surveys are asked of anyone: a node that does not know them refuses each, and its copies are not compared.
 //! - So are refetches and touches: after a refusal the node gets a fetch, or the whole entry.
 //! - So is the report on a key: a node that refuses it is named as unable to answer.
+//! - Votes about taking a leave back have a kind of their own, so that a node that does not know that move refuses them.
 //! - Flags 0..8 say things that may be missed: unknown ones are ignored. Flags 8..16 change how the body is read: an
 //!   unknown one ends the link.
 //! - A new field of a hot body needs a new kind, announced by a feature bit of the [`Preamble`].
@@ -307,7 +308,9 @@ fn take_body(kind: Kind, id: RequestId, reader: &mut Reader<'_>) -> Result<Messa
         Kind::PopularRequest => request(Request::Popular(popularity::take_items(reader)?)),
         Kind::PrefixRequest => request(Request::Prefixes(prefixes::take_request(reader)?)),
         Kind::ExplainRequest => request(Request::Explain(explain::take_request(reader)?)),
-        Kind::ControlRequest | Kind::NewControlRequest => request(Request::Control(control::take_request(reader)?)),
+        Kind::ControlRequest | Kind::CancelVoteRequest | Kind::WantsReplicasRequest => {
+            request(Request::Control(control::take_request(reader)?))
+        }
         Kind::SurveyRequest => request(Request::Survey(survey::take_request(reader)?)),
         Kind::ReadReply | Kind::ExactReadReply => reply(Reply::Read(read::take_reply(reader)?)),
         Kind::CompareReply => reply(Reply::Compare(reader.truth()?)),

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::{HeaderMap, Request, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, Request, StatusCode, header};
 use futures_util::future::join_all;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -23,7 +23,7 @@ use super::Admin;
 use super::live::Wish;
 
 /// How long a node may take.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The longest answer: some hundred kilobytes with the longest keys.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
@@ -31,10 +31,10 @@ const ANSWER_BYTES_MAX: usize = 1024 * 1024;
 /// So many visitors have all nodes asked at a time; the next ones wait.
 const ROUNDS_MAX: usize = 4;
 
-/// Why a node has not answered whose release lacks the path.
+/// The error of a node that does not have the path.
 pub(super) const UNKNOWN_PATH: &str = "its release cannot tell";
 
-/// What they say, and the names of those that do not, with the reason.
+/// What they say at `/api/node`, and the names of those that do not, with the reason.
 pub(super) async fn ask(
     admin: &Admin,
     cluster: &ClusterView,
@@ -43,11 +43,12 @@ pub(super) async fn ask(
 ) -> (Vec<Value>, Vec<(String, String)>) {
     let Wish { since, keys } = wish;
     let path = format!("/api/node?since={since}&keys={keys}");
+    let token = headers.get(header::AUTHORIZATION).filter(|_| keys);
     let (mut told, mut silent) = (Vec::new(), Vec::new());
-    for (name, answer) in fetch(admin, cluster, &path, keys.then_some(headers)).await {
+    for (member, answer) in ask_all(admin, cluster, |member| get(admin, member, &path, token)).await {
         match answer {
             Ok(view) => told.push(view),
-            Err(why) => silent.push((name, why)),
+            Err(why) => silent.push((member.name.clone(), why)),
         }
     }
     (told, silent)
@@ -60,14 +61,27 @@ pub(super) async fn fetch(
     path: &str,
     headers: Option<&HeaderMap>,
 ) -> Vec<(String, Result<Value, String>)> {
+    let token = headers.and_then(|headers| headers.get(header::AUTHORIZATION));
+    let answers = ask_all(admin, cluster, |member| get(admin, member, path, token)).await;
+    answers.into_iter().map(|(member, answer)| (member.name.clone(), answer)).collect()
+}
+
+/// Asks all other members at once, each within the timeout.
+pub(super) async fn ask_all<'a, T, F: Future<Output = Result<T, String>>>(
+    admin: &Admin,
+    cluster: &'a ClusterView,
+    ask: impl Fn(&'a MemberRow) -> F,
+) -> Vec<(&'a MemberRow, Result<T, String>)> {
     // Nobody closes it.
     let _round = admin.rounds.acquire().await;
-    let others = cluster.members.iter().filter(|member| member.name != cluster.node);
-    let asked = others.map(|member| async {
-        let answer = tokio::time::timeout(PATIENCE, ask_one(admin, member, path, headers)).await;
-        (member.name.clone(), answer.unwrap_or_else(|_elapsed| Err("it does not answer".to_owned())))
-    });
-    join_all(asked).await
+    let others: Vec<&MemberRow> = cluster.members.iter().filter(|member| member.name != cluster.node).collect();
+    let mut requests = Vec::new();
+    for member in &others {
+        requests.push(tokio::time::timeout(TIMEOUT, ask(member)));
+    }
+    let answers = join_all(requests).await.into_iter();
+    let answers = answers.map(|answer| answer.unwrap_or_else(|_elapsed| Err("it does not answer".to_owned())));
+    others.into_iter().zip(answers).collect()
 }
 
 /// Limits how often others are asked.
@@ -75,14 +89,20 @@ pub(crate) fn rounds() -> Semaphore {
     Semaphore::new(ROUNDS_MAX)
 }
 
-async fn ask_one(admin: &Admin, member: &MemberRow, path: &str, headers: Option<&HeaderMap>) -> Result<Value, String> {
+/// The JSON at a path of a member's admin port.
+pub(super) async fn get(
+    admin: &Admin,
+    member: &MemberRow,
+    path: &str,
+    token: Option<&HeaderValue>,
+) -> Result<Value, String> {
     let unknown = |_| "its address is not known".to_owned();
     let (place, peer): (SocketAddr, SocketAddr) =
         (member.admin.parse().map_err(unknown)?, member.peer.parse().map_err(unknown)?);
     let stream = TcpStream::connect(place).await.map_err(|error| error.to_string())?;
     let security = &admin.metrics.context.security;
     let mut request = Request::get(path).header(header::HOST, &member.admin);
-    if let Some(token) = headers.and_then(|headers| headers.get(header::AUTHORIZATION)) {
+    if let Some(token) = token {
         request = request.header(header::AUTHORIZATION, token);
     }
     let request = request.body(Body::empty()).map_err(|error| error.to_string())?;
@@ -109,7 +129,6 @@ async fn exchange(
         let body = axum::body::to_bytes(Body::new(response.into_body()), ANSWER_BYTES_MAX).await;
         match (status, body) {
             (StatusCode::OK, Ok(body)) => serde_json::from_slice(&body).map_err(|error| error.to_string()),
-            // A release without this page.
             (StatusCode::NOT_FOUND, _) => Err(UNKNOWN_PATH.to_owned()),
             (status, Ok(_)) => Err(format!("it answers {status}")),
             (_, Err(error)) => Err(error.to_string()),

@@ -520,6 +520,21 @@ impl Cluster {
         });
     }
 
+    /// Calls the control of a node as its admin port does; `None` if the node does not run.
+    pub fn operate<T>(
+        &mut self,
+        node: usize,
+        call: impl FnOnce(&mut Control, Now, &mut Vec<Effect>) -> T,
+    ) -> Option<T> {
+        let (life, mut result) = (self.places[node].life, None);
+        self.on_thread(Thread { node, life, thread: CONTROL }, |machine, now, effects| {
+            if let Machine::Control(control) = machine {
+                result = Some(call(control, now, effects));
+            }
+        });
+        result
+    }
+
     /// Asks a node one thing and waits for its answer; `None` if none comes within five seconds.
     pub fn ask(&mut self, node: usize, line: &str) -> Option<Response> {
         self.asked += 1;
@@ -932,7 +947,9 @@ impl Cluster {
         let Ok(Some(Message::Request(id, request))) = frame::decode(&mut bytes) else {
             panic!("a request that does not decode")
         };
-        if self.in_seconds[to] && matches!(request, Request::Prefixes(_)) {
+        if self.in_seconds[to]
+            && (matches!(request, Request::Prefixes(_)) || super::removals::is_refused_by_earlier_releases(&request))
+        {
             // The server of an earlier release refuses a kind of request that it does not know.
             let refused = Message::Reply(id, Reply::Control(ControlReply::Refused(Refusal::Busy)));
             return self.answer(to, link, &encode(&refused, Ends::Seconds));

@@ -12,6 +12,7 @@
 //! namesakes two processes of one name          pressure  full memory
 //! reconfiguration  nodes replaced under new names; another number of replicas
 //! prefix_flushes  clients that flush key prefixes
+//! removals  members are removed, a minority is forced to continue, a drain is cancelled
 //! seeds     many seeds of one story, on all cores
 //! stories   the same for what is measured: what each seed came to
 //! disk      what of a node outlives it            value_disk  values that are not in memory
@@ -31,6 +32,7 @@ pub mod on_disks;
 pub mod prefix_flushes;
 pub mod pressure;
 pub mod reconfiguration;
+pub mod removals;
 pub mod seeds;
 pub mod stories;
 mod trace;

@@ -18,7 +18,7 @@ pub(super) enum Move {
     Replicas(NodeName, u8),
     /// The move is complete: the newcomer is in, the leaving member is out, or the new share counts.
     Complete,
-    /// The move is taken back: the newcomer is out, or the old share stays.
+    /// The move is taken back: the newcomer is out, the leaving member stays, or the old share stays.
     Abort,
 }
 
@@ -53,7 +53,7 @@ pub(super) fn after(config: &RingConfig, change: &Move, freed: &[Slot]) -> Optio
         (Move::Complete, Some(Standing::Leaving)) | (Move::Abort, Some(Standing::Joining)) => {
             next.members.retain(|member| Some(&member.name) != moving.map(|moving| &moving.name));
         }
-        (Move::Complete | Move::Abort, Some(standing)) if *standing != Standing::Leaving => {
+        (Move::Complete | Move::Abort, Some(_)) => {
             let member = next.members.iter_mut().find(|member| member.standing != Standing::Active)?;
             let was = std::mem::replace(&mut member.standing, Standing::Active);
             match (was, change) {

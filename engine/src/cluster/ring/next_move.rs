@@ -48,7 +48,7 @@ impl RingKeeper {
     pub(super) fn wish(&self, now: Mono) -> Option<Move> {
         let ring = self.ring.as_ref().filter(|_| self.is_member())?;
         if let Some(mover) = change::mover(&ring.config) {
-            return self.end_of_move(now, ring, mover);
+            return if self.cancels(ring) { Some(Move::Abort) } else { self.end_of_move(now, ring, mover) };
         }
         if ring.config.members.len() > 1 {
             let removed = ring.removals.iter().find(|name| ring.config.member_named(name).is_some());
