@@ -15,8 +15,30 @@ pub(crate) struct ClusterState {
     pub(crate) epoch: u64,
     pub(crate) partitions: u64,
     pub(crate) waiting: Option<String>,
+    pub(crate) other_rings: Vec<OtherRing>,
     pub(crate) members: Vec<Member>,
     pub(crate) namespaces: Vec<Namespace>,
+}
+
+/// Another ring that the node's `--join` leads to.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct OtherRing {
+    pub(crate) ring_id: String,
+    pub(crate) node: String,
+    pub(crate) peer: String,
+    pub(crate) seconds: u64,
+    pub(crate) mutual: bool,
+}
+
+impl OtherRing {
+    fn line(&self) -> String {
+        let Self { ring_id, node, peer, seconds, mutual } = self;
+        let outlook = if *mutual { "the rings merge after 60 s" } else { "its --join does not lead back" };
+        format!(
+            "split: for {seconds} s --join has led to another ring, {ring_id}, through {node} at {peer}; {outlook}\n"
+        )
+    }
 }
 
 /// One node of it.
@@ -123,9 +145,11 @@ impl ClusterState {
         self.members.iter().filter(|member| member.state == "alive").count()
     }
 
-    /// Whether there is a ring, and none of its members has failed.
+    /// Whether there is exactly one ring, and none of its members has failed.
     pub(crate) fn is_whole(&self) -> bool {
-        !self.members.is_empty() && self.members.iter().all(|member| member.state != "failed")
+        !self.members.is_empty()
+            && self.other_rings.is_empty()
+            && self.members.iter().all(|member| member.state != "failed")
     }
 
     /// A table for people.
@@ -158,12 +182,13 @@ impl ClusterState {
             row
         }));
         let mut text = format!(
-            "cluster {}: ring {}, epoch {}, {} of {} nodes alive\n\n{}",
+            "cluster {}: ring {}, epoch {}, {} of {} nodes alive\n{}\n{}",
             self.cluster,
             dash(&self.ring_id),
             self.epoch,
             self.alive(),
             self.members.len(),
+            self.other_rings.iter().map(OtherRing::line).collect::<String>(),
             table(&rows),
         );
         if !self.namespaces.is_empty() {

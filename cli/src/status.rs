@@ -22,7 +22,7 @@ pub(crate) fn command() -> Command {
         .after_help(
             "SYNCED is how much of its share of the data a node holds. HITS is the share of gets that found a value.\n\
              OPERATIONS is the number of client requests since the node started. The exit code is 1 if a member has failed,\n\
-             or if the cluster has no ring yet.\n\n\
+             or if the cluster has no ring yet or is split.\n\n\
              Examples:\n  memring status\n  memring status --server memring-0:11211,memring-1:11211 --json\n  \
              memring status --server /run/memring/memring.sock",
         )

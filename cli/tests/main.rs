@@ -42,6 +42,7 @@ mod records;
 mod refusals;
 mod renewals;
 mod ring;
+mod rings;
 mod secure;
 mod serve;
 mod stats;

@@ -48,11 +48,12 @@ fn what_is_wrong_with_a_place_to_join_is_told() {
 #[test]
 fn a_node_whose_places_are_all_itself_says_so() {
     let port = unused_port().to_string();
-    let node = Node::start_at(&port, &["--join", &format!("127.0.0.1:{port}")]);
+    let node = Node::start_at(&port, &["--expect", "2", "--join", &format!("127.0.0.1:{port}")]);
     until_told(&node, "--join names only this node");
     // By another address than the one that it tells others.
     let port = unused_port().to_string();
-    let node = Node::start_at(&port, &["--peer-listen", "0.0.0.0", "--join", &format!("127.0.0.1:{port}")]);
+    let node =
+        Node::start_at(&port, &["--expect=2", "--peer-listen", "0.0.0.0", "--join", &format!("127.0.0.1:{port}")]);
     until_told(&node, "--join names only this node");
 }
 

@@ -17,7 +17,7 @@ fuzz_target!(|bytes: &[u8]| {
     // Once more in a true envelope, so that most inputs reach a body: the first byte chooses the kind.
     if let Some((&kind, body)) = bytes.split_first() {
         let mut sealed = envelope_bytes(&envelope);
-        sealed[2] = kind % 8;
+        sealed[2] = kind & 0x87;
         sealed.extend_from_slice(body);
         check(&envelope, &sealed);
     }

@@ -2,10 +2,9 @@
 //!
 //! Must not know when anything is sent or believed: that is the engine's membership. Packets are not authenticated; they
 //! are bounded, and decoding them never panics.
-//!
-//! ```text
-//! magic+version 1 | features 1 | kind 1 | cluster 8 | body: foca's bytes, or a bincode value
-//! ```
+
+mod envelope;
+mod rings;
 
 use std::net::SocketAddr;
 
@@ -13,63 +12,12 @@ use bytes::{Buf, BufMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+pub use self::envelope::{Envelope, GOSSIP_BYTES_MAX, PACKET_BYTES_MAX, PacketError, Remarks, SENT_PACKET_BYTES_MAX};
+pub use self::rings::{Dissolved, Listed, Origin, Probe, RingReport, RingTag};
 /// Why a piece of gossip does not read.
 pub use crate::codec::CodecError as GossipError;
 use crate::codec::{CodecError, decode_limited, encode_limited};
-use crate::key::Token;
-use crate::ring::NodeName;
-
-/// The largest packet that is accepted. Earlier releases send packets of this size.
-pub const PACKET_BYTES_MAX: usize = 1400;
-
-/// The largest packet that is sent. With encryption (49 bytes), UDP (8) and IPv6 (40) it fits an MTU of 1,400, so VXLAN (1,450) and
-/// WireGuard (1,420) do not fragment it.
-pub const SENT_PACKET_BYTES_MAX: usize = 1303;
-
-/// The largest gossip body that is sent, foca's `max_packet_size`.
-pub const GOSSIP_BYTES_MAX: usize = SENT_PACKET_BYTES_MAX - ENVELOPE_BYTES;
-
-const ENVELOPE_BYTES: usize = 11;
-
-/// First byte of every packet: a fixed high half, and the version of what follows in the low one.
-const MAGIC_AND_VERSION: u8 = 0xd1;
-
-/// What a sender can do beyond version 1. Unknown bits are ignored, so old and new nodes mix during an upgrade.
-const FEATURES: u8 = 0;
-
-/// Feature: the sender was told to stop. It serves until the copies are safe, and then says goodbye.
-const STOPPING: u8 = 1;
-
-/// What the sender of a [`Packet::Welcome`] can say beside it, as features of that packet. An earlier release says nothing.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Remarks(u8);
-
-impl Remarks {
-    /// The sender has not been here for long: that it does not know of a name says little.
-    pub const NEW_HERE: Self = Self(1 << 1);
-    /// The sender does not know yet whether its own name is free.
-    pub const ASKING: Self = Self(1 << 2);
-    /// The life that it names ended by its own will.
-    pub const GOODBYE: Self = Self(1 << 3);
-    /// The sender has heard the life that it names a moment ago.
-    pub const HEARD: Self = Self(1 << 4);
-
-    /// What the sender of a packet that opens has said beside it.
-    pub fn of(bytes: &[u8]) -> Self {
-        Self(bytes.get(1).copied().unwrap_or_default())
-    }
-
-    /// These, and one more if it `holds`.
-    #[must_use]
-    pub fn and(self, remark: Self, holds: bool) -> Self {
-        if holds { Self(self.0 | remark.0) } else { self }
-    }
-
-    /// Whether one of them is there.
-    pub fn has(self, remark: Self) -> bool {
-        self.0 & remark.0 != 0
-    }
-}
+use crate::ring::{NodeName, RingId};
 
 /// A life of a node: its name, when that life began, and where it is reached. foca's identity.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
@@ -151,6 +99,11 @@ pub struct GossipSummary {
 }
 
 impl GossipSummary {
+    /// Reads only who sent a gossip body.
+    pub fn sender_of(mut body: &[u8]) -> Result<NodeId, CodecError> {
+        decode_limited::<PACKET_BYTES_MAX, foca::Header<NodeId>>(&mut body).map(|header| header.src)
+    }
+
     /// Reads a gossip body up to the rumours.
     pub fn read(mut body: &[u8]) -> Result<Self, CodecError> {
         let header: foca::Header<NodeId> = decode_limited::<PACKET_BYTES_MAX, _>(&mut body)?;
@@ -247,124 +200,14 @@ pub enum Packet<'a> {
         /// In which incarnation.
         incarnation: u16,
     },
-}
-
-/// Why a packet was not opened.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum PacketError {
-    /// Longer than [`PACKET_BYTES_MAX`].
-    #[error("{0} bytes are more than a packet holds")]
-    TooLong(usize),
-    /// Not memring's, or of a version this node does not speak.
-    #[error("not a packet of this version")]
-    Foreign,
-    /// Of a cluster with another name.
-    #[error("a packet of another cluster")]
-    OtherCluster,
-    /// A kind this node does not know.
-    #[error("unknown packet kind {0}")]
-    Kind(u8),
-    /// The body is broken.
-    #[error(transparent)]
-    Body(#[from] CodecError),
-}
-
-const KIND_GOSSIP: u8 = 0;
-const KIND_HELLO: u8 = 1;
-const KIND_WELCOME: u8 = 2;
-const KIND_DOUBT: u8 = 3;
-
-/// Seals and opens the packets of one cluster. Packets of clusters with other names do not open.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Envelope {
-    cluster: u64,
-    features: u8,
-}
-
-impl Envelope {
-    /// For the cluster of this name. Keeps neighbours apart by mistake, not by force: it is not a secret.
-    pub fn new(cluster: &str) -> Self {
-        Self { cluster: Token::of(cluster.as_bytes()).0, features: FEATURES }
-    }
-
-    /// Packets that are sealed from now on say that their sender was told to stop.
-    pub fn set_stopping(&mut self) {
-        self.features |= STOPPING;
-    }
-
-    /// Whether the sender of a packet that opens was told to stop.
-    pub fn is_from_stopping(bytes: &[u8]) -> bool {
-        bytes.get(1).is_some_and(|features| features & STOPPING != 0)
-    }
-
-    /// The bytes to send.
-    pub fn seal(&self, packet: &Packet<'_>) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(ENVELOPE_BYTES + 64);
-        bytes.put_slice(&[MAGIC_AND_VERSION, self.features]);
-        let body = match packet {
-            Packet::Gossip(body) => {
-                debug_assert!(body.len() <= GOSSIP_BYTES_MAX, "foca's max_packet_size is set to this");
-                self.put_kind(&mut bytes, KIND_GOSSIP);
-                bytes.put_slice(body);
-                Ok(())
-            }
-            Packet::Hello(from) => {
-                self.put_kind(&mut bytes, KIND_HELLO);
-                encode_limited::<GOSSIP_BYTES_MAX, _>(from, &mut bytes)
-            }
-            Packet::Welcome { from, yours } => {
-                self.put_kind(&mut bytes, KIND_WELCOME);
-                encode_limited::<GOSSIP_BYTES_MAX, _>(&(from, yours), &mut bytes)
-            }
-            Packet::Doubt { of, incarnation } => {
-                self.put_kind(&mut bytes, KIND_DOUBT);
-                encode_limited::<GOSSIP_BYTES_MAX, _>(&(of, incarnation), &mut bytes)
-            }
-        };
-        body.expect("two identities fit a packet");
-        bytes
-    }
-
-    /// The same with remarks.
-    pub fn seal_with(&self, packet: &Packet<'_>, remarks: Remarks) -> Vec<u8> {
-        Self { features: self.features | remarks.0, ..*self }.seal(packet)
-    }
-
-    /// Reads a received packet.
-    pub fn open<'a>(&self, bytes: &'a [u8]) -> Result<Packet<'a>, PacketError> {
-        if bytes.len() > PACKET_BYTES_MAX {
-            return Err(PacketError::TooLong(bytes.len()));
-        }
-        let Some((mut envelope, body)) = bytes.split_at_checked(ENVELOPE_BYTES) else {
-            return Err(PacketError::Foreign);
-        };
-        if envelope.get_u8() != MAGIC_AND_VERSION {
-            return Err(PacketError::Foreign);
-        }
-        let _features = envelope.get_u8();
-        let kind = envelope.get_u8();
-        if envelope.get_u64() != self.cluster {
-            return Err(PacketError::OtherCluster);
-        }
-        Ok(match kind {
-            KIND_GOSSIP => Packet::Gossip(body),
-            KIND_HELLO => Packet::Hello(decode_whole(body)?),
-            KIND_WELCOME => {
-                let (from, yours) = decode_whole(body)?;
-                Packet::Welcome { from, yours }
-            }
-            KIND_DOUBT => {
-                let (of, incarnation) = decode_whole(body)?;
-                Packet::Doubt { of, incarnation }
-            }
-            other => return Err(PacketError::Kind(other)),
-        })
-    }
-
-    fn put_kind(&self, bytes: &mut Vec<u8>, kind: u8) {
-        bytes.put_u8(kind);
-        bytes.put_u64(self.cluster);
-    }
+    /// Which ring is at this address? Answered by [`Packet::ProbeReply`], whatever the rings of both nodes are.
+    Probe(Probe),
+    /// Answer to [`Packet::Probe`].
+    ProbeReply(Probe),
+    /// The sender's `--join` has led to this other ring for long enough to merge with it.
+    Reaches(RingId),
+    /// The receiver's ring is merging into the sender's.
+    Dissolved(Dissolved),
 }
 
 fn decode_whole<T: DeserializeOwned>(mut bytes: &[u8]) -> Result<T, CodecError> {
@@ -455,6 +298,21 @@ mod tests {
         let sealed = Envelope::new("memring").seal(&Packet::Hello(id("node-1", 300)));
         let golden = "d1000197a9e2dbad9b2f00066e6f64652d31fb2c01000a000001fb0a1ffbcb2bfb901f";
         assert_eq!(sealed.iter().map(|byte| format!("{byte:02x}")).collect::<String>(), golden);
+    }
+
+    #[test]
+    fn a_tag_names_the_ring_in_a_kind_that_earlier_releases_refuse() {
+        let (envelope, hello) = (Envelope::new("memring"), Packet::Hello(id("node-1", 300)));
+        let tag = RingTag { ring: Some(RingId(0x0102)), has_writes: true };
+        let sealed = envelope.seal_tagged(&hello, Remarks::default(), tag);
+        let golden = "d1008197a9e2dbad9b2f00030000000000000102066e6f64652d31fb2c01000a000001fb0a1ffbcb2bfb901f";
+        assert_eq!(sealed.iter().map(|byte| format!("{byte:02x}")).collect::<String>(), golden);
+        assert_eq!((envelope.open(&sealed), Envelope::origin(&sealed)), (Ok(hello.clone()), Origin::Tagged(tag)));
+        assert!((0..sealed.len()).all(|length| envelope.open(&sealed[..length]).is_err()));
+        let fallback = envelope.seal_with(&hello, Remarks::FALLBACK);
+        assert_eq!(Envelope::origin(&fallback), Origin::Fallback);
+        assert_eq!(fallback[2..], envelope.seal(&hello)[2..]);
+        assert_eq!(Envelope::origin(&envelope.seal(&hello)), Origin::EarlierRelease);
     }
 
     #[test]

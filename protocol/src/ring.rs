@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 pub use self::placement::{NODE_POINTS_MAX, Placement};
 use crate::version::Slot;
 
-/// A ring's random identity: nodes of different rings never merge.
+/// A ring's random identity: nodes of different rings exchange no items.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct RingId(pub u64);
 

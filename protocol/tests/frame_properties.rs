@@ -95,7 +95,7 @@ proptest! {
         address in proptest::option::of(any::<std::net::SocketAddr>()),
     ) {
         let address = address.map(|address| std::net::SocketAddr::new(address.ip(), address.port()));
-        let sent = Preamble { wire_version, features, cluster, sender, generation, address };
+        let sent = Preamble { wire_version, features, cluster, sender, generation, address, ring: None };
         let mut buffer = BytesMut::new();
         encode_preamble(&sent, &mut buffer);
         prop_assert!(buffer.len() <= PREAMBLE_BYTES_MAX);

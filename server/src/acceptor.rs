@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use memring_engine::state::{Shared, Whereabouts};
+use memring_engine::state::{Admission, Shared, Whereabouts};
 use memring_protocol::frame::Preamble;
 use memring_tls::{SecureStream, Session, TLS_HANDSHAKE, TlsError};
 use tokio::net::{TcpListener, TcpStream};
@@ -211,7 +211,7 @@ async fn greet(stream: TcpStream, permit: OwnedSemaphorePermit, context: Rc<Peer
             return;
         }
     };
-    let Preamble { features, sender, address, .. } = preamble;
+    let Preamble { features, sender, address, ring, .. } = preamble;
     let (stream, session) = match stream {
         PeerStream::Plain(stream) => (stream, None),
         PeerStream::Secure(stream) => {
@@ -222,12 +222,16 @@ async fn greet(stream: TcpStream, permit: OwnedSemaphorePermit, context: Rc<Peer
     if let Err(error) = context.guard.security.check_peer(session.as_ref(), &sender) {
         return refuse(&context, from, &format_args!("it says that it is {sender}, but {error}"));
     }
+    if context.whereabouts.admits_ring(&sender, address, ring) == Admission::Refused {
+        tracing::debug!(%sender, ?address, "refused a peer connection from another ring");
+        return;
+    }
     if let Some(address) = address.filter(|_| !context.whereabouts.admits(&sender, address)) {
         tracing::debug!(%sender, %address, "refused a peer connection: another process has the same node name");
         context.control.call(|control, now, fx| control.on_unknown_process(now, address, fx));
         return;
     }
-    let caller = Caller { features, pass: context.whereabouts.pass(sender, address), session };
+    let caller = Caller { features, pass: context.whereabouts.pass(sender, address).in_ring(ring), session };
     match stream.into_std() {
         Ok(stream) if features & CONTROL_LINK != 0 => link::serve(&context.control, stream, caller, input, permit),
         Ok(stream) => context.dealer.deal(Handoff::Peer(stream, caller, input, permit)),

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use memring_engine::cluster::membership::JoinList;
 use memring_engine::now::Mono;
 use memring_engine::report::cluster_view;
 use memring_engine::state::Shared;
@@ -39,8 +40,8 @@ const TELL_EVERY: Duration = Duration::from_secs(10);
 /// How long one name may take to look up.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The most addresses that one round of look-ups hands over.
-const ADDRESSES_MAX: usize = 1024;
+/// Its search domains decide what a short name means.
+const RESOLV_CONF: &str = "/etc/resolv.conf";
 
 /// The most places of which it is told what is wrong with them, and the most addresses of each that are asked.
 const TOLD_MAX: usize = 8;
@@ -72,6 +73,7 @@ pub(crate) struct Joining {
     security: Arc<Security>,
     targets: Vec<JoinTarget>,
     port: u16,
+    digest: u64,
     told_at: Cell<Option<Mono>>,
 }
 
@@ -99,6 +101,11 @@ impl Joining {
             security: Arc::clone(security),
             targets: config.join.clone(),
             port: config.join_port(),
+            digest: JoinTarget::digest(
+                &config.join,
+                config.join_port(),
+                &std::fs::read_to_string(RESOLV_CONF).unwrap_or_default(),
+            ),
             told_at: Cell::new(None),
         })
     }
@@ -111,8 +118,12 @@ impl Joining {
             if self.shared.waiting().is_some() {
                 self.find_out(&places).await;
             }
-            let is_alone = self.shared.waiting().is_some() || cluster_view(&self.shared).members.len() <= 1;
-            tokio::time::sleep(if is_alone { ALONE } else { IN_COMPANY } - ANSWER_TIME).await;
+            let mut waited = ALONE;
+            tokio::time::sleep(ALONE - ANSWER_TIME).await;
+            while waited < IN_COMPANY && !self.is_searching() {
+                tokio::time::sleep(ALONE).await;
+                waited += ALONE;
+            }
         }
     }
 
@@ -129,17 +140,25 @@ impl Joining {
     }
 
     fn hand_over(&self, places: &[Place]) {
-        let own = self.shared.settings().peer;
-        let found = places.iter().flat_map(|place| place.addresses.iter().flatten().copied());
-        let may_be = |address: &SocketAddr| *address != own && self.unreachable_from_here(*address).is_none();
-        let mut addresses: Vec<SocketAddr> = found.filter(may_be).collect();
-        addresses.sort_unstable();
-        addresses.dedup();
-        addresses.truncate(ADDRESSES_MAX);
-        tracing::debug!(?addresses, "joining");
-        if !addresses.is_empty() {
-            self.thread.call(|control, now, fx| control.join(now, &addresses, fx));
+        let mut list = JoinList { addresses: Vec::new(), is_complete: true, digest: self.digest };
+        for place in places {
+            let found = place.addresses.as_deref().unwrap_or_default();
+            let (usable, unusable): (Vec<SocketAddr>, Vec<SocketAddr>) =
+                found.iter().partition(|address| self.unreachable_from_here(**address).is_none());
+            // localhost often has an address of the other family too, which is no other node.
+            list.is_complete &= !usable.is_empty() && unusable.iter().all(|address| address.ip().is_loopback());
+            let kind = place.target.kind(&usable);
+            list.addresses.extend(usable.into_iter().map(|address| (address, kind)));
         }
+        tracing::debug!(addresses = ?list.addresses, "joining");
+        self.thread.call(|control, now, fx| control.set_join(now, &list, fx));
+    }
+
+    /// Whether the names must be looked up often: this node is alone, or they lead to another ring and may be stale.
+    fn is_searching(&self) -> bool {
+        let mut is_split = false;
+        self.thread.call(|control, _now, _fx| is_split = control.is_split());
+        is_split || self.shared.waiting().is_some() || cluster_view(&self.shared).members.len() <= 1
     }
 
     /// Asks the places why nobody there is heard of, and tells it.

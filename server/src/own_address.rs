@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::net::lookup_host;
 use tokio::time::{Instant, timeout_at};
 
-use crate::config::Config;
+use crate::config::{Config, JoinTarget};
 use crate::sockets::first_address;
 
 /// How long the names to join may take to look up before the node starts: without them it goes by its way to the world.
@@ -18,7 +18,7 @@ const LOOKUP_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// What others are told of a node that listens for them on `listen`, as the option `flag` says.
 pub(crate) async fn own_address(config: &Config, listen: IpAddr, flag: &str) -> Result<IpAddr, String> {
-    if let Some(host) = &config.advertise {
+    if let Some(JoinTarget { host, .. }) = &config.advertise.peer {
         let address = first_address(host).await.map_err(|why| format!("--advertise {host}: {why}"))?;
         if address.is_loopback() && !listen.is_loopback() && host.parse::<IpAddr>().is_err() {
             // As /etc/hosts often has it for the host's own name.

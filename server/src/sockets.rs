@@ -184,7 +184,7 @@ pub(crate) async fn bind(config: &Config) -> Result<Sockets, String> {
     let gossip = GossipSocket::bind(peers.address).await;
     let gossip = gossip.map_err(|error| cannot_listen(peers.address, "peer-port, UDP", &error))?;
     let at = Whereabouts {
-        peer: SocketAddr::new(advertised, peer_port),
+        peer: SocketAddr::new(advertised, config.advertise.peer.as_ref().and_then(|at| at.port).unwrap_or(peer_port)),
         client_port: told_addresses.first().map_or(0, SocketAddr::port),
         told_client_port: port_at(advertised, &told_addresses),
         serves_other_hosts: client_addresses.iter().any(|address| !address.ip().is_loopback()),

@@ -96,6 +96,9 @@ fn alone(name: &str, said: &Said) -> Vec<Finding> {
         found.push(finding(name, what, "Raise --memory-limit (-m), or allow evictions (without -M)."));
     }
     found.extend(disks(name, stat));
+    found.extend(
+        said.cluster.other_rings.iter().map(super::split::describe).map(|(what, remedy)| finding(name, what, remedy)),
+    );
     let (nodes, copies) = (said.cluster.members.len() as u64, setting("replicas"));
     if nodes > 0 && nodes < copies {
         let what = format!("the ring has {nodes} nodes for {copies} copies");

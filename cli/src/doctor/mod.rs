@@ -5,6 +5,7 @@
 //! ```
 
 mod findings;
+mod split;
 mod visit;
 
 use std::collections::BTreeSet;

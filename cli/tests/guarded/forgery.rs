@@ -30,6 +30,7 @@ struct Play {
     /// Hears nothing and says nothing.
     silent: Option<SocketAddr>,
     said: Vec<Forged>,
+    envelope: Envelope,
 }
 
 impl Play {
@@ -37,7 +38,14 @@ impl Play {
     fn new(ids: &[NodeId], cluster: &str, refuted: u16) -> Self {
         let node = |id: &NodeId| Membership::new(id.clone(), cluster, MembershipConfig::default(), id.generation);
         let nodes = ids.iter().map(node).collect();
-        let mut play = Self { now: Mono(0), nodes, under_way: VecDeque::new(), silent: None, said: Vec::new() };
+        let mut play = Self {
+            now: Mono(0),
+            nodes,
+            under_way: VecDeque::new(),
+            silent: None,
+            said: Vec::new(),
+            envelope: Envelope::new(cluster),
+        };
         for index in 1..ids.len() {
             play.act(index, |node, now, out| node.announce(now, ids[0].peer, out));
         }
@@ -60,7 +68,8 @@ impl Play {
         for effect in effects {
             if let MembershipEffect::Send { to, packet } = effect {
                 self.under_way.push_back((from, (to, packet.clone())));
-                self.said.push((to, packet));
+                // Without a ring tag, as from an earlier release: the real nodes would ignore another ring's packets.
+                self.said.push((to, self.envelope.seal(&self.envelope.open(&packet).expect("its own packet"))));
             }
         }
     }

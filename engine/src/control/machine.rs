@@ -17,7 +17,7 @@ use memring_protocol::version::{Slot, Version};
 use crate::cluster::clocks::Clocks;
 use crate::cluster::departure::OtherCopies;
 use crate::cluster::health::PeerHealth;
-use crate::cluster::membership::{Membership, MembershipConfig};
+use crate::cluster::membership::{JoinList, Membership, MembershipConfig, Merge};
 use crate::cluster::pace::Pace;
 use crate::cluster::recovery::{Recovery, SourceStanding};
 use crate::cluster::repair::Repair;
@@ -44,6 +44,15 @@ pub(super) struct Timekeeping {
     pub(super) held: Option<(Arc<RingConfig>, Mono)>,
     pub(super) told_apart_at: Option<Mono>,
     pub(super) warned: bool,
+}
+
+/// What membership has asked for in this turn, and what a merge must know.
+#[derive(Debug, Default)]
+pub(super) struct RingChanges {
+    pub(super) merge: Option<Merge>,
+    pub(super) in_old_ring: Vec<NodeName>,
+    /// The number of clients' writes before this node had its ring.
+    pub(super) writes_before: u64,
 }
 
 /// A departure under way.
@@ -180,6 +189,7 @@ pub struct Control {
     pub(super) shared: Arc<Shared>,
     pub(super) membership: Membership,
     pub(super) keeper: RingKeeper,
+    pub(super) rings: RingChanges,
     pub(super) recovery: Recovery,
     pub(super) fetching: Fetching,
     /// Whether anything has arrived since the copies were last checked.
@@ -228,7 +238,7 @@ impl Control {
             generation: settings.generation,
             peer: settings.peer,
             client_port: settings.told_client_port,
-            admin_port: settings.admin_port,
+            admin_port: settings.told_admin_port,
         };
         let keeper = KeeperConfig {
             name: settings.name.clone(),
@@ -245,9 +255,16 @@ impl Control {
         let mut keeper = RingKeeper::new(keeper, Mono(0), settings.seed ^ 0x5eed);
         // Until the node knows the time.
         keeper.hold_founding(true);
+        let mut membership = Membership::new(id, &settings.cluster, MembershipConfig::default(), settings.seed);
+        membership.set_rejoin_empty(settings.rejoin_empty);
+        membership.follow_ring(keeper.config());
+        if settings.joining {
+            membership.set_join_list(Mono(0), &JoinList::default(), &mut Vec::new());
+        }
         Self {
-            membership: Membership::new(id, &settings.cluster, MembershipConfig::default(), settings.seed),
+            membership,
             keeper,
+            rings: RingChanges::default(),
             recovery: Recovery::default(),
             fetching: Fetching::default(),
             recovery_moved: false,

@@ -16,6 +16,7 @@ mod hinting;
 mod layout;
 mod liveness;
 mod machine;
+mod merging;
 mod naming;
 mod pinging;
 mod popularity;
@@ -35,6 +36,7 @@ use memring_protocol::message::{
 
 pub use self::machine::Control;
 use self::machine::{Asked, ControlCall};
+use crate::cluster::membership::{JoinKind, JoinList};
 use crate::effect::{Effect, LinkId};
 use crate::now::{Mono, Now};
 use crate::replica;
@@ -45,13 +47,10 @@ use crate::store::{DiskRead, Known, Loaded};
 use crate::trace::{self, Teller};
 
 impl Control {
-    /// The addresses that `--join` stands for. Call it again after each lookup.
+    /// Sets a `--join` that consists of addresses. [`Control::set_join`] also takes names.
     pub fn join(&mut self, now: Now, addresses: &[SocketAddr], effects: &mut Vec<Effect>) {
-        let mut out = Vec::new();
-        for address in addresses {
-            self.membership.announce(now.mono, *address, &mut out);
-        }
-        self.take_membership(out, effects);
+        let addresses = addresses.iter().map(|address| (*address, JoinKind::Address)).collect();
+        self.set_join(now, &JoinList { addresses, is_complete: true, digest: 0 }, effects);
         self.settle(now, effects);
     }
 
@@ -239,6 +238,7 @@ impl Control {
 
     /// Applies a change of members, at the end of every turn.
     fn settle(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        self.align_rings(now, effects);
         if std::mem::take(&mut self.members_changed) {
             let visible = self.refresh_members(now);
             let listened = self.listened();

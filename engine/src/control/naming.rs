@@ -36,6 +36,14 @@ impl Control {
                 }
                 MembershipEffect::Doubted(other) => self.doubt_copies(&other),
                 MembershipEffect::GaveWay { to, had_name } => self.give_way(&to, had_name, effects),
+                MembershipEffect::Foreign { ring, from, is_first } => {
+                    self.shared.counters.control.foreign_packets.increment();
+                    if is_first {
+                        tracing::warn!("ignoring gossip of another ring, {ring}, from {} at {}", from.name, from.peer);
+                    }
+                }
+                MembershipEffect::InOldRing(name) => self.rings.in_old_ring.push(name),
+                MembershipEffect::Merge(merge) => self.rings.merge = Some(merge),
             }
         }
     }

@@ -16,6 +16,18 @@ impl Control {
             waiting.why = "the nodes' clocks differ too much".to_owned();
             waiting.more = format!(": {apart}");
         }
+        if let Some(waiting) = &mut waiting {
+            let is_alone = !waiting.knows_ring && waiting.here.len() == 1;
+            if let Some(stranger) = self.membership.strangers().next().filter(|_| is_alone) {
+                waiting.why = "--join may lead to another cluster".to_owned();
+                waiting.more = format!(
+                    ": {} at {} has another --join or another ring than other nodes there; this node joins it in about a minute \
+                     at most, unless DNS changes",
+                    stranger.name, stranger.peer
+                );
+            }
+            waiting.here.extend(self.membership.strangers().map(|stranger| stranger.name.clone()));
+        }
         self.shared.set_waiting(waiting);
     }
 }

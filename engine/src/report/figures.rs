@@ -36,6 +36,8 @@ pub struct Figures {
     pub repairs_pending: usize,
     /// The ring config's number; 0 before there is one.
     pub epoch: u64,
+    /// How many other rings `--join` leads to.
+    pub other_rings: usize,
     /// N; 0 before there is a ring.
     pub replicas: u8,
     /// How many members are in each state; every state is there.
@@ -113,6 +115,7 @@ pub fn figures(shared: &Shared, now: UnixMillis) -> Figures {
     let topology = shared.topology();
     let counters = shared.counters.sums();
     let total = (counters.get_hits.value(), counters.get_misses.value());
+    let other_rings = shared.other_rings.lock().len();
     let (partitions, partitions_led) = partition_figures(shared, &topology);
     let repairs = shared.repairs.lock();
     let repairs = (repairs.len(), repairs.bytes(), REPAIR_QUEUE_BYTES_MAX);
@@ -126,6 +129,7 @@ pub fn figures(shared: &Shared, now: UnixMillis) -> Figures {
         repairs,
         repairs_pending: shared.repairs_pending.load(Ordering::Relaxed),
         epoch: topology.epoch().0,
+        other_rings,
         replicas: topology.layout().map_or(0, |layout| layout.config.replicas),
         members: member_figures(shared),
         partitions,

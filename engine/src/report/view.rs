@@ -10,6 +10,7 @@ use memring_protocol::ring::{MemberState, Standing};
 use serde::Serialize;
 
 use super::stats::NamespaceRow;
+use crate::cluster::membership::OtherRing;
 use crate::state::{DrainView, Heard, LevelsView, Shared, Topology};
 
 /// Clients' commands for keys, by the names of `stats`: their sum is a member's `operations`.
@@ -45,6 +46,9 @@ pub struct ClusterView {
     /// What this node waits for while it has no ring.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting: Option<String>,
+    /// Other rings that this node's `--join` leads to.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_rings: Vec<OtherRing>,
     /// The ring's members, by name.
     pub members: Vec<MemberRow>,
 }
@@ -133,6 +137,7 @@ pub fn cluster_view(shared: &Shared) -> ClusterView {
         node: shared.settings().name.to_string(),
         levels: shared.levels_view(&topology),
         waiting: shared.waiting().map(|waiting| waiting.to_string()),
+        other_rings: shared.other_rings.lock().clone(),
         members: Vec::new(),
     };
     if let Some(layout) = topology.layout() {
@@ -155,8 +160,8 @@ fn row(shared: &Shared, topology: &Topology, member: &memring_protocol::ring::Ri
             generation: settings.generation,
             epoch: topology.epoch(),
             synced_permille,
-            client_port: settings.client_port,
-            admin_port: settings.admin_port,
+            client_port: Some(settings.told_client_port).filter(|port| *port != 0).unwrap_or(settings.client_port),
+            admin_port: settings.told_admin_port,
         }
     } else {
         shared.heard.get(member.name.as_str()).map(|heard| heard.clone()).unwrap_or_default()

@@ -1,7 +1,7 @@
 //! What a node counts of clients' commands and of the cluster.
 //!
 //! Each thread has its own set and counts without locked instructions, so no two threads write to one cache line. A
-//! reader adds the sets up. No decision may depend on a counter.
+//! reader adds the sets up. No decision may depend on a counter, except whether a ring has had any write.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -131,6 +131,8 @@ counters! {
         takeovers,
         /// Partitions declared complete although too few homes could give them.
         partitions_refounded,
+        /// Gossip packets of other rings that were ignored.
+        foreign_packets,
         /// Hints replayed.
         hints_replayed,
         /// Partitions whose digests were compared with another home's.
@@ -251,6 +253,16 @@ impl CounterSets {
         // Never below zero: the lock makes this reading later than that of the reset.
         sums.leave_out_all(&ledger.at_reset);
         sums
+    }
+
+    /// How many commands since the start can have made a value in another ring outdated. A delete that finds nothing is one.
+    pub(crate) fn write_commands(&self) -> u64 {
+        let writes = |set: &Arc<Counters>| {
+            let numeric = [&set.incr_hits, &set.incr_misses, &set.decr_hits, &set.decr_misses];
+            let others = [&set.cmd_set, &set.cmd_touch, &set.cmd_flush, &set.delete_hits, &set.delete_misses];
+            numeric.into_iter().chain(others).map(Counter::value).sum::<u64>()
+        };
+        self.ledger.lock().workers.values().map(writes).sum()
     }
 
     /// Starts the counts of clients' commands at zero.

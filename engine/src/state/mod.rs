@@ -53,9 +53,10 @@ use self::topology::TopologyView;
 pub use self::topology::{Layout, Topology};
 use self::wanted::Wanted;
 use self::whereabouts::ALWAYS;
-pub use self::whereabouts::{Pass, Whereabouts};
+pub use self::whereabouts::{Admission, Pass, Whereabouts};
 use crate::clock::HybridClock;
 use crate::cluster::hints::Hints;
+use crate::cluster::membership::OtherRing;
 use crate::cluster::repair::Agreements;
 use crate::cluster::ring::Waiting;
 use crate::store::{Store, StoreConfig};
@@ -133,6 +134,8 @@ pub struct Shared {
     pub(crate) synced_permille: AtomicU16,
     /// What this node waits for while it has no ring and wants one.
     pub(crate) waiting: ArcSwapOption<Waiting>,
+    /// The other rings that `--join` leads to.
+    pub(crate) other_rings: Mutex<Vec<OtherRing>>,
     /// Bits of the kinds of events that somebody watches.
     watched: AtomicU8,
     /// Whether the log has said that values can be too large.
@@ -189,6 +192,7 @@ impl Shared {
             clock_offset_ms: AtomicI64::new(0),
             synced_permille: AtomicU16::new(0),
             waiting: ArcSwapOption::empty(),
+            other_rings: Mutex::default(),
             watched: AtomicU8::new(WatchKinds::NONE.bits()),
             told_too_large: AtomicBool::new(false),
             restored: AtomicBool::new(false),

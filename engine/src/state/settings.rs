@@ -151,6 +151,8 @@ pub struct Settings {
     pub serves_other_hosts: bool,
     /// The port of its admin HTTP.
     pub admin_port: u16,
+    /// The admin port that others are told, at the address of `peer`.
+    pub told_admin_port: u16,
     /// The time of its start in unix milliseconds, which rises from run to run.
     pub generation: u64,
     /// The source of all its random choices.
@@ -204,6 +206,7 @@ impl Settings {
             peer: SocketAddr::from(([127, 0, 0, 1], 11212)),
             client_port: 11211,
             told_client_port: 11211,
+            told_admin_port: 11213,
             serves_other_hosts: false,
             admin_port: 11213,
             generation: 1,

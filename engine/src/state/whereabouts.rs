@@ -5,6 +5,8 @@
 //! control thread notes here who has the name before it answers the later process. Each link checks it before each
 //! message, with one relaxed load.
 //!
+//! Links stay within one ring, because an address may pass to a node of another cluster with the same names.
+//!
 //! A process that was stopped for long may itself have been replaced. It answers no client from its own copies, and
 //! these do not count, until enough members have answered it. The first thread to run after a long sleep finds that the
 //! control thread has not confirmed for too long that it is awake, and all threads see that in their view. Must not
@@ -17,6 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use memring_protocol::frame::LinkRing;
 use memring_protocol::key::Partition;
 use memring_protocol::ring::NodeName;
 use parking_lot::Mutex;
@@ -37,9 +40,55 @@ pub(crate) const ALWAYS: u64 = u64::MAX;
 pub struct Whereabouts {
     changes: AtomicU64,
     addresses: Mutex<BTreeMap<NodeName, SocketAddr>>,
+    ring: Mutex<LinkRing>,
+    /// How often this node has left a ring.
+    rings_left: AtomicU64,
+}
+
+/// What a link may carry, judging by the ring of the node that has dialled it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Admission {
+    /// Everything.
+    Full,
+    /// Only ring messages. Its ring has replaced this node's ring, and may list this node.
+    RingMessages,
+    /// Nothing.
+    Refused,
 }
 
 impl Whereabouts {
+    /// Judges the ring that a link names. Nodes of earlier releases name none, and are believed.
+    pub fn admits_ring(&self, name: &NodeName, address: Option<SocketAddr>, theirs: Option<LinkRing>) -> Admission {
+        let Some(theirs) = theirs else { return Admission::Full };
+        let is_known = || address.is_some() && self.addresses.lock().get(name).copied() == address;
+        match (theirs.ring, self.own_ring().ring) {
+            (ring, own) if ring == own => Admission::Full,
+            // The founders of a ring do not all learn of it at the same time.
+            (None, _) | (_, None) if is_known() => Admission::Full,
+            (_, own @ Some(_)) if theirs.predecessor == own && is_known() => Admission::RingMessages,
+            _ => Admission::Refused,
+        }
+    }
+
+    /// The ring that this node's links name.
+    pub fn own_ring(&self) -> LinkRing {
+        *self.ring.lock()
+    }
+
+    /// How often this node has left a ring. A link that it has dialled ends when this number changes.
+    #[inline]
+    pub fn rings_left(&self) -> u64 {
+        self.rings_left.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_ring(&self, ring: LinkRing) {
+        let before = std::mem::replace(&mut *self.ring.lock(), ring).ring;
+        if before != ring.ring {
+            self.rings_left.fetch_add(u64::from(before.is_some()), Ordering::Release);
+            self.changes.fetch_add(1, Ordering::Release);
+        }
+    }
+
     /// Whether a process that gives this name and address has the name, as far as this node knows. Nodes of earlier
     /// releases give no address, and are believed.
     pub fn admits(&self, name: &NodeName, address: Option<SocketAddr>) -> bool {
@@ -49,7 +98,8 @@ impl Whereabouts {
 
     /// The pass for the link of an admitted process.
     pub fn pass(self: &Arc<Self>, name: NodeName, address: Option<SocketAddr>) -> Pass {
-        Pass { whereabouts: Arc::clone(self), name, address, looked_at: Cell::new(None) }
+        let rings_left = self.rings_left();
+        Pass { whereabouts: Arc::clone(self), name, address, ring: None, rings_left, looked_at: Cell::new(None) }
     }
 
     pub(crate) fn set(&self, addresses: BTreeMap<NodeName, SocketAddr>) {
@@ -67,12 +117,32 @@ pub struct Pass {
     whereabouts: Arc<Whereabouts>,
     name: NodeName,
     address: Option<SocketAddr>,
+    ring: Option<LinkRing>,
+    /// [`Whereabouts::rings_left`] when the link began.
+    rings_left: u64,
     /// The number of changes at the last check that succeeded.
     looked_at: Cell<Option<u64>>,
 }
 
 impl Pass {
-    /// Whether the process still has its name.
+    /// The same pass for a link that names this ring.
+    #[must_use]
+    pub fn in_ring(self, ring: Option<LinkRing>) -> Self {
+        Self { ring, ..self }
+    }
+
+    /// What the link may carry now.
+    pub fn admission(&self) -> Admission {
+        // A link that began without a ring belongs to the first ring of both sides.
+        let has_no_ring = self.ring.is_some_and(|theirs| theirs.ring.is_none());
+        let is_outdated = has_no_ring && self.rings_left != self.whereabouts.rings_left();
+        if is_outdated || !self.whereabouts.admits(&self.name, self.address) {
+            return Admission::Refused;
+        }
+        self.whereabouts.admits_ring(&self.name, self.address, self.ring)
+    }
+
+    /// Whether the process still has its name, and is in this node's ring.
     #[inline]
     pub fn holds(&self) -> bool {
         let changes = self.whereabouts.changes.load(Ordering::Acquire);
@@ -81,7 +151,7 @@ impl Pass {
 
     #[cold]
     fn look(&self, changes: u64) -> bool {
-        let holds = self.whereabouts.admits(&self.name, self.address);
+        let holds = self.admission() == Admission::Full;
         self.looked_at.set(holds.then_some(changes));
         holds
     }
@@ -134,5 +204,28 @@ mod tests {
         assert_eq!(hold(), [false, true, true]);
         whereabouts.set(BTreeMap::new());
         assert_eq!(hold(), [true; 3]);
+    }
+
+    #[test]
+    fn a_link_stays_within_its_ring() {
+        use Admission::{Full, Refused, RingMessages};
+        use memring_protocol::ring::RingId;
+        let ring = |ring: Option<u64>, before: Option<u64>| LinkRing {
+            ring: ring.map(RingId),
+            predecessor: before.map(RingId),
+        };
+        let (name, at) = (NodeName::new("n2").expect("legal"), SocketAddr::from(([10, 0, 0, 1], 1)));
+        let whereabouts = Arc::new(Whereabouts::default());
+        let rings = [None, Some(ring(None, None)), Some(ring(Some(1), None)), Some(ring(Some(2), Some(1)))];
+        let passes = rings.map(|ring| whereabouts.pass(name.clone(), Some(at)).in_ring(ring));
+        let admitted = || passes.each_ref().map(Pass::admission);
+        assert_eq!(admitted(), [Full, Full, Refused, Refused], "a new process at an address that a ring still uses");
+        whereabouts.set(BTreeMap::from([(name.clone(), at)]));
+        whereabouts.set_ring(ring(Some(1), None));
+        assert_eq!(admitted(), [Full, Full, Full, RingMessages]);
+        assert_eq!(passes.each_ref().map(Pass::holds), [true, true, true, false]);
+        whereabouts.set_ring(ring(Some(2), Some(1)));
+        assert_eq!(passes.each_ref().map(Pass::holds), [true, false, false, true]);
+        assert_eq!(whereabouts.rings_left(), 1);
     }
 }

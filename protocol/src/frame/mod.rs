@@ -77,8 +77,8 @@ pub use self::fragment::{FRAGMENT_FIELDS_BYTES, Fragment, Leave, LongMessage, pu
 pub use self::header::HEADER_BYTES;
 pub use self::in_place::{InPlace, read_in_place};
 pub use self::preamble::{
-    ACKNOWLEDGEMENTS, CONTEXTS, EVICTIONS, FRAGMENTS, MILLISECONDS, PREAMBLE_BYTES_MAX, Preamble, PreambleError,
-    cluster_hash, decode_preamble, encode_preamble, is_preamble,
+    ACKNOWLEDGEMENTS, CONTEXTS, EVICTIONS, FRAGMENTS, LinkRing, MILLISECONDS, PREAMBLE_BYTES_MAX, Preamble,
+    PreambleError, cluster_hash, decode_preamble, encode_preamble, is_preamble,
 };
 pub use self::streams::{Streams, Taken};
 

@@ -8,6 +8,7 @@
 //! magic    8 bytes
 //! features u64, cluster u64, generation u64, name: length u8 and bytes
 //! address  of the sender: 4 or 6, the IP address's bytes, port u16; 0.1.0 leaves it out
+//! ring     only after an address: flags u8 (1: has a ring, 2: has a predecessor), ring u64, predecessor u64
 //! ```
 
 use std::net::{IpAddr, SocketAddr};
@@ -20,7 +21,7 @@ use super::header::{HEADER_BYTES, Header, KIND_AT, PREAMBLE_KIND, put_header};
 use super::reader::Reader;
 use crate::key::Token;
 use crate::message::RequestId;
-use crate::ring::{NODE_NAME_BYTES_MAX, NodeName};
+use crate::ring::{NODE_NAME_BYTES_MAX, NodeName, RingId};
 
 /// The largest preamble, header included: the one allocation that a stranger can cause.
 pub const PREAMBLE_BYTES_MAX: usize = 512;
@@ -50,6 +51,18 @@ pub const CONTEXTS: u64 = 1 << 3;
 /// Feature: it decodes eviction marks, the popularity of fetched items, and the reason for a resend.
 pub const EVICTIONS: u64 = 1 << 4;
 
+/// Bytes of a [`LinkRing`].
+const RING_BYTES: usize = 1 + 8 + 8;
+
+/// The ring of the node that has dialled a link.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct LinkRing {
+    /// `None` while it has not found one.
+    pub ring: Option<RingId>,
+    /// The ring whose members have continued as this one. They may not have heard of that yet.
+    pub predecessor: Option<RingId>,
+}
+
 /// What each side of a link says first: the one that dialled, and, if that knows [`FRAGMENTS`], the other.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Preamble {
@@ -65,6 +78,8 @@ pub struct Preamble {
     pub generation: u64,
     /// Where peers reach it: tells apart two processes of one name. Nodes of 0.1.0 do not say.
     pub address: Option<SocketAddr>,
+    /// Its ring, sent only with an address. Earlier releases do not say.
+    pub ring: Option<LinkRing>,
 }
 
 /// Why a peer's link is not accepted.
@@ -93,6 +108,7 @@ impl Preamble {
             sender,
             generation,
             address: None,
+            ring: None,
         }
     }
 
@@ -121,7 +137,8 @@ pub fn encode_preamble(preamble: &Preamble, out: &mut BytesMut) {
         Some(SocketAddr::V4(_)) => 1 + 4 + 2,
         Some(SocketAddr::V6(_)) => 1 + 16 + 2,
     };
-    let body_len = (FIXED_BYTES + name.len() + address_bytes) as u32;
+    let ring_bytes = preamble.address.and(preamble.ring).map_or(0, |_| RING_BYTES);
+    let body_len = (FIXED_BYTES + name.len() + address_bytes + ring_bytes) as u32;
     put_header(preamble.wire_version, body_len, PREAMBLE_KIND, RequestId(0), out);
     out.put_slice(&MAGIC);
     out.put_u64_le(preamble.features);
@@ -141,6 +158,9 @@ pub fn encode_preamble(preamble: &Preamble, out: &mut BytesMut) {
         }
     }
     out.put_u16_le(address.port());
+    let Some(LinkRing { ring, predecessor }) = preamble.ring else { return };
+    out.put_u8(u8::from(ring.is_some()) | u8::from(predecessor.is_some()) << 1);
+    [ring, predecessor].into_iter().for_each(|ring| out.put_u64_le(ring.map_or(0, |ring| ring.0)));
 }
 
 /// Whether the bytes begin with a preamble; `None` while that cannot be told.
@@ -173,7 +193,13 @@ fn take_preamble(wire_version: u8, reader: &mut Reader<'_>) -> Result<Preamble, 
     let name = std::str::from_utf8(reader.bytes(length)?).ok().and_then(|name| NodeName::new(name).ok());
     let sender = name.ok_or(FrameError::Value { what: "node name's length", value: length as u64 })?;
     let address = take_address(reader);
-    Ok(Preamble { wire_version, features, cluster, sender, generation, address })
+    let ring = address.and_then(|_| take_ring(reader));
+    Ok(Preamble { wire_version, features, cluster, sender, generation, address, ring })
+}
+
+fn take_ring(reader: &mut Reader<'_>) -> Option<LinkRing> {
+    let (flags, ring, predecessor) = (reader.u8().ok()?, RingId(reader.u64().ok()?), RingId(reader.u64().ok()?));
+    Some(LinkRing { ring: (flags & 1 != 0).then_some(ring), predecessor: (flags & 2 != 0).then_some(predecessor) })
 }
 
 /// `None` where the sender does not say, or says it in a later way.
@@ -205,9 +231,17 @@ mod tests {
     fn a_preamble_comes_back_from_any_split() {
         let longest = NodeName::new(&"n".repeat(NODE_NAME_BYTES_MAX)).expect("legal");
         let with = |address: &str| Preamble { address: address.parse().ok(), ..Preamble::new("", longest.clone(), 1) };
-        for sent in
-            [preamble(), Preamble::new("", longest.clone(), u64::MAX), with("10.0.0.1:2"), with("[2001:db8::1]:3")]
-        {
+        let in_ring =
+            |ring, predecessor| Preamble { ring: Some(LinkRing { ring, predecessor }), ..with("[2001:db8::1]:3") };
+        for sent in [
+            preamble(),
+            Preamble::new("", longest.clone(), u64::MAX),
+            with("10.0.0.1:2"),
+            with("[2001:db8::1]:3"),
+            in_ring(None, None),
+            in_ring(Some(RingId(0)), None),
+            in_ring(Some(RingId(1)), Some(RingId(2))),
+        ] {
             let bytes = encoded(&sent);
             assert!(bytes.len() <= PREAMBLE_BYTES_MAX);
             for split in 0..bytes.len() {

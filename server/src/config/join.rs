@@ -1,9 +1,13 @@
-//! The nodes to join: `HOST[:PEERPORT],…`.
+//! The nodes to join, and the address of this node: `HOST[:PEERPORT]`.
 //!
 //! Must not look names up: the running node does that again and again.
 
+use std::collections::BTreeSet;
 use std::fmt;
-use std::net::Ipv6Addr;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+
+use memring_engine::cluster::membership::JoinKind;
+use memring_protocol::key::Token;
 
 use super::options::HOST_BYTES_MAX;
 
@@ -16,8 +20,42 @@ pub struct JoinTarget {
     pub port: Option<u16>,
 }
 
+/// What others are told instead of the address and ports that a node listens on.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Advertised {
+    /// `--advertise`.
+    pub peer: Option<JoinTarget>,
+    /// `--advertise-client-port`.
+    pub client_port: Option<u16>,
+    /// `--advertise-admin-port`.
+    pub admin_port: Option<u16>,
+}
+
 /// The most places: they are looked up one after another, every few seconds.
 const TARGETS_MAX: usize = 256;
+
+impl JoinTarget {
+    /// What kind of entry this is, if it resolves to these addresses. A host may have one address of each family.
+    pub(crate) fn kind(&self, addresses: &[SocketAddr]) -> JoinKind {
+        let (v4, v6): (BTreeSet<SocketAddr>, BTreeSet<SocketAddr>) =
+            addresses.iter().partition(|address| address.is_ipv4());
+        match v4.len().max(v6.len()) {
+            _ if self.host.parse::<IpAddr>().is_ok() => JoinKind::Address,
+            0 | 1 => JoinKind::Host,
+            _ => JoinKind::Service,
+        }
+    }
+
+    /// A number that is equal on nodes whose entries mean the same. It includes the first search domain of `resolv_conf`, because a
+    /// short name means another service in each Kubernetes namespace.
+    pub(crate) fn digest(targets: &[Self], default_port: u16, resolv_conf: &str) -> u64 {
+        let search =
+            resolv_conf.lines().filter_map(|line| line.strip_prefix("search")?.split_whitespace().next()).next_back();
+        let entries = targets.iter().map(|target| format!("{}:{}", target.host, target.port.unwrap_or(default_port)));
+        let entries: Vec<String> = entries.collect::<BTreeSet<String>>().into_iter().collect();
+        Token::of(format!("{} {}", entries.join(","), search.unwrap_or_default()).as_bytes()).0
+    }
+}
 
 impl fmt::Display for JoinTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -36,6 +74,20 @@ pub(super) fn targets(text: &str) -> Result<Vec<JoinTarget>, String> {
         return Err(format!("{} nodes exceed the limit of {TARGETS_MAX}", targets.len()));
     }
     Ok(targets)
+}
+
+/// The value of `--advertise`. Its host may be an IPv6 address with a zone.
+pub(super) fn advertised(text: &str) -> Result<JoinTarget, String> {
+    let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
+    match bare.split_once('%') {
+        _ if text.contains([',', ' ', '/']) || text.len() > HOST_BYTES_MAX => {
+            Err("expected one address or host name".to_owned())
+        }
+        Some((address, _zone)) if address.parse::<Ipv6Addr>().is_ok() => {
+            Ok(JoinTarget { host: bare.to_owned(), port: None })
+        }
+        _ => target(text),
+    }
 }
 
 fn target(text: &str) -> Result<JoinTarget, String> {
@@ -62,6 +114,30 @@ fn target(text: &str) -> Result<JoinTarget, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_digest_ignores_order_and_tells_namespaces_apart() {
+        let digest = |text, resolv_conf| JoinTarget::digest(&targets(text).expect("legal"), 7, resolv_conf);
+        let (prod, test) = ("nameserver 10.0.0.1\nsearch prod.svc svc\n", "search test.svc svc\n");
+        assert_eq!(digest("a,b:7", prod), digest("b,a", prod));
+        assert_ne!(digest("a", prod), digest("a", test));
+        assert_ne!(digest("a", prod), digest("b", prod));
+    }
+
+    #[test]
+    fn an_advertised_address_may_have_a_port() {
+        let parsed = |text| advertised(text).map(|target| (target.host, target.port)).ok();
+        for (text, host, port) in [
+            ("a", "a", None),
+            ("a:7", "a", Some(7)),
+            ("::1", "::1", None),
+            ("[::1]:7", "::1", Some(7)),
+            ("fe80::1%eth0", "fe80::1%eth0", None),
+        ] {
+            assert_eq!(parsed(text), Some((host.to_owned(), port)));
+        }
+        assert_eq!(["", "a:0", "a:b", "a,b"].map(parsed), [None, None, None, None]);
+    }
 
     #[test]
     fn a_target_is_a_host_and_perhaps_a_port() {

@@ -47,7 +47,7 @@ pub(crate) use self::accounts::Proof;
 pub use self::accounts::{Accounts, Rights, Role};
 pub use self::disks::{DISK_BYTES, DiskFile};
 pub use self::effective::{Effective, EffectiveOption, Origin, effective};
-pub use self::join::JoinTarget;
+pub use self::join::{Advertised, JoinTarget};
 pub use self::layers::{command, config_file_argument, from_arguments, given_flags};
 pub use self::limits::{Limit, Network, Whose};
 pub use self::listen::{ListenAddress, ListenTls};
@@ -118,7 +118,7 @@ pub struct Config {
     /// For HTTP.
     pub admin_port: u16,
     /// Where the other nodes reach it.
-    pub advertise: Option<String>,
+    pub advertise: Advertised,
     /// Whom to join.
     pub join: Vec<JoinTarget>,
     /// How many joiners must see each other before one founds a ring.
@@ -266,7 +266,7 @@ impl Default for Config {
             peer_listen: None,
             peer_port: DEFAULT_PEER_PORT,
             admin_port: 11_213,
-            advertise: None,
+            advertise: Advertised::default(),
             join: Vec::new(),
             expect: None,
             replicas: 3,

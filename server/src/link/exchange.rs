@@ -54,7 +54,7 @@ pub(super) enum LinkEnd {
     Frame(#[from] FrameError),
     #[error("unexpected message for this side")]
     WrongSide,
-    #[error("another process has taken the node name")]
+    #[error("another process has taken the node name, or a node has changed its ring")]
     Replaced,
     #[error("gave up: too much unsent data")]
     GivenUp,

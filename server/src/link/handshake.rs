@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use memring_engine::state::Settings;
 use memring_protocol::frame::{
-    self, FrameError, PREAMBLE_BYTES_MAX, Preamble, PreambleError, decode_preamble, encode_preamble,
+    self, FrameError, LinkRing, PREAMBLE_BYTES_MAX, Preamble, PreambleError, decode_preamble, encode_preamble,
 };
 use memring_protocol::message::{ControlRequest, Message, Request, RequestId};
 use memring_protocol::ring_message::RingMessage;
@@ -40,6 +40,14 @@ pub(crate) fn preamble(settings: &Settings, features: u64) -> Bytes {
     (preamble.features, preamble.address) = (preamble.features | features, Some(settings.peer));
     let mut encoded = BytesMut::new();
     encode_preamble(&preamble, &mut encoded);
+    encoded.freeze()
+}
+
+/// An encoded preamble with the ring that the node is in now.
+pub(super) fn with_ring(encoded: &Bytes, ring: LinkRing) -> Bytes {
+    let Ok(Some(preamble)) = decode_preamble(&mut BytesMut::from(&encoded[..])) else { return encoded.clone() };
+    let mut encoded = BytesMut::new();
+    encode_preamble(&Preamble { ring: Some(ring), ..preamble }, &mut encoded);
     encoded.freeze()
 }
 

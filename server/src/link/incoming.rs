@@ -7,9 +7,9 @@ use std::rc::Rc;
 use bytes::BytesMut;
 use memring_engine::effect::LinkId;
 use memring_engine::now::Now;
-use memring_engine::state::Pass;
+use memring_engine::state::{Admission, Pass};
 use memring_protocol::frame::{FRAGMENTS, InPlace};
-use memring_protocol::message::{ControlReply, Message, Refusal, Reply};
+use memring_protocol::message::{ControlReply, ControlRequest, Message, Refusal, Reply, Request};
 use memring_tls::Session;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -73,13 +73,28 @@ impl<M: Machine, S: Surroundings> Task for IncomingLink<M, S> {
     fn run(&mut self, now: Now, ready: Readiness) -> Next {
         let Self { thread, link, pass, outbox, exchange, .. } = self;
         let mut deliver = |incoming: Incoming<'_>| {
-            if pass.holds() { deliver(thread, *link, outbox, now, incoming) } else { Err(LinkEnd::Replaced) }
+            let incoming = if pass.holds() { incoming } else { restricted(pass, incoming)? };
+            deliver(thread, *link, outbox, now, incoming)
         };
         exchange.turn(now, ready, &thread.links, &mut deliver).unwrap_or_else(|end| {
             end.tell(link.0, "incoming");
             thread.links.leave(*link);
             Next::End
         })
+    }
+}
+
+/// What a link may deliver although its pass does not hold.
+#[cold]
+fn restricted<'a>(pass: &Pass, incoming: Incoming<'a>) -> Result<Incoming<'a>, LinkEnd> {
+    match incoming {
+        _ if pass.admission() == Admission::Refused => Err(LinkEnd::Replaced),
+        Incoming::Message(Message::Request(_, Request::Control(ControlRequest::Ring { .. }))) => Ok(incoming),
+        Incoming::Message(Message::Request(id, Request::Control(_) | Request::Fetch(_) | Request::Survey(_))) => {
+            // Ring messages may follow on the same link.
+            Ok(Incoming::Refusable(id))
+        }
+        _ => Err(LinkEnd::Replaced),
     }
 }
 

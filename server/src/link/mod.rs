@@ -31,6 +31,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use memring_engine::effect::LinkId;
 use memring_engine::now::Mono;
+use memring_engine::state::Whereabouts;
 use memring_protocol::message::{Acknowledgement, Message, RequestId};
 use socket2::TcpKeepalive;
 
@@ -96,6 +97,7 @@ const READ_BYTES: usize = 64 * 1024;
 /// A thread's links.
 pub(crate) struct Links {
     preamble: Bytes,
+    whereabouts: Arc<Whereabouts>,
     security: Arc<Security>,
     /// What is read, until the link has it: one link reads at a time.
     arriving: RefCell<Vec<u8>>,
@@ -121,6 +123,7 @@ impl Links {
     pub(crate) fn new(preamble: Bytes, security: Arc<Security>, room: Arc<Room>, seed: u64) -> Self {
         Self {
             preamble,
+            whereabouts: Arc::default(),
             security,
             arriving: RefCell::default(),
             queues: room.add_queues(),
@@ -132,6 +135,11 @@ impl Links {
             next_link: Cell::new(1),
             chance: Chance::new(seed),
         }
+    }
+
+    /// Makes the links that this thread dials name the node's ring, and end when the node leaves it.
+    pub(crate) fn following(self, whereabouts: &Arc<Whereabouts>) -> Self {
+        Self { whereabouts: Arc::clone(whereabouts), ..self }
     }
 
     /// Reads once, behind what is in `input`.

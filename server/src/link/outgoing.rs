@@ -13,6 +13,7 @@ use memring_protocol::message::Message;
 use mio::net::TcpStream;
 
 use super::exchange::{Exchange, Incoming, LinkEnd, Side};
+use super::handshake::with_ring;
 use super::outbox::Outbox;
 use super::{DIAL_TIMEOUT, HANDSHAKE_TIMEOUT, LINK_QUEUE_BYTES_MAX, tune};
 use crate::event_loop::{EventLoop, Surroundings};
@@ -62,6 +63,8 @@ struct OutgoingLink<M, S> {
     peer: SocketAddr,
     outbox: Rc<Outbox>,
     state: State,
+    /// How often the node had left a ring when it dialled.
+    rings_left: u64,
 }
 
 enum State {
@@ -80,14 +83,16 @@ fn dial<M: Machine, S: Surroundings>(thread: &Rc<EventLoop<M, S>>, peer: SocketA
     let (links, mut dialled) = (&thread.links, None);
     let session = links.security.dial(peer).transpose().map_err(io::Error::other)?;
     thread.reactor.enter(Stream::Tcp(TcpStream::connect(peer)?.into()), |socket, waker| {
-        let outbox = Rc::new(Outbox::for_requests(&links.preamble, &links.room, waker));
+        let rings_left = links.whereabouts.rings_left();
+        let preamble = with_ring(&links.preamble, links.whereabouts.own_ring());
+        let outbox = Rc::new(Outbox::for_requests(&preamble, &links.room, waker));
         dialled = Some(Rc::clone(&outbox));
         let socket = match session {
             Some(session) => socket.secured(session, thread.reactor.scratch()),
             None => socket,
         };
         let state = State::Dialling { socket: Some(socket), until: thread.clock.mono().after(DIAL_TIMEOUT) };
-        Box::new(OutgoingLink { thread: Rc::clone(thread), peer, outbox, state })
+        Box::new(OutgoingLink { thread: Rc::clone(thread), peer, outbox, state, rings_left })
     })?;
     dialled.ok_or_else(|| io::ErrorKind::Other.into())
 }
@@ -115,7 +120,10 @@ impl<M: Machine, S: Surroundings> Task for OutgoingLink<M, S> {
 
 impl<M: Machine, S: Surroundings> OutgoingLink<M, S> {
     fn turn(&mut self, now: Now, ready: Readiness) -> Result<Next, LinkEnd> {
-        let Self { thread, peer, outbox, state } = self;
+        let Self { thread, peer, outbox, state, rings_left } = self;
+        if *rings_left != thread.links.whereabouts.rings_left() {
+            return Err(LinkEnd::Replaced);
+        }
         if let State::Dialling { socket, until } = state {
             let Some(mut dialled) = socket.take() else { return Err(LinkEnd::GivenUp) };
             dialled.note(ready);

@@ -202,6 +202,14 @@ fn tell_hints(figures: &Figures, families: &mut Families) {
 
 fn tell_ring(figures: &Figures, families: &mut Families) {
     families.add_one(("memring_ring_epoch", Gauge, "Ring config version. 0 means no ring."), whole(figures.epoch));
+    families.add_one(
+        ("memring_other_rings", Gauge, "Other rings that --join leads to. Above 0, the cluster is split."),
+        whole(figures.other_rings),
+    );
+    families.add_one(
+        ("memring_foreign_packets_total", Counter, "Gossip packets of other rings that were ignored."),
+        whole(figures.counters.foreign_packets.value()),
+    );
     families.add_one(("memring_replicas", Gauge, "Copies of each item. 0 means no ring."), whole(figures.replicas));
     let members = figures.members.iter().map(|(state, count)| (label("state", *state), whole(*count)));
     families.add(("memring_members", Gauge, "Ring members, as this node sees them."), members);

@@ -112,7 +112,7 @@ pub(super) fn start_workers(process: &Process, io: Io, traces: Option<&Traces>) 
         // Another seed than that of the links: what comes by chance is to have nothing in common.
         let tracer = traces.map(|traces| traces.tracer(!seed));
         let work = move || {
-            let links = Links::new(preamble, security, room, seed);
+            let links = Links::new(preamble, security, room, seed).following(worker.shared.whereabouts());
             worker.run(Wiring { clock, links, poller, tracer, heartbeat })
         };
         doors.push(Door { handoffs: sender, remote });
@@ -132,7 +132,8 @@ pub(super) fn control_loop(process: &Process, outside: Outside) -> Result<Rc<Con
             Arc::clone(&process.context.security),
             Arc::clone(&process.room),
             process.shared.settings().seed,
-        ),
+        )
+        .following(process.shared.whereabouts()),
         poller: Poller::new().map_err(|error| format!("cannot wait for sockets: {error}"))?,
         tracer: None,
         heartbeat: Arc::clone(process.heartbeats.last().expect("one for each worker, then the control thread's")),

@@ -7,18 +7,19 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use memring_engine::cluster::hints::DiskAnswer;
+use memring_engine::cluster::membership::JoinList;
 use memring_engine::control::Control;
 use memring_engine::effect::{Effect, LinkId, Ticket};
 use memring_engine::now::{ClusterTime, Mono, Now, OwnClock};
 use memring_engine::report::{ClusterView, DumpCursor, cluster_view, dump};
-use memring_engine::state::{Namespace, Settings, Shared, Unmet};
+use memring_engine::state::{Admission, Namespace, Settings, Shared, Unmet};
 use memring_engine::store::{DiskRead, Loaded};
 use memring_engine::worker::Node;
 use memring_protocol::entry::{Expiry, Item, Marks, UnixMillis};
-use memring_protocol::frame::{self, Batch, Ends, InPlace};
+use memring_protocol::frame::{self, Batch, Ends, InPlace, LinkRing};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::Level;
-use memring_protocol::message::{Message, Request};
+use memring_protocol::message::{ControlRequest, Message, Request};
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{Command, ReplyLine, ReplyStep, Response, Step, TextLimits, parse, parse_reply};
 use memring_protocol::version::{Slot, Version};
@@ -144,7 +145,7 @@ struct Thread {
 
 enum Event {
     Wake { node: usize, life: u64 },
-    Frame { link: LinkId, from: Thread, to: usize, to_life: u64, bytes: BytesMut },
+    Frame { link: LinkId, from: Thread, ring: Option<LinkRing>, to: usize, to_life: u64, bytes: BytesMut },
     Answer { to: Thread, from: usize, bytes: BytesMut },
     Packet { from: usize, to: usize, bytes: Vec<u8> },
     Lost { to: Thread, peer: usize },
@@ -318,7 +319,8 @@ impl Cluster {
         self.places.len()
     }
 
-    fn address_of(&self, node: usize) -> SocketAddr {
+    /// Where peers reach a node.
+    pub fn address_of(&self, node: usize) -> SocketAddr {
         address(node, self.moves[node])
     }
 
@@ -504,6 +506,17 @@ impl Cluster {
             }
         });
         self.push(FAREWELL_US, Event::End { node, life });
+    }
+
+    /// Gives a node the result of a lookup of its `--join`, unless it is paused.
+    pub fn set_join(&mut self, node: usize, list: &JoinList) {
+        if self.is_up(node) {
+            self.on_thread(Thread { node, life: self.places[node].life, thread: CONTROL }, |machine, now, effects| {
+                if let Machine::Control(control) = machine {
+                    control.set_join(now, list, effects);
+                }
+            });
+        }
     }
 
     /// Asks a node to leave the ring.
@@ -837,7 +850,9 @@ impl Cluster {
                 self.crash(node);
             }
             Event::End { .. } | Event::GiveWay { .. } | Event::Pressure => {}
-            Event::Frame { link, from, to, to_life, bytes } => self.on_frame(link, from, to, to_life, bytes),
+            Event::Frame { link, from, ring, to, to_life, bytes } => {
+                self.on_frame(link, (from, ring), to, to_life, bytes)
+            }
             Event::Answer { to, from, bytes } => self.on_answer(to, from, bytes),
             Event::Packet { from, to, bytes } => {
                 let thread = Thread { node: to, life: self.places[to].life, thread: CONTROL };
@@ -900,12 +915,19 @@ impl Cluster {
         }
     }
 
-    fn on_frame(&mut self, link: LinkId, from: Thread, to: usize, to_life: u64, mut bytes: BytesMut) {
+    fn on_frame(
+        &mut self,
+        link: LinkId,
+        (from, ring): (Thread, Option<LinkRing>),
+        to: usize,
+        to_life: u64,
+        mut bytes: BytesMut,
+    ) {
         if self.places[to].life != to_life || self.places[to].running.is_none() {
             // The connection died with the process.
             return;
         }
-        if !self.admits(to, from) {
+        if !self.admits_ring(to, from, ring, &bytes) || !self.admits(to, from) {
             return;
         }
         let thread = if from.thread == CONTROL { CONTROL } else { from.thread % self.options.workers };
@@ -932,6 +954,28 @@ impl Cluster {
             Machine::Control(control) => control.on_peer_request(now, link, id, request, effects),
             Machine::Worker(node) => node.on_peer_request(now, link, id, request, effects),
         });
+    }
+
+    /// Whether a node takes a frame from a link that names this ring. If it takes none, it ends the link.
+    fn admits_ring(&mut self, node: usize, from: Thread, ring: Option<LinkRing>, frame: &BytesMut) -> bool {
+        let (name, at) = (self.name(from.node), self.address_of(from.node));
+        match self
+            .shared(node)
+            .map_or(Admission::Full, |shared| shared.whereabouts().admits_ring(&name, Some(at), ring))
+        {
+            Admission::Full => true,
+            Admission::RingMessages => matches!(
+                frame::decode(&mut frame.clone()),
+                Ok(Some(Message::Request(_, Request::Control(ControlRequest::Ring { .. }))))
+            ),
+            Admission::Refused => {
+                if self.network.hears(node, from.node) {
+                    let delay = self.network.delay();
+                    self.push(delay, Event::Lost { to: from, peer: node });
+                }
+                false
+            }
+        }
     }
 
     /// Whether a node takes the link of this thread's process; if not, it ends the link, as the server does.
@@ -1081,6 +1125,7 @@ impl Cluster {
             return;
         }
         let to_life = self.places[to].life;
+        let ring = self.shared(from.node).map(|shared| shared.whereabouts().own_ring());
         match fate {
             Fate::Arrives(mut delays) => {
                 if matches!(message, Message::Request(_, Request::Write(_))) {
@@ -1092,7 +1137,7 @@ impl Cluster {
                     let bytes = encode(message, self.tells(from.node, to));
                     self.sent_bytes += bytes.len() as u64;
                     self.sent_frames += 1;
-                    self.push(delay, Event::Frame { link, from, to, to_life, bytes });
+                    self.push(delay, Event::Frame { link, from, ring, to, to_life, bytes });
                 }
             }
             Fate::Vanishes => {}

@@ -221,7 +221,7 @@ impl Membership {
         // Only an answer counts, because anybody can send a packet.
         let is_asked = self.claim.contest.as_ref().is_some_and(|contest| contest.holder.peer == other.peer)
             || other.peer == self.me.peer
-            || self.join.contains(other.peer);
+            || self.discovery.kind_of(other.peer).is_some();
         if is_asked { self.give_way(other, out) } else { self.contest(now, other, out) }
     }
 
@@ -265,7 +265,7 @@ impl Membership {
             return false;
         };
         let welcome = Packet::Welcome { from: self.me.clone(), yours: Some(later) };
-        out.push(MembershipEffect::Send { to: sender.peer, packet: self.envelope.seal_with(&welcome, remarks) });
+        self.send_with(sender.peer, &welcome, remarks, out);
         true
     }
 }

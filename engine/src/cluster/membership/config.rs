@@ -37,7 +37,7 @@ pub struct MembershipConfig {
     pub announce_to_failed_period: Duration,
     /// How often the join addresses are greeted while no peer seems alive.
     pub greet_period: Duration,
-    /// How often join addresses without a live peer are greeted otherwise, so that clusters that started apart merge.
+    /// How often join addresses without a live peer are greeted otherwise.
     pub greet_period_in_company: Duration,
     /// How long a failed member stays known: long after the ring has removed it.
     pub forget_after: Duration,

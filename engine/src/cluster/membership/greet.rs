@@ -3,51 +3,33 @@
 //! foca can announce itself only to an identity. So a node greets addresses, the process there answers with its
 //! identity, and foca continues from that. Must not resolve names: the server asks DNS and passes addresses in.
 
-use std::collections::VecDeque;
 use std::net::SocketAddr;
 
 use foca::Identity;
 use memring_protocol::gossip::{NodeId, Packet, Remarks};
 
+use super::discovery::{JoinKind, JoinList};
 use super::rumours::Wishes;
 use super::timers::Slot;
 use super::{Membership, MembershipEffect};
 use crate::now::Mono;
 
-/// How many join addresses are remembered; a new one replaces the oldest. Pods come and go at new addresses, and DNS
-/// names only live ones.
-const JOIN_ADDRESSES_MAX: usize = 256;
-
-/// Where other nodes may be.
-#[derive(Debug, Default)]
-pub(super) struct JoinAddresses(VecDeque<SocketAddr>);
-
-impl JoinAddresses {
-    fn insert(&mut self, address: SocketAddr) {
-        self.0.retain(|known| *known != address);
-        if self.0.len() == JOIN_ADDRESSES_MAX {
-            self.0.pop_front();
-        }
-        self.0.push_back(address);
-    }
-
-    pub(super) fn contains(&self, address: SocketAddr) -> bool {
-        self.0.contains(&address)
-    }
-}
-
 impl Membership {
-    /// Greets a join address, now and later whenever no known node is there. The node's own address does no harm here.
-    pub fn announce(&mut self, now: Mono, to: SocketAddr, out: &mut Vec<MembershipEffect>) {
+    /// Replaces the addresses of `--join`, and greets them now and later whenever no known node is there.
+    pub fn set_join_list(&mut self, now: Mono, list: &JoinList, out: &mut Vec<MembershipEffect>) {
         if self.farewell.is_some() {
             return;
         }
-        self.join.insert(to);
-        self.ask_at_home(out);
-        self.say_hello(to, out);
-        if self.timers.armed(&Slot::Greet).is_none() {
-            self.timers.arm(Slot::Greet, now.after(self.config.greet_period), None);
+        self.discovery.set_list(now, list, self.me.peer);
+        if !list.addresses.is_empty() {
+            self.greet(now, out);
+            self.probe_join(now, out);
         }
+    }
+
+    /// Adds one address to `--join` and greets it. The node's own address does no harm here.
+    pub fn announce(&mut self, now: Mono, to: SocketAddr, out: &mut Vec<MembershipEffect>) {
+        self.set_join_list(now, &self.discovery.list_with(to), out);
     }
 
     /// Asks which process is at an address.
@@ -58,9 +40,9 @@ impl Membership {
     }
 
     /// While foca takes part in no cluster, it is silent. So the node greets every address that it has ever heard of.
-    /// Otherwise it greets join addresses without a live peer: another cluster may have started there.
+    /// Otherwise it greets join addresses without a live peer: a node of its ring may have started there.
     pub(super) fn greet(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
-        let mut addresses: Vec<SocketAddr> = self.join.0.iter().copied().collect();
+        let mut addresses: Vec<SocketAddr> = self.discovery.others().chain(self.identity.chosen_member()).collect();
         {
             let roster = self.roster.lock();
             if self.takes_part {
@@ -72,8 +54,15 @@ impl Membership {
         addresses.sort_unstable();
         addresses.dedup();
         self.ask_at_home(out);
+        let has_ring = self.identity.ring_tag().ring.is_some();
         for address in addresses {
-            self.say_hello(address, out);
+            if has_ring || self.discovery.kind_of(address).is_none_or(|kind| kind == JoinKind::Address) {
+                self.say_hello(address, out);
+            } else {
+                // The name may be stale, so a probe goes first. Earlier releases do not answer probes.
+                let packet = self.envelope.seal_with(&Packet::Hello(self.me.clone()), Remarks::FALLBACK);
+                out.push(MembershipEffect::Send { to: address, packet });
+            }
         }
         let period = if self.takes_part { self.config.greet_period_in_company } else { self.config.greet_period };
         self.timers.arm(Slot::Greet, now.after(period), None);
@@ -117,8 +106,7 @@ impl Membership {
             self.say_hello(holder.peer, out);
         }
         let welcome = Packet::Welcome { from: self.me.clone(), yours };
-        let packet = self.envelope.seal_with(&welcome, self.claim.remarks(now, remarks, !self.join.0.is_empty()));
-        out.push(MembershipEffect::Send { to: from, packet });
+        self.send_with(from, &welcome, self.claim.remarks(now, remarks, !self.discovery.names_nobody_else()), out);
         if !self.claim.is_held() && asker.name != self.me.name {
             self.meet(asker.peer, out);
         }

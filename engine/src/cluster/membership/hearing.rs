@@ -1,9 +1,11 @@
-//! What membership does with incoming gossip: what foca gets, and what it must not get.
+//! What membership does with incoming packets: which ring they belong to, what foca gets, and what it must not get.
 //!
 //! Must not know what foca does with it.
 
+use std::net::SocketAddr;
+
 use foca::{Member, State};
-use memring_protocol::gossip::{GossipSummary, NodeId, Packet};
+use memring_protocol::gossip::{Envelope, GossipSummary, NodeId, Origin, Packet, Remarks, RingTag};
 
 use super::claim::later_rival;
 use super::oversize::truncate;
@@ -13,7 +15,73 @@ use super::{MEMBERS_MAX, Membership, MembershipEffect};
 use crate::now::Mono;
 
 impl Membership {
-    pub(super) fn on_gossip(&mut self, now: Mono, body: &[u8], out: &mut Vec<MembershipEffect>) -> bool {
+    /// A packet arrived.
+    pub fn on_packet(&mut self, now: Mono, from: SocketAddr, bytes: &[u8], out: &mut Vec<MembershipEffect>) {
+        if self.farewell.is_some() {
+            return;
+        }
+        let Ok(packet) = self.envelope.open(bytes) else {
+            self.packets_refused += 1;
+            return;
+        };
+        let sender = match &packet {
+            Packet::Gossip(body) => GossipSummary::sender_of(body).ok(),
+            Packet::Hello(from) | Packet::Welcome { from, .. } => Some(from.clone()),
+            _ => None,
+        };
+        let knows_tags = match Envelope::origin(bytes) {
+            Origin::Fallback => return,
+            Origin::Tagged(tag) if !self.screen(now, from, tag, &packet, sender.as_ref(), out) => return,
+            Origin::Tagged(_) => true,
+            Origin::EarlierRelease => false,
+        };
+        self.releases.note_release(from, knows_tags);
+        if let Some(sender) = sender.as_ref().filter(|_| Envelope::is_from_stopping(bytes)) {
+            let changed = self.roster.lock().note_stopping(sender);
+            out.extend(changed.map(|(id, state)| MembershipEffect::Changed(id, state)));
+        }
+        let taken = match packet {
+            Packet::Gossip(body) => self.on_gossip(now, body, out),
+            Packet::Hello(asker) => self.on_hello(now, from, &asker, out),
+            Packet::Welcome { from, yours } => self.on_welcome(now, from, yours, Remarks::of(bytes), out),
+            Packet::Doubt { of, incarnation } => self.on_doubt(now, of, incarnation, out),
+            // These are valid only with a tag.
+            Packet::Probe(_) | Packet::ProbeReply(_) | Packet::Reaches(_) | Packet::Dissolved(_) => false,
+        };
+        // Last, because news of a member resets what is known of its release.
+        self.releases.note_release(sender.map_or(from, |sender| sender.peer), knows_tags);
+        self.packets_refused += u64::from(!taken);
+    }
+
+    /// Handles the packets that concern rings. True for any other packet of this node's own ring.
+    fn screen(
+        &mut self,
+        now: Mono,
+        from: SocketAddr,
+        tag: RingTag,
+        packet: &Packet<'_>,
+        sender: Option<&NodeId>,
+        out: &mut Vec<MembershipEffect>,
+    ) -> bool {
+        let is_own_ring = self.identity.accepts_tag(tag);
+        self.identity.note_writes(is_own_ring && tag.has_writes);
+        match (packet, sender) {
+            (Packet::Probe(probe), _) => {
+                self.on_probe(now, from, tag, probe, out);
+                self.note_invitation(now, tag, probe, out);
+            }
+            (Packet::ProbeReply(probe), _) => self.on_probe_reply(now, tag, probe, out),
+            (Packet::Dissolved(notice), _) => self.on_dissolved(tag, notice, out),
+            (Packet::Reaches(ring), _) if is_own_ring => self.on_reaches(now, *ring),
+            // This node's own greeting may be older than its choice of a ring.
+            _ if is_own_ring || sender == Some(&self.me) => return true,
+            (_, Some(sender)) => self.on_foreign(now, tag, sender, out),
+            (_, None) => {}
+        }
+        false
+    }
+
+    fn on_gossip(&mut self, now: Mono, body: &[u8], out: &mut Vec<MembershipEffect>) -> bool {
         let (Ok(summary), Ok(body)) = (GossipSummary::read(body), truncate(body)) else {
             return false;
         };
@@ -68,13 +136,7 @@ impl Membership {
         known + named.filter(|name| roster.id_of(name).is_none()).count() <= MEMBERS_MAX
     }
 
-    pub(super) fn on_doubt(
-        &mut self,
-        now: Mono,
-        of: NodeId,
-        incarnation: u16,
-        out: &mut Vec<MembershipEffect>,
-    ) -> bool {
+    fn on_doubt(&mut self, now: Mono, of: NodeId, incarnation: u16, out: &mut Vec<MembershipEffect>) -> bool {
         if of != *self.me() {
             // This may be an earlier life.
             return true;

@@ -3,8 +3,9 @@
 //!
 //! foca probes, suspects and spreads what it learns. This machine adds what a cache cluster needs. A failure counts
 //! only if two members report it. Nodes greet addresses before they know names. A suspect that speaks is told of the
-//! suspicion, so that it can refute it. A node that leaves says so. Packets and time come in, and effects go out. Must
-//! not know the ring: a failed member stays a member until the ring removes it.
+//! suspicion, so that it can refute it. A node that leaves says so. Packets and time come in, and effects go out. Packets
+//! name their ring, and those of other rings are ignored. Must not change the ring: a failed member stays a member until the
+//! ring removes it.
 //!
 //! ```text
 //! on_packet, on_timer ──► foca ──► Wishes ──► settle ──► MembershipEffect
@@ -14,11 +15,15 @@
 
 mod claim;
 mod config;
+mod discovery;
 mod greet;
 mod hearing;
+mod identity;
 mod oversize;
+mod rings;
 mod roster;
 mod rumours;
+mod split;
 #[cfg(test)]
 mod tests;
 mod timers;
@@ -29,8 +34,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use foca::{Foca, State};
-use memring_protocol::gossip::{Envelope, GossipCodec, GossipSummary, NodeId, Packet, Remarks, Rumour};
-use memring_protocol::ring::{MemberState, NodeName};
+use memring_protocol::gossip::{Envelope, GossipCodec, NodeId, Packet, Remarks, Rumour};
+use memring_protocol::ring::{MemberState, NodeName, RingId};
 use memring_protocol::version::SLOTS_MAX;
 use parking_lot::Mutex;
 use rand::SeedableRng;
@@ -38,10 +43,14 @@ use rand::rngs::StdRng;
 
 use self::claim::Claim;
 pub use self::config::MembershipConfig;
-use self::greet::JoinAddresses;
+use self::discovery::Discovery;
+pub use self::discovery::{JoinKind, JoinList};
+use self::identity::{Releases, RingIdentity};
+use self::rings::Merges;
 pub use self::roster::MemberView;
 use self::roster::{Liveness, Roster};
 use self::rumours::{Rumours, Wishes};
+pub use self::split::{Flush, MERGE_AFTER, Merge, OtherRing};
 use self::timers::{Due, Slot, Timers};
 use crate::now::Mono;
 
@@ -76,6 +85,19 @@ pub enum MembershipEffect {
         /// Whether this node had the name before.
         had_name: bool,
     },
+    /// A packet of another ring was ignored.
+    Foreign {
+        /// That ring.
+        ring: RingId,
+        /// The sender.
+        from: NodeId,
+        /// Whether it is the first packet of that ring.
+        is_first: bool,
+    },
+    /// This member has not heard that the ring continues under a new id.
+    InOldRing(NodeName),
+    /// This node should leave its ring: see [`Membership::merge_into`].
+    Merge(Merge),
 }
 
 /// The membership machine of one node.
@@ -85,7 +107,13 @@ pub struct Membership {
     config: MembershipConfig,
     envelope: Envelope,
     timers: Timers,
-    join: JoinAddresses,
+    discovery: Discovery,
+    identity: RingIdentity,
+    releases: Releases,
+    merges: Merges,
+    /// The generation with which this process started.
+    started: u64,
+    seed: u64,
     claim: Claim,
     /// Whether foca has live peers that know this identity. Otherwise it does nothing by itself.
     takes_part: bool,
@@ -112,20 +140,18 @@ impl Membership {
             peer.set_scope_id(0);
         }
         let roster = Arc::new(Mutex::new(Roster::new(id.name.clone())));
-        let foca = Foca::with_custom_broadcast(
-            id.clone(),
-            config.to_foca(),
-            StdRng::seed_from_u64(seed),
-            GossipCodec,
-            Rumours(Arc::clone(&roster)),
-        );
         Self {
-            foca,
+            foca: new_foca(&id, &config, seed, &roster),
             roster,
             config,
             envelope: Envelope::new(cluster),
             timers: Timers::default(),
-            join: JoinAddresses::default(),
+            discovery: Discovery::default(),
+            identity: RingIdentity::default(),
+            releases: Releases::default(),
+            merges: Merges::default(),
+            started: id.generation,
+            seed,
             claim: Claim::default(),
             takes_part: false,
             me: id,
@@ -133,6 +159,11 @@ impl Membership {
             farewell: None,
             packets_refused: 0,
         }
+    }
+
+    /// Sets `--rejoin-empty`.
+    pub fn set_rejoin_empty(&mut self, rejoin_empty: bool) {
+        self.merges.rejoin_empty = rejoin_empty;
     }
 
     /// This node's identity. Its generation may have changed.
@@ -155,30 +186,12 @@ impl Membership {
         self.timers.next()
     }
 
-    /// A packet arrived.
-    pub fn on_packet(&mut self, now: Mono, from: SocketAddr, bytes: &[u8], out: &mut Vec<MembershipEffect>) {
-        if self.farewell.is_some() {
-            return;
-        }
-        let packet = self.envelope.open(bytes);
-        if let (Ok(packet), true) = (&packet, Envelope::is_from_stopping(bytes)) {
-            self.note_stopping(packet, out);
-        }
-        let taken = match packet {
-            Ok(Packet::Gossip(body)) => self.on_gossip(now, body, out),
-            Ok(Packet::Hello(asker)) => self.on_hello(now, from, &asker, out),
-            Ok(Packet::Welcome { from, yours }) => self.on_welcome(now, from, yours, Remarks::of(bytes), out),
-            Ok(Packet::Doubt { of, incarnation }) => self.on_doubt(now, of, incarnation, out),
-            Err(_refused) => false,
-        };
-        self.packets_refused += u64::from(!taken);
-    }
-
     /// Does everything that is due, however late.
     pub fn on_timer(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
         while let Some(due) = self.timers.pop_due(now) {
             match due.slot {
                 Slot::Greet => self.greet(now, out),
+                Slot::ProbeJoin => self.probe_join(now, out),
                 Slot::Claim => self.on_claim_due(now, out),
                 Slot::Forget => self.forget_old(now, out),
                 Slot::Verdict(_) => self.on_verdict_due(now, due, out),
@@ -199,16 +212,6 @@ impl Membership {
         for other in others {
             self.send(other, &Packet::Hello(self.me.clone()), out);
         }
-    }
-
-    fn note_stopping(&self, packet: &Packet<'_>, out: &mut Vec<MembershipEffect>) {
-        let sender = match packet {
-            Packet::Gossip(body) => GossipSummary::read(body).ok().map(|summary| summary.sender),
-            Packet::Hello(from) | Packet::Welcome { from, .. } => Some(from.clone()),
-            Packet::Doubt { .. } => None,
-        };
-        let changed = sender.and_then(|sender| self.roster.lock().note_stopping(&sender));
-        out.extend(changed.map(|(id, state)| MembershipEffect::Changed(id, state)));
     }
 
     /// Says goodbye to everyone, so that they see a restart and not a failure. Afterwards the machine no longer listens
@@ -242,6 +245,15 @@ impl Membership {
         let _ = self.foca.handle_timer(foca::Timer::RemoveDown(id.clone()), &mut wishes);
         self.roster.lock().remove(&id.name);
         self.settle(now, wishes, out);
+    }
+
+    /// Starts again with the next generation, as a process that knows nobody and has not claimed its name.
+    fn forget_everybody(&mut self) {
+        self.me.generation = self.me.generation.saturating_add(1);
+        *self.roster.lock() = Roster::new(self.me.name.clone());
+        self.foca = new_foca(&self.me, &self.config, self.seed ^ self.me.generation, &self.roster);
+        (self.claim, self.takes_part) = (Claim::default(), false);
+        self.timers.clear();
     }
 
     fn has_just_renewed(&self, now: Mono) -> bool {
@@ -318,6 +330,7 @@ impl Membership {
                 State::Down => Liveness::Down,
             };
             if let Some((id, state)) = roster.update(now, member.id(), member.incarnation(), liveness) {
+                self.releases.forget_release(id.peer);
                 has_failed |= liveness == Liveness::Down;
                 out.push(MembershipEffect::Changed(id, state));
             }
@@ -338,6 +351,35 @@ impl Membership {
     }
 
     fn send(&self, to: SocketAddr, packet: &Packet<'_>, out: &mut Vec<MembershipEffect>) {
-        out.push(MembershipEffect::Send { to, packet: self.envelope.seal(packet) });
+        self.send_with(to, packet, Remarks::default(), out);
     }
+
+    /// Sends a packet in each form that the process at the address may need. A greeting is meant for whichever process is there.
+    fn send_with(&self, to: SocketAddr, packet: &Packet<'_>, remarks: Remarks, out: &mut Vec<MembershipEffect>) {
+        let knows_tags = self.releases.knows_tags(to).filter(|_| !matches!(packet, Packet::Hello(_)));
+        if knows_tags != Some(false) {
+            let packet = self.envelope.seal_tagged(packet, remarks, self.identity.ring_tag());
+            out.push(MembershipEffect::Send { to, packet });
+        }
+        if knows_tags != Some(true) {
+            let packet = self.envelope.seal_with(packet, remarks.and(Remarks::FALLBACK, true));
+            out.push(MembershipEffect::Send { to, packet });
+        }
+    }
+
+    /// Sends a packet of a kind that earlier releases do not have.
+    fn send_tagged(&self, to: SocketAddr, packet: &Packet<'_>, out: &mut Vec<MembershipEffect>) {
+        let packet = self.envelope.seal_tagged(packet, Remarks::default(), self.identity.ring_tag());
+        out.push(MembershipEffect::Send { to, packet });
+    }
+}
+
+fn new_foca(
+    id: &NodeId,
+    config: &MembershipConfig,
+    seed: u64,
+    roster: &Arc<Mutex<Roster>>,
+) -> Foca<NodeId, GossipCodec, StdRng, Rumours> {
+    let rumours = Rumours(Arc::clone(roster));
+    Foca::with_custom_broadcast(id.clone(), config.to_foca(), StdRng::seed_from_u64(seed), GossipCodec, rumours)
 }

@@ -7,7 +7,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use foca::Codec;
-use memring_protocol::gossip::{Envelope, GossipCodec, NodeId, Packet, Rumour, SENT_PACKET_BYTES_MAX};
+use memring_protocol::gossip::{
+    Envelope, GossipCodec, NodeId, Packet, Remarks, RingTag, Rumour, SENT_PACKET_BYTES_MAX,
+};
 use memring_protocol::ring::NodeName;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -17,6 +19,7 @@ use crate::now::Mono;
 
 mod links;
 mod names;
+mod rings;
 mod sizes;
 
 /// How often a story is told. Without optimisation the long ones are told less often.
@@ -117,7 +120,10 @@ impl World {
                     self.nodes[node].log.push(Learned { at: self.now, id, state });
                 }
                 MembershipEffect::Renewed(_) => self.nodes[node].renewed += 1,
-                MembershipEffect::Doubted(_) => {}
+                MembershipEffect::Doubted(_)
+                | MembershipEffect::Foreign { .. }
+                | MembershipEffect::InOldRing(_)
+                | MembershipEffect::Merge(_) => {}
                 MembershipEffect::GaveWay { .. } => self.nodes[node].machine = None,
             }
         }
@@ -624,6 +630,7 @@ fn hostile_packets_do_no_harm_beyond_their_limits() {
                 }
                 // A stranger that answers by this node's name, where it was asked, is believed.
                 MembershipEffect::GaveWay { .. } => gave_way = true,
+                MembershipEffect::Foreign { .. } | MembershipEffect::InOldRing(_) | MembershipEffect::Merge(_) => {}
             }
         }
         assert!(machine.members().count() <= MEMBERS_MAX && machine.timers.len() <= 7 + MEMBERS_MAX);
@@ -648,7 +655,8 @@ fn invented_members_stay_within_the_limit_and_the_real_ones_work_on() {
         let mut liar = Membership::new(id(node, 1, address(node as u16 + 1)), "test", MembershipConfig::default(), 1);
         let welcome = Packet::Welcome { from: machine.me().clone(), yours: None };
         let mut words = Vec::new();
-        liar.on_packet(Mono(0), address(1), &envelope.seal(&welcome), &mut words);
+        let welcome = envelope.seal_tagged(&welcome, Remarks::default(), RingTag::default());
+        liar.on_packet(Mono(0), address(1), &welcome, &mut words);
         for effect in words {
             if let MembershipEffect::Send { packet, .. } = effect {
                 machine.on_packet(Mono(0), address(node as u16 + 1), &packet, &mut out);

@@ -22,6 +22,8 @@ pub(super) enum Slot {
     /// Whether this suspect has failed.
     Verdict(NodeName),
     Greet,
+    /// Which rings the addresses of `--join` lead to.
+    ProbeJoin,
     /// Whether this node has its name.
     Claim,
     Forget,

@@ -4,7 +4,8 @@
 //! Only the smallest name founds, and each joiner consents to one founder at a time. So nodes that start together form
 //! one ring, even if packets get lost. Founding is not a vote, because nobody can know how many nodes will come. If as
 //! many are here as `--expect` says, they found at once. Otherwise more than half of them do after ten seconds without
-//! news of a ring: two halves would found two. Must not know how members agree.
+//! news of a ring: two halves would found two. Without `--expect`, a node founds a ring alone only if `--join` has named
+//! nobody else for that time. Must not know how members agree.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,7 +30,7 @@ const QUERY_FANOUT: usize = 4;
 /// without any visible member before it forgets it.
 pub(super) const RING_SILENCE: Duration = Duration::from_secs(10);
 
-/// The number of expected nodes without `--expect`: a node with `--join` founds no ring alone.
+/// The number of expected nodes without `--expect`: a node whose `--join` may name others founds no ring alone.
 const EXPECTED: usize = 2;
 
 /// A tick this late shows that the process did not run. It could not hear of a ring.
@@ -47,6 +48,8 @@ pub(super) struct Seek {
     pub(super) tick_at: Mono,
     /// When it started, or when the last ring that it knew became silent.
     quiet_since: Mono,
+    /// Since when every entry of `--join` has resolved to this node alone.
+    alone_since: Option<Mono>,
     /// The founder that it has consented to, and until when.
     consent: Option<(NodeName, Mono)>,
     founding: Option<Founding>,
@@ -71,7 +74,7 @@ pub(super) struct Consenter {
 
 impl Seek {
     pub(super) fn new(now: Mono, tick_at: Mono) -> Self {
-        Self { tick_at, quiet_since: now, consent: None, founding: None, strangers: BTreeSet::new() }
+        Self { tick_at, quiet_since: now, alone_since: None, consent: None, founding: None, strangers: BTreeSet::new() }
     }
 
     /// There is a ring to join: the node founds none.
@@ -89,6 +92,11 @@ impl Seek {
     /// How long it has heard of no ring.
     pub(super) fn quiet_for(&self, now: Mono) -> Duration {
         now.since(self.quiet_since)
+    }
+
+    /// How long `--join` has named nobody else, and no ring was heard of.
+    pub(super) fn alone_for(&self, now: Mono) -> Option<Duration> {
+        self.alone_since.map(|since| now.since(since.max(self.quiet_since)))
     }
 
     fn is_bound_to_another(&self, founder: &NodeName, now: Mono) -> bool {
@@ -110,6 +118,22 @@ impl KeeperConfig {
 }
 
 impl RingKeeper {
+    /// Notes whether `--join` names nobody but this node, and whether it leads to a ring that this node may still join.
+    pub fn note_join(&mut self, now: Mono, names_nobody_else: bool, sees_ring: bool) {
+        let Some(seek) = self.seek.as_mut().filter(|_| self.ring.is_none()) else { return };
+        seek.alone_since = names_nobody_else.then_some(seek.alone_since.unwrap_or(now));
+        if sees_ring {
+            seek.quiet_since = now;
+        }
+    }
+
+    /// Leaves the ring without its consent, to join another one. The votes of this node are forgotten, so it counts as restarted.
+    pub fn forget_ring(&mut self, now: Mono) {
+        (self.ring, self.seek) = (None, Some(Seek::new(now, now)));
+        self.life = self.life.saturating_add(1);
+        self.rivals.clear();
+    }
+
     /// Asks again, when it is time.
     pub(super) fn seek_on(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         if self.seek.as_ref().is_none_or(|seek| now < seek.tick_at) {
@@ -175,7 +199,8 @@ impl RingKeeper {
         }
         if seek.founding.is_none() {
             let (here, is_silent) = (others.len() + 1, seek.quiet_for(now) >= RING_SILENCE);
-            let may_found = self.own.are_all(here) || (is_silent && here >= self.own.founders_min());
+            let is_alone = self.own.expect.is_none() && seek.alone_for(now).is_some_and(|time| time >= RING_SILENCE);
+            let may_found = self.own.are_all(here) || is_alone || (is_silent && here >= self.own.founders_min());
             if !may_found {
                 return;
             }

@@ -1,9 +1,9 @@
 //! What a node knows of its ring, and how configs spread. A decided config goes to all members, and again to those that
 //! do not show it. Members tell a few others which config they have, and a node with an older one gets the newer.
 //!
-//! Two rings never merge: a member that meets another ring logs an error. With `--rejoin-empty` a node that is alone in
-//! its ring leaves it for the other one. A node without `--join` founds a ring at every start, and returns to its old
-//! ring if it hears of that within a minute. Must not know how a config is decided: see `agreement`.
+//! Membership keeps rings apart and merges them, so messages of another ring arrive here only from or through earlier releases.
+//! A member then logs an error. With `--rejoin-empty` a node that is alone in its ring leaves it for the other one. A node without
+//! `--join` founds a ring at every start, and returns to its old ring if it hears of that within a minute. Must not know how a config is decided: see `agreement`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -298,6 +298,11 @@ impl RingKeeper {
         }
     }
 
+    /// Sends the config to a member that is still in the ring that this one has replaced.
+    pub fn offer_config(&self, to: &NodeName, out: &mut Vec<RingEffect>) {
+        self.send_config(to, out);
+    }
+
     pub(super) fn send_config(&self, to: &NodeName, out: &mut Vec<RingEffect>) {
         if let Some(ring) = &self.ring {
             out.push(send(to, RingMessage::Config((*ring.config).clone())));
@@ -355,8 +360,8 @@ impl RingKeeper {
         if self.rivals.len() < NAMES_MAX && self.rivals.insert(from.clone()) {
             let ours = ring.config.ring_id;
             out.push(RingEffect::Fatal(format!(
-                "{from} is in ring {theirs}, this node in ring {ours}, and rings never merge: stop all nodes of one of \
-                 them, then start them again to join the other"
+                "{from} is in ring {theirs}, this node in ring {ours}, and rings never merge unless both run this release \
+                 and reach each other through --join. Otherwise stop all nodes of one ring, then start them again"
             )));
         }
     }

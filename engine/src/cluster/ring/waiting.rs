@@ -57,8 +57,10 @@ impl RingKeeper {
             _ if here == 1 => "no other node is here".to_owned(),
             _ => format!("{here} nodes are here"),
         };
-        let silence_left = RING_SILENCE.saturating_sub(seek.quiet_for(now)).as_millis().div_ceil(1000);
-        let next = match (here >= self.own.founders_min(), self.own.expect) {
+        let alone_for = seek.alone_for(now).filter(|_| here == 1 && self.own.expect.is_none());
+        let silence_left =
+            RING_SILENCE.saturating_sub(alone_for.unwrap_or(seek.quiet_for(now))).as_millis().div_ceil(1000);
+        let next = match (here >= self.own.founders_min() || alone_for.is_some(), self.own.expect) {
             (true, _) if silence_left > 0 => {
                 format!("a ring is founded in {silence_left} s, unless this node finds one")
             }

@@ -31,7 +31,7 @@ fn ping(machine: &Membership, updates: u16, rumours: u16) -> Vec<u8> {
 #[test]
 fn the_full_packets_of_earlier_releases_are_answered_with_smaller_ones() {
     let envelope = Envelope::new("test");
-    let envelope_bytes = SENT_PACKET_BYTES_MAX - GOSSIP_BYTES_MAX;
+    let envelope_bytes = envelope.seal(&Packet::Gossip(&[])).len();
     let mut tried = 0;
     for (updates, rumours) in (0..70).flat_map(|updates| (0..130).map(move |rumours| (updates, rumours))) {
         let mut machine = Membership::new(id(0, 1000, address(1)), "test", MembershipConfig::default(), 1);

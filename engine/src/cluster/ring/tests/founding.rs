@@ -55,6 +55,32 @@ fn all_who_are_expected_found_at_once_and_more_than_half_after_ten_seconds() {
     }
 }
 
+#[test]
+fn without_expect_a_node_founds_alone_ten_seconds_after_join_began_to_name_nobody_else() {
+    // What the lookup of each second shows, and the second in which the ring is founded.
+    type Case = (Option<usize>, fn(u64) -> (bool, bool), Option<u64>);
+    let cases: [Case; 6] = [
+        (None, |_| (true, false), Some(10)),
+        (None, |second| (second >= 15, false), Some(25)),
+        (None, |second| (second % 8 != 7, false), None),
+        (None, |second| (true, second <= 5), Some(15)),
+        (None, |_| (false, false), None),
+        (Some(3), |_| (true, false), None),
+    ];
+    for (number, (expect, lookup, expected)) in cases.into_iter().enumerate() {
+        let mut keeper = RingKeeper::new(KeeperConfig { expect, ..config("n1", true) }, Mono(0), 1);
+        let founded = (0..600).map(|tenth| tenth * 100 * MS).find(|now| {
+            if now % SECOND == 0 {
+                let (names_nobody_else, sees_ring) = lookup(now / SECOND);
+                keeper.note_join(Mono(*now), names_nobody_else, sees_ring);
+            }
+            keeper.on_timer(Mono(*now), &mut Vec::new());
+            keeper.config().is_some()
+        });
+        assert_eq!(founded.map(|now| now / SECOND), expected, "case {number}");
+    }
+}
+
 /// A name that enters DNS long after the nodes have started, and is looked up by each of them at another moment.
 #[test]
 fn nodes_that_see_each_other_late_form_one_ring() {

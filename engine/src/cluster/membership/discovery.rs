@@ -1,0 +1,210 @@
+//! Where `--join` leads: its addresses, who answers there, and when an answer can be trusted.
+//!
+//! A name can resolve to an address that a node of another cluster has just taken over. The other cluster may have the same
+//! cluster name and node names, so only time and the text of `--join` tell them apart. Must not send packets or resolve names.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use memring_protocol::gossip::{Listed, Probe, RingTag};
+use memring_protocol::ring::RingId;
+
+use crate::now::Mono;
+
+/// The most addresses of `--join`, and the most other addresses whose answers are kept.
+const ADDRESSES_MAX: usize = 1024;
+
+/// A name that still resolves to a process after this time is not stale. Kubernetes' DNS caches answers for 30 s.
+const NAME_STALE_MAX: Duration = Duration::from_secs(32);
+
+/// The same for a name in another node's `--join`, which that node looks up only every 30 s.
+const REMOTE_NAME_STALE_MAX: Duration = Duration::from_secs(65);
+
+/// How long the other addresses get to contradict the first answer.
+const ANSWERS_WAIT: Duration = Duration::from_millis(400);
+
+/// An answer that is not repeated within this time no longer counts.
+pub(super) const ANSWER_TTL: Duration = Duration::from_secs(15);
+
+/// The entry of `--join` that an address comes from.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum JoinKind {
+    /// The address itself, which cannot be stale.
+    Address,
+    /// A name with one address.
+    Host,
+    /// A name with several addresses, such as a headless service.
+    Service,
+}
+
+/// The result of resolving `--join`.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct JoinList {
+    /// The addresses, this node's own included.
+    pub addresses: Vec<(SocketAddr, JoinKind)>,
+    /// Whether every entry has resolved.
+    pub is_complete: bool,
+    /// Equal on nodes whose `--join` means the same.
+    pub digest: u64,
+}
+
+/// The latest answer from an address.
+#[derive(Clone, Debug)]
+pub(super) struct Answer {
+    pub(super) probe: Probe,
+    pub(super) tag: RingTag,
+    /// Since when this process has answered for this ring without a break.
+    since: Mono,
+    last: Mono,
+}
+
+impl Answer {
+    /// The ring, if a member has answered. Other nodes may name a ring that no longer exists.
+    pub(super) fn ring(&self) -> Option<RingId> {
+        self.probe.report.and(self.tag.ring)
+    }
+}
+
+/// The addresses of `--join` and their answers.
+#[derive(Debug, Default)]
+pub(super) struct Discovery {
+    /// `None` without `--join`.
+    digest: Option<u64>,
+    addresses: BTreeMap<SocketAddr, JoinKind>,
+    is_complete: bool,
+    resolved_at: Mono,
+    /// The addresses that lead to this node.
+    own: BTreeSet<SocketAddr>,
+    /// By address. Those that are not in `addresses` are invitations: rings that list this node.
+    answers: BTreeMap<SocketAddr, Answer>,
+    /// The last ring whose `--join` has led to this node, and when.
+    probed_by: Option<(RingId, Mono)>,
+}
+
+impl Discovery {
+    /// Replaces the addresses. `own` is the address that this node advertises.
+    pub(super) fn set_list(&mut self, now: Mono, list: &JoinList, own: SocketAddr) {
+        let before = std::mem::take(&mut self.addresses);
+        for (address, kind) in list.addresses.iter().take(ADDRESSES_MAX) {
+            self.addresses.entry(*address).and_modify(|known| *known = (*known).min(*kind)).or_insert(*kind);
+        }
+        (self.digest, self.is_complete, self.resolved_at) = (Some(list.digest), list.is_complete, now);
+        self.answers.retain(|address, _| before.contains_key(address) == self.addresses.contains_key(address));
+        self.own.insert(own);
+        self.own.retain(|address| self.addresses.contains_key(address));
+    }
+
+    /// The present list with one more address.
+    pub(super) fn list_with(&self, address: SocketAddr) -> JoinList {
+        let known = self.addresses.iter().map(|(address, kind)| (*address, *kind));
+        let addresses = [(address, JoinKind::Address)].into_iter().chain(known).collect();
+        JoinList { addresses, is_complete: true, digest: self.digest.unwrap_or_default() }
+    }
+
+    pub(super) fn join_digest(&self) -> Option<u64> {
+        self.digest
+    }
+
+    pub(super) fn kind_of(&self, address: SocketAddr) -> Option<JoinKind> {
+        self.addresses.get(&address).copied()
+    }
+
+    /// The addresses of `--join` that are not known to lead to this node.
+    pub(super) fn others(&self) -> impl Iterator<Item = SocketAddr> {
+        self.addresses.keys().copied().filter(|address| !self.own.contains(address))
+    }
+
+    /// Whether there is no `--join`, or every entry has resolved to this node alone.
+    pub(super) fn names_nobody_else(&self) -> bool {
+        self.digest.is_none() || (self.is_complete && self.others().next().is_none())
+    }
+
+    /// This node has received its own probe to an address.
+    pub(super) fn note_own(&mut self, address: SocketAddr) {
+        if self.addresses.contains_key(&address) {
+            self.own.insert(address);
+        }
+    }
+
+    /// The `--join` of a member of this ring has led to this node.
+    pub(super) fn note_probed_by(&mut self, now: Mono, ring: RingId) {
+        self.probed_by = Some((ring, now));
+    }
+
+    /// Keeps an answer, if it comes through `--join` or is an invitation.
+    pub(super) fn note_answer(&mut self, now: Mono, tag: RingTag, probe: Probe) {
+        let via = probe.via;
+        let before = self.answers.remove(&via);
+        let mut answer = Answer { probe, tag, since: now, last: now };
+        if !self.addresses.contains_key(&via) && !self.is_invitation(&answer) {
+            return;
+        }
+        let process = |answer: &Answer| (answer.probe.from.name.clone(), answer.probe.started, answer.tag.ring);
+        if let Some(before) = before.filter(|old| process(old) == process(&answer) && now.since(old.last) < ANSWER_TTL)
+        {
+            answer.since = before.since;
+        }
+        self.answers.insert(via, answer);
+    }
+
+    /// A node that `--join` leads nowhere can only be found by its ring.
+    fn is_invitation(&self, answer: &Answer) -> bool {
+        let is_probed =
+            self.probed_by.is_some_and(|(ring, at)| Some(ring) == answer.ring() && answer.last.since(at) < ANSWER_TTL);
+        let is_invited = match answer.probe.report.map_or(Listed::No, |report| report.listed) {
+            Listed::No => false,
+            Listed::Name => is_probed,
+            Listed::NameAndAddress => is_probed || self.digest.is_none() || self.has_same_join(answer),
+        };
+        is_invited && self.names_nobody_else() && self.answers.len() < ADDRESSES_MAX
+    }
+
+    pub(super) fn drop_answer(&mut self, via: SocketAddr) {
+        self.answers.remove(&via);
+    }
+
+    pub(super) fn expire_answers(&mut self, now: Mono) {
+        self.answers.retain(|_, answer| now.since(answer.last) < ANSWER_TTL);
+    }
+
+    pub(super) fn answer_at(&self, via: SocketAddr) -> Option<&Answer> {
+        self.answers.get(&via)
+    }
+
+    pub(super) fn all_answers(&self) -> impl Iterator<Item = &Answer> {
+        self.answers.values()
+    }
+
+    /// For how long `--join` has led to the process of this answer. A name counts only up to its last lookup.
+    pub(super) fn reached_for(&self, answer: &Answer) -> Duration {
+        match self.kind_of(answer.probe.via) {
+            Some(JoinKind::Host | JoinKind::Service) => answer.last.min(self.resolved_at).since(answer.since),
+            Some(JoinKind::Address) | None => answer.last.since(answer.since),
+        }
+    }
+
+    /// Whether this node may join the node that has answered.
+    pub(super) fn is_trusted(&self, answer: &Answer) -> bool {
+        let is_same_join = self.has_same_join(answer);
+        match self.kind_of(answer.probe.via) {
+            Some(JoinKind::Address) => true,
+            None => self.digest.is_none() || is_same_join || self.reached_for(answer) >= REMOTE_NAME_STALE_MAX,
+            Some(kind) if (is_same_join || kind == JoinKind::Host) && !self.is_contradicted(answer) => {
+                answer.last.since(answer.since) >= ANSWERS_WAIT
+                    || self.others().all(|address| self.answers.contains_key(&address))
+            }
+            Some(_) => self.reached_for(answer) >= NAME_STALE_MAX,
+        }
+    }
+
+    /// Whether another address leads to another ring that is at least as likely to be the right one.
+    fn is_contradicted(&self, answer: &Answer) -> bool {
+        let mut others = self.answers.values().filter(|other| other.ring().is_some() && other.ring() != answer.ring());
+        others.any(|other| self.has_same_join(other) || !self.has_same_join(answer))
+    }
+
+    fn has_same_join(&self, answer: &Answer) -> bool {
+        self.digest.is_some() && answer.probe.join_digest == self.digest
+    }
+}

@@ -1,0 +1,123 @@
+//! The ring that this node's packets name, and which packets of others it accepts.
+//!
+//! Earlier releases refuse a packet with a tag. So an address whose release is unknown gets each packet twice, with and without
+//! the tag, and a receiver that knows tags ignores the second. Must not send packets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use memring_protocol::gossip::RingTag;
+use memring_protocol::ring::{RingConfig, RingId};
+
+use crate::now::Mono;
+
+/// How long a node waits for the config of a ring that it has chosen, before it looks for a ring again.
+const CONFIG_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The most other rings that are logged.
+const LOGGED_RINGS_MAX: usize = 256;
+
+/// The most addresses whose release is remembered. Others get both forms of a packet.
+const RELEASES_MAX: usize = 4096;
+
+/// This node's ring.
+#[derive(Debug, Default)]
+pub(super) struct RingIdentity {
+    tag: RingTag,
+    /// The ring whose nodes have continued as this one, with their items.
+    predecessor: Option<RingId>,
+    config: Option<Arc<RingConfig>>,
+    /// The member through which this node has chosen the ring, and when, until the config arrives.
+    chosen: Option<(SocketAddr, Mono)>,
+    logged: BTreeSet<RingId>,
+}
+
+impl RingIdentity {
+    pub(super) fn ring_tag(&self) -> RingTag {
+        self.tag
+    }
+
+    pub(super) fn replaced_ring(&self) -> Option<RingId> {
+        self.predecessor
+    }
+
+    pub(super) fn ring_config(&self) -> Option<&RingConfig> {
+        self.config.as_deref()
+    }
+
+    /// The member to greet until the config arrives.
+    pub(super) fn chosen_member(&self) -> Option<SocketAddr> {
+        self.chosen.map(|(member, _)| member)
+    }
+
+    /// Follows the ring keeper's config, whatever its ring id is.
+    pub(super) fn follow_config(&mut self, config: Option<&Arc<RingConfig>>) {
+        match config {
+            Some(config) if self.config.as_ref().is_some_and(|known| Arc::ptr_eq(known, config)) => {}
+            Some(config) => {
+                if self.tag.ring != Some(config.ring_id) {
+                    self.predecessor = self.tag.ring.replace(config.ring_id);
+                }
+                (self.config, self.chosen) = (Some(Arc::clone(config)), None);
+            }
+            None if self.config.is_some() => self.reset_ring(None),
+            None => {}
+        }
+    }
+
+    /// Names a ring whose config this node does not have yet.
+    pub(super) fn choose_ring(&mut self, now: Mono, ring: RingId, member: SocketAddr) {
+        self.reset_ring(Some(ring));
+        self.chosen = Some((member, now));
+    }
+
+    /// Gives up a chosen ring whose config has not arrived.
+    pub(super) fn expire_choice(&mut self, now: Mono) {
+        if self.chosen.is_some_and(|(_, at)| now.since(at) >= CONFIG_TIMEOUT) {
+            self.reset_ring(None);
+        }
+    }
+
+    fn reset_ring(&mut self, ring: Option<RingId>) {
+        self.tag = RingTag { ring, has_writes: false };
+        (self.predecessor, self.config, self.chosen) = (None, None, None);
+    }
+
+    pub(super) fn note_writes(&mut self, has_writes: bool) {
+        self.tag.has_writes |= has_writes && self.tag.ring.is_some();
+    }
+
+    /// Whether a packet with this tag may change membership. Nodes without a ring accept each other.
+    pub(super) fn accepts_tag(&self, tag: RingTag) -> bool {
+        tag.ring == self.tag.ring
+    }
+
+    /// True at the first packet of another ring.
+    pub(super) fn is_first_of(&mut self, ring: RingId) -> bool {
+        self.logged.len() < LOGGED_RINGS_MAX && self.logged.insert(ring)
+    }
+}
+
+/// Whether the process at an address knows tags.
+#[derive(Debug, Default)]
+pub(super) struct Releases(BTreeMap<SocketAddr, bool>);
+
+impl Releases {
+    pub(super) fn note_release(&mut self, address: SocketAddr, knows_tags: bool) {
+        if self.0.len() >= RELEASES_MAX && !self.0.contains_key(&address) {
+            self.0.clear();
+        }
+        self.0.insert(address, knows_tags);
+    }
+
+    /// The next process at this address may be of another release.
+    pub(super) fn forget_release(&mut self, address: SocketAddr) {
+        self.0.remove(&address);
+    }
+
+    pub(super) fn knows_tags(&self, address: SocketAddr) -> Option<bool> {
+        self.0.get(&address).copied()
+    }
+}

@@ -1,0 +1,319 @@
+//! Packets between rings: how a node finds its ring through `--join`, ignores other rings, and notices a split.
+//!
+//! Gossip is accepted only within a ring. Probes cross rings, and change nothing in the receiver's membership. Must not touch
+//! items or the ring keeper: the owner carries a merge out.
+//!
+//! ```text
+//! no ring ── trusted answer to a probe ──► ring chosen ── name claimed, config received ──► in the ring
+//!                                              ▲                                                │
+//!                                              └──────── merge, or `Dissolved` from a member ───┘
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use memring_protocol::gossip::{Dissolved, Listed, NodeId, Packet, Probe, RingReport, RingTag};
+use memring_protocol::level::majority;
+use memring_protocol::ring::{Epoch, RingConfig, RingId};
+
+use super::discovery::{ANSWER_TTL, Answer};
+use super::split::{Flush, MERGE_AFTER, Merge, OtherRing, Side};
+use super::timers::Slot;
+use super::{Membership, MembershipEffect};
+use crate::now::Mono;
+
+/// How often the addresses of `--join` without a live peer are probed by a node without a ring, and by a node with one.
+const SEARCH_PERIOD: Duration = Duration::from_millis(500);
+const WATCH_PERIOD: Duration = Duration::from_secs(2);
+
+/// How long after its start a node that has founded a ring alone returns at once to a ring that lists it.
+const RETURN_TIME: Duration = Duration::from_secs(60);
+
+/// How many members are told in each period that `--join` leads to another ring.
+const NOTICE_FANOUT: usize = 3;
+
+/// What this node keeps for merges.
+#[derive(Debug, Default)]
+pub(super) struct Merges {
+    pub(super) rejoin_empty: bool,
+    /// This node's time at the zero of its monotonic clock, in unix milliseconds.
+    time_base_ms: u64,
+    /// A ring that another member has reached for [`MERGE_AFTER`], and when that member said so.
+    notice: Option<(RingId, Mono)>,
+    notices_sent: usize,
+    /// The last ring that this node has left, to tell its remaining nodes.
+    left: Option<(RingId, Merge)>,
+}
+
+impl Membership {
+    /// Follows the ring keeper's config. Call it whenever that may have changed.
+    pub fn follow_ring(&mut self, config: Option<&Arc<RingConfig>>) {
+        self.identity.follow_config(config);
+    }
+
+    /// This node's ring, and the ring that has continued as this one.
+    pub fn ring_ids(&self) -> (Option<RingId>, Option<RingId>) {
+        (self.identity.ring_tag().ring, self.identity.replaced_ring())
+    }
+
+    /// Sets what this node tells other rings: its time in unix milliseconds, and whether it has seen a write in this ring.
+    pub fn set_activity(&mut self, now: Mono, time_ms: u64, has_writes: bool) {
+        self.merges.time_base_ms = time_ms.saturating_sub(now.0 / 1000);
+        self.identity.note_writes(has_writes);
+    }
+
+    /// Whether any node of this ring is known to have seen a write.
+    pub fn ring_has_writes(&self) -> bool {
+        self.identity.ring_tag().has_writes
+    }
+
+    /// Whether there is no `--join`, or every entry has resolved to this node alone.
+    pub fn joins_nobody(&self) -> bool {
+        self.discovery.names_nobody_else()
+    }
+
+    /// The nodes that have answered through `--join` and are not part of this node's ring or search for one.
+    pub fn strangers(&self) -> impl Iterator<Item = &NodeId> {
+        let is_untrusted =
+            |answer: &&Answer| !self.identity.accepts_tag(answer.tag) || !self.discovery.is_trusted(answer);
+        self.discovery.all_answers().filter(is_untrusted).map(|answer| &answer.probe.from)
+    }
+
+    /// The other rings that `--join` leads to. A single answer does not count: a node that returns founds a ring for a moment.
+    pub fn other_rings(&self) -> Vec<OtherRing> {
+        let own = self.identity.ring_tag().ring;
+        let mut rings: BTreeMap<RingId, OtherRing> = BTreeMap::new();
+        for answer in self.discovery.all_answers() {
+            let (Some(ring), Some(report)) = (answer.ring().filter(|ring| Some(*ring) != own), answer.probe.report)
+            else {
+                continue;
+            };
+            let seconds = self.discovery.reached_for(answer).as_secs();
+            if seconds > rings.get(&ring).map_or(0, |known| known.seconds) {
+                let NodeId { name, peer, .. } = &answer.probe.from;
+                let mutual = report.reached.is_some_and(|(reached, _)| Some(reached) == own);
+                let (ring_id, node, peer) = (ring.to_string(), name.to_string(), peer.to_string());
+                rings.insert(ring, OtherRing { ring_id, node, peer, members: report.members, seconds, mutual });
+            }
+        }
+        rings.into_values().collect()
+    }
+
+    /// Whether a member of a ring other than this node's has answered through `--join`, or a chosen ring's config is awaited.
+    pub fn sees_another_ring(&self) -> bool {
+        let own = self.identity.ring_tag().ring;
+        self.identity.chosen_member().is_some()
+            || self.discovery.all_answers().any(|answer| answer.ring().is_some_and(|ring| Some(ring) != own))
+    }
+
+    /// Leaves this ring, tells its nodes to follow, and joins the other ring as a new process would.
+    pub fn merge_into(&mut self, now: Mono, merge: Merge, out: &mut Vec<MembershipEffect>) {
+        self.merges.left = self.identity.ring_tag().ring.map(|ring| (ring, merge));
+        self.merges.notice = None;
+        self.merges.time_base_ms = self.merges.time_base_ms.max(merge.time_ms.saturating_sub(now.0 / 1000));
+        self.identity.choose_ring(now, merge.into, merge.via);
+        let followers: Vec<SocketAddr> = self.roster.lock().active().map(|id| id.peer).collect();
+        followers.into_iter().for_each(|peer| self.send_dissolved(now, peer, out));
+        self.forget_everybody();
+        self.greet(now, out);
+        self.probe_join(now, out);
+    }
+
+    /// Probes the addresses of `--join` that have no live peer, and the rings that list this node.
+    pub(super) fn probe_join(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
+        self.identity.expire_choice(now);
+        self.discovery.expire_answers(now);
+        let live: Vec<SocketAddr> = self.roster.lock().active().map(|id| id.peer).collect();
+        let answered = self.discovery.all_answers().map(|answer| answer.probe.via);
+        let asked: BTreeSet<SocketAddr> =
+            self.discovery.others().filter(|address| !live.contains(address)).chain(answered).collect();
+        asked.into_iter().for_each(|address| self.send_probe(now, address, out));
+        // The member that reaches the other ring may not be one that the other ring reaches.
+        let is_due = |answer: &&Answer| self.discovery.reached_for(answer) >= MERGE_AFTER;
+        if let Some(ring) = self.discovery.all_answers().filter(is_due).find_map(Answer::ring) {
+            let turn = live.iter().cycle().skip(self.merges.notices_sent % live.len().max(1));
+            turn.take(NOTICE_FANOUT.min(live.len()))
+                .for_each(|peer| self.send_tagged(*peer, &Packet::Reaches(ring), out));
+            self.merges.notices_sent += NOTICE_FANOUT;
+        }
+        let period = if self.identity.ring_tag().ring.is_none() { SEARCH_PERIOD } else { WATCH_PERIOD };
+        self.timers.arm(Slot::ProbeJoin, now.after(period), None);
+    }
+
+    /// A packet that is meant for the nodes of another ring, or for nodes without one.
+    pub(super) fn on_foreign(&mut self, now: Mono, tag: RingTag, sender: &NodeId, out: &mut Vec<MembershipEffect>) {
+        let Some(ring) = tag.ring else { return };
+        let (own, predecessor) = self.ring_ids();
+        if self.merges.left.is_some_and(|(left, merge)| left == ring && own == Some(merge.into)) {
+            return self.send_dissolved(now, sender.peer, out);
+        }
+        if predecessor == Some(ring) && self.listing_of(sender) == Listed::NameAndAddress {
+            return out.push(MembershipEffect::InOldRing(sender.name.clone()));
+        }
+        let is_way_in = own.is_none() && self.discovery.kind_of(sender.peer).is_some();
+        if is_way_in || self.discovery.names_nobody_else() {
+            self.send_probe(now, sender.peer, out);
+        }
+        if !is_way_in {
+            let is_first = self.identity.is_first_of(ring);
+            out.push(MembershipEffect::Foreign { ring, from: sender.clone(), is_first });
+        }
+    }
+
+    pub(super) fn on_probe(
+        &mut self,
+        now: Mono,
+        from: SocketAddr,
+        tag: RingTag,
+        probe: &Probe,
+        out: &mut Vec<MembershipEffect>,
+    ) {
+        if (&probe.from.name, probe.from.peer, probe.started) == (&self.me.name, self.me.peer, self.started) {
+            return self.discovery.note_own(probe.via);
+        }
+        let report = self.report_to(now, tag.ring, Some(&probe.from));
+        self.send_tagged(from, &Packet::ProbeReply(self.probe_with(probe.via, probe.via_join, report)), out);
+        let Some((own, theirs)) = self.sides(now, tag, probe) else { return };
+        let is_wanted = probe.via_join && self.discovery.names_nobody_else();
+        if is_wanted && own.yields_to(&theirs) {
+            out.push(merge(&theirs, probe, Flush::Never));
+        } else if own.merges_into(&theirs) {
+            out.push(merge(&theirs, probe, Flush::IfWritten));
+        }
+    }
+
+    /// A ring whose `--join` leads here may list this node, which has no other way to find it.
+    pub(super) fn note_invitation(&mut self, now: Mono, tag: RingTag, probe: &Probe, out: &mut Vec<MembershipEffect>) {
+        let is_wanted = probe.via_join && probe.report.is_some() && self.discovery.names_nobody_else();
+        if let Some(ring) = tag.ring.filter(|_| is_wanted && !self.identity.accepts_tag(tag)) {
+            self.discovery.note_probed_by(now, ring);
+            self.send_probe(now, probe.from.peer, out);
+        }
+    }
+
+    pub(super) fn on_probe_reply(&mut self, now: Mono, tag: RingTag, probe: &Probe, out: &mut Vec<MembershipEffect>) {
+        let own_ring = self.identity.ring_tag().ring;
+        if own_ring.is_some() && (tag.ring == own_ring || probe.report.is_none()) {
+            return self.discovery.drop_answer(probe.via);
+        }
+        self.discovery.note_answer(now, tag, probe.clone());
+        let Some(answer) = self.discovery.answer_at(probe.via) else { return };
+        if self.timers.armed(&Slot::ProbeJoin).is_none() {
+            self.timers.arm(Slot::ProbeJoin, now.after(SEARCH_PERIOD), None);
+        }
+        let is_known = self.roster.lock().id_of(&probe.from.name) == Some(&probe.from);
+        let is_trusted = self.discovery.is_trusted(answer);
+        if own_ring.is_none() {
+            match answer.ring() {
+                _ if !is_trusted && !is_known => {}
+                Some(ring) => {
+                    self.identity.choose_ring(now, ring, probe.via);
+                    self.greet(now, out);
+                }
+                None if is_known => self.discovery.drop_answer(probe.via),
+                None => self.say_hello(probe.via, out),
+            }
+            return;
+        }
+        let Some((own, theirs)) = self.sides(now, tag, probe) else { return };
+        if is_trusted && theirs.report.listed != Listed::No && self.has_just_founded_alone(now) {
+            // A node without `--join` founds a ring at every start, which must not cost its ring the cache.
+            let flush = if self.discovery.join_digest().is_none() { Flush::Never } else { Flush::IfWritten };
+            out.push(merge(&theirs, probe, flush));
+        } else if is_trusted && own.yields_to(&theirs) {
+            out.push(merge(&theirs, probe, Flush::Never));
+        } else if own.merges_into(&theirs) {
+            out.push(merge(&theirs, probe, Flush::IfWritten));
+        }
+    }
+
+    /// Another member has reached this ring for [`MERGE_AFTER`].
+    pub(super) fn on_reaches(&mut self, now: Mono, ring: RingId) {
+        self.merges.notice = Some((ring, now));
+    }
+
+    pub(super) fn on_dissolved(&self, tag: RingTag, notice: &Dissolved, out: &mut Vec<MembershipEffect>) {
+        let is_peer = self.roster.lock().id_of(&notice.from.name).is_some_and(|known| known.peer == notice.from.peer);
+        let is_own_ring = self.identity.ring_tag().ring == Some(notice.ring);
+        if let Some(into) = tag.ring.filter(|into| is_peer && is_own_ring && *into != notice.ring) {
+            let flush = if notice.flush { Flush::Always } else { Flush::IfWritten };
+            out.push(MembershipEffect::Merge(Merge { into, via: notice.via, time_ms: notice.time_ms, flush }));
+        }
+    }
+
+    fn send_dissolved(&self, now: Mono, to: SocketAddr, out: &mut Vec<MembershipEffect>) {
+        let Some((ring, merge)) = self.merges.left else { return };
+        let (from, flush, time_ms) = (self.me.clone(), merge.flush == Flush::Always, self.time_ms(now));
+        self.send_tagged(to, &Packet::Dissolved(Dissolved { from, ring, via: merge.via, flush, time_ms }), out);
+    }
+
+    fn send_probe(&self, now: Mono, to: SocketAddr, out: &mut Vec<MembershipEffect>) {
+        let report = self.report_to(now, self.discovery.answer_at(to).and_then(Answer::ring), None);
+        self.send_tagged(to, &Packet::Probe(self.probe_with(to, self.discovery.kind_of(to).is_some(), report)), out);
+    }
+
+    fn probe_with(&self, via: SocketAddr, via_join: bool, report: Option<RingReport>) -> Probe {
+        let (from, started, join_digest) = (self.me.clone(), self.started, self.discovery.join_digest());
+        Probe { via, via_join, from, started, join_digest, report }
+    }
+
+    /// This node's ring and the sender's, if both are members and the rings differ.
+    fn sides(&self, now: Mono, tag: RingTag, probe: &Probe) -> Option<(Side, Side)> {
+        let own = self.identity.ring_tag();
+        let theirs =
+            Side { id: tag.ring.filter(|_| tag.ring != own.ring)?, has_writes: tag.has_writes, report: probe.report? };
+        Some((Side { id: own.ring?, has_writes: own.has_writes, report: self.report_to(now, tag.ring, None)? }, theirs))
+    }
+
+    /// What this node tells a node of another ring; `None` if it is not a member.
+    fn report_to(&self, now: Mono, ring: Option<RingId>, node: Option<&NodeId>) -> Option<RingReport> {
+        let config = self.identity.ring_config().filter(|config| config.member_named(&self.me.name).is_some())?;
+        let listed = node.map_or(Listed::No, |node| self.listing_of(node));
+        let roster = self.roster.lock();
+        let alive = config.voters().filter(|voter| voter.name == self.me.name || roster.is_active(&voter.name)).count();
+        Some(RingReport {
+            members: config.members.len() as u16,
+            has_quorum: alive >= majority(config.voters().count()),
+            has_earlier_release: roster.active().any(|id| self.releases.knows_tags(id.peer) == Some(false)),
+            yields: self.merges.rejoin_empty && config.members.len() == 1,
+            listed,
+            reached: ring.and_then(|ring| Some((ring, self.ring_reached_for(now, ring)?.as_secs() as u32))),
+            time_ms: self.time_ms(now),
+        })
+    }
+
+    /// For how long the `--join` of this node or of another member has led to a ring.
+    fn ring_reached_for(&self, now: Mono, ring: RingId) -> Option<Duration> {
+        let own = self.discovery.all_answers().filter(|answer| answer.ring() == Some(ring));
+        let notice = self.merges.notice.filter(|(reached, at)| *reached == ring && now.since(*at) < ANSWER_TTL);
+        own.map(|answer| self.discovery.reached_for(answer)).chain(notice.map(|_| MERGE_AFTER)).max()
+    }
+
+    fn listing_of(&self, node: &NodeId) -> Listed {
+        if self.identity.ring_config().is_none_or(|config| config.member_named(&node.name).is_none()) {
+            return Listed::No;
+        }
+        let roster = self.roster.lock();
+        match roster.id_of(&node.name) {
+            Some(known) if known.peer == node.peer => Listed::NameAndAddress,
+            _ if node.name == self.me.name || roster.is_active(&node.name) => Listed::No,
+            _ => Listed::Name,
+        }
+    }
+
+    fn has_just_founded_alone(&self, now: Mono) -> bool {
+        let is_alone =
+            self.identity.ring_config().is_some_and(|config| config.members.len() == 1 && config.epoch == Epoch(1));
+        is_alone && self.identity.replaced_ring().is_none() && now.since(Mono(0)) < RETURN_TIME
+    }
+
+    fn time_ms(&self, now: Mono) -> u64 {
+        self.merges.time_base_ms.saturating_add(now.0 / 1000)
+    }
+}
+
+fn merge(theirs: &Side, probe: &Probe, flush: Flush) -> MembershipEffect {
+    MembershipEffect::Merge(Merge { into: theirs.id, via: probe.from.peer, time_ms: theirs.report.time_ms, flush })
+}

@@ -1,0 +1,90 @@
+//! Two rings of one cluster: when they merge, and which of them remains.
+//!
+//! The nodes of the other ring drop their items and join it as new nodes. If clients have written to their ring, they also flush
+//! the ring that remains, because it may hold what those clients have overwritten or deleted. Must not know packets.
+
+use std::cmp::Reverse;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use memring_protocol::gossip::RingReport;
+use memring_protocol::ring::RingId;
+use serde::Serialize;
+
+/// How long two rings must reach each other through `--join` before they merge: twice as long as a name may be stale.
+pub const MERGE_AFTER: Duration = Duration::from_secs(60);
+
+/// The decision that this node leaves its ring for another one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Merge {
+    /// The ring that remains.
+    pub into: RingId,
+    /// One of its members.
+    pub via: SocketAddr,
+    /// That ring's time, in unix milliseconds.
+    pub time_ms: u64,
+    /// Whether that ring must be flushed.
+    pub flush: Flush,
+}
+
+/// Whether a merge flushes the ring that remains.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Flush {
+    /// A single node returns to its ring after a restart, or runs with `--rejoin-empty`.
+    Never,
+    /// If clients have written to the ring that ends.
+    IfWritten,
+    /// Another node of the ring that ends knows of writes.
+    Always,
+}
+
+/// Another ring that this node's `--join` leads to: an element of `other_rings` in `/api/cluster`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct OtherRing {
+    /// Its id in hexadecimal.
+    pub ring_id: String,
+    /// The member that has answered.
+    pub node: String,
+    /// Where peers reach that member.
+    pub peer: String,
+    /// The number of its members.
+    pub members: u16,
+    /// For how long `--join` has led there.
+    pub seconds: u64,
+    /// Whether its `--join` leads to this ring too, so that the rings will merge.
+    pub mutual: bool,
+}
+
+/// One of two rings that have met.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Side {
+    pub(super) id: RingId,
+    pub(super) has_writes: bool,
+    pub(super) report: RingReport,
+}
+
+impl Side {
+    /// Whether this ring merges into the other one now.
+    pub(super) fn merges_into(&self, other: &Self) -> bool {
+        let is_mutual = self.has_reached(other) && other.has_reached(self);
+        let has_earlier_release = self.report.has_earlier_release || other.report.has_earlier_release;
+        is_mutual && !has_earlier_release && other.report.has_quorum && other.ranks_above(self)
+    }
+
+    /// Whether this ring of one node with `--rejoin-empty` joins the other one. Of two such rings only one does.
+    pub(super) fn yields_to(&self, other: &Self) -> bool {
+        self.report.yields && (!other.report.yields || other.ranks_above(self))
+    }
+
+    fn has_reached(&self, other: &Self) -> bool {
+        self.report
+            .reached
+            .is_some_and(|(ring, seconds)| ring == other.id && u64::from(seconds) >= MERGE_AFTER.as_secs())
+    }
+
+    /// Writes count first, so that a ring without any never empties the other.
+    fn ranks_above(&self, other: &Self) -> bool {
+        let rank = |side: &Self| (side.has_writes, side.report.has_quorum, side.report.members, Reverse(side.id));
+        rank(self) > rank(other)
+    }
+}

@@ -1,0 +1,235 @@
+//! The envelope around a gossip packet: version, features, cluster and ring.
+//!
+//! Must not know what a body means.
+//!
+//! ```text
+//! magic+version 1 | features 1 | kind 1 | cluster 8 | tag, if kind has bit 7: flags 1, ring 8 | body: foca's bytes, or a bincode value
+//! ```
+
+use bytes::{Buf, BufMut};
+
+use super::rings::{Origin, RingTag};
+use super::{Packet, decode_whole};
+use crate::codec::{CodecError, encode_limited};
+use crate::key::Token;
+use crate::ring::RingId;
+
+/// The largest packet that is accepted. Earlier releases send packets of this size.
+pub const PACKET_BYTES_MAX: usize = 1400;
+
+/// The largest packet that is sent. With encryption (49 bytes), UDP (8) and IPv6 (40) it fits an MTU of 1,400, so VXLAN (1,450) and
+/// WireGuard (1,420) do not fragment it.
+pub const SENT_PACKET_BYTES_MAX: usize = 1303;
+
+/// The largest gossip body that is sent, foca's `max_packet_size`.
+pub const GOSSIP_BYTES_MAX: usize = SENT_PACKET_BYTES_MAX - ENVELOPE_BYTES - TAG_BYTES;
+
+const ENVELOPE_BYTES: usize = 11;
+
+const TAG_BYTES: usize = 9;
+
+/// Set in the kind of a packet with a [`RingTag`]. Earlier releases refuse it as an unknown kind.
+const TAGGED: u8 = 1 << 7;
+
+/// The flags of a tag.
+const HAS_RING: u8 = 1;
+const HAS_WRITES: u8 = 1 << 1;
+
+/// First byte of every packet: a fixed high half, and the version of what follows in the low one.
+const MAGIC_AND_VERSION: u8 = 0xd1;
+
+/// What a sender can do beyond version 1. Unknown bits are ignored, so old and new nodes mix during an upgrade.
+const FEATURES: u8 = 0;
+
+/// Feature: the sender was told to stop. It serves until the copies are safe, and then says goodbye.
+const STOPPING: u8 = 1;
+
+/// What the sender of a [`Packet::Welcome`] can say beside it, as features of that packet. An earlier release says nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Remarks(u8);
+
+impl Remarks {
+    /// The sender has not been here for long: that it does not know of a name says little.
+    pub const NEW_HERE: Self = Self(1 << 1);
+    /// The sender does not know yet whether its own name is free.
+    pub const ASKING: Self = Self(1 << 2);
+    /// The life that it names ended by its own will.
+    pub const GOODBYE: Self = Self(1 << 3);
+    /// The sender has heard the life that it names a moment ago.
+    pub const HEARD: Self = Self(1 << 4);
+    /// On a packet of any kind: see [`Origin::Fallback`].
+    pub const FALLBACK: Self = Self(1 << 5);
+
+    /// What the sender of a packet that opens has said beside it.
+    pub fn of(bytes: &[u8]) -> Self {
+        Self(bytes.get(1).copied().unwrap_or_default())
+    }
+
+    /// These, and one more if it `holds`.
+    #[must_use]
+    pub fn and(self, remark: Self, holds: bool) -> Self {
+        if holds { Self(self.0 | remark.0) } else { self }
+    }
+
+    /// Whether one of them is there.
+    pub fn has(self, remark: Self) -> bool {
+        self.0 & remark.0 != 0
+    }
+}
+
+/// Why a packet was not opened.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum PacketError {
+    /// Longer than [`PACKET_BYTES_MAX`].
+    #[error("{0} bytes are more than a packet holds")]
+    TooLong(usize),
+    /// Not memring's, or of a version this node does not speak.
+    #[error("not a packet of this version")]
+    Foreign,
+    /// Of a cluster with another name.
+    #[error("a packet of another cluster")]
+    OtherCluster,
+    /// A kind this node does not know.
+    #[error("unknown packet kind {0}")]
+    Kind(u8),
+    /// The body is broken.
+    #[error(transparent)]
+    Body(#[from] CodecError),
+}
+
+const KIND_GOSSIP: u8 = 0;
+const KIND_HELLO: u8 = 1;
+const KIND_WELCOME: u8 = 2;
+const KIND_DOUBT: u8 = 3;
+const KIND_PROBE: u8 = 4;
+const KIND_PROBE_REPLY: u8 = 5;
+const KIND_REACHES: u8 = 6;
+const KIND_DISSOLVED: u8 = 7;
+
+/// Seals and opens the packets of one cluster. Packets of clusters with other names do not open.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Envelope {
+    cluster: u64,
+    features: u8,
+}
+
+impl Envelope {
+    /// For the cluster of this name. Keeps neighbours apart by mistake, not by force: it is not a secret.
+    pub fn new(cluster: &str) -> Self {
+        Self { cluster: Token::of(cluster.as_bytes()).0, features: FEATURES }
+    }
+
+    /// Packets that are sealed from now on say that their sender was told to stop.
+    pub fn set_stopping(&mut self) {
+        self.features |= STOPPING;
+    }
+
+    /// Whether the sender of a packet that opens was told to stop.
+    pub fn is_from_stopping(bytes: &[u8]) -> bool {
+        bytes.get(1).is_some_and(|features| features & STOPPING != 0)
+    }
+
+    /// What the envelope of a packet that opens says about its sender.
+    pub fn origin(bytes: &[u8]) -> Origin {
+        let is_tagged = bytes.get(2).is_some_and(|kind| kind & TAGGED != 0);
+        match bytes.get(ENVELOPE_BYTES..ENVELOPE_BYTES + TAG_BYTES).filter(|_| is_tagged) {
+            Some(mut tag) => {
+                let (flags, ring) = (tag.get_u8(), RingId(tag.get_u64()));
+                Origin::Tagged(RingTag {
+                    ring: (flags & HAS_RING != 0).then_some(ring),
+                    has_writes: flags & HAS_WRITES != 0,
+                })
+            }
+            None if Remarks::of(bytes).has(Remarks::FALLBACK) => Origin::Fallback,
+            None => Origin::EarlierRelease,
+        }
+    }
+
+    /// The bytes to send, in the form of earlier releases.
+    pub fn seal(&self, packet: &Packet<'_>) -> Vec<u8> {
+        self.seal_with(packet, Remarks::default())
+    }
+
+    /// The same with remarks.
+    pub fn seal_with(&self, packet: &Packet<'_>, remarks: Remarks) -> Vec<u8> {
+        self.encode(packet, remarks, None)
+    }
+
+    /// The bytes to send to a node that knows tags.
+    pub fn seal_tagged(&self, packet: &Packet<'_>, remarks: Remarks, tag: RingTag) -> Vec<u8> {
+        self.encode(packet, remarks, Some(tag))
+    }
+
+    fn encode(&self, packet: &Packet<'_>, remarks: Remarks, tag: Option<RingTag>) -> Vec<u8> {
+        let kind = match packet {
+            Packet::Gossip(_) => KIND_GOSSIP,
+            Packet::Hello(_) => KIND_HELLO,
+            Packet::Welcome { .. } => KIND_WELCOME,
+            Packet::Doubt { .. } => KIND_DOUBT,
+            Packet::Probe(_) => KIND_PROBE,
+            Packet::ProbeReply(_) => KIND_PROBE_REPLY,
+            Packet::Reaches(_) => KIND_REACHES,
+            Packet::Dissolved(_) => KIND_DISSOLVED,
+        };
+        let mut bytes = Vec::with_capacity(ENVELOPE_BYTES + TAG_BYTES + 64);
+        bytes.put_slice(&[MAGIC_AND_VERSION, self.features | remarks.0, tag.map_or(kind, |_| kind | TAGGED)]);
+        bytes.put_u64(self.cluster);
+        if let Some(tag) = tag {
+            bytes.put_u8(tag.ring.map_or(0, |_| HAS_RING) | if tag.has_writes { HAS_WRITES } else { 0 });
+            bytes.put_u64(tag.ring.map_or(0, |ring| ring.0));
+        }
+        let body = match packet {
+            Packet::Gossip(body) => {
+                debug_assert!(body.len() <= GOSSIP_BYTES_MAX, "foca's max_packet_size is set to this");
+                bytes.put_slice(body);
+                Ok(())
+            }
+            Packet::Hello(from) => encode_limited::<GOSSIP_BYTES_MAX, _>(from, &mut bytes),
+            Packet::Welcome { from, yours } => encode_limited::<GOSSIP_BYTES_MAX, _>(&(from, yours), &mut bytes),
+            Packet::Doubt { of, incarnation } => encode_limited::<GOSSIP_BYTES_MAX, _>(&(of, incarnation), &mut bytes),
+            Packet::Probe(probe) | Packet::ProbeReply(probe) => {
+                encode_limited::<GOSSIP_BYTES_MAX, _>(probe, &mut bytes)
+            }
+            Packet::Reaches(ring) => encode_limited::<GOSSIP_BYTES_MAX, _>(ring, &mut bytes),
+            Packet::Dissolved(notice) => encode_limited::<GOSSIP_BYTES_MAX, _>(notice, &mut bytes),
+        };
+        body.expect("two identities fit a packet");
+        bytes
+    }
+
+    /// Reads a received packet.
+    pub fn open<'a>(&self, bytes: &'a [u8]) -> Result<Packet<'a>, PacketError> {
+        if bytes.len() > PACKET_BYTES_MAX {
+            return Err(PacketError::TooLong(bytes.len()));
+        }
+        let Some((mut envelope, body)) = bytes.split_at_checked(ENVELOPE_BYTES) else {
+            return Err(PacketError::Foreign);
+        };
+        if envelope.get_u8() != MAGIC_AND_VERSION {
+            return Err(PacketError::Foreign);
+        }
+        let _features = envelope.get_u8();
+        let kind = envelope.get_u8();
+        if envelope.get_u64() != self.cluster {
+            return Err(PacketError::OtherCluster);
+        }
+        let body = if kind & TAGGED == 0 { body } else { body.get(TAG_BYTES..).ok_or(PacketError::Foreign)? };
+        Ok(match kind & !TAGGED {
+            KIND_GOSSIP => Packet::Gossip(body),
+            KIND_HELLO => Packet::Hello(decode_whole(body)?),
+            KIND_WELCOME => {
+                let (from, yours) = decode_whole(body)?;
+                Packet::Welcome { from, yours }
+            }
+            KIND_DOUBT => {
+                let (of, incarnation) = decode_whole(body)?;
+                Packet::Doubt { of, incarnation }
+            }
+            KIND_PROBE => Packet::Probe(decode_whole(body)?),
+            KIND_PROBE_REPLY => Packet::ProbeReply(decode_whole(body)?),
+            KIND_REACHES => Packet::Reaches(decode_whole(body)?),
+            KIND_DISSOLVED => Packet::Dissolved(decode_whole(body)?),
+            _ => return Err(PacketError::Kind(kind)),
+        })
+    }
+}

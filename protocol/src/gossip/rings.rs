@@ -1,0 +1,92 @@
+//! The parts of gossip that tell rings apart: the tag of a packet, and the packets that may cross from one ring to another.
+//!
+//! Must not know when they are sent or believed.
+
+use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+
+use super::NodeId;
+use crate::ring::RingId;
+
+/// The ring of a packet's sender.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct RingTag {
+    /// `None` while the sender has not found a ring.
+    pub ring: Option<RingId>,
+    /// Whether clients have written to this ring, as far as the sender knows.
+    pub has_writes: bool,
+}
+
+/// What the envelope of a packet says about its sender.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Origin {
+    /// The packet has a tag.
+    Tagged(RingTag),
+    /// The sender knows tags, and has left this one out for a receiver of an earlier release.
+    Fallback,
+    /// The sender does not know tags.
+    EarlierRelease,
+}
+
+/// A question for the ring at an address, or its answer. It changes nothing in the receiver's membership.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Probe {
+    /// The address that was asked. The answer repeats it, because it may come from another one.
+    pub via: SocketAddr,
+    /// Whether `via` is an address of the asking node's `--join`.
+    pub via_join: bool,
+    /// The sender.
+    pub from: NodeId,
+    /// The generation with which the sender's process started.
+    pub started: u64,
+    /// A digest of the sender's `--join`, if it has one.
+    pub join_digest: Option<u64>,
+    /// The sender's ring, if the sender is a member of it.
+    pub report: Option<RingReport>,
+}
+
+/// What a member tells a node outside its ring.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RingReport {
+    /// The number of members.
+    pub members: u16,
+    /// Whether a majority of the voters is alive, so that the ring can admit nodes.
+    pub has_quorum: bool,
+    /// Whether a live node of the ring runs an earlier release, which cannot merge.
+    pub has_earlier_release: bool,
+    /// Whether the sender is the only member, and runs with `--rejoin-empty`.
+    pub yields: bool,
+    /// How the ring lists the receiver.
+    pub listed: Listed,
+    /// The receiver's ring and a number of seconds, if the sender's ring has reached it through `--join` for that long.
+    pub reached: Option<(RingId, u32)>,
+    /// The sender's cluster time or its latest stamp, whichever is later, in unix milliseconds.
+    pub time_ms: u64,
+}
+
+/// How a ring lists a node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Listed {
+    /// No member has its name, or a live process at another address has it.
+    No,
+    /// A member that is down has its name, at another address.
+    Name,
+    /// A member has its name and its address.
+    NameAndAddress,
+}
+
+/// Tells the nodes of a ring that it is merging into the ring of the packet's tag.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Dissolved {
+    /// The sender.
+    pub from: NodeId,
+    /// The ring that ends.
+    pub ring: RingId,
+    /// A member of the ring that remains.
+    pub via: SocketAddr,
+    /// Whether the ring that remains must be flushed.
+    pub flush: bool,
+    /// As [`RingReport::time_ms`].
+    pub time_ms: u64,
+}
