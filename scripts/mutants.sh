@@ -232,6 +232,23 @@ mutant invalidation_tried_again leases engine/src/cluster/mutation.rs \
   'Mutation::Remove(remove) => *remove == Remove::default(),' \
   'Mutation::Remove(_) => true,'
 
+# Several rings: what crosses from one to another, and what a merge leaves.
+mutant gossip_crosses_rings sim/clusters_that engine/src/cluster/membership/identity.rs \
+  'tag.ring == self.tag.ring' \
+  'true || tag.ring == self.tag.ring'
+mutant links_cross_rings sim/clusters_that engine/src/state/whereabouts.rs \
+  '_ => Admission::Refused,' \
+  '_ => Admission::Full,'
+mutant stale_names_are_trusted sim/clusters_that engine/src/cluster/membership/discovery.rs \
+  'Some(_) => self.reached_for(answer) >= NAME_STALE_MAX,' \
+  'Some(_) => true,'
+mutant a_merge_flushes_nothing sim/split_rings engine/src/control/merging.rs \
+  'if merge.flush == Flush::Always {' \
+  'if false {'
+mutant an_empty_ring_remains sim/split_rings engine/src/cluster/membership/split.rs \
+  '(side.has_writes, side.report.has_quorum' \
+  '(false, side.report.has_quorum'
+
 # The ring: who founds it, who may change it, who is in it, where copies are while it changes.
 mutant founders_ask_nobody rules/of_two engine/src/cluster/ring/bootstrap.rs \
   'founding.consenters.len() == founding.asked.len()' \

@@ -9,6 +9,7 @@ use memring_tests::sim::lives::{
 use memring_tests::sim::namesakes::{self, one_name_twice};
 use memring_tests::sim::on_disks::{self, live_on_bad_disks, live_on_disks};
 use memring_tests::sim::seeds::{live, must_have_met, number};
+use memring_tests::sim::{neighbours, splits};
 
 /// The seeds of `make test`. CI runs 20, and `make test-all` 100.
 const SEEDS: u64 = 6;
@@ -69,4 +70,20 @@ fn one_name_has_one_process_and_no_acknowledged_write_is_lost_over_it() {
     let count = number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = live("sim names", count, one_name_twice);
     must_have_met("sim names", &met, &namesakes::KINDS, count >= MEETS_ALL);
+}
+
+#[test]
+#[ignore = "slow: make sim"]
+fn clusters_that_exchange_addresses_never_merge_nor_serve_each_others_items_nor_lose_a_node() {
+    let count = number("SIM_SEEDS").unwrap_or(SEEDS);
+    let met = live("sim neighbours", count, neighbours::exchange_addresses);
+    must_have_met("sim neighbours", &met, &neighbours::KINDS, count >= MEETS_ALL);
+}
+
+#[test]
+#[ignore = "slow: make sim"]
+fn split_rings_merge_after_a_minute_and_serve_nothing_that_was_overwritten_in_either() {
+    let count = number("SIM_SEEDS").unwrap_or(SEEDS);
+    let met = live("sim splits", count, splits::split_and_merge);
+    must_have_met("sim splits", &met, &splits::KINDS, count >= MEETS_ALL);
 }

@@ -10,6 +10,7 @@
 //! leases    clients of keys that go stale      meta      answers to meta commands
 //! events    what operators do and machines suffer, mixed with faults
 //! namesakes two processes of one name          pressure  full memory
+//! neighbours two clusters that exchange addresses    splits  rings that merge
 //! seeds     many seeds of one story, on all cores
 //! stories   the same for what is measured: what each seed came to
 //! disk      what of a node outlives it            value_disk  values that are not in memory
@@ -24,10 +25,12 @@ pub mod leases;
 pub mod lives;
 pub mod meta;
 pub mod namesakes;
+pub mod neighbours;
 pub mod network;
 pub mod on_disks;
 pub mod pressure;
 pub mod seeds;
+pub mod splits;
 pub mod stories;
 mod trace;
 pub mod value_disk;

@@ -1,0 +1,220 @@
+//! Two clusters with the same cluster name and node names, whose nodes restart at each other's addresses.
+//!
+//! The `--join` name of each is stale for up to 30 s. They must never merge, serve each other's items or flushes, or lose a node.
+//! Must not know how nodes tell rings apart.
+
+use std::time::Duration;
+
+use memring_engine::cluster::membership::{JoinKind, JoinList};
+use memring_protocol::text::Response;
+use memring_protocol::version::Stamp;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::cluster::{Cluster, ClusterOptions};
+use super::lives::Report;
+use super::network::{Met, Weather};
+use super::pressure::{Pressure, memory_of};
+use crate::check::checks::Violation;
+
+/// What a long run of seeds has met.
+pub const KINDS: [&str; 4] =
+    ["address of the other cluster", "address of a namesake", "--join led to the other ring", "foreign packets"];
+
+const MEMBERS: usize = 3;
+
+/// One address more than there are nodes, so that most restarts take an address that was just in use.
+const ADDRESSES: usize = 2 * MEMBERS + 1;
+
+const STALE_MAX_US: u64 = 30_000_000;
+const LOOKUP_PERIOD_US: u64 = 5_000_000;
+const STEP: Duration = Duration::from_millis(100);
+const WHOLE_WITHIN_US: u64 = 90_000_000;
+
+/// The operation numbers of each cluster's clients start at its index times this.
+const OPERATIONS: u64 = 1 << 32;
+
+/// Restarts nodes of both clusters at free addresses, with clients at work. Every fourth seed lasts long enough for a merge.
+pub fn exchange_addresses(seed: u64) -> Report {
+    let options = ClusterOptions {
+        nodes: ADDRESSES,
+        workers: 1,
+        names_after: Duration::from_secs(1 << 20),
+        ..ClusterOptions::default()
+    };
+    let mut cluster = Cluster::new(options, seed);
+    Pressure::prepare(&mut cluster, memory_of(seed), seed);
+    let places = [[0, 1, 2], [3, 4, 5]];
+    let mut world = World {
+        cluster,
+        random: StdRng::seed_from_u64(seed ^ 0x6e65_6967),
+        history: vec![(0, places)],
+        lookups_us: [0; ADDRESSES],
+        last_owners: [None; ADDRESSES],
+        rings: [String::new(), String::new()],
+        report: Report { violations: Vec::new(), done: 0, failed: 0, searched: 0, unjudged: 0, met: Met::new() },
+    };
+    for (side, places) in places.into_iter().enumerate() {
+        places.into_iter().enumerate().for_each(|(member, place)| world.start(side, member, place));
+    }
+    world.until_whole();
+    world.rings = places.map(|places| world.cluster.view(places[0]).expect("it runs").ring_id);
+    assert_eq!(world.cluster.ask(places[1][0], "flush_all"), Some(Response::Ok));
+    Pressure::begin(&mut world.cluster);
+    let end_us = world.cluster.now_us() + if seed % 8 < 2 { 75_000_000 } else { 15_000_000 };
+    while world.cluster.now_us() < end_us && world.report.violations.is_empty() {
+        world.exchange();
+        // Memory stays full.
+        Pressure::end(&mut world.cluster);
+    }
+    for place in world.places().into_iter().flatten() {
+        let Some(shared) = world.cluster.shared(place) else { continue };
+        let figures = memring_engine::report::figures(shared, world.cluster.cluster_time(place));
+        *world.report.met.entry(KINDS[3]).or_default() += figures.counters.foreign_packets.value();
+    }
+    world.report.violations.iter().for_each(|violation| eprintln!("seed {seed}: {}", violation.0));
+    world.report
+}
+
+/// The place of each member of each cluster.
+type Places = [[usize; MEMBERS]; 2];
+
+struct World {
+    cluster: Cluster,
+    random: StdRng,
+    /// What DNS should answer, and since when.
+    history: Vec<(u64, Places)>,
+    /// When each place looks its name up next.
+    lookups_us: [u64; ADDRESSES],
+    /// The cluster and member that last ran at each place.
+    last_owners: [Option<(usize, usize)>; ADDRESSES],
+    rings: [String; 2],
+    report: Report,
+}
+
+impl World {
+    fn places(&self) -> Places {
+        self.history.last().expect("the first entry stays").1
+    }
+
+    fn start(&mut self, side: usize, member: usize, place: usize) {
+        if let Some((_, before)) = self.last_owners[place].replace((side, member)).filter(|(before, _)| *before != side)
+        {
+            *self.report.met.entry(KINDS[usize::from(before == member)]).or_default() += 1;
+        }
+        let mut places = self.places();
+        places[side][member] = place;
+        self.history.push((self.cluster.now_us(), places));
+        self.cluster.names[place] = member + 1;
+        self.cluster.start(place);
+        self.look_up(side, place);
+    }
+
+    fn look_up(&mut self, side: usize, place: usize) {
+        let stale_us = [0, STALE_MAX_US, self.random.random_range(0..STALE_MAX_US)][self.random.random_range(0..3)];
+        let then_us = self.cluster.now_us().saturating_sub(stale_us);
+        let (_, places) =
+            self.history.iter().rfind(|(since_us, _)| *since_us <= then_us).expect("the first is at zero");
+        let addresses = places[side].iter().map(|place| (self.cluster.address_of(*place), JoinKind::Service)).collect();
+        self.cluster.set_join(place, &JoinList { addresses, is_complete: true, digest: side as u64 });
+        self.lookups_us[place] = self.cluster.now_us() + LOOKUP_PERIOD_US;
+    }
+
+    /// One node of each cluster stops, and starts at a free address, during a fault.
+    fn exchange(&mut self) {
+        if self.random.random_bool(0.3) {
+            self.cluster.network.weather = Weather::foul();
+        }
+        let members = [(); 2].map(|()| self.random.random_range(0..MEMBERS));
+        let vacated = [0, 1].map(|side: usize| self.places()[side][members[side]]);
+        for place in vacated {
+            if self.random.random_bool(0.5) {
+                self.cluster.stop(place);
+            }
+            self.cluster.crash(place);
+        }
+        let first = self.random.random_range(0..2);
+        let bystander = self.places()[first][(members[first] + 1) % MEMBERS];
+        match self.random.random_range(0..5) {
+            0 => self.cluster.pause(bystander),
+            1 => self
+                .cluster
+                .network
+                .split(&[bystander], &(0..ADDRESSES).filter(|place| *place != bystander).collect::<Vec<_>>()),
+            _ => {}
+        }
+        for side in [first, 1 - first] {
+            let steps = [0, 0, 3, 25][self.random.random_range(0..4)];
+            (0..steps).for_each(|_| self.step());
+            let free: Vec<usize> = (0..ADDRESSES).filter(|place| !self.cluster.is_running(*place)).collect();
+            let mut place = free[self.random.random_range(0..free.len())];
+            if free.contains(&vacated[1 - side]) && self.random.random_bool(0.7) {
+                place = vacated[1 - side];
+            }
+            self.start(side, members[side], place);
+        }
+        (0..self.random.random_range(10..80)).for_each(|_| self.step());
+        if self.cluster.is_running(bystander) {
+            self.cluster.resume(bystander);
+        }
+        self.cluster.network.heal();
+        self.cluster.network.weather = Weather::fair();
+        self.until_whole();
+    }
+
+    fn until_whole(&mut self) {
+        let end_us = self.cluster.now_us() + WHOLE_WITHIN_US;
+        while self.report.violations.is_empty() && !self.places().iter().all(|places| self.cluster.is_whole(places)) {
+            self.step();
+            if self.cluster.now_us() > end_us {
+                let views: Vec<_> = (0..ADDRESSES).map(|place| self.cluster.view(place)).collect();
+                self.report.violations.push(Violation(format!("the clusters are not whole: {views:#?}")));
+            }
+        }
+    }
+
+    fn step(&mut self) {
+        for place in 0..ADDRESSES {
+            let Some((side, _)) = self.last_owners[place].filter(|_| self.cluster.is_running(place)) else { continue };
+            if self.lookups_us[place] <= self.cluster.now_us() {
+                self.look_up(side, place);
+            }
+            self.check_node(side, place);
+            if self.random.random_bool(0.3) {
+                let key = self.random.random_range(0..4);
+                let is_write = self.random.random_bool(0.3);
+                let line = if is_write { format!("set item-{key} 0 0 1\r\n{side}") } else { format!("get item-{key}") };
+                self.cluster.request_line(place, side as u64 * OPERATIONS + self.cluster.now_us(), &line);
+            }
+        }
+        self.cluster.run_for(STEP);
+        for answer in self.cluster.take_answers() {
+            let side = (answer.operation / OPERATIONS).to_string();
+            match answer.response {
+                Response::Values { values, .. } if values.iter().any(|(_, item)| item.value != side.as_bytes()) => {
+                    self.report.violations.push(Violation(format!("cluster {side} served {values:?}")));
+                }
+                Response::Unmet(_) | Response::ServerError(_) => self.report.failed += 1,
+                _ => self.report.done += 1,
+            }
+        }
+        if let Some((place, _)) = self.cluster.gave_way.pop() {
+            self.report.violations.push(Violation(format!("the node at {place} lost its name")));
+        }
+    }
+
+    fn check_node(&mut self, side: usize, place: usize) {
+        let (Some(shared), Some(view)) = (self.cluster.shared(place), self.cluster.view(place)) else { return };
+        if !self.rings[side].is_empty() && !view.ring_id.is_empty() && view.ring_id != self.rings[side] {
+            self.report
+                .violations
+                .push(Violation(format!("{} of cluster {side} is in ring {}", view.node, view.ring_id)));
+        }
+        if side == 0 && shared.flush().floor != Stamp::ZERO {
+            self.report.violations.push(Violation(format!("{} has taken the other cluster's flush", view.node)));
+        }
+        if view.other_rings.iter().any(|ring| ring.ring_id == self.rings[1 - side]) {
+            self.report.met.insert(KINDS[2], 1);
+        }
+    }
+}
