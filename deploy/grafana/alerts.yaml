@@ -44,6 +44,15 @@ groups:
           summary: "memring nodes disagree about the ring"
           description: "Nodes of the same job have different ring configs. Some nodes are cut off, or have formed a ring of their own."
           runbook_url: docs/operations.md#memringringdisagrees
+      - alert: MemringRingSplit
+        expr: memring_other_rings > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "memring is split into several rings"
+          description: "The --join of {{ $labels.instance }} leads to another ring, and the rings have not merged. Clients may read outdated values."
+          runbook_url: docs/operations.md#memringringsplit
       - alert: MemringPartitionsNotSynced
         expr: memring_partitions{state="recovering"} > 0
         for: 30m

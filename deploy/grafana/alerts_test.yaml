@@ -88,6 +88,21 @@ tests:
               summary: "memring nodes disagree about the ring"
               description: "Nodes of the same job have different ring configs. Some nodes are cut off, or have formed a ring of their own."
               runbook_url: docs/operations.md#memringringdisagrees
+  - name: MemringRingSplit
+    interval: 1m
+    input_series:
+      - series: 'memring_other_rings{instance="n1:11213", job="memring"}'
+        values: '0x5 1 1 0x10 1x20'
+    alert_rule_test:
+      - {eval_time: 7m, alertname: MemringRingSplit, exp_alerts: []}
+      - eval_time: 30m
+        alertname: MemringRingSplit
+        exp_alerts:
+          - exp_labels: {severity: "warning", instance: "n1:11213", job: "memring"}
+            exp_annotations:
+              summary: "memring is split into several rings"
+              description: "The --join of n1:11213 leads to another ring, and the rings have not merged. Clients may read outdated values."
+              runbook_url: docs/operations.md#memringringsplit
   - name: MemringPartitionsNotSynced
     interval: 1m
     input_series:
