@@ -19,8 +19,30 @@ pub(crate) struct ClusterState {
     pub(crate) waiting: Option<String>,
     #[serde(flatten)]
     pub(crate) outlook: Outlook,
+    pub(crate) other_rings: Vec<OtherRing>,
     pub(crate) members: Vec<Member>,
     pub(crate) namespaces: Vec<Namespace>,
+}
+
+/// Another ring that the node's `--join` leads to.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct OtherRing {
+    pub(crate) ring_id: String,
+    pub(crate) node: String,
+    pub(crate) peer: String,
+    pub(crate) seconds: u64,
+    pub(crate) mutual: bool,
+}
+
+impl OtherRing {
+    fn line(&self) -> String {
+        let Self { ring_id, node, peer, seconds, mutual } = self;
+        let outlook = if *mutual { "the rings merge after 60 s" } else { "its --join does not lead back" };
+        format!(
+            "split: for {seconds} s --join has led to another ring, {ring_id}, through {node} at {peer}; {outlook}\n"
+        )
+    }
 }
 
 /// One node of it.
@@ -146,10 +168,10 @@ impl ClusterState {
         self.members.iter().filter(|member| member.state == "alive").count()
     }
 
-    /// Whether there is a ring, and none of its members has failed.
+    /// Whether there is exactly one ring, and none of its members has failed.
     pub(crate) fn is_whole(&self) -> bool {
         let has_failed = self.members.iter().any(|member| member.state == "failed");
-        !self.members.is_empty() && !has_failed && !self.outlook.has_lost_quorum()
+        !self.members.is_empty() && !has_failed && !self.outlook.has_lost_quorum() && self.other_rings.is_empty()
     }
 
     /// A table for people.
@@ -193,7 +215,7 @@ impl ClusterState {
             self.epoch,
             self.alive(),
             self.members.len(),
-            self.outlook.details(),
+            self.other_rings.iter().map(OtherRing::line).collect::<String>() + &self.outlook.details(),
             table(&rows),
         );
         if !self.namespaces.is_empty() {

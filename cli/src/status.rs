@@ -23,7 +23,7 @@ pub(crate) fn command() -> Command {
             "SYNCED is how much of its share of the data a node holds. HIT RATE is the share of gets that found a value.\n\
              OPERATIONS is the number of client requests since the node started. DISK is the use of its --disk files.\n\
              EVICTION AGE is how long the last evicted item had not been read. The exit code is 1 if a member is down, a quorum\n\
-             is lost, or the cluster has no ring yet.\n\n\
+             is lost, or the cluster is split or has no ring yet.\n\n\
              Examples:\n  memring status\n  memring status --server memring-0:11211,memring-1:11211 --json\n  \
              memring status --server /run/memring/memring.sock",
         )

@@ -53,6 +53,7 @@ mod remedies;
 mod remove;
 mod renewals;
 mod ring;
+mod rings;
 mod secure;
 mod serve;
 mod stats;

@@ -10,6 +10,7 @@ use memring_tests::sim::namesakes::{self, one_name_twice};
 use memring_tests::sim::on_disks::{self, live_on_bad_disks, live_on_disks};
 use memring_tests::sim::prefix_flushes::{self, flush_prefixes_through_faults};
 use memring_tests::sim::seeds::{live, must_have_met, number};
+use memring_tests::sim::{neighbours, splits};
 
 /// The seeds of `make test`. CI runs 20, and `make test-all` 100.
 const SEEDS: u64 = 6;
@@ -77,4 +78,20 @@ fn no_item_of_a_flushed_prefix_returns_and_no_later_write_is_lost() {
     let count = number("SIM_SEEDS").unwrap_or(SEEDS / 3);
     let met = live("sim prefixes", count, flush_prefixes_through_faults);
     must_have_met("sim prefixes", &met, &prefix_flushes::KINDS, count >= MEETS_ALL);
+}
+
+#[test]
+#[ignore = "slow: make sim"]
+fn clusters_that_exchange_addresses_never_merge_nor_serve_each_others_items_nor_lose_a_node() {
+    let count = number("SIM_SEEDS").unwrap_or(SEEDS);
+    let met = live("sim neighbours", count, neighbours::exchange_addresses);
+    must_have_met("sim neighbours", &met, &neighbours::KINDS, count >= MEETS_ALL);
+}
+
+#[test]
+#[ignore = "slow: make sim"]
+fn split_rings_merge_after_a_minute_and_serve_nothing_that_was_overwritten_in_either() {
+    let count = number("SIM_SEEDS").unwrap_or(SEEDS);
+    let met = live("sim splits", count, splits::split_and_merge);
+    must_have_met("sim splits", &met, &splits::KINDS, count >= MEETS_ALL);
 }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use memring_engine::cluster::membership::OtherRing;
 use serde::{Deserialize, Serialize};
 
 /// The figures of `stats` that the rules read, apart from the counters of `recent`.
@@ -52,6 +53,8 @@ pub struct Status {
     pub ring_id: String,
     /// What the node waits for while it is not a member.
     pub waiting: Option<String>,
+    /// The other rings that its `--join` leads to.
+    pub other_rings: Vec<OtherRing>,
     /// The members of its ring.
     pub members: Vec<Member>,
     /// How much some counters of `stats` have grown in the last minutes. Earlier releases report only totals.

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use memring_engine::cluster::membership::OtherRing;
 use memring_protocol::level::majority;
 
 use super::Finding;
@@ -34,6 +35,7 @@ pub fn findings(visits: &[Visit]) -> Vec<Finding> {
     let mut found: Vec<Finding> = visits.iter().filter_map(no_answer).collect();
     for (_, report) in &answers {
         found.extend(membership(report, &answers));
+        found.extend(report.status.other_rings.iter().map(|ring| split(&report.status.node, ring)));
         found.extend(clock(report));
         found.extend(refusals(report));
         found.extend(disks(report));
@@ -110,6 +112,13 @@ fn membership(report: &Report, answers: &[Answer<'_>]) -> Vec<Finding> {
         found.push(finding(RING, text, Remedy::AddNodes));
     }
     found
+}
+
+fn split(node: &str, ring: &OtherRing) -> Finding {
+    let OtherRing { ring_id, node: member, peer, .. } = ring;
+    let outlook = if ring.mutual { "; the rings merge by themselves after a minute" } else { "" };
+    let text = format!("the --join of {node} leads to another ring, {ring_id}, through {member} at {peer}{outlook}");
+    finding(node, text, Remedy::JoinOneRing)
 }
 
 fn clock(report: &Report) -> Option<Finding> {
@@ -260,6 +269,7 @@ mod tests {
                     node: format!("n{number}"),
                     ring_id: "1".to_owned(),
                     waiting: None,
+                    other_rings: Vec::new(),
                     members: [1, 2, 3].map(|number| member(number, "alive")).to_vec(),
                     recent: Some(recent.map(|(name, count)| (name.to_owned(), count)).into()),
                 },

@@ -13,6 +13,7 @@
 //! reconfiguration  nodes replaced under new names; another number of replicas
 //! prefix_flushes  clients that flush key prefixes
 //! removals  members are removed, a minority is forced to continue, a drain is cancelled
+//! neighbours two clusters that exchange addresses    splits  rings that merge
 //! seeds     many seeds of one story, on all cores
 //! stories   the same for what is measured: what each seed came to
 //! disk      what of a node outlives it            value_disk  values that are not in memory
@@ -27,6 +28,7 @@ pub mod leases;
 pub mod lives;
 pub mod meta;
 pub mod namesakes;
+pub mod neighbours;
 pub mod network;
 pub mod on_disks;
 pub mod prefix_flushes;
@@ -34,6 +36,7 @@ pub mod pressure;
 pub mod reconfiguration;
 pub mod removals;
 pub mod seeds;
+pub mod splits;
 pub mod stories;
 mod trace;
 pub mod value_disk;
