@@ -127,6 +127,15 @@ mutant late_copies_are_stored evictions/a_late_write engine/src/store/records.rs
 mutant recovery_needs_no_witness evictions/recovery_does_not engine/src/cluster/witness.rs \
   '.count() >= self.needed' \
   '.count() >= self.needed.min(1)'
+mutant saved_copy_needs_no_witness planned_stops/a_member_keeps engine/src/cluster/recovery.rs \
+  '&standing), needed, needed)' \
+  '&standing), needed, 0)'
+mutant saved_copies_ignore_level_one planned_stops/two_of_three engine/src/cluster/succession.rs \
+  'if single_copies {' \
+  'if false && single_copies {'
+mutant saved_copy_trusts_a_remade_one planned_stops/a_saved_copy_is_dropped engine/src/control/returning.rs \
+  'return if is_remade {' \
+  'return if false && is_remade {'
 mutant popularity_not_reported evictions/what_is_read engine/src/control/popularity.rs \
   '.filter(|_| !popular.is_empty())' \
   '.filter(|_| popular.is_empty())'

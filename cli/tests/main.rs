@@ -41,6 +41,7 @@ mod query_tiers;
 mod records;
 mod refusals;
 mod renewals;
+mod restarts;
 mod ring;
 mod secure;
 mod serve;

@@ -149,6 +149,7 @@ impl<'a> Teller<'a> {
             Request::Replicate(replicate) => format!("replicate {}", self.keys([replicate.key.as_bytes()].into_iter())),
             Request::Fetch(fetch) => format!("fetch from {} partitions", fetch.wants.len()),
             Request::Refetch(refetch) => format!("fetch all but {} values", refetch.known.len()),
+            Request::Recovery(_) => "recovery".to_owned(),
             Request::Touch(_) => "keep a new expiry".to_owned(),
             Request::Popular(items) => format!("note {} popular items", items.len()),
             Request::Survey(_) => "survey".to_owned(),

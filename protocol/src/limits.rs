@@ -15,6 +15,9 @@ pub const FETCH_PARTITIONS_MAX: usize = 256;
 /// Entries that a refetch names: some 27 KB, a tenth of the page that it may bring.
 pub const KNOWN_ENTRIES_MAX: usize = 1024;
 
+/// Fingerprints and digests in one delta request: some 36 KB, a seventh of the page that it may bring.
+pub const FINGERPRINTS_MAX: usize = 4096;
+
 /// Partitions in one survey of digests: a sixteenth of all, some 20 KB.
 pub const SURVEYED_PARTITIONS_MAX: usize = 1024;
 

@@ -219,6 +219,7 @@ fn replies_have_these_bytes() {
             entries: vec![(key("key"), entry())],
             flush: flush(),
             popular: Vec::new(),
+            delta: None,
         }),
         "4f00000001840000 02fb34120007050901fb2c01fb3412010300060107fbe803010508fa01000000036b657900010000000000000\
          3020000000000000211000000220000000000000000000000050500000076616c7565",
@@ -361,6 +362,7 @@ fn messages_with_milliseconds_have_these_bytes() {
         entries: vec![(key("a"), entry.clone())],
         flush: flush(),
         popular: Vec::new(),
+        delta: None,
     };
     let wall = Some(UnixMillis(0x0102_0304_0506));
     for (message, expected) in [
@@ -515,6 +517,43 @@ fn requests_without_values() {
 }
 
 #[test]
+fn recovery_requests_and_their_answers() {
+    use memring_protocol::message::{
+        Delta, DeltaRequest, DeltaWant, Finding, HeldEntries, LastStop, Provenance, RecoveryRequest,
+    };
+    let (partition, version) =
+        (|number| Partition::new(number).unwrap(), Version { ballot: Ballot(3), stamp: Stamp(4) });
+    let ring = memring_protocol::ring::RingId(2);
+    let saved = Some(Provenance { ring, complete_since: UnixMillis(3), counted_until: UnixMillis(4) });
+    let request =
+        |wants| Request::Recovery(Box::new(RecoveryRequest::Delta(DeltaRequest { epoch: Epoch(9), saved, wants })));
+    let held = HeldEntries { equal_buckets: 1, first: 2, until: None, fingerprints: vec![6], evicted: version };
+    check_request(
+        request(vec![(partition(7), DeltaWant::Buckets(vec![5])), (partition(8), DeltaWant::Entries(held))]),
+        "1400000001130000 0009010203040207000105080101020001060304",
+    );
+    for digests in [0, 3, 128] {
+        let message = Message::Request(ID, request(vec![(partition(7), DeltaWant::Buckets(vec![5; digests]))]));
+        assert!(encode(&message, &mut BytesMut::new()).is_err(), "{digests} digests");
+    }
+    let compared = Finding::Compared { shared: vec![1], withheld: vec![(7, version)] };
+    let findings = vec![Finding::Refused, Finding::Remade, Finding::Differing(5), compared];
+    let delta = Some(Box::new(Delta { findings, acknowledges_single_copies: true }));
+    check_reply(
+        Reply::Fetch(FetchReply {
+            partitions: Vec::new(),
+            entries: Vec::new(),
+            flush: flush(),
+            popular: Vec::new(),
+            delta,
+        }),
+        "2000000001840000 00060107fbe803010508fa000000000000000004000102050301010107030401",
+    );
+    check_request(Request::Recovery(Box::new(RecoveryRequest::LastStop)), "0100000001130000 01");
+    check_reply(Reply::Control(ControlReply::LastStop(Box::new(LastStop::Alone))), "0200000001850000 0701");
+}
+
+#[test]
 fn eviction_fields_and_what_an_earlier_release_gets_instead() {
     let mark = EvictionMark { ballot: Ballot(3), stamp: Stamp(5) };
     let popularity = Popularity { frequency: 2, is_promoted: true };
@@ -547,7 +586,7 @@ fn eviction_fields_and_what_an_earlier_release_gets_instead() {
     let page = |eviction_mark, popular| {
         let state = Ok(PartitionState { promised: Ballot(7), digest: 5, dropped: Stamp(9), eviction_mark });
         let partitions = vec![FetchedPartition { partition: Partition::new(1).unwrap(), state, cursor: None }];
-        Reply::Fetch(FetchReply { partitions, entries: Vec::new(), flush: flush(), popular })
+        Reply::Fetch(FetchReply { partitions, entries: Vec::new(), flush: flush(), popular, delta: None })
     };
     let (request, reply) =
         (|request| Message::Request(RequestId(1), request), |reply| Message::Reply(RequestId(1), reply));

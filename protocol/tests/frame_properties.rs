@@ -310,5 +310,11 @@ fn reply(reply: Reply) -> Message {
 }
 
 fn fetch_reply(partitions: Vec<FetchedPartition>, entries: Vec<(Key, Entry)>) -> Message {
-    reply(Reply::Fetch(FetchReply { partitions, entries, flush: FlushState::default(), popular: Vec::new() }))
+    reply(Reply::Fetch(FetchReply {
+        partitions,
+        entries,
+        flush: FlushState::default(),
+        popular: Vec::new(),
+        delta: None,
+    }))
 }

@@ -5,6 +5,7 @@
 //! what any part does inside.
 
 mod identity;
+mod persistence;
 mod preflight;
 mod stopping;
 mod workers;
@@ -20,7 +21,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use memring_engine::now::Mono;
 use memring_engine::state::Shared;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
@@ -29,7 +29,7 @@ pub use self::preflight::check_start;
 use self::workers::{control_loop, start_workers};
 use crate::acceptor::{self, Dealer, Guard, PeerDoor, Reception};
 use crate::admin::{self, Admin};
-use crate::attending::{Progress, Waiting};
+use crate::attending::Progress;
 use crate::backlog::Backlog;
 use crate::client_socket::ClientListener;
 use crate::clock::Clock;
@@ -54,7 +54,7 @@ use crate::spans::Traces;
 use crate::stopwatch::Latencies;
 use crate::value_disks::ValueDisks;
 use crate::worker::Phase;
-use crate::{cgroup, hello, log, process, snapshot, sockets, threads};
+use crate::{cgroup, hello, log, process, sockets, threads};
 
 /// Clients that connect right after the start wait for the ring this long, instead of being told that there is none.
 const ACCEPT_WAIT: Duration = Duration::from_secs(2);
@@ -153,7 +153,7 @@ async fn run(
     tokio::task::spawn_local(admin::serve(sockets.admin, process.admin(config, &drain), Rc::clone(&guard)));
     tokio::task::spawn_local(log::keep_telling());
     process.keep_files_read(config);
-    if !process.take_items_back(dir.as_ref(), &mut signals).await? {
+    if !process.take_items_back(config, dir.as_ref(), &mut signals).await? {
         return Ok(());
     }
     let (clients, peers) = sockets::open(sockets.clients, sockets.peers, config.repeated.backlog)?;
@@ -195,10 +195,12 @@ async fn run(
         () = until_one_ends(&handles) => Err("a worker thread has ended".to_owned()),
         Ok(reason) = must_end => Err(reason),
     };
-    process.end(handles).await;
+    let is_quiet = process.end(handles).await;
     if let Some(until) = keep_until {
         hint_disk::save(&control, &process.shared).await;
-        tokio::join!(process.keep_items(dir.as_ref(), until, &mut signals), Traces::flush(traces));
+        // A worker that still runs could acknowledge a write that the saved copies lack.
+        let control = is_quiet.then_some(&control);
+        tokio::join!(process.keep_items(config, dir.as_ref(), control, until, &mut signals), Traces::flush(traces));
     }
     outcome
 }
@@ -251,34 +253,6 @@ impl Process {
     fn enter_phase(&self, phase: Phase) {
         self.phase.send_replace(phase);
         self.remotes.borrow().iter().for_each(|remote| remote.call());
-    }
-
-    /// For the next start, if there is a folder or a disk.
-    async fn keep_items(&self, dir: Option<&DataDir>, until: Mono, signals: &mut Signals) {
-        if let Some(dir) = dir {
-            snapshot::keep(dir, &self.shared, until, self.waiting(signals)).await;
-        }
-        if let Some(disks) = &self.context.disks {
-            let has_snapshot = dir.is_some() && self.shared.is_only_member();
-            disks.keep(until, !has_snapshot, self.waiting(signals)).await;
-        }
-    }
-
-    /// Before anybody is let in. False if the node is to stop instead.
-    async fn take_items_back(&self, data_dir: Option<&DataDir>, signals: &mut Signals) -> Result<bool, String> {
-        let mut taken = Ok(true);
-        // Disks come first: a stop after the snapshot is read would lose that.
-        if let Some(disks) = &self.context.disks {
-            taken = Ok(disks.take_back(&self.reading_back, self.waiting(signals)).await?);
-        }
-        if let (Ok(true), Some(data_dir)) = (&taken, data_dir) {
-            taken = snapshot::take_back(data_dir, &self.shared, &self.reading_back, self.waiting(signals)).await;
-        }
-        taken.map_err(|error| format!("cannot start a thread: {error}"))
-    }
-
-    fn waiting<'a>(&'a self, signals: &'a mut Signals) -> Waiting<'a> {
-        Waiting { clock: self.clock, heartbeats: &self.heartbeats, signals }
     }
 
     fn admin(&self, config: &Config, drain: &Arc<Notify>) -> Admin {

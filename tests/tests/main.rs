@@ -15,6 +15,7 @@ mod idle;
 mod levels;
 mod node_lists;
 mod own_writes;
+mod planned_stops;
 mod releases;
 mod repair;
 mod restarts;

@@ -8,6 +8,7 @@ use memring_tests::sim::lives::{
 };
 use memring_tests::sim::namesakes::{self, one_name_twice};
 use memring_tests::sim::on_disks::{self, live_on_bad_disks, live_on_disks};
+use memring_tests::sim::planned_stops::{self, stop_and_return};
 use memring_tests::sim::seeds::{live, must_have_met, number};
 
 /// The seeds of `make test`. CI runs 20, and `make test-all` 100.
@@ -33,6 +34,13 @@ fn nothing_is_stale_while_disks_are_slow_torn_lost_or_full() {
     let count = number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = live("sim bad disks", count.div_ceil(4), live_on_bad_disks);
     must_have_met("sim bad disks", &met, &on_disks::KINDS, count >= MEETS_ALL);
+}
+
+#[test]
+fn nothing_returns_from_a_planned_stop_that_was_overwritten_deleted_flushed_or_expired() {
+    let count = number("SIM_SEEDS").unwrap_or(SEEDS);
+    let met = live("sim planned stops", count, stop_and_return);
+    must_have_met("sim planned stops", &met, &planned_stops::KINDS, count >= MEETS_ALL);
 }
 
 /// Level `all` in a ring that grew; a deposed leader that looked and looked; a touch that was told to have missed, and had

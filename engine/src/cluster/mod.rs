@@ -17,4 +17,5 @@ pub mod recovery;
 pub mod repair;
 pub mod ring;
 pub mod rounds;
+pub mod succession;
 pub mod witness;

@@ -8,18 +8,25 @@
 //!
 //! Sources that have evicted may give an outdated entry, so a complete copy comes with its [`Witnesses`].
 //!
+//! Only one source is asked for a partition at a time, so the next one need not send what the first has given. A copy that was saved at
+//! a planned stop counts among the complete ones, and needs only its [`Cover`].
+//!
 //! Must not know entries or messages: the node fetches and stores.
 
-use std::collections::BTreeMap;
+mod progress;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::FETCH_PARTITIONS_MAX;
 use memring_protocol::message::{FetchedPartition, Refusal};
 use memring_protocol::version::{EvictionMark, Slot};
-use smallvec::SmallVec;
 
-use super::witness::{SourceCopy, Witnesses};
+pub use self::progress::SourceStanding;
+use self::progress::{Given, Progress, Source};
+use super::succession::Cover;
+use super::witness::Witnesses;
 use crate::now::Mono;
 
 /// How long to wait before asking a home again that could not answer.
@@ -33,69 +40,6 @@ const FETCH_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Tokens of incomplete copies (8 MiB) above which no further partition is begun: one source may be far ahead of another.
 const TOKENS_MAX: usize = 1 << 20;
-
-/// What a home has given of a partition.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Given {
-    /// Nothing yet, or a part: continue at this cursor.
-    Upto(u64),
-    /// All of it.
-    All,
-    /// Nothing: its own copy is incomplete.
-    Nothing,
-}
-
-#[derive(Clone, Debug)]
-struct Source {
-    slot: Slot,
-    given: Given,
-    ask_at: Mono,
-    copy: SourceCopy,
-}
-
-impl Source {
-    fn new(slot: Slot) -> Self {
-        Self { slot, given: Given::Upto(0), ask_at: Mono(0), copy: SourceCopy::default() }
-    }
-
-    /// Where to continue; `None` when it has given all.
-    fn wanted_from(&self) -> Option<u64> {
-        match self.given {
-            Given::Upto(cursor) => Some(cursor),
-            Given::Nothing => Some(0),
-            Given::All => None,
-        }
-    }
-}
-
-#[derive(Clone, Debug)]
-struct Progress {
-    needed: usize,
-    /// How many sources must be witnesses of each entry.
-    witnesses: usize,
-    /// This node's copy is from before its absence.
-    is_old: bool,
-    /// This node is not a home yet. It waits for the present homes if none has a complete copy.
-    is_to_come: bool,
-    sources: SmallVec<[Source; 4]>,
-}
-
-impl Progress {
-    fn tokens(&self) -> usize {
-        self.sources.iter().map(|source| source.copy.tokens.len()).sum()
-    }
-}
-
-/// The state of a source, as this node sees it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SourceStanding {
-    /// It can be asked.
-    Reachable,
-    /// It cannot be asked now, but is expected back.
-    Away,
-    /// It has failed for so long that nobody waits for it.
-    Gone,
-}
 
 /// A partition whose copy is complete from now on.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -125,6 +69,12 @@ pub struct Recovery {
     asked_from: BTreeMap<Slot, usize>,
     /// The tokens that were collected, as of the last [`Recovery::settle`] and the pages since.
     tokens: usize,
+    /// The partitions of the open request to each home.
+    claims: BTreeMap<Slot, Vec<Partition>>,
+    /// Homes whose last page gave nothing. They claim nothing: two that are asked again and again could keep each other from the
+    /// same partitions in every round.
+    refusing: BTreeSet<Slot>,
+    attempts: u64,
 }
 
 impl Recovery {
@@ -137,7 +87,17 @@ impl Recovery {
             |slot: Slot| before.iter().flat_map(|progress| &progress.sources).find(|source| source.slot == slot);
         let sources = sources.iter().map(|slot| known(*slot).cloned().unwrap_or_else(|| Source::new(*slot))).collect();
         self.order_is_old |= before.is_none();
-        self.pending.insert(partition, Progress { needed, witnesses: 0, is_old, is_to_come, sources });
+        self.attempts += 1;
+        let (attempt, claimed_by) = before.map_or((self.attempts, None), |before| (before.attempt, before.claimed_by));
+        let progress = Progress { needed, witnesses: 0, is_old, is_to_come, cover: None, attempt, claimed_by, sources };
+        self.pending.insert(partition, progress);
+    }
+
+    /// This node's copy of a pending partition is a saved one. Call it after each [`Recovery::begin`].
+    pub fn require_cover(&mut self, partition: Partition, cover: Cover) {
+        if let Some(progress) = self.pending.get_mut(&partition) {
+            progress.cover = Some(cover);
+        }
     }
 
     /// So many sources must be witnesses of each entry of a pending partition.
@@ -155,18 +115,34 @@ impl Recovery {
         }
     }
 
-    /// A home has dropped tombstones early. Returns whether this node must empty its copy, and then fetches all of it
-    /// again.
-    pub fn must_empty(&mut self, partition: Partition) -> bool {
-        let Some(progress) = self.pending.get_mut(&partition).filter(|progress| progress.is_old) else { return false };
-        progress.is_old = false;
-        for source in &mut progress.sources {
-            if source.given != Given::Nothing {
-                source.given = Given::Upto(0);
-            }
-            source.copy.tokens.clear();
-        }
-        true
+    /// A home has dropped tombstones early. Returns whether this node must empty its copy.
+    pub fn must_empty(&self, partition: Partition) -> bool {
+        self.pending.get(&partition).is_some_and(|progress| progress.is_old)
+    }
+
+    /// This node has emptied its copy, and fetches all of it again. So many sources must be witnesses of each entry.
+    pub fn restart(&mut self, partition: Partition, witnesses: usize) {
+        let Some(progress) = self.pending.get_mut(&partition) else { return };
+        self.attempts += 1;
+        (progress.is_old, progress.cover, progress.witnesses, progress.attempt) =
+            (false, None, witnesses, self.attempts);
+        progress.sources.iter_mut().for_each(|source| *source = Source::new(source.slot));
+    }
+
+    /// A number that changes when the copy of a pending partition starts again.
+    pub fn attempt(&self, partition: Partition) -> Option<u64> {
+        self.pending.get(&partition).map(|progress| progress.attempt)
+    }
+
+    /// The buckets in which a source has said that it differs.
+    pub fn differing(&self, partition: Partition, slot: Slot) -> Option<u64> {
+        self.pending.get(&partition)?.sources.iter().find(|source| source.slot == slot)?.differing
+    }
+
+    /// A source differs in these buckets.
+    pub fn on_differing(&mut self, partition: Partition, from: Slot, buckets: u64) {
+        let sources = self.pending.get_mut(&partition).into_iter().flat_map(|progress| &mut progress.sources);
+        sources.filter(|source| source.slot == from).for_each(|source| source.differing = Some(buckets));
     }
 
     /// This node is no longer a home of the partition.
@@ -215,9 +191,10 @@ impl Recovery {
         }
         let mut fetches = Vec::new();
         for slot in reachable {
-            if self.busy_until.get(&slot).is_some_and(|until| *until > now) {
+            if self.is_busy(now, slot) {
                 continue;
             }
+            self.release(slot);
             // This does not search all partitions again for every page.
             if self.pending.is_empty() {
                 break;
@@ -229,7 +206,8 @@ impl Recovery {
                 let progress = self.pending.get(&partition).filter(|of| self.tokens < TOKENS_MAX || of.tokens() > 0)?;
                 let source = progress.sources.iter().find(|source| source.slot == slot)?;
                 let cursor = source.wanted_from()?;
-                (source.ask_at <= now).then_some((place, (partition, cursor)))
+                let is_claimed = progress.claimed_by.is_some_and(|other| self.is_busy(now, other));
+                (source.ask_at <= now && !is_claimed).then_some((place, (partition, cursor)))
             });
             let (places, batch): (Vec<usize>, Vec<_>) = missing.take(FETCH_PARTITIONS_MAX).unzip();
             // A search without a result must not repeat at once.
@@ -239,21 +217,42 @@ impl Recovery {
                 self.asked_from.insert(slot, *first);
             }
             if !batch.is_empty() {
+                self.claim(slot, batch.iter().map(|(partition, _)| *partition).collect());
                 fetches.push((slot, batch));
             }
         }
         fetches
     }
 
+    fn is_busy(&self, now: Mono, slot: Slot) -> bool {
+        self.busy_until.get(&slot).is_some_and(|until| *until > now)
+    }
+
+    fn claim(&mut self, slot: Slot, partitions: Vec<Partition>) {
+        if self.refusing.contains(&slot) {
+            return;
+        }
+        for partition in &partitions {
+            self.pending.entry(*partition).and_modify(|progress| progress.claimed_by = Some(slot));
+        }
+        self.claims.insert(slot, partitions);
+    }
+
     /// A page came. `tokens` are those of the entries that the source has shown to hold, in order.
     pub fn on_page(&mut self, now: Mono, from: Slot, partitions: &[FetchedPartition], tokens: &[Token]) {
         self.busy_until.remove(&from);
+        self.release(from);
+        if partitions.iter().all(|fetched| fetched.state.is_err()) {
+            self.refusing.insert(from);
+        } else {
+            self.refusing.remove(&from);
+        }
         for fetched in partitions {
             let Some(progress) = self.pending.get_mut(&fetched.partition) else { continue };
             let Some(source) = progress.sources.iter_mut().find(|source| source.slot == from) else { continue };
             if let Ok(state) = fetched.state {
                 source.copy.eviction_mark = source.copy.eviction_mark.merge(state.eviction_mark);
-                if progress.witnesses > 0 && state.eviction_mark != EvictionMark::NONE {
+                if (progress.witnesses > 0 || progress.cover.is_some()) && state.eviction_mark != EvictionMark::NONE {
                     let first = tokens.partition_point(|token| token.partition() < fetched.partition);
                     let end = tokens.partition_point(|token| token.partition() <= fetched.partition);
                     source.copy.tokens.extend(&tokens[first..end]);
@@ -265,7 +264,7 @@ impl Recovery {
                 (Ok(_), Some(cursor)) => source.given = Given::Upto(cursor),
                 (Err(refusal), _) => {
                     if refusal == Refusal::Recovering {
-                        source.given = Given::Nothing;
+                        (source.given, source.differing) = (Given::Nothing, None);
                     }
                     source.ask_at = now.after(RETRY_AFTER);
                 }
@@ -283,35 +282,46 @@ impl Recovery {
     /// A fetch failed.
     pub fn on_lost(&mut self, now: Mono, from: Slot) {
         self.busy_until.insert(from, now.after(RETRY_AFTER));
+        self.release(from);
+    }
+
+    fn release(&mut self, slot: Slot) {
+        for partition in self.claims.remove(&slot).unwrap_or_default() {
+            if let Some(progress) = self.pending.get_mut(&partition) {
+                progress.claimed_by.take_if(|claimant| *claimant == slot);
+            }
+        }
+    }
+
+    /// The saved copies that will not get their cover. `single_copies` is as for [`Cover::needed`].
+    pub fn uncovered(&self, single_copies: bool, standing: impl Fn(Slot) -> SourceStanding) -> Vec<Partition> {
+        let is_uncovered = |progress: &Progress| {
+            progress.cover.as_ref().is_some_and(|cover| progress.complete().count() < cover.needed(single_copies))
+                && !progress.awaits(SourceStanding::Reachable, &standing)
+                && !progress.awaits(SourceStanding::Away, &standing)
+        };
+        self.pending.iter().filter(|(_, progress)| is_uncovered(progress)).map(|(partition, _)| *partition).collect()
     }
 
     /// Takes out the partitions whose copies are complete now.
-    pub fn settle(&mut self, standing: impl Fn(Slot) -> SourceStanding) -> Vec<Recovered> {
+    pub fn settle(&mut self, single_copies: bool, standing: impl Fn(Slot) -> SourceStanding) -> Vec<Recovered> {
         let mut recovered = Vec::new();
         self.pending.retain(|partition, progress| {
-            let complete = progress.sources.iter().filter(|source| source.given == Given::All).count();
-            let none_to_come = progress.sources.iter().all(|source| {
-                let has_answered = match source.given {
-                    Given::All => true,
-                    Given::Nothing => !progress.is_to_come,
-                    Given::Upto(_) => false,
-                };
-                has_answered || standing(source.slot) == SourceStanding::Gone
-            });
-            // An entry that one source has evicted may need every other source as its witness.
-            let awaits_witness = progress.tokens() > 0
-                && progress.sources.iter().any(|source| {
-                    matches!(source.given, Given::Upto(_)) && standing(source.slot) == SourceStanding::Reachable
-                });
-            let done = (complete >= progress.needed && !awaits_witness) || none_to_come;
+            let complete = progress.complete().count();
+            let (done, needed, witnesses) = match progress.cover.as_ref().map(|cover| cover.needed(single_copies)) {
+                // The saved copy is a witness itself: the store refuses what its restored mark covers.
+                Some(needed) => {
+                    (complete >= needed && !progress.awaits(SourceStanding::Reachable, &standing), needed, needed)
+                }
+                None => (progress.is_copied(&standing), progress.needed, progress.witnesses),
+            };
             if done {
-                let sources = std::mem::take(&mut progress.sources).into_iter();
-                let copies = sources.filter(|source| source.given == Given::All).map(|source| source.copy).collect();
+                let copies = progress.complete().map(|source| source.copy.clone()).collect();
                 recovered.push(Recovered {
                     partition: *partition,
-                    refounded: complete < progress.needed,
+                    refounded: complete < needed,
                     sources: complete,
-                    witnesses: Witnesses::new(progress.witnesses, copies),
+                    witnesses: Witnesses::new(witnesses, copies),
                 });
             }
             !done
@@ -327,7 +337,7 @@ mod tests {
     use memring_protocol::version::{Ballot, Stamp};
 
     use super::*;
-    use crate::cluster::witness::witnesses_needed;
+    use crate::cluster::witness::{SourceCopy, witnesses_needed};
 
     fn slot(number: u16) -> Slot {
         Slot::new(number).unwrap()
@@ -366,14 +376,16 @@ mod tests {
     fn three_homes_need_two_sources() {
         assert_eq!([1, 2, 3, 4, 5].map(witnesses_needed), [1, 1, 2, 2, 3]);
         let mut recovery = recovery_of_three();
-        assert_eq!(recovery.fetches(Mono(0), [slot(1), slot(2)]).len(), 2);
+        assert_eq!(recovery.fetches(Mono(0), [slot(1), slot(2)]).len(), 1, "one home a partition at a time");
         assert_eq!(recovery.fetches(Mono(0), [slot(1), slot(2)]).len(), 0, "one request a home at a time");
         page(&mut recovery, 1, Ok(()), Some(9));
         assert_eq!(recovery.fetches(Mono(2), [slot(1), slot(2)]), [(slot(1), vec![(partition(), 9)])]);
         page(&mut recovery, 1, Ok(()), None);
-        assert_eq!(recovery.settle(reachable), []);
+        assert_eq!(recovery.settle(false, reachable), []);
+        let later = Mono(2).after(LOOK_AGAIN_AFTER);
+        assert_eq!(recovery.fetches(later, [slot(1), slot(2)]), [(slot(2), vec![(partition(), 0)])]);
         page(&mut recovery, 2, Ok(()), None);
-        assert_eq!(recovery.settle(reachable), [recovered_from(2, false)]);
+        assert_eq!(recovery.settle(false, reachable), [recovered_from(2, false)]);
     }
 
     #[test]
@@ -381,10 +393,10 @@ mod tests {
         for (first, sources) in [(Ok(()), 1), (Err(Refusal::Recovering), 0)] {
             let mut recovery = recovery_of_three();
             page(&mut recovery, 1, first, None);
-            assert_eq!(recovery.settle(reachable), []);
+            assert_eq!(recovery.settle(false, reachable), []);
             page(&mut recovery, 2, Err(Refusal::Recovering), None);
             let expected = recovered_from(sources, true);
-            assert_eq!(recovery.settle(reachable), [expected]);
+            assert_eq!(recovery.settle(false, reachable), [expected]);
         }
     }
 
@@ -393,13 +405,13 @@ mod tests {
         let mut recovery = Recovery::default();
         recovery.begin(partition(), &[slot(1)], 1, true);
         page(&mut recovery, 1, Err(Refusal::Recovering), None);
-        assert_eq!(recovery.settle(reachable), [], "the only home is about to know what it has");
+        assert_eq!(recovery.settle(false, reachable), [], "the only home is about to know what it has");
         assert_eq!(recovery.fetches(Mono(2).after(RETRY_AFTER), [slot(1)]).len(), 1, "it is asked again");
         page(&mut recovery, 1, Ok(()), None);
-        assert_eq!(recovery.settle(reachable), [recovered_from(1, false)]);
+        assert_eq!(recovery.settle(false, reachable), [recovered_from(1, false)]);
         recovery.begin(partition(), &[slot(1)], 1, true);
         page(&mut recovery, 1, Err(Refusal::Recovering), None);
-        assert_eq!(recovery.settle(|_| SourceStanding::Gone).len(), 1, "it is gone for good");
+        assert_eq!(recovery.settle(false, |_| SourceStanding::Gone).len(), 1, "it is gone for good");
     }
 
     #[test]
@@ -417,8 +429,8 @@ mod tests {
     fn a_home_that_is_away_is_waited_for_until_it_is_gone() {
         let mut recovery = recovery_of_three();
         page(&mut recovery, 1, Ok(()), None);
-        assert_eq!(recovery.settle(|_| SourceStanding::Away), []);
-        let recovered = recovery.settle(|_| SourceStanding::Gone);
+        assert_eq!(recovery.settle(false, |_| SourceStanding::Away), []);
+        let recovered = recovery.settle(false, |_| SourceStanding::Gone);
         assert_eq!(recovered, [recovered_from(1, true)]);
     }
 
@@ -466,11 +478,27 @@ mod tests {
     }
 
     #[test]
+    fn two_slow_homes_that_refuse_in_turn_are_each_asked_for_every_partition() {
+        let (mut recovery, mut now) = (Recovery::default(), Mono(0));
+        let partitions = (0..8 * FETCH_PARTITIONS_MAX as u16).filter_map(Partition::new);
+        partitions.for_each(|partition| recovery.begin(partition, &[slot(1), slot(2)], 2, false));
+        let mut open = std::collections::VecDeque::from(recovery.fetches(now, [slot(1), slot(2)]));
+        for _ in 0..64 {
+            let (from, wants) = open.pop_front().expect("a request is open");
+            let refuse = |(partition, _)| FetchedPartition { partition, state: Err(Refusal::Recovering), cursor: None };
+            now = now.after(RETRY_AFTER);
+            recovery.on_page(now, from, &wants.into_iter().map(refuse).collect::<Vec<_>>(), &[]);
+            open.extend(recovery.fetches(now, [slot(1), slot(2)]));
+        }
+        assert_eq!(recovery.settle(false, reachable).len(), 8 * FETCH_PARTITIONS_MAX);
+    }
+
+    #[test]
     fn a_refusal_for_another_epoch_says_nothing_about_the_copy() {
         let mut recovery = recovery_of_three();
         page(&mut recovery, 1, Err(Refusal::Recovering), None);
         page(&mut recovery, 2, Err(Refusal::NotHome), None);
-        assert_eq!(recovery.settle(reachable), []);
+        assert_eq!(recovery.settle(false, reachable), []);
         assert_eq!(recovery.fetches(Mono(2), [slot(1), slot(2)]), [], "asked again only after a while");
     }
 }

@@ -45,7 +45,7 @@ impl Control {
             self.go_by(base.map_or(time, |base| time.moved_to(base, now.mono)), effects);
             return self.agree_on_wall(now);
         }
-        if !self.shared.settings().joining {
+        if !self.shared.settings().joining && self.returning.provenance().is_none() {
             // A node without `--join` has no other clocks to follow.
             return self.settle_time(now, own, effects);
         }

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use memring_protocol::key::Partition;
+use memring_protocol::message::{RecoveryRequest, Request};
 use memring_protocol::ring::{Epoch, RingConfig, Standing};
 
-use super::machine::Control;
+use super::machine::{Asked, Control};
 use crate::cluster::quorum::Slots;
 use crate::cluster::witness::{witnesses_needed, witnesses_to_copy};
+use crate::effect::Effect;
 use crate::now::Now;
 use crate::state::Layout;
 
@@ -16,7 +18,7 @@ impl Control {
     pub(super) fn adopt(&mut self, now: Now, config: Arc<RingConfig>) {
         let before = self.shared.topology().epoch();
         let ring_before = self.shared.topology().layout().map(|layout| layout.config.ring_id);
-        if ring_before == Some(config.ring_id) && config.epoch <= before {
+        if self.is_sealed || (ring_before == Some(config.ring_id) && config.epoch <= before) {
             return;
         }
         tracing::info!(epoch = config.epoch.0, members = config.members.len(), ring = %config.ring_id, "ring config adopted");
@@ -30,6 +32,9 @@ impl Control {
             tracing::warn!("{uneven}");
         }
         let layout = Arc::new(Layout::of(config));
+        if let Some(verdict) = self.returning.on_config(now.mono, &layout, &self.shared.settings().name) {
+            self.carry_out(verdict);
+        }
         let topology = self.shared.topology().with_layout(Arc::clone(&layout), &self.shared.settings().name);
         let me = topology.me();
         self.shared.set_topology(topology);
@@ -56,11 +61,33 @@ impl Control {
         self.members_changed = true;
     }
 
+    /// Runs at each tick: asks the founders of a new ring how they last stopped.
+    pub(super) fn inquire(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if !self.returning.is_inquiring() {
+            return;
+        }
+        let Some(layout) = self.shared.topology().layout().cloned() else { return };
+        if let Some(verdict) = self.returning.next_verdict(now.mono, &layout, &self.shared.settings().name) {
+            self.carry_out(verdict);
+            for partition in Partition::all() {
+                self.note_ownership(&layout, partition, self.owned[partition.index()]);
+            }
+            self.recovery_moved = true;
+        }
+        for name in self.returning.next_questions(now.mono) {
+            if let Some(peer) = self.address_of(&name) {
+                let request = Request::Recovery(Box::new(RecoveryRequest::LastStop));
+                self.call(now, peer, Asked::LastStop(name), request, effects);
+            }
+        }
+    }
+
     fn note_ownership(&mut self, layout: &Layout, partition: Partition, owned: bool) {
         let before = std::mem::replace(&mut self.owned[partition.index()], owned);
         let standings = &self.shared.standings;
         if !owned {
             self.recovery.forget(partition);
+            self.returning.forget(partition);
             if before {
                 standings.set_synced(partition, false);
                 // The promises go with the copy. If the partition comes back, its old term must not go on.
@@ -89,6 +116,9 @@ impl Control {
                 (false, _) => witnesses_to_copy(homes.len()),
             };
             self.recovery.require_witnesses(partition, witnesses);
+            if let Some(cover) = self.returning.cover(partition) {
+                self.recovery.require_cover(partition, cover.clone());
+            }
         } else {
             self.recovery.forget(partition);
         }

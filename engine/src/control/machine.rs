@@ -5,15 +5,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use memring_protocol::flush::FlushState;
 use memring_protocol::gossip::NodeId;
-use memring_protocol::key::{PARTITIONS, Partition};
+use memring_protocol::key::{PARTITIONS, Partition, Token};
 use memring_protocol::message::{FetchWant, Message, Request, RequestId};
 use memring_protocol::ring::{Epoch, NodeName, RingConfig, Share};
 use memring_protocol::version::{Slot, Version};
 
+use super::copy_log::CopyLog;
+use super::returning::Returning;
 use crate::cluster::clocks::Clocks;
 use crate::cluster::departure::OtherCopies;
 use crate::cluster::health::PeerHealth;
@@ -108,6 +111,9 @@ pub(super) struct Fetching {
     pub(super) prefer_at: Mono,
     /// Homes that have refused a refetch, and until when they get fetches.
     pub(super) plain_until: BTreeMap<Slot, Mono>,
+    /// The same for those that have refused a delta request.
+    pub(super) no_deltas_until: BTreeMap<Slot, Mono>,
+    pub(super) log: CopyLog,
 }
 
 /// A question to a home that has no answer yet.
@@ -145,8 +151,12 @@ const CALLS_FROM: u64 = 0xffff << 48;
 const CALLS_MAX: usize = 4096;
 
 /// What a fetch has told its source.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct AskedFetch {
+    /// The attempt that each partition was asked for.
+    pub(super) attempts: Vec<(Partition, Option<u64>)>,
+    /// Of a delta request: the tokens that each want stands for.
+    pub(super) listed: Vec<Vec<Token>>,
     pub(super) wants: Vec<FetchWant>,
     /// Token and version of the entries that come without their values.
     pub(super) known: Vec<(u64, Version)>,
@@ -161,6 +171,7 @@ pub(super) enum Asked {
         news: u64,
     },
     Fetch(Slot, AskedFetch),
+    LastStop(NodeName),
     Survey(Slot),
     Copies(Slot),
     Start,
@@ -182,6 +193,9 @@ pub struct Control {
     pub(super) keeper: RingKeeper,
     pub(super) recovery: Recovery,
     pub(super) fetching: Fetching,
+    pub(super) returning: Returning,
+    /// Whether the node's copies are being saved: see [`Control::seal`].
+    pub(super) is_sealed: bool,
     /// Whether anything has arrived since the copies were last checked.
     pub(super) recovery_moved: bool,
     /// The state of the sources at that time.
@@ -223,6 +237,9 @@ impl Control {
     /// The machine of a starting node. Without `--join` its first turn founds a ring.
     pub fn new(shared: Arc<Shared>) -> Self {
         let settings = shared.settings();
+        let saved = shared.saved.lock().take();
+        // A node without `--join` would found a ring alone at once, and so lose its saved copies. It first listens for the others.
+        let awaits_others = saved.is_some() && !settings.joining;
         let id = NodeId {
             name: settings.name.clone(),
             generation: settings.generation,
@@ -237,8 +254,8 @@ impl Control {
             share: Share { zone: settings.zone.clone(), weight: settings.weight },
             replicas: settings.replicas,
             vnodes: settings.vnodes,
-            joining: settings.joining,
-            expect: settings.expect,
+            joining: settings.joining || awaits_others,
+            expect: if awaits_others { Some(1) } else { settings.expect },
             rejoin_empty: settings.rejoin_empty,
             remove_after: settings.remove_after,
         };
@@ -250,6 +267,8 @@ impl Control {
             keeper,
             recovery: Recovery::default(),
             fetching: Fetching::default(),
+            returning: Returning::new(saved, shared.restored.load(Ordering::Relaxed)),
+            is_sealed: false,
             recovery_moved: false,
             judged_standings: BTreeMap::new(),
             woke_at: None,

@@ -10,6 +10,7 @@
 //! ```
 
 mod clocks;
+mod copy_log;
 mod departing;
 mod health;
 mod hinting;
@@ -22,7 +23,9 @@ mod popularity;
 mod recovering;
 mod refetching;
 mod repairing;
+mod returning;
 mod ring;
+mod saving;
 mod tick;
 mod waiting;
 
@@ -30,7 +33,8 @@ use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 
 use memring_protocol::message::{
-    ControlReply, ControlRequest, FetchRequest, Message, NodeStatus, Refusal, Reply, Request, RequestId,
+    ControlReply, ControlRequest, FetchRequest, LastStop, Message, NodeStatus, RecoveryRequest, Refusal, Reply,
+    Request, RequestId,
 };
 
 pub use self::machine::Control;
@@ -57,6 +61,9 @@ impl Control {
 
     /// A gossip packet.
     pub fn on_packet(&mut self, now: Now, from: SocketAddr, packet: &[u8], effects: &mut Vec<Effect>) {
+        if self.is_sealed {
+            return;
+        }
         let mut out = Vec::new();
         self.membership.on_packet(now.mono, from, packet, &mut out);
         self.take_membership(out, effects);
@@ -72,6 +79,9 @@ impl Control {
         request: Request,
         effects: &mut Vec<Effect>,
     ) {
+        if self.is_sealed {
+            return;
+        }
         if trace::is_on() {
             self.teller().request(link, id, &request);
         }
@@ -95,9 +105,15 @@ impl Control {
             }
             Request::Fetch(fetch) => return self.send_page(now, (link, id), &fetch, Known::default(), effects),
             Request::Refetch(again) => {
-                let known = Known { versions: &again.known, until: again.until };
+                let known = Known { versions: &again.known, until: again.until, omits: None };
                 return self.send_page(now, (link, id), &again.fetch, known, effects);
             }
+            Request::Recovery(request) => match *request {
+                RecoveryRequest::Delta(request) => return self.send_delta(now, (link, id), &request, effects),
+                RecoveryRequest::LastStop => {
+                    Reply::Control(ControlReply::LastStop(Box::new(self.returning.last_stop().clone())))
+                }
+            },
             request => {
                 let topology = self.shared.topology();
                 replica::answer(&self.shared, &topology, now.cluster, request)
@@ -116,7 +132,8 @@ impl Control {
         known: Known<'_>,
         effects: &mut Vec<Effect>,
     ) {
-        let page = replica::answer_fetch(&self.shared, &self.shared.topology(), now.cluster, fetch, known);
+        let mut page = replica::answer_fetch(&self.shared, &self.shared.topology(), now.cluster, fetch, known);
+        self.hold_back_saved(&mut page.0);
         self.pages.send(to, page, effects);
         self.settle(now, effects);
     }
@@ -135,6 +152,9 @@ impl Control {
         reply: Reply,
         effects: &mut Vec<Effect>,
     ) {
+        if self.is_sealed {
+            return;
+        }
         if trace::is_on() {
             self.teller().reply(from, id, &reply);
         }
@@ -149,7 +169,11 @@ impl Control {
                 self.on_pong(now, from, sent, &status);
             }
             (Asked::Fetch(slot, asked), Some(Reply::Fetch(page))) => self.on_page(now, slot, page, &asked, effects),
-            (Asked::Fetch(slot, asked), _) => self.on_fetch_refused(now, slot, !asked.known.is_empty()),
+            (Asked::Fetch(slot, asked), _) => self.on_fetch_refused(now, slot, &asked),
+            (Asked::LastStop(name), Some(Reply::Control(ControlReply::LastStop(stop)))) => {
+                self.returning.on_last_stop(name, *stop);
+            }
+            (Asked::LastStop(name), _) => self.returning.on_last_stop(name, LastStop::Unknown),
             (Asked::Copies(slot), Some(Reply::Survey(reply))) => self.on_copies(now, slot, Some(reply), effects),
             (Asked::Copies(slot), _) => self.on_copies(now, slot, None, effects),
             (Asked::Survey(slot), Some(Reply::Survey(reply))) => self.on_surveyed(now, slot, Some(reply), effects),
@@ -178,7 +202,7 @@ impl Control {
                 Asked::Fetch(slot, _) => self.recovery.on_lost(now.mono, slot),
                 Asked::Survey(slot) => self.on_survey_lost(now, slot),
                 Asked::Copies(slot) => self.on_copies(now, slot, None, effects),
-                Asked::Ping { .. } | Asked::Start | Asked::Ring | Asked::Popular => {}
+                Asked::Ping { .. } | Asked::Start | Asked::Ring | Asked::Popular | Asked::LastStop(_) => {}
             }
         }
         if self.watch.answers(peer) {
@@ -192,6 +216,9 @@ impl Control {
 
     /// Runs what is due.
     pub fn on_timer(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if self.is_sealed {
+            return;
+        }
         if !self.started {
             self.started = true;
             self.keep_time(now, effects);
@@ -212,7 +239,7 @@ impl Control {
     /// When [`Control::on_timer`] wants the next call.
     pub fn next_deadline(&self) -> Option<Mono> {
         let others = [self.membership.next_deadline(), self.keeper.next_deadline()];
-        others.into_iter().flatten().chain([self.ticks.next()]).min()
+        others.into_iter().flatten().chain([self.ticks.next()]).min().filter(|_| !self.is_sealed)
     }
 
     /// The process ends: tells the others that this node is back soon.

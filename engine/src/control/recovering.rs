@@ -9,13 +9,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use memring_protocol::key::Token;
-use memring_protocol::message::{FetchReply, FetchRequest, FetchWant, FetchedPartition, Refusal};
+use memring_protocol::message::{FetchReply, FetchWant, FetchedPartition, Refusal};
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{EvictionMark, Slot, Stamp};
 
 use super::machine::{Asked, AskedFetch, Control, Fetching};
-use crate::cluster::recovery::SourceStanding;
-use crate::cluster::witness::witnesses_to_copy;
+use crate::cluster::recovery::{Recovered, SourceStanding};
 use crate::effect::Effect;
 use crate::now::Now;
 
@@ -45,7 +44,7 @@ impl Control {
 
     /// Asks the homes for missing partitions.
     pub(super) fn fetch(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if self.recovery.is_empty() {
+        if self.recovery.is_empty() || self.returning.is_inquiring() {
             return;
         }
         self.pace_fetches(now);
@@ -58,13 +57,8 @@ impl Control {
         let fetches = self.recovery.fetches(now.mono, reachable);
         for (slot, wants) in fetches {
             let Some(peer) = topology.peer(slot) else { continue };
-            let wants: Vec<FetchWant> = wants
-                .into_iter()
-                .map(|(partition, cursor)| FetchWant { partition, digest: self.shared.store.digest(partition), cursor })
-                .collect();
-            let (request, known) =
-                self.naming_known(now, slot, FetchRequest { epoch: topology.epoch(), wants: wants.clone() });
-            self.call(now, peer.address, Asked::Fetch(slot, AskedFetch { wants, known }), request, effects);
+            let (request, asked) = self.request_for(now, slot, wants);
+            self.call(now, peer.address, Asked::Fetch(slot, asked), request, effects);
         }
     }
 
@@ -81,7 +75,11 @@ impl Control {
         let bytes: usize = page.entries.iter().map(|(key, entry)| key.len() + entry.value_len()).sum();
         self.fetching.room -= bytes as i64;
         self.shared.counters.control.recovery_bytes.add(bytes as u64);
-        let tokens = self.tokens_shown(now, &mut page, &asked.wants);
+        self.fetching.log.on_page(page.entries.len(), bytes);
+        self.void_outdated(&mut page, asked);
+        let mut tokens = self.tokens_shown(now, &mut page, &asked.wants);
+        tokens.extend(self.take_findings(from, &page, &asked.listed));
+        tokens.sort_unstable();
         self.take_known(now, &mut page, &asked.known);
         page.popular.sort_unstable_by_key(|(token, _)| *token);
         for (key, entry) in page.entries.iter().filter(|(key, _)| self.owned[key.partition().index()]) {
@@ -99,12 +97,12 @@ impl Control {
             }
         }
         self.recovery.on_page(now.mono, from, &page.partitions, &tokens);
-        self.empty_outdated(&page.partitions);
+        self.empty_outdated(&page.partitions, page.delta.is_some());
         self.recovery_moved = true;
         self.fetch(now, effects);
     }
 
-    /// The tokens of the entries that a page shows its source to hold, in order.
+    /// The tokens of the entries that a page shows its source to hold.
     ///
     /// A source sends no entries if its digest equals the one in the request. It then holds what this node held at that time. If this
     /// copy has changed since, the partition is fetched again.
@@ -123,22 +121,31 @@ impl Control {
                 fetched.state = Err(Refusal::Busy);
             }
         }
-        tokens.sort_unstable();
         tokens
     }
 
-    /// Empties a copy if a home had no room for the tombstones of items that were deleted while this node was away.
-    fn empty_outdated(&mut self, partitions: &[FetchedPartition]) {
+    /// Makes a page count as refused for the partitions that have started again since it was asked for. It leaves out what this node
+    /// held then, and may come from a saved copy that nothing proves any more.
+    fn void_outdated(&self, page: &mut FetchReply, asked: &AskedFetch) {
+        for (place, fetched) in page.partitions.iter_mut().enumerate() {
+            if asked.attempts.get(place) != Some(&(fetched.partition, self.recovery.attempt(fetched.partition))) {
+                fetched.state = Err(Refusal::Busy);
+                page.entries.retain(|(key, _)| key.partition() != fetched.partition);
+            }
+        }
+    }
+
+    /// Empties a copy if a home had no room for the tombstones of items that were deleted while this node was away. A saved copy is
+    /// also emptied if the source has not said whether it was made anew meanwhile.
+    fn empty_outdated(&mut self, partitions: &[FetchedPartition], is_delta: bool) {
         for fetched in partitions {
             let partition = fetched.partition;
+            if fetched.state.is_ok() && !is_delta {
+                self.give_up_saved(partition);
+            }
             let has_dropped = fetched.state.as_ref().is_ok_and(|state| state.dropped > Stamp::ZERO);
             if has_dropped && self.recovery.must_empty(partition) {
-                let promised = self.shared.store.promised(partition);
-                self.shared.store.clear_partition(partition);
-                self.shared.store.raise_promised(partition, promised);
-                self.was_complete[partition.index()] = false;
-                let replicas = self.shared.topology().layout().map_or(1, |layout| layout.homes(partition).len());
-                self.recovery.require_witnesses(partition, witnesses_to_copy(replicas));
+                self.start_empty(partition);
                 self.shared.counters.control.partitions_emptied.increment();
             }
         }
@@ -150,36 +157,48 @@ impl Control {
         // This looks through thousands of partitions, so it runs only if something may have changed.
         if self.recovery.is_empty() {
             self.counts_majority = false;
-        } else if let Some(standings) = self.changed_standings(now) {
-            let recovered = self.recovery.settle(|slot| standing_in(&standings, slot));
-            for recovered in &recovered {
-                let (witnesses, mark) = (&recovered.witnesses, recovered.witnesses.eviction_mark());
-                if mark != EvictionMark::NONE {
-                    let is_proven = |token, version| witnesses.prove(token, version);
-                    self.shared.store.inherit_eviction_mark(recovered.partition, mark, &is_proven);
-                }
-                self.was_complete[recovered.partition.index()] = true;
-                // Before the copy gets its new number: a home that sees the number compares with what is known of the
-                // copy.
-                self.repair.copied(recovered.partition);
-                let latest = self.shared.clock.latest();
-                self.shared.standings.set_copied(recovered.partition, latest.0);
-                self.shared.store.distrust_settled(recovered.partition, latest);
-                // In a new ring nobody has any data, so nothing is lost.
-                let lost = recovered.refounded && (recovered.sources > 0 || epoch > Epoch(1));
-                self.shared.counters.control.partitions_refounded.add(u64::from(lost));
+        } else if !self.returning.is_inquiring()
+            && let Some(standings) = self.changed_standings(now)
+        {
+            let (single_copies, standing) =
+                (self.returning.knows_single_copies(), |slot| standing_in(&standings, slot));
+            if self.returning.has_candidates() {
+                self.recovery.uncovered(single_copies, standing).into_iter().for_each(|of| self.give_up_saved(of));
             }
+            let recovered = self.recovery.settle(single_copies, standing);
+            recovered.iter().for_each(|recovered| self.complete(now, epoch, recovered));
             self.judged_standings = standings;
             if !recovered.is_empty() {
                 self.count_synced();
             }
         }
+        self.fetching.log.on_pending(now.mono, self.recovery.len());
         if self.recovery.is_empty() && self.synced_told < epoch && self.shared.topology().me().is_some() {
             self.synced_told = epoch;
             let mut out = Vec::new();
             self.keeper.on_synced(now.mono, epoch, &mut out);
             self.take_ring(now, out, effects);
         }
+    }
+
+    fn complete(&mut self, now: Now, epoch: Epoch, recovered: &Recovered) {
+        let (partition, witnesses) = (recovered.partition, &recovered.witnesses);
+        let mark = witnesses.eviction_mark();
+        if mark != EvictionMark::NONE {
+            self.shared.store.inherit_eviction_mark(partition, mark, &|token, version| witnesses.prove(token, version));
+        }
+        self.was_complete[partition.index()] = true;
+        if !self.shared.standings.is_synced(partition) && self.returning.on_complete(now.cluster, partition) {
+            self.fetching.log.on_kept();
+        }
+        // Before the copy gets its new number: a home that sees the number compares with what is known of the copy.
+        self.repair.copied(partition);
+        let latest = self.shared.clock.latest();
+        self.shared.standings.set_copied(partition, latest.0);
+        self.shared.store.distrust_settled(partition, latest);
+        // In a new ring nobody has any data, so nothing is lost.
+        let lost = recovered.refounded && (recovered.sources > 0 || epoch > Epoch(1));
+        self.shared.counters.control.partitions_refounded.add(u64::from(lost));
     }
 
     /// The state of the sources, if it or the copies have changed.

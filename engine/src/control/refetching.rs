@@ -1,28 +1,118 @@
-//! Recovery of a node with disks: it names the versions whose values it has, and the other homes leave these out.
+//! How a recovering node says what it holds already, so that the other replicas leave it out.
 //!
-//! The copy is then what it would be if all had been sent. A value of an earlier run that no home names is never seen, so
-//! nothing comes back that was overwritten, deleted or flushed. Must not know which partitions are fetched.
+//! It usually sends a delta request. Values that a crash has left on disk have no keys in memory, so it names their versions in a
+//! refetch, and gets these entries without the values. A value that no replica names is never seen, so nothing comes back that was
+//! overwritten, deleted or flushed. Nodes of earlier releases get refetches or plain fetches.
 
 use std::time::Duration;
 
 use memring_protocol::entry::Body;
-use memring_protocol::key::Token;
+use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::KNOWN_ENTRIES_MAX;
-use memring_protocol::message::{FetchReply, FetchRequest, RefetchRequest, Refusal, Request};
+use memring_protocol::message::{
+    DeltaRequest, FetchReply, FetchRequest, FetchWant, Finding, RecoveryRequest, RefetchRequest, Refusal, Request,
+    RequestId,
+};
 use memring_protocol::version::{Slot, Version};
 
-use super::machine::Control;
+use super::machine::{AskedFetch, Control};
+use crate::effect::{Effect, LinkId};
 use crate::now::Now;
+use crate::replica::delta::{self, Position};
 
-/// How long a home that has refused a refetch gets fetches: it is of an earlier release.
+/// How long a replica that has refused a kind of request is asked in the older way: it is of an earlier release.
 const PLAIN_FOR: Duration = Duration::from_secs(10);
 
 /// Values of an earlier run that one tick forgets: some milliseconds.
 const DROPPED_A_TICK: usize = 50_000;
 
 impl Control {
+    /// The request for some of these partitions, each from its cursor on. It includes the first.
+    pub(super) fn request_for(&self, now: Now, to: Slot, mut wants: Vec<(Partition, u64)>) -> (Request, AskedFetch) {
+        let (store, epoch) = (&self.shared.store, self.shared.topology().epoch());
+        let is_saved = wants.first().is_some_and(|(partition, _)| self.returning.cover(*partition).is_some());
+        wants.retain(|(partition, _)| self.returning.cover(*partition).is_some() == is_saved);
+        let attempts = wants.iter().map(|(partition, _)| (*partition, self.recovery.attempt(*partition))).collect();
+        let has_leftovers = |(partition, _): &(Partition, u64)| !store.leftovers(*partition, Token(0), 1).is_empty();
+        let is_older = self.fetching.no_deltas_until.get(&to).is_some_and(|until| *until > now.mono);
+        if is_older || (!is_saved && wants.iter().any(has_leftovers)) {
+            let want = |(partition, cursor)| FetchWant { partition, digest: store.digest(partition), cursor };
+            let wants: Vec<FetchWant> = wants.into_iter().map(want).collect();
+            let (request, known) = self.naming_known(now, to, FetchRequest { epoch, wants: wants.clone() });
+            return (request, AskedFetch { attempts, wants, known, ..AskedFetch::default() });
+        }
+        let position =
+            |(partition, cursor)| Position { partition, cursor, differing: self.recovery.differing(partition, to) };
+        let (wants, listed) = delta::wants(store, now.cluster, wants.into_iter().map(position));
+        let request = DeltaRequest { epoch, saved: self.returning.provenance().filter(|_| is_saved), wants };
+        let asked = AskedFetch { attempts, listed, ..AskedFetch::default() };
+        (Request::Recovery(Box::new(RecoveryRequest::Delta(request))), asked)
+    }
+
+    /// Takes in what the answer to a delta request says beside its entries. Returns the tokens that it shows its source to hold.
+    pub(super) fn take_findings(&mut self, from: Slot, page: &FetchReply, listed: &[Vec<Token>]) -> Vec<Token> {
+        let Some(delta) = &page.delta else { return Vec::new() };
+        self.returning.note_single_copies(delta.acknowledges_single_copies);
+        let mut tokens = Vec::new();
+        for ((fetched, finding), listed) in page.partitions.iter().zip(&delta.findings).zip(listed) {
+            let partition = fetched.partition;
+            match finding {
+                Finding::Remade => self.give_up_saved(partition),
+                _ if fetched.state.is_err() => continue,
+                Finding::Differing(buckets) => self.recovery.on_differing(partition, from, *buckets),
+                Finding::Compared { withheld, .. } => {
+                    for (token, version) in withheld.iter().map(|(token, version)| (Token(*token), *version)) {
+                        self.evict_if_contested(token, version);
+                        self.shared.store.evict_if(token, version, &|held| held < version);
+                    }
+                }
+                Finding::Refused => {}
+            }
+            tokens.extend(delta::tokens_found(finding, listed));
+        }
+        for (key, entry) in &page.entries {
+            self.evict_if_contested(key.digest().token(), entry.version);
+        }
+        tokens
+    }
+
+    /// A replica that acknowledges a write on its own may have missed a term, so that the later of two writes has the lower version.
+    /// A saved copy then keeps neither.
+    fn evict_if_contested(&self, token: Token, other: Version) {
+        if self.returning.knows_single_copies() && self.returning.cover(token.partition()).is_some() {
+            let is_contested =
+                |held: Version| held.stamp != other.stamp && (held < other) != (held.stamp < other.stamp);
+            self.shared.store.evict_if(token, other, &is_contested);
+        }
+    }
+
+    /// Answers a delta request.
+    pub(super) fn send_delta(
+        &mut self,
+        now: Now,
+        to: (LinkId, RequestId),
+        request: &DeltaRequest,
+        effects: &mut Vec<Effect>,
+    ) {
+        let offer = |of| self.returning.offer(of, self.shared.standings.is_synced(of), request.saved);
+        let mut page = delta::answer(&self.shared, &self.shared.topology(), now.cluster, request, &offer);
+        if let Some(delta) = &mut page.0.delta {
+            delta.acknowledges_single_copies = self.acknowledges_single_copies();
+        }
+        self.pages.send(to, page, effects);
+    }
+
+    /// Keeps a replica that sends plain fetches from starting a partition empty while this node's saved copy may yet count.
+    pub(super) fn hold_back_saved(&self, page: &mut FetchReply) {
+        for fetched in &mut page.partitions {
+            if fetched.state == Err(Refusal::Recovering) && self.returning.may_keep(fetched.partition) {
+                fetched.state = Err(Refusal::Busy);
+            }
+        }
+    }
+
     /// The request for a fetch, and the versions that it names. It may ask for fewer partitions.
-    pub(super) fn naming_known(&self, now: Now, to: Slot, mut fetch: FetchRequest) -> (Request, Vec<(u64, Version)>) {
+    fn naming_known(&self, now: Now, to: Slot, mut fetch: FetchRequest) -> (Request, Vec<(u64, Version)>) {
         let store = &self.shared.store;
         if !store.has_disks() || self.fetching.plain_until.get(&to).is_some_and(|until| *until > now.mono) {
             return (Request::Fetch(fetch), Vec::new());
@@ -70,8 +160,10 @@ impl Control {
     }
 
     /// A home has answered with something else than a page.
-    pub(super) fn on_fetch_refused(&mut self, now: Now, from: Slot, was_refetch: bool) {
-        if was_refetch {
+    pub(super) fn on_fetch_refused(&mut self, now: Now, from: Slot, asked: &AskedFetch) {
+        if !asked.listed.is_empty() {
+            self.fetching.no_deltas_until.insert(from, now.mono.after(PLAIN_FOR));
+        } else if !asked.known.is_empty() {
             self.fetching.plain_until.insert(from, now.mono.after(PLAIN_FOR));
         }
         self.recovery.on_lost(now.mono, from);

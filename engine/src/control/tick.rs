@@ -44,6 +44,7 @@ impl Control {
         self.judge_health(now, since >= BEAT_MISSED);
         self.sum_up_touch();
         self.note_isolation(now);
+        self.inquire(now, effects);
         self.fetch(now, effects);
         self.settle_recovery(now, effects);
         self.drop_leftovers();
@@ -52,7 +53,8 @@ impl Control {
         self.tend_hints(now, effects);
         self.go_on_departing(now, effects);
         self.calls.retain(|_, call| call.expires > now.mono);
-        if self.shared.crawler_enabled.load(Ordering::Relaxed) {
+        // A wrong clock would expire saved items.
+        if self.time.settled && self.shared.crawler_enabled.load(Ordering::Relaxed) {
             let ticks = if since >= RESTING_TICK { 2 } else { 1 };
             self.shared.store.tidy(now.cluster, ticks * TIDY_BYTES);
         }

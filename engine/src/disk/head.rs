@@ -2,10 +2,14 @@
 //!
 //! ```text
 //! "memring values" 14 bytes, version u16, owner u32 (crc32 of cluster and node name), segment bytes u32,
-//! crc32 u32 of all other bytes, closed (codec: an option of run, unix milliseconds, flushes), zeros up to 512 bytes
+//! crc32 u32 of all other bytes, closed (codec: an option of run, unix milliseconds, flushes),
+//! snapshot (codec: u64; 0: none), zeros up to 512 bytes
 //! ```
 //!
-//! All numbers are little-endian. Footers do not depend on it, so a damaged head costs a member of a ring nothing.
+//! All numbers are little-endian. Footers do not depend on it, so a damaged head costs a member of a ring no value.
+//!
+//! `snapshot` identifies the snapshot beside the file that the last run has written. Earlier releases ignore the field and write
+//! it as 0, so a snapshot is not used after any other run.
 
 use bytes::BufMut;
 use memring_protocol::codec;
@@ -52,18 +56,19 @@ impl Identity {
         self.crc_with(&slot.to_le_bytes())
     }
 
-    pub(super) fn head(&self, closed: Option<Closed>) -> Vec<u8> {
+    pub(super) fn head(&self, closed: Option<Closed>, snapshot: u64) -> Vec<u8> {
         let mut rest = Vec::new();
-        codec::encode(&closed.map(|closed| (closed.run, closed.at, closed.flush)), &mut rest).expect("a few numbers");
+        let closed = closed.map(|closed| (closed.run, closed.at, closed.flush));
+        codec::encode(&(closed, snapshot), &mut rest).expect("a few numbers");
         rest.resize(BYTES - CLOSED_AT, 0);
         [&self.0[..], &self.crc_with(&rest).to_le_bytes(), &rest].concat()
     }
 
     /// What a head of [`BYTES`] says, or what is wrong with it.
-    pub(super) fn read(&self, head: &[u8]) -> Result<Option<Closed>, &'static str> {
+    pub(super) fn read(&self, head: &[u8]) -> Result<(Option<Closed>, u64), &'static str> {
         const DAMAGED: &str = "its head is damaged";
         if head.iter().all(|byte| *byte == 0) {
-            return Ok(None);
+            return Ok((None, 0));
         }
         let fields = [
             (MAGIC.len(), "it is not memring's"),
@@ -78,8 +83,8 @@ impl Identity {
         if head[CRC_AT..CLOSED_AT] != self.crc_with(rest).to_le_bytes() {
             return Err(DAMAGED);
         }
-        let closed: Option<_> = codec::decode(&mut rest).map_err(|_| DAMAGED)?;
-        Ok(closed.map(|(run, at, flush)| Closed { run, at, flush }))
+        let (closed, snapshot): (Option<_>, u64) = codec::decode(&mut rest).map_err(|_| DAMAGED)?;
+        Ok((closed.map(|(run, at, flush)| Closed { run, at, flush }), snapshot))
     }
 
     fn crc_with(&self, more: &[u8]) -> u32 {

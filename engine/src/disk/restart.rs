@@ -2,7 +2,7 @@
 //!
 //! At a planned stop each footer is written anew with the items that live. A node that was alone says so in the head, and its
 //! next run trusts these footers: nobody has changed anything meanwhile. In all other cases the values are *leftovers*, which
-//! count only when recovery hears their very versions from another home. Must not know recovery.
+//! count only when recovery hears their very versions from another home, or a member's snapshot names them. Must not know recovery.
 
 use std::io;
 use std::time::Duration;
@@ -27,22 +27,24 @@ pub struct Found {
     /// Whether the file says that it was closed cleanly, and could not be marked as in use. The node must not serve then: a later
     /// run would trust the file, and return values that this run has overwritten.
     pub stays_closed: bool,
+    /// What the last run has given to [`DiskWriter::note_snapshot`]; 0 if nothing.
+    pub snapshot: u64,
 }
 
 impl DiskWriter {
     /// Reads the footers back, before the node has a ring. `goes_on` is told how many steps of how many are done. If it says
     /// no, the answer is `None`, and the file is as good for the next run.
     pub fn open(&mut self, now: Now, goes_on: impl FnMut(u64, u64) -> bool) -> Option<Found> {
-        let closed = self.read_head(now);
+        let (closed, snapshot) = self.read_head(now);
         if !self.begin_run(now) && closed.is_some() {
             return Some(Found { stays_closed: true, ..Found::default() });
         }
         let found = self.read_footers(now, closed, goes_on);
         if found.is_none() {
             // If that fails, the next run starts empty.
-            let _ = self.write(0, &[&self.identity.head(closed)]);
+            let _ = self.write(0, &[&self.identity.head(closed, snapshot)]);
         }
-        found
+        found.map(|found| Found { snapshot, ..found })
     }
 
     fn read_footers(
@@ -94,21 +96,25 @@ impl DiskWriter {
         Some(found)
     }
 
-    /// How the last run has ended, if its footers are to be trusted.
-    fn read_head(&self, now: Now) -> Option<Closed> {
-        let head = self.read(0, head::BYTES).ok()?;
+    /// How the last run has ended, if its footers are to be trusted, and which snapshot it has written.
+    fn read_head(&self, now: Now) -> (Option<Closed>, u64) {
+        let Ok(head) = self.read(0, head::BYTES) else { return (None, 0) };
+        let is_old = |closed: Closed| {
+            let age = Duration::from_millis(now.cluster.0.abs_diff(closed.at.0));
+            self.shared.settings().remove_after.is_some_and(|most| age > most)
+        };
         let why = match self.identity.read(&head) {
-            Ok(closed) => {
-                let age = Duration::from_millis(now.cluster.0.abs_diff(closed?.at.0));
-                if self.shared.settings().remove_after.is_none_or(|most| age <= most) {
-                    return closed;
-                }
-                "it is older than --remove-after"
-            }
+            Ok((Some(closed), _)) if is_old(closed) => "it is older than --remove-after",
+            Ok(read) => return read,
             Err(why) => why,
         };
         tracing::warn!("not trusting {}: {why}", self.file.name());
-        None
+        (None, 0)
+    }
+
+    /// At a planned stop: notes in the file which snapshot this run has written beside it. Any later run erases the note.
+    pub fn note_snapshot(&self, snapshot: u64) -> io::Result<()> {
+        self.write(0, &[&self.identity.head(None, snapshot)])
     }
 
     /// At a planned stop, when nothing changes any more: writes the values that are only in memory, for as long as `goes_on`
@@ -133,7 +139,7 @@ impl DiskWriter {
         let (run, ahead) = (self.shared.settings().seed | 1, self.shared.wall_ahead());
         if self.shared.is_only_member() {
             let closed = Closed { run, at: ahead.shown(now.cluster), flush: self.shared.flush_state() };
-            self.write(0, &[&self.identity.head(Some(closed))])?;
+            self.write(0, &[&self.identity.head(Some(closed), 0)])?;
         }
         let mut numbers = self.tier.lock().space.numbers();
         let all = numbers.len() as u64;

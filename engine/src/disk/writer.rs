@@ -75,7 +75,7 @@ impl DiskWriter {
 
     /// Says in the head that the file is in use, for good. False if the disk does not take that.
     pub(super) fn begin_run(&mut self, now: Now) -> bool {
-        match self.write(0, &[&self.identity.head(None)]).and_then(|()| self.file.sync()) {
+        match self.write(0, &[&self.identity.head(None, 0)]).and_then(|()| self.file.sync()) {
             Ok(()) if self.retry_at.take().is_some() => {
                 self.tier.lock().stats.failing = 0;
                 tracing::info!("{} takes values again", self.file.name());

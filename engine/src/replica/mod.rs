@@ -5,6 +5,7 @@
 //! Must not wait for anyone: writes go to the leader.
 
 pub(crate) mod compare;
+pub(crate) mod delta;
 pub(crate) mod pages;
 pub(crate) mod plausible;
 pub(crate) mod survey;
@@ -87,6 +88,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
         }
         Request::Write(_)
         | Request::Refetch(_)
+        | Request::Recovery(_)
         | Request::Control(ControlRequest::Stats | ControlRequest::Ping(_) | ControlRequest::Ring { .. }) => None,
     }
 }
@@ -262,8 +264,13 @@ pub(crate) fn answer_fetch(
     known: Known<'_>,
 ) -> (FetchReply, Vec<Hole>) {
     let mut holes = Vec::new();
-    let mut reply =
-        FetchReply { partitions: Vec::new(), entries: Vec::new(), flush: shared.store.flush(), popular: Vec::new() };
+    let mut reply = FetchReply {
+        partitions: Vec::new(),
+        entries: Vec::new(),
+        flush: shared.store.flush(),
+        popular: Vec::new(),
+        delta: None,
+    };
     let mut room = FETCH_REPLY_BYTES;
     for want in &fetch.wants {
         let before = (reply.entries.len(), holes.len());

@@ -101,6 +101,7 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
         | Request::Compare(_)
         | Request::Popular(_)
         | Request::Refetch(_)
+        | Request::Recovery(_)
         | Request::Fetch(_) => true,
     }
 }
@@ -146,6 +147,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
         Reply::Control(
             ControlReply::Done | ControlReply::Refused(_) | ControlReply::Stats(_) | ControlReply::Working,
         )
+        | Reply::Control(ControlReply::LastStop(_))
         | Reply::Compare(_)
         | Reply::Write(_) => true,
     }

@@ -12,6 +12,7 @@ mod namespaces;
 pub(crate) mod peers;
 mod portion;
 mod process;
+pub mod saved;
 mod settings;
 pub mod snapshot;
 pub(crate) mod standings;
@@ -46,6 +47,7 @@ use self::namespaces::{Entitled, NamespaceSets};
 use self::peers::Peers;
 pub use self::portion::Portion;
 pub use self::process::ProcessFacts;
+use self::saved::SavedCopies;
 pub use self::settings::{Namespace, Repeated, Settings, TlsSettings, Unmet};
 use self::standings::Standings;
 use self::told::LastTold;
@@ -139,6 +141,8 @@ pub struct Shared {
     told_too_large: AtomicBool,
     /// Whether the store has items of the process's last run.
     pub(crate) restored: AtomicBool,
+    /// What the last run knew of the copies that it saved, until the control thread starts.
+    pub(crate) saved: Mutex<Option<SavedCopies>>,
 }
 
 impl Shared {
@@ -192,6 +196,7 @@ impl Shared {
             watched: AtomicU8::new(WatchKinds::NONE.bits()),
             told_too_large: AtomicBool::new(false),
             restored: AtomicBool::new(false),
+            saved: Mutex::default(),
             settings,
         };
         shared.reload_shares(&shared.settings.namespaces);

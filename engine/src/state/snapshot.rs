@@ -1,7 +1,6 @@
 //! The items of a ring's only member, page by page, to keep while its process is down and to load at its next start.
 //!
-//! If a ring has other members, they answer meanwhile and have newer data than this node could keep. They give it its
-//! share back, about as fast as a disk. Must not know where pages are kept.
+//! A member of a larger ring saves more than its items: see `saved`. Must not know where pages are kept.
 //!
 //! ```text
 //! page: items, one after another; all numbers little-endian, all moments the wall clock's, which the next life begins with
@@ -24,7 +23,7 @@ use crate::store::{Applied, Handed, Handover, Reads};
 
 /// A page is full from this size on. With its last item, whose value is in the store's log, it stays below
 /// [`PAGE_BYTES_MAX`].
-const PAGE_BYTES: usize = 512 << 10;
+pub(super) const PAGE_BYTES: usize = 512 << 10;
 
 /// The most bytes of a page with several items. A longer page has one item.
 pub const PAGE_BYTES_MAX: usize = 1 << 20;
@@ -84,6 +83,11 @@ impl Shared {
     /// The number of items held in memory, with expired ones that are not removed yet.
     pub fn items_held(&self) -> u64 {
         self.store.stats().curr_items.saturating_sub(self.store.disk_stats().map_or(0, |disks| disks.items))
+    }
+
+    /// The same, with the items whose values are on disk.
+    pub fn keys_held(&self) -> u64 {
+        self.store.stats().curr_items
     }
 
     /// The flushes that the node knows, by the wall clock.
@@ -180,14 +184,14 @@ pub fn item_head_len(page: &[u8]) -> usize {
 fn put(handed: &Handed<'_>, ahead: WallAhead, page: &mut SnapshotPage, full: &mut VecDeque<SnapshotPage>) {
     if let Some(value) = handed.item.large_value() {
         let mut own = SnapshotPage { items: 1, bytes: BytesMut::with_capacity(ITEM_HEAD_BYTES_MAX), value };
-        put_head(handed, ahead, &mut own.bytes);
+        ItemHead::of(handed, ahead).put(&mut own.bytes);
         full.push_back(own);
         return;
     }
     if page.items == 0 {
         page.bytes.reserve(PAGE_BYTES_MAX);
     }
-    put_head(handed, ahead, &mut page.bytes);
+    ItemHead::of(handed, ahead).put(&mut page.bytes);
     handed.item.copy_value(&mut page.bytes);
     page.items += 1;
     if page.bytes.len() >= PAGE_BYTES {
@@ -195,24 +199,53 @@ fn put(handed: &Handed<'_>, ahead: WallAhead, page: &mut SnapshotPage, full: &mu
     }
 }
 
-fn put_head(handed: &Handed<'_>, ahead: WallAhead, into: &mut BytesMut) {
-    let Handed { key, stamp, reads, item } = handed;
-    let bit = |wanted: bool, bit: u8| if wanted { bit } else { 0 };
-    into.put_u8(key.len() as u8);
-    into.put_u8(reads.frequency & FREQUENCY | bit(reads.fetched, FETCHED) | bit(reads.proven, PROVEN));
-    into.put_u8(item.marks().bits());
-    into.put_u8(0);
-    into.put_u32_le(item.value_len() as u32);
-    into.put_u32_le(item.flags());
-    into.put_u32_le(ahead.shown_second(reads.accessed_s));
-    into.put_u64_le(stamp.0);
-    into.put_u64_le(item.cas());
-    into.put_u64_le(item.expiry().on_wall(ahead).unix_millis().unwrap_or(0));
-    into.put_slice(key);
+/// All of an item but its value.
+pub(super) struct ItemHead<'a> {
+    pub(super) key: &'a [u8],
+    pub(super) stamp: Stamp,
+    pub(super) reads: Reads,
+    pub(super) marks: Marks,
+    pub(super) value_len: usize,
+    pub(super) flags: u32,
+    pub(super) cas: u64,
+    pub(super) expiry: Expiry,
+}
+
+impl<'a> ItemHead<'a> {
+    /// With its moments on a clock that is so far ahead of cluster time.
+    pub(super) fn of(handed: &Handed<'a>, ahead: WallAhead) -> Self {
+        let Handed { key, version, reads, item, .. } = handed;
+        Self {
+            key,
+            stamp: version.stamp,
+            reads: Reads { accessed_s: ahead.shown_second(reads.accessed_s), ..*reads },
+            marks: item.marks(),
+            value_len: item.value_len(),
+            flags: item.flags(),
+            cas: item.cas(),
+            expiry: item.expiry().on_wall(ahead),
+        }
+    }
+
+    pub(super) fn put(&self, into: &mut BytesMut) {
+        let Self { key, reads, .. } = self;
+        let bit = |wanted: bool, bit: u8| if wanted { bit } else { 0 };
+        into.put_u8(key.len() as u8);
+        into.put_u8(reads.frequency & FREQUENCY | bit(reads.fetched, FETCHED) | bit(reads.proven, PROVEN));
+        into.put_u8(self.marks.bits());
+        into.put_u8(0);
+        into.put_u32_le(self.value_len as u32);
+        into.put_u32_le(self.flags);
+        into.put_u32_le(reads.accessed_s);
+        into.put_u64_le(self.stamp.0);
+        into.put_u64_le(self.cas);
+        into.put_u64_le(self.expiry.unix_millis().unwrap_or(0));
+        into.put_slice(key);
+    }
 }
 
 /// Takes the first item off a page. Its value is `apart` if it follows the page.
-fn take<'a>(page: &mut &'a [u8], apart: &'a Bytes) -> Option<(KeyRef<'a>, EntryRef<'a>, Reads)> {
+pub(super) fn take<'a>(page: &mut &'a [u8], apart: &'a Bytes) -> Option<(KeyRef<'a>, EntryRef<'a>, Reads)> {
     let (mut head, rest) = page.split_at_checked(FIXED_BYTES)?;
     let (key_len, bits, marks, _) = (head.get_u8(), head.get_u8(), Marks::from_bits(head.get_u8())?, head.get_u8());
     let (value_len, flags, accessed_s) = (head.get_u32_le() as usize, head.get_u32_le(), head.get_u32_le());

@@ -3,9 +3,10 @@
 //!
 //! Must not know where the items are meanwhile.
 
-use memring_protocol::entry::{EntryRef, UnixMillis};
-use memring_protocol::key::KeyRef;
-use memring_protocol::version::Stamp;
+use bytes::Bytes;
+use memring_protocol::entry::{Entry, EntryRef, UnixMillis};
+use memring_protocol::key::{KeyRef, Partition};
+use memring_protocol::version::Version;
 
 use super::partitions::Heat;
 use super::reading::ItemView;
@@ -35,8 +36,10 @@ pub struct Reads {
 pub struct Handed<'a> {
     /// Its key.
     pub key: &'a [u8],
-    /// When it was written: its version without the ballot, which is of a ring that ends with the process.
-    pub stamp: Stamp,
+    /// The partition of its key.
+    pub partition: Partition,
+    /// Its version.
+    pub version: Version,
     /// How it has been read.
     pub reads: Reads,
     /// Its value, and what memcached keeps beside it.
@@ -72,6 +75,21 @@ impl Store {
         true
     }
 
+    /// Shows the tombstones of a partition, and its items whose values are on disk alone. An expired item that another replica may
+    /// have missed is shown as a tombstone.
+    pub(crate) fn hand_over_valueless(
+        &self,
+        now: UnixMillis,
+        partition: Partition,
+        mut show: impl FnMut(&[u8], &Entry),
+    ) {
+        let (moment, mut shard) = (self.moment(now), self.lock(partition));
+        shard.reclaim_dead_of(moment, partition);
+        for place in shard.members_where(partition, |record| !record.has_value()) {
+            show(shard.record(place).key(), &shard.entry_with(place, Bytes::new()));
+        }
+    }
+
     /// Takes an item that an earlier store has handed over, unless there is a newer one.
     pub fn inherit(&self, now: UnixMillis, key: &KeyRef<'_>, entry: &EntryRef<'_>, reads: Reads) -> Applied {
         self.with_shard(now, key.partition(), |shard, moment| shard.inherit(moment, key, entry, reads))
@@ -101,7 +119,13 @@ impl Shard {
             let History { fetched, frequency, accessed_s } = record.history();
             let reads = Reads { proven, fetched, frequency, accessed_s };
             let item = ItemView::new(self, place, moment.now);
-            show(&Handed { key: record.key(), stamp: record.stamp(), reads, item });
+            show(&Handed {
+                key: record.key(),
+                partition: record.partition(),
+                version: self.version(place),
+                reads,
+                item,
+            });
         }
     }
 

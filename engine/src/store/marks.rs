@@ -4,7 +4,7 @@
 //! above the mark here. The store also refuses a late copy that the mark covers, because it may have evicted a newer version
 //! of that key. So the version that it holds of a key is always the newest that it has ever stored.
 
-use memring_protocol::key::{PARTITIONS, Partition};
+use memring_protocol::key::{PARTITIONS, Partition, Token};
 use memring_protocol::version::{EvictionMark, Version};
 
 use super::popularity::Reports;
@@ -15,6 +15,22 @@ impl Store {
     /// What was evicted from a partition. Nothing, if the store has never had another replica.
     pub fn eviction_mark(&self, partition: Partition) -> EvictionMark {
         self.lock(partition).eviction_mark(partition)
+    }
+
+    /// Counts what the mark covers as evicted, unless it is held.
+    pub(crate) fn raise_eviction_mark(&self, partition: Partition, mark: EvictionMark) {
+        self.lock(partition).raise_eviction_mark(partition, mark);
+    }
+
+    /// Evicts the entry with this token if `is_wrong` says so of its version. Another replica's `version` then counts as evicted too.
+    pub(crate) fn evict_if(&self, token: Token, version: Version, is_wrong: &dyn Fn(Version) -> bool) {
+        let mut shard = self.lock(token.partition());
+        if let Some(place) = shard.index.find_token(&shard.segments, token)
+            && is_wrong(shard.version(place))
+        {
+            shard.discard(place);
+            shard.raise_eviction_mark(token.partition(), EvictionMark::of(version));
+        }
     }
 }
 

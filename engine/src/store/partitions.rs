@@ -177,7 +177,7 @@ impl Store {
 }
 
 /// Some entries of a partition, in order.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct Paged {
     /// With their keys.
     pub entries: Vec<(Key, Entry)>,
@@ -217,7 +217,7 @@ impl Heat {
 }
 
 /// Which of a partition's buckets a token is in.
-fn bucket_of(token: Token) -> usize {
+pub(crate) fn bucket_of(token: Token) -> usize {
     (token.0 >> (u64::BITS - PARTITIONS.trailing_zeros() - BUCKETS.trailing_zeros())) as usize % BUCKETS
 }
 

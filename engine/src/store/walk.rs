@@ -40,12 +40,14 @@ pub struct Hole {
 }
 
 /// The values that the reader of a page has already.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Default)]
 pub struct Known<'a> {
     /// Token and version of each, in order: these entries come without their values.
     pub versions: &'a [(u64, Version)],
     /// It has not said what it has from this token to the end of its partition: a page ends there.
     pub until: Option<u64>,
+    /// Asked once for each entry, under the shard's lock: whether to leave it out.
+    pub omits: Option<&'a dyn Fn(Token, Version) -> bool>,
 }
 
 impl Shard {
@@ -71,6 +73,9 @@ impl Shard {
             // A page ends between tokens only: the next one starts at a token.
             if (bytes > limit_bytes && token(place) != last) || until.is_some_and(|until| token(place) >= until) {
                 return Page { entries, next: Some(token(place)), away, popular };
+            }
+            if known.omits.is_some_and(|omits| omits(Token(token(place)), self.version(place))) {
+                continue;
             }
             let key = self.record(place).key();
             let is_known = known.versions.binary_search(&(token(place), self.version(place))).is_ok();

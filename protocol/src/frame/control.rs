@@ -111,6 +111,7 @@ fn check_reply(reply: &ControlReply) -> Result<(), FrameError> {
         | ControlReply::FlushStamp(_)
         | ControlReply::Done
         | ControlReply::Refused(_)
+        | ControlReply::LastStop(_)
         | ControlReply::Working => Ok(()),
     }
 }

@@ -3,7 +3,8 @@
 //! ```text
 //! request  codec: FetchRequest
 //! reply    codec: (partitions, flush state), count u32, entries: key, entry,
-//!          optionally: an eviction mark (as a version) for each partition that is given, popular items
+//!          optionally: an eviction mark (as a version) for each partition that is given, popular items,
+//!          and after those, optionally: codec: Delta
 //! ```
 //!
 //! Must not know how entries are chosen.
@@ -44,11 +45,14 @@ pub(super) fn put_reply(reply: &FetchReply, writer: &mut Writer<'_>) -> Result<(
         writer.key(key)?;
         writer.entry(entry)?;
     }
-    if reply.has_eviction_fields() {
+    if reply.has_eviction_fields() || reply.delta.is_some() {
         for state in reply.partitions.iter().filter_map(|fetched| fetched.state.ok()) {
             writer.version(Version { ballot: state.eviction_mark.ballot, stamp: state.eviction_mark.stamp });
         }
         popularity::put_items(&reply.popular, writer)?;
+    }
+    if let Some(delta) = &reply.delta {
+        codec::encode(delta, writer.behind())?;
     }
     Ok(())
 }
@@ -68,5 +72,6 @@ pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<FetchReply, FrameErr
         }
         popular = popularity::take_items(reader)?;
     }
-    Ok(FetchReply { partitions, entries, flush, popular })
+    let delta = if reader.rest().is_empty() { None } else { Some(codec::decode(reader.rest())?) };
+    Ok(FetchReply { partitions, entries, flush, popular, delta })
 }

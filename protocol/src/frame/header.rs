@@ -52,6 +52,7 @@ pub(super) enum Kind {
     RefetchRequest = 0x0c,
     TouchRequest = 0x0d,
     PopularRequest = 0x0e,
+    RecoveryRequest = 0x13,
     ExactWriteRequest = 0x42,
     ExactReplicate = 0x43,
     ReadReply = 0x81,
@@ -68,7 +69,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    const ALL: [Self; 23] = [
+    const ALL: [Self; 24] = [
         Self::ReadRequest,
         Self::WriteRequest,
         Self::Replicate,
@@ -90,6 +91,7 @@ impl Kind {
         Self::ExactFetchReply,
         Self::ExactControlReply,
         Self::RefetchRequest,
+        Self::RecoveryRequest,
         Self::TouchRequest,
         Self::PopularRequest,
     ];
@@ -131,6 +133,7 @@ impl Kind {
             Request::Replicate(_) => Self::Replicate,
             Request::Fetch(_) => Self::FetchRequest,
             Request::Refetch(_) => Self::RefetchRequest,
+            Request::Recovery(_) => Self::RecoveryRequest,
             Request::Touch(_) => Self::TouchRequest,
             Request::Popular(_) => Self::PopularRequest,
             Request::Survey(_) => Self::SurveyRequest,

@@ -21,7 +21,7 @@
 //! - An unknown request kind is consumed and told as [`FrameError::UnknownRequest`], so that the server can refuse that
 //!   one request and go on. An unknown reply kind ends the link: nobody asked for it.
 //! - Surveys are asked of anyone: a node that does not know them refuses each, and its copies are not compared.
-//! - So are refetches and touches: after a refusal the node gets a fetch, or the whole entry.
+//! - So are recovery requests, refetches and touches: after a refusal the node gets a fetch, or the whole entry.
 //! - Flags 0..8 say things that may be missed: unknown ones are ignored. Flags 8..16 change how the body is read: an
 //!   unknown one ends the link.
 //! - A new field of a hot body needs a new kind, announced by a feature bit of the [`Preamble`].
@@ -52,6 +52,7 @@ mod popularity;
 mod preamble;
 mod read;
 mod reader;
+mod recovery;
 mod replicate;
 mod streams;
 mod survey;
@@ -261,6 +262,7 @@ fn put_body(message: &Message, writer: &mut Writer<'_>) -> Result<(), FrameError
             Request::Replicate(request) => replicate::put_request(&request.into(), writer),
             Request::Fetch(request) => fetch::put_request(request, writer),
             Request::Refetch(request) => valueless::put_refetch(request, writer),
+            Request::Recovery(request) => recovery::put_request(request, writer),
             Request::Touch(request) => valueless::put_touch(request, writer),
             Request::Popular(items) => popularity::put_items(items, writer),
             Request::Survey(request) => survey::put_request(request, writer),
@@ -294,6 +296,7 @@ fn take_body(kind: Kind, id: RequestId, reader: &mut Reader<'_>) -> Result<Messa
         Kind::Replicate | Kind::ExactReplicate => request(Request::Replicate(replicate::take_request(reader)?)),
         Kind::FetchRequest => request(Request::Fetch(fetch::take_request(reader)?)),
         Kind::RefetchRequest => request(Request::Refetch(valueless::take_refetch(reader)?)),
+        Kind::RecoveryRequest => request(Request::Recovery(recovery::take_request(reader)?)),
         Kind::TouchRequest => request(Request::Touch(valueless::take_touch(reader)?)),
         Kind::PopularRequest => request(Request::Popular(popularity::take_items(reader)?)),
         Kind::ControlRequest => request(Request::Control(control::take_request(reader)?)),

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Refusal;
+use super::{Delta, Refusal};
 use crate::entry::Entry;
 use crate::flush::FlushState;
 use crate::key::{Key, Partition};
@@ -41,6 +41,8 @@ pub struct FetchReply {
     pub flush: FlushState,
     /// Those of the entries that are read.
     pub popular: PopularItems,
+    /// Only in the answer to a [`super::DeltaRequest`].
+    pub delta: Option<Box<Delta>>,
 }
 
 /// How much of one partition a page covered.

@@ -8,6 +8,7 @@ mod compare;
 mod eviction;
 mod fetch;
 mod mutation;
+mod recovery;
 mod survey;
 mod valueless;
 
@@ -19,6 +20,7 @@ pub use self::fetch::{FetchReply, FetchRequest, FetchWant, FetchedPartition, Par
 pub use self::mutation::{
     Count, Counted, Fetch, Fetched, Invalidate, Mutation, NewValue, Outcome, Remove, Step, Store, StoreMode,
 };
+pub use self::recovery::{Delta, DeltaRequest, DeltaWant, Finding, HeldEntries, LastStop, Provenance, RecoveryRequest};
 pub use self::survey::{Agreed, CopyDigest, Difference, List, Survey, SurveyReply, SurveyRequest, Surveyed};
 pub use self::valueless::{RefetchRequest, TouchRequest};
 
@@ -58,6 +60,8 @@ pub enum Request {
     Fetch(FetchRequest),
     /// The same, without the values that I have. Answered as a fetch is.
     Refetch(Box<RefetchRequest>),
+    /// What a recovering replica asks of nodes that know more than fetches.
+    Recovery(Box<RecoveryRequest>),
     /// Give this item another expiry: sent by a leader that has its value on disk. Answered as a replicate is.
     Touch(Box<TouchRequest>),
     /// Where do our copies differ?
@@ -305,6 +309,8 @@ pub enum ControlReply {
     /// No reply yet, and not the last word to this request: what it takes is large and moves. Only where items above
     /// [`crate::limits::FRAME_BYTES_MAX`] are allowed.
     Working,
+    /// To [`RecoveryRequest::LastStop`].
+    LastStop(Box<LastStop>),
 }
 
 /// One partition's answer to a prepare.

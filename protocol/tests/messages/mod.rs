@@ -286,7 +286,13 @@ fn fetch_reply() -> BoxedStrategy<FetchReply> {
     let fetched = (partition(), state, option::of(any::<u64>()))
         .prop_map(|(partition, state, cursor)| FetchedPartition { partition, state, cursor });
     (vec(fetched, 0..LIST_MAX), vec((key(), entry()), 0..LIST_MAX), flush(), popular_items())
-        .prop_map(|(partitions, entries, flush, popular)| FetchReply { partitions, entries, flush, popular })
+        .prop_map(|(partitions, entries, flush, popular)| FetchReply {
+            partitions,
+            entries,
+            flush,
+            popular,
+            delta: None,
+        })
         .boxed()
 }
 

@@ -108,7 +108,7 @@ pub(super) const CHOICES: &[Choice] = &[
     choice("remove-after", None, Value("TIME"), "15m", "Remove a member from the ring when it has failed for this time; 0s for never", |c, t| put(&mut c.remove_after, duration(t))),
     choice("stop-wait", None, Value("TIME"), "60s", "Maximum time that SIGTERM waits until other nodes hold enough copies", |c, t| put(&mut c.stop_wait, duration(t))),
     choice("hint-memory", None, Value("SIZE"), "64m", "Memory for hints (writes that a replica missed); megabytes without a unit", |c, t| put(&mut c.hint_memory_bytes, size(t, MIB, 0, u64::MAX))),
-    choice("data-dir", None, Value("DIR"), "", "Folder for hints, and for the items of a node that runs alone while it restarts; each node needs its own", |c, t| put(&mut c.data_dir, data_dir(t, c.user.as_ref()).map(Some))),
+    choice("data-dir", None, Value("DIR"), "", "Folder for hints, and for the items of a node while it restarts; each node needs its own", |c, t| put(&mut c.data_dir, data_dir(t, c.user.as_ref()).map(Some))),
     choice("hint-disk", None, Value("SIZE"), "1g", "Disk space in --data-dir for hints that do not fit into memory; megabytes without a unit", |c, t| put(&mut c.hint_disk_bytes, size(t, MIB, MIB, u64::MAX).map(|size| size as u64))),
     choice("hint-rate", None, Value("SIZE"), "64m", "Rate at which a returning replica receives hints, per second; megabytes without a unit", |c, t| put(&mut c.hint_rate_bytes, size(t, MIB, HINT_RATE_MIN, HINT_RATE_MAX).map(|size| size as u64))),
     choice("disk", None, Values("FILE:SIZE,…"), "", "Files for values that memory has no room for, best on disks of their own; each node needs its own", |c, t| put(&mut c.disks, disks::disks(t))),

@@ -71,8 +71,8 @@ impl Process {
         let _ = tokio::time::timeout(STOP_GRACE, finished).await;
     }
 
-    /// Ends the workers, and waits for them unless they hang.
-    pub(super) async fn end(&self, handles: Vec<JoinHandle<io::Result<()>>>) {
+    /// Ends the workers, and waits for them unless they hang. False if one does.
+    pub(super) async fn end(&self, handles: Vec<JoinHandle<io::Result<()>>>) -> bool {
         self.enter_phase(Phase::Ended);
         let ended = async {
             while !handles.iter().all(JoinHandle::is_finished) {
@@ -81,12 +81,13 @@ impl Process {
         };
         if tokio::time::timeout(STOP_GRACE, ended).await.is_err() {
             tracing::warn!("a worker does not stop; exiting without it");
-            return;
+            return false;
         }
         for handle in handles {
             if let Ok(Err(error)) = handle.join() {
                 tracing::error!(%error, "a worker failed");
             }
         }
+        true
     }
 }

@@ -12,8 +12,11 @@ use memring_protocol::version::Stamp;
 
 const MAGIC: [u8; 16] = *b"memring snapshot";
 
-/// Raised whenever what follows would be read otherwise.
-const VERSION: u16 = 2;
+/// The version in which a ring's only member writes. It has not changed, so that earlier releases can read its items.
+const VERSION_ALONE: u16 = 2;
+
+/// The version in which any other member writes.
+const VERSION_MEMBER: u16 = 3;
 
 /// Where it is noted how often reading was begun: what ends the process each time must not do so for ever.
 pub(super) const READINGS_AT: u64 = 18;
@@ -24,7 +27,7 @@ const READINGS_MAX: u16 = 3;
 /// Bytes of a head of version 1, and of what all versions have.
 const FIRST_BYTES: usize = 36;
 
-/// Bytes of a head of version 2.
+/// Bytes of a head of later versions.
 pub(super) const BYTES: usize = 96;
 
 /// What of a head its checksum is of.
@@ -35,7 +38,7 @@ const SUMMED: std::ops::Range<usize> = 20..92;
 pub(super) enum Aside {
     #[error("it is not a snapshot")]
     Stranger,
-    #[error("it has version {0}, and this node reads version {VERSION}")]
+    #[error("it has version {0}, and this node reads versions up to {VERSION_MEMBER}")]
     Version(u16),
     #[error("its header is damaged")]
     Damaged,
@@ -47,6 +50,8 @@ pub(super) enum Aside {
     Flush,
     #[error("the process ended {0} times while reading it")]
     Deadly(u16),
+    #[error("another run has read it, or has used the disk file without it")]
+    Used,
 }
 
 /// See the top of the file.
@@ -66,7 +71,21 @@ impl Head {
     /// Of a snapshot that is written now.
     pub(super) fn new(cluster: &str, written: UnixMillis, items: u64, flush: FlushState) -> Self {
         let cluster = cluster_hash(cluster);
-        Self { version: VERSION, readings: 0, cluster, written, items: Some(items), flush }
+        Self { version: VERSION_ALONE, readings: 0, cluster, written, items: Some(items), flush }
+    }
+
+    /// The same for a member of a larger ring. Its flushes are in its sections.
+    pub(super) fn of_member(cluster: &str, written: UnixMillis, items: u64) -> Self {
+        Self { version: VERSION_MEMBER, ..Self::new(cluster, written, items, FlushState::default()) }
+    }
+
+    pub(super) fn is_of_member(&self) -> bool {
+        self.version == VERSION_MEMBER
+    }
+
+    /// What tells this snapshot from the node's others.
+    pub(super) fn id(&self) -> u64 {
+        self.written.0
     }
 
     pub(super) fn to_bytes(self) -> [u8; BYTES] {
@@ -96,7 +115,7 @@ impl Head {
         let head = Self { version, readings, cluster, written, items: None, flush: FlushState::default() };
         match version {
             1 => return Ok(head),
-            VERSION => {}
+            VERSION_ALONE | VERSION_MEMBER => {}
             _ => return Err(Aside::Version(version)),
         }
         let sum = bytes.get(SUMMED.end..BYTES).ok_or(Aside::Damaged)?;
@@ -128,6 +147,9 @@ impl Head {
         }
         if settings.joining && self.has_flush_to_come() {
             return Err(Aside::Flush);
+        }
+        if self.is_of_member() && self.readings > 0 {
+            return Err(Aside::Used);
         }
         if self.readings >= READINGS_MAX {
             return Err(Aside::Deadly(self.readings));
@@ -166,7 +188,9 @@ mod tests {
                 changed[at] ^= 1;
                 let told = Head::parse(&changed);
                 let is_counted = (READINGS_AT as usize..SUMMED.start).contains(&at);
-                assert_eq!(told.is_ok(), is_counted, "byte {at}: {told:?}");
+                // The pages of either version are refused by the reader of the other.
+                let is_other_version = told.as_ref().is_ok_and(Head::is_of_member);
+                assert_eq!(told.is_ok(), is_counted || is_other_version, "byte {at}: {told:?}");
             }
             assert!((0..BYTES).all(|length| Head::parse(&bytes[..length]).is_err()));
         }

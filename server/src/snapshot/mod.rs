@@ -1,10 +1,13 @@
-//! The file in which a ring's only member keeps its items while its process is down.
+//! The file in which a node keeps its items while its process is down.
 //!
 //! A node that stops writes it, with the items first that would be evicted last, for as long as the stop may take. The
 //! next start reads it and removes it before the node serves: after a crash no old items come back. If a start is
-//! stopped or killed, the file stays for the next one. A file of another version, or older than `--remove-after`, is
-//! left aside with a log line. If the node finds a ring with other members, these have newer data, and the engine drops
-//! the items. Damaged pages are left out and reported.
+//! stopped while it reads, the file stays for the next one. A file of an unknown version, or older than `--remove-after`, is
+//! left aside with a log line.
+//!
+//! A ring's only member writes version 2. Damaged pages are left out and reported, and if the node finds a ring with other
+//! members, the engine drops the items. Any other member writes version 3, which is used whole or not at all. The engine
+//! decides which of its partitions count.
 //!
 //! Until the items are back only the admin port is open: clients and peers are refused and do not wait. Other threads
 //! read and write, and the calling thread answers probes meanwhile.
@@ -13,7 +16,8 @@
 //! "memring snapshot" 16 bytes, version u16, readings begun u16, cluster u64, written at u64 (unix milliseconds)
 //! from version 2 on: items held u64; flushes: floor u64, pending (asked u64, at u64), paced (stamp u64, from u64, over u64);
 //!     crc32 u32 of all from the cluster on
-//! pages: length u32, crc32 u32 of the page, a page (version 1: the reply to a fetch, as it goes between nodes)
+//! pages: length u32, crc32 u32 of the page, a page (version 1: the reply to a fetch, as it goes between nodes;
+//!     version 2: see the engine's `state::snapshot`; version 3: a tagged section, see its `state::saved`)
 //! from version 2 on: 0 u32, crc32 u32 of the count, count of the items u64; missing if not all of them were written
 //! ```
 //!
@@ -25,11 +29,13 @@ mod write;
 
 use std::fs::File;
 use std::io;
-use std::path::Path;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use memring_engine::now::Mono;
 use memring_engine::state::Shared;
+use memring_engine::state::saved::SavedCopies;
 
 use self::read::{Found, Reading};
 use crate::attending::{Attempt, Progress, Waiting};
@@ -39,62 +45,125 @@ use crate::threads;
 /// The file's name in the data directory.
 const NAME: &str = "items.snapshot";
 
-/// Its name when it was read. Earlier releases called one so that they were writing: of no use either.
-const RETIRED: &str = "items.snapshot.tmp";
-
 /// More threads would wait for the disk, or for each other.
 const READERS_MAX: u16 = 8;
 
-/// Keeps what the node holds, if it is the only member of its ring: until a moment at most, or the next reason to stop.
-pub(crate) async fn keep(dir: &DataDir, shared: &Arc<Shared>, until: Mono, mut waiting: Waiting<'_>) {
-    if !shared.is_only_member() {
-        return;
-    }
-    let (path, shared) = (dir.path().join(NAME), Arc::clone(shared));
-    waiting.save(move |attempt| write::write(&path, &shared, attempt, until)).await;
+/// The time that a member has for writing if it has used up `--stop-wait` waiting for other nodes.
+const MEMBER_SAVE_MIN: Duration = Duration::from_secs(10);
+
+/// Where a node's snapshot is.
+pub(crate) struct Location {
+    path: PathBuf,
+    kind: Kind,
 }
 
-/// Takes back what a former life has kept, if it may, and removes the file. False if the node is to stop instead.
-pub(crate) async fn take_back(
-    dir: &DataDir,
-    shared: &Arc<Shared>,
-    progress: &Progress,
-    mut waiting: Waiting<'_>,
-) -> io::Result<bool> {
-    let (folder, shared) = (dir.path().to_owned(), Arc::clone(shared));
-    let is_first = dir.is_new();
-    let work = move |attempt: &Attempt| {
-        let settings = shared.settings();
-        match Reading::open(&folder.join(NAME), &shared, attempt) {
-            Found::Readable(reading) => {
-                threads::together("snapshot", settings.workers.min(READERS_MAX), || reading.work());
-                reading.end();
-            }
-            Found::Nothing if !is_first && !settings.joining => {
-                let folder = folder.display();
-                tracing::info!(
-                    "{folder} has no saved items; a node that runs alone saves them at a planned stop (SIGTERM)"
-                );
-            }
-            Found::Nothing | Found::Useless => {}
+#[derive(Clone, Copy)]
+enum Kind {
+    /// In the data directory, which an earlier process may have used.
+    InDataDir { was_used: bool },
+    /// Beside the first file of values, which names the snapshot of its last run. Releases that do not know this place leave
+    /// the snapshot there while they run.
+    BesideDisk { id: u64 },
+}
+
+/// What a stop has saved.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Kept {
+    Nothing,
+    /// The items of a ring's only member.
+    Items,
+    /// The copies of any other member, in the snapshot with this id.
+    Copies(u64),
+}
+
+impl Location {
+    pub(crate) fn in_data_dir(dir: &DataDir) -> Self {
+        Self { path: dir.path().join(NAME), kind: Kind::InDataDir { was_used: !dir.is_new() } }
+    }
+
+    /// For a node without a data directory. `None` if the disk is no regular file.
+    pub(crate) fn beside_disk(disk: &Path, id: u64) -> Option<Self> {
+        disk.is_file().then(|| Self { path: with_suffix(disk, ".snapshot"), kind: Kind::BesideDisk { id } })
+    }
+
+    /// Saves the node's items, until a moment at most, or the next reason to stop. `saved` is from a member of a larger ring.
+    pub(crate) async fn keep(
+        &self,
+        shared: &Arc<Shared>,
+        saved: Option<SavedCopies>,
+        until: Mono,
+        mut waiting: Waiting<'_>,
+    ) -> Kept {
+        let (path, shared) = (self.path.clone(), Arc::clone(shared));
+        if let Some(saved) = saved {
+            let (until, id) = (until.max(waiting.clock.mono().after(MEMBER_SAVE_MIN)), Arc::new(OnceLock::new()));
+            let written = Arc::clone(&id);
+            let work = move |attempt: &Attempt| {
+                written.get_or_init(|| write::write_copies(&path, &shared, saved, attempt, until));
+            };
+            waiting.save(work).await;
+            return id.get().copied().flatten().map_or(Kept::Nothing, Kept::Copies);
         }
-    };
-    let outcome = waiting.restore(progress, work).await;
-    if matches!(outcome, Ok(true)) {
-        // Here, where signals are seen: a stop before this line leaves the file, a later one finds a node to be kept anew.
-        retire(dir.path());
+        if !shared.is_only_member() || matches!(self.kind, Kind::BesideDisk { .. }) {
+            return Kept::Nothing;
+        }
+        waiting.save(move |attempt| write::write_items(&path, &shared, attempt, until)).await;
+        Kept::Items
     }
-    outcome
+
+    /// Takes back what the last run has kept, if it may, and removes the file. False if the node is to stop instead.
+    pub(crate) async fn take_back(
+        &self,
+        shared: &Arc<Shared>,
+        progress: &Progress,
+        mut waiting: Waiting<'_>,
+    ) -> io::Result<bool> {
+        let (path, kind, shared) = (self.path.clone(), self.kind, Arc::clone(shared));
+        let work = move |attempt: &Attempt| {
+            let settings = shared.settings();
+            let id = if let Kind::BesideDisk { id } = kind { Some(id) } else { None };
+            match Reading::open(&path, id, &shared, attempt) {
+                Found::Readable(reading) => {
+                    threads::together("snapshot", settings.workers.min(READERS_MAX), || reading.work());
+                    reading.end();
+                }
+                Found::Nothing if matches!(kind, Kind::InDataDir { was_used: true }) && !settings.joining => {
+                    let folder = path.parent().unwrap_or(&path).display();
+                    tracing::info!("{folder} has no saved items; a node saves them at a planned stop (SIGTERM)");
+                }
+                Found::Nothing | Found::Useless => {}
+            }
+        };
+        let outcome = waiting.restore(progress, work).await;
+        if matches!(outcome, Ok(true)) {
+            // Here, where signals are seen: a stop before this line leaves the file, a later one finds a node to be kept anew.
+            self.retire();
+        }
+        outcome
+    }
+
+    /// Puts the snapshot out of the way at once, and removes it later: of a large file that takes its time.
+    pub(crate) fn retire(&self) {
+        // The first releases gave this name to a snapshot that they were writing: of no use either.
+        let (path, retired) = (&self.path, with_suffix(&self.path, ".tmp"));
+        if std::fs::rename(path, &retired).is_ok() {
+            // A power failure must not bring it back.
+            let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+            if let Err(error) = File::open(folder).and_then(|folder| folder.sync_all()) {
+                tracing::warn!("cannot sync {}: {error}", folder.display());
+            }
+        } else if path.exists() {
+            read::remove(path, File::options().write(true).open(path).ok().as_ref());
+        }
+        let remove = move || drop(std::fs::remove_file(retired));
+        if let Err(error) = threads::spawn("snapshot".to_owned(), remove) {
+            tracing::warn!("{} stays until the next start: {error}", path.display());
+        }
+    }
 }
 
-/// Puts a snapshot that was read out of the way at once, and removes it later: of a large file that takes its time.
-fn retire(dir: &Path) {
-    let (path, retired) = (dir.join(NAME), dir.join(RETIRED));
-    if std::fs::rename(&path, &retired).is_err() && path.exists() {
-        read::remove(&path, File::options().write(true).open(&path).ok().as_ref());
-    }
-    let remove = move || drop(std::fs::remove_file(retired));
-    if let Err(error) = threads::spawn("snapshot".to_owned(), remove) {
-        tracing::warn!("{} stays until the next start: {error}", path.display());
-    }
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
 }

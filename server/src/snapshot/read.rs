@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use memring_engine::state::Shared;
+use memring_engine::state::saved::{BEFORE_ITEM_BYTES, Loading};
 use memring_engine::state::snapshot::{ITEM_HEAD_BYTES_MAX, PAGE_BYTES_MAX, Restored, item_head_len};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::frame::{self, HEADER_BYTES};
@@ -64,6 +65,8 @@ pub(super) struct Reading<'a> {
     file: File,
     head: Head,
     contents: Contents,
+    /// Set if the file is that of a member of a larger ring.
+    loading: Option<Loading<'a>>,
     /// Pages in the order in which they are read.
     order: Vec<Place>,
     next: AtomicUsize,
@@ -84,8 +87,8 @@ pub(super) enum Found<'a> {
 }
 
 impl<'a> Reading<'a> {
-    /// Looks for a snapshot that may be read. What may not is removed, or a later start would find it.
-    pub(super) fn open(path: &Path, shared: &'a Shared, attempt: &'a Attempt) -> Found<'a> {
+    /// Looks for a snapshot that may be read, with this id if one is given. What may not is removed, or a later start would find it.
+    pub(super) fn open(path: &Path, id: Option<u64>, shared: &'a Shared, attempt: &'a Attempt) -> Found<'a> {
         let file = match OpenOptions::new().read(true).write(true).open(path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Found::Nothing,
@@ -95,12 +98,13 @@ impl<'a> Reading<'a> {
                 return Found::Useless;
             }
         };
-        match Self::begin(path, &file, shared, attempt) {
-            Ok((head, contents, order)) => Found::Readable(Box::new(Self {
+        match Self::begin(path, &file, id, shared, attempt) {
+            Ok((head, contents, loading, order)) => Found::Readable(Box::new(Self {
                 path: path.to_owned(),
                 file,
                 head,
                 contents,
+                loading,
                 order,
                 next: AtomicUsize::new(0),
                 tally: Mutex::default(),
@@ -120,9 +124,10 @@ impl<'a> Reading<'a> {
     fn begin(
         path: &Path,
         file: &File,
-        shared: &Shared,
+        id: Option<u64>,
+        shared: &'a Shared,
         attempt: &Attempt,
-    ) -> Result<(Head, Contents, Vec<Place>), String> {
+    ) -> Result<(Head, Contents, Option<Loading<'a>>, Vec<Place>), String> {
         let told = |error: io::Error| error.to_string();
         let length = file.metadata().map_err(told)?.len();
         let mut first = vec![0; length.min(head::BYTES as u64) as usize];
@@ -130,23 +135,29 @@ impl<'a> Reading<'a> {
         let settings = shared.settings();
         let check = |head: Head| head.check(settings, attempt.clock.now().cluster).map(|()| head);
         let head = Head::parse(&first).and_then(check).map_err(|why: Aside| why.to_string())?;
+        if id.is_some_and(|id| id != head.id()) {
+            return Err(Aside::Used.to_string());
+        }
         file.write_all_at(&(head.readings + 1).to_le_bytes(), READINGS_AT).map_err(told)?;
         let contents = Contents::of(file, length, &head).map_err(told)?;
-        let room = (settings.memory_limit_bytes as u64).saturating_mul(FITS.0) / FITS.1;
-        let mut bytes = 0;
-        let fits = |page: &&Place| {
-            bytes += u64::from(page.length);
-            bytes <= room
+        let (loading, mut order) = if head.is_of_member() {
+            if let Some(why) = contents.short {
+                return Err(why.to_owned());
+            }
+            let (first, others) = contents.pages.split_first().ok_or("it is empty")?;
+            let loading = Loading::new(shared, &read_whole(file, first)?).map_err(|why| why.to_string())?;
+            (Some(loading), others.to_vec())
+        } else {
+            if !settings.joining {
+                shared.restore_flush(head.flush);
+            }
+            (None, contents.fitting(settings.memory_limit_bytes))
         };
-        let mut order: Vec<Place> = contents.pages.iter().take_while(fits).copied().collect();
         if settings.evict {
             order.reverse();
         }
-        if !settings.joining {
-            shared.restore_flush(head.flush);
-        }
         tracing::info!("restoring items from {} ({length} bytes)", path.display());
-        Ok((head, contents, order))
+        Ok((head, contents, loading, order))
     }
 
     /// Reads one page after the other, until there are no more.
@@ -166,37 +177,45 @@ impl<'a> Reading<'a> {
     }
 
     fn read(&self, page: &Place) -> Result<Restored, String> {
-        let told = |error: io::Error| error.to_string();
-        let length = page.length as usize;
-        if self.head.version > 1 && length > PAGE_BYTES_MAX {
+        if self.head.version > 1 && page.length as usize > PAGE_BYTES_MAX {
             return self.read_large(page);
         }
-        let mut bytes = BytesMut::zeroed(length);
-        self.file.read_exact_at(&mut bytes, page.from).map_err(told)?;
-        check_sum(crc32fast::hash(&bytes), page)?;
+        let mut bytes = read_whole(&self.file, page)?;
         if self.head.version == 1 {
             return Ok(self.shared.restore_entries(self.now, &first_version(&mut bytes)?));
         }
-        self.shared.restore(self.now, &bytes, &Bytes::new()).map_err(|why| why.to_string())
+        self.restore(&bytes, &Bytes::new())
+    }
+
+    fn restore(&self, page: &[u8], value: &Bytes) -> Result<Restored, String> {
+        match &self.loading {
+            Some(loading) => loading.load(page, value).map_err(|why| why.to_string()),
+            None => self.shared.restore(self.now, page, value).map_err(|why| why.to_string()),
+        }
     }
 
     /// Reads a page of one item, whose value goes into memory of its own.
     fn read_large(&self, page: &Place) -> Result<Restored, String> {
         let told = |error: io::Error| error.to_string();
-        if page.length as usize > self.shared.settings().item_bytes_max + ITEM_HEAD_BYTES_MAX {
-            return Ok(Restored { items: 1, too_large: 1, ..Restored::default() });
+        let before = if self.loading.is_some() { BEFORE_ITEM_BYTES } else { 0 };
+        if page.length as usize > self.shared.settings().item_bytes_max + before + ITEM_HEAD_BYTES_MAX {
+            return match self.loading {
+                // Its eviction mark would not cover the item.
+                Some(_) => Err("an item is larger than --max-item-size".to_owned()),
+                None => Ok(Restored { items: 1, too_large: 1, ..Restored::default() }),
+            };
         }
         let _alone = self.large.lock();
-        let mut head = [0; ITEM_HEAD_BYTES_MAX];
+        let mut head = [0; BEFORE_ITEM_BYTES + ITEM_HEAD_BYTES_MAX];
         self.file.read_exact_at(&mut head, page.from).map_err(told)?;
-        let head = &head[..ITEM_HEAD_BYTES_MAX.min(item_head_len(&head))];
+        let head = &head[..before + ITEM_HEAD_BYTES_MAX.min(item_head_len(&head[before..]))];
         let mut value = vec![0; page.length as usize - head.len()];
         self.file.read_exact_at(&mut value, page.from + head.len() as u64).map_err(told)?;
         let mut sum = crc32fast::Hasher::new();
         sum.update(head);
         sum.update(&value);
         check_sum(sum.finalize(), page)?;
-        self.shared.restore(self.now, head, &value.into()).map_err(|why| why.to_string())
+        self.restore(head, &value.into())
     }
 
     /// After all threads have ended: says what came of it.
@@ -209,6 +228,16 @@ impl<'a> Reading<'a> {
         }
         let Tally { restored, lost } = self.tally.into_inner();
         let (back, took) = (self.shared.items_held(), self.attempt.took().as_millis());
+        if let Some(loading) = self.loading {
+            let (path, back) = (self.path.display(), self.shared.keys_held());
+            return match (loading.finish(lost.is_none()), lost) {
+                (Ok(()), _) => tracing::info!(
+                    "restored {back} items in {took} ms; they count once they are compared with the other nodes"
+                ),
+                (Err(_), Some((_, why))) => tracing::warn!("ignoring and deleting {path}: {why}"),
+                (Err(why), None) => tracing::warn!("ignoring and deleting {path}: {why}"),
+            };
+        }
         let mut whys = Vec::new();
         if let Some((pages, why)) = &lost {
             whys.push(format!("{pages} of {} parts are damaged ({why})", self.contents.pages.len()));
@@ -247,8 +276,11 @@ impl Contents {
                 break;
             }
             at = page.from + u64::from(page.length);
-            let most =
-                if head.version == 1 { HEADER_BYTES + FRAME_BYTES_MAX } else { ITEM_BYTES_MAX + ITEM_HEAD_BYTES_MAX };
+            let most = if head.version == 1 {
+                HEADER_BYTES + FRAME_BYTES_MAX
+            } else {
+                ITEM_BYTES_MAX + BEFORE_ITEM_BYTES + ITEM_HEAD_BYTES_MAX
+            };
             if at > length || page.length as usize > most {
                 break;
             }
@@ -258,6 +290,24 @@ impl Contents {
         contents.short = (!is_whole).then_some("the file ends too early, as after an interrupted stop");
         Ok(contents)
     }
+
+    /// The first pages, as many as a memory of this size may hold.
+    fn fitting(&self, memory_limit_bytes: usize) -> Vec<Place> {
+        let room = (memory_limit_bytes as u64).saturating_mul(FITS.0) / FITS.1;
+        let mut bytes = 0;
+        let fits = |page: &&Place| {
+            bytes += u64::from(page.length);
+            bytes <= room
+        };
+        self.pages.iter().take_while(fits).copied().collect()
+    }
+}
+
+fn read_whole(file: &File, page: &Place) -> Result<BytesMut, String> {
+    let mut bytes = BytesMut::zeroed(page.length as usize);
+    file.read_exact_at(&mut bytes, page.from).map_err(|error| error.to_string())?;
+    check_sum(crc32fast::hash(&bytes), page)?;
+    Ok(bytes)
 }
 
 /// A page of version 1: the reply to a fetch, as it goes between nodes.

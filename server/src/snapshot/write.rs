@@ -5,10 +5,12 @@
 
 use std::fs::File;
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use memring_engine::now::Mono;
 use memring_engine::state::Shared;
+use memring_engine::state::saved::{SavedCopies, Saving};
 use memring_engine::state::snapshot::{Snapshot, SnapshotPage};
 
 use super::Attempt;
@@ -22,18 +24,14 @@ struct Written {
     cut: Option<String>,
 }
 
-/// Writes what the node holds, until the attempt is called off or its time is over.
-pub(super) fn write(path: &Path, shared: &Shared, attempt: &Attempt, until: Mono) {
-    let (begun, held) = (attempt.clock.mono(), shared.items_held());
-    let told = match File::create(path) {
-        Ok(file) => write_file(file, shared, attempt, until),
-        Err(error) => Err(error),
-    };
-    let took = attempt.clock.mono().since(begun).as_millis();
-    match told {
-        Ok(Written { items, bytes, cut: None }) => {
-            tracing::info!("saved {items} items to {} ({bytes} bytes, {took} ms)", path.display());
-        }
+/// Writes the items of a ring's only member, until the attempt is called off or its time is over.
+pub(super) fn write_items(path: &Path, shared: &Shared, attempt: &Attempt, until: Mono) {
+    let (now, held) = (attempt.clock.now().cluster, shared.items_held());
+    let head = Head::new(&shared.settings().cluster, shared.wall_ahead().shown(now), held, shared.flush_state());
+    let mut snapshot = Snapshot::default();
+    let mut pages = std::iter::from_fn(|| shared.next_snapshot_page(now, &mut snapshot));
+    match write_file(path, head, &mut pages, attempt, until) {
+        Ok(Written { items, bytes, cut: None }) => log_saved(path, items, bytes, attempt),
         Ok(Written { items, cut: Some(why), .. }) => {
             let path = path.display();
             tracing::error!("saved only the {items} most-read of {held} items to {path}: {why}");
@@ -42,14 +40,48 @@ pub(super) fn write(path: &Path, shared: &Shared, attempt: &Attempt, until: Mono
     }
 }
 
+/// Does the same with the copies of any other member, and returns the id of the file. A part of them proves nothing, so a file that is
+/// not whole is removed.
+pub(super) fn write_copies(
+    path: &Path,
+    shared: &Shared,
+    saved: SavedCopies,
+    attempt: &Attempt,
+    until: Mono,
+) -> Option<u64> {
+    let written_at = shared.wall_ahead().shown(attempt.clock.now().cluster);
+    let head = Head::of_member(&shared.settings().cluster, written_at, shared.keys_held());
+    let why = match write_file(path, head, &mut Saving::new(shared, saved), attempt, until) {
+        Ok(Written { items, bytes, cut: None }) => {
+            log_saved(path, items, bytes, attempt);
+            return Some(head.id());
+        }
+        Ok(Written { cut: Some(why), .. }) => why,
+        Err(error) => error.to_string(),
+    };
+    tracing::error!("cannot save the items to {}: {why}; the next start fetches them from other nodes", path.display());
+    // If this fails, the next start finds the file incomplete.
+    let _ = std::fs::remove_file(path);
+    None
+}
+
+fn log_saved(path: &Path, items: u64, bytes: u64, attempt: &Attempt) {
+    tracing::info!("saved {items} items to {} ({bytes} bytes, {} ms)", path.display(), attempt.took().as_millis());
+}
+
 /// An error is one before the first item.
-fn write_file(mut file: File, shared: &Shared, attempt: &Attempt, until: Mono) -> io::Result<Written> {
-    let (now, held) = (attempt.clock.now().cluster, shared.items_held());
-    let written_at = shared.wall_ahead().shown(now);
-    file.write_all(&Head::new(&shared.settings().cluster, written_at, held, shared.flush_state()).to_bytes())?;
+fn write_file(
+    path: &Path,
+    head: Head,
+    pages: &mut dyn Iterator<Item = SnapshotPage>,
+    attempt: &Attempt,
+    until: Mono,
+) -> io::Result<Written> {
+    // Like the file of values, it holds what clients have stored.
+    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    file.write_all(&head.to_bytes())?;
     let mut written = Written { items: 0, bytes: head::BYTES as u64, cut: None };
-    let mut snapshot = Snapshot::default();
-    while let Some(page) = shared.next_snapshot_page(now, &mut snapshot) {
+    for page in pages {
         let outcome = if attempt.is_called_off() {
             Err("the node has to stop at once".to_owned())
         } else if attempt.clock.mono() > until {
@@ -61,7 +93,7 @@ fn write_file(mut file: File, shared: &Shared, attempt: &Attempt, until: Mono) -
             Ok(bytes) => {
                 written.items += page.items;
                 written.bytes += bytes;
-                attempt.tell(written.items, held);
+                attempt.tell(written.items, head.items.unwrap_or(0));
             }
             Err(why) => {
                 // Without a half page at its end it is as good as a whole one of fewer items.

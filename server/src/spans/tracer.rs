@@ -260,7 +260,7 @@ fn name_of(request: &Request) -> &'static str {
         Request::Compare(_) => "compare",
         Request::Write(_) => "write",
         Request::Replicate(_) => REPLICATE,
-        Request::Fetch(_) | Request::Refetch(_) => "fetch",
+        Request::Fetch(_) | Request::Refetch(_) | Request::Recovery(_) => "fetch",
         Request::Touch(_) => "touch",
         Request::Popular(_) => "popular",
         Request::Survey(_) => "survey",

@@ -7,7 +7,7 @@ mod queue;
 mod writing;
 
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -50,6 +50,8 @@ struct Disk {
     is_ending: AtomicBool,
     /// See [`disk::Found::stays_closed`].
     stays_closed: AtomicBool,
+    /// See [`disk::Found::snapshot`].
+    snapshot: AtomicU64,
 }
 
 /// See the top of the file.
@@ -96,6 +98,7 @@ impl ValueDisks {
             inboxes: Arc::clone(&self.inboxes),
             is_ending: AtomicBool::new(false),
             stays_closed: AtomicBool::new(false),
+            snapshot: AtomicU64::new(0),
         });
         self.disks.push(Arc::clone(&disk));
         for reader in 0..readers {

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use super::{Disk, ValueDisks};
 use crate::attending::{Attempt, Progress, Waiting};
 use crate::clock::Clock;
+use crate::snapshot::Kept;
 use crate::threads;
 
 /// Values wait so long at most for more to be written with: what a crash costs.
@@ -44,10 +45,16 @@ impl ValueDisks {
         Ok(true)
     }
 
-    /// Leaves the files for the next run, until a moment or the next reason to stop; `with_memory`: with the values in memory.
-    pub(crate) async fn keep(&self, until: Mono, with_memory: bool, mut waiting: Waiting<'_>) {
+    /// The id of the snapshot that the last run with the first file has written; 0 if none.
+    pub(crate) fn last_snapshot(&self) -> u64 {
+        self.disks.first().map_or(0, |disk| disk.snapshot.load(Ordering::Relaxed))
+    }
+
+    /// Leaves the files for the next run, until a moment or the next reason to stop. The values in memory are written too, unless
+    /// a snapshot holds them.
+    pub(crate) async fn keep(&self, until: Mono, kept: Kept, mut waiting: Waiting<'_>) {
         let until = until.max(self.clock.mono().after(CLOSING_MIN));
-        let saved = waiting.save(self.on_each(move |disk, attempt| disk.close(attempt, until, with_memory)));
+        let saved = waiting.save(self.on_each(move |disk, attempt| disk.close(attempt, until, kept)));
         if tokio::time::timeout(self.clock.until(until) + CLOSING_MIN, saved).await.is_err() {
             tracing::error!("a disk for values does not answer; exiting without it");
         }
@@ -70,7 +77,8 @@ impl Disk {
             !attempt.is_called_off()
         };
         let found = self.writer.lock().as_mut().and_then(|writer| writer.open(attempt.clock.now(), goes_on));
-        let Some(Found { count, is_trusted, damaged, stays_closed }) = found else { return };
+        let Some(Found { count, is_trusted, damaged, stays_closed, snapshot }) = found else { return };
+        self.snapshot.store(snapshot, Ordering::Relaxed);
         self.stays_closed.store(stays_closed, Ordering::Relaxed);
         let (name, took) = (self.file.name(), attempt.took().as_millis());
         if damaged > 0 {
@@ -90,7 +98,7 @@ impl Disk {
         }
     }
 
-    fn close(&self, attempt: &Attempt, until: Mono, with_memory: bool) {
+    fn close(&self, attempt: &Attempt, until: Mono, kept: Kept) {
         let Some(mut writer) = self.writer.lock().take() else { return };
         let (clock, name) = (attempt.clock, self.file.name());
         // Each of the two parts has half of the time and of the progress.
@@ -100,8 +108,14 @@ impl Disk {
                 !attempt.is_called_off() && clock.mono() < until
             }
         };
-        if with_memory {
-            writer.write_out(clock.now(), goes_on(0, clock.mono().after(clock.until(until) / 2)));
+        match kept {
+            Kept::Nothing => writer.write_out(clock.now(), goes_on(0, clock.mono().after(clock.until(until) / 2))),
+            Kept::Items => {}
+            Kept::Copies(snapshot) => {
+                if let Err(error) = writer.note_snapshot(snapshot) {
+                    tracing::error!("cannot write to {name}: {error}");
+                }
+            }
         }
         match writer.close(clock.now(), goes_on(50, until)) {
             Ok(0) => tracing::info!("closed {name} in {} ms", attempt.took().as_millis()),

@@ -25,6 +25,7 @@ use memring_protocol::version::{Slot, Version};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use super::data_dir::DataDir;
 use super::disk::Disk;
 use super::network::{Fate, Network};
 use super::pressure::{self, Pressure};
@@ -79,6 +80,8 @@ pub struct ClusterOptions {
     pub hint_disk_bytes: u64,
     /// Segments of each node's disk for values, if they have one.
     pub value_segments: Option<u32>,
+    /// Whether members save their items at a planned stop.
+    pub has_data_dir: bool,
     /// What else they are told.
     pub adjust: fn(&mut Settings),
 }
@@ -95,6 +98,7 @@ impl Default for ClusterOptions {
             hint_memory_bytes: 1 << 20,
             hint_disk_bytes: 0,
             value_segments: None,
+            has_data_dir: false,
             adjust: |_| {},
         }
     }
@@ -207,6 +211,8 @@ pub struct Cluster {
     pub weights: Vec<u32>,
     /// What nodes keep from one life to the next; without one a node is told of none, from its next start on.
     pub disks: Vec<Option<Disk>>,
+    /// Their snapshots.
+    pub data_dirs: Vec<DataDir>,
     /// Their files for values.
     pub value_files: Vec<Arc<ValueFile>>,
     /// The number in each place's name: two places may run processes of one name.
@@ -257,6 +263,7 @@ impl Cluster {
             pressure: None,
             weights: vec![100; options.nodes],
             disks: (0..options.nodes as u64).map(|node| disk(&options, seed, node)).collect(),
+            data_dirs: vec![DataDir::default(); options.nodes],
             value_files: (0..options.nodes as u64).map(|node| ValueFile::new(seed << 8 | node)).collect(),
             names: (1..=options.nodes).collect(),
             unreachable: BTreeSet::new(),
@@ -334,12 +341,13 @@ impl Cluster {
         let wall_ms = settings.generation;
         let shared = Shared::new(settings);
         let workers = (0..self.options.workers).map(|worker| Node::new(Arc::clone(&shared), worker as u16)).collect();
-        let control = Control::new(Arc::clone(&shared));
         let drift_ppm = self.drift_ppm[node];
         let place = &mut self.places[node];
         let time = ClusterTime::of_base(wall_ms);
         let (now, file) = (Now { mono: Mono(0), cluster: UnixMillis(wall_ms) }, &self.value_files[node]);
         let values = self.options.value_segments.map(|segments| ValueDisk::open(now, &shared, file, segments));
+        self.data_dirs[node].load(&shared);
+        let control = Control::new(Arc::clone(&shared));
         place.running = Some(Running { shared, values, control, workers, started_us: now_us, time, drift_ppm });
         let life = place.life;
         self.push(CLOCK_READ_US, Event::Clock { node, life });
@@ -417,6 +425,10 @@ impl Cluster {
         });
         let saved = |cluster: &Self| cluster.shared(node).is_none_or(|shared| !shared.has_unsaved_hints());
         self.run_until(Duration::from_secs(5), saved);
+        let now = self.node_now(node);
+        if let Some(running) = self.places[node].running.as_mut().filter(|_| self.options.has_data_dir) {
+            self.data_dirs[node].save(now, &running.shared, &mut running.control);
+        }
         if let Some(disk) = self.places[node].running.as_mut().and_then(|running| running.values.take()) {
             disk.close(self.node_now(node));
         }

@@ -13,10 +13,12 @@
 //! seeds     many seeds of one story, on all cores
 //! stories   the same for what is measured: what each seed came to
 //! disk      what of a node outlives it            value_disk  values that are not in memory
+//! data_dir  its saved items                       planned_stops  nodes that stop and return with them
 //! ```
 
 pub mod cluster;
 pub mod contest;
+pub mod data_dir;
 pub mod disk;
 pub mod events;
 pub mod faults;
@@ -26,6 +28,7 @@ pub mod meta;
 pub mod namesakes;
 pub mod network;
 pub mod on_disks;
+pub mod planned_stops;
 pub mod pressure;
 pub mod seeds;
 pub mod stories;

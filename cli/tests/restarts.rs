@@ -1,0 +1,202 @@
+//! Real nodes with a full cache restart, alone and all together. The tests print what was kept and what was copied.
+//!
+//! `RESTART_MEMORY_MB` and `RESTART_VALUE_BYTES` change the size of the measurement.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use tempfile::TempDir;
+
+use crate::real::{Node, ended, eventually, signal, unused_port};
+
+/// Requests that are sent before their answers are read.
+const BATCH: usize = 16;
+
+struct Cluster {
+    folder: TempDir,
+    ports: [u16; 3],
+    /// `{}` stands for a path of the node's own.
+    arguments: Vec<String>,
+    nodes: Vec<Node>,
+}
+
+impl Cluster {
+    fn start(arguments: &[&str]) -> Self {
+        let (folder, ports) = (tempfile::tempdir().expect("a folder"), [(); 3].map(|()| unused_port()));
+        let arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
+        let mut cluster = Self { folder, ports, arguments, nodes: Vec::new() };
+        cluster.start_all();
+        cluster
+    }
+
+    fn path(&self, node: usize) -> PathBuf {
+        self.folder.path().join(format!("n{node}"))
+    }
+
+    fn spawn(&self, node: usize) -> Node {
+        let (name, join) = (format!("n{node}"), self.ports.map(|port| format!("127.0.0.1:{port}")).join(","));
+        let path = self.path(node).display().to_string();
+        let own: Vec<String> = self.arguments.iter().map(|argument| argument.replace("{}", &path)).collect();
+        let mut arguments = vec!["--name", &name, "--join", &join, "--expect", "3", "-t", "1", "--unmet", "error"];
+        arguments.extend(own.iter().map(String::as_str));
+        Node::start_at(&self.ports[node].to_string(), &arguments)
+    }
+
+    fn start_all(&mut self) {
+        self.nodes = std::thread::scope(|scope| {
+            let cluster = &*self;
+            let starting = [0, 1, 2].map(|node| scope.spawn(move || cluster.spawn(node)));
+            starting.map(|node| node.join().expect("it starts")).into()
+        });
+        self.nodes.iter().for_each(until_synced);
+    }
+
+    fn stop(&mut self, nodes: Range<usize>, signal_name: &str) {
+        self.nodes[nodes.clone()].iter().for_each(|node| signal(signal_name, node.process.0.id()));
+        for node in &mut self.nodes[nodes] {
+            node.process.0.wait().expect("it ends");
+        }
+    }
+
+    /// Starts the last node again. Returns its log line about the copying, and its traffic with the other nodes until then.
+    fn start_last(&mut self) -> (String, u64) {
+        self.nodes[2] = self.spawn(2);
+        let mut lines = self.nodes[2].log.by_ref().map(|line| line.expect("text"));
+        lines.find(|line| line.contains("copying ")).expect("it logs the beginning");
+        let end = lines.find_map(|line| Some(line[line.find("copied ")?..].to_owned())).expect("it logs the end");
+        (end, tcp_bytes(&self.nodes[2]))
+    }
+
+    /// Sets the keys with these numbers.
+    fn set(&self, keys: Range<usize>, value_bytes: usize) {
+        let value = "x".repeat(value_bytes);
+        self.ask_all(keys, |key| format!("set k{key} 0 0 {value_bytes}\r\n{value}\r\n"), |line| line == "STORED");
+    }
+
+    /// How many of these keys a client finds.
+    fn hits(&self, keys: Range<usize>) -> usize {
+        let answers = self.ask_all(keys, |key| format!("mg k{key} u\r\n"), |line| line == "HD" || line == "EN");
+        answers.iter().filter(|line| *line == "HD").count()
+    }
+
+    /// The one-line answer for each key. A busy machine may make a request fail, so it is repeated.
+    fn ask_all(
+        &self,
+        keys: Range<usize>,
+        request: impl Fn(usize) -> String,
+        is_good: impl Fn(&str) -> bool,
+    ) -> Vec<String> {
+        let stream = TcpStream::connect(&self.nodes[0].address).expect("it listens");
+        let ask = |batch: &[usize]| {
+            let requests: String = batch.iter().map(|key| request(*key)).collect();
+            (&stream).write_all(requests.as_bytes()).expect("sent");
+            let lines = BufReader::new(&stream).lines().take(batch.len());
+            let answers: Vec<String> = lines.map(|line| line.expect("an answer")).collect();
+            answers.iter().all(|line| is_good(line)).then_some(answers)
+        };
+        let keys: Vec<usize> = keys.collect();
+        keys.chunks(BATCH).flat_map(|batch| eventually("the cluster answers", || ask(batch))).collect()
+    }
+}
+
+fn until_synced(node: &Node) {
+    eventually("it holds its share", || node.ask("/startupz").starts_with("HTTP/1.0 200").then_some(()));
+}
+
+fn stat(node: &Node, name: &str) -> u64 {
+    let (mut stream, mut stats) = (TcpStream::connect(&node.address).expect("it listens"), String::new());
+    stream.write_all(b"stats\r\nquit\r\n").expect("sent");
+    stream.read_to_string(&mut stats).expect("an answer");
+    let figure = stats.lines().find_map(|line| line.strip_prefix(&format!("STAT {name} ")));
+    figure.expect("it has this figure").parse().expect("a number")
+}
+
+/// What a node has sent and received on its open TCP connections, as the kernel counts it.
+fn tcp_bytes(node: &Node) -> u64 {
+    let (_, sockets, _) = ended(Command::new("ss").arg("-tinpHO"));
+    let own = sockets.lines().filter(|line| line.contains(&format!("pid={},", node.process.0.id())));
+    let count =
+        |word: &str| word.strip_prefix("bytes_acked:").or(word.strip_prefix("bytes_received:"))?.parse::<u64>().ok();
+    own.flat_map(str::split_whitespace).filter_map(count).sum()
+}
+
+#[expect(clippy::disallowed_methods, reason = "a test's own knobs")]
+fn size(name: &str, default: usize) -> usize {
+    std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
+}
+
+#[test]
+#[ignore = "slow: fills three nodes and waits ten seconds; needs ss"]
+#[expect(clippy::disallowed_methods, reason = "the node must be away for a real time")]
+fn a_full_cache_survives_the_restart_of_one_member_and_of_all() {
+    let (megabytes, value_bytes) = (size("RESTART_MEMORY_MB", 256), size("RESTART_VALUE_BYTES", 16_000));
+    let mut cluster = Cluster::start(&["-m", &megabytes.to_string(), "--data-dir", "{}"]);
+    let filled = (megabytes << 20) / value_bytes * 11 / 10;
+    cluster.set(0..filled, value_bytes);
+    assert!(stat(&cluster.nodes[2], "evictions") > 0, "the cache is full");
+    let data = stat(&cluster.nodes[2], "curr_items") * value_bytes as u64;
+    let percent = |bytes: u64| bytes as f64 * 100.0 / data as f64;
+
+    cluster.stop(2..3, "TERM");
+    let keys = filled + filled / 500;
+    cluster.set(filled..keys, value_bytes);
+    std::thread::sleep(Duration::from_secs(10));
+    let (log, traffic) = cluster.start_last();
+    let share = percent(traffic);
+    println!(
+        "one member, away for 10 s while 0.2 % was written: {traffic} bytes of traffic, {share:.2} % of its data; {log}"
+    );
+    assert!(traffic > 0 && share <= 2.0);
+
+    let before = cluster.hits(0..keys);
+    cluster.stop(0..3, "TERM");
+    cluster.start_all();
+    let after = cluster.hits(0..keys);
+    println!("whole cluster: {after} of {before} items kept, {:.2} %", after as f64 * 100.0 / before as f64);
+    assert!(before > filled / 2 && after * 100 >= before * 99);
+
+    cluster.stop(2..3, "KILL");
+    let (log, traffic) = cluster.start_last();
+    println!("one member after a crash: {traffic} bytes of traffic, {:.0} % of its data; {log}", percent(traffic));
+    assert!((90.0..120.0).contains(&percent(traffic)));
+}
+
+#[test]
+fn a_cluster_with_disks_and_no_data_dir_returns_warm_but_uses_no_snapshot_twice() {
+    let mut cluster = Cluster::start(&["-m", "8", "-I", "2m", "--disk", "{}:64m"]);
+    cluster.set(0..300, 30_000);
+    cluster.set(300..400, 10);
+    cluster.set(400..401, 1_200_000);
+    let before = cluster.hits(0..401);
+    assert!(before > 390 && stat(&cluster.nodes[0], "extstore_objects_used") > 0);
+    cluster.stop(0..3, "TERM");
+    let paths = [0, 1, 2].map(|node| cluster.path(node).with_extension("snapshot"));
+    let snapshots = paths.clone().map(|path| std::fs::read(path).expect("it is beside the disk file"));
+    cluster.start_all();
+    assert_eq!(cluster.hits(0..401), before);
+
+    // An earlier release would leave the snapshots in place while it runs.
+    cluster.stop(0..3, "KILL");
+    paths.iter().zip(snapshots).for_each(|(path, bytes)| std::fs::write(path, bytes).expect("written"));
+    cluster.start_all();
+    assert_eq!(cluster.hits(0..401), 0);
+}
+
+#[test]
+fn a_damaged_snapshot_costs_its_member_a_copy_and_the_cluster_nothing() {
+    let mut cluster = Cluster::start(&["--data-dir", "{}"]);
+    cluster.set(0..300, 5000);
+    cluster.stop(0..3, "TERM");
+    let path = cluster.path(2).join("items.snapshot");
+    let mut bytes = std::fs::read(&path).expect("a snapshot");
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    std::fs::write(&path, bytes).expect("written");
+    cluster.start_all();
+    assert_eq!(cluster.hits(0..300), 300);
+    assert!(stat(&cluster.nodes[2], "recovery_bytes") >= 300 * 5000 && !path.exists());
+}

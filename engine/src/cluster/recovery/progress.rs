@@ -1,0 +1,105 @@
+//! How far the recovery of one partition has come with each of its sources.
+
+use memring_protocol::version::Slot;
+use smallvec::SmallVec;
+
+use crate::cluster::succession::Cover;
+use crate::cluster::witness::SourceCopy;
+use crate::now::Mono;
+
+/// What a home has given of a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Given {
+    /// Nothing yet, or a part: continue at this cursor.
+    Upto(u64),
+    /// All of it.
+    All,
+    /// Nothing: its own copy is incomplete.
+    Nothing,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Source {
+    pub(super) slot: Slot,
+    pub(super) given: Given,
+    /// The buckets in which it differs from this copy, once it has said so.
+    pub(super) differing: Option<u64>,
+    pub(super) ask_at: Mono,
+    pub(super) copy: SourceCopy,
+}
+
+impl Source {
+    pub(super) fn new(slot: Slot) -> Self {
+        Self { slot, given: Given::Upto(0), differing: None, ask_at: Mono(0), copy: SourceCopy::default() }
+    }
+
+    /// Where to continue; `None` when it has given all.
+    pub(super) fn wanted_from(&self) -> Option<u64> {
+        match self.given {
+            Given::Upto(cursor) => Some(cursor),
+            Given::Nothing => Some(0),
+            Given::All => None,
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Progress {
+    pub(super) needed: usize,
+    /// How many sources must be witnesses of each entry.
+    pub(super) witnesses: usize,
+    /// This node's copy is from before its absence.
+    pub(super) is_old: bool,
+    /// This node is not a home yet. It waits for the present homes if none has a complete copy.
+    pub(super) is_to_come: bool,
+    /// Set while this node's copy is a saved one.
+    pub(super) cover: Option<Cover>,
+    /// Changes when the copy starts again, so that earlier answers can be told apart.
+    pub(super) attempt: u64,
+    /// The source that is being asked.
+    pub(super) claimed_by: Option<Slot>,
+    pub(super) sources: SmallVec<[Source; 4]>,
+}
+
+impl Progress {
+    pub(super) fn tokens(&self) -> usize {
+        self.sources.iter().map(|source| source.copy.tokens.len()).sum()
+    }
+
+    /// Whether a source in this state has more to give.
+    pub(super) fn awaits(&self, wanted: SourceStanding, standing: &impl Fn(Slot) -> SourceStanding) -> bool {
+        self.sources.iter().any(|source| matches!(source.given, Given::Upto(_)) && standing(source.slot) == wanted)
+    }
+
+    /// The sources that have given all and that count.
+    pub(super) fn complete(&self) -> impl Iterator<Item = &Source> {
+        let counts = |slot| self.cover.as_ref().is_none_or(|cover| cover.replicas.contains(&slot));
+        self.sources.iter().filter(move |source| source.given == Given::All && counts(source.slot))
+    }
+
+    /// Whether a copy that started empty is complete, or as complete as it will get.
+    pub(super) fn is_copied(&self, standing: &impl Fn(Slot) -> SourceStanding) -> bool {
+        let none_to_come = self.sources.iter().all(|source| {
+            let has_answered = match source.given {
+                Given::All => true,
+                Given::Nothing => !self.is_to_come,
+                Given::Upto(_) => false,
+            };
+            has_answered || standing(source.slot) == SourceStanding::Gone
+        });
+        // An entry that one source has evicted may need every other source as its witness.
+        let awaits_witness = self.tokens() > 0 && self.awaits(SourceStanding::Reachable, standing);
+        (self.complete().count() >= self.needed && !awaits_witness) || none_to_come
+    }
+}
+
+/// The state of a source, as this node sees it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SourceStanding {
+    /// It can be asked.
+    Reachable,
+    /// It cannot be asked now, but is expected back.
+    Away,
+    /// It has failed for so long that nobody waits for it.
+    Gone,
+}

@@ -1,0 +1,189 @@
+//! Which saved copies together contain every acknowledged write of a partition.
+//!
+//! A copy that was saved at a planned stop is like that of a replica that was cut off: it holds what it acknowledged, and has
+//! missed the rest. So it needs as many other copies as overlap every majority, or all of them if a write could be acknowledged
+//! by one replica.
+//!
+//! After a stop of the whole cluster the nodes found a new ring. They must then also know the last config of the old one, because
+//! that names the replicas. No config is decided without a majority of the voters of the one before. So if a majority stopped in
+//! config `e` or earlier, the ring got no further than `e + 1`.
+
+use std::collections::BTreeMap;
+
+use memring_protocol::key::Partition;
+use memring_protocol::level::majority;
+use memring_protocol::message::LastStop;
+use memring_protocol::ring::{NodeName, Placement, RingConfig};
+use memring_protocol::version::Slot;
+
+use super::quorum::Slots;
+use super::witness::witnesses_needed;
+
+/// Why none of a node's saved copies can be used.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Objection {
+    /// The running ring is not the one of the stop, and this node did not found it.
+    #[error("the cluster has formed another ring meanwhile")]
+    OtherRing,
+    /// The node may have been removed, or its partitions may have had other replicas.
+    #[error("the ring's members have changed meanwhile")]
+    Moved,
+    /// A member may have served other data.
+    #[error("{0} last ran in another ring")]
+    Stranger(NodeName),
+    /// The ring may have gone on without the returning nodes.
+    #[error("only {0} of the {1} earlier members are back with saved items")]
+    TooFew(usize, usize),
+    /// Saved expiry times are in the old ring's time.
+    #[error("the wall clocks were set back while the earlier ring ran")]
+    ClockSetBack,
+}
+
+/// The other replicas that a saved copy needs.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Cover {
+    /// Those that can count, by their slots in the running ring.
+    pub replicas: Slots,
+    for_quorum: usize,
+    for_single_copies: usize,
+}
+
+impl Cover {
+    /// How many of them must give their copies. `single_copies`: writes may have been acknowledged by one replica.
+    pub fn needed(&self, single_copies: bool) -> usize {
+        if single_copies { self.for_single_copies } else { self.for_quorum }
+    }
+}
+
+/// The placement in which the last writes were acknowledged.
+pub struct Succession {
+    current: Placement,
+    /// Set if a move may have ended without the knowledge of the returning nodes.
+    next: Option<Placement>,
+    /// The slot that each member of that placement has in the running ring.
+    slots: BTreeMap<Slot, Slot>,
+}
+
+impl Succession {
+    /// For a node that stopped in the config `saved`, and finds its ring still running.
+    pub fn in_same_ring(saved: &RingConfig, running: &RingConfig) -> Result<Self, Objection> {
+        Self::new(saved, running, running, false)
+    }
+
+    /// For a founder of a new ring. `stops` says how each of its members last stopped, this node included.
+    pub fn in_new_ring(
+        saved: &RingConfig,
+        running: &RingConfig,
+        stops: &BTreeMap<NodeName, LastStop>,
+    ) -> Result<Self, Objection> {
+        let mut last = saved;
+        for (name, stop) in stops {
+            match stop {
+                LastStop::Unknown => {}
+                LastStop::Member { config, .. } if config.ring_id == saved.ring_id && config.check().is_ok() => {
+                    last = if config.epoch > last.epoch { config } else { last };
+                }
+                LastStop::Member { .. } | LastStop::Alone => return Err(Objection::Stranger(name.clone())),
+            }
+        }
+        let is_back = |name: &NodeName| matches!(stops.get(name), Some(LastStop::Member { .. }));
+        let (back, voters) = (last.voters().filter(|voter| is_back(&voter.name)).count(), last.voters().count());
+        if back < majority(voters) {
+            return Err(Objection::TooFew(back, voters));
+        }
+        let are_all_back = last.members.iter().all(|member| is_back(&member.name));
+        Self::new(saved, last, running, last.is_in_transition() && !are_all_back)
+    }
+
+    fn new(
+        saved: &RingConfig,
+        last: &RingConfig,
+        running: &RingConfig,
+        may_have_moved: bool,
+    ) -> Result<Self, Objection> {
+        // It takes two configs to lose a partition and to get it back.
+        if last.epoch.0.abs_diff(saved.epoch.0) > 1 {
+            return Err(Objection::Moved);
+        }
+        let slots = last.members.iter().filter_map(|old| Some((old.slot, running.member_named(&old.name)?.slot)));
+        let next = may_have_moved.then(|| Placement::next(last));
+        Ok(Self { current: Placement::current(last), next, slots: slots.collect() })
+    }
+
+    /// What the saved copy of the member `me` needs. `None` if that member was no replica of the partition.
+    pub fn cover(&self, partition: Partition, me: Slot) -> Option<Cover> {
+        let current = self.current.homes(partition);
+        let next = self.next.as_ref().map_or(current, |next| next.homes(partition));
+        let in_both = current.iter().filter(|slot| next.contains(slot));
+        let mut replicas: Slots = in_both.filter_map(|slot| self.slots.get(slot).copied()).collect();
+        replicas.remove(replicas.iter().position(|slot| *slot == me)?);
+        let either = current.len() + next.iter().filter(|slot| !current.contains(slot)).count();
+        let for_quorum = witnesses_needed(current.len()).max(witnesses_needed(next.len())) - 1;
+        Some(Cover { replicas, for_quorum, for_single_copies: either - 1 })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use memring_protocol::ring::{Epoch, RingId, RingMember, Share, Standing};
+
+    use super::*;
+
+    fn name(number: u16) -> NodeName {
+        NodeName::new(&format!("n{number}")).unwrap()
+    }
+
+    fn slot(number: usize) -> Slot {
+        Slot::new(number as u16).unwrap()
+    }
+
+    fn ring(id: u64, epoch: u64, members: &[u16]) -> RingConfig {
+        let member = |(place, number): (usize, &u16)| RingMember {
+            name: name(*number),
+            slot: slot(place),
+            share: Share { zone: String::new(), weight: 100 },
+            standing: Standing::Active,
+        };
+        let (cluster, members) = ("memring".to_owned(), members.iter().enumerate().map(member).collect());
+        RingConfig { ring_id: RingId(id), epoch: Epoch(epoch), cluster, replicas: 3, vnodes: 4, members }
+    }
+
+    fn stops(configs: &[(u16, &RingConfig)]) -> BTreeMap<NodeName, LastStop> {
+        let stop = |config: &RingConfig| LastStop::Member { config: config.clone(), acknowledged_single_copies: false };
+        configs.iter().map(|(number, config)| (name(*number), stop(config))).collect()
+    }
+
+    #[test]
+    fn a_saved_copy_needs_one_of_two_others_at_quorum_and_both_at_level_one() {
+        let (old, new) = (ring(1, 4, &[1, 2, 3]), ring(2, 1, &[2, 3, 4]));
+        let succession = Succession::in_new_ring(&old, &new, &stops(&[(2, &old), (3, &old)])).unwrap();
+        let partition = Partition::new(7).unwrap();
+        let cover = succession.cover(partition, slot(0)).unwrap();
+        assert_eq!((&cover.replicas[..], cover.needed(false), cover.needed(true)), (&[slot(1)][..], 1, 2));
+        assert_eq!(succession.cover(partition, slot(2)), None, "n4 has the old slot of n3, but not its copies");
+    }
+
+    #[test]
+    fn a_new_ring_inherits_only_from_a_majority_that_knows_the_last_config() {
+        let (old, new) = (ring(1, 4, &[1, 2, 3, 4, 5]), ring(2, 1, &[1, 2, 3, 4, 5]));
+        let objection = |stops| Succession::in_new_ring(&old, &new, &stops).err();
+        assert_eq!(objection(stops(&[(1, &old), (2, &old)])), Some(Objection::TooFew(2, 5)));
+        assert_eq!(objection(stops(&[(1, &old), (2, &old), (3, &old)])), None);
+        let (later, other) = (ring(1, 6, &[2, 3, 4, 5]), ring(9, 4, &[3]));
+        assert_eq!(objection(stops(&[(1, &old), (2, &old), (3, &later), (4, &later)])), Some(Objection::Moved));
+        assert_eq!(objection(stops(&[(1, &old), (2, &old), (3, &other)])), Some(Objection::Stranger(name(3))));
+        assert_eq!(Succession::in_same_ring(&old, &later).err(), Some(Objection::Moved));
+    }
+
+    #[test]
+    fn a_move_that_may_have_ended_unseen_needs_the_replicas_of_both_placements() {
+        let (mut old, new) = (ring(1, 4, &[1, 2, 3, 4]), ring(2, 1, &[1, 2, 3, 4]));
+        old.members[3].standing = Standing::Leaving;
+        let most_needed = |back: &[(u16, &RingConfig)]| {
+            let succession = Succession::in_new_ring(&old, &new, &stops(back)).unwrap();
+            Partition::all().filter_map(|of| Some(succession.cover(of, slot(0))?.needed(true))).max()
+        };
+        assert_eq!(most_needed(&[(1, &old), (2, &old), (3, &old), (4, &old)]), Some(2));
+        assert_eq!(most_needed(&[(1, &old), (2, &old), (3, &old)]), Some(3));
+    }
+}

@@ -1,0 +1,53 @@
+//! Logs when a node begins to copy partitions, and what that has cost when it ends.
+
+use crate::now::Mono;
+
+/// The figures of the copying that is under way.
+#[derive(Debug, Default)]
+pub(super) struct CopyLog {
+    began: Option<Mono>,
+    entries: usize,
+    bytes: usize,
+    kept: usize,
+    dropped: usize,
+}
+
+impl CopyLog {
+    /// So many partitions are incomplete. Logs the first such call, and the first with none.
+    pub(super) fn on_pending(&mut self, now: Mono, pending: usize) {
+        match self.began {
+            None if pending > 0 => {
+                self.began = Some(now);
+                tracing::info!("copying {pending} partitions from the other nodes");
+            }
+            Some(began) if pending == 0 => {
+                let Self { entries, bytes, kept, dropped, .. } = std::mem::take(self);
+                let (megabytes, seconds) = (bytes as f64 / 1e6, now.since(began).as_secs_f64());
+                let saved =
+                    if kept > 0 { format!("; kept the saved items of {kept} partitions") } else { String::new() };
+                tracing::info!("copied {entries} items ({megabytes:.1} MB) in {seconds:.1} s{saved}");
+                if dropped > 0 {
+                    tracing::warn!(
+                        "dropped the saved items of {dropped} partitions: the other replicas could not prove that they are current"
+                    );
+                }
+            }
+            None | Some(_) => {}
+        }
+    }
+
+    pub(super) fn on_page(&mut self, entries: usize, bytes: usize) {
+        self.entries += entries;
+        self.bytes += bytes;
+    }
+
+    /// A saved copy counts.
+    pub(super) fn on_kept(&mut self) {
+        self.kept += 1;
+    }
+
+    /// A saved copy had no cover.
+    pub(super) fn on_dropped(&mut self) {
+        self.dropped += 1;
+    }
+}

@@ -1,0 +1,239 @@
+//! The copies that a member saved at a planned stop, from its next start until each of them counts or is dropped.
+//!
+//! Saved items are in the store from the start, but their partitions are not synced, so no client sees them. The first ring config
+//! decides which of them are *candidates*. Recovery then compares a candidate with the other replicas, saved or running, and it counts
+//! once it has its [`Cover`]. Otherwise it is emptied, and recovered like any other copy.
+//!
+//! While a replica has a candidate, it answers ordinary fetches with "busy" instead of "recovering". So no other replica starts the
+//! partition empty, and no item returns after a client was told that it is absent.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use memring_protocol::entry::UnixMillis;
+use memring_protocol::key::{PARTITIONS, Partition};
+use memring_protocol::message::{LastStop, Provenance, Refusal};
+use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId};
+
+use crate::cluster::succession::{Cover, Objection, Succession};
+use crate::now::Mono;
+use crate::replica::delta::Denial;
+use crate::state::Layout;
+use crate::state::saved::SavedCopies;
+
+/// How long the founders of a ring have to say how they last stopped.
+const INQUIRY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How soon a founder that has not answered is asked again.
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
+
+/// A new ring starts at the wall clock's time. If that is further behind the old ring's, saved items would expire too late.
+const WALL_BEHIND_MAX_MS: i64 = 1000;
+
+/// The question to the founders of a new ring.
+struct Inquiry {
+    founders: Vec<NodeName>,
+    stops: BTreeMap<NodeName, LastStop>,
+    ask_at: Mono,
+    give_up_at: Mono,
+}
+
+/// What the owner must do with the saved items.
+pub(super) enum Verdict {
+    /// Clear the partitions that are no candidates, and apply what was saved beside the items.
+    Keep(Box<SavedCopies>),
+    /// Clear these partitions.
+    Drop(Vec<Partition>, Objection),
+}
+
+/// The state of a node's saved copies.
+pub(super) struct Returning {
+    last_stop: LastStop,
+    /// Until there is a verdict.
+    undecided: Option<Box<SavedCopies>>,
+    inquiry: Option<Inquiry>,
+    /// The first config that this run has adopted.
+    first: Option<(RingId, Epoch)>,
+    provenance: Option<Provenance>,
+    candidates: BTreeMap<Partition, Cover>,
+    /// Whether a member is known to have acknowledged writes that only one replica held.
+    single_copies: bool,
+    /// By partition: since when the copy has been complete without a break.
+    complete_since: Vec<UnixMillis>,
+}
+
+impl Returning {
+    /// `was_alone`: the node has restored the items of a ring in which it was the only member.
+    pub(super) fn new(saved: Option<SavedCopies>, was_alone: bool) -> Self {
+        let last_stop = match &saved {
+            Some(saved) => {
+                LastStop::Member { config: saved.config.clone(), acknowledged_single_copies: saved.single_copies }
+            }
+            None if was_alone => LastStop::Alone,
+            None => LastStop::Unknown,
+        };
+        Self {
+            last_stop,
+            inquiry: None,
+            first: None,
+            provenance: saved.as_ref().map(|saved| saved.provenance),
+            candidates: BTreeMap::new(),
+            single_copies: saved.as_ref().is_some_and(|saved| saved.single_copies),
+            complete_since: vec![UnixMillis(0); usize::from(PARTITIONS)],
+            undecided: saved.map(Box::new),
+        }
+    }
+
+    pub(super) fn last_stop(&self) -> &LastStop {
+        &self.last_stop
+    }
+
+    /// Takes in a ring config before the node uses it.
+    pub(super) fn on_config(&mut self, now: Mono, layout: &Layout, me: &NodeName) -> Option<Verdict> {
+        let config = &*layout.config;
+        if let Some((ring, epoch)) = self.first {
+            let objection = if ring != config.ring_id {
+                Objection::OtherRing
+            } else if config.epoch.0 > epoch.0 + 1 {
+                Objection::Moved
+            } else {
+                return None;
+            };
+            return self.drop_all(objection);
+        }
+        self.first = Some((config.ring_id, config.epoch));
+        let saved = self.undecided.as_ref()?;
+        if saved.config.ring_id == config.ring_id {
+            return self.decide(Succession::in_same_ring(&saved.config, config), layout, me);
+        }
+        if config.epoch != Epoch(1) || config.member_named(me).is_none() {
+            return self.drop_all(Objection::OtherRing);
+        }
+        if saved.wall_ahead_ms < -WALL_BEHIND_MAX_MS {
+            return self.drop_all(Objection::ClockSetBack);
+        }
+        self.inquiry = Some(Inquiry {
+            founders: config.members.iter().map(|member| member.name.clone()).collect(),
+            stops: BTreeMap::from([(me.clone(), self.last_stop.clone())]),
+            ask_at: now,
+            give_up_at: now.after(INQUIRY_TIMEOUT),
+        });
+        None
+    }
+
+    /// Whether the verdict waits for other nodes. Recovery must wait too.
+    pub(super) fn is_inquiring(&self) -> bool {
+        self.inquiry.is_some()
+    }
+
+    /// The founders to ask now how they last stopped.
+    pub(super) fn next_questions(&mut self, now: Mono) -> Vec<NodeName> {
+        let Some(inquiry) = self.inquiry.as_mut().filter(|inquiry| inquiry.ask_at <= now) else { return Vec::new() };
+        inquiry.ask_at = now.after(ASK_AGAIN_AFTER);
+        inquiry.founders.iter().filter(|name| !inquiry.stops.contains_key(*name)).cloned().collect()
+    }
+
+    pub(super) fn on_last_stop(&mut self, from: NodeName, stop: LastStop) {
+        if let Some(inquiry) = &mut self.inquiry {
+            self.single_copies |= matches!(stop, LastStop::Member { acknowledged_single_copies: true, .. });
+            inquiry.stops.entry(from).or_insert(stop);
+        }
+    }
+
+    /// The verdict, once all founders have answered or their time is over.
+    pub(super) fn next_verdict(&mut self, now: Mono, layout: &Layout, me: &NodeName) -> Option<Verdict> {
+        let is_over =
+            |inquiry: &mut Inquiry| inquiry.stops.len() == inquiry.founders.len() || inquiry.give_up_at <= now;
+        let inquiry = self.inquiry.take_if(is_over)?;
+        let saved: &RingConfig = &self.undecided.as_ref()?.config;
+        self.decide(Succession::in_new_ring(saved, &layout.config, &inquiry.stops), layout, me)
+    }
+
+    fn decide(&mut self, succession: Result<Succession, Objection>, layout: &Layout, me: &NodeName) -> Option<Verdict> {
+        let (succession, me) = match (succession, layout.config.member_named(me)) {
+            (Ok(succession), Some(member)) => (succession, member.slot),
+            (Ok(_), None) => return self.drop_all(Objection::Moved),
+            (Err(objection), _) => return self.drop_all(objection),
+        };
+        let saved = self.undecided.take()?;
+        let held = saved.partitions.iter().copied().filter(|partition| layout.homes(*partition).contains(&me));
+        self.candidates = held.filter_map(|partition| Some((partition, succession.cover(partition, me)?))).collect();
+        Some(Verdict::Keep(saved))
+    }
+
+    fn drop_all(&mut self, objection: Objection) -> Option<Verdict> {
+        self.inquiry = None;
+        let mut dropped: BTreeSet<Partition> = std::mem::take(&mut self.candidates).into_keys().collect();
+        dropped.extend(self.undecided.take().into_iter().flat_map(|saved| saved.partitions));
+        (!dropped.is_empty()).then(|| Verdict::Drop(dropped.into_iter().collect(), objection))
+    }
+
+    /// What a saved copy needs before it counts; `None` if the partition is no candidate.
+    pub(super) fn cover(&self, partition: Partition) -> Option<&Cover> {
+        self.candidates.get(&partition)
+    }
+
+    /// Where the candidates come from.
+    pub(super) fn provenance(&self) -> Option<Provenance> {
+        self.provenance
+    }
+
+    /// Whether a copy that is not synced may still count without being fetched.
+    pub(super) fn may_keep(&self, partition: Partition) -> bool {
+        self.is_inquiring() || self.candidates.contains_key(&partition)
+    }
+
+    /// Whether any saved copy is still waiting for its cover.
+    pub(super) fn has_candidates(&self) -> bool {
+        !self.candidates.is_empty()
+    }
+
+    /// The saved copy of a partition was cleared. Returns whether it was a candidate.
+    pub(super) fn forget(&mut self, partition: Partition) -> bool {
+        self.candidates.remove(&partition).is_some()
+    }
+
+    /// A copy that did not count is complete from now on. Returns whether it is a saved one.
+    pub(super) fn on_complete(&mut self, now: UnixMillis, partition: Partition) -> bool {
+        let kept = self.candidates.remove(&partition).and(self.provenance);
+        self.complete_since[partition.index()] = kept.map_or(now, |provenance| provenance.complete_since);
+        kept.is_some()
+    }
+
+    pub(super) fn complete_since(&self, partition: Partition) -> UnixMillis {
+        self.complete_since[partition.index()]
+    }
+
+    /// Whether this node may give its copy to a replica whose own is empty, or was saved with this provenance.
+    pub(super) fn offer(&self, partition: Partition, is_synced: bool, asker: Option<Provenance>) -> Result<(), Denial> {
+        if is_synced {
+            let is_remade = asker.is_some_and(|asker| self.complete_since(partition) > asker.counted_until);
+            return if is_remade { Err(Denial::Remade) } else { Ok(()) };
+        }
+        if !self.may_keep(partition) {
+            return Err(Denial::Refused(Refusal::Recovering));
+        }
+        match (self.provenance, asker) {
+            (Some(own), Some(asker)) if !self.is_inquiring() => {
+                if own.ring != asker.ring || own.complete_since > asker.counted_until {
+                    Err(Denial::Remade)
+                } else if asker.complete_since > own.counted_until {
+                    // This copy is the outdated one, as this node will hear when it asks in turn.
+                    Err(Denial::Refused(Refusal::Recovering))
+                } else {
+                    Ok(())
+                }
+            }
+            _ => Err(Denial::Refused(Refusal::Busy)),
+        }
+    }
+
+    /// Whether a member is known to have acknowledged writes that only one replica held.
+    pub(super) fn knows_single_copies(&self) -> bool {
+        self.single_copies
+    }
+
+    pub(super) fn note_single_copies(&mut self, single_copies: bool) {
+        self.single_copies |= single_copies;
+    }
+}

@@ -1,0 +1,225 @@
+//! Finds what a recovering replica lacks, so that each value travels once. Both sides of the exchange are here.
+//!
+//! The recovering replica first sends a few digests of a partition. For the buckets that differ it then lists a fingerprint of
+//! each entry that it holds, and the source sends the other entries. So an unchanged item costs about half a byte, or nine bytes
+//! if a neighbour has changed.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use memring_protocol::entry::UnixMillis;
+use memring_protocol::key::{Partition, Token};
+use memring_protocol::limits::{BUCKETS, FETCH_REPLY_BYTES, FINGERPRINTS_MAX, POPULAR_ITEMS_MAX};
+use memring_protocol::message::{
+    Delta, DeltaRequest, DeltaWant, FetchReply, FetchedPartition, Finding, HeldEntries, PartitionState, Refusal,
+};
+use memring_protocol::version::{EvictionMark, Version};
+
+use super::admit;
+use crate::state::{Shared, Topology};
+use crate::store::{Hole, Known, Paged, Store, bucket_of, digest_share};
+
+/// About how many entries share one digest.
+const ENTRIES_PER_DIGEST: usize = 16;
+
+/// Entries after which a request or a reply takes no further partition: some milliseconds of the control thread.
+const WALKED_MAX: usize = 32 * 1024;
+
+/// Entries that one reply withholds, in some 110 KB. Further ones are sent, and count towards the size of the page.
+const WITHHELD_MAX: usize = 4096;
+
+/// Bytes that an entry takes in a page beside its key and value.
+const ENTRY_BYTES: usize = 64;
+
+/// How far the comparison of a partition with one source has come.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Position {
+    pub(crate) partition: Partition,
+    pub(crate) cursor: u64,
+    /// The buckets that differ, once the source has said so.
+    pub(crate) differing: Option<u64>,
+}
+
+/// Why a source does not give its copy.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Denial {
+    Refused(Refusal),
+    /// See [`Finding::Remade`].
+    Remade,
+}
+
+/// The wants for as many of these partitions as fit into a request, and for each the tokens that it stands for.
+pub(crate) fn wants(
+    store: &Store,
+    now: UnixMillis,
+    positions: impl Iterator<Item = Position>,
+) -> (Vec<(Partition, DeltaWant)>, Vec<Vec<Token>>) {
+    let (mut wants, mut listed) = (Vec::new(), Vec::new());
+    let (mut room, mut walked) = (FINGERPRINTS_MAX, 0);
+    for Position { partition, cursor, differing } in positions {
+        if room < BUCKETS || walked >= WALKED_MAX {
+            break;
+        }
+        if cursor == 0 && store.digest(partition) == 0 && store.eviction_mark(partition) == EvictionMark::NONE {
+            wants.push((partition, DeltaWant::All));
+            listed.push(Vec::new());
+            continue;
+        }
+        let buckets = differing.unwrap_or(u64::MAX);
+        let mut held = store.versions(now, partition, buckets, Token(cursor), usize::MAX).entries;
+        walked += held.len();
+        let want = if differing.is_none() && cursor == 0 && !held.is_empty() {
+            let count = held.len().div_ceil(ENTRIES_PER_DIGEST).next_power_of_two().min(BUCKETS);
+            room -= count;
+            DeltaWant::Buckets(digests(&held, count))
+        } else {
+            let until = held.get(room).map(|(token, _)| token.0);
+            held.truncate(room);
+            room -= held.len();
+            let fingerprints = held.iter().map(|(token, version)| digest_share(token.0, *version)).collect();
+            let EvictionMark { ballot, stamp } = store.eviction_mark(partition);
+            let evicted = Version { ballot, stamp };
+            DeltaWant::Entries(HeldEntries { equal_buckets: !buckets, first: cursor, until, fingerprints, evicted })
+        };
+        wants.push((partition, want));
+        listed.push(held.into_iter().map(|(token, _)| token).collect());
+    }
+    (wants, listed)
+}
+
+/// The tokens that a finding shows its source to hold, beside those of the page. `listed` is what the want stood for.
+pub(crate) fn tokens_found(finding: &Finding, listed: &[Token]) -> Vec<Token> {
+    match finding {
+        Finding::Refused | Finding::Remade => Vec::new(),
+        Finding::Differing(buckets) => {
+            listed.iter().copied().filter(|token| buckets >> bucket_of(*token) & 1 == 0).collect()
+        }
+        Finding::Compared { shared, withheld } => {
+            let is_shared = |place: usize| shared.get(place / 8).is_some_and(|byte| byte >> (place % 8) & 1 == 1);
+            let shared = listed.iter().enumerate().filter(|(place, _)| is_shared(*place)).map(|(_, token)| *token);
+            shared.chain(withheld.iter().map(|(token, _)| Token(*token))).collect()
+        }
+    }
+}
+
+/// The page for a request, and the entries in it whose values are on disk. `offer` says whether a copy may be given.
+pub(crate) fn answer(
+    shared: &Shared,
+    topology: &Topology,
+    now: UnixMillis,
+    request: &DeltaRequest,
+    offer: &dyn Fn(Partition) -> Result<(), Denial>,
+) -> (FetchReply, Vec<Hole>) {
+    let store = &shared.store;
+    let (mut answer, mut partitions, mut findings) = (Answer::default(), Vec::new(), Vec::new());
+    for (partition, want) in &request.wants {
+        let partition = *partition;
+        let awake = if topology.has_slept() { Err(Refusal::Busy) } else { Ok(()) };
+        let admitted = admit(topology, request.epoch, partition).and(awake).map_err(Denial::Refused);
+        let (state, cursor, finding) = match admitted.and_then(|()| offer(partition)) {
+            Err(Denial::Refused(refusal)) => (Err(refusal), None, Finding::Refused),
+            Err(Denial::Remade) => (Err(Refusal::Busy), None, Finding::Remade),
+            Ok(()) => {
+                // Read before the entries: a later write under this ballot also goes to the replica that asks.
+                let (promised, dropped) = (store.promised(partition), store.dropped(partition));
+                let (cursor, finding) = match want {
+                    _ if store.digest(partition) == 0 => {
+                        (None, Finding::Compared { shared: Vec::new(), withheld: Vec::new() })
+                    }
+                    DeltaWant::All => answer.add_entries(store, now, partition, &HeldEntries::default()),
+                    DeltaWant::Buckets(theirs) => answer.compare_buckets(store, now, partition, theirs),
+                    DeltaWant::Entries(held) => answer.add_entries(store, now, partition, held),
+                };
+                // Read after the entries, so that the mark covers all that the page lacks.
+                let eviction_mark = store.eviction_mark(partition);
+                (Ok(PartitionState { promised, digest: 0, dropped, eviction_mark }), cursor, finding)
+            }
+        };
+        partitions.push(FetchedPartition { partition, state, cursor });
+        findings.push(finding);
+        if answer.bytes >= FETCH_REPLY_BYTES || answer.walked >= WALKED_MAX {
+            break;
+        }
+    }
+    let Paged { entries, away, mut popular, .. } = answer.page;
+    popular.truncate(POPULAR_ITEMS_MAX);
+    let delta = Some(Box::new(Delta { findings, acknowledges_single_copies: false }));
+    (FetchReply { partitions, entries, flush: store.flush(), popular, delta }, away)
+}
+
+/// A reply that is being put together.
+#[derive(Default)]
+struct Answer {
+    page: Paged,
+    bytes: usize,
+    walked: usize,
+    withheld: usize,
+}
+
+impl Answer {
+    fn compare_buckets(
+        &mut self,
+        store: &Store,
+        now: UnixMillis,
+        partition: Partition,
+        theirs: &[u64],
+    ) -> (Option<u64>, Finding) {
+        let held = store.versions(now, partition, u64::MAX, Token(0), usize::MAX).entries;
+        self.walked += held.len();
+        let ours = digests(&held, theirs.len());
+        let differs = |bucket: &usize| {
+            let run = bucket * theirs.len() / BUCKETS;
+            ours[run] != theirs[run]
+        };
+        let buckets = (0..BUCKETS).filter(differs).fold(0, |buckets, bucket| buckets | 1 << bucket);
+        ((buckets != 0).then_some(0), Finding::Differing(buckets))
+    }
+
+    fn add_entries(
+        &mut self,
+        store: &Store,
+        now: UnixMillis,
+        partition: Partition,
+        held: &HeldEntries,
+    ) -> (Option<u64>, Finding) {
+        let places: BTreeMap<u64, usize> = held.fingerprints.iter().copied().zip(0..).collect();
+        let found = RefCell::new((vec![0_u8; held.fingerprints.len().div_ceil(8)], Vec::new(), 0));
+        let omits = |token: Token, version: Version| {
+            let (shared, withheld, walked) = &mut *found.borrow_mut();
+            *walked += 1;
+            if held.equal_buckets >> bucket_of(token) & 1 == 1 {
+                return true;
+            }
+            if let Some(place) = places.get(&digest_share(token.0, version)) {
+                shared[place / 8] |= 1 << (place % 8);
+                return true;
+            }
+            let withholds =
+                EvictionMark::of(held.evicted).covers(version) && self.withheld + withheld.len() < WITHHELD_MAX;
+            withheld.extend(withholds.then_some((token.0, version)));
+            withholds
+        };
+        let known = Known { versions: &[], until: held.until, omits: Some(&omits) };
+        let Paged { entries, next, away, popular } =
+            store.page_with_away(now, partition, held.first, FETCH_REPLY_BYTES - self.bytes, known);
+        let (shared, withheld, walked) = found.into_inner();
+        self.walked += walked;
+        self.withheld += withheld.len();
+        self.bytes += entries.iter().map(|(key, entry)| key.len() + entry.value_len() + ENTRY_BYTES).sum::<usize>();
+        self.bytes += away.iter().map(|hole| hole.read.value_len()).sum::<usize>();
+        let before = self.page.entries.len();
+        self.page.away.extend(away.into_iter().map(|hole| Hole { entry: before + hole.entry, ..hole }));
+        self.page.entries.extend(entries);
+        self.page.popular.extend(popular);
+        (next, Finding::Compared { shared, withheld })
+    }
+}
+
+/// So many digests, each of an equal run of buckets.
+fn digests(held: &[(Token, Version)], count: usize) -> Vec<u64> {
+    let mut digests = vec![0; count];
+    for (token, version) in held {
+        digests[bucket_of(*token) * count / BUCKETS] ^= digest_share(token.0, *version);
+    }
+    digests
+}

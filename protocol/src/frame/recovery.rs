@@ -1,0 +1,38 @@
+//! Bodies of recovery requests: `codec`'s bytes, with the limits that it cannot know.
+
+use super::FrameError;
+use super::fields::{Writer, check_count};
+use super::reader::Reader;
+use crate::codec;
+use crate::limits::{BUCKETS, FETCH_PARTITIONS_MAX, FINGERPRINTS_MAX};
+use crate::message::{DeltaWant, RecoveryRequest};
+
+#[cold]
+pub(super) fn put_request(request: &RecoveryRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
+    check(request)?;
+    Ok(codec::encode(request, writer.behind())?)
+}
+
+#[cold]
+pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<Box<RecoveryRequest>, FrameError> {
+    let request = codec::decode(reader.rest())?;
+    check(&request)?;
+    Ok(Box::new(request))
+}
+
+fn check(request: &RecoveryRequest) -> Result<(), FrameError> {
+    let RecoveryRequest::Delta(delta) = request else { return Ok(()) };
+    check_count("partitions of a fetch", delta.wants.len(), FETCH_PARTITIONS_MAX)?;
+    let mut count = 0;
+    for (_, want) in &delta.wants {
+        count += match want {
+            DeltaWant::Buckets(digests) if digests.len().is_power_of_two() && digests.len() <= BUCKETS => digests.len(),
+            DeltaWant::Buckets(digests) => {
+                return Err(FrameError::Value { what: "number of digests", value: digests.len() as u64 });
+            }
+            DeltaWant::Entries(held) => held.fingerprints.len(),
+            DeltaWant::All => 0,
+        };
+    }
+    check_count("fingerprints", count, FINGERPRINTS_MAX)
+}

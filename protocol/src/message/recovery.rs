@@ -1,0 +1,111 @@
+//! The messages by which a recovering replica finds out what it lacks, and how the other members last stopped.
+//!
+//! A node of an earlier release refuses these requests, and is then sent plain fetches.
+
+use serde::{Deserialize, Serialize};
+
+use crate::entry::UnixMillis;
+use crate::key::Partition;
+use crate::ring::{Epoch, RingConfig, RingId};
+use crate::version::Version;
+
+/// [`super::Request::Recovery`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum RecoveryRequest {
+    /// Send what I lack of these partitions. Answered by a [`super::FetchReply`] with a [`Delta`].
+    Delta(DeltaRequest),
+    /// What did your last run save? Answered by [`super::ControlReply::LastStop`].
+    LastStop,
+}
+
+/// [`RecoveryRequest::Delta`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct DeltaRequest {
+    /// The sender's ring config.
+    pub epoch: Epoch,
+    /// Set if the sender's copies of all these partitions were saved at a planned stop.
+    pub saved: Option<Provenance>,
+    /// At most [`crate::limits::FETCH_PARTITIONS_MAX`], with [`crate::limits::FINGERPRINTS_MAX`] fingerprints or digests in all.
+    pub wants: Vec<(Partition, DeltaWant)>,
+}
+
+/// Where saved copies come from, and the time in which they took part in their ring. Times are cluster time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Provenance {
+    /// The ring.
+    pub ring: RingId,
+    /// They have been complete, without a break, since this time.
+    pub complete_since: UnixMillis,
+    /// Up to this time, no other replica can have given them up as lost.
+    pub counted_until: UnixMillis,
+}
+
+/// One step of comparing a partition.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum DeltaWant {
+    /// Which buckets differ? Each digest covers an equal run of the [`crate::limits::BUCKETS`]; their number is a power of two.
+    Buckets(Vec<u64>),
+    /// Send the entries that are not listed.
+    Entries(HeldEntries),
+    /// Send all entries: the sender holds none, and has evicted none.
+    All,
+}
+
+/// What the sender holds in some buckets of a partition.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct HeldEntries {
+    /// A bit for each bucket that is left out.
+    pub equal_buckets: u64,
+    /// The first token: [`super::FetchedPartition::cursor`] of the page before.
+    pub first: u64,
+    /// The list leaves out this token and the rest of the partition, so the page must end before it.
+    pub until: Option<u64>,
+    /// The fingerprint of each entry, made from its token and version.
+    pub fingerprints: Vec<u64>,
+    /// Ballot and stamp of the sender's eviction mark. It would refuse entries that the mark covers.
+    pub evicted: Version,
+}
+
+/// What a page adds in answer to a [`DeltaRequest`].
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Delta {
+    /// One for each partition of the page.
+    pub findings: Vec<Finding>,
+    /// Whether the answering node is, or was, configured to acknowledge writes that only one replica holds.
+    pub acknowledges_single_copies: bool,
+}
+
+/// The result of one [`DeltaWant`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Finding {
+    /// The partition was refused.
+    Refused,
+    /// This copy was made anew after the sender's was saved. It may lack the tombstones that the saved copy needs.
+    Remade,
+    /// A bit for each bucket that differs.
+    Differing(u64),
+    /// The page has the entries that were not listed.
+    Compared {
+        /// A bit for each listed fingerprint: whether that entry is held here too.
+        shared: Vec<u8>,
+        /// Token and version of the entries that are left out because the sender's eviction mark covers them.
+        withheld: Vec<(u64, Version)>,
+    },
+}
+
+/// What a node's last run left behind.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum LastStop {
+    /// Nothing that can be used.
+    #[default]
+    Unknown,
+    /// The items of a ring in which it was the only member.
+    Alone,
+    /// Its copies in a ring with other members.
+    Member {
+        /// The last ring config that it adopted.
+        config: RingConfig,
+        /// See [`Delta::acknowledges_single_copies`].
+        acknowledged_single_copies: bool,
+    },
+}

@@ -1,0 +1,280 @@
+//! Nodes with a data directory stop and return: one, several or all, together or minutes apart, with writes and faults in between.
+//!
+//! One client writes one command at a time, so it knows what each key may hold. No read after a return may see anything else. With free
+//! memory and without crashes, no item may be missing either.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use memring_engine::state::Settings;
+use memring_protocol::level::Level;
+use memring_protocol::text::Response;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
+
+use super::cluster::{Cluster, ClusterOptions};
+use super::lives::Report;
+use super::network::{Met, Weather};
+use super::pressure::{Pressure, memory_of};
+use crate::check::checks::Violation;
+use crate::check::evictable::Memory;
+
+/// What a long run of seeds has met.
+pub const KINDS: [&str; 13] = [
+    "quorum",
+    "level one",
+    "sloppy",
+    "one member",
+    "several members",
+    "whole cluster",
+    "minutes apart",
+    "crash",
+    "late return",
+    "isolation",
+    "storm",
+    "flush",
+    "hits after a stop of all",
+];
+
+const KEYS: usize = 24;
+const EPISODES: usize = 2;
+const STOP_WAIT: Duration = Duration::from_secs(1);
+const TTL_S: u64 = 3;
+
+/// How long after its time to live a value may still be seen, in microseconds: clocks differ a little.
+const EXPIRY_MARGIN_US: u64 = 500_000;
+
+/// How writes are acknowledged.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Mode {
+    Quorum,
+    One,
+    Sloppy,
+}
+
+/// What a key may hold.
+#[derive(Default, Debug)]
+struct Expected {
+    /// The last acknowledged value, and when it has certainly expired.
+    value: Option<(u64, Option<u64>)>,
+    /// Values whose writes were in doubt.
+    in_doubt: BTreeSet<u64>,
+    may_be_absent: bool,
+}
+
+struct Run {
+    cluster: Cluster,
+    random: StdRng,
+    mode: Mode,
+    keys: BTreeMap<String, Expected>,
+    report: Report,
+    written: u64,
+}
+
+/// Runs one seed.
+pub fn stop_and_return(seed: u64) -> Report {
+    let mut random = StdRng::seed_from_u64(seed ^ 0x7761_726d);
+    let (mode, kind, adjust): (_, _, fn(&mut Settings)) = match seed / 2 % 3 {
+        0 => (Mode::Quorum, "quorum", |settings| settings.namespaces.clear()),
+        1 => (Mode::One, "level one", |settings| {
+            settings.namespaces.clear();
+            (settings.read, settings.write) = (Some(Level::One), Some(Level::One));
+        }),
+        _ => (Mode::Sloppy, "sloppy", |settings| {
+            settings.namespaces.clear();
+            settings.sloppy = true;
+        }),
+    };
+    let nodes = if random.random_bool(0.25) { 4 } else { 3 };
+    let options = ClusterOptions {
+        nodes,
+        workers: 1,
+        replicas: if mode == Mode::One && random.random_bool(0.5) { 2 } else { 3 },
+        expect: Some(nodes),
+        value_segments: random.random_bool(0.25).then_some(1024),
+        has_data_dir: true,
+        adjust,
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::started_with(options, memory_of(seed), seed);
+    let met = Met::from([(kind, 1)]);
+    let report = Report { violations: Vec::new(), done: 0, failed: 0, searched: 0, unjudged: 0, met };
+    let mut run = Run { cluster, random, mode, keys: BTreeMap::new(), report, written: 0 };
+    for episode in 0..EPISODES {
+        run.write(2 * KEYS);
+        run.stop_and_return(episode == 0);
+    }
+    for violation in &run.report.violations {
+        eprintln!("seed {seed}, {mode:?}, {nodes} nodes: {}", violation.0);
+    }
+    run.report
+}
+
+impl Run {
+    fn meets(&mut self, kind: &'static str, chance: f64) -> bool {
+        let meets = self.random.random_bool(chance);
+        *self.report.met.entry(kind).or_default() += u64::from(meets);
+        meets
+    }
+
+    fn stop_and_return(&mut self, may_be_some: bool) {
+        let all: Vec<usize> = (0..self.cluster.size()).collect();
+        let mut stopping = all.clone();
+        stopping.shuffle(&mut self.random);
+        stopping.truncate(if may_be_some { self.random.random_range(1..=all.len()) } else { all.len() });
+        let is_all = stopping.len() == all.len();
+        let kind = if stopping.len() == 1 { "one member" } else { "several members" };
+        self.meets(if is_all { "whole cluster" } else { kind }, 1.0);
+        let mut loses = !self.stop(&stopping, is_all);
+        self.cluster.network.heal();
+        self.cluster.run_for(Duration::from_millis(self.random.random_range(0..4000)));
+        stopping.shuffle(&mut self.random);
+        for (place, node) in stopping.iter().enumerate() {
+            if is_all && place + 1 == all.len() && self.meets("late return", 0.25) {
+                // The others found a ring without it, and serve.
+                self.cluster.run_for(Duration::from_secs(13));
+                loses = true;
+                self.write(KEYS / 2);
+            }
+            self.cluster.start(*node);
+            self.cluster.run_for(Duration::from_millis(self.random.random_range(0..300)));
+        }
+        let is_whole = self.cluster.run_until(Duration::from_secs(90), |cluster| cluster.is_whole(&all));
+        assert!(is_whole, "no whole ring after {stopping:?} returned");
+        self.cluster.network.weather = Weather::fair();
+        self.keys.values_mut().for_each(|expected| expected.may_be_absent |= loses);
+        let hits = self.check();
+        *self.report.met.entry("hits after a stop of all").or_default() += if is_all { hits } else { 0 };
+    }
+
+    /// Stops these nodes in turn. Returns whether all their items must come back.
+    fn stop(&mut self, stopping: &[usize], is_all: bool) -> bool {
+        // Below a quorum, a node that stays up serves what it has, whatever it has missed.
+        let has_faults = is_all || self.mode == Mode::Quorum;
+        let mut keeps = true;
+        if has_faults && self.meets("isolation", 0.4) {
+            let node = self.random.random_range(0..self.cluster.size());
+            let others: Vec<usize> = (0..self.cluster.size()).filter(|other| *other != node).collect();
+            self.cluster.network.split(&[node], &others);
+            // Sloppy writes on both sides may contest each other, and then neither is kept.
+            keeps = self.mode != Mode::Sloppy;
+            self.write(KEYS / 4);
+        }
+        if self.mode == Mode::Quorum && self.meets("storm", 0.25) {
+            self.cluster.network.weather = Weather::foul();
+        }
+        let epoch = self.epoch(stopping[0]);
+        let is_apart = self.random.random_bool(0.7);
+        for node in stopping {
+            keeps &= self.epoch(*node) == epoch;
+            if is_all && self.meets("crash", 0.15) {
+                self.cluster.crash(*node);
+                keeps = false;
+            } else {
+                if self.cluster.options().value_segments.is_some() && self.random.random_bool(0.7) {
+                    self.cluster.put_away(*node);
+                }
+                self.cluster.terminate(*node, STOP_WAIT);
+            }
+            if is_apart {
+                self.until_ended(&[*node]);
+                self.write(KEYS / 3);
+                if self.meets("minutes apart", 0.1) {
+                    Pressure::end(&mut self.cluster);
+                    self.cluster.run_for(Duration::from_secs(120));
+                }
+            }
+        }
+        self.until_ended(stopping);
+        keeps && (0..self.cluster.size()).all(|node| self.epoch(node).is_none_or(|now| Some(now) == epoch))
+    }
+
+    fn epoch(&self, node: usize) -> Option<u64> {
+        self.cluster.shared(node).map(|shared| shared.topology().epoch().0)
+    }
+
+    fn until_ended(&mut self, nodes: &[usize]) {
+        let have_ended = |cluster: &Cluster| nodes.iter().all(|node| !cluster.is_running(*node));
+        assert!(self.cluster.run_until(10 * STOP_WAIT, have_ended), "{nodes:?} do not stop");
+    }
+
+    /// Sends so many writes, each through any running node. It gives up after two that fail, because each takes seconds.
+    fn write(&mut self, count: usize) {
+        let running: Vec<usize> = (0..self.cluster.size()).filter(|node| self.cluster.is_up(*node)).collect();
+        let gives_up_at = self.report.failed + 2;
+        for _ in 0..count {
+            if running.is_empty() || self.report.failed >= gives_up_at {
+                break;
+            }
+            let node = running[self.random.random_range(0..running.len())];
+            let is_acknowledged = if self.meets("flush", 0.005) { self.flush(node) } else { self.change(node) };
+            self.report.done += usize::from(is_acknowledged);
+            self.report.failed += usize::from(!is_acknowledged);
+            // At level one, the clocks of the nodes order the writes.
+            self.cluster.run_for(Duration::from_millis(20));
+        }
+    }
+
+    fn flush(&mut self, node: usize) -> bool {
+        let is_acknowledged = self.cluster.ask(node, "flush_all") == Some(Response::Ok);
+        for expected in self.keys.values_mut() {
+            expected.value.take_if(|_| is_acknowledged);
+            expected.may_be_absent = true;
+        }
+        is_acknowledged
+    }
+
+    fn change(&mut self, node: usize) -> bool {
+        let key = format!("register-{}", self.random.random_range(0..KEYS));
+        let expected = self.keys.entry(key.clone()).or_default();
+        if self.random.random_bool(0.25) {
+            let answer = self.cluster.ask(node, &format!("delete {key}"));
+            // One replica that finds nothing proves nothing.
+            let is_absent = answer == Some(Response::NotFound);
+            expected.value.take_if(|_| answer == Some(Response::Deleted) || (is_absent && self.mode == Mode::Quorum));
+            expected.may_be_absent = true;
+            return is_absent || answer == Some(Response::Deleted);
+        }
+        self.written += 1;
+        let (value, ttl_s) = (self.written, if self.random.random_bool(0.15) { TTL_S } else { 0 });
+        let is_stored =
+            self.cluster.ask(node, &format!("set {key} 0 {ttl_s} 8\r\n{value:08}")) == Some(Response::Stored);
+        if is_stored {
+            let expired_us = (ttl_s > 0).then_some(self.cluster.now_us() + ttl_s * 1_000_000 + EXPIRY_MARGIN_US);
+            (expected.value, expected.may_be_absent) = (Some((value, expired_us)), ttl_s > 0);
+        } else {
+            expected.in_doubt.insert(value);
+            expected.may_be_absent |= ttl_s > 0;
+        }
+        is_stored
+    }
+
+    /// Reads every key through every node, and returns the number of hits.
+    fn check(&mut self) -> u64 {
+        let mut hits = 0;
+        for (key, expected) in &self.keys {
+            for node in 0..self.cluster.size() {
+                let asked_us = self.cluster.now_us();
+                let Some(Response::Values { values, .. }) = self.cluster.ask(node, &format!("get {key}")) else {
+                    self.report.failed += 1;
+                    continue;
+                };
+                let seen =
+                    values.first().map(|(_, item)| String::from_utf8_lossy(&item.value).parse().expect("a number"));
+                let current = expected.value.filter(|(_, expired_us)| expired_us.is_none_or(|at| asked_us < at));
+                let is_right = match seen {
+                    Some(seen) => current.is_some_and(|(value, _)| value == seen) || expected.in_doubt.contains(&seen),
+                    None => current.is_none() || expected.may_be_absent || self.cluster.memory() == Memory::Full,
+                };
+                if !is_right {
+                    self.report.violations.push(Violation(format!("{key} is {seen:?} on node {node}: {expected:?}")));
+                }
+                hits += u64::from(seen.is_some());
+                self.report.done += 1;
+            }
+        }
+        self.report.searched += self.keys.len();
+        hits
+    }
+}

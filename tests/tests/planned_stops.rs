@@ -1,0 +1,188 @@
+//! What members keep over planned stops, and how much recovery copies.
+
+use std::time::Duration;
+
+use memring_protocol::key::Key;
+use memring_protocol::text::Response;
+use memring_tests::sim::value_disk::ValueFile;
+use memring_tests::sim::{Cluster, ClusterOptions};
+
+const ALL: [usize; 3] = [0, 1, 2];
+
+const KEYS: usize = 200;
+const VALUE_BYTES: usize = 2000;
+const DATA_BYTES: u64 = (KEYS * VALUE_BYTES) as u64;
+
+fn options(replicas: u8) -> ClusterOptions {
+    ClusterOptions {
+        replicas,
+        has_data_dir: true,
+        adjust: |settings| settings.namespaces.clear(),
+        ..Default::default()
+    }
+}
+
+fn filled(options: ClusterOptions) -> Cluster {
+    let mut cluster = Cluster::started(options, 1);
+    (0..KEYS).for_each(|key| set(&mut cluster, 0, &format!("k{key}"), "old"));
+    cluster.run_for(Duration::from_millis(100));
+    cluster
+}
+
+fn set(cluster: &mut Cluster, node: usize, key: &str, word: &str) {
+    let line = format!("set {key} 0 0 {VALUE_BYTES}\r\n{word:VALUE_BYTES$}");
+    assert_eq!(cluster.ask(node, &line), Some(Response::Stored));
+}
+
+fn get(cluster: &mut Cluster, node: usize, key: &str) -> Option<String> {
+    let Some(Response::Values { values, .. }) = cluster.ask(node, &format!("get {key}")) else { panic!("{key}") };
+    values.first().map(|(_, item)| String::from_utf8_lossy(&item.value).trim().to_owned())
+}
+
+fn hits(cluster: &mut Cluster, node: usize) -> usize {
+    (0..KEYS).filter(|key| get(cluster, node, &format!("k{key}")).is_some()).count()
+}
+
+fn holds(cluster: &Cluster, node: usize, key: &str) -> bool {
+    let key = Key::copy_from(key.as_bytes()).expect("a legal key");
+    cluster.shared(node).expect("it runs").held(cluster.cluster_time(node), &key).is_some_and(|(_, is_item)| is_item)
+}
+
+fn evict(cluster: &Cluster, node: usize, key: &str) {
+    let key = Key::copy_from(key.as_bytes()).expect("a legal key");
+    cluster.shared(node).expect("it runs").evict(cluster.cluster_time(node), &key);
+}
+
+fn stop(cluster: &mut Cluster, nodes: &[usize]) {
+    nodes.iter().for_each(|node| cluster.terminate(*node, Duration::from_secs(1)));
+    assert!(cluster.run_until(Duration::from_secs(10), |cluster| nodes.iter().all(|node| !cluster.is_running(*node))));
+    cluster.run_for(Duration::from_millis(500));
+}
+
+/// Starts nodes, and waits until all that run form a whole ring.
+fn start(cluster: &mut Cluster, nodes: &[usize]) {
+    nodes.iter().for_each(|node| cluster.start(*node));
+    let running: Vec<usize> = (0..cluster.size()).filter(|node| cluster.is_running(*node)).collect();
+    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_whole(&running)));
+}
+
+fn copied(cluster: &mut Cluster, node: usize) -> u64 {
+    cluster.stat(node, "recovery_bytes").expect("it answers")
+}
+
+#[test]
+fn a_member_keeps_its_items_and_fetches_only_what_has_changed_whatever_its_clock_and_address() {
+    let mut cluster = filled(options(3));
+    assert_eq!(cluster.ask(0, "set minutes 0 600 1\r\nx"), Some(Response::Stored));
+    stop(&mut cluster, &[2]);
+    set(&mut cluster, 0, "k0", "new");
+    assert_eq!(cluster.ask(0, "delete k1"), Some(Response::Deleted));
+    set(&mut cluster, 0, "k2", "new");
+    [0, 1].into_iter().for_each(|node| evict(&cluster, node, "k2"));
+    // Without the hints, only recovery can tell the member.
+    for node in [0, 1] {
+        stop(&mut cluster, &[node]);
+        cluster.start(node);
+        assert!(cluster.run_until(Duration::from_secs(20), |cluster| cluster.shared(node).unwrap().is_synced()));
+    }
+    (cluster.skew_ms[2], cluster.moves[2]) = (3_600_000, 1);
+    start(&mut cluster, &[2]);
+    assert!(copied(&mut cluster, 2) < 2 * VALUE_BYTES as u64);
+    assert_eq!(
+        ["k0", "k1", "k2", "k3", "minutes"].map(|key| holds(&cluster, 2, key)),
+        [true, false, false, true, true]
+    );
+    assert_eq!((get(&mut cluster, 2, "k0").as_deref(), hits(&mut cluster, 2)), (Some("new"), KEYS - 2));
+}
+
+#[test]
+fn a_whole_cluster_returns_warm_with_any_number_of_copies() {
+    for replicas in [1, 2, 3] {
+        let mut cluster = filled(ClusterOptions { value_segments: Some(512), ..options(replicas) });
+        cluster.put_away(1);
+        stop(&mut cluster, &ALL);
+        start(&mut cluster, &ALL);
+        assert_eq!(hits(&mut cluster, 0), KEYS, "{replicas} copies");
+    }
+}
+
+#[test]
+fn a_first_node_without_join_waits_for_the_others_and_keeps_its_items() {
+    let adjust = |settings: &mut memring_engine::state::Settings| {
+        settings.namespaces.clear();
+        (settings.joining, settings.expect) = (settings.name.as_str() != "n1", None);
+    };
+    let mut cluster = filled(ClusterOptions { adjust, ..options(3) });
+    let is_settled = |cluster: &Cluster| ALL.iter().all(|node| cluster.shared(*node).unwrap().is_settled());
+    assert!(cluster.run_until(Duration::from_secs(20), is_settled));
+    stop(&mut cluster, &[0]);
+    start(&mut cluster, &[0]);
+    assert_eq!(copied(&mut cluster, 0), 0);
+    stop(&mut cluster, &ALL);
+    start(&mut cluster, &ALL);
+    assert_eq!(hits(&mut cluster, 0), KEYS);
+}
+
+#[test]
+fn two_of_three_saved_copies_are_enough_at_quorum_but_not_with_sloppy_writes() {
+    for (sloppy, expected) in [(false, KEYS), (true, 0)] {
+        let sloppy_options = ClusterOptions { adjust: |settings| settings.sloppy = true, ..options(3) };
+        let mut cluster = filled(if sloppy { sloppy_options } else { options(3) });
+        stop(&mut cluster, &[0, 1]);
+        cluster.crash(2);
+        start(&mut cluster, &ALL);
+        assert_eq!(hits(&mut cluster, 2), expected);
+    }
+}
+
+#[test]
+fn a_saved_copy_is_dropped_if_the_other_replica_has_lost_its_tombstones() {
+    let mut cluster = filled(options(2));
+    let [saves, crashes] = cluster.homes(0, "k0")[..] else { panic!("two replicas") };
+    stop(&mut cluster, &[saves]);
+    assert_eq!(cluster.ask(crashes, "delete k0"), Some(Response::Deleted));
+    cluster.crash(crashes);
+    cluster.start(crashes);
+    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.shared(crashes).unwrap().is_synced()));
+    start(&mut cluster, &[saves]);
+    assert_eq!(ALL.map(|node| get(&mut cluster, node, "k0")), [None, None, None]);
+}
+
+#[test]
+fn saved_items_do_not_enter_a_ring_that_has_served_without_them() {
+    let mut cluster = filled(options(3));
+    stop(&mut cluster, &[2]);
+    [0, 1].into_iter().for_each(|node| cluster.crash(node));
+    start(&mut cluster, &[0, 1]);
+    start(&mut cluster, &[2]);
+    assert_eq!(hits(&mut cluster, 2), 0);
+    assert_eq!(cluster.stat(2, "curr_items"), Some(0));
+}
+
+#[test]
+fn a_member_whose_file_of_values_was_replaced_fetches_its_values_again() {
+    let mut cluster = filled(ClusterOptions { value_segments: Some(512), ..options(3) });
+    cluster.put_away(2);
+    stop(&mut cluster, &[2]);
+    cluster.value_files[2] = ValueFile::new(1);
+    start(&mut cluster, &[2]);
+    assert_eq!(cluster.stat(2, "curr_items"), Some(KEYS as u64));
+}
+
+#[test]
+fn a_crash_a_drain_and_a_join_each_copy_a_share_once() {
+    let mut cluster = filled(ClusterOptions { nodes: 4, expect: Some(4), ..options(3) });
+    let share = cluster.stat(3, "curr_items").expect("it answers") * VALUE_BYTES as u64;
+    let assert_once =
+        |what: &str, bytes: u64| assert!((share..share + DATA_BYTES / 50).contains(&bytes), "{what}: {bytes}");
+    cluster.crash(3);
+    start(&mut cluster, &[3]);
+    assert_once("crash", copied(&mut cluster, 3));
+    cluster.drain(3);
+    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.shared(3).unwrap().topology().me().is_none()));
+    assert_once("drain", ALL.map(|node| copied(&mut cluster, node)).iter().sum());
+    stop(&mut cluster, &[3]);
+    cluster.start(3);
+    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.shared(3).unwrap().is_settled()));
+    assert_once("join", copied(&mut cluster, 3));
+}
