@@ -52,6 +52,7 @@ mod reload;
 mod remedies;
 mod remove;
 mod renewals;
+mod restarts;
 mod ring;
 mod rings;
 mod secure;

@@ -316,5 +316,6 @@ fn fetch_reply(partitions: Vec<FetchedPartition>, entries: Vec<(Key, Entry)>) ->
         flush: FlushState::default(),
         popular: Vec::new(),
         prefixes: None,
+        delta: None,
     }))
 }

@@ -19,4 +19,5 @@ pub mod recovery;
 pub mod repair;
 pub mod ring;
 pub mod rounds;
+pub mod succession;
 pub mod witness;

@@ -109,6 +109,7 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
         | Request::Popular(_)
         | Request::Explain(_)
         | Request::Refetch(_)
+        | Request::Recovery(_)
         | Request::Fetch(_) => true,
     }
 }
@@ -158,6 +159,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
         Reply::Control(
             ControlReply::Done | ControlReply::Refused(_) | ControlReply::Stats(_) | ControlReply::Working,
         )
+        | Reply::Control(ControlReply::LastStop(_))
         | Reply::Compare(_)
         | Reply::Explain(_)
         | Reply::Write(_) => true,

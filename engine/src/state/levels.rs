@@ -3,6 +3,7 @@
 //! Must not know requests: a level that a request asks for comes before all of these.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use memring_protocol::key::{Key, KeyRef};
 use memring_protocol::level::{Level, majority};
@@ -49,7 +50,16 @@ impl Shared {
 
     /// Replaces the levels for the requests that start from now on.
     pub fn set_levels(&self, levels: Levels) {
+        self.allowed_single_copies.store(self.has_allowed_single_copies(), Ordering::Relaxed);
         self.levels.replace(levels);
+    }
+
+    /// Whether the levels let one replica acknowledge a write, or did so before a reload.
+    pub(crate) fn has_allowed_single_copies(&self) -> bool {
+        let (levels, topology) = (self.levels(), self.topology());
+        let mut prefixes = levels.namespaces.iter().map(|namespace| &namespace.prefix[..]).chain([&b""[..]]);
+        let allows = levels.sloppy || prefixes.any(|prefix| self.write_level(&topology, prefix).is_one());
+        allows || self.allowed_single_copies.load(Ordering::Relaxed)
     }
 
     /// The read level for a key.

@@ -18,6 +18,7 @@ mod portion;
 mod prefix_support;
 mod prefixes;
 mod process;
+pub mod saved;
 mod settings;
 pub mod snapshot;
 pub(crate) mod standings;
@@ -56,6 +57,7 @@ use self::peers::Peers;
 pub use self::portion::Portion;
 use self::prefix_support::PrefixSupport;
 pub use self::process::ProcessFacts;
+use self::saved::SavedCopies;
 pub use self::settings::{Namespace, Repeated, Settings, TlsSettings, Unmet};
 use self::standings::Standings;
 use self::told::LastTold;
@@ -94,6 +96,7 @@ pub(crate) struct Heard {
 pub struct Shared {
     settings: Settings,
     pub(crate) levels: LiveLevels,
+    allowed_single_copies: AtomicBool,
     pub(crate) store: Store,
     pub(crate) clock: HybridClock,
     pub(crate) standings: Standings,
@@ -158,6 +161,8 @@ pub struct Shared {
     told_too_large: AtomicBool,
     /// Whether the store has items of the process's last run.
     pub(crate) restored: AtomicBool,
+    /// What the last run knew of the copies that it saved, until the control thread starts.
+    pub(crate) saved: Mutex<Option<SavedCopies>>,
 }
 
 impl Shared {
@@ -175,6 +180,7 @@ impl Shared {
             store: Store::with_namespaces(config, &prefixes),
             shares: Mutex::default(),
             levels: LiveLevels::new(settings.levels()),
+            allowed_single_copies: AtomicBool::new(false),
             clock: HybridClock::default(),
             standings: Standings::new(),
             contact: Contact::new(),
@@ -217,6 +223,7 @@ impl Shared {
             watched: AtomicU8::new(WatchKinds::NONE.bits()),
             told_too_large: AtomicBool::new(false),
             restored: AtomicBool::new(false),
+            saved: Mutex::default(),
             settings,
         };
         shared.reload_shares(&shared.settings.namespaces);

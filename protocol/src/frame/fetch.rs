@@ -4,7 +4,7 @@
 //! request  codec: FetchRequest
 //! reply    codec: (partitions, flush state), count u32, entries: key, entry,
 //!          optionally: an eviction mark (as a version) for each partition that is given, popular items,
-//!          and after these optionally: codec: the table of prefix flushes
+//!          and after these optionally: codec: the table of prefix flushes and a Delta, each an option
 //! ```
 //!
 //! Must not know how entries are chosen.
@@ -47,14 +47,15 @@ pub(super) fn put_reply(reply: &FetchReply, writer: &mut Writer<'_>) -> Result<(
         writer.key(key)?;
         writer.entry(entry)?;
     }
-    if reply.has_eviction_fields() || reply.prefixes.is_some() {
+    let has_trailer = reply.prefixes.is_some() || reply.delta.is_some();
+    if reply.has_eviction_fields() || has_trailer {
         for state in reply.partitions.iter().filter_map(|fetched| fetched.state.ok()) {
             writer.version(Version { ballot: state.eviction_mark.ballot, stamp: state.eviction_mark.stamp });
         }
         popularity::put_items(&reply.popular, writer)?;
     }
-    if let Some(table) = &reply.prefixes {
-        codec::encode(&**table, writer.behind())?;
+    if has_trailer {
+        codec::encode(&(reply.prefixes.as_deref(), &reply.delta), writer.behind())?;
     }
     Ok(())
 }
@@ -74,6 +75,7 @@ pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<FetchReply, FrameErr
         }
         popular = popularity::take_items(reader)?;
     }
-    let prefixes = if reader.rest().is_empty() { None } else { Some(Arc::new(codec::decode(reader.rest())?)) };
-    Ok(FetchReply { partitions, entries, flush, popular, prefixes })
+    let (prefixes, delta): (Option<_>, _) =
+        if reader.rest().is_empty() { (None, None) } else { codec::decode(reader.rest())? };
+    Ok(FetchReply { partitions, entries, flush, popular, prefixes: prefixes.map(Arc::new), delta })
 }

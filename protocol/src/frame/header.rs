@@ -54,9 +54,11 @@ pub(super) enum Kind {
     TouchRequest = 0x0d,
     PopularRequest = 0x0e,
     CancelVoteRequest = 0x11,
+    RecoveryRequest = 0x13,
     PrefixRequest = 0x16,
     ExplainRequest = 0x19,
-    /// Like the vote on a cancelled drain, a control request that releases up to b9dcb62 cannot decode. They refuse an unknown kind, but end the link for an unknown body.
+    /// Like the vote on a cancelled drain, a control request that earlier releases cannot decode. They refuse an unknown kind, but end
+    /// the link for an unknown body.
     WantsReplicasRequest = 0x1c,
     ExactWriteRequest = 0x42,
     ExactReplicate = 0x43,
@@ -76,7 +78,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    const ALL: [Self; 29] = [
+    const ALL: [Self; 30] = [
         Self::ReadRequest,
         Self::WriteRequest,
         Self::Replicate,
@@ -98,6 +100,7 @@ impl Kind {
         Self::ExactFetchReply,
         Self::ExactControlReply,
         Self::RefetchRequest,
+        Self::RecoveryRequest,
         Self::TouchRequest,
         Self::PopularRequest,
         Self::WantsReplicasRequest,
@@ -145,6 +148,7 @@ impl Kind {
             Request::Replicate(_) => Self::Replicate,
             Request::Fetch(_) => Self::FetchRequest,
             Request::Refetch(_) => Self::RefetchRequest,
+            Request::Recovery(_) => Self::RecoveryRequest,
             Request::Touch(_) => Self::TouchRequest,
             Request::Popular(_) => Self::PopularRequest,
             Request::Explain(_) => Self::ExplainRequest,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Refusal;
+use super::{Delta, Refusal};
 use crate::entry::Entry;
 use crate::flush::FlushState;
 use crate::key::{Key, Partition};
@@ -46,6 +46,8 @@ pub struct FetchReply {
     pub popular: PopularItems,
     /// The prefix flushes of the answering node, if any is pending.
     pub prefixes: Option<Arc<PrefixTable>>,
+    /// Only in the answer to a [`super::DeltaRequest`].
+    pub delta: Option<Box<Delta>>,
 }
 
 /// How much of one partition a page covered.

@@ -316,6 +316,7 @@ fn fetch_reply() -> BoxedStrategy<FetchReply> {
             flush,
             popular,
             prefixes,
+            delta: None,
         })
         .boxed()
 }
