@@ -7,7 +7,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use crate::certificates::{Authority, for_days};
-use crate::real::{Node, ended, eventually, memring, unused_port};
+use crate::real::{Node, ended, eventually, memring, signal, unused_port};
 
 const PREFIX: &str = "blooms:";
 
@@ -252,4 +252,19 @@ fn users_and_limits_know_whole_keys_and_tls_works_as_at_other_ports() {
     assert_eq!(["a1", "b1"].map(|key| run("ann", &prefixed, &["get", key]).1), ["v", ""]);
     let limited = |_| run("ann", &prefixed, &["get", "limited"]).2.contains("rate limit exceeded");
     assert!((0..100).any(limited), "the limit is for the whole key");
+}
+
+#[test]
+fn a_delayed_flush_of_a_prefix_outlasts_the_restart_of_a_lone_node() {
+    let (folder, prefixed) = (tempfile::tempdir().expect("a folder"), format!("127.0.0.1:{}", unused_port()));
+    let (listen, folder) = (format!("127.0.0.1,{prefixed}/{PREFIX}"), folder.path().to_str().expect("text"));
+    let start = || Node::start(&["--replicas", "1", "--name", "n1", "--listen", &listen, "--data-dir", folder]);
+    let mut node = start();
+    eventually("a ring", || say_text(&node.address, "ms other 1\r\nx\r\n").starts_with("HD").then_some(()));
+    assert_eq!(say_text(&prefixed, "ms k 1\r\nx\r\nflush_all 3\r\n"), "HD\r\nOK\r\nMN\r\n");
+    signal("TERM", node.process.0.id());
+    node.process.0.wait().expect("it ends");
+    let node = start();
+    let request = format!("mg other\r\nmg {PREFIX}k\r\n");
+    eventually("the flush happens", || (say_text(&node.address, &request) == "HD\r\nEN\r\nMN\r\n").then_some(()));
 }

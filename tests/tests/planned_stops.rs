@@ -107,6 +107,17 @@ fn a_whole_cluster_returns_warm_with_any_number_of_copies() {
 }
 
 #[test]
+fn a_prefix_flush_outlasts_a_stop_of_the_whole_cluster() {
+    let mut cluster = filled(options(3));
+    stop(&mut cluster, &[2]);
+    assert_eq!(cluster.ask(0, "flush_prefix k1"), Some(Response::Ok));
+    stop(&mut cluster, &[0, 1]);
+    start(&mut cluster, &ALL);
+    let flushed = (0..KEYS).filter(|key| key.to_string().starts_with('1')).count();
+    assert_eq!((hits(&mut cluster, 2), get(&mut cluster, 2, "k1")), (KEYS - flushed, None));
+}
+
+#[test]
 fn a_first_node_without_join_waits_for_the_others_and_keeps_its_items() {
     let adjust = |settings: &mut memring_engine::state::Settings| {
         settings.namespaces.clear();

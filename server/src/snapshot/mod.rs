@@ -19,6 +19,7 @@
 //! pages: length u32, crc32 u32 of the page, a page (version 1: the reply to a fetch, as it goes between nodes;
 //!     version 2: see the engine's `state::snapshot`; version 3: a tagged section, see its `state::saved`)
 //! from version 2 on: 0 u32, crc32 u32 of the count, count of the items u64; missing if not all of them were written
+//! version 2, only while a prefix flush is delayed: one more page, with the exported table of prefix flushes
 //! ```
 //!
 //! All numbers are little-endian. Must not know what a page says.

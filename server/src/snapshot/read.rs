@@ -41,13 +41,34 @@ struct Place {
     sum: u32,
 }
 
+impl Place {
+    /// The page whose fields are at `at`, if it ends where the file does.
+    fn ending_file(file: &File, at: u64, file_bytes: u64) -> io::Result<Option<Self>> {
+        if at + FIELDS_BYTES >= file_bytes {
+            return Ok(None);
+        }
+        let page = Self::at(file, at)?;
+        Ok(Some(page)
+            .filter(|page| page.from + u64::from(page.length) == file_bytes && page.length as usize <= PAGE_BYTES_MAX))
+    }
+
+    fn at(file: &File, at: u64) -> io::Result<Self> {
+        let mut fields = [0; FIELDS_BYTES as usize];
+        file.read_exact_at(&mut fields, at)?;
+        let number = |from: usize| u32::from_le_bytes(std::array::from_fn(|byte| fields[from + byte]));
+        Ok(Self { from: at + FIELDS_BYTES, length: number(0), sum: number(4) })
+    }
+}
+
 /// What is known of the file's pages before any is read.
 #[derive(Debug, Default)]
 struct Contents {
     pages: Vec<Place>,
     /// How many items there are, if the file is whole.
     items: Option<u64>,
-    /// Why it is not.
+    /// The table of prefix flushes, if one was delayed.
+    prefix_flushes: Option<Place>,
+    /// Why the file is not whole.
     short: Option<&'static str>,
 }
 
@@ -148,6 +169,12 @@ impl<'a> Reading<'a> {
             let loading = Loading::new(shared, &read_whole(file, first)?).map_err(|why| why.to_string())?;
             (Some(loading), others.to_vec())
         } else {
+            if let Some(table) = &contents.prefix_flushes {
+                if settings.joining {
+                    return Err(Aside::Flush.to_string());
+                }
+                shared.import_prefix_flushes(&read_whole(file, table)?).map_err(|why| why.to_string())?;
+            }
             if !settings.joining {
                 shared.restore_flush(head.flush);
             }
@@ -263,13 +290,11 @@ impl Contents {
     fn of(file: &File, length: u64, head: &Head) -> io::Result<Self> {
         let (mut contents, mut at) = (Self::default(), head.len());
         while at + FIELDS_BYTES <= length {
-            let mut fields = [0; FIELDS_BYTES as usize];
-            file.read_exact_at(&mut fields, at)?;
-            let number = |from: usize| u32::from_le_bytes(std::array::from_fn(|byte| fields[from + byte]));
-            let page = Place { from: at + FIELDS_BYTES, length: number(0), sum: number(4) };
+            let page = Place::at(file, at)?;
             if page.length == END && head.version > 1 {
                 let mut count = [0; 8];
-                if page.from + 8 == length {
+                contents.prefix_flushes = Place::ending_file(file, page.from + 8, length)?;
+                if page.from + 8 == length || contents.prefix_flushes.is_some() {
                     file.read_exact_at(&mut count, page.from)?;
                 }
                 contents.items = Some(u64::from_le_bytes(count)).filter(|_| crc32fast::hash(&count) == page.sum);

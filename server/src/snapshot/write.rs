@@ -30,7 +30,15 @@ pub(super) fn write_items(path: &Path, shared: &Shared, attempt: &Attempt, until
     let head = Head::new(&shared.settings().cluster, shared.wall_ahead().shown(now), held, shared.flush_state());
     let mut snapshot = Snapshot::default();
     let mut pages = std::iter::from_fn(|| shared.next_snapshot_page(now, &mut snapshot));
-    match write_file(path, head, &mut pages, attempt, until) {
+    let written = write_file(path, head, &mut pages, attempt, until);
+    if shared.pending_prefixes().is_some_and(|table| table.next_due().is_some())
+        && let Err(error) = append_prefix_flushes(path, shared, &written)
+    {
+        tracing::error!("cannot save a delayed prefix flush to {}, so no item is kept: {error}", path.display());
+        let _ = std::fs::remove_file(path);
+        return;
+    }
+    match written {
         Ok(Written { items, bytes, cut: None }) => log_saved(path, items, bytes, attempt),
         Ok(Written { items, cut: Some(why), .. }) => {
             let path = path.display();
@@ -38,6 +46,15 @@ pub(super) fn write_items(path: &Path, shared: &Shared, attempt: &Attempt, until
         }
         Err(error) => tracing::error!("cannot save any of {held} items to {}: {error}", path.display()),
     }
+}
+
+/// A flush that has happened needs no record, because its items are not written. A delayed one must still happen after the restart.
+fn append_prefix_flushes(path: &Path, shared: &Shared, written: &io::Result<Written>) -> io::Result<()> {
+    if !matches!(written, Ok(Written { cut: None, .. })) {
+        return Err(io::Error::other("the file is incomplete"));
+    }
+    let table = SnapshotPage { bytes: shared.export_prefix_flushes()[..].into(), ..SnapshotPage::default() };
+    write_page(&mut File::options().append(true).open(path)?, &table).map(drop)
 }
 
 /// Does the same with the copies of any other member, and returns the id of the file. A part of them proves nothing, so a file that is
