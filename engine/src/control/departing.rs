@@ -172,7 +172,7 @@ impl Control {
         let remaining = 1 + others.outlasting.len();
         let are_enough = remaining >= usize::from(layout.config.replicas).max(FAULT_TOLERANT_MEMBERS);
         // A ring with fewer copies is better than one without a majority. But nodes that keep their items are expected back.
-        let is_last_resort = waited >= time_left && !self.shared.keeps_items();
+        let is_last_resort = waited >= time_left && !self.shared.settings().keeps_items;
         self.keeper.replace_absent(!departing.may_stop && waited >= ANNOUNCE_FOR && (are_enough || is_last_resort));
     }
 
@@ -180,7 +180,8 @@ impl Control {
     /// needs both members, a node that keeps its items can stay.
     fn leaves_ring_of_two(&self, layout: &Layout, me: Slot) -> bool {
         let voters: Vec<Slot> = layout.config.voters().map(|voter| voter.slot).collect();
-        let can_stay = || self.shared.keeps_items() && self.shared.needs_only_one_copy(&self.shared.topology());
+        let can_stay =
+            || self.shared.settings().keeps_items && self.shared.needs_only_one_copy(&self.shared.topology());
         voters.len() == 2 && voters.contains(&me) && self.shared.settings().joining && !can_stay()
     }
 

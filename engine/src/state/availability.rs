@@ -22,9 +22,4 @@ impl Shared {
         let heard = self.heard.get(member.name.as_str());
         heard.is_some_and(|heard| heard.synced_permille == 1000 && heard.epoch == layout.config.epoch)
     }
-
-    /// Whether this node has storage that outlasts its process.
-    pub(crate) fn keeps_items(&self) -> bool {
-        self.settings().hint_disk_bytes > 0 || self.store.disk_stats().is_some()
-    }
 }

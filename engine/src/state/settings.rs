@@ -83,6 +83,8 @@ pub struct Settings {
     pub replicas: u8,
     /// Whether `replicas` is not merely the default. A ring changes to a number that all its members were given.
     pub is_replicas_given: bool,
+    /// Whether it saves its items at a planned stop, and so is expected back.
+    pub keeps_items: bool,
     /// Vnodes of weight 100, when it founds a ring.
     pub vnodes: u16,
     /// The read level; `None` by default: quorum, or one where N is 2.
@@ -186,6 +188,7 @@ impl Settings {
             weight: 100,
             replicas: 1,
             is_replicas_given: false,
+            keeps_items: false,
             vnodes: 256,
             read: None,
             write: None,

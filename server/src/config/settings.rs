@@ -39,6 +39,7 @@ impl Config {
             weight: self.weight,
             replicas: self.replicas,
             is_replicas_given: self.is_replicas_given,
+            keeps_items: self.data_dir.is_some() || !self.disks.is_empty(),
             vnodes: self.vnodes,
             read: self.read,
             write: self.write,

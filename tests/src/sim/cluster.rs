@@ -375,6 +375,7 @@ impl Cluster {
         let mut settings = Settings {
             replicas: self.given_replicas[node].unwrap_or(self.options.replicas),
             is_replicas_given: self.given_replicas[node].is_some(),
+            keeps_items: self.options.has_data_dir || self.options.value_segments.is_some(),
             vnodes: 64,
             // Keys of these prefixes are written to one copy or to all, and read from one.
             namespaces: [("fast:", Level::One), ("all:", Level::All)]
