@@ -72,7 +72,7 @@ fn the_newest_version_and_the_latest_event_decide() {
 
 #[test]
 fn older_replicas_are_named_and_count_for_the_quorum() {
-    let summary = "The item is on 1 of 3 replicas; n2, n3 cannot answer (older release).";
+    let summary = "The newest version is on 1 of 3 replicas; n2, n3 cannot answer (older release).";
     assert_eq!(verdict([item(1), Unsupported, Unsupported], None), (None, summary.to_owned()));
     let summary = "No replica that answers has a trace of the key; n3 cannot answer (older release).";
     assert_eq!(verdict([Report(nothing()), Silent, Unsupported], None), (Some("unknown"), summary.to_owned()));
@@ -81,5 +81,8 @@ fn older_replicas_are_named_and_count_for_the_quorum() {
 #[test]
 fn an_item_on_too_few_replicas_comes_with_a_warning() {
     let evicted = Report(KeyReport { was_evicted: true, ..nothing() });
-    assert_eq!(verdict([item(1), evicted, evicted], None).1, "The item is on 1 of 3 replicas, so a read may miss it.");
+    assert_eq!(
+        verdict([item(1), evicted, evicted], None).1,
+        "The newest version is on 1 of 3 replicas, so a read may miss it."
+    );
 }

@@ -67,7 +67,7 @@ impl Evidence<'_> {
         } else {
             String::new()
         };
-        let summary = format!("The item is on {holders} of {} replicas{caveat}.", self.replicas.len());
+        let summary = format!("The newest version is on {holders} of {} replicas{caveat}.", self.replicas.len());
         (holders > 0).then_some((None, summary))
     }
 
