@@ -80,6 +80,7 @@ fn own_pod() -> Option<Pod> {
     Pod::new(variable("MEMRING_STATEFULSET")?, &variable("POD_NAME")?, variable("POD_NAMESPACE")?).ok()
 }
 
+#[expect(clippy::disallowed_methods, reason = "Kubernetes describes the pod in its environment")]
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
 }

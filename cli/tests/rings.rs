@@ -115,6 +115,7 @@ fn status_doctor_and_a_metric_name_a_split() {
 }
 
 /// Forwards TCP and UDP from one port to another, as `docker -p` does, for the rest of the test process.
+#[expect(clippy::disallowed_methods, reason = "the forwarder outlives the function")]
 fn publish(port: u16, to: u16) {
     let (to, listener) = (("127.0.0.1", to), TcpListener::bind(("127.0.0.1", port)).expect("a free port"));
     let public = UdpSocket::bind(("127.0.0.1", port)).expect("a free port");

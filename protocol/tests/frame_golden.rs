@@ -551,7 +551,7 @@ fn recovery_requests_and_their_answers() {
     };
     let (partition, version) =
         (|number| Partition::new(number).unwrap(), Version { ballot: Ballot(3), stamp: Stamp(4) });
-    let ring = memring_protocol::ring::RingId(2);
+    let ring = RingId(2);
     let saved = Some(Provenance { ring, complete_since: UnixMillis(3), counted_until: UnixMillis(4) });
     let request =
         |wants| Request::Recovery(Box::new(RecoveryRequest::Delta(DeltaRequest { epoch: Epoch(9), saved, wants })));

@@ -374,7 +374,7 @@ fn flush_prefix_takes_one_word_as_long_as_a_key() {
     let bad = "CLIENT_ERROR bad command line format";
     check("flush_prefix a:\r\nflush_prefix a: noreply\r\n", &["flush_prefix a:", "flush_prefix a: (quiet)"]);
     check("flush_prefix noreply\r\n", &["flush_prefix noreply"]);
-    check(&format!("flush_prefix\r\nflush_prefix a b\r\nflush_prefix {}\r\n", "k".repeat(251)), &[bad; 3]);
+    check(format!("flush_prefix\r\nflush_prefix a b\r\nflush_prefix {}\r\n", "k".repeat(251)), &[bad; 3]);
 }
 
 #[test]

@@ -144,7 +144,8 @@ pub(crate) fn answer(
     let Paged { entries, away, mut popular, .. } = answer.page;
     popular.truncate(POPULAR_ITEMS_MAX);
     let delta = Some(Box::new(Delta { findings, acknowledges_single_copies: false }));
-    (FetchReply { partitions, entries, flush: store.flush(), popular, delta }, away)
+    let (prefixes, flush) = (shared.pending_prefixes(), store.flush());
+    (FetchReply { partitions, entries, flush, popular, prefixes, delta }, away)
 }
 
 /// A reply that is being put together.

@@ -15,7 +15,7 @@ fn hand_over(store: &Store, now: UnixMillis) -> Vec<Shown> {
     let (mut handover, mut shown) = (Handover::default(), Vec::new());
     while store.hand_over(now, &mut handover, |handed| {
         let value = handed.item.to_item().value;
-        shown.push((Bytes::copy_from_slice(handed.key), handed.stamp, handed.reads, value));
+        shown.push((Bytes::copy_from_slice(handed.key), handed.version.stamp, handed.reads, value));
     }) {}
     shown
 }
