@@ -133,6 +133,9 @@ mutant saved_copy_needs_no_witness planned_stops/a_member_keeps engine/src/clust
 mutant saved_copies_ignore_level_one planned_stops/two_of_three engine/src/cluster/succession.rs \
   'if single_copies {' \
   'if false && single_copies {'
+mutant contested_write_kept planned_stops/a_sloppy_write engine/src/control/refetching.rs \
+  'if self.returning.knows_single_copies() && ' \
+  'if false && self.returning.knows_single_copies() && '
 mutant saved_copy_trusts_a_remade_one planned_stops/a_saved_copy_is_dropped engine/src/control/returning.rs \
   'return if is_remade {' \
   'return if false && is_remade {'

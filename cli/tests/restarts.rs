@@ -134,7 +134,7 @@ fn size(name: &str, default: usize) -> usize {
 #[expect(clippy::disallowed_methods, reason = "the node must be away for a real time")]
 fn a_full_cache_survives_the_restart_of_one_member_and_of_all() {
     let (megabytes, value_bytes) = (size("RESTART_MEMORY_MB", 256), size("RESTART_VALUE_BYTES", 16_000));
-    let mut cluster = Cluster::start(&["-m", &megabytes.to_string(), "--data-dir", "{}"]);
+    let mut cluster = Cluster::start(&["-m", &megabytes.to_string(), "-I", "1m", "--data-dir", "{}"]);
     let filled = (megabytes << 20) / value_bytes * 11 / 10;
     cluster.set(0..filled, value_bytes);
     assert!(stat(&cluster.nodes[2], "evictions") > 0, "the cache is full");

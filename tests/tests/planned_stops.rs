@@ -147,6 +147,21 @@ fn two_of_three_saved_copies_are_enough_at_quorum_but_not_with_sloppy_writes() {
 }
 
 #[test]
+fn a_sloppy_write_in_an_old_term_is_not_undone_by_an_earlier_write_in_a_newer_one() {
+    let mut cluster = filled(ClusterOptions { adjust: |settings| settings.sloppy = true, ..options(3) });
+    let replicas = cluster.homes(0, "k0");
+    cluster.network.split(&replicas[..1], &replicas[1..]);
+    cluster.run_for(Duration::from_secs(5));
+    set(&mut cluster, replicas[1], "k0", "earlier");
+    cluster.run_for(Duration::from_millis(100));
+    set(&mut cluster, replicas[0], "k0", "later");
+    stop(&mut cluster, &ALL);
+    cluster.network.heal();
+    start(&mut cluster, &ALL);
+    assert_eq!((get(&mut cluster, 0, "k0"), hits(&mut cluster, 0)), (None, KEYS - 1));
+}
+
+#[test]
 fn a_saved_copy_is_dropped_if_the_other_replica_has_lost_its_tombstones() {
     let mut cluster = filled(options(2));
     let [saves, crashes] = cluster.homes(0, "k0")[..] else { panic!("two replicas") };

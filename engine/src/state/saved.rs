@@ -16,17 +16,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use memring_protocol::codec;
-use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, Marks, UnixMillis, WallAhead};
-use memring_protocol::flush::FlushState;
+use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, Marks, WallAhead};
 use memring_protocol::key::{KeyRef, PARTITIONS, Partition};
-use memring_protocol::message::Provenance;
-use memring_protocol::prefix_flush::PrefixTable;
-use memring_protocol::ring::{NodeName, RingConfig};
+use memring_protocol::ring::NodeName;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 
 use super::Shared;
+pub use super::saved_copies::SavedCopies;
 use super::snapshot::{self, ItemHead, PAGE_BYTES, Restored, SnapshotPage};
 use crate::store::{Applied, Handed, Handover, Reads};
 
@@ -46,24 +43,6 @@ const MARK_BYTES: usize = 26;
 /// A copy does not take back what its eviction mark covers. So if the file of values has lost more than one in so many, it is
 /// better to fetch everything.
 const LOST_VALUES_ONE_IN: u64 = 100;
-
-/// What a member knows of its copies when it stops.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct SavedCopies {
-    pub(crate) name: NodeName,
-    pub(crate) config: RingConfig,
-    pub(crate) provenance: Provenance,
-    /// Whether it acknowledged writes that only one replica held.
-    pub(crate) single_copies: bool,
-    /// The cluster time of the stop.
-    pub(crate) at: UnixMillis,
-    pub(crate) wall_ahead_ms: i64,
-    pub(crate) latest: Stamp,
-    pub(crate) flush: FlushState,
-    pub(crate) prefixes: PrefixTable,
-    /// The complete copies, in order.
-    pub(crate) partitions: Vec<Partition>,
-}
 
 /// Why saved sections cannot be used.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -1,0 +1,28 @@
+//! What a member saves beside its entries at a planned stop. Its fields are the format of a snapshot's first section.
+
+use memring_protocol::entry::UnixMillis;
+use memring_protocol::flush::FlushState;
+use memring_protocol::key::Partition;
+use memring_protocol::message::Provenance;
+use memring_protocol::prefix_flush::PrefixTable;
+use memring_protocol::ring::{NodeName, RingConfig};
+use memring_protocol::version::Stamp;
+use serde::{Deserialize, Serialize};
+
+/// What a member knows of its copies when it stops.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SavedCopies {
+    pub(crate) name: NodeName,
+    pub(crate) config: RingConfig,
+    pub(crate) provenance: Provenance,
+    /// Whether it acknowledged writes that only one replica held.
+    pub(crate) single_copies: bool,
+    /// The cluster time of the stop.
+    pub(crate) at: UnixMillis,
+    pub(crate) wall_ahead_ms: i64,
+    pub(crate) latest: Stamp,
+    pub(crate) flush: FlushState,
+    pub(crate) prefixes: PrefixTable,
+    /// The complete copies, in order.
+    pub(crate) partitions: Vec<Partition>,
+}
