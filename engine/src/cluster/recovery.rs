@@ -242,7 +242,8 @@ impl Recovery {
     pub fn on_page(&mut self, now: Mono, from: Slot, partitions: &[FetchedPartition], tokens: &[Token]) {
         self.busy_until.remove(&from);
         self.release(from);
-        if partitions.iter().all(|fetched| fetched.state.is_err()) {
+        // A source that lacks the newest ring config gives its copies in a moment.
+        if partitions.iter().all(|fetched| fetched.state.is_err_and(|refusal| !matches!(refusal, Refusal::Epoch(_)))) {
             self.refusing.insert(from);
         } else {
             self.refusing.remove(&from);
