@@ -86,6 +86,14 @@ fn a_stop_waits_for_a_member_that_is_down_and_goes_on_when_it_is_back() {
 }
 
 #[test]
+fn a_node_whose_peers_fall_silent_together_reports_the_lost_quorum() {
+    let mut cluster = Cluster::started(options(3, 3), 7);
+    cluster.network.split(&[0], &[1, 2]);
+    let has_lost = |cluster: &Cluster| cluster.view(0).is_some_and(|view| view.health.summary.contains("quorum lost"));
+    assert!(cluster.run_until(seconds(10), has_lost));
+}
+
+#[test]
 fn a_restart_under_the_same_name_changes_no_ring_config() {
     let mut cluster = Cluster::started(options(4, 3), 2);
     stop(&mut cluster, 0, seconds(1));

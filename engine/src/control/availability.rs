@@ -110,6 +110,7 @@ fn presence(
     match view.map(|view| (view.state, view.is_stopping)) {
         Some((MemberState::Restarting, _)) => Presence::Stopped,
         Some((MemberState::Failed, _)) => Presence::Down,
+        Some((MemberState::Suspect, _)) if shared.is_down(&shared.topology(), member.slot) => Presence::Down,
         None if !is_me && !is_new => Presence::Down,
         Some((_, true)) => Presence::Stopping,
         _ if member.standing == Standing::Leaving => Presence::Stopping,

@@ -190,7 +190,7 @@ impl Control {
             self.membership.members().filter(|member| member.is_stopping).map(|member| member.id.name).collect();
         let (mut staying, mut outlasting, mut going) = (BTreeSet::new(), BTreeSet::new(), 1);
         for RingMember { name, slot, standing, .. } in layout.config.members.iter().filter(|member| member.slot != me) {
-            if !topology.is_up(*slot) {
+            if self.shared.is_down(topology, *slot) {
                 going += usize::from(topology.peer(*slot).is_some_and(|peer| peer.state == MemberState::Restarting));
             } else if *standing == Standing::Leaving {
                 going += 1;
