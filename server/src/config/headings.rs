@@ -13,7 +13,8 @@ const HEADINGS: &[(&str, &[&str])] = &[
         "memory-limit", "max-item-size", "disable-evictions", "data-dir", "disk", "disk-min-value", "disk-threads",
     ]),
     ("Cluster", &[
-        "name", "join", "expect", "cluster-name", "zone", "weight", "peer-port", "peer-listen", "advertise", "rejoin-empty",
+        "name", "join", "expect", "cluster-name", "zone", "weight", "peer-port", "peer-listen", "advertise",
+        "advertise-client-port", "advertise-admin-port", "rejoin-empty",
     ]),
     ("Replication and consistency", &["replicas", "read", "write", "unmet", "sloppy"]),
     ("Failures and restarts", &["refound-after", "remove-after", "stop-wait", "hint-memory", "hint-disk", "hint-rate"]),
