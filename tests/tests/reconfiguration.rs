@@ -137,6 +137,8 @@ fn a_ring_of_two_takes_writes_while_one_node_restarts() {
         cluster.terminate(node, STOP_WAIT);
         while cluster.is_running(node) {
             set_all(&mut cluster, 1 - node, 'x');
+            // A lone node answers in no time.
+            cluster.run_for(Duration::from_micros(100));
         }
         set_all(&mut cluster, 1 - node, value);
         cluster.start(node);
