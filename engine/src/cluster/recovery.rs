@@ -13,6 +13,7 @@
 //!
 //! Must not know entries or messages: the node fetches and stores.
 
+mod partition_map;
 mod progress;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +24,7 @@ use memring_protocol::limits::FETCH_PARTITIONS_MAX;
 use memring_protocol::message::{FetchedPartition, Refusal};
 use memring_protocol::version::{EvictionMark, Slot};
 
+use self::partition_map::PartitionMap;
 pub use self::progress::SourceStanding;
 use self::progress::{Given, Progress, Source};
 use super::succession::Cover;
@@ -57,7 +59,7 @@ pub struct Recovered {
 /// The partitions of a node with incomplete copies.
 #[derive(Debug, Default)]
 pub struct Recovery {
-    pending: BTreeMap<Partition, Progress>,
+    pending: PartitionMap<Progress>,
     /// How much clients want each partition, by its number. Empty at first.
     wanted: Vec<u32>,
     /// The order in which partitions are fetched: those that clients want most come first.
@@ -81,8 +83,8 @@ impl Recovery {
     /// Begins with a partition, or continues with other sources. `sources` are the current homes without this node.
     /// Parts from homes that stay are kept. `is_to_come`: this node becomes a home only after the move under way.
     pub fn begin(&mut self, partition: Partition, sources: &[Slot], needed: usize, is_to_come: bool) {
-        let before = self.pending.remove(&partition);
-        let is_old = before.as_ref().is_some_and(|progress| progress.is_old);
+        let before = self.pending.get(partition);
+        let is_old = before.is_some_and(|progress| progress.is_old);
         let known =
             |slot: Slot| before.iter().flat_map(|progress| &progress.sources).find(|source| source.slot == slot);
         let sources = sources.iter().map(|slot| known(*slot).cloned().unwrap_or_else(|| Source::new(*slot))).collect();
@@ -95,14 +97,14 @@ impl Recovery {
 
     /// This node's copy of a pending partition is a saved one. Call it after each [`Recovery::begin`].
     pub fn require_cover(&mut self, partition: Partition, cover: Cover) {
-        if let Some(progress) = self.pending.get_mut(&partition) {
+        if let Some(progress) = self.pending.get_mut(partition) {
             progress.cover = Some(cover);
         }
     }
 
     /// So many sources must be witnesses of each entry of a pending partition.
     pub fn require_witnesses(&mut self, partition: Partition, witnesses: usize) {
-        if let Some(progress) = self.pending.get_mut(&partition) {
+        if let Some(progress) = self.pending.get_mut(partition) {
             progress.witnesses = witnesses;
         }
     }
@@ -110,19 +112,19 @@ impl Recovery {
     /// This node's copy of a pending partition is from before its absence. The others may have dropped tombstones
     /// since.
     pub fn distrust(&mut self, partition: Partition) {
-        if let Some(progress) = self.pending.get_mut(&partition) {
+        if let Some(progress) = self.pending.get_mut(partition) {
             progress.is_old = true;
         }
     }
 
     /// A home has dropped tombstones early. Returns whether this node must empty its copy.
     pub fn must_empty(&self, partition: Partition) -> bool {
-        self.pending.get(&partition).is_some_and(|progress| progress.is_old)
+        self.pending.get(partition).is_some_and(|progress| progress.is_old)
     }
 
     /// This node has emptied its copy, and fetches all of it again. So many sources must be witnesses of each entry.
     pub fn restart(&mut self, partition: Partition, witnesses: usize) {
-        let Some(progress) = self.pending.get_mut(&partition) else { return };
+        let Some(progress) = self.pending.get_mut(partition) else { return };
         self.attempts += 1;
         (progress.is_old, progress.cover, progress.witnesses, progress.attempt) =
             (false, None, witnesses, self.attempts);
@@ -131,28 +133,28 @@ impl Recovery {
 
     /// A number that changes when the copy of a pending partition starts again.
     pub fn attempt(&self, partition: Partition) -> Option<u64> {
-        self.pending.get(&partition).map(|progress| progress.attempt)
+        self.pending.get(partition).map(|progress| progress.attempt)
     }
 
     /// The buckets in which a source has said that it differs.
     pub fn differing(&self, partition: Partition, slot: Slot) -> Option<u64> {
-        self.pending.get(&partition)?.sources.iter().find(|source| source.slot == slot)?.differing
+        self.pending.get(partition)?.sources.iter().find(|source| source.slot == slot)?.differing
     }
 
     /// A source differs in these buckets.
     pub fn on_differing(&mut self, partition: Partition, from: Slot, buckets: u64) {
-        let sources = self.pending.get_mut(&partition).into_iter().flat_map(|progress| &mut progress.sources);
+        let sources = self.pending.get_mut(partition).into_iter().flat_map(|progress| &mut progress.sources);
         sources.filter(|source| source.slot == from).for_each(|source| source.differing = Some(buckets));
     }
 
     /// This node is no longer a home of the partition.
     pub fn forget(&mut self, partition: Partition) {
-        self.pending.remove(&partition);
+        self.pending.remove(partition);
     }
 
     /// Whether the copy of a partition is being made.
     pub fn awaits(&self, partition: Partition) -> bool {
-        self.pending.contains_key(&partition)
+        self.pending.get(partition).is_some()
     }
 
     /// How many copies are incomplete.
@@ -162,7 +164,7 @@ impl Recovery {
 
     /// Whether all copies are complete.
     pub fn is_empty(&self) -> bool {
-        self.pending.is_empty()
+        self.pending.len() == 0
     }
 
     /// From now on fetches the partitions with the highest counts first. `counts` is by partition number.
@@ -174,7 +176,7 @@ impl Recovery {
     fn put_in_order(&mut self) {
         let wanted = |partition: &Partition| self.wanted.get(partition.index()).copied().unwrap_or(0);
         self.order.clear();
-        self.order.extend(self.pending.keys());
+        self.order.extend(self.pending.iter().map(|(partition, _)| partition));
         self.order.sort_by_cached_key(|partition| (std::cmp::Reverse(wanted(partition)), *partition));
         self.order_is_old = false;
         self.asked_from.clear();
@@ -196,14 +198,14 @@ impl Recovery {
             }
             self.release(slot);
             // This does not search all partitions again for every page.
-            if self.pending.is_empty() {
+            if self.is_empty() {
                 break;
             }
             let first = self.asked_from.get(&slot).copied().filter(|first| *first < self.order.len()).unwrap_or(0);
             let round = (first..self.order.len()).chain(0..first);
             let missing = round.filter_map(|place| {
                 let partition = self.order[place];
-                let progress = self.pending.get(&partition).filter(|of| self.tokens < TOKENS_MAX || of.tokens() > 0)?;
+                let progress = self.pending.get(partition).filter(|of| self.tokens < TOKENS_MAX || of.tokens() > 0)?;
                 let source = progress.sources.iter().find(|source| source.slot == slot)?;
                 let cursor = source.wanted_from()?;
                 let is_claimed = progress.claimed_by.is_some_and(|other| self.is_busy(now, other));
@@ -233,7 +235,9 @@ impl Recovery {
             return;
         }
         for partition in &partitions {
-            self.pending.entry(*partition).and_modify(|progress| progress.claimed_by = Some(slot));
+            if let Some(progress) = self.pending.get_mut(*partition) {
+                progress.claimed_by = Some(slot);
+            }
         }
         self.claims.insert(slot, partitions);
     }
@@ -249,7 +253,7 @@ impl Recovery {
             self.refusing.remove(&from);
         }
         for fetched in partitions {
-            let Some(progress) = self.pending.get_mut(&fetched.partition) else { continue };
+            let Some(progress) = self.pending.get_mut(fetched.partition) else { continue };
             let Some(source) = progress.sources.iter_mut().find(|source| source.slot == from) else { continue };
             if let Ok(state) = fetched.state {
                 source.copy.eviction_mark = source.copy.eviction_mark.merge(state.eviction_mark);
@@ -288,7 +292,7 @@ impl Recovery {
 
     fn release(&mut self, slot: Slot) {
         for partition in self.claims.remove(&slot).unwrap_or_default() {
-            if let Some(progress) = self.pending.get_mut(&partition) {
+            if let Some(progress) = self.pending.get_mut(partition) {
                 progress.claimed_by.take_if(|claimant| *claimant == slot);
             }
         }
@@ -301,7 +305,7 @@ impl Recovery {
                 && !progress.awaits(SourceStanding::Reachable, &standing)
                 && !progress.awaits(SourceStanding::Away, &standing)
         };
-        self.pending.iter().filter(|(_, progress)| is_uncovered(progress)).map(|(partition, _)| *partition).collect()
+        self.pending.iter().filter(|(_, progress)| is_uncovered(progress)).map(|(partition, _)| partition).collect()
     }
 
     /// Takes out the partitions whose copies are complete now.
@@ -319,7 +323,7 @@ impl Recovery {
             if done {
                 let copies = progress.complete().map(|source| source.copy.clone()).collect();
                 recovered.push(Recovered {
-                    partition: *partition,
+                    partition,
                     refounded: complete < needed,
                     sources: complete,
                     witnesses: Witnesses::new(witnesses, copies),
@@ -327,7 +331,7 @@ impl Recovery {
             }
             !done
         });
-        self.tokens = self.pending.values().map(Progress::tokens).sum();
+        self.tokens = self.pending.iter().map(|(_, progress)| progress.tokens()).sum();
         recovered
     }
 }

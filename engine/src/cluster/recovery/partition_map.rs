@@ -1,0 +1,58 @@
+//! A map from partitions to values, as an array. Recovery looks through thousands of partitions for every request that it sends.
+
+use memring_protocol::key::{PARTITIONS, Partition};
+
+/// It takes no memory while it is empty.
+#[derive(Debug)]
+pub(super) struct PartitionMap<T> {
+    values: Vec<Option<Box<T>>>,
+    len: usize,
+}
+
+impl<T> Default for PartitionMap<T> {
+    fn default() -> Self {
+        Self { values: Vec::new(), len: 0 }
+    }
+}
+
+impl<T> PartitionMap<T> {
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn get(&self, partition: Partition) -> Option<&T> {
+        self.values.get(partition.index())?.as_deref()
+    }
+
+    pub(super) fn get_mut(&mut self, partition: Partition) -> Option<&mut T> {
+        self.values.get_mut(partition.index())?.as_deref_mut()
+    }
+
+    pub(super) fn insert(&mut self, partition: Partition, value: T) {
+        self.values.resize_with(usize::from(PARTITIONS), || None);
+        self.len += usize::from(self.values[partition.index()].replace(Box::new(value)).is_none());
+    }
+
+    pub(super) fn remove(&mut self, partition: Partition) {
+        self.len -= usize::from(self.values.get_mut(partition.index()).and_then(Option::take).is_some());
+        self.free_if_empty();
+    }
+
+    /// In the order of the partitions.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Partition, &T)> {
+        Partition::all().zip(&self.values).filter_map(|(partition, value)| Some((partition, value.as_deref()?)))
+    }
+
+    pub(super) fn retain(&mut self, mut keeps: impl FnMut(Partition, &mut T) -> bool) {
+        for (partition, value) in Partition::all().zip(&mut self.values) {
+            self.len -= usize::from(value.take_if(|value| !keeps(partition, value)).is_some());
+        }
+        self.free_if_empty();
+    }
+
+    fn free_if_empty(&mut self) {
+        if self.len == 0 {
+            self.values = Vec::new();
+        }
+    }
+}
