@@ -331,6 +331,9 @@ impl Recovery {
             }
             !done
         });
+        if self.is_empty() {
+            self.refusing.clear();
+        }
         self.tokens = self.pending.iter().map(|(_, progress)| progress.tokens()).sum();
         recovered
     }
