@@ -182,8 +182,7 @@ async fn run(
     listens();
     tokio::task::spawn_local(acceptor::accept_peers(peers, PeerDoor::new(&process.shared, dealer, &control, guard)));
     control::keep_working(&control, calls);
-    let context = Arc::clone(&process.context);
-    tokio::task::spawn_local(async move { context.facts.keep_telling(&context.shared).await });
+    process.keep_facts_current();
     if !config.join.is_empty() {
         tokio::task::spawn_local(joining.run());
     }
@@ -258,6 +257,11 @@ impl Process {
     fn enter_phase(&self, phase: Phase) {
         self.phase.send_replace(phase);
         self.remotes.borrow().iter().for_each(|remote| remote.call());
+    }
+
+    fn keep_facts_current(&self) {
+        let context = Arc::clone(&self.context);
+        tokio::task::spawn_local(async move { context.facts.keep_telling(&context.shared).await });
     }
 
     fn admin(&self, config: &Config, control: control::ControlHandle) -> Admin {

@@ -32,8 +32,8 @@ use crate::effect::Effect;
 use crate::now::{ClusterTime, Mono, Now};
 use crate::replica::pages::Pages;
 use crate::replica::survey::Listed;
-use crate::state::Shared;
 use crate::state::peers::CALL_PATIENCE;
+use crate::state::{Settings, Shared};
 
 /// What the control thread knows of time.
 #[derive(Debug, Default)]
@@ -262,8 +262,6 @@ impl Control {
     pub fn new(shared: Arc<Shared>) -> Self {
         let settings = shared.settings();
         let saved = shared.saved.lock().take();
-        // A node without `--join` would found a ring alone at once, and so lose its saved copies. It first listens for the others.
-        let awaits_others = saved.is_some() && !settings.joining;
         let id = NodeId {
             name: settings.name.clone(),
             generation: settings.generation,
@@ -271,23 +269,7 @@ impl Control {
             client_port: settings.told_client_port,
             admin_port: settings.told_admin_port,
         };
-        let keeper = KeeperConfig {
-            name: settings.name.clone(),
-            generation: settings.generation,
-            cluster: settings.cluster.clone(),
-            share: Share { zone: settings.zone.clone(), weight: settings.weight },
-            replicas: settings.replicas,
-            vnodes: settings.vnodes,
-            joining: settings.joining || awaits_others,
-            expect: if awaits_others { Some(1) } else { settings.expect },
-            nodes_total: settings.nodes_total,
-            rejoin_empty: settings.rejoin_empty,
-            remove_after: settings.remove_after,
-        };
-        let mut keeper = RingKeeper::new(keeper, Mono(0), settings.seed ^ 0x5eed);
-        // Until the node knows the time.
-        keeper.hold_founding(true);
-        keeper.want_replicas(settings.is_replicas_given.then_some(settings.replicas));
+        let keeper = new_keeper(settings, saved.is_some());
         let mut membership = Membership::new(id, &settings.cluster, MembershipConfig::default(), settings.seed);
         membership.set_rejoin_empty(settings.rejoin_empty);
         membership.follow_ring(keeper.config());
@@ -352,4 +334,27 @@ impl Control {
         self.calls.insert(id, ControlCall { peer, asked, expires: now.mono.after(CALL_PATIENCE) });
         effects.push(Effect::Send(peer, Message::Request(id, request)));
     }
+}
+
+fn new_keeper(settings: &Settings, has_saved_copies: bool) -> RingKeeper {
+    // A node without `--join` would found a ring alone at once, and so lose its saved copies. It first listens for the others.
+    let awaits_others = has_saved_copies && !settings.joining;
+    let keeper = KeeperConfig {
+        name: settings.name.clone(),
+        generation: settings.generation,
+        cluster: settings.cluster.clone(),
+        share: Share { zone: settings.zone.clone(), weight: settings.weight },
+        replicas: settings.replicas,
+        vnodes: settings.vnodes,
+        joining: settings.joining || awaits_others,
+        expect: if awaits_others { Some(1) } else { settings.expect },
+        nodes_total: settings.nodes_total,
+        rejoin_empty: settings.rejoin_empty,
+        remove_after: settings.remove_after,
+    };
+    let mut keeper = RingKeeper::new(keeper, Mono(0), settings.seed ^ 0x5eed);
+    // Until the node knows the time.
+    keeper.hold_founding(true);
+    keeper.want_replicas(settings.is_replicas_given.then_some(settings.replicas));
+    keeper
 }

@@ -1,8 +1,9 @@
-//! The cluster's health, as the control thread last found it.
+//! Whether this node and the other members hold their copies, and the cluster's health, as the control thread last found them.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use memring_protocol::ring::RingMember;
+use memring_protocol::ring::{RingMember, Standing};
 
 use super::{Layout, Shared};
 use crate::cluster::availability::Availability;
@@ -15,6 +16,19 @@ impl Shared {
 
     pub(crate) fn set_availability(&self, availability: Availability) {
         self.availability.store(Arc::new(availability));
+    }
+
+    /// Whether all copies of this node are complete.
+    pub fn is_synced(&self) -> bool {
+        self.topology().me().is_some() && self.synced_permille.load(Ordering::Relaxed) == 1000
+    }
+
+    /// Whether this node is a full member of the ring with all its data: then it owns what it takes over.
+    pub fn is_settled(&self) -> bool {
+        let topology = self.topology();
+        let member = topology.layout().zip(topology.me()).and_then(|(layout, me)| layout.config.member(me));
+        member.is_some_and(|member| matches!(member.standing, Standing::Active | Standing::ChangingReplicas(_)))
+            && self.is_synced()
     }
 
     /// Whether another member has reported complete copies for this ring config.

@@ -55,6 +55,20 @@ impl DrainView {
 }
 
 impl Shared {
+    /// How far this node is with leaving the ring.
+    pub fn drain_view(&self) -> DrainView {
+        self.departure.lock().0.clone()
+    }
+
+    /// Whether a node that must stop may end now: see [`Control::depart`](crate::control::Control::depart).
+    pub fn may_stop(&self) -> bool {
+        self.departure.lock().1
+    }
+
+    pub(crate) fn note_departure(&self, state: DrainState, (left, total): (usize, usize), may_stop: bool) {
+        *self.departure.lock() = (DrainView::of(state, left, total), may_stop);
+    }
+
     /// Why this node should not leave the ring now, unless that is forced; `None` if it may.
     pub fn drain_refusal(&self) -> Option<String> {
         self.drain_obstacle().or_else(|| self.quorum_lost_by_drain())

@@ -37,7 +37,7 @@ use arc_swap::{ArcSwap, ArcSwapOption, Cache, Guard};
 use dashmap::DashMap;
 use memring_protocol::flush::FlushState;
 use memring_protocol::key::{Key, Partition};
-use memring_protocol::ring::{Epoch, Standing};
+use memring_protocol::ring::Epoch;
 use memring_protocol::text::WatchKinds;
 use memring_protocol::version::{Slot, Stamp, Version};
 use parking_lot::Mutex;
@@ -310,32 +310,6 @@ impl Shared {
     /// Whether clients may use this node: it has a topology and is not leaving.
     pub fn is_ready(&self) -> bool {
         self.topology().me().is_some() && !self.stopping.load(Ordering::Relaxed)
-    }
-
-    /// How far this node is with leaving the ring.
-    pub fn drain_view(&self) -> DrainView {
-        self.departure.lock().0.clone()
-    }
-
-    /// Whether a node that must stop may end now: see [`Control::depart`](crate::control::Control::depart).
-    pub fn may_stop(&self) -> bool {
-        self.departure.lock().1
-    }
-
-    pub(crate) fn note_departure(&self, state: DrainState, (left, total): (usize, usize), may_stop: bool) {
-        *self.departure.lock() = (DrainView::of(state, left, total), may_stop);
-    }
-
-    /// Whether all copies of this node are complete.
-    pub fn is_synced(&self) -> bool {
-        self.topology().me().is_some() && self.synced_permille.load(Ordering::Relaxed) == 1000
-    }
-
-    /// Whether this node is a full member of the ring with all its data: then it owns what it takes over.
-    pub fn is_settled(&self) -> bool {
-        let topology = self.topology();
-        let member = topology.layout().zip(topology.me()).and_then(|(layout, me)| layout.config.member(me));
-        member.is_some_and(|member| member.standing == Standing::Active) && self.is_synced()
     }
 
     /// Notes that a home has missed a write: with a hint, or, without room for one, by marking the partition for

@@ -26,7 +26,7 @@ pub(super) fn check_values(config: &Config, givens: &Givens) -> Result<(), Confi
 fn check_security(config: &Config) -> Result<(), ConfigError> {
     let mut security = config.security.clone();
     for place in &config.listen {
-        let lacks_ca = security.tls_ca.is_none() && !config.tls_ca_is_optional;
+        let lacks_ca = security.tls_ca.is_none() && !security.tls_ca_is_optional;
         let needs = match place.tls {
             ListenTls::Mutual if lacks_ca || security.tls_cert.is_none() => "mtls needs --tls-cert and --tls-ca",
             ListenTls::Basic if security.tls_cert.is_none() => "btls needs --tls-cert",
@@ -36,7 +36,7 @@ fn check_security(config: &Config) -> Result<(), ConfigError> {
     }
     let asks_for_tls =
         [("tls-verify", security.tls_verify != Verify::None), ("tls-ciphers", security.tls_ciphers.is_some())];
-    if config.tls_ca_is_optional && security.tls_ca.is_none() {
+    if security.tls_ca_is_optional && security.tls_ca.is_none() {
         security.tls_verify = Verify::None;
     }
     if let Some((option, _)) = asks_for_tls.iter().find(|(_, is_given)| *is_given && security.tls_cert.is_none()) {

@@ -204,7 +204,6 @@ pub(super) fn merge(
     // As in memcached a Unix socket takes the place of the ports, unless they are asked for too.
     let tcp_is_wanted = config.port != 0 && (givens.contains_key("port") || givens.contains_key("listen"));
     config.tcp_for_clients = config.socket.is_none() || tcp_is_wanted;
-    config.is_replicas_given = givens.contains_key("replicas");
     config.otlp = Otlp::read(config.traces_to.as_ref(), environment);
     check::check(&config, &givens)?;
     let defaults = defaults.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();

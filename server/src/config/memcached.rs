@@ -74,7 +74,8 @@ fn over_defaults(
     if !joins(environment, file)? {
         defaults.extend(DEFAULTS_ALONE);
     }
-    merge(Config { user, tls_ca_is_optional: true, ..Config::default() }, &flags, environment, file, &defaults)
+    let security = super::SecurityOptions { tls_ca_is_optional: true, ..Default::default() };
+    merge(Config { user, security, ..Config::default() }, &flags, environment, file, &defaults)
         .map(|(config, _)| config)
 }
 

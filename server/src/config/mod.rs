@@ -131,8 +131,6 @@ pub struct Config {
     pub nodes_total: Option<usize>,
     /// N, when this node founds a ring.
     pub replicas: u8,
-    /// Whether `replicas` is not merely the default.
-    pub is_replicas_given: bool,
     /// Vnodes of weight 1, when this node founds a ring.
     pub vnodes: u16,
     /// The read level.
@@ -203,9 +201,6 @@ pub struct Config {
     pub pid_file: Option<PathBuf>,
     /// Whom the process changes to, once it has read its certificates.
     pub user: Option<SystemUser>,
-    /// Whether clients may be required to show a certificate although no CA is trusted, as in memcached. They are all
-    /// refused.
-    pub tls_ca_is_optional: bool,
 }
 
 /// Who may log in, and where that is written.
@@ -281,7 +276,6 @@ impl Default for Config {
             expect: None,
             nodes_total: None,
             replicas: 3,
-            is_replicas_given: false,
             vnodes: 256,
             read: None,
             write: None,
@@ -317,7 +311,6 @@ impl Default for Config {
             repeated: Repeated::default(),
             pid_file: None,
             user: None,
-            tls_ca_is_optional: false,
         }
     }
 }

@@ -10,6 +10,9 @@ use memring_tls::{Keyring, MinVersion, PeerConfigs, PeerNames, ServerFiles, TlsE
 /// What `--tls-…`, `--peer-…`, `--gossip-keys` and `--admin-token-file` say.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SecurityOptions {
+    /// Whether clients may be required to show a certificate although no CA is trusted, as in memcached. They are all
+    /// refused.
+    pub tls_ca_is_optional: bool,
     /// The certificate of the client and admin ports.
     pub tls_cert: Option<PathBuf>,
     /// Its private key.

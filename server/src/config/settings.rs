@@ -38,7 +38,7 @@ impl Config {
             zone: self.zone.clone(),
             weight: self.weight,
             replicas: self.replicas,
-            is_replicas_given: self.is_replicas_given,
+            is_replicas_given: self.sources.givens.contains_key("replicas"),
             keeps_items: self.data_dir.is_some() || !self.disks.is_empty(),
             vnodes: self.vnodes,
             read: self.read,

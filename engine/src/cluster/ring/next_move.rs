@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use memring_protocol::ring::{NodeName, RingId, RingMember, Standing};
+use memring_protocol::ring::{NodeName, RingConfig, RingId, RingMember, Standing};
 use memring_protocol::ring_message::RingMessage;
 
 use super::change::{self, Move};
@@ -121,6 +121,19 @@ impl RingKeeper {
             _ => return None,
         };
         Some(format!("{name} {reason}: proposing to remove it from the ring"))
+    }
+
+    /// Warns of options that the ring does not follow.
+    pub(super) fn warn_of_differences(&self, config: &RingConfig, out: &mut Vec<RingEffect>) {
+        let (replicas, vnodes) = (config.replicas, config.vnodes);
+        if let Some(own) = self.replica_count.wanted(config) {
+            out.push(RingEffect::Warn(format!(
+                "the ring keeps {replicas} copies of each item until all members are started with --replicas {own}"
+            )));
+        }
+        if self.own.vnodes != vnodes {
+            out.push(RingEffect::Warn(format!("vnodes {} is ignored: the ring has {vnodes}", self.own.vnodes)));
+        }
     }
 
     /// Sends this node's number of replicas to the first member, if the ring has another one.

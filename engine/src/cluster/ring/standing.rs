@@ -388,16 +388,4 @@ impl RingKeeper {
             out.push(RingEffect::Fatal(format!("{from} belongs to cluster {theirs:?}, this node to {ours:?}")));
         }
     }
-
-    fn warn_of_differences(&self, config: &RingConfig, out: &mut Vec<RingEffect>) {
-        let (replicas, vnodes) = (config.replicas, config.vnodes);
-        if let Some(own) = self.replica_count.wanted(config) {
-            out.push(RingEffect::Warn(format!(
-                "the ring keeps {replicas} copies of each item until all members are started with --replicas {own}"
-            )));
-        }
-        if self.own.vnodes != vnodes {
-            out.push(RingEffect::Warn(format!("vnodes {} is ignored: the ring has {vnodes}", self.own.vnodes)));
-        }
-    }
 }
