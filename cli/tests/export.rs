@@ -194,7 +194,8 @@ fn keys_and_export_agree_with_get_when_nodes_have_evicted_different_keys() {
     };
     let (listed, exported) = (output(&["keys"]), output(&["export", "-", "--rate", "0"]));
     let gets: String = (0..1500).map(|number| format!("get item-{number:04}\r\n")).collect();
-    let hits = numbers_after("VALUE item-", &ask(&first, gets.as_bytes()));
+    // Twice, because a replica that is silent for a moment turns a read at `all` into a miss.
+    let hits = numbers_after("VALUE item-", &[(); 2].map(|()| ask(&first, gets.as_bytes())).concat());
 
     let copies = |number: &u32| held.iter().filter(|held| held.contains(number)).count();
     assert!((0..=3).all(|count| (0..1500).any(|number| copies(&number) == count)), "the nodes differ in every way");

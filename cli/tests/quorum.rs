@@ -50,8 +50,9 @@ fn a_stop_waits_while_another_node_is_down_and_a_lost_quorum_is_reported() {
     drop(third);
     let degraded = "n3 is down; 2 of 3 nodes are up; writes stop if one more fails";
     assert!(log_line(&mut first, degraded).contains("WARN"));
-    let (code, output) = status(&first);
-    assert_eq!((code, output.lines().next()), (Some(1), Some(degraded)));
+    let (_, output) =
+        eventually("the failure is confirmed", || Some(status(&first)).filter(|(code, _)| *code == Some(1)));
+    assert_eq!(output.lines().next(), Some(degraded));
     assert!(output.contains("\nsafe to stop: no node (n3 is down"), "{output}");
     let answer = first.ask("/api/safe-to-stop");
     assert!(answer.starts_with("HTTP/1.0 503") && answer.contains(r#""safe":false,"reason":"n3 is down"#), "{answer}");
