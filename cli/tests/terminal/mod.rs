@@ -46,13 +46,13 @@ impl Terminal {
                 None => session.env_remove(name),
             };
         }
-        let terminal = Self {
+        // Before the start: a program that draws once would find no size.
+        tcsetwinsize(&end, Winsize { ws_row: lines, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 }).expect("a terminal");
+        Self {
             end: end.into(),
             shown: RefCell::new(Parser::new(size(lines), size(columns), 0)),
             process: Process::start(session.stdin(input).stdout(output).stderr(other)),
-        };
-        terminal.resize(columns, lines);
-        terminal
+        }
     }
 
     /// Gives it another size.
