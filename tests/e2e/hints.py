@@ -130,7 +130,7 @@ def go_on(cluster):
 
 def overflow(binary, report):
     """More than memory has room for; the restart of one that keeps them; one of its segments changed."""
-    with Nodes(binary, ("--hint-memory", "1m", "--hint-rate", "1g")) as cluster:
+    with Nodes(binary, ("--hint-memory", "1m", "--hint-rate", "1g", "--stop-wait", "1s")) as cluster:
         first, second, third = cluster.nodes
         keys = [f"key-{number}" for number in range(MISSED)]
         owe(cluster, report, keys, 1, "200 MB missed")
