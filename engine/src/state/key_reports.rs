@@ -1,4 +1,4 @@
-//! This node's report on a key, for `explain`: what the store knows, and what only this node can know.
+//! What only this node can know about a missing key: its failed writes, and the tombstones that it has made unasked.
 //!
 //! Replicas cannot tell a client's delete from two other tombstones. The coordinator of a set that is too large deletes the old value,
 //! and a leader deletes a key whose newest version may have been evicted.
@@ -8,37 +8,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Key, Token};
-use memring_protocol::key_report::{KeyEvent, KeyEventKind, KeyReport};
+use memring_protocol::key_report::{KeyEvent, KeyEventKind};
 use memring_protocol::version::Stamp;
 use parking_lot::Mutex;
-
-use super::{Shared, Topology};
 
 /// Failures that are kept of each kind, in 16 KiB.
 const KEPT_MAX: usize = 1024;
 
 /// Slots of [`DroppedKeys`], in 32 KiB.
 const DROPPED_SLOTS: usize = 4096;
-
-impl Shared {
-    /// What this node knows about a key. It changes nothing.
-    #[cold]
-    pub fn key_report(&self, topology: &Topology, now: UnixMillis, key: &Key) -> KeyReport {
-        let report = self.store.explain(now, key);
-        let removal = report.removal.map(|event| match event.kind {
-            KeyEventKind::Deleted if self.dropped_keys.contains(key, event.at_ms) => {
-                KeyEvent { kind: KeyEventKind::Dropped, ..event }
-            }
-            _ => event,
-        });
-        KeyReport {
-            removal,
-            failed_write: self.failed_writes.latest(key),
-            is_synced: self.is_counted(topology, key.partition()),
-            ..report
-        }
-    }
-}
 
 /// Recent tombstones that this node has made as a leader without a client's delete. It has no lock, because the leader holds a shard's.
 #[derive(Debug)]
@@ -54,7 +32,7 @@ impl DroppedKeys {
         self.slot(key).store(key.digest().token().0 ^ tombstone.unix_ms(), Ordering::Relaxed);
     }
 
-    fn contains(&self, key: &Key, at_ms: u64) -> bool {
+    pub(super) fn contains(&self, key: &Key, at_ms: u64) -> bool {
         self.slot(key).load(Ordering::Relaxed) == key.digest().token().0 ^ at_ms
     }
 
@@ -82,7 +60,7 @@ impl FailedWrites {
     }
 
     /// The latest failed write of a key.
-    fn latest(&self, key: &Key) -> Option<KeyEvent> {
+    pub(super) fn latest(&self, key: &Key) -> Option<KeyEvent> {
         let queues = [(&self.too_large, KeyEventKind::TooLarge), (&self.unmet, KeyEventKind::WriteUnmet)];
         let events = queues.into_iter().filter_map(|(queue, kind)| Some(KeyEvent { kind, at_ms: queue.find(key)?.0 }));
         events.max_by_key(|event| event.at_ms)

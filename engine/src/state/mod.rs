@@ -8,6 +8,7 @@ pub(crate) mod counters;
 pub(crate) mod details;
 mod disks;
 mod drain;
+mod explain;
 mod key_reports;
 mod levels;
 mod live_levels;
