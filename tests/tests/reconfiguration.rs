@@ -94,6 +94,17 @@ fn a_node_whose_peers_fall_silent_together_reports_the_lost_quorum() {
 }
 
 #[test]
+fn a_node_that_is_cut_off_does_not_take_an_earlier_stop_for_a_shutdown() {
+    let mut cluster = Cluster::started(options(3, 3), 8);
+    stop(&mut cluster, 0, seconds(1));
+    cluster.network.split(&[1], &[2]);
+    cluster.run_for(seconds(5));
+    cluster.terminate(1, STOP_WAIT);
+    cluster.run_for(seconds(3));
+    assert!(cluster.is_running(1));
+}
+
+#[test]
 fn a_restart_under_the_same_name_changes_no_ring_config() {
     let mut cluster = Cluster::started(options(4, 3), 2);
     stop(&mut cluster, 0, seconds(1));

@@ -50,7 +50,7 @@ struct Others {
     staying: BTreeSet<Slot>,
     /// The same, and those that wait for this node before they stop.
     outlasting: BTreeSet<Slot>,
-    /// Nobody stays, and a majority goes on purpose. Otherwise this node may merely be cut off.
+    /// Nobody stays. If some members seem to have failed, a majority must be stopping with this node, or it may merely be cut off.
     is_shutdown: bool,
 }
 
@@ -121,7 +121,7 @@ impl Control {
             return;
         };
         departing.out_since = None;
-        let others = self.others(&topology, layout, me);
+        let others = self.others(&topology, layout, me, &mut departing.companions);
         let must_leave = layout.replicas() == 1 || (!is_announcing && self.leaves_ring_of_two(layout, me));
         let lends = departing.is_leaving || (must_leave && !others.staying.is_empty());
         let moves_itself = layout.config.member(me).is_some_and(|member| member.standing != Standing::Active);
@@ -185,24 +185,28 @@ impl Control {
         voters.len() == 2 && voters.contains(&me) && self.shared.settings().joining && !can_stay()
     }
 
-    fn others(&self, topology: &Topology, layout: &Layout, me: Slot) -> Others {
+    /// `companions` collects the members that were seen stopping or leaving while this node does.
+    fn others(&self, topology: &Topology, layout: &Layout, me: Slot, companions: &mut BTreeSet<Slot>) -> Others {
         let stopping: BTreeSet<_> =
             self.membership.members().filter(|member| member.is_stopping).map(|member| member.id.name).collect();
-        let (mut staying, mut outlasting, mut going) = (BTreeSet::new(), BTreeSet::new(), 1);
+        let (mut staying, mut outlasting, mut has_failed) = (BTreeSet::new(), BTreeSet::new(), false);
         for RingMember { name, slot, standing, .. } in layout.config.members.iter().filter(|member| member.slot != me) {
             if self.shared.is_down(topology, *slot) {
-                going += usize::from(topology.peer(*slot).is_some_and(|peer| peer.state == MemberState::Restarting));
+                has_failed |= topology.peer(*slot).is_none_or(|peer| peer.state != MemberState::Restarting);
             } else if *standing == Standing::Leaving {
-                going += 1;
+                companions.insert(*slot);
             } else if stopping.contains(name) {
-                going += 1;
+                companions.insert(*slot);
                 outlasting.extend(Some(*slot).filter(|_| *name > self.shared.settings().name));
             } else {
+                companions.remove(slot);
                 staying.insert(*slot);
                 outlasting.insert(*slot);
             }
         }
-        let is_shutdown = staying.is_empty() && going >= majority(layout.config.members.len());
+        companions.retain(|slot| layout.config.member(*slot).is_some());
+        let is_majority = 1 + companions.len() >= majority(layout.config.members.len());
+        let is_shutdown = staying.is_empty() && (!has_failed || is_majority);
         Others { staying, outlasting, is_shutdown }
     }
 
