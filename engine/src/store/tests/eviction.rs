@@ -150,8 +150,8 @@ fn without_eviction_a_full_store_refuses_and_a_delete_or_an_expiry_makes_room() 
     }
     assert!(held > 500 && store.stats().evictions == 0 && store.stats().curr_items == held);
     let put = |now, name: &str| store.update(now, &key(name), |_| (Change::Put(item(now, &[b'w'; 1000])), ())).0;
-    // An item without an expiry is a little smaller, so one may still fit.
-    put(at(1), "end");
+    // Items without an expiry cost less, so a few of them may still fit.
+    assert!((0..10).any(|n| put(at(1), &format!("e{n}")) == Updated::OutOfMemory));
     assert_eq!(put(at(1), "new"), Updated::OutOfMemory);
     assert_eq!(put(at(1), "0"), Updated::Put, "an overwrite of the same size needs no room");
     // What is deleted among others makes room segment by segment.
