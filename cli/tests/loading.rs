@@ -26,7 +26,8 @@ fn loading() -> Loading {
 async fn on_both_servers(test: impl AsyncFn(Client, Client)) {
     let (node, memcached) = (Node::alone(), memcached());
     for server in [&node.address].into_iter().chain(memcached.as_ref().map(|(_, address)| address)) {
-        let options = memring_client::Options { deadline: PATIENCE, ..Default::default() };
+        let (deadline, attempt, connect_within) = (PATIENCE, PATIENCE, PATIENCE);
+        let options = memring_client::Options { deadline, attempt, connect_within, ..Default::default() };
         let connect = async || Client::connect_with([server], options.clone()).await.expect("connected");
         let (first, second) = (connect().await, connect().await);
         while first.set("ready", "", 0, 0).await.is_err() {
