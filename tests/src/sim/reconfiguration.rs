@@ -156,6 +156,8 @@ pub fn change_replicas(seed: u64) -> Report {
     });
     scene.pass(Duration::from_secs(1));
     scene.end_trouble();
+    // With one replica, a key cannot be read until the link to its node is connected again.
+    scene.pass(Duration::from_secs(3));
     scene.until_whole();
     assert_eq!(scene.cluster.homes(0, "key").len(), usize::from(to));
     scene.conclude(seed, true)
