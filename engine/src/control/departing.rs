@@ -121,7 +121,7 @@ impl Control {
             return;
         };
         departing.out_since = None;
-        let others = self.others(&topology, layout, me, &mut departing.companions);
+        let others = self.others(&topology, layout, me, &mut departing.seen_up);
         let must_leave = layout.replicas() == 1 || (!is_announcing && self.leaves_ring_of_two(layout, me));
         let lends = departing.is_leaving || (must_leave && !others.staying.is_empty());
         let moves_itself = layout.config.member(me).is_some_and(|member| member.standing != Standing::Active);
@@ -185,28 +185,30 @@ impl Control {
         voters.len() == 2 && voters.contains(&me) && self.shared.settings().joining && !can_stay()
     }
 
-    /// `companions` collects the members that were seen stopping or leaving while this node does.
-    fn others(&self, topology: &Topology, layout: &Layout, me: Slot, companions: &mut BTreeSet<Slot>) -> Others {
+    /// `seen_up` collects the members that were up during this departure. One that had stopped before does not stop with this node.
+    fn others(&self, topology: &Topology, layout: &Layout, me: Slot, seen_up: &mut BTreeSet<Slot>) -> Others {
         let stopping: BTreeSet<_> =
             self.membership.members().filter(|member| member.is_stopping).map(|member| member.id.name).collect();
-        let (mut staying, mut outlasting, mut has_failed) = (BTreeSet::new(), BTreeSet::new(), false);
+        let (mut staying, mut outlasting, mut going, mut has_failed) = (BTreeSet::new(), BTreeSet::new(), 1, false);
         for RingMember { name, slot, standing, .. } in layout.config.members.iter().filter(|member| member.slot != me) {
             if self.shared.is_down(topology, *slot) {
-                has_failed |= topology.peer(*slot).is_none_or(|peer| peer.state != MemberState::Restarting);
-            } else if *standing == Standing::Leaving {
-                companions.insert(*slot);
+                let has_stopped = topology.peer(*slot).is_some_and(|peer| peer.state == MemberState::Restarting);
+                has_failed |= !has_stopped;
+                going += usize::from(has_stopped && seen_up.contains(slot));
+                continue;
+            }
+            seen_up.insert(*slot);
+            if *standing == Standing::Leaving {
+                going += 1;
             } else if stopping.contains(name) {
-                companions.insert(*slot);
+                going += 1;
                 outlasting.extend(Some(*slot).filter(|_| *name > self.shared.settings().name));
             } else {
-                companions.remove(slot);
                 staying.insert(*slot);
                 outlasting.insert(*slot);
             }
         }
-        companions.retain(|slot| layout.config.member(*slot).is_some());
-        let is_majority = 1 + companions.len() >= majority(layout.config.members.len());
-        let is_shutdown = staying.is_empty() && (!has_failed || is_majority);
+        let is_shutdown = staying.is_empty() && (!has_failed || going >= majority(layout.config.members.len()));
         Others { staying, outlasting, is_shutdown }
     }
 

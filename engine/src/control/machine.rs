@@ -69,8 +69,8 @@ pub(super) struct Departing {
     pub(super) say_at: Mono,
     /// When it was asked to stop.
     pub(super) asked_at: Mono,
-    /// The members that stop or leave at the same time.
-    pub(super) companions: BTreeSet<Slot>,
+    /// The members that have been up at some time since the departure began.
+    pub(super) seen_up: BTreeSet<Slot>,
     /// When it next checks all partitions without a reason.
     pub(super) check_at: Mono,
     /// Whether the log has said what the stop waits for.
