@@ -69,6 +69,11 @@ fn the_number_of_replicas_changes_under_faults() {
 }
 
 #[test]
+fn a_write_that_is_redirected_until_its_deadline_does_not_block_its_worker() {
+    assert!(change_replicas(60).violations.is_empty());
+}
+
+#[test]
 fn a_stop_waits_for_a_member_that_is_down_and_goes_on_when_it_is_back() {
     let mut cluster = Cluster::started(options(3, 3), 1);
     set_all(&mut cluster, 0, 'a');

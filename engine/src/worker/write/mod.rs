@@ -267,7 +267,8 @@ impl<P> Writes<P> {
     /// Waits after some redirects: two homes that name each other must not keep a thread busy.
     fn attempt_again(&mut self, turn: &mut Turn<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
-        write.redirects = write.redirects.saturating_add(1);
+        // A counter that saturates would never reach another multiple, and the write would never wait again.
+        write.redirects = write.redirects.wrapping_add(1);
         if write.redirects.is_multiple_of(REDIRECTS_AT_ONCE) {
             self.writes.set_timer(turn.mono().after(RETRY_AFTER), id, turn);
         } else {
