@@ -62,6 +62,7 @@ impl Moment<'_> {
     }
 
     /// Flushed or expired: absent for every reader, there only until it is reclaimed.
+    #[inline(always)]
     pub(super) fn is_dead(self, record: Record<'_>) -> bool {
         self.is_flushed(record) || record.is_expired(self.now)
     }
