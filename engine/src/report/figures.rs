@@ -108,10 +108,10 @@ pub fn hot_keys(shared: &Shared, keys_max: usize) -> Vec<HotKey> {
     shared.store.hot_keys(keys_max)
 }
 
-/// Keys read that were found, keys that were not, and evictions: a part of [`figures`] that costs little.
-pub fn reads_and_evictions(shared: &Shared) -> (u64, u64, u64) {
+/// Keys read that were found, keys that were not, and the store's statistics: a part of [`figures`] that costs little.
+pub fn reads_and_store_stats(shared: &Shared) -> (u64, u64, StoreStats) {
     let counters = shared.counters.sums();
-    (counters.get_hits.value(), counters.get_misses.value(), shared.store.stats().evictions)
+    (counters.get_hits.value(), counters.get_misses.value(), shared.store.stats())
 }
 
 /// The present figures.

@@ -93,8 +93,8 @@ impl Metrics {
         for sum in Latencies::sums(&self.latencies) {
             totals.waits.iter_mut().zip(sum.counts).for_each(|(total, count)| *total += count);
         }
-        (totals.hits, totals.misses, totals.evictions) = report::reads_and_evictions(&self.context.shared);
-        let store = report::figures(&self.context.shared, now.cluster).store;
+        let (hits, misses, store) = report::reads_and_store_stats(&self.context.shared);
+        (totals.hits, totals.misses, totals.evictions) = (hits, misses, store.evictions);
         let memory = Memory { memory_bytes: store.used_bytes, memory_limit_bytes: store.limit_maxbytes };
         self.context.history.end_step(now.cluster, totals, memory);
     }
