@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::http::{Admin, refusal};
 use crate::outcome::{self, Failure, INTERRUPTED};
 use crate::servers::{self, Servers};
-use crate::{json, say, tls};
+use crate::{json, say, status, tls};
 
 /// How often the node is asked how far it is.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -146,7 +146,7 @@ impl Target {
         let [server] = servers.all() else {
             return Err(Failure::Usage("--server: expected one node; drain one node at a time".to_owned()));
         };
-        let name = setting(&servers, server, "node_name").await.map_err(|error| format!("{server}: {error}"))?;
+        let name = node_name(&servers, server).await.map_err(|error| format!("{server}: {error}"))?;
         Ok(Self { server: server.clone(), name: outcome::one_line(&name), servers, token })
     }
 
@@ -208,8 +208,8 @@ async fn cancel(target: &Target, shown: Shown) -> Result<ExitCode, Failure> {
     let drain = post(&admin, CANCEL_PATH).await?;
     let mut waited = Duration::ZERO;
     loop {
-        let status = cluster(&admin).await?;
-        if status.members.iter().any(|member| member.name == status.node && member.state == "alive") {
+        let ring = cluster(&admin).await?;
+        if ring.members.iter().any(|member| member.name == ring.node && member.state == "alive") {
             break;
         }
         if waited == CANCEL_NOTICE_AFTER {
@@ -228,25 +228,21 @@ async fn cancel(target: &Target, shown: Shown) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// A line of `stats settings`.
-async fn setting(servers: &Servers, server: &str, name: &str) -> Result<String, String> {
+async fn node_name(servers: &Servers, server: &str) -> Result<String, String> {
     let settings = servers.connect(server).await?.stats("settings").await.map_err(servers::told)?;
-    let value = settings.into_iter().find_map(|(setting, value)| (setting == name).then_some(value));
-    value.ok_or_else(|| format!("the server does not report its {name}; is it a memring node?"))
+    let name = settings.into_iter().find_map(|(setting, value)| (setting == "node_name").then_some(value));
+    name.ok_or_else(|| "the server does not report its node_name; is it a memring node?".to_owned())
 }
 
 /// The admin port of the node with this client address or Unix socket.
 pub(crate) async fn admin_of(servers: &Servers, server: &str, token: Option<String>) -> Result<Admin, String> {
-    let port = setting(servers, server, "admin_port").await?;
-    let host = server.rsplit_once(':').filter(|_| !server.contains('/')).map_or("127.0.0.1", |(host, _port)| host);
-    Ok(servers.admin(format!("{host}:{port}"), token))
+    let address = status::admin_address(&mut servers.connect(server).await?, server).await?;
+    Ok(servers.admin(address, token))
 }
 
 /// The ring as a node sees it.
 pub(crate) async fn cluster(admin: &Admin) -> Result<doctor::Status, String> {
-    let body =
-        admin.get("/api/cluster").await.map_err(|error| format!("admin port at {}: {error}", admin.address()))?;
-    serde_json::from_slice(&body).map_err(|error| not_understood(&error))
+    serde_json::from_str(&status::ask_admin(admin).await?).map_err(|error| not_understood(&error))
 }
 
 /// Tells a node that will stop in any case to leave first; the error says why it cannot.

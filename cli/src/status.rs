@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use clap::{Arg, ArgMatches, Command};
 use memring_client::{Connection, Error};
 
+use crate::http::Admin;
 use crate::members::ClusterState;
 use crate::outcome::{self, FAILED, Failure};
 use crate::prestop::ADMIN_PORT;
@@ -34,7 +35,8 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
         let servers = Servers::of(matches)?;
         let body = match matches.get_one::<String>("admin") {
             Some(address) => {
-                ask_admin(&servers, memring_client::with_port_or(address, ADMIN_PORT)).await.map_err(Failure::Failed)?
+                let admin = servers.admin(memring_client::with_port_or(address, ADMIN_PORT), None);
+                ask_admin(&admin).await.map_err(Failure::Failed)?
             }
             None => servers.first(async |server| ask(&servers, server).await).await?,
         };
@@ -51,24 +53,24 @@ pub(crate) async fn ask(servers: &Servers, server: &str) -> Result<String, Strin
     match connection.status().await {
         // A node of an earlier release tells it on its admin port.
         Err(Error::Refused(words)) if words == "ERROR" => {
-            ask_admin(servers, admin_address(&mut connection, server).await?).await
+            ask_admin(&servers.admin(admin_address(&mut connection, server).await?, None)).await
         }
         told => told.map_err(servers::told),
     }
 }
 
-async fn ask_admin(servers: &Servers, address: String) -> Result<String, String> {
-    let admin = servers.admin(address, None);
+/// The JSON of `/api/cluster`.
+pub(crate) async fn ask_admin(admin: &Admin) -> Result<String, String> {
     let body = admin.get("/api/cluster").await;
     let body = body.map_err(|error| format!("admin port at {}: {error}", admin.address()))?;
     Ok(String::from_utf8_lossy(&body).into_owned())
 }
 
-/// Where a server's admin HTTP is: it tells the port.
-async fn admin_address(connection: &mut Connection, server: &str) -> Result<String, String> {
+/// The admin address of the node with this client address or Unix socket.
+pub(crate) async fn admin_address(connection: &mut Connection, server: &str) -> Result<String, String> {
     let settings = connection.stats("settings").await.map_err(servers::told)?;
     let port = settings.iter().find(|(name, _)| name == "admin_port").and_then(|(_, value)| value.parse::<u16>().ok());
     let port = port.ok_or_else(|| "the server does not report its admin port; is it a memring node?".to_owned())?;
-    let host = server.rsplit_once(':').map_or(server, |(host, _port)| host);
+    let host = server.rsplit_once(':').filter(|_| !server.contains('/')).map_or("127.0.0.1", |(host, _port)| host);
     Ok(format!("{host}:{port}"))
 }
