@@ -4,6 +4,7 @@
 
 use std::fmt::Write;
 
+use memring_server::doctor::OtherRing;
 use serde::Deserialize;
 
 use crate::outlook::Outlook;
@@ -24,25 +25,10 @@ pub(crate) struct ClusterState {
     pub(crate) namespaces: Vec<Namespace>,
 }
 
-/// Another ring that the node's `--join` leads to.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct OtherRing {
-    pub(crate) ring_id: String,
-    pub(crate) node: String,
-    pub(crate) peer: String,
-    pub(crate) seconds: u64,
-    pub(crate) mutual: bool,
-}
-
-impl OtherRing {
-    fn line(&self) -> String {
-        let Self { ring_id, node, peer, seconds, mutual } = self;
-        let outlook = if *mutual { "the rings merge after 60 s" } else { "its --join does not lead back" };
-        format!(
-            "split: for {seconds} s --join has led to another ring, {ring_id}, through {node} at {peer}; {outlook}\n"
-        )
-    }
+/// The line about another ring that the node's `--join` leads to.
+fn split_line(OtherRing { ring_id, node, peer, seconds, mutual, .. }: &OtherRing) -> String {
+    let next = if *mutual { "the rings merge after 60 s" } else { "its --join does not lead back" };
+    format!("split: for {seconds} s --join has led to another ring, {ring_id}, through {node} at {peer}; {next}\n")
 }
 
 /// One node of it.
@@ -215,7 +201,7 @@ impl ClusterState {
             self.epoch,
             self.alive(),
             self.members.len(),
-            self.other_rings.iter().map(OtherRing::line).collect::<String>() + &self.outlook.details(),
+            self.other_rings.iter().map(split_line).collect::<String>() + &self.outlook.details(),
             table(&rows),
         );
         if !self.namespaces.is_empty() {

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use memring_client::Partition;
 use memring_server::doctor::{Status, listed};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
@@ -21,9 +22,6 @@ const POLL_PERIOD: Duration = Duration::from_millis(200);
 
 /// A quorum that gets lost during a removal may return: a slow member can count as failed for a moment.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The partitions of a ring.
-const PARTITIONS: usize = 16_384;
 
 /// The answer of `/api/remove`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
@@ -170,7 +168,7 @@ fn path(names: &[String]) -> String {
 
 fn consequences(plan: &Plan) -> Vec<String> {
     let (remove, remain) = (listed(&plan.remove), listed(&plan.remain));
-    let share = |partitions: usize| (partitions * 100).div_ceil(PARTITIONS);
+    let share = |partitions: usize| (partitions * 100).div_ceil(Partition::all().count());
     let mut lines = vec![match plan.quorum {
         true => format!("removing {remove}: the other members copy the data"),
         false => format!("the ring has no quorum: --force removes {remove}, and a new ring continues with {remain}"),

@@ -12,6 +12,7 @@ mod remedy;
 mod report;
 mod rules;
 
+pub use memring_engine::cluster::membership::OtherRing;
 use serde::Serialize;
 
 pub use self::remedy::{Remedy, listed};
