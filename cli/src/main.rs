@@ -5,6 +5,7 @@
 mod bench;
 mod certs;
 mod cluster;
+mod cluster_health;
 mod completions;
 mod count;
 mod delete;
@@ -26,7 +27,6 @@ mod manual;
 mod members;
 mod memcached;
 mod outcome;
-mod outlook;
 mod ping;
 mod pod_start;
 mod prestop;

@@ -7,7 +7,7 @@ use std::fmt::Write;
 use memring_server::doctor::OtherRing;
 use serde::Deserialize;
 
-use crate::outlook::Outlook;
+use crate::cluster_health::ClusterHealth;
 
 /// The answer of `/api/cluster`.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
@@ -19,7 +19,7 @@ pub(crate) struct ClusterState {
     pub(crate) partitions: u64,
     pub(crate) waiting: Option<String>,
     #[serde(flatten)]
-    pub(crate) outlook: Outlook,
+    pub(crate) health: ClusterHealth,
     pub(crate) other_rings: Vec<OtherRing>,
     pub(crate) members: Vec<Member>,
     pub(crate) namespaces: Vec<Namespace>,
@@ -157,7 +157,7 @@ impl ClusterState {
     /// Whether there is exactly one ring, and none of its members has failed.
     pub(crate) fn is_whole(&self) -> bool {
         let has_failed = self.members.iter().any(|member| member.state == "failed");
-        !self.members.is_empty() && !has_failed && !self.outlook.has_lost_quorum() && self.other_rings.is_empty()
+        !self.members.is_empty() && !has_failed && !self.health.has_lost_quorum() && self.other_rings.is_empty()
     }
 
     /// A table for people.
@@ -195,13 +195,13 @@ impl ClusterState {
         }));
         let mut text = format!(
             "{}cluster {}: ring {}, epoch {}, {} of {} nodes alive\n{}\n{}",
-            self.outlook.headline(),
+            self.health.headline(),
             self.cluster,
             dash(&self.ring_id),
             self.epoch,
             self.alive(),
             self.members.len(),
-            self.other_rings.iter().map(split_line).collect::<String>() + &self.outlook.details(),
+            self.other_rings.iter().map(split_line).collect::<String>() + &self.health.details(),
             table(&rows),
         );
         if !self.namespaces.is_empty() {

@@ -9,7 +9,7 @@ use crate::outcome::one_line;
 /// The fields of `/api/cluster` behind these lines.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Outlook {
+pub(crate) struct ClusterHealth {
     health: Option<Health>,
     replicas: u8,
     next_replicas: Option<u8>,
@@ -25,7 +25,7 @@ struct Health {
     stop_blocker: Option<String>,
 }
 
-impl Outlook {
+impl ClusterHealth {
     pub(crate) fn has_lost_quorum(&self) -> bool {
         self.health.as_ref().is_some_and(|health| health.level == "down")
     }
