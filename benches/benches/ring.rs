@@ -23,7 +23,7 @@ fn main() {
     let (placement, keys) = (Placement::current(&config_of(10)), keys(KEYS));
     let mut round = keys.iter().cycle();
     group.bench_function("homes of a key", |bencher| {
-        bencher.iter(|| placement.homes(round.next().expect("it goes round").partition())[0]);
+        bencher.iter(|| placement.replicas_of(round.next().expect("it goes round").partition())[0]);
     });
     group.finish();
     criterion.final_summary();

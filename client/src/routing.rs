@@ -14,7 +14,7 @@
 //!
 //! Must not know connections: whether a server may be asked is an argument.
 
-use crate::topology::{Homes, Server, Topology};
+use crate::topology::{ReplicaIndices, Server, Topology};
 
 /// The purpose of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,7 +26,7 @@ pub(crate) enum Purpose {
 /// The order of servers for one request, as places in the topology, each once.
 #[derive(Debug)]
 pub(crate) struct Route {
-    homes: Homes,
+    replicas: ReplicaIndices,
     /// Where the other nodes begin.
     rotation: usize,
     at: usize,
@@ -35,37 +35,37 @@ pub(crate) struct Route {
 impl Route {
     /// The order for `key`, for a client in `zone`, which may be empty.
     pub(crate) fn of(topology: &Topology, zone: &str, key: &[u8], purpose: Purpose) -> Self {
-        let (mut homes, rotation) = topology.placed(key);
-        if homes.len() > 1 {
+        let (mut replicas, rotation) = topology.placed(key);
+        if replicas.len() > 1 {
             let is_far = |server: &Server| purpose == Purpose::Read && !zone.is_empty() && server.zone != zone;
             // The sort is stable and keeps the ring's order among equal homes.
-            homes.sort_by_key(|home| {
-                let server = &topology.servers()[*home];
+            replicas.sort_by_key(|replica| {
+                let server = &topology.servers()[*replica];
                 (server.synced_permille < 1000, is_far(server))
             });
         }
-        Self { homes, rotation, at: 0 }
+        Self { replicas, rotation, at: 0 }
     }
 
     /// The next server that may be asked: homes that are up, then other nodes that are up, then the rest.
     pub(crate) fn next(&mut self, topology: &Topology, may_ask: impl Fn(usize) -> bool) -> Option<usize> {
-        let (homes, servers) = (self.homes.len(), topology.servers());
+        let (replicas, servers) = (self.replicas.len(), topology.servers());
         loop {
             let at = self.at;
             self.at += 1;
-            if let Some(&home) = self.homes.get(at) {
-                if (servers[home].is_up() || !topology.is_one_cache()) && may_ask(home) {
-                    return Some(home);
+            if let Some(&replica) = self.replicas.get(at) {
+                if (servers[replica].is_up() || !topology.is_one_cache()) && may_ask(replica) {
+                    return Some(replica);
                 }
             } else if !topology.is_one_cache() {
                 return None;
-            } else if at - homes < servers.len() {
-                let other = (self.rotation + at - homes) % servers.len();
-                if !self.homes.contains(&other) && servers[other].is_up() && may_ask(other) {
+            } else if at - replicas < servers.len() {
+                let other = (self.rotation + at - replicas) % servers.len();
+                if !self.replicas.contains(&other) && servers[other].is_up() && may_ask(other) {
                     return Some(other);
                 }
-            } else if at - homes < 2 * servers.len() {
-                let left = (self.rotation + at - homes) % servers.len();
+            } else if at - replicas < 2 * servers.len() {
+                let left = (self.rotation + at - replicas) % servers.len();
                 if !servers[left].is_up() && may_ask(left) {
                     return Some(left);
                 }
@@ -102,13 +102,13 @@ mod tests {
     }
 
     #[test]
-    fn homes_come_first_in_the_rings_order_then_everybody_else_once() {
+    fn replicas_come_first_in_the_rings_order_then_everybody_else_once() {
         let topology = five(|_| {});
         for key in keys() {
-            let homes: Vec<usize> = topology.home_numbers(&key).to_vec();
+            let replicas: Vec<usize> = topology.replica_indices(&key).to_vec();
             for purpose in [Purpose::Read, Purpose::Write] {
                 let way = way(&topology, "", &key, purpose, &[]);
-                assert_eq!(way[..3], homes[..]);
+                assert_eq!(way[..3], replicas[..]);
                 let mut all = way.clone();
                 all.sort_unstable();
                 assert_eq!(all, [0, 1, 2, 3, 4]);
@@ -128,16 +128,16 @@ mod tests {
     fn a_reader_asks_its_own_zone_first_and_a_writer_who_orders() {
         let topology = five(|_| {});
         for key in keys() {
-            let homes: Vec<usize> = topology.home_numbers(&key).to_vec();
+            let replicas: Vec<usize> = topology.replica_indices(&key).to_vec();
             let read = way(&topology, "b", &key, Purpose::Read, &[]);
             assert_eq!(topology.servers()[read[0]].zone, "b", "homes are of distinct zones, and there are three");
-            assert_eq!(way(&topology, "b", &key, Purpose::Write, &[])[..3], homes[..]);
-            assert_eq!(way(&topology, "elsewhere", &key, Purpose::Read, &[])[..3], homes[..]);
+            assert_eq!(way(&topology, "b", &key, Purpose::Write, &[])[..3], replicas[..]);
+            assert_eq!(way(&topology, "elsewhere", &key, Purpose::Read, &[])[..3], replicas[..]);
         }
     }
 
     #[test]
-    fn homes_that_lack_entries_come_after_the_others_and_those_that_are_away_last() {
+    fn replicas_that_lack_entries_come_after_the_others_and_those_that_are_away_last() {
         let topology = five(|told| {
             told.members[0].synced_permille = 999;
             told.members[1].state = MemberState::Failed;
@@ -148,11 +148,14 @@ mod tests {
             let way = way(&topology, "", &key, Purpose::Read, &[2]);
             assert_eq!(way.len(), 4);
             assert_eq!(way[3], 1, "{way:?}");
-            let homes: Vec<usize> =
-                topology.home_numbers(&key).into_iter().filter(|home| ![1, 2].contains(home)).collect();
-            assert_eq!(way[..homes.len()].iter().filter(|home| homes.contains(home)).count(), homes.len());
-            if let Some(place) = way[..homes.len()].iter().position(|home| *home == 0) {
-                assert_eq!(place, homes.len() - 1, "{way:?}");
+            let replicas: Vec<usize> =
+                topology.replica_indices(&key).into_iter().filter(|replica| ![1, 2].contains(replica)).collect();
+            assert_eq!(
+                way[..replicas.len()].iter().filter(|replica| replicas.contains(replica)).count(),
+                replicas.len()
+            );
+            if let Some(place) = way[..replicas.len()].iter().position(|replica| *replica == 0) {
+                assert_eq!(place, replicas.len() - 1, "{way:?}");
             }
         }
     }
@@ -163,9 +166,9 @@ mod tests {
         for hash in [Hash::Ketama, Hash::Jump] {
             let topology = Topology::of_memcached(&addresses, hash);
             for key in keys() {
-                let home = topology.home_numbers(&key).first().copied().expect("one");
-                assert_eq!(way(&topology, "a", &key, Purpose::Write, &[]), [home]);
-                assert_eq!(way(&topology, "", &key, Purpose::Read, &[home]), [0; 0]);
+                let replica = topology.replica_indices(&key).first().copied().expect("one");
+                assert_eq!(way(&topology, "a", &key, Purpose::Write, &[]), [replica]);
+                assert_eq!(way(&topology, "", &key, Purpose::Read, &[replica]), [0; 0]);
             }
         }
         assert_eq!(way(&Topology::of_any_node(&[]), "", b"key", Purpose::Read, &[]), [0; 0]);

@@ -48,7 +48,7 @@ fn tell_ring(servers: &[StandIn], epoch: u64) {
 /// Keys whose first home this server is.
 fn keys_of(topology: &Topology, server: SocketAddr, count: usize) -> Vec<String> {
     let keys = (0..).map(|number| format!("key-{number}"));
-    keys.filter(|key| topology.homes(key.as_bytes())[0].address == server.to_string()).take(count).collect()
+    keys.filter(|key| topology.replicas(key.as_bytes())[0].address == server.to_string()).take(count).collect()
 }
 
 fn bytes(value: Option<memring_client::Value>) -> Option<String> {
@@ -56,7 +56,7 @@ fn bytes(value: Option<memring_client::Value>) -> Option<String> {
 }
 
 #[tokio::test]
-async fn each_key_goes_to_its_first_home_and_gets_travel_together() {
+async fn each_key_goes_to_its_first_replica_and_gets_travel_together() {
     let (servers, client) = ring(3, options()).await;
     let topology = client.topology();
     let mut tasks = JoinSet::new();
@@ -203,7 +203,7 @@ async fn plain_memcached_servers_have_keys_of_their_own() {
         for key in &keys {
             client.set(key, key, 0, 0).await.unwrap();
             let holder = servers.iter().find(|server| server.has(key)).expect("one has it");
-            assert_eq!(topology.homes(key.as_bytes())[0].address, holder.address.to_string());
+            assert_eq!(topology.replicas(key.as_bytes())[0].address, holder.address.to_string());
             assert_eq!(servers.iter().filter(|server| server.has(key)).count(), 1);
         }
         assert!(client.get_many(&keys).await.unwrap().iter().zip(&keys).all(|(value, key)| {
@@ -365,7 +365,7 @@ async fn errors_name_the_server_and_stay_what_they_are() {
 }
 
 #[tokio::test]
-async fn a_connection_on_which_nonsense_comes_is_left_and_the_next_home_asked() {
+async fn a_connection_that_sends_nonsense_is_closed_and_the_next_replica_tried() {
     for nonsense in ["STORED\r\n", "VALUE other 0 1\r\nx\r\nEND\r\n", "HTTP/1.1 400\r\n", "END\r\nEND\r\n"] {
         let (servers, client) = ring(3, options()).await;
         let keys = keys_of(&client.topology(), servers[0].address, 2);

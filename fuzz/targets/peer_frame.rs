@@ -6,8 +6,8 @@
 use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
 use memring_protocol::frame::{
-    Batch, Ends, FrameError, HEADER_BYTES, InPlace, PREAMBLE_BYTES_MAX, Streams, Taken, WIRE_VERSION, decode, decode_preamble,
-    encode_preamble, encode_whole, read_in_place,
+    Batch, Ends, FrameError, HEADER_BYTES, InPlace, PREAMBLE_BYTES_MAX, Streams, Taken, WIRE_VERSION, decode,
+    decode_preamble, encode_preamble, encode_whole, read_in_place,
 };
 use memring_protocol::message::{Message, Request};
 

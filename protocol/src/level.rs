@@ -19,11 +19,11 @@ pub enum Level {
 
 impl Level {
     /// How many of `homes` replicas must answer. A count above `homes` stays what it is, and so cannot be met.
-    pub fn needed(self, homes: usize) -> usize {
+    pub fn needed(self, replicas: usize) -> usize {
         match self {
             Self::One => 1,
-            Self::Quorum => majority(homes),
-            Self::All => homes.max(1),
+            Self::Quorum => majority(replicas),
+            Self::All => replicas.max(1),
             Self::Count(count) => usize::from(count.get()),
         }
     }
@@ -35,8 +35,8 @@ impl Level {
 }
 
 /// The smallest number that is more than half of `homes`.
-pub fn majority(homes: usize) -> usize {
-    homes / 2 + 1
+pub fn majority(replicas: usize) -> usize {
+    replicas / 2 + 1
 }
 
 /// Why a word is not a level.
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn a_level_says_how_many_replicas_it_needs() {
-        for (word, homes, needed) in [
+        for (word, replicas, needed) in [
             ("one", 3, 1),
             ("quorum", 1, 1),
             ("quorum", 2, 2),
@@ -83,7 +83,7 @@ mod tests {
             ("all", 3, 3),
             ("2", 3, 2),
         ] {
-            assert_eq!(word.parse::<Level>().unwrap().needed(homes), needed, "{word} of {homes}");
+            assert_eq!(word.parse::<Level>().unwrap().needed(replicas), needed, "{word} of {replicas}");
             assert_eq!(word.parse::<Level>().unwrap().to_string(), word);
         }
         for word in ["", "0", "256", "most", "One"] {

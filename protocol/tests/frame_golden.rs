@@ -211,7 +211,7 @@ fn replies_have_these_bytes() {
     check_reply(Reply::Write(WriteReply::InDoubt { acknowledged: 1, needed: 2 }), "0300000001820000 040102");
     check_reply(Reply::Replicate(Acknowledgement::Held { synced: true }), "0200000001830000 0101");
     check_reply(Reply::Replicate(Acknowledgement::Fenced(Ballot(7))), "0900000001830000 020700000000000000");
-    check_reply(Reply::Replicate(Acknowledgement::Refused(Refusal::NotHome)), "0200000001830000 0303");
+    check_reply(Reply::Replicate(Acknowledgement::Refused(Refusal::NotReplica)), "0200000001830000 0303");
     check_reply(Reply::Compare(true), "0100000001890000 01");
     let state = PartitionState { promised: Ballot(7), digest: 5, dropped: Stamp(9), eviction_mark: EvictionMark::NONE };
     let fetched = |state, cursor| FetchedPartition { partition: partition(), state, cursor };
@@ -274,7 +274,7 @@ fn surveys_have_these_bytes() {
     );
     let difference = Difference { lacks: vec![1], gives: 2, young: 3, left: 4, whole: true };
     check_reply(
-        say(Surveyed::Lists(vec![Ok(difference), Err(Refusal::NotHome)])),
+        say(Surveyed::Lists(vec![Ok(difference), Err(Refusal::NotReplica)])),
         "0c000000018a0000 060202000101020304010102",
     );
     check_reply(say(Surveyed::Noted), "02000000018a0000 0603");

@@ -85,7 +85,7 @@ fn a_key_that_is_read_much_is_seen() {
 }
 
 #[test]
-fn a_key_of_any_bytes_has_homes() {
+fn a_key_of_any_bytes_has_replicas() {
     let node = OneNode::start(Config::default());
     for key in ["a", "%00%FF%20", "gr%C3%B6%C3%9Fe"] {
         let (head, body) = get(&node, &format!("/api/homes?key={key}"), "");

@@ -27,7 +27,7 @@ fn memring() -> String {
 
 #[test]
 #[ignore = "real processes: scripts/client.sh"]
-fn gets_at_level_one_go_straight_to_a_home_before_and_after_a_node_is_added() {
+fn gets_at_level_one_go_straight_to_a_replica_before_and_after_a_node_is_added() {
     tell("straight", &memring(), straight::straight);
 }
 

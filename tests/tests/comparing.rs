@@ -58,7 +58,7 @@ fn one_message_confirms_all_keys_where_the_copies_agree() {
 
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
-fn a_home_that_missed_a_write_answers_with_it_all_the_same() {
+fn a_replica_that_missed_a_write_answers_with_it_all_the_same() {
     for seed in 0..20 {
         let mut cluster = filled(seed);
         cluster.network.split(&[2], &[0, 1]);
@@ -80,7 +80,7 @@ fn a_home_that_missed_a_write_answers_with_it_all_the_same() {
 
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
-fn a_home_that_dies_or_is_slow_delays_an_answer_and_changes_nothing() {
+fn a_replica_that_dies_or_is_slow_delays_an_answer_and_changes_nothing() {
     for seed in 0..20 {
         let mut cluster = filled(seed);
         for lost in [1, 2] {
@@ -136,7 +136,7 @@ fn values_that_no_reply_can_carry_at_once_come_in_several() {
 }
 
 #[test]
-fn keys_of_other_homes_take_the_long_way() {
+fn keys_of_other_replicas_take_the_long_way() {
     let mut cluster = Cluster::started(ClusterOptions { nodes: 5, expect: Some(5), ..ClusterOptions::default() }, 3);
     for key in KEYS {
         set(&mut cluster, 0, key, &format!("{key}1"));

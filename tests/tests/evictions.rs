@@ -59,7 +59,7 @@ fn evict_a_neighbour(cluster: &mut Cluster, node: usize, key: &str) {
 fn ring_with_an_outdated_copy(seed: u64) -> (Cluster, [usize; 3]) {
     let mut cluster = Cluster::started(ClusterOptions { hint_memory_bytes: 0, ..ClusterOptions::default() }, seed);
     set(&mut cluster, 0, "key", "old");
-    let [leader, next, last] = cluster.homes(0, "key")[..] else { panic!("three replicas") };
+    let [leader, next, last] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
     // With an even seed the outdated replica is the one that would take over.
     let (second, outdated) = if seed.is_multiple_of(2) { (last, next) } else { (next, last) };
     cluster.freeze(outdated);
@@ -128,7 +128,8 @@ fn a_write_finds_what_a_majority_holds_and_what_it_does_not_find_stays_gone() {
         for (number, command) in DEPENDENT.iter().enumerate() {
             let key = format!("key-{evicting}-{number}");
             set(&mut cluster, 0, &key, "1");
-            for (_, node) in cluster.homes(0, &key).into_iter().enumerate().filter(|(bit, _)| evicting >> bit & 1 == 1)
+            for (_, node) in
+                cluster.replicas_of(0, &key).into_iter().enumerate().filter(|(bit, _)| evicting >> bit & 1 == 1)
             {
                 evict(&cluster, node, &key);
                 evict_a_neighbour(&mut cluster, node, &key);
@@ -153,7 +154,7 @@ fn a_quorum_read_finds_what_a_majority_holds_whichever_node_leads_and_is_asked()
     for (evicting, asked) in ALL.into_iter().flat_map(|evicting| ALL.map(|asked| (evicting, asked))) {
         let key = format!("key-{evicting}-{asked}");
         set(&mut cluster, 0, &key, "value");
-        let evicting = cluster.homes(0, &key)[evicting];
+        let evicting = cluster.replicas_of(0, &key)[evicting];
         evict(&cluster, evicting, &key);
         evict_a_neighbour(&mut cluster, evicting, &key);
         assert_eq!(get(&mut cluster, asked, &key, "quorum").as_deref(), Some("value"), "{key}");
@@ -168,7 +169,7 @@ fn a_quorum_read_finds_the_last_copy_on_the_leader_through_every_node() {
     (0..30).for_each(|number| set(&mut cluster, 0, &format!("key-{number}"), "value"));
     for (number, asked) in (0..30).zip(ALL.into_iter().cycle()) {
         let key = format!("key-{number}");
-        cluster.homes(0, &key)[1..].iter().for_each(|node| evict(&cluster, *node, &key));
+        cluster.replicas_of(0, &key)[1..].iter().for_each(|node| evict(&cluster, *node, &key));
         let command = if number % 2 == 0 { format!("get {key}") } else { format!("get other {key}") };
         assert!(!says_absent(&cluster.ask(asked, &command).expect("an answer")), "{command} through {asked}");
     }
@@ -180,7 +181,7 @@ fn a_read_of_an_export_restores_no_evicted_copy() {
     for position in ALL {
         let key = format!("key-{position}");
         set(&mut cluster, 0, &key, "value");
-        let evicting = cluster.homes(0, &key)[position];
+        let evicting = cluster.replicas_of(0, &key)[position];
         evict(&cluster, evicting, &key);
         assert_eq!(get(&mut cluster, evicting, &key, "quorum u").as_deref(), Some("value"), "{key}");
         cluster.run_for(Duration::from_millis(20));
@@ -215,7 +216,7 @@ fn commands_on_keys_that_were_never_stored_leave_no_tombstones() {
 fn what_a_write_did_not_find_does_not_return_with_a_replica_that_was_away() {
     let mut cluster = ring(1);
     set(&mut cluster, 0, "key", "old");
-    let [leader, second, away] = cluster.homes(0, "key")[..] else { panic!("three replicas") };
+    let [leader, second, away] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
     evict(&cluster, leader, "key");
     evict(&cluster, second, "key");
     cluster.freeze(away);
@@ -258,7 +259,7 @@ fn a_new_leader_does_not_use_an_outdated_copy() {
 #[test]
 fn a_new_leader_that_missed_a_key_does_not_take_it_for_never_stored() {
     let mut cluster = Cluster::started(ClusterOptions { hint_memory_bytes: 0, ..ClusterOptions::default() }, 1);
-    let [leader, next, third] = cluster.homes(0, "key")[..] else { panic!("three replicas") };
+    let [leader, next, third] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
     cluster.freeze(next);
     set(&mut cluster, leader, "key", "old");
     evict(&cluster, third, "key");
@@ -294,7 +295,7 @@ fn recovery_keeps_what_both_sources_hold_though_they_have_evicted() {
 #[test]
 fn a_late_write_does_not_replace_a_newer_one_that_was_evicted() {
     let mut cluster = ring(1);
-    let [leader, second, third] = cluster.homes(0, "key")[..] else { panic!("three replicas") };
+    let [leader, second, third] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
     set(&mut cluster, leader, "key", "first");
     cluster.network.slow_way(leader, second, 50_000);
     assert_eq!(cluster.ask(leader, "set key 0 0 3\r\nold"), Some(Response::Stored));
@@ -310,7 +311,7 @@ fn a_late_write_does_not_replace_a_newer_one_that_was_evicted() {
 fn a_deleted_item_does_not_return_when_its_tombstones_have_found_no_room() {
     let mut cluster = Cluster::started(ClusterOptions { hint_memory_bytes: 0, ..ClusterOptions::default() }, 1);
     set(&mut cluster, 0, "key", "old");
-    let [leader, second, away] = cluster.homes(0, "key")[..] else { panic!("three replicas") };
+    let [leader, second, away] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
     cluster.freeze(away);
     assert_eq!(cluster.ask(leader, "delete key"), Some(Response::Deleted));
     for number in 0..600 {
@@ -330,7 +331,7 @@ fn a_delete_at_level_one_finds_the_last_copy() {
     for (holder, asked) in ALL.into_iter().flat_map(|holder| ALL.map(|asked| (holder, asked))) {
         let key = format!("fast:{holder}-{asked}");
         set(&mut cluster, 0, &key, "value");
-        let holder = cluster.homes(0, &key)[holder];
+        let holder = cluster.replicas_of(0, &key)[holder];
         ALL.into_iter().filter(|node| *node != holder).for_each(|node| evict(&cluster, node, &key));
         assert_eq!(cluster.ask(asked, &format!("delete {key}")), Some(Response::Deleted), "{key}");
         assert!(!holds(&cluster, holder, &key), "{key}");
@@ -395,7 +396,7 @@ fn an_append_does_not_undo_a_set_that_the_leader_evicts_while_it_is_in_flight() 
         for round in 0..100 {
             let key = format!("key-{round}");
             set(&mut cluster, 0, &key, "old");
-            let leader = cluster.homes(0, &key)[0];
+            let leader = cluster.replicas_of(0, &key)[0];
             assert!(cluster.request_line(leader, 2 * round, &format!("set {key} 0 0 3\r\nnew")));
             evict(&cluster, leader, &key);
             assert!(cluster.request_line(leader, 2 * round + 1, &format!("append {key} 0 0 1\r\n!")));

@@ -291,7 +291,7 @@ fn a_delayed_flush_that_was_replaced_while_a_node_was_away_never_happens() {
 }
 
 #[test]
-fn a_flush_that_misses_a_majority_of_some_homes_says_so_and_reaches_them_later() {
+fn a_flush_that_misses_a_majority_of_some_replicas_says_so_and_reaches_them_later() {
     for seed in seeds(10) {
         let mut cluster =
             Cluster::started(ClusterOptions { nodes: 5, expect: Some(5), ..ClusterOptions::default() }, seed);

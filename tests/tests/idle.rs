@@ -37,7 +37,7 @@ fn what_an_idle_node_says_does_not_grow_with_their_number() {
 }
 
 #[test]
-fn the_first_write_after_a_pause_asks_the_homes_and_goes_on() {
+fn the_first_write_after_a_pause_queries_the_replicas_and_goes_on() {
     for_seeds(40, |seed| {
         let nodes = 3 + seed as usize % 4;
         let mut cluster = Cluster::started(options(nodes), seed);
@@ -61,12 +61,12 @@ fn the_first_write_after_a_pause_asks_the_homes_and_goes_on() {
 fn an_idle_node_that_falls_silent_is_avoided_as_soon_as_it_is_asked() {
     for_seeds(40, |seed| {
         let mut cluster = Cluster::started(options(5), seed);
-        let homes = cluster.homes(0, "k");
-        assert_eq!(cluster.ask(homes[0], "set k 0 0 1\r\n1"), Some(Response::Stored));
+        let replicas = cluster.replicas_of(0, "k");
+        assert_eq!(cluster.ask(replicas[0], "set k 0 0 1\r\n1"), Some(Response::Stored));
         cluster.run_for(Duration::from_millis(9_000 + seed * 77));
-        cluster.pause(homes[0]);
+        cluster.pause(replicas[0]);
         let began_us = cluster.now_us();
-        assert_eq!(cluster.ask(homes[1], "set k 0 0 1\r\n2"), Some(Response::Stored));
+        assert_eq!(cluster.ask(replicas[1], "set k 0 0 1\r\n2"), Some(Response::Stored));
         let took = Duration::from_micros(cluster.now_us() - began_us);
         assert!(took <= Duration::from_millis(600), "seed {seed}: {took:?}");
     });

@@ -133,7 +133,7 @@ fn a_client_reads_what_it_wrote_through_any_node() {
 }
 
 #[test]
-fn a_client_reads_what_it_wrote_while_a_home_is_slow_or_stands_still() {
+fn a_client_reads_what_it_wrote_while_a_replica_is_slow_or_stands_still() {
     for_seeds(24, |seed| {
         let mut cluster = two_copies(seed);
         let ill = seed as usize % NODES;
@@ -157,7 +157,7 @@ fn a_client_reads_what_it_wrote_while_a_home_is_slow_or_stands_still() {
 }
 
 #[test]
-fn a_client_reads_what_it_wrote_while_a_home_dies_and_returns() {
+fn a_client_reads_what_it_wrote_while_a_replica_dies_and_returns() {
     for_seeds(24, |seed| {
         let mut cluster = two_copies(seed);
         let victim = seed as usize % NODES;
@@ -187,20 +187,20 @@ fn a_miss_is_asked_of_one_more_copy_and_of_no_third() {
     let mut cluster = three_copies(1);
     for number in 0..30 {
         let key = format!("key-{number}");
-        let homes = cluster.homes(0, &key);
+        let replicas = cluster.replicas_of(0, &key);
         for asked in 0..NODES {
             let before = cluster.read_messages();
             assert!(
                 matches!(cluster.ask(asked, &format!("get {key}")), Some(Response::Values { values, .. }) if values.is_empty())
             );
-            let expected = if homes.contains(&asked) { 1 } else { 2 };
+            let expected = if replicas.contains(&asked) { 1 } else { 2 };
             assert_eq!(cluster.read_messages() - before, expected, "{key} through node {asked}");
         }
         // What only one copy has is found through any node that asks it first or next.
-        assert_eq!(cluster.ask(homes[0], &format!("set {key} 0 0 1\r\nv")), Some(Response::Stored));
+        assert_eq!(cluster.ask(replicas[0], &format!("set {key} 0 0 1\r\nv")), Some(Response::Stored));
         cluster.run_for(ms(10));
         let before = cluster.read_messages();
-        for asked in homes {
+        for asked in replicas {
             assert!(
                 matches!(cluster.ask(asked, &format!("get {key}")), Some(Response::Values { values, .. }) if values.len() == 1)
             );
@@ -217,8 +217,8 @@ fn a_miss_waits_a_tenth_of_a_second_at_most_for_a_copy_that_is_silent() {
         cluster.pause(silent);
         for number in 0..60 {
             let key = format!("key-{number}");
-            let homes = cluster.homes((silent + 1) % NODES, &key);
-            let asked = homes.iter().copied().find(|home| *home != silent).expect("there are two");
+            let replicas = cluster.replicas_of((silent + 1) % NODES, &key);
+            let asked = replicas.iter().copied().find(|replica| *replica != silent).expect("there are two");
             let begun_us = cluster.now_us();
             let answer = cluster.ask(asked, &format!("get {key}"));
             assert!(matches!(&answer, Some(Response::Values { values, .. }) if values.is_empty()), "{answer:?}");
@@ -228,14 +228,14 @@ fn a_miss_waits_a_tenth_of_a_second_at_most_for_a_copy_that_is_silent() {
 }
 
 #[test]
-fn what_the_first_home_lacks_is_read_and_deleted_at_the_other() {
+fn what_the_first_replica_lacks_is_read_and_deleted_at_the_other() {
     for_seeds(20, |seed| {
         let mut cluster = two_copies(seed);
         let key = format!("key-{seed}");
-        let homes = cluster.homes(0, &key);
-        let others: Vec<usize> = (0..NODES).filter(|node| !homes.contains(node)).collect();
-        let rest: Vec<usize> = (0..NODES).filter(|node| *node != homes[0]).collect();
-        cluster.network.split(&[homes[0]], &rest);
+        let replicas = cluster.replicas_of(0, &key);
+        let others: Vec<usize> = (0..NODES).filter(|node| !replicas.contains(node)).collect();
+        let rest: Vec<usize> = (0..NODES).filter(|node| *node != replicas[0]).collect();
+        cluster.network.split(&[replicas[0]], &rest);
         cluster.run_for(ms(700));
         assert_eq!(cluster.ask(others[0], &format!("set {key} 0 0 1\r\nv")), Some(Response::Stored), "seed {seed}");
         cluster.network.heal();
@@ -245,7 +245,7 @@ fn what_the_first_home_lacks_is_read_and_deleted_at_the_other() {
             Some(Response::Values { values, .. }) => values.len(),
             answer => panic!("seed {seed}: {answer:?}"),
         };
-        for node in [others[1], homes[0]] {
+        for node in [others[1], replicas[0]] {
             assert_eq!(found(&mut cluster, node), 1, "seed {seed}, node {node}");
         }
         assert_eq!(cluster.ask(others[1], &format!("delete {key}")), Some(Response::Deleted), "seed {seed}");

@@ -149,7 +149,7 @@ fn two_of_three_saved_copies_are_enough_at_quorum_but_not_with_sloppy_writes() {
 #[test]
 fn a_sloppy_write_in_an_old_term_is_not_undone_by_an_earlier_write_in_a_newer_one() {
     let mut cluster = filled(ClusterOptions { adjust: |settings| settings.sloppy = true, ..options(3) });
-    let replicas = cluster.homes(0, "k0");
+    let replicas = cluster.replicas_of(0, "k0");
     cluster.network.split(&replicas[..1], &replicas[1..]);
     cluster.run_for(Duration::from_secs(5));
     set(&mut cluster, replicas[1], "k0", "earlier");
@@ -164,7 +164,7 @@ fn a_sloppy_write_in_an_old_term_is_not_undone_by_an_earlier_write_in_a_newer_on
 #[test]
 fn a_saved_copy_is_dropped_if_the_other_replica_has_lost_its_tombstones() {
     let mut cluster = filled(options(2));
-    let [saves, crashes] = cluster.homes(0, "k0")[..] else { panic!("two replicas") };
+    let [saves, crashes] = cluster.replicas_of(0, "k0")[..] else { panic!("two replicas") };
     stop(&mut cluster, &[saves]);
     assert_eq!(cluster.ask(crashes, "delete k0"), Some(Response::Deleted));
     cluster.crash(crashes);

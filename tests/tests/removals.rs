@@ -96,7 +96,7 @@ fn a_forced_ring_takes_nothing_from_members_that_were_only_cut_off() {
 #[test]
 fn survivors_of_a_forced_removal_keep_their_items_and_share_them() {
     let mut cluster = filled(5, 3);
-    let has_survivor = |key: &usize| cluster.homes(0, &format!("k{key}")).iter().any(|node| *node < 2);
+    let has_survivor = |key: &usize| cluster.replicas_of(0, &format!("k{key}")).iter().any(|node| *node < 2);
     let kept = (0..KEYS).filter(has_survivor).count();
     (2..5).for_each(|node| cluster.crash(node));
     cluster.run_for(Duration::from_secs(35));

@@ -150,7 +150,7 @@ fn both_sides_of_a_split_get_what_the_other_wrote_at_level_one() {
 }
 
 #[test]
-fn an_entry_older_than_the_present_term_reaches_all_homes_through_its_leader() {
+fn an_entry_older_than_the_present_term_reaches_all_replicas_through_its_leader() {
     for_seeds(3, |seed| {
         let mut cluster = Cluster::started(without_hints(), seed);
         let lonely = (seed % 3) as usize;
@@ -205,7 +205,7 @@ fn frames_that_vanish_leave_no_difference_behind() {
 }
 
 #[test]
-fn a_deleted_key_does_not_return_from_a_home_that_missed_the_delete() {
+fn a_deleted_key_does_not_return_from_a_replica_that_missed_the_delete() {
     for_seeds(3, |seed| {
         let mut cluster = Cluster::started(without_hints(), seed);
         let lonely = (seed % 3) as usize;

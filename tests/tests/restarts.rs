@@ -223,7 +223,7 @@ fn with_one_behind(seed: u64) -> Cluster {
 }
 
 #[test]
-fn a_stop_waits_until_a_quorum_of_other_homes_holds_each_partition() {
+fn a_stop_waits_until_a_quorum_of_other_replicas_holds_each_partition() {
     for_seeds(|seed| {
         let mut cluster = with_one_behind(seed);
         cluster.terminate(0, STOP_WAIT);

@@ -53,8 +53,8 @@ fn keys_by_partition() -> Vec<u64> {
 fn load(placement: &Placement, keys: &[u64], nodes: usize) -> Vec<u64> {
     let mut load = vec![0; nodes];
     for partition in Partition::all() {
-        for home in placement.homes(partition) {
-            load[home.index()] += keys[partition.index()];
+        for replica in placement.replicas_of(partition) {
+            load[replica.index()] += keys[partition.index()];
         }
     }
     load
@@ -80,9 +80,9 @@ fn copies_are_spread_evenly_and_few_move() {
         let newcomer = Slot::new(NODES as u16).expect("small");
         let mut moved = 0;
         for partition in Partition::all() {
-            let old = before.homes(partition);
-            for home in after.homes(partition).iter().filter(|home| !old.contains(home)) {
-                assert_eq!(*home, newcomer, "seed {seed}: a copy moved between old nodes in {partition:?}");
+            let old = before.replicas_of(partition);
+            for replica in after.replicas_of(partition).iter().filter(|replica| !old.contains(replica)) {
+                assert_eq!(*replica, newcomer, "seed {seed}: a copy moved between old nodes in {partition:?}");
                 moved += keys[partition.index()];
             }
         }

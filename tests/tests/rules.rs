@@ -86,8 +86,8 @@ fn for_keys(options: &ClusterOptions, story: impl Fn(&mut Cluster, &str, [usize;
         let mut cluster = Cluster::started(options.clone(), seed);
         for number in 0..often(KEYS) {
             let key = format!("key-{number}");
-            let homes = cluster.homes(0, &key).try_into().expect("three homes");
-            story(&mut cluster, &key, homes);
+            let replicas = cluster.replicas_of(0, &key).try_into().expect("three homes");
+            story(&mut cluster, &key, replicas);
             cluster.network.heal();
             whole(&mut cluster, &(0..options.nodes).collect::<Vec<_>>());
             // Peers that fall silent again and again are let back ever later: each story begins with a clean slate.
@@ -97,7 +97,7 @@ fn for_keys(options: &ClusterOptions, story: impl Fn(&mut Cluster, &str, [usize;
 }
 
 #[test]
-fn a_new_leader_sees_what_one_other_home_holds() {
+fn a_new_leader_sees_what_one_other_replica_holds() {
     for_keys(&without_hints(), |cluster, key, [first, second, third]| {
         cluster.network.split(&[second], &[first, third]);
         cluster.run_for(seconds(1));
@@ -158,7 +158,7 @@ fn a_deposed_leader_that_has_to_look_asks_its_successor() {
 }
 
 #[test]
-fn a_home_that_is_looked_at_takes_nothing_of_earlier_terms() {
+fn a_replica_that_is_looked_at_takes_nothing_of_earlier_terms() {
     for_keys(&without_hints(), |cluster, key, [first, second, third]| {
         assert_eq!(cluster.ask(first, &format!("touch {key} 0")), Some(Response::NotFound));
         // The first home orders an add that is still on its way to the third when the second home takes over. The third
@@ -185,19 +185,19 @@ fn a_home_that_is_looked_at_takes_nothing_of_earlier_terms() {
 #[test]
 fn a_write_that_is_tried_again_is_ordered_above_its_first_attempt() {
     let options = ClusterOptions { nodes: 4, expect: Some(4), ..ClusterOptions::default() };
-    for_keys(&options, |cluster, key, homes| {
-        let [first, _, third] = homes;
-        let client = (0..4).find(|node| !homes.contains(node)).expect("one of four is no home");
+    for_keys(&options, |cluster, key, replicas| {
+        let [first, _, third] = replicas;
+        let client = (0..4).find(|node| !replicas.contains(node)).expect("one of four is no home");
         assert_eq!(set(cluster, client, key, "0"), Some(Response::Stored));
         cluster.take_answers();
         // The first attempt is on its way for long; the second reaches the same home, and is acknowledged.
         cluster.network.slow_way(client, first, 2_500_000);
         assert!(cluster.request_line(client, 1, &format!("set {key} 0 0 1\r\n1")));
         cluster.network.heal();
-        cluster.network.split(&[client], &homes);
+        cluster.network.split(&[client], &replicas);
         cluster.run_for(millis(1300));
         cluster.network.heal();
-        cluster.network.split(&[client], &homes[1..]);
+        cluster.network.split(&[client], &replicas[1..]);
         cluster.run_for(millis(700));
         let acknowledged = cluster.take_answers().iter().any(|answer| answer.response == Response::Stored);
         if acknowledged && set(cluster, client, key, "2") == Some(Response::Stored) {
@@ -229,28 +229,28 @@ fn leave_to_the_third(cluster: &mut Cluster, key: &str, [first, second, third]: 
 }
 
 #[test]
-fn a_recovering_home_does_not_answer_reads() {
-    for_keys(&without_hints(), |cluster, key, homes| {
-        leave_to_the_third(cluster, key, homes);
-        for node in &homes[..2] {
+fn a_recovering_replica_does_not_answer_reads() {
+    for_keys(&without_hints(), |cluster, key, replicas| {
+        leave_to_the_third(cluster, key, replicas);
+        for node in &replicas[..2] {
             assert_eq!(get(cluster, *node, key), Seen::Unread, "an empty home counts in a read through node {node}");
         }
     });
 }
 
 #[test]
-fn a_recovering_home_acknowledges_nothing() {
-    for_keys(&without_hints(), |cluster, key, homes| {
-        forget_a_term(cluster, key, homes);
+fn a_recovering_replica_acknowledges_nothing() {
+    for_keys(&without_hints(), |cluster, key, replicas| {
+        forget_a_term(cluster, key, replicas);
         for line in [format!("touch {key} 0"), format!("set {key} 0 0 1\r\nb")] {
-            let answer = cluster.ask(homes[0], &line);
+            let answer = cluster.ask(replicas[0], &line);
             assert!(is_in_doubt(&answer), "{line} was answered {answer:?} by a leader whose term is over");
         }
     });
 }
 
 #[test]
-fn a_recovering_home_promises_nothing() {
+fn a_recovering_replica_promises_nothing() {
     for_keys(&without_hints(), |cluster, key, [first, second, third]| {
         leave_to_the_third(cluster, key, [first, second, third]);
         // Neither the first home nor the empty one has the key: together they would agree that nobody has.
@@ -264,10 +264,10 @@ fn a_recovering_home_promises_nothing() {
 }
 
 #[test]
-fn a_recovering_home_orders_nothing() {
+fn a_recovering_replica_orders_nothing() {
     for_keys(&without_hints(), |cluster, key, [first, second, third]| {
         let key = format!("fast:{key}");
-        let Ok([first, second, third]) = <[usize; 3]>::try_from(cluster.homes(first, &key)) else {
+        let Ok([first, second, third]) = <[usize; 3]>::try_from(cluster.replicas_of(first, &key)) else {
             panic!("{first}, {second} and {third} are all there are")
         };
         assert_eq!(set(cluster, second, &key, "a"), Some(Response::Stored));
@@ -349,7 +349,7 @@ fn a_minority_never_changes_the_ring() {
 }
 
 #[test]
-fn a_write_during_a_join_is_held_by_old_homes_and_new() {
+fn a_write_during_a_join_is_held_by_old_replicas_and_new() {
     for seed in 0..often(3) as u64 {
         let options = ClusterOptions { nodes: 4, hint_memory_bytes: 0, ..ClusterOptions::default() };
         let mut cluster = Cluster::new(options, seed);
@@ -382,7 +382,7 @@ fn a_write_during_a_join_is_held_by_old_homes_and_new() {
 
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
-fn all_homes_are_those_of_the_new_set_too() {
+fn all_replicas_are_those_of_the_new_set_too() {
     let options = ClusterOptions { nodes: 4, replicas: 4, ..ClusterOptions::default() };
     let joiner = 3;
     for seed in 0..often(24) as u64 {
@@ -418,8 +418,8 @@ fn all_homes_are_those_of_the_new_set_too() {
 
 #[test]
 fn an_item_ends_on_every_copy_at_one_time_however_late_the_copy_came() {
-    for_keys(&ClusterOptions::default(), |cluster, key, homes| {
-        let [first, _, third] = homes;
+    for_keys(&ClusterOptions::default(), |cluster, key, replicas| {
+        let [first, _, third] = replicas;
         cluster.freeze(third);
         cluster.run_for(seconds(1));
         assert_eq!(cluster.ask(first, &format!("set {key} 0 6 1\r\na")), Some(Response::Stored));
@@ -430,9 +430,9 @@ fn an_item_ends_on_every_copy_at_one_time_however_late_the_copy_came() {
             let answer = cluster.ask(node, &format!("mg {key} v Lone")).and_then(|answer| MetaAnswer::read(&answer));
             answer.expect("a home answers by itself").value.is_some()
         };
-        assert_eq!(homes.map(|node| alone(cluster, node)), [true; 3], "after 4 s of 6");
+        assert_eq!(replicas.map(|node| alone(cluster, node)), [true; 3], "after 4 s of 6");
         cluster.run_for(seconds(3));
-        assert_eq!(homes.map(|node| alone(cluster, node)), [false; 3], "after 7 s of 6");
+        assert_eq!(replicas.map(|node| alone(cluster, node)), [false; 3], "after 7 s of 6");
     });
 }
 
@@ -457,7 +457,7 @@ fn what_has_expired_holds_back_what_it_replaced() {
 }
 
 #[test]
-fn what_was_deleted_is_remembered_until_every_home_knows() {
+fn what_was_deleted_is_remembered_until_every_replica_knows() {
     for seed in 0..often(4) as u64 {
         let mut cluster = Cluster::started(without_hints(), seed);
         let asleep = (seed % 3) as usize;
@@ -514,7 +514,7 @@ fn count(cluster: &mut Cluster, node: usize, keys: usize) -> usize {
 }
 
 #[test]
-fn what_was_deleted_does_not_come_back_from_a_home_that_missed_it() {
+fn what_was_deleted_does_not_come_back_from_a_replica_that_missed_it() {
     for_keys(&without_hints(), |cluster, key, [first, second, third]| {
         assert_eq!(set(cluster, first, key, "a"), Some(Response::Stored));
         cluster.network.split(&[third], &[first, second]);
@@ -535,14 +535,14 @@ fn writes_of_one_millisecond_have_an_order_that_all_copies_know() {
     for_keys(&ClusterOptions::default(), |cluster, key, _| {
         for prefix in ["", "fast:"] {
             let key = format!("{prefix}{key}");
-            let homes: [usize; 3] = cluster.homes(0, &key).try_into().expect("three homes");
-            assert_eq!(set(cluster, homes[0], &key, "first"), Some(Response::Stored));
+            let replicas: [usize; 3] = cluster.replicas_of(0, &key).try_into().expect("three homes");
+            assert_eq!(set(cluster, replicas[0], &key, "first"), Some(Response::Stored));
             let sets: Vec<String> = ["a", "b", "c"].iter().map(|value| format!("set {key} 0 0 1\r\n{value}")).collect();
-            assert!(cluster.request_together(homes[0], 0, &sets));
+            assert!(cluster.request_together(replicas[0], 0, &sets));
             cluster.run_for(seconds(1));
             let done = cluster.take_answers();
             assert!(done.len() == sets.len() && done.iter().all(|answer| answer.response == Response::Stored));
-            let copies = homes.map(|home| cluster.ask(home, &format!("mg {key} v Lone")));
+            let copies = replicas.map(|replica| cluster.ask(replica, &format!("mg {key} v Lone")));
             let seen = copies.map(|copy| copy.and_then(|answer| MetaAnswer::read(&answer)));
             let last =
                 |copy: &Option<MetaAnswer>| copy.as_ref().is_some_and(|copy| copy.value.as_deref() == Some(b"c"));
@@ -556,8 +556,8 @@ fn a_node_whose_clock_is_behind_orders_above_what_it_has_seen() {
     for_keys(&ClusterOptions::default(), |cluster, key, [_, _, viewer]| {
         for prefix in ["", "fast:"] {
             let key = format!("{prefix}{key}");
-            let homes = cluster.homes(viewer, &key);
-            let [behind, second, third] = homes[..] else { panic!("three homes: {homes:?}") };
+            let replicas = cluster.replicas_of(viewer, &key);
+            let [behind, second, third] = replicas[..] else { panic!("three homes: {replicas:?}") };
             cluster.crash(behind);
             cluster.skew_ms[behind] = -3_600_000;
             cluster.run_for(seconds(1));
@@ -633,7 +633,7 @@ fn a_member_that_is_away_stays_a_member() {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         let away = (seed % 3) as usize;
         let steady = (away + 1) % 3;
-        let before = cluster.homes(steady, "key");
+        let before = cluster.replicas_of(steady, "key");
         let epoch = cluster.view(steady).map(|view| view.epoch);
         cluster.crash(away);
         cluster.run_for(seconds(120));
@@ -641,7 +641,7 @@ fn a_member_that_is_away_stays_a_member() {
         assert_eq!((view.members.len(), Some(view.epoch)), (3, epoch), "the ring has changed");
         cluster.start(away);
         whole(&mut cluster, &ALL);
-        assert_eq!(cluster.homes(away, "key"), before);
+        assert_eq!(cluster.replicas_of(away, "key"), before);
         assert_eq!(cluster.view(away).map(|view| view.epoch), epoch);
     }
 }
@@ -727,9 +727,9 @@ fn displaced(seed: u64) -> Vec<(String, usize, [usize; 2])> {
     let cluster = Cluster::started(ClusterOptions { nodes: 4, expect: Some(4), ..ClusterOptions::default() }, seed);
     let of_key = |number: usize| {
         let key = format!("key-{number}");
-        let homes = cluster.homes(0, &key);
-        let displaced = ALL.into_iter().find(|node| !homes.contains(node))?;
-        let stay: Vec<usize> = homes.into_iter().filter(|node| *node != 3).collect();
+        let replicas = cluster.replicas_of(0, &key);
+        let displaced = ALL.into_iter().find(|node| !replicas.contains(node))?;
+        let stay: Vec<usize> = replicas.into_iter().filter(|node| *node != 3).collect();
         Some((key, displaced, stay.try_into().ok()?))
     };
     (0..100).filter_map(of_key).take(often(KEYS)).collect()
@@ -755,7 +755,7 @@ fn epoch(cluster: &Cluster, node: usize) -> u64 {
 }
 
 #[test]
-fn a_home_does_not_serve_who_has_the_partition_elsewhere() {
+fn a_replica_does_not_serve_who_has_the_partition_elsewhere() {
     for (key, displaced, [first, behind]) in displaced(0) {
         let mut cluster = three_of_four(1);
         assert_eq!(set(&mut cluster, first, &key, "a"), Some(Response::Stored));
@@ -778,7 +778,7 @@ fn a_home_does_not_serve_who_has_the_partition_elsewhere() {
 }
 
 #[test]
-fn no_read_is_stale_where_two_homes_hear_late_that_a_move_has_ended() {
+fn no_read_is_stale_where_two_replicas_hear_late_that_a_move_has_ended() {
     for (key, displaced, [first, behind]) in displaced(0) {
         let mut cluster = three_of_four(1);
         assert_eq!(set(&mut cluster, first, &key, "a"), Some(Response::Stored));
@@ -799,7 +799,7 @@ fn no_read_is_stale_where_two_homes_hear_late_that_a_move_has_ended() {
 }
 
 #[test]
-fn no_write_counts_a_home_that_has_heard_of_a_move_where_its_leader_has_not() {
+fn no_write_counts_a_replica_that_has_heard_of_a_move_where_its_leader_has_not() {
     let mut told = 0;
     for (seed, (key, displaced, [first, behind])) in displaced(0).into_iter().enumerate() {
         let mut cluster = three_of_four(seed as u64);

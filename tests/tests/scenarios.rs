@@ -417,7 +417,7 @@ fn a_set_that_was_passed_over_and_arrives_late_does_not_come_back() {
 }
 
 #[test]
-fn hints_alone_bring_a_home_what_it_missed() {
+fn hints_alone_bring_a_replica_what_it_missed() {
     for_seeds(10, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         let lonely = (seed % 3) as usize;
@@ -605,7 +605,7 @@ fn commands_that_come_together_ask_each_peer_once_and_are_answered_as_if_they_ca
 }
 
 #[test]
-fn the_first_read_of_an_item_says_so_though_a_home_has_missed_it() {
+fn the_first_read_of_an_item_says_so_though_a_replica_has_missed_it() {
     for_seeds(20, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         for number in 0..9 {

@@ -209,13 +209,13 @@ fn a_silent_peer_is_avoided_within_half_a_second_and_what_waited_for_it_goes_els
 }
 
 #[test]
-fn a_key_whose_only_home_is_silent_is_missed_at_once() {
+fn a_key_whose_only_replica_is_silent_is_missed_at_once() {
     for_seeds(20, |seed| {
         let mut cluster = Cluster::started(ClusterOptions { replicas: 1, ..options(3) }, seed);
         let sleeper = seed as usize % 3;
         let asked = (sleeper + 1) % 3;
         let keys = (0..).map(|number| format!("key-{number}"));
-        let keys: Vec<String> = keys.filter(|key| cluster.homes(asked, key) == [sleeper]).take(8).collect();
+        let keys: Vec<String> = keys.filter(|key| cluster.replicas_of(asked, key) == [sleeper]).take(8).collect();
         keys.iter().for_each(|key| set(&mut cluster, asked, key));
         cluster.pause(sleeper);
         let lines = |key: &str| [format!("get {key}"), format!("set {key} 0 0 1\r\n2"), format!("incr {key} 1")];

@@ -51,7 +51,7 @@ fn told_ring(cluster: &mut Cluster, node: usize) -> ToldRing {
 }
 
 #[test]
-fn a_client_that_is_told_the_ring_finds_the_homes_that_do_not_ask_others() {
+fn a_client_that_gets_the_ring_finds_the_replicas_that_do_not_forward() {
     let mut cluster = Cluster::started(ClusterOptions { nodes: 5, ..ClusterOptions::default() }, 13);
     cluster.run_for(Duration::from_secs(5));
     let told = told_ring(&mut cluster, 0);
@@ -66,13 +66,13 @@ fn a_client_that_is_told_the_ring_finds_the_homes_that_do_not_ask_others() {
     let mut strangers = 0;
     for number in 0..100 {
         let name = format!("key-{number}");
-        let homes = placement.homes(Key::copy_from(name.as_bytes()).expect("a key").partition());
+        let replicas = placement.replicas_of(Key::copy_from(name.as_bytes()).expect("a key").partition());
         for (node, member) in told.config.members.iter().enumerate() {
             let before = forwarded(&mut cluster);
             assert!(matches!(cluster.ask(node, &format!("get {name}")), Some(Response::Values { .. })));
-            let is_home = homes.contains(&member.slot);
-            assert_eq!(forwarded(&mut cluster) - before, u64::from(!is_home), "{name} asked of {}", member.name);
-            strangers += u64::from(!is_home);
+            let is_replica = replicas.contains(&member.slot);
+            assert_eq!(forwarded(&mut cluster) - before, u64::from(!is_replica), "{name} asked of {}", member.name);
+            strangers += u64::from(!is_replica);
         }
     }
     assert_eq!(strangers, 200, "two of five are no homes");

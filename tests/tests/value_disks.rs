@@ -83,11 +83,11 @@ fn a_partition_in_which_the_list_of_a_refetch_ends_is_kept_whole() {
 }
 
 #[test]
-fn an_old_value_on_disk_stays_gone_when_one_home_evicts_the_new_one_and_the_other_crashes() {
+fn an_old_value_on_disk_stays_gone_when_one_replica_evicts_the_new_one_and_the_other_crashes() {
     for_seeds(20, |seed| {
         let (mut cluster, key) = (ring(2, seed), format!("key-{seed}"));
-        let homes = cluster.homes(0, &key);
-        let (evicts, crashes) = (homes[seed as usize % 2], homes[1 - seed as usize % 2]);
+        let replicas = cluster.replicas_of(0, &key);
+        let (evicts, crashes) = (replicas[seed as usize % 2], replicas[1 - seed as usize % 2]);
         set(&mut cluster, 0, &key, "old");
         put_away(&mut cluster);
         set(&mut cluster, 0, &key, "new");
@@ -130,7 +130,7 @@ fn a_touch_reaches_all_copies_and_no_disk() {
 }
 
 #[test]
-fn a_delete_reaches_all_copies_whichever_home_has_evicted_its_own() {
+fn a_delete_reaches_all_copies_whichever_replica_has_evicted_its_own() {
     for evicts in ALL {
         let mut cluster = ring(3, 1);
         set(&mut cluster, 0, "all:key", "value");

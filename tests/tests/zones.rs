@@ -36,12 +36,12 @@ fn each_zone_has_one_copy_and_a_read_of_one_comes_from_the_readers() {
         }
         for number in 0..40 {
             let key = format!("key-{number}");
-            let homes = cluster.homes(0, &key);
-            let mut zones: Vec<usize> = homes.iter().map(|home| zone_of(*home)).collect();
+            let replicas = cluster.replicas_of(0, &key);
+            let mut zones: Vec<usize> = replicas.iter().map(|replica| zone_of(*replica)).collect();
             zones.sort_unstable();
-            assert_eq!(zones, [0, 1, 2], "{key} lies on {homes:?}");
-            assert!(cluster.ask(homes[0], &format!("ms {key} 1 Lall\r\na")).is_some());
-            let reader = (0..NODES).find(|node| !homes.contains(node)).expect("half of them are no homes");
+            assert_eq!(zones, [0, 1, 2], "{key} lies on {replicas:?}");
+            assert!(cluster.ask(replicas[0], &format!("ms {key} 1 Lall\r\na")).is_some());
+            let reader = (0..NODES).find(|node| !replicas.contains(node)).expect("half of them are no homes");
             let begun_us = cluster.now_us();
             let answer = cluster.ask(reader, &format!("mg {key} v Lone"));
             let took_us = cluster.now_us() - begun_us;

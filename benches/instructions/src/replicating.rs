@@ -61,8 +61,8 @@ fn coordinator(times: usize) {
     for (number, command) in led.iter().copied().cycle().take(times).enumerate() {
         ring.request(0, command);
         if (number + 1) % AT_ONCE == 0 {
-            for home in 1..NODES {
-                acknowledge(&mut ring, home);
+            for replica in 1..NODES {
+                acknowledge(&mut ring, replica);
             }
         }
     }
@@ -105,9 +105,9 @@ fn write_all(ring: &mut Ring, commands: &[Command<'_>]) {
 fn led_by_the_first<'a, 'b>(ring: &mut Ring, commands: &'a [Command<'b>]) -> Vec<&'a Command<'b>> {
     let is_led = |command: &&Command<'_>| {
         ring.request(0, command);
-        let frames: Vec<BytesMut> = (1..NODES).map(|home| ring.take_requests(0, home)).collect();
-        for (frames, home) in frames.iter().zip(1..) {
-            ring.put_requests(0, home, frames);
+        let frames: Vec<BytesMut> = (1..NODES).map(|replica| ring.take_requests(0, replica)).collect();
+        for (frames, replica) in frames.iter().zip(1..) {
+            ring.put_requests(0, replica, frames);
         }
         ring.settle();
         frames.iter().all(|frames| !frames.is_empty())
@@ -118,9 +118,9 @@ fn led_by_the_first<'a, 'b>(ring: &mut Ring, commands: &'a [Command<'b>]) -> Vec
 }
 
 /// Acknowledges all that is on the way to `home`, in place of it, and lets the first node hear it.
-fn acknowledge(ring: &mut Ring, home: usize) {
+fn acknowledge(ring: &mut Ring, replica: usize) {
     let (mut batch, mut said) = (Batch::default(), BytesMut::new());
-    ring.show_requests(0, home, |mut rest| {
+    ring.show_requests(0, replica, |mut rest| {
         while let Some((header, _)) = rest.split_first_chunk::<HEADER_BYTES>() {
             let number =
                 |at: usize| header[at..].iter().take(8).rev().fold(0, |number, byte| number << 8 | u64::from(*byte));
@@ -129,8 +129,8 @@ fn acknowledge(ring: &mut Ring, home: usize) {
         }
     });
     batch.end(&mut said);
-    ring.put_replies(home, 0, &said);
-    assert!(ring.hear_replies(home, 0));
+    ring.put_replies(replica, 0, &said);
+    assert!(ring.hear_replies(replica, 0));
 }
 
 fn requests() -> Vec<BytesMut> {

@@ -16,14 +16,14 @@ use crate::{json, keys};
 pub(super) struct Owners {
     key: Vec<u8>,
     token: Token,
-    homes: Vec<Home>,
+    replicas: Vec<OwnerRow>,
     /// Who they will be, while a member is coming, going or changing.
     next: Option<Vec<String>>,
 }
 
 /// One of them.
 #[derive(Clone, PartialEq, Debug, Serialize)]
-struct Home {
+struct OwnerRow {
     name: String,
     zone: String,
     state: String,
@@ -38,15 +38,16 @@ impl Owners {
     pub(super) fn of(ring: &Ring, key: &[u8]) -> Self {
         let token = Token::of(key);
         let partition = token.partition();
-        let mut homes: Vec<Home> = Vec::new();
-        for member in ring.homes(partition) {
+        let mut replicas: Vec<OwnerRow> = Vec::new();
+        for member in ring.replicas(partition) {
             let told = ring.members().find(|(other, _)| other.slot == member.slot).map(|(_, told)| *told);
-            let why = why(member, &homes);
-            homes.push(Home::new(member, told.unwrap_or_default(), why));
+            let why = why(member, &replicas);
+            replicas.push(OwnerRow::new(member, told.unwrap_or_default(), why));
         }
         let name = |slot| ring.config().member(slot).map_or_else(String::new, |member| member.name.to_string());
-        let next = ring.next_placement().map(|next| next.homes(partition).iter().map(|slot| name(*slot)).collect());
-        Self { key: key.to_vec(), token, homes, next }
+        let next =
+            ring.next_placement().map(|next| next.replicas_of(partition).iter().map(|slot| name(*slot)).collect());
+        Self { key: key.to_vec(), token, replicas, next }
     }
 
     pub(super) fn json(&self) -> String {
@@ -54,7 +55,7 @@ impl Owners {
         json::put_bytes(&mut object, "key", &self.key);
         object.insert("token".to_owned(), self.token_shown().into());
         object.insert("partition".to_owned(), self.token.partition().number().into());
-        object.insert("homes".to_owned(), serde_json::to_value(&self.homes).unwrap_or_default());
+        object.insert("homes".to_owned(), serde_json::to_value(&self.replicas).unwrap_or_default());
         object.insert("next_homes".to_owned(), self.next.clone().into());
         format!("{}\n", Value::Object(object))
     }
@@ -69,17 +70,24 @@ impl Owners {
     fn write(&self, paint: Paint, out: &mut String) -> std::fmt::Result {
         let (key, token, partition) = (keys::escaped(&self.key), self.token_shown(), self.token.partition().number());
         writeln!(out, "key {key}: token {token}, partition {partition}\n")?;
-        let width =
-            |of: fn(&Home) -> &str| self.homes.iter().map(|home| of(home).chars().count()).max().unwrap_or(0).max(4);
-        let (name, zone) = (width(|home| &home.name), width(|home| &home.zone));
+        let width = |of: fn(&OwnerRow) -> &str| {
+            self.replicas.iter().map(|replica| of(replica).chars().count()).max().unwrap_or(0).max(4)
+        };
+        let (name, zone) = (width(|replica| &replica.name), width(|replica| &replica.zone));
         writeln!(out, "   {:name$}  {:zone$}  {:10}  {:>6}  WHY", "NAME", "ZONE", "STATE", "SYNCED")?;
-        for (place, home) in self.homes.iter().enumerate() {
-            let state = paint.state(home.known, &format!("{:10}", home.state));
+        for (place, replica) in self.replicas.iter().enumerate() {
+            let state = paint.state(replica.known, &format!("{:10}", replica.state));
             // Rounded down: 100 % is said only when nothing is missing.
-            let synced = format!("{:>4.0} %", (home.synced * 100.0).floor());
-            let synced = if home.synced < 1.0 { paint.yellow(&synced) } else { synced };
-            let shown_zone = if home.zone.is_empty() { "-" } else { &home.zone };
-            writeln!(out, "{}. {:name$}  {shown_zone:zone$}  {state}  {synced}  {}", place + 1, home.name, home.why)?;
+            let synced = format!("{:>4.0} %", (replica.synced * 100.0).floor());
+            let synced = if replica.synced < 1.0 { paint.yellow(&synced) } else { synced };
+            let shown_zone = if replica.zone.is_empty() { "-" } else { &replica.zone };
+            writeln!(
+                out,
+                "{}. {:name$}  {shown_zone:zone$}  {state}  {synced}  {}",
+                place + 1,
+                replica.name,
+                replica.why
+            )?;
         }
         if let Some(next) = &self.next {
             writeln!(out, "\nafter the current change of the ring: {}", next.join(", "))?;
@@ -92,7 +100,7 @@ impl Owners {
     }
 }
 
-impl Home {
+impl OwnerRow {
     fn new(member: &RingMember, told: ToldMember, why: String) -> Self {
         Self {
             name: member.name.to_string(),
@@ -107,9 +115,9 @@ impl Home {
 }
 
 /// Why the ring's walk took this member after those: clockwise from the key's partition, distinct zones first.
-fn why(member: &RingMember, before: &[Home]) -> String {
+fn why(member: &RingMember, before: &[OwnerRow]) -> String {
     let zone = &member.share.zone;
-    match before.iter().find(|home| home.zone == *zone && !zone.is_empty()) {
+    match before.iter().find(|replica| replica.zone == *zone && !zone.is_empty()) {
         _ if before.is_empty() => "first clockwise".to_owned(),
         Some(same) => format!("next clockwise, in zone {zone} like {}: no other zone is left", same.name),
         None if zone.is_empty() => "next clockwise".to_owned(),
@@ -123,18 +131,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn homes_are_told_in_order_with_reasons() {
+    fn replicas_are_shown_in_order_with_reasons() {
         let ring = ring(3, &["n1 a 100 active alive 1000", "n2 a 100 active alive 1000", "n3 b 100 active failed 333"]);
         let owners = Owners::of(&ring, b"greeting");
-        let names: Vec<&str> = owners.homes.iter().map(|home| home.name.as_str()).collect();
+        let names: Vec<&str> = owners.replicas.iter().map(|replica| replica.name.as_str()).collect();
         let expected: Vec<String> =
-            ring.homes(Token::of(b"greeting").partition()).map(|member| member.name.to_string()).collect();
+            ring.replicas(Token::of(b"greeting").partition()).map(|member| member.name.to_string()).collect();
         assert_eq!(names, expected);
         // Two zones: whichever is first, the other zone comes second, and the third must share one.
-        assert_eq!(owners.homes[0].why, "first clockwise");
-        assert_ne!(owners.homes[0].zone, owners.homes[1].zone);
-        assert_eq!(owners.homes[1].why, format!("next clockwise in another zone, {}", owners.homes[1].zone));
-        assert!(owners.homes[2].why.ends_with("no other zone is left"), "{}", owners.homes[2].why);
+        assert_eq!(owners.replicas[0].why, "first clockwise");
+        assert_ne!(owners.replicas[0].zone, owners.replicas[1].zone);
+        assert_eq!(owners.replicas[1].why, format!("next clockwise in another zone, {}", owners.replicas[1].zone));
+        assert!(owners.replicas[2].why.ends_with("no other zone is left"), "{}", owners.replicas[2].why);
 
         let text = owners.text(PLAIN);
         assert!(text.starts_with("key greeting: token ") && text.contains("  failed        33 %  "), "{text}");
@@ -149,7 +157,7 @@ mod tests {
     fn a_move_under_way_is_told() {
         let ring = ring(1, &["n1 - 100 leaving alive 1000", "n2 - 100 active alive 1000"]);
         let of_n1 = (0..100).map(|key| Owners::of(&ring, format!("k{key}").as_bytes()));
-        let owners = of_n1.into_iter().find(|owners| owners.homes[0].name == "n1").expect("one of a hundred keys");
+        let owners = of_n1.into_iter().find(|owners| owners.replicas[0].name == "n1").expect("one of a hundred keys");
         assert_eq!(owners.next.as_deref(), Some(&["n2".to_owned()][..]));
         assert!(owners.text(PLAIN).contains("\nafter the current change of the ring: n2\n"), "{}", owners.text(PLAIN));
     }

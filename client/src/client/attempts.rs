@@ -65,8 +65,8 @@ impl Client {
             return error;
         }
         let unreachable = || {
-            let homes = view.topology.home_numbers(key);
-            let mut links = homes.into_iter().filter_map(|home| view.link(home));
+            let replicas = view.topology.replica_indices(key);
+            let mut links = replicas.into_iter().filter_map(|replica| view.link(replica));
             let why = links.find_map(|link| Some(link.unreachable()?.at(link.address())));
             // This call has sent nothing.
             why.filter(|why| !why.may_have_been_applied())

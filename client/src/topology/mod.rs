@@ -20,7 +20,7 @@ use memring_protocol::text::MemberState;
 pub(crate) use self::discover::{Discovered, discover};
 use self::jump::JumpHash;
 use self::ketama::Ketama;
-pub(crate) use self::ring::Homes;
+pub(crate) use self::ring::ReplicaIndices;
 pub use self::ring::Ring;
 #[cfg(test)]
 pub(crate) use self::ring::tests as ring_tests;
@@ -131,23 +131,23 @@ impl Topology {
 
     /// The servers of a key, first home first: its homes on a ring, all servers if any node answers, or one of several
     /// memcached servers.
-    pub fn homes(&self, key: &[u8]) -> Vec<&Server> {
-        self.home_numbers(key).into_iter().map(|number| &self.servers[number]).collect()
+    pub fn replicas(&self, key: &[u8]) -> Vec<&Server> {
+        self.replica_indices(key).into_iter().map(|number| &self.servers[number]).collect()
     }
 
     /// The same as places in [`Topology::servers`].
-    pub(crate) fn home_numbers(&self, key: &[u8]) -> Homes {
+    pub(crate) fn replica_indices(&self, key: &[u8]) -> ReplicaIndices {
         self.placed(key).0
     }
 
     /// The homes of a key, and where the order of all other servers begins. It hashes the key once.
-    pub(crate) fn placed(&self, key: &[u8]) -> (Homes, usize) {
+    pub(crate) fn placed(&self, key: &[u8]) -> (ReplicaIndices, usize) {
         let count = self.servers.len();
         let rotation = |token: Token| (token.0 % count.max(1) as u64) as usize;
         match &self.placing {
             Placing::Ring(ring) => {
                 let token = Token::of(key);
-                (ring.home_numbers(token), rotation(token))
+                (ring.replica_indices(token), rotation(token))
             }
             // By key, so that gets of one key use the same server and can be joined.
             Placing::AnyNode => {
@@ -173,10 +173,10 @@ mod tests {
         let topology = Topology::of_any_node(&addresses(3));
         let mut first = [0; 3];
         for key in 0..300 {
-            let homes: Vec<usize> = topology.home_numbers(format!("key-{key}").as_bytes()).to_vec();
-            assert_eq!(homes.len(), 3);
-            assert!((0..3).all(|server| homes.contains(&server)));
-            first[homes[0]] += 1;
+            let replicas: Vec<usize> = topology.replica_indices(format!("key-{key}").as_bytes()).to_vec();
+            assert_eq!(replicas.len(), 3);
+            assert!((0..3).all(|server| replicas.contains(&server)));
+            first[replicas[0]] += 1;
         }
         assert!(first.iter().all(|&count| count > 60), "{first:?}");
         assert!(topology.is_one_cache() && topology.ring().is_none());
@@ -188,9 +188,9 @@ mod tests {
             let topology = Topology::of_memcached(&addresses(4), hash);
             let mut counts = [0; 4];
             for key in 0..4000 {
-                let homes: Vec<usize> = topology.home_numbers(format!("key-{key}").as_bytes()).to_vec();
-                let [home] = homes[..] else { panic!("{homes:?}") };
-                counts[home] += 1;
+                let replicas: Vec<usize> = topology.replica_indices(format!("key-{key}").as_bytes()).to_vec();
+                let [replica] = replicas[..] else { panic!("{replicas:?}") };
+                counts[replica] += 1;
             }
             assert!(counts.iter().all(|&count| count > 700), "{hash:?}: {counts:?}");
             assert!(!topology.is_one_cache());
@@ -204,7 +204,7 @@ mod tests {
             Topology::of_memcached(&[], Hash::Ketama),
             Topology::of_memcached(&[], Hash::Jump),
         ] {
-            assert!(topology.homes(b"key").is_empty());
+            assert!(topology.replicas(b"key").is_empty());
         }
     }
 }

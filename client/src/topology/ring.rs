@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 use super::Server;
 
 /// The homes of a key, as places among the servers.
-pub(crate) type Homes = SmallVec<[usize; 4]>;
+pub(crate) type ReplicaIndices = SmallVec<[usize; 4]>;
 
 /// A ring.
 #[derive(Clone, PartialEq, Eq)]
@@ -74,9 +74,9 @@ impl Ring {
     }
 
     /// The members that are homes of a partition now, in the ring's order.
-    pub fn homes(&self, partition: Partition) -> impl Iterator<Item = &RingMember> {
+    pub fn replicas(&self, partition: Partition) -> impl Iterator<Item = &RingMember> {
         self.current
-            .homes(partition)
+            .replicas_of(partition)
             .iter()
             .filter_map(|slot| self.place(*slot))
             .map(|at| &self.told.config.members[at])
@@ -87,15 +87,15 @@ impl Ring {
     }
 
     /// The homes of a key. Those that stay homes come first.
-    pub(super) fn home_numbers(&self, token: Token) -> Homes {
+    pub(super) fn replica_indices(&self, token: Token) -> ReplicaIndices {
         let partition = token.partition();
-        let homes = self.current.homes(partition);
-        let Some(next) = &self.next else { return homes.iter().filter_map(|slot| self.place(*slot)).collect() };
-        let next = next.homes(partition);
-        let (stay, go): (Homes, Homes) = homes
+        let replicas = self.current.replicas_of(partition);
+        let Some(next) = &self.next else { return replicas.iter().filter_map(|slot| self.place(*slot)).collect() };
+        let next = next.replicas_of(partition);
+        let (stay, go): (ReplicaIndices, ReplicaIndices) = replicas
             .iter()
             .filter_map(|slot| Some((self.place(*slot)?, next.contains(slot))))
-            .fold((Homes::new(), Homes::new()), |(mut stay, mut go), (place, stays)| {
+            .fold((ReplicaIndices::new(), ReplicaIndices::new()), |(mut stay, mut go), (place, stays)| {
                 if stays {
                     stay.push(place)
                 } else {
@@ -156,28 +156,29 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn homes_are_those_of_the_servers_own_placement() {
+    fn replicas_are_those_of_the_servers_own_placement() {
         let told =
             told(1, &[("", Standing::Active), ("", Standing::Active), ("", Standing::Active), ("", Standing::Active)]);
         let placement = Placement::current(&told.config);
         let topology = Topology::of_ring(Ring::of(told.clone(), None));
         for number in 0..1000 {
             let key = format!("key-{number}");
-            let slots = placement.homes(Token::of(key.as_bytes()).partition());
+            let slots = placement.replicas_of(Token::of(key.as_bytes()).partition());
             let expected: Vec<String> =
                 slots.iter().map(|slot| told.config.member(*slot).expect("a member").name.to_string()).collect();
-            let found: Vec<&str> = topology.homes(key.as_bytes()).iter().map(|server| server.name.as_str()).collect();
+            let found: Vec<&str> =
+                topology.replicas(key.as_bytes()).iter().map(|server| server.name.as_str()).collect();
             assert_eq!(found, expected, "{key}");
             let ring = topology.ring().expect("a ring");
             let named: Vec<String> =
-                ring.homes(Token::of(key.as_bytes()).partition()).map(|member| member.name.to_string()).collect();
+                ring.replicas(Token::of(key.as_bytes()).partition()).map(|member| member.name.to_string()).collect();
             assert_eq!(named, expected);
         }
         assert_eq!(topology.servers()[2].address, "10.0.0.2:11211");
     }
 
     #[test]
-    fn while_a_member_joins_homes_that_stay_come_before_those_that_go() {
+    fn while_a_member_joins_replicas_that_stay_come_before_those_that_go() {
         let active = ("", Standing::Active);
         let told = told(2, &[active.clone(), active.clone(), active, ("", Standing::Joining)]);
         let next = Placement::next(&told.config);
@@ -187,9 +188,9 @@ pub(crate) mod tests {
             let key = format!("key-{number}");
             let partition = Token::of(key.as_bytes()).partition();
             let stays: Vec<bool> = topology
-                .home_numbers(key.as_bytes())
+                .replica_indices(key.as_bytes())
                 .into_iter()
-                .map(|place| next.homes(partition).contains(&told.config.members[place].slot))
+                .map(|place| next.replicas_of(partition).contains(&told.config.members[place].slot))
                 .collect();
             assert_eq!(stays.len(), 3);
             assert!(stays.is_sorted_by(|a, b| a >= b), "{stays:?}");

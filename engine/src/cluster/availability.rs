@@ -229,7 +229,7 @@ mod tests {
         let config = RingConfig { ring_id: RingId(1), epoch: Epoch(1), cluster, replicas, vnodes: 64, members };
         let placement = Placement::current(&config);
         let presence = config.members.iter().map(|member| member.slot).zip(states.iter().copied()).collect();
-        Census { config: &config, replicas: &|partition| placement.homes(partition), presence: &presence, level }
+        Census { config: &config, replicas: &|partition| placement.replicas_of(partition), presence: &presence, level }
             .availability()
     }
 

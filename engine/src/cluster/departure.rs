@@ -41,8 +41,8 @@ pub struct Claim {
 
 impl Claim {
     /// For a node that will be back. If `others` are too few, the claim is unmet until a replica returns or is replaced.
-    pub fn of_stop(partition: Partition, homes: usize, others: Slots) -> Self {
-        let needed = needed_to_stop(homes);
+    pub fn of_stop(partition: Partition, replica_count: usize, others: Slots) -> Self {
+        let needed = needed_to_stop(replica_count);
         Self { partition, others, needed }
     }
 
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn a_stop_needs_a_majority_of_others_or_all_there_are() {
-        let needed = |homes, others: &[u16]| Claim::of_stop(partition(1), homes, slots(others)).needed;
+        let needed = |replica_count, others: &[u16]| Claim::of_stop(partition(1), replica_count, slots(others)).needed;
         assert_eq!([needed(3, &[1, 2]), needed(2, &[1]), needed(5, &[1, 2, 3, 4]), needed(1, &[])], [2, 1, 3, 0]);
         assert_eq!([needed(3, &[1]), needed(3, &[]), needed(5, &[1, 2])], [2, 2, 3], "also while replicas are down");
     }

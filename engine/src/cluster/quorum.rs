@@ -28,8 +28,8 @@ pub enum Verdict {
 }
 
 #[derive(Clone, Debug)]
-struct HomeSet {
-    homes: Slots,
+struct ReplicaSet {
+    replicas: Slots,
     needed: usize,
     yes: u64,
     no: u64,
@@ -37,20 +37,20 @@ struct HomeSet {
     held: u64,
 }
 
-impl HomeSet {
-    fn new(homes: &[Slot], needed: usize) -> Self {
-        assert!(homes.len() <= REPLICAS_MAX, "a preference list of {} homes", homes.len());
-        Self { homes: Slots::from_slice(homes), needed, yes: 0, no: 0, held: 0 }
+impl ReplicaSet {
+    fn new(replicas: &[Slot], needed: usize) -> Self {
+        assert!(replicas.len() <= REPLICAS_MAX, "a preference list of {} homes", replicas.len());
+        Self { replicas: Slots::from_slice(replicas), needed, yes: 0, no: 0, held: 0 }
     }
 
     fn bit(&self, slot: Slot) -> u64 {
-        self.homes.iter().position(|home| *home == slot).map_or(0, |index| 1 << index)
+        self.replicas.iter().position(|replica| *replica == slot).map_or(0, |index| 1 << index)
     }
 
     fn verdict(&self) -> Verdict {
         if self.yes.count_ones() as usize >= self.needed {
             Verdict::Reached
-        } else if self.homes.len() - ((self.no & !self.yes).count_ones() as usize) < self.needed {
+        } else if self.replicas.len() - ((self.no & !self.yes).count_ones() as usize) < self.needed {
             Verdict::Impossible
         } else {
             Verdict::Pending
@@ -61,22 +61,22 @@ impl HomeSet {
 /// A count over the homes of one partition.
 #[derive(Clone, Debug)]
 pub struct Quorum {
-    current: HomeSet,
+    current: ReplicaSet,
     /// Only while the ring changes.
-    next: Option<Box<HomeSet>>,
+    next: Option<Box<ReplicaSet>>,
 }
 
 impl Quorum {
     /// Needs `copies` of `current`, and at least a majority. While a member moves it needs as many of `next`.
     /// [`COPIES_ALL`] means all of each.
     pub fn of_writes(current: &[Slot], next: Option<&[Slot]>, copies: u8) -> Self {
-        let wanted = |homes: &[Slot]| if copies == COPIES_ALL { homes.len() } else { usize::from(copies) };
+        let wanted = |replicas: &[Slot]| if copies == COPIES_ALL { replicas.len() } else { usize::from(copies) };
         let needed = wanted(current).max(majority(current.len()));
-        let next = next.map(|homes| {
-            let needed = wanted(homes).min(homes.len()).max(majority(homes.len()));
-            Box::new(HomeSet::new(homes, needed))
+        let next = next.map(|replicas| {
+            let needed = wanted(replicas).min(replicas.len()).max(majority(replicas.len()));
+            Box::new(ReplicaSet::new(replicas, needed))
         });
-        Self { current: HomeSet::new(current, needed), next }
+        Self { current: ReplicaSet::new(current, needed), next }
     }
 
     /// Needs a majority of `current`, and also of `next` while a member moves.
@@ -111,7 +111,7 @@ impl Quorum {
 
     /// Where the count stands.
     pub fn verdict(&self) -> Verdict {
-        match (self.current.verdict(), self.next.as_deref().map(HomeSet::verdict)) {
+        match (self.current.verdict(), self.next.as_deref().map(ReplicaSet::verdict)) {
             (Verdict::Impossible, _) | (_, Some(Verdict::Impossible)) => Verdict::Impossible,
             (Verdict::Reached, None | Some(Verdict::Reached)) => Verdict::Reached,
             _ => Verdict::Pending,
@@ -140,19 +140,19 @@ impl Quorum {
 
     /// Whether every home said yes, counted or not.
     pub fn is_held_by_all(&self) -> bool {
-        self.sets().all(|set| set.held.trailing_ones() as usize == set.homes.len())
+        self.sets().all(|set| set.held.trailing_ones() as usize == set.replicas.len())
     }
 
-    fn sets(&self) -> impl Iterator<Item = &HomeSet> {
+    fn sets(&self) -> impl Iterator<Item = &ReplicaSet> {
         std::iter::once(&self.current).chain(self.next.as_deref())
     }
 
     /// All homes of both sets, each once.
-    pub fn homes(&self) -> Slots {
-        let mut all = Slots::from_slice(&self.current.homes);
-        for home in self.next.iter().flat_map(|next| &next.homes) {
-            if !all.contains(home) {
-                all.push(*home);
+    pub fn replicas(&self) -> Slots {
+        let mut all = Slots::from_slice(&self.current.replicas);
+        for replica in self.next.iter().flat_map(|next| &next.replicas) {
+            if !all.contains(replica) {
+                all.push(*replica);
             }
         }
         all
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_level_is_at_least_a_majority_and_each_home_counts_once() {
+    fn a_level_is_at_least_a_majority_and_each_replica_counts_once() {
         use Verdict::{Impossible, Pending, Reached};
         check(&[0, 1, 2], None, 1, "0+", Pending);
         check(&[0, 1, 2], None, 1, "0+0+", Pending);
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_home_that_is_not_synced_counts_only_in_the_next_set() {
+    fn a_replica_that_is_not_synced_counts_only_in_the_next_set() {
         use Verdict::{Impossible, Pending, Reached};
         check(&[0, 1, 2], None, 2, "0+1~", Pending);
         check(&[0, 1, 2], None, 2, "0+1~2~", Impossible);

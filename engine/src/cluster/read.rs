@@ -182,7 +182,7 @@ impl ReadOp {
         self.waiting_for_value &= !bit;
         let version = match result {
             ReadResult::Refused(refusal) => {
-                self.is_disputed |= matches!(refusal, Refusal::Epoch(_) | Refusal::NotHome);
+                self.is_disputed |= matches!(refusal, Refusal::Epoch(_) | Refusal::NotReplica);
                 return;
             }
             // The node asks again for the missing part.
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn homes_that_differ_are_confirmed() {
+    fn replicas_that_differ_are_confirmed() {
         for (value, digest) in [(found(5), 6), (found(6), 5), (ReadResult::Absent, 5)] {
             let (mut op, _) = read(2);
             answer(&mut op, 0, value);
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_goes_to_the_next_home_until_there_is_none() {
+    fn a_refusal_goes_to_the_next_replica_until_there_is_none() {
         let (mut op, _) = read(2);
         let refused = || ReadResult::Refused(Refusal::Recovering);
         assert_eq!(answer(&mut op, 0, refused()), [ReadStep::Ask(slot(2), Want::Value)]);
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn homes_that_place_the_key_differently_are_no_miss() {
+    fn replicas_with_another_placement_are_no_miss() {
         let (mut op, _) = read(2);
         let refused = |refusal| ReadResult::Refused(refusal);
         answer(&mut op, 0, refused(Refusal::Epoch(memring_protocol::ring::Epoch(2))));
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn an_only_home_that_is_lost_on_its_way_out_is_stood_in_for_by_its_heir() {
+    fn an_only_replica_that_is_lost_on_its_way_out_is_stood_in_for_by_its_heir() {
         for (heir, expected) in [
             (found(5), ReadStep::Answer(Some((entry(5), Seen::default())))),
             (ReadResult::Refused(Refusal::Recovering), ReadStep::Unmet),
@@ -451,8 +451,8 @@ mod tests {
     }
 
     #[test]
-    fn a_miss_beside_a_home_that_places_the_key_differently_is_the_leaders_to_tell() {
-        for (refusal, step) in [(Refusal::NotHome, ReadStep::Confirm), (Refusal::Busy, ReadStep::Answer(None))] {
+    fn the_leader_decides_a_miss_beside_a_replica_with_another_placement() {
+        for (refusal, step) in [(Refusal::NotReplica, ReadStep::Confirm), (Refusal::Busy, ReadStep::Answer(None))] {
             let (mut op, _) = read(1);
             assert_eq!(answer(&mut op, 0, ReadResult::Absent), [ReadStep::Ask(slot(1), Want::Value)]);
             assert_eq!(answer(&mut op, 1, ReadResult::Refused(refusal)), [ReadStep::Ask(slot(2), Want::Value)]);
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hedge_that_finds_nothing_waits_for_the_first_home() {
+    fn a_hedge_that_finds_nothing_waits_for_the_first_replica() {
         let (mut op, _) = read(1);
         assert_eq!(op.on_slow(), Some(ReadStep::Ask(slot(1), Want::Value)));
         assert_eq!(answer(&mut op, 1, ReadResult::Absent), []);

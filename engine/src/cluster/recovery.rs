@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn three_homes_need_two_sources() {
+    fn three_replicas_need_two_sources() {
         assert_eq!([1, 2, 3, 4, 5].map(witnesses_needed), [1, 1, 2, 2, 3]);
         let mut recovery = recovery_of_three();
         assert_eq!(recovery.fetches(Mono(0), [slot(1), slot(2)]).len(), 1, "one home a partition at a time");
@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn a_home_to_come_takes_nothing_for_the_truth_that_a_home_has_not_said() {
+    fn a_replica_to_come_takes_nothing_for_the_truth_that_a_replica_has_not_said() {
         let mut recovery = Recovery::default();
         recovery.begin(partition(), &[slot(1)], 1, true);
         page(&mut recovery, 1, Err(Refusal::Recovering), None);
@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn a_home_that_is_away_is_waited_for_until_it_is_gone() {
+    fn a_replica_that_is_away_is_waited_for_until_it_is_gone() {
         let mut recovery = recovery_of_three();
         page(&mut recovery, 1, Ok(()), None);
         assert_eq!(recovery.settle(false, |_| SourceStanding::Away), []);
@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn a_home_whose_page_moves_is_not_asked_again() {
+    fn a_fetch_that_makes_progress_is_not_retried() {
         let mut recovery = recovery_of_three();
         assert_eq!(recovery.fetches(Mono(0), [slot(1)]).len(), 1);
         let mut now = Mono(0);
@@ -486,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn two_slow_homes_that_refuse_in_turn_are_each_asked_for_every_partition() {
+    fn two_slow_replicas_that_refuse_alternately_each_get_fetches_for_every_partition() {
         let (mut recovery, mut now) = (Recovery::default(), Mono(0));
         let partitions = (0..8 * FETCH_PARTITIONS_MAX as u16).filter_map(Partition::new);
         partitions.for_each(|partition| recovery.begin(partition, &[slot(1), slot(2)], 2, false));
@@ -505,7 +505,7 @@ mod tests {
     fn a_refusal_for_another_epoch_says_nothing_about_the_copy() {
         let mut recovery = recovery_of_three();
         page(&mut recovery, 1, Err(Refusal::Recovering), None);
-        page(&mut recovery, 2, Err(Refusal::NotHome), None);
+        page(&mut recovery, 2, Err(Refusal::NotReplica), None);
         assert_eq!(recovery.settle(false, reachable), []);
         assert_eq!(recovery.fetches(Mono(2), [slot(1), slot(2)]), [], "asked again only after a while");
     }

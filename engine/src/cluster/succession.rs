@@ -112,8 +112,8 @@ impl Succession {
 
     /// What the saved copy of the member `me` needs. `None` if that member was no replica of the partition.
     pub fn cover(&self, partition: Partition, me: Slot) -> Option<Cover> {
-        let current = self.current.homes(partition);
-        let next = self.next.as_ref().map_or(current, |next| next.homes(partition));
+        let current = self.current.replicas_of(partition);
+        let next = self.next.as_ref().map_or(current, |next| next.replicas_of(partition));
         let in_both = current.iter().filter(|slot| next.contains(slot));
         let mut replicas: Slots = in_both.filter_map(|slot| self.slots.get(slot).copied()).collect();
         replicas.remove(replicas.iter().position(|slot| *slot == me)?);

@@ -66,7 +66,7 @@ impl AvailabilityTracker {
         let level = shared.write_level(&topology, b"");
         let inputs = Some((config.ring_id, config.epoch, level));
         if (inputs, &presence) != (self.config, &self.presence) {
-            let replicas = &|partition| layout.homes(partition);
+            let replicas = &|partition| layout.replicas(partition);
             shared.set_availability(Census { config, replicas, presence: &presence, level }.availability());
             (self.config, self.presence) = (inputs, presence);
         }

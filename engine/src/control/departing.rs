@@ -215,18 +215,18 @@ impl Control {
     /// The partitions that this node holds, and the homes that must hold them when it goes.
     fn claims(&self, layout: &Layout, me: Slot, lends: bool, staying: &BTreeSet<Slot>) -> Vec<Claim> {
         let claim = |partition: Partition| {
-            let homes = layout.homes(partition);
-            if !homes.contains(&me) {
+            let replicas = layout.replicas(partition);
+            if !replicas.contains(&me) {
                 return None;
             }
             if !lends {
-                let others: Slots = homes.iter().copied().filter(|slot| staying.contains(slot)).collect();
+                let others: Slots = replicas.iter().copied().filter(|slot| staying.contains(slot)).collect();
                 let is_held = self.shared.standings.is_synced(partition);
-                return is_held.then(|| Claim::of_stop(partition, homes.len(), others));
+                return is_held.then(|| Claim::of_stop(partition, replicas.len(), others));
             }
-            match layout.next_homes(partition) {
+            match layout.next_replicas(partition) {
                 Some(next) => {
-                    let heirs = next.iter().copied().filter(|slot| !homes.contains(slot)).collect();
+                    let heirs = next.iter().copied().filter(|slot| !replicas.contains(slot)).collect();
                     Some(Claim::of_leave(partition, heirs))
                 }
                 // The move has not begun, or another member's move is under way.

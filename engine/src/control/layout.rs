@@ -58,8 +58,8 @@ impl Control {
             Partition::all().for_each(|partition| self.note_ownership(&layout, partition, false));
         }
         for partition in Partition::all() {
-            let homes = layout.all_homes(partition);
-            let owned = me.is_some_and(|me| homes.contains(&me));
+            let replicas = layout.all_replicas(partition);
+            let owned = me.is_some_and(|me| replicas.contains(&me));
             self.note_ownership(&layout, partition, owned);
         }
         self.share_repair(now, &layout, me);
@@ -104,23 +104,23 @@ impl Control {
             }
             return;
         }
-        let homes = layout.homes(partition);
+        let replicas = layout.replicas(partition);
         // If a member leaves and nobody takes its place, its copy may be one of the majority that holds a write, and
         // from then on one copy fewer exists. So the remaining homes compare theirs first. They count meanwhile.
-        let dwindles = layout.next_homes(partition).is_some_and(|next| next.len() < homes.len());
+        let dwindles = layout.next_replicas(partition).is_some_and(|next| next.len() < replicas.len());
         let whole = standings.is_synced(partition);
         if dwindles || !whole {
             let me = self.shared.topology().me();
-            let sources: Slots = homes.iter().copied().filter(|slot| Some(*slot) != me).collect();
+            let sources: Slots = replicas.iter().copied().filter(|slot| Some(*slot) != me).collect();
             // This node's own complete copy counts too. So nobody waits for a leaving member that dies.
-            let needed = (witnesses_needed(homes.len()) - usize::from(whole)).max(1);
-            let is_to_come = !me.is_some_and(|me| homes.contains(&me));
+            let needed = (witnesses_needed(replicas.len()) - usize::from(whole)).max(1);
+            let is_to_come = !me.is_some_and(|me| replicas.contains(&me));
             self.recovery.begin(partition, &sources, needed, is_to_come);
             // A copy that was complete once is a witness already. It must only make up for a replica that leaves.
             let witnesses = match (self.was_complete[partition.index()], dwindles) {
                 (true, false) => 0,
-                (true, true) => witnesses_needed(homes.len()) - 1,
-                (false, _) => witnesses_to_copy(homes.len()),
+                (true, true) => witnesses_needed(replicas.len()) - 1,
+                (false, _) => witnesses_to_copy(replicas.len()),
             };
             self.recovery.require_witnesses(partition, witnesses);
             if let Some(cover) = self.returning.cover(partition) {

@@ -128,7 +128,7 @@ impl Control {
 /// How many partitions have no replica that is up, and how many others have a majority that is down.
 fn losses(layout: &Layout, is_down: impl Fn(Slot) -> bool) -> (usize, usize) {
     let (mut lost, mut at_risk) = (0, 0);
-    for replicas in Partition::all().map(|partition| layout.homes(partition)) {
+    for replicas in Partition::all().map(|partition| layout.replicas(partition)) {
         let down = replicas.iter().filter(|slot| is_down(**slot)).count();
         lost += usize::from(down == replicas.len());
         at_risk += usize::from((majority(replicas.len())..replicas.len()).contains(&down));

@@ -24,7 +24,8 @@ impl Control {
             layout.replicas() > 2 || popularity.is_promoted || popularity.frequency > 1
         };
         for item in popular.into_iter().filter(is_shared) {
-            for replica in layout.all_homes(item.0.partition()).into_iter().filter(|slot| Some(*slot) != topology.me())
+            for replica in
+                layout.all_replicas(item.0.partition()).into_iter().filter(|slot| Some(*slot) != topology.me())
             {
                 match reports.iter_mut().find(|(slot, _)| *slot == replica) {
                     Some((_, items)) => items.push(item),

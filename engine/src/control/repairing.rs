@@ -44,13 +44,13 @@ impl Control {
         let mut shared: BTreeMap<Slot, BTreeSet<Partition>> = BTreeMap::new();
         let mut agreements = self.shared.agreements.lock();
         for partition in Partition::all() {
-            let all = layout.all_homes(partition);
+            let all = layout.all_replicas(partition);
             let others = all.iter().copied().filter(|slot| me.is_some_and(|me| *slot != me && all.contains(&me)));
             self.shared.store.set_settled(partition, agreements.share(partition, others));
-            let homes = layout.homes(partition);
-            let Some(me) = me.filter(|me| homes.contains(me)) else { continue };
+            let replicas = layout.replicas(partition);
+            let Some(me) = me.filter(|me| replicas.contains(me)) else { continue };
             // Of each pair the home with the lower slot asks.
-            for other in homes.iter().filter(|other| **other > me) {
+            for other in replicas.iter().filter(|other| **other > me) {
                 shared.entry(*other).or_default().insert(partition);
             }
         }
@@ -148,7 +148,7 @@ impl Control {
         let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return };
         for slot in self.comparing.suspected_away.extract_if(.., |slot| self.shared.is_usable(&topology, *slot)) {
             let is_shared =
-                |partition: &Partition| [slot, me].iter().all(|home| layout.homes(*partition).contains(home));
+                |partition: &Partition| [slot, me].iter().all(|replica| layout.replicas(*partition).contains(replica));
             others.insert(slot, Partition::all().filter(is_shared).collect());
         }
         for (slot, partitions) in others {

@@ -156,7 +156,7 @@ impl Returning {
             (Err(objection), _) => return self.drop_all(objection),
         };
         let saved = self.undecided.take()?;
-        let held = saved.partitions.iter().copied().filter(|partition| layout.homes(*partition).contains(&me));
+        let held = saved.partitions.iter().copied().filter(|partition| layout.replicas(*partition).contains(&me));
         self.candidates = held.filter_map(|partition| Some((partition, succession.cover(partition, me)?))).collect();
         Some(Verdict::Keep(saved))
     }

@@ -72,7 +72,7 @@ impl Control {
         }
         self.was_complete[partition.index()] = false;
         self.returning.forget(partition);
-        let replicas = topology.layout().map_or(1, |layout| layout.homes(partition).len());
+        let replicas = topology.layout().map_or(1, |layout| layout.replicas(partition).len());
         self.recovery.restart(partition, witnesses_to_copy(replicas));
     }
 

@@ -47,9 +47,9 @@ pub(crate) fn admit(topology: &Topology, epoch: Epoch, partition: Partition) -> 
     if !topology.agrees(epoch, partition) {
         return Err(Refusal::Epoch(topology.epoch()));
     }
-    let home =
-        layout.homes(partition).contains(&me) || layout.next_homes(partition).is_some_and(|homes| homes.contains(&me));
-    if home { Ok(()) } else { Err(Refusal::NotHome) }
+    let is_replica = layout.replicas(partition).contains(&me)
+        || layout.next_replicas(partition).is_some_and(|replicas| replicas.contains(&me));
+    if is_replica { Ok(()) } else { Err(Refusal::NotReplica) }
 }
 
 /// Answers any request except writes, which the leader must order, counts, which `report` gives, and pings and ring

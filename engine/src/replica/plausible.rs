@@ -61,7 +61,7 @@ impl Horizon {
     fn refusal(self, refusal: Refusal) -> bool {
         match refusal {
             Refusal::Fenced(ballot) => self.ballot(ballot),
-            Refusal::Recovering | Refusal::Epoch(_) | Refusal::NotHome | Refusal::Busy => true,
+            Refusal::Recovering | Refusal::Epoch(_) | Refusal::NotReplica | Refusal::Busy => true,
         }
     }
 }

@@ -44,8 +44,8 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
         }
         Survey::Start(partitions) => {
             let mut suspects = shared.suspects.lock();
-            let homes = partitions.into_iter().filter(|of| stands(shared, topology, asker, *of).is_ok());
-            suspects.extend(homes.map(|partition| (asker.slot, partition)));
+            let shared_partitions = partitions.into_iter().filter(|of| stands(shared, topology, asker, *of).is_ok());
+            suspects.extend(shared_partitions.map(|partition| (asker.slot, partition)));
             Surveyed::Noted
         }
     };
@@ -56,8 +56,8 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
 /// Whether both nodes are homes of the partition, and this one's copy is complete.
 fn stands(shared: &Shared, topology: &Topology, asker: Asker, partition: Partition) -> Result<(), Refusal> {
     admit(topology, asker.epoch, partition)?;
-    if !topology.layout().is_some_and(|layout| layout.homes(partition).contains(&asker.slot)) {
-        return Err(Refusal::NotHome);
+    if !topology.layout().is_some_and(|layout| layout.replicas(partition).contains(&asker.slot)) {
+        return Err(Refusal::NotReplica);
     }
     if shared.standings.is_synced(partition) { Ok(()) } else { Err(Refusal::Recovering) }
 }
@@ -151,8 +151,8 @@ pub(crate) fn owe(
     if tokens.is_empty() {
         return owed;
     }
-    let homes = topology.layout().map_or(&[][..], |layout| layout.homes(partition));
-    let others = homes.iter().copied().filter(|slot| Some(*slot) != topology.me() && *slot != target);
+    let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
+    let others = replicas.iter().copied().filter(|slot| Some(*slot) != topology.me() && *slot != target);
     let others: Slots = others.filter(|slot| shared.is_usable(topology, *slot)).collect();
     let mut tokens: Vec<Token> = tokens.iter().copied().map(Token).collect();
     tokens.sort_unstable();

@@ -165,7 +165,7 @@ fn hint_figures(shared: &Shared, now: UnixMillis) -> HintFigures {
 /// The partitions of this node with complete and with incomplete copies, and those that it leads.
 fn partition_figures(shared: &Shared, topology: &Topology) -> ((usize, usize), usize) {
     let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return ((0, 0), 0) };
-    let mine = Partition::all().filter(|partition| layout.homes(*partition).contains(&me));
+    let mine = Partition::all().filter(|partition| layout.replicas(*partition).contains(&me));
     let (mut synced, mut recovering, mut led) = (0, 0, 0);
     for partition in mine {
         if shared.standings.is_synced(partition) {

@@ -66,9 +66,9 @@ impl Shared {
     #[cold]
     fn is_in_touch_with_enough(&self, now: Mono, topology: &Topology, partition: Partition) -> bool {
         let (Some(layout), me) = (topology.layout(), topology.me()) else { return false };
-        let homes = layout.homes(partition);
-        let in_touch = homes.iter().filter(|home| Some(**home) == me || self.contact.is(now, **home));
-        in_touch.count() >= majority(homes.len())
+        let replicas = layout.replicas(partition);
+        let in_touch = replicas.iter().filter(|replica| Some(**replica) == me || self.contact.is(now, **replica));
+        in_touch.count() >= majority(replicas.len())
     }
 }
 

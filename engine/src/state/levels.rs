@@ -73,11 +73,11 @@ impl Shared {
     #[inline(always)]
     pub(crate) fn reads_alone(&self, topology: &Topology, key: KeyRef<'_>, level: Option<Level>) -> bool {
         let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return false };
-        let (partition, homes) = (key.partition(), layout.homes(key.partition()));
+        let (partition, replicas) = (key.partition(), layout.replicas(key.partition()));
         let level = level.unwrap_or_else(|| self.read_level(topology, key.as_bytes()));
-        level.needed(homes.len()) == 1
-            && homes.contains(&me)
-            && layout.next_homes(partition).is_none_or(|next| next.contains(&me))
+        level.needed(replicas.len()) == 1
+            && replicas.contains(&me)
+            && layout.next_replicas(partition).is_none_or(|next| next.contains(&me))
             && self.is_counted(topology, partition)
     }
 
@@ -91,12 +91,12 @@ impl Shared {
     /// count as copies and too few homes can be asked, one copy is enough for a write that needs no order: the other
     /// homes get hints.
     pub(crate) fn copies_wanted(&self, topology: &Topology, key: &Key, level: Level, mutation: &Mutation) -> usize {
-        let homes = topology.layout().map_or(&[][..], |layout| layout.homes(key.partition()));
-        let needed = if *mutation == Mutation::Confirm { 1 } else { level.needed(homes.len()) };
-        let can_be_sloppy = self.levels.is_sloppy() && needed > 1 && needed <= homes.len();
+        let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(key.partition()));
+        let needed = if *mutation == Mutation::Confirm { 1 } else { level.needed(replicas.len()) };
+        let can_be_sloppy = self.levels.is_sloppy() && needed > 1 && needed <= replicas.len();
         if can_be_sloppy && is_unordered_at_one(mutation) {
-            let there = homes.iter().filter(|slot| self.is_usable(topology, **slot)).count();
-            if there < needed.max(majority(homes.len())) {
+            let there = replicas.iter().filter(|slot| self.is_usable(topology, **slot)).count();
+            if there < needed.max(majority(replicas.len())) {
                 return 1;
             }
         }

@@ -348,7 +348,7 @@ impl Shared {
     pub fn digest(&self, partition: Partition) -> Option<u64> {
         let topology = self.topology();
         let (layout, me) = (topology.layout()?, topology.me()?);
-        layout.homes(partition).contains(&me).then(|| self.store.digest(partition))
+        layout.replicas(partition).contains(&me).then(|| self.store.digest(partition))
     }
 
     /// What this node waits for while it has no ring and wants one.

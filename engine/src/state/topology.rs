@@ -52,14 +52,14 @@ impl Layout {
     }
 
     /// The home replicas that reads ask and that writes must reach.
-    pub fn homes(&self, partition: Partition) -> &[Slot] {
-        self.current.homes(partition)
+    pub fn replicas(&self, partition: Partition) -> &[Slot] {
+        self.current.replicas_of(partition)
     }
 
     /// The homes after the move under way, if it changes them.
-    pub fn next_homes(&self, partition: Partition) -> Option<&[Slot]> {
-        let next = self.next.as_ref()?.homes(partition);
-        (next != self.homes(partition)).then_some(next)
+    pub fn next_replicas(&self, partition: Partition) -> Option<&[Slot]> {
+        let next = self.next.as_ref()?.replicas_of(partition);
+        (next != self.replicas(partition)).then_some(next)
     }
 
     /// Whether the move under way is a member's leave in a ring with one copy. Only that move is never taken back.
@@ -68,9 +68,9 @@ impl Layout {
     }
 
     /// Current and next homes, each once.
-    pub fn all_homes(&self, partition: Partition) -> Slots {
-        let mut all: Slots = self.homes(partition).into();
-        for slot in self.next_homes(partition).unwrap_or_default() {
+    pub fn all_replicas(&self, partition: Partition) -> Slots {
+        let mut all: Slots = self.replicas(partition).into();
+        for slot in self.next_replicas(partition).unwrap_or_default() {
             if !all.contains(slot) {
                 all.push(*slot);
             }
@@ -79,7 +79,8 @@ impl Layout {
     }
 
     fn places_alike(&self, other: &Self, partition: Partition) -> bool {
-        self.homes(partition) == other.homes(partition) && self.next_homes(partition) == other.next_homes(partition)
+        self.replicas(partition) == other.replicas(partition)
+            && self.next_replicas(partition) == other.next_replicas(partition)
     }
 }
 
@@ -194,7 +195,8 @@ impl Topology {
     /// its writes until a home is back.
     pub fn has_lost(&self, partition: Partition) -> bool {
         self.layout.as_ref().is_some_and(|layout| {
-            layout.next_homes(partition).is_none() && !layout.homes(partition).iter().any(|slot| self.is_up(*slot))
+            layout.next_replicas(partition).is_none()
+                && !layout.replicas(partition).iter().any(|slot| self.is_up(*slot))
         })
     }
 

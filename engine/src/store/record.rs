@@ -402,7 +402,7 @@ mod tests {
     use memring_protocol::key::Key;
     use memring_protocol::version::Version;
 
-    use super::super::shape::{Home, Shape, Written};
+    use super::super::shape::{Shape, ValueStorage, Written};
     use super::*;
 
     const NOW: UnixMillis = UnixMillis(1_800_000_000_000);
@@ -424,10 +424,11 @@ mod tests {
             (u32::MAX, 0, Expiry::at_millis(u64::MAX), Marks::STALE),
             (0, stamp, Expiry::at_millis(1_800_000_000_001), Marks::NONE),
         ];
-        let homes = [(Home::Log, None), (Home::Large(77), Some(77))];
+        let replicas = [(ValueStorage::Log, None), (ValueStorage::Large(77), Some(77))];
         for (flags, cas, expiry, marks) in cases {
             for term in [Term::Number(513), Term::Whole(Ballot(u64::MAX))] {
-                for (value_len, (home, large)) in [0, 1, 3000, 70_000].into_iter().zip(homes.into_iter().cycle()) {
+                for (value_len, (replica, large)) in [0, 1, 3000, 70_000].into_iter().zip(replicas.into_iter().cycle())
+                {
                     let entry = entry(flags, cas, expiry, marks, &vec![1; value_len]);
                     let shape = Shape::of(&(&key).into(), &(&entry).into(), term, large.is_some());
                     let history = History { fetched: true, frequency: 2, accessed_s: 5 };
@@ -436,7 +437,7 @@ mod tests {
                         &mut head,
                         &(&key).into(),
                         &(&entry).into(),
-                        &Written { term, home, disk: None, history },
+                        &Written { term, storage: replica, disk: None, history },
                     );
                     let record = Record::new(&head);
                     assert_eq!((record.flags(), record.cas()), (flags, Some(cas)));
@@ -452,7 +453,8 @@ mod tests {
         }
         let tombstone = Entry { version: Version::default(), body: Body::Tombstone };
         let shape = Shape::of(&(&key).into(), &(&tombstone).into(), Term::Number(0), false);
-        let written = Written { term: Term::Number(0), home: Home::Log, disk: None, history: History::beginning(NOW) };
+        let written =
+            Written { term: Term::Number(0), storage: ValueStorage::Log, disk: None, history: History::beginning(NOW) };
         let mut head = vec![0; shape.head_len];
         shape.write_head(&mut head, &(&key).into(), &(&tombstone).into(), &written);
         let record = Record::new(&head);
@@ -464,8 +466,12 @@ mod tests {
         let key = Key::copy_from(b"k").expect("a key");
         let entry = entry(1, 2, Expiry::at(3), Marks::WON, b"v");
         let shape = Shape::of(&(&key).into(), &(&entry).into(), Term::Number(1), false);
-        let written =
-            Written { term: Term::Number(1), home: Home::Log, disk: None, history: History::beginning(UnixMillis(0)) };
+        let written = Written {
+            term: Term::Number(1),
+            storage: ValueStorage::Log,
+            disk: None,
+            history: History::beginning(UnixMillis(0)),
+        };
         let mut bytes = vec![0; shape.head_len];
         shape.write_head(&mut bytes, &(&key).into(), &(&entry).into(), &written);
         for expected in [1, 2, 3, 3] {

@@ -14,7 +14,7 @@ use super::record::{
 
 /// Where the bytes of a value are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Home {
+pub(super) enum ValueStorage {
     /// Behind the head.
     Log,
     /// Beside the log, under this number.
@@ -124,7 +124,7 @@ impl Shape {
                 put(&((self.value_len >> 16) as u16).to_le_bytes());
             }
             if self.tag & HAS_LARGE != 0
-                && let Home::Large(number) = written.home
+                && let ValueStorage::Large(number) = written.storage
             {
                 put(&number.to_le_bytes());
             }
@@ -141,7 +141,7 @@ impl Shape {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Written<'a> {
     pub(super) term: Term,
-    pub(super) home: Home,
+    pub(super) storage: ValueStorage,
     /// Only of a shape that is on disk.
     pub(super) disk: Option<&'a OnDisk>,
     pub(super) history: History,

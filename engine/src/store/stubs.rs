@@ -12,7 +12,7 @@ use super::disk::{DiskTier, OnDisk, Place, Reason, Stream, Stub};
 use super::log::Tail;
 use super::queue::Queue;
 use super::record::{FIXED_BYTES, History, Record, Term, second_of};
-use super::shape::{Home, Shape, Written};
+use super::shape::{Shape, ValueStorage, Written};
 use super::shard::{Moment, Shard};
 
 /// The part of a shard's memory that stubs may take.
@@ -44,7 +44,12 @@ impl Shard {
         // A stub's frequency says whether the value was read since it was written there.
         let history = History { frequency: (record.disk() == Some(at)).into(), ..record.history() };
         let mut head = [0; HEAD_BYTES_MAX];
-        shape.write_head(&mut head, &key, &entry, &Written { term, home: Home::Log, disk: Some(&at), history });
+        shape.write_head(
+            &mut head,
+            &key,
+            &entry,
+            &Written { term, storage: ValueStorage::Log, disk: Some(&at), history },
+        );
         let stub = self.replace_by_head(moment, place, Queue::STUBS, &head[..shape.head_len]);
         self.note_expiry(stub, second_of(moment.now));
         self.clean_stubs(moment);

@@ -7,7 +7,7 @@ use memring_protocol::version::{Ballot, Stamp};
 use super::log::Tail;
 use super::queue::Queue;
 use super::record::{FIXED_BYTES, History, Record, Term};
-use super::shape::{Home, Shape, Written};
+use super::shape::{Shape, ValueStorage, Written};
 use super::shard::{Moment, Shard};
 use super::shards::Store;
 
@@ -173,7 +173,7 @@ impl Shard {
         let shape = Shape::of(&key, &entry, term, false);
         let mut head = [0; HEAD_BYTES_MAX];
         let history = History::beginning(moment.now);
-        shape.write_head(&mut head, &key, &entry, &Written { term, home: Home::Log, disk: None, history });
+        shape.write_head(&mut head, &key, &entry, &Written { term, storage: ValueStorage::Log, disk: None, history });
         Some(self.replace_by_head(moment, place, Queue::TOMBSTONES, &head[..shape.head_len]))
     }
 

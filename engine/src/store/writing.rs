@@ -13,7 +13,7 @@ use super::queue::Queue;
 use super::record::{History, Record, Term, second_of};
 use super::room::Need;
 use super::segments::EXPIRIES_BYTES;
-use super::shape::{Home, Shape, Written};
+use super::shape::{Shape, ValueStorage, Written};
 use super::shard::{Moment, NoRoom, Shard};
 
 /// An entry about to be written.
@@ -31,8 +31,8 @@ struct Draft<'a> {
 }
 
 impl Draft<'_> {
-    fn write_head(&self, into: &mut [u8], home: Home) {
-        let written = Written { term: self.term, home, disk: self.disk, history: self.history };
+    fn write_head(&self, into: &mut [u8], storage: ValueStorage) {
+        let written = Written { term: self.term, storage, disk: self.disk, history: self.history };
         self.shape.write_head(into, self.key, self.entry, &written);
     }
 
@@ -110,7 +110,7 @@ impl Shard {
         let bytes = (record.head_len() + record.value_len()) as u64;
         let small = u64::from(queue.is_small());
         let from = Counted { size: super::item_size(record.key_len(), record.value_len()), bytes, small };
-        let write_head = |into: &mut [u8]| draft.write_head(into, Home::Log);
+        let write_head = |into: &mut [u8]| draft.write_head(into, ValueStorage::Log);
         let log = &mut self.logs[queue];
         log.overwrite(&mut self.segments, place, shape.head_len, write_head, &item.value);
         self.index.note_exchange(key.digest().token(), version, entry.version);
@@ -167,14 +167,14 @@ impl Shard {
             draft.history = History::beginning(moment.now);
         }
         let draft = &*draft;
-        let home = match &draft.entry.body {
-            BodyRef::Item(item) if draft.is_large => Home::Large(self.larges.insert(item.value)),
-            BodyRef::Item(_) | BodyRef::Tombstone => Home::Log,
+        let storage = match &draft.entry.body {
+            BodyRef::Item(item) if draft.is_large => ValueStorage::Large(self.larges.insert(item.value)),
+            BodyRef::Item(_) | BodyRef::Tombstone => ValueStorage::Log,
         };
-        let write_head = |into: &mut [u8]| draft.write_head(into, home);
+        let write_head = |into: &mut [u8]| draft.write_head(into, storage);
         let (head_len, log) = (draft.shape.head_len, &mut self.logs[queue]);
         let place = log.append(&mut self.segments, moment.floors.everywhere, head_len, write_head, draft.value());
-        if let Home::Large(number) = home {
+        if let ValueStorage::Large(number) = storage {
             self.logs[queue].large += self.larges.weight(number);
         }
         self.index.note_change(draft.key.digest().token(), draft.entry.version);

@@ -42,12 +42,13 @@ fn adopt(shared: &Shared, config: RingConfig) {
 /// A key that moves to the joiner.
 fn moving(config: &RingConfig) -> String {
     let layout = Layout::of(Arc::new(config.clone()));
-    let moves = |key: &String| layout.next_homes(Key::copy_from(key.as_bytes()).expect("legal").partition()).is_some();
+    let moves =
+        |key: &String| layout.next_replicas(Key::copy_from(key.as_bytes()).expect("legal").partition()).is_some();
     (0..).map(|number| format!("key-{number}")).find(moves).expect("half of them do")
 }
 
 #[test]
-fn a_set_that_is_ordered_by_an_old_view_is_answered_when_the_home_to_come_has_it() {
+fn a_set_that_is_ordered_by_an_old_view_is_answered_when_the_replica_to_come_has_it() {
     let (Alone { shared, mut node, mut now, .. }, config) = with_joiner();
     let line = format!("set {} 0 0 1\r\nx\r\n", moving(&config));
     let Step::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("not a command") };

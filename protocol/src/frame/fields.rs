@@ -32,7 +32,7 @@ pub(super) const ITEM: u8 = 2;
 
 pub(super) const RECOVERING: u8 = 1;
 pub(super) const EPOCH: u8 = 2;
-pub(super) const NOT_HOME: u8 = 3;
+pub(super) const NOT_REPLICA: u8 = 3;
 pub(super) const BUSY: u8 = 4;
 pub(super) const FENCED: u8 = 5;
 
@@ -230,7 +230,7 @@ impl<'a> Writer<'a> {
                 self.u8(EPOCH);
                 self.u64(epoch.0);
             }
-            Refusal::NotHome => self.u8(NOT_HOME),
+            Refusal::NotReplica => self.u8(NOT_REPLICA),
             Refusal::Busy => self.u8(BUSY),
             Refusal::Fenced(ballot) => {
                 self.u8(FENCED);

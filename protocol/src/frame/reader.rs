@@ -5,7 +5,7 @@
 use bytes::Bytes;
 
 use super::FrameError;
-use super::fields::{BUSY, EPOCH, FENCED, ITEM, KEY_FIELD_BYTES_MIN, NOT_HOME, RECOVERING, TOMBSTONE, no};
+use super::fields::{BUSY, EPOCH, FENCED, ITEM, KEY_FIELD_BYTES_MIN, NOT_REPLICA, RECOVERING, TOMBSTONE, no};
 use crate::entry::{Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemRef, Marks, Seen, ValueRef};
 use crate::key::{Key, KeyRef};
 use crate::message::Refusal;
@@ -219,7 +219,7 @@ impl<'a> Reader<'a> {
         match self.u8()? {
             RECOVERING => Ok(Refusal::Recovering),
             EPOCH => Ok(Refusal::Epoch(Epoch(self.u64()?))),
-            NOT_HOME => Ok(Refusal::NotHome),
+            NOT_REPLICA => Ok(Refusal::NotReplica),
             BUSY => Ok(Refusal::Busy),
             FENCED => Ok(Refusal::Fenced(Ballot(self.u64()?))),
             other => Err(no("refusal", other)),

@@ -152,7 +152,7 @@ pub enum Refusal {
     /// Its ring config places the partition differently; this is its epoch.
     Epoch(Epoch),
     /// It is not a home of the partition.
-    NotHome,
+    NotReplica,
     /// Its queues are full.
     Busy,
     /// It has promised this higher ballot.

@@ -19,7 +19,7 @@ pub const NODE_POINTS_MAX: u32 = 4096;
 pub struct Placement {
     replicas: usize,
     /// `replicas` slots a partition, in ring order: one allocation, and a request looks up an array.
-    homes: Box<[Slot]>,
+    slots: Box<[Slot]>,
 }
 
 impl Placement {
@@ -41,9 +41,9 @@ impl Placement {
     }
 
     /// The preference list: the homes of a partition, the first clockwise first.
-    pub fn homes(&self, partition: Partition) -> &[Slot] {
+    pub fn replicas_of(&self, partition: Partition) -> &[Slot] {
         let start = partition.index() * self.replicas;
-        &self.homes[start..start + self.replicas]
+        &self.slots[start..start + self.replicas]
     }
 
     /// How many homes a partition has: N, or fewer while there are fewer nodes.
@@ -53,14 +53,14 @@ impl Placement {
 
     /// Whether both give a partition the same homes in the same order.
     pub fn places_alike(&self, other: &Self, partition: Partition) -> bool {
-        self.homes(partition) == other.homes(partition)
+        self.replicas_of(partition) == other.replicas_of(partition)
     }
 
     fn of(config: &RingConfig, replicas: u8, mut owners: Vec<Owner<'_>>) -> Self {
         // Points of equal tokens go by name, so that the order of the list they came in does not matter.
         owners.sort_unstable_by(|a, b| a.name.cmp(b.name));
         let replicas = usize::from(replicas).min(owners.len());
-        let mut homes = Vec::with_capacity(usize::from(PARTITIONS) * replicas);
+        let mut slots = Vec::with_capacity(usize::from(PARTITIONS) * replicas);
         if replicas > 0 {
             let points = points_of(&owners, config.vnodes);
             let mut walk = Walk::new(&owners, replicas);
@@ -70,10 +70,10 @@ impl Placement {
                     start += 1;
                 }
                 let clockwise = points[start..].iter().chain(&points[..start]);
-                homes.extend(walk.prefer(clockwise).iter().map(|&owner| owners[owner].slot));
+                slots.extend(walk.prefer(clockwise).iter().map(|&owner| owners[owner].slot));
             }
         }
-        Self { replicas, homes: homes.into_boxed_slice() }
+        Self { replicas, slots: slots.into_boxed_slice() }
     }
 }
 
@@ -124,7 +124,7 @@ struct Walk {
     taken: Vec<u32>,
     number: u32,
     /// The preference list being built.
-    homes: Vec<usize>,
+    replicas: Vec<usize>,
     /// Owners passed over because their zone was taken, in the order met.
     passed: Vec<usize>,
 }
@@ -146,18 +146,18 @@ impl Walk {
             })
             .collect();
         let (met, taken) = (vec![0; owners.len()], vec![0; zones]);
-        Self { replicas, zone_of, zones, met, taken, number: 0, homes: Vec::new(), passed: Vec::new() }
+        Self { replicas, zone_of, zones, met, taken, number: 0, replicas: Vec::new(), passed: Vec::new() }
     }
 
     /// The first distinct owners clockwise, those of a zone not yet taken first while there is one.
     fn prefer<'a>(&mut self, clockwise: impl Iterator<Item = &'a Point>) -> &[usize] {
         self.number += 1;
-        self.homes.clear();
+        self.replicas.clear();
         self.passed.clear();
         let zones_wanted = self.zones.min(self.replicas);
         let mut zones_taken = 0;
         for point in clockwise {
-            let enough = self.homes.len() + if zones_taken == zones_wanted { self.passed.len() } else { 0 };
+            let enough = self.replicas.len() + if zones_taken == zones_wanted { self.passed.len() } else { 0 };
             if enough >= self.replicas {
                 break;
             }
@@ -169,13 +169,13 @@ impl Walk {
                 self.passed.push(point.owner);
             } else {
                 zones_taken += 1;
-                self.homes.push(point.owner);
+                self.replicas.push(point.owner);
             }
         }
         // Every zone has its copy: the rest goes to the nearest nodes that were passed over.
-        self.homes.extend(&self.passed);
-        self.homes.truncate(self.replicas);
-        &self.homes
+        self.replicas.extend(&self.passed);
+        self.replicas.truncate(self.replicas);
+        &self.replicas
     }
 }
 
@@ -215,10 +215,10 @@ mod tests {
     fn check(replicas: u8, vnodes: u16, nodes: &[Node], golden: [&str; KEYS.len()]) {
         let config = config(replicas, vnodes, nodes);
         let placement = Placement::current(&config);
-        for ((key, token, partition), homes) in KEYS.into_iter().zip(golden) {
+        for ((key, token, partition), replicas) in KEYS.into_iter().zip(golden) {
             let found = Token::of(key.as_bytes());
             assert_eq!((found.0, found.partition().number()), (token, partition), "{key}");
-            assert_eq!(names(&config, placement.homes(found.partition())).join(" "), homes, "{key}");
+            assert_eq!(names(&config, placement.replicas_of(found.partition())).join(" "), replicas, "{key}");
         }
     }
 
@@ -227,7 +227,7 @@ mod tests {
     /// list the nodes in order of first appearance from the first point at or after the partition's first token; then
     /// N times take the first of the list whose zone is not taken, or, if there is none, the first not yet taken.
     #[test]
-    fn keys_keep_their_homes_for_ever() {
+    fn keys_keep_their_replicas_for_ever() {
         let plain = [("n1", "", 100), ("n2", "", 100), ("n3", "", 100)];
         check(3, 256, &plain, ["n1 n3 n2", "n3 n1 n2", "n2 n1 n3", "n3 n1 n2", "n3 n1 n2", "n2 n3 n1"]);
 
@@ -247,12 +247,12 @@ mod tests {
     }
 
     #[test]
-    fn there_are_never_more_homes_than_nodes() {
+    fn there_are_never_more_replicas_than_nodes() {
         let empty = Placement::current(&config(3, 256, &[]));
-        assert_eq!((empty.replicas(), empty.homes(Partition::new(5).expect("small"))), (0, &[][..]));
+        assert_eq!((empty.replicas(), empty.replicas_of(Partition::new(5).expect("small"))), (0, &[][..]));
         let two = Placement::current(&config(3, 8, &[("n1", "z", 100), ("n2", "z", 100)]));
         assert_eq!(two.replicas(), 2);
-        assert!(Partition::all().all(|partition| two.homes(partition)[0] != two.homes(partition)[1]));
+        assert!(Partition::all().all(|partition| two.replicas_of(partition)[0] != two.replicas_of(partition)[1]));
     }
 
     #[test]
@@ -262,7 +262,7 @@ mod tests {
         let placement = Placement::current(&config);
         for partition in Partition::all() {
             let mut zones: Vec<_> = placement
-                .homes(partition)
+                .replicas_of(partition)
                 .iter()
                 .map(|&slot| &config.member(slot).expect("a member").share.zone)
                 .collect();
@@ -278,7 +278,7 @@ mod tests {
         config.members[3].standing = Standing::Leaving;
         let owns = |placement: &Placement, slot| {
             let slot = Slot::new(slot).expect("small");
-            Partition::all().any(|partition| placement.homes(partition).contains(&slot))
+            Partition::all().any(|partition| placement.replicas_of(partition).contains(&slot))
         };
         let (current, next) = (Placement::current(&config), Placement::next(&config));
         assert_eq!([2, 3].map(|slot| owns(&current, slot)), [false, true]);
@@ -314,7 +314,10 @@ mod tests {
             assert_eq!(growing.check(), Ok(()));
             let (current, next) = (Placement::current(&growing), Placement::next(&growing));
             assert!(next == Placement::current(&config(replicas + 1, 32, &nodes)));
-            assert!(Partition::all().all(|partition| next.homes(partition).starts_with(current.homes(partition))));
+            assert!(
+                Partition::all()
+                    .all(|partition| next.replicas_of(partition).starts_with(current.replicas_of(partition)))
+            );
             for bad in [0, replicas, replicas + 2] {
                 growing.members[0].standing = Standing::ChangingReplicas(bad);
                 assert!(growing.check().is_err(), "{replicas} to {bad}");

@@ -483,7 +483,7 @@ fn refusal() -> BoxedStrategy<Refusal> {
     prop_oneof![
         Just(Refusal::Recovering),
         epoch().prop_map(Refusal::Epoch),
-        Just(Refusal::NotHome),
+        Just(Refusal::NotReplica),
         Just(Refusal::Busy),
         any::<u64>().prop_map(|ballot| Refusal::Fenced(Ballot(ballot))),
     ]

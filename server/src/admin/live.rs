@@ -223,14 +223,15 @@ impl SlowView {
 
 /// The homes of a key.
 #[derive(Serialize)]
-struct HomesView {
+struct ReplicasView {
     partition: u16,
     /// Names, in the order of the ring.
-    homes: Vec<String>,
+    #[serde(rename = "homes")]
+    replicas: Vec<String>,
 }
 
 /// The raw query, since a key may be any bytes.
-pub(super) async fn homes(State(admin): State<Arc<Admin>>, request: axum::extract::Request) -> Response {
+pub(super) async fn replicas(State(admin): State<Arc<Admin>>, request: axum::extract::Request) -> Response {
     let query = request.uri().query().unwrap_or_default();
     let key = query.strip_prefix("key=").and_then(|key| uri_decoded(key.as_bytes()));
     let Some(partition) = key.as_deref().and_then(|key| Some(KeyRef::new(key).ok()?.partition())) else {
@@ -242,6 +243,6 @@ pub(super) async fn homes(State(admin): State<Arc<Admin>>, request: axum::extrac
     };
     let name =
         |slot| layout.config.members.iter().find(|member| member.slot == slot).map(|member| member.name.to_string());
-    let homes = layout.homes(partition).iter().filter_map(|slot| name(*slot)).collect();
-    Json(HomesView { partition: partition.number(), homes }).into_response()
+    let replicas = layout.replicas(partition).iter().filter_map(|slot| name(*slot)).collect();
+    Json(ReplicasView { partition: partition.number(), replicas }).into_response()
 }

@@ -596,7 +596,7 @@ impl Cluster {
     }
 
     /// The homes of a key, as `viewer` sees them: the first orders its writes while nobody else has had to.
-    pub fn homes(&self, viewer: usize, key: &str) -> Vec<usize> {
+    pub fn replicas_of(&self, viewer: usize, key: &str) -> Vec<usize> {
         let key = Key::copy_from(key.as_bytes()).expect("a legal key");
         let topology = self.shared(viewer).expect("the viewer runs").topology();
         let Some(layout) = topology.layout() else { return Vec::new() };
@@ -608,7 +608,7 @@ impl Cluster {
                 (0..self.places.len()).find(|node| Some(&self.name(*node)) == name).expect("a node of this cluster")
             }
         };
-        layout.homes(key.partition()).iter().map(place).collect()
+        layout.replicas(key.partition()).iter().map(place).collect()
     }
 
     /// How many partitions have homes, of these nodes, whose copies differ.
@@ -627,8 +627,8 @@ impl Cluster {
         let keys: BTreeSet<&Bytes> = held.values().flat_map(BTreeMap::keys).collect();
         let differs = |key: &&&Bytes| {
             let name = std::str::from_utf8(key).expect("tests name keys in ASCII");
-            let homes = self.homes(nodes[0], name);
-            let mut copies = homes.iter().filter_map(|home| held.get(home)).map(|items| items.get(**key));
+            let replicas = self.replicas_of(nodes[0], name);
+            let mut copies = replicas.iter().filter_map(|replica| held.get(replica)).map(|items| items.get(**key));
             let first = copies.next();
             copies.any(|copy| Some(copy) != first)
         };

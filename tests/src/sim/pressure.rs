@@ -167,7 +167,7 @@ pub(super) fn check_hits(cluster: &mut Cluster, members: &[usize]) -> (Vec<Viola
     let keys = cluster.pressure.as_ref().map(Pressure::checked_keys).unwrap_or_default();
     let (mut misses, mut reads) = (Vec::new(), 0);
     for (turn, name) in keys.iter().filter(|name| !name.starts_with("all:")).enumerate() {
-        let replicas = cluster.homes(members[0], name);
+        let replicas = cluster.replicas_of(members[0], name);
         evict(cluster, replicas[turn % replicas.len()], name);
         let held = copies(cluster, members[0], name);
         let newest = held.iter().max().filter(|(_, is_item)| *is_item);
@@ -190,7 +190,7 @@ pub(super) fn check_hits(cluster: &mut Cluster, members: &[usize]) -> (Vec<Viola
 /// The versions that a key's replicas hold, and whether each is an item.
 fn copies(cluster: &Cluster, viewer: usize, name: &str) -> Vec<(Version, bool)> {
     let held = |node: usize| cluster.shared(node)?.held(cluster.cluster_time(node), &key(name));
-    cluster.homes(viewer, name).into_iter().filter_map(held).collect()
+    cluster.replicas_of(viewer, name).into_iter().filter_map(held).collect()
 }
 
 fn evict(cluster: &Cluster, node: usize, name: &str) {

@@ -159,7 +159,7 @@ pub fn change_replicas(seed: u64) -> Report {
     // With one replica, a key cannot be read until the link to its node is connected again.
     scene.pass(Duration::from_secs(3));
     scene.until_whole();
-    assert_eq!(scene.cluster.homes(0, "key").len(), usize::from(to));
+    assert_eq!(scene.cluster.replicas_of(0, "key").len(), usize::from(to));
     scene.conclude(seed, true)
 }
 

@@ -143,7 +143,7 @@ impl Scene {
         }
         // The removed node alone holds this item, so no tombstone hides it if the node keeps its items.
         let mut keys = (0..).map(|number| format!("fast:left-behind-{number}"));
-        let key = keys.find(|key| self.cluster.homes(victim, key).contains(&victim)).expect("it is a replica");
+        let key = keys.find(|key| self.cluster.replicas_of(victim, key).contains(&victim)).expect("it is a replica");
         self.wait("it is alone", |cluster| rest.iter().all(|other| !is_seen(cluster, victim, *other, "alive")));
         self.cluster.unreachable.clear();
         assert_eq!(self.cluster.ask(victim, &format!("set {key} 0 0 1\r\nx")), Some(Response::Stored));
@@ -172,7 +172,8 @@ impl Scene {
         for key in &markers {
             assert_eq!(self.cluster.ask(nodes[0], &format!("set {key} 0 0 1\r\nx")), Some(Response::Stored));
         }
-        let survives = |key: &&String| self.cluster.homes(nodes[0], key).iter().any(|node| survivors.contains(node));
+        let survives =
+            |key: &&String| self.cluster.replicas_of(nodes[0], key).iter().any(|node| survivors.contains(node));
         let kept: Vec<&String> = markers.iter().filter(survives).collect();
         let (through, ring) = (survivors[0], self.cluster.view(nodes[0]).map(|view| view.ring_id));
         lost.iter().for_each(|node| self.cluster.crash(*node));

@@ -57,7 +57,7 @@ pub(super) struct Claim {
     held_since: Option<Mono>,
     contest: Option<Contest>,
     /// This node has received its own question, so the address that it gives to others is its own.
-    is_at_home: bool,
+    owns_address: bool,
     /// The nodes that have answered, to join through them later.
     hosts: Vec<NodeId>,
 }
@@ -92,21 +92,21 @@ impl Membership {
     /// Another node speaks to this one, which does not know yet whether its name is free. It only asks.
     pub(super) fn meet(&self, peer: SocketAddr, out: &mut Vec<MembershipEffect>) {
         if self.claim.hosts.is_empty() {
-            self.ask_at_home(out);
+            self.query_own_address(out);
             self.say_hello(peer, out);
         }
     }
 
     /// Asks at this node's own address: the question comes back here, unless another process has the address.
-    pub(super) fn ask_at_home(&self, out: &mut Vec<MembershipEffect>) {
-        if !self.claim.is_held() && !self.claim.is_at_home {
+    pub(super) fn query_own_address(&self, out: &mut Vec<MembershipEffect>) {
+        if !self.claim.is_held() && !self.claim.owns_address {
             self.send(self.me.peer, &Packet::Hello(self.me.clone()), out);
         }
     }
 
     /// This node has received its own question.
     pub(super) fn on_echo(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
-        self.claim.is_at_home = true;
+        self.claim.owns_address = true;
         let earlier = self.claim.contest.as_ref().map(|contest| contest.holder.clone());
         if let Some(earlier) = earlier.filter(|holder| !holder.is_rival_of(&self.me)) {
             self.outlast(now, &earlier, out);
@@ -150,7 +150,7 @@ impl Membership {
     }
 
     fn weigh_holder(&mut self, now: Mono, holder: &NodeId, remarks: Remarks, out: &mut Vec<MembershipEffect>) {
-        let is_earlier_life = !holder.is_rival_of(&self.me) && self.claim.is_at_home;
+        let is_earlier_life = !holder.is_rival_of(&self.me) && self.claim.owns_address;
         if is_earlier_life || remarks.has(Remarks::GOODBYE) {
             return self.outlast(now, holder, out);
         }

@@ -53,7 +53,7 @@ impl Membership {
         }
         addresses.sort_unstable();
         addresses.dedup();
-        self.ask_at_home(out);
+        self.query_own_address(out);
         let has_ring = self.identity.ring_tag().ring.is_some();
         for address in addresses {
             if has_ring || self.discovery.kind_of(address).is_none_or(|kind| kind == JoinKind::Address) {

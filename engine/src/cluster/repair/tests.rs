@@ -156,7 +156,7 @@ fn copies_that_differ_by_evictions_alone_are_listed_once() {
 }
 
 #[test]
-fn what_another_home_has_made_is_left_to_it_and_looked_at_again_later() {
+fn what_another_replica_has_made_is_left_to_it_and_looked_at_again_later() {
     let mut story = Story::marked(1);
     story.digests();
     story.differ(&[0], (7, 8));
@@ -220,7 +220,7 @@ fn a_copy_made_anew_has_nothing_agreed_upon() {
 }
 
 #[test]
-fn a_home_that_does_not_answer_is_asked_again_and_one_that_does_not_know_the_question_seldom() {
+fn a_silent_replica_is_retried_soon_and_one_without_support_seldom() {
     let lost: fn(&mut Pair, Mono) = Pair::on_lost;
     for (silent, again_ms) in [(lost, 500), (Pair::on_refused, 10_000)] {
         let mut story = Story::new(1);

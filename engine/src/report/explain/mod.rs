@@ -73,7 +73,7 @@ pub fn explain(
 ) -> Result<Explanation, String> {
     let layout = topology.layout().ok_or_else(|| shared.no_ring_text())?;
     answers.push((shared.settings().name.to_string(), MemberAnswer::Report(shared.key_report(topology, now, key))));
-    let members = layout.homes(key.partition()).iter().filter_map(|slot| layout.config.member(*slot));
+    let members = layout.replicas(key.partition()).iter().filter_map(|slot| layout.config.member(*slot));
     let replicas: Vec<Replica<'_>> = members
         .map(|member| {
             let name = member.name.as_str();

@@ -22,7 +22,7 @@ fn tidy_up(store: &super::Store, now: UnixMillis) {
 }
 
 #[test]
-fn a_tombstone_goes_when_it_is_old_and_every_home_has_it() {
+fn a_tombstone_goes_when_it_is_old_and_every_replica_has_it() {
     let (store, gone) = (store_of(1 << 20), key("gone"));
     store.set_settled(gone.partition(), Stamp::ZERO);
     store.apply(at(0), &gone, None, &tombstone(at(0)));
@@ -74,7 +74,7 @@ fn what_comes_late_is_not_taken_for_agreed_upon() {
 }
 
 #[test]
-fn what_finds_no_room_is_noted_until_every_home_is_known_to_have_it() {
+fn what_is_dropped_early_is_noted_until_every_replica_is_known_to_have_it() {
     let store = store_of(1 << 20);
     let names: Vec<_> = (0..2000).map(|n| key(&format!("t-{n}"))).collect();
     for name in &names {

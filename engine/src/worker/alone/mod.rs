@@ -256,8 +256,9 @@ impl Alone<'_> {
         let Self { topology, now, .. } = *self;
         let partition = key.partition();
         let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return Err(Unset::Declined) };
-        let is_ours =
-            is_only_home(layout, me, partition) && level.needed(1) == 1 && self.shared.is_counted(topology, partition);
+        let is_ours = is_only_replica(layout, me, partition)
+            && level.needed(1) == 1
+            && self.shared.is_counted(topology, partition);
         if !is_ours || key.len() + new.value.len() > self.shared.settings().item_bytes_max {
             return Err(Unset::Declined);
         }
@@ -287,12 +288,12 @@ impl Alone<'_> {
 
 /// Whether no other home has a copy of the partition. If so, a key that is missing here exists nowhere.
 fn is_only_copy(topology: &Topology, partition: Partition) -> bool {
-    topology.layout().is_some_and(|layout| layout.homes(partition).len() == 1)
+    topology.layout().is_some_and(|layout| layout.replicas(partition).len() == 1)
 }
 
 /// Whether this node is the partition's only home, now and after any move under way.
-fn is_only_home(layout: &Layout, me: Slot, partition: Partition) -> bool {
-    layout.homes(partition) == [me] && layout.next_homes(partition).is_none()
+fn is_only_replica(layout: &Layout, me: Slot, partition: Partition) -> bool {
+    layout.replicas(partition) == [me] && layout.next_replicas(partition).is_none()
 }
 
 /// The key of a command with exactly one, if the node may answer it alone. A base64 key takes the long way.

@@ -250,7 +250,10 @@ fn others_up(turn: &Turn<'_>, layout: &Layout, me: Slot) -> Slots {
 fn is_on_each_majority(layout: &Layout, took: &[Slot]) -> bool {
     let mut taken = vec![false; usize::from(SLOTS_MAX)];
     took.iter().for_each(|slot| taken[slot.index()] = true);
-    let is_majority = |homes: &[Slot]| homes.iter().filter(|home| taken[home.index()]).count() >= majority(homes.len());
-    Partition::all()
-        .all(|partition| is_majority(layout.homes(partition)) && layout.next_homes(partition).is_none_or(is_majority))
+    let is_majority = |replicas: &[Slot]| {
+        replicas.iter().filter(|replica| taken[replica.index()]).count() >= majority(replicas.len())
+    };
+    Partition::all().all(|partition| {
+        is_majority(layout.replicas(partition)) && layout.next_replicas(partition).is_none_or(is_majority)
+    })
 }

@@ -177,13 +177,14 @@ impl Reader<'_, '_> {
             // In a large cluster most gets have a key with other homes. Find that out before any work.
             let (Some(layout), Some(me)) = (self.turn.topology.layout(), self.turn.topology.me()) else { return false };
             // While a member moves, each key must be read by itself.
-            let is_here = |partition| layout.homes(partition).contains(&me) && layout.next_homes(partition).is_none();
+            let is_here =
+                |partition| layout.replicas(partition).contains(&me) && layout.next_replicas(partition).is_none();
             if !together.iter().all(|key| is_here(key.partition())) {
                 return false;
             }
             self.shared.store.warm(&together);
             let mut keys = together.iter();
-            if !keys.all(|key| self.read(*key, layout.homes(key.partition()), me))
+            if !keys.all(|key| self.read(*key, layout.replicas(key.partition()), me))
                 || self.blocks.len() > BLOCKS_BYTES_MAX
             {
                 return false;
@@ -191,15 +192,15 @@ impl Reader<'_, '_> {
         }
     }
 
-    fn read(&mut self, key: KeyRef<'_>, homes: &[Slot], me: Slot) -> bool {
-        let needed = self.shared.read_level(self.turn.topology, key.as_bytes()).needed(homes.len());
+    fn read(&mut self, key: KeyRef<'_>, replicas: &[Slot], me: Slot) -> bool {
+        let needed = self.shared.read_level(self.turn.topology, key.as_bytes()).needed(replicas.len());
         // If one copy is enough, there is nothing to compare, and this node has already declined to answer the get
         // alone.
         if needed < 2 || !self.shared.standings.is_synced(key.partition()) {
             return false;
         }
         let Some((version, found)) = self.put_block(key) else { return false };
-        if !self.ask_others(homes, me, needed - 1, (key, version)) {
+        if !self.ask_others(replicas, me, needed - 1, (key, version)) {
             return false;
         }
         self.at += key.len();
@@ -228,9 +229,9 @@ impl Reader<'_, '_> {
 
     /// Notes a key for `count` other homes. Homes that are already asked come first, which keeps the number of messages
     /// low.
-    fn ask_others(&mut self, homes: &[Slot], me: Slot, count: usize, holding: Holding<'_>) -> bool {
+    fn ask_others(&mut self, replicas: &[Slot], me: Slot, count: usize, holding: Holding<'_>) -> bool {
         let is_asked = |asked: &Asked, slot| asked.iter().any(|(asked, _)| *asked == slot);
-        let others = homes.iter().copied().filter(|slot| *slot != me);
+        let others = replicas.iter().copied().filter(|slot| *slot != me);
         let (asked, mut new): (Slots, Slots) = others.partition(|slot| is_asked(&self.asked, *slot));
         if !self.shared.peers.none_is_slow() {
             new.sort_by_key(|slot| self.shared.is_slow(self.turn.topology, *slot));
@@ -240,7 +241,7 @@ impl Reader<'_, '_> {
         if let (key, None) = holding
             && let Some(leader) = leader_to_ask(self.shared, self.turn.topology, key.partition())
             && leader != me
-            && homes.contains(&leader)
+            && replicas.contains(&leader)
             && !chosen.contains(&leader)
             && let Some(last) = chosen.last_mut()
         {

@@ -93,31 +93,31 @@ impl Reader<'_> {
     pub(super) fn begin(&mut self, asker: Asker, read: &mut Read, level: Option<Level>, counters: &Counters) -> Next {
         let Self { shared, topology, now, .. } = *self;
         let (layout, partition) = (topology.layout(), read.key.partition());
-        let homes = layout.map_or(&[][..], |layout| layout.homes(partition));
+        let replicas = layout.map_or(&[][..], |layout| layout.replicas(partition));
         let level = level.unwrap_or_else(|| shared.read_level(topology, read.key.as_bytes()));
-        let needed = level.needed(homes.len());
+        let needed = level.needed(replicas.len());
         let alone = shared.reads_alone(topology, (&read.key).into(), Some(level));
         // One copy is enough, and it is here: the store counts this as a client's read.
         let found = if alone { self.fetch(&read.key) } else { None };
-        if found.is_some() || (alone && homes.len() == 1) {
+        if found.is_some() || (alone && replicas.len() == 1) {
             read.progress = Progress::Done(found);
             return Next::Done;
         }
-        if homes.is_empty() || needed > homes.len() {
+        if replicas.is_empty() || needed > replicas.len() {
             read.progress = Progress::Done(None);
             return Next::Unmet;
         }
         shared.wanted.note(partition);
-        if topology.me().is_none_or(|me| !homes.contains(&me)) {
+        if topology.me().is_none_or(|me| !replicas.contains(&me)) {
             counters.reads_forwarded.increment();
         }
-        let next = layout.and_then(|layout| layout.next_homes(partition));
+        let next = layout.and_then(|layout| layout.next_replicas(partition));
         let writer = if needed == 1 { shared.standings.writer(partition) } else { None };
         if writer.is_some_and(|writer| writer.is_ahead(now.mono)) {
             // Another home may answer sooner, but may lack the last write.
             read.hedge_at = now.mono.after(HEDGE_AFTER_MAX);
         }
-        read.progress = Progress::Asking(self.read_op(homes, next, needed, writer));
+        read.progress = Progress::Asking(self.read_op(replicas, next, needed, writer));
         self.go_on(asker, read)
     }
 
@@ -202,8 +202,8 @@ impl Reader<'_> {
 
     /// The read of a key from its homes. `writer`, the home that takes the writes, comes right after this node if its
     /// copy may be ahead. While a member moves, homes that stay come first.
-    fn read_op(&self, homes: &[Slot], next: Option<&[Slot]>, needed: usize, writer: Option<Writer>) -> ReadOp {
-        let mut candidates = self.candidates(homes);
+    fn read_op(&self, replicas: &[Slot], next: Option<&[Slot]>, needed: usize, writer: Option<Writer>) -> ReadOp {
+        let mut candidates = self.candidates(replicas);
         if let Some(writer) = writer.filter(|writer| self.shared.is_to_be_read(self.topology, *writer, self.now.mono)) {
             let first = usize::from(candidates.first().copied() == self.topology.me());
             if let Some(place) = candidates.iter().skip(first).position(|slot| *slot == writer.slot) {
@@ -219,9 +219,9 @@ impl Reader<'_> {
 
     /// The homes of a key, best first: this node, then usable homes with slow ones last, then doubtful ones. Silent and
     /// failed homes are never asked, so that nobody waits for them.
-    fn candidates(&self, homes: &[Slot]) -> Slots {
-        let mut candidates = Slots::from_slice(homes);
-        if let Some(mine) = homes.iter().position(|slot| Some(*slot) == self.topology.me()) {
+    fn candidates(&self, replicas: &[Slot]) -> Slots {
+        let mut candidates = Slots::from_slice(replicas);
+        if let Some(mine) = replicas.iter().position(|slot| Some(*slot) == self.topology.me()) {
             for at in (0..mine).rev() {
                 candidates.swap(at, at + 1);
             }

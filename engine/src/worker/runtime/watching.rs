@@ -55,8 +55,8 @@ impl Turn<'_> {
         if watched == WatchKinds::NONE || !kinds.iter().any(|kind| watched.has(*kind)) {
             return Before::Unknown;
         }
-        let homes = self.topology.layout().map_or(&[][..], |layout| layout.homes(key.partition()));
-        if self.topology.me().is_none_or(|me| !homes.contains(&me)) {
+        let replicas = self.topology.layout().map_or(&[][..], |layout| layout.replicas(key.partition()));
+        if self.topology.me().is_none_or(|me| !replicas.contains(&me)) {
             return Before::Unknown;
         }
         match self.shared.store.listing(self.cluster(), key) {

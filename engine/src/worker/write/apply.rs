@@ -171,7 +171,7 @@ fn weigh(turn: &Turn<'_>, request: &WriteRequest, lookup: &Lookup, held: &Held<'
     let (look, own) = (&lookup.look, lookup.own_copy(turn, &request.key, held.version(), held.eviction_mark()));
     // A replica that joins may have copied the key, and was not asked.
     let is_stable = turn.topology.epoch() == lookup.epoch
-        && turn.topology.layout().is_some_and(|layout| layout.next_homes(request.key.partition()).is_none());
+        && turn.topology.layout().is_some_and(|layout| layout.next_replicas(request.key.partition()).is_none());
     let has_seen_all = look.is_complete() && is_stable && own.was_quiet;
     if has_seen_all && own.version.is_none() && look.newest().is_none() {
         Knowledge::NoCopy
@@ -241,7 +241,7 @@ pub(crate) fn apply_alike(turn: &Turn<'_>, key: &Key, mutation: &Mutation, stamp
 }
 
 fn has_other_replicas(turn: &Turn<'_>, request: &WriteRequest) -> bool {
-    turn.topology.layout().is_some_and(|layout| layout.all_homes(request.key.partition()).len() > 1)
+    turn.topology.layout().is_some_and(|layout| layout.all_replicas(request.key.partition()).len() > 1)
 }
 
 fn value_bytes_max(turn: &Turn<'_>, request: &WriteRequest) -> usize {

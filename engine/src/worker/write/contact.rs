@@ -47,26 +47,26 @@ impl Orders {
     fn ask_for_touch(&mut self, turn: &mut Turn<'_>, partition: Partition) {
         let now = turn.mono();
         self.renewal.asked.retain(|(_, at)| now.since(*at) < ASKED_AGAIN_AFTER);
-        for home in turn.topology.layout().map_or(&[][..], |layout| layout.homes(partition)) {
-            let is_known = Some(*home) == turn.topology.me() || turn.shared.contact.is(now, *home);
-            if is_known || self.renewal.has_asked(*home) || !turn.shared.can_answer(turn.topology, *home) {
+        for replica in turn.topology.layout().map_or(&[][..], |layout| layout.replicas(partition)) {
+            let is_known = Some(*replica) == turn.topology.me() || turn.shared.contact.is(now, *replica);
+            if is_known || self.renewal.has_asked(*replica) || !turn.shared.can_answer(turn.topology, *replica) {
                 continue;
             }
             let nothing = Request::Fetch(FetchRequest { epoch: turn.topology.epoch(), wants: Vec::new() });
-            if turn.call(*home, Purpose::Contact(now), nothing) {
-                self.renewal.asked.push((*home, now));
+            if turn.call(*replica, Purpose::Contact(now), nothing) {
+                self.renewal.asked.push((*replica, now));
             }
         }
     }
 
     /// Whether this node is in touch with a majority of the homes, or can be once those that were asked answer.
     fn may_be_in_touch(&self, turn: &Turn<'_>, partition: Partition) -> bool {
-        let homes = turn.topology.layout().map_or(&[][..], |layout| layout.homes(partition));
-        let counts = |home: &&Slot| {
-            let is_there = Some(**home) == turn.topology.me() || turn.shared.contact.is(turn.mono(), **home);
-            is_there || self.renewal.has_asked(**home)
+        let replicas = turn.topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
+        let counts = |replica: &&Slot| {
+            let is_there = Some(**replica) == turn.topology.me() || turn.shared.contact.is(turn.mono(), **replica);
+            is_there || self.renewal.has_asked(**replica)
         };
-        homes.iter().filter(counts).count() >= majority(homes.len())
+        replicas.iter().filter(counts).count() >= majority(replicas.len())
     }
 
     /// The flushes that a home knows, asked at `sent`; `None` if its answer is lost.

@@ -107,7 +107,7 @@ impl<P> Writes<P> {
         deadline: Option<Mono>,
     ) {
         let Target { key, level, is_background } = target;
-        let homes = turn.topology.layout().map_or(0, |layout| layout.homes(key.partition()).len());
+        let replicas = turn.topology.layout().map_or(0, |layout| layout.replicas(key.partition()).len());
         let level = level.unwrap_or_else(|| turn.shared.write_level(turn.topology, key.as_bytes()));
         let copies = turn.shared.copies_wanted(turn.topology, &key, level, &mutation);
         let deadline = deadline.unwrap_or_else(|| turn.mono().after(WRITE_PATIENCE + patience_with(&mutation)));
@@ -118,7 +118,7 @@ impl<P> Writes<P> {
             copies,
             copies_asked: copies_asked(level, copies),
             level,
-            replicas: homes as u8,
+            replicas: replicas as u8,
             asked: None,
             tried: Slots::new(),
             named: None,
@@ -133,7 +133,7 @@ impl<P> Writes<P> {
             in_doubt: false,
             deadline,
         };
-        if homes == 0 || copies > homes {
+        if replicas == 0 || copies > replicas {
             return self.end(write, WriteEnd::Unmet(0, copies));
         }
         let id = self.writes.insert(write);
@@ -355,7 +355,7 @@ impl<P> Writes<P> {
 
 /// Counts the copies of a retried write again if the ring has changed their number: a quorum of two is out of reach for one replica.
 fn follow_replica_count<P>(turn: &Turn<'_>, write: &mut Write<P>) {
-    let replicas = turn.topology.layout().map_or(0, |layout| layout.homes(write.key.partition()).len());
+    let replicas = turn.topology.layout().map_or(0, |layout| layout.replicas(write.key.partition()).len());
     if replicas != 0 && replicas != usize::from(write.replicas) {
         write.replicas = replicas as u8;
         write.copies = turn.shared.copies_wanted(turn.topology, &write.key, write.level, &write.mutation);

@@ -120,8 +120,8 @@ impl Orders {
     pub(crate) fn start(&mut self, turn: &mut Turn<'_>, origin: Origin, request: WriteRequest) {
         let partition = request.key.partition();
         let admitted = match (turn.topology.layout(), turn.topology.me()) {
-            (Some(layout), Some(me)) if layout.homes(partition).contains(&me) => Ok(()),
-            (Some(_), Some(_)) => Err(Refusal::NotHome),
+            (Some(layout), Some(me)) if layout.replicas(partition).contains(&me) => Ok(()),
+            (Some(_), Some(_)) => Err(Refusal::NotReplica),
             _ => Err(Refusal::Epoch(turn.topology.epoch())),
         };
         let refusal = if !turn.topology.agrees(request.epoch, partition) {
@@ -210,10 +210,10 @@ impl Orders {
         let Some(order) = self.orders.get_mut(id) else { return };
         let partition = order.request.key.partition();
         order.stage = Stage::Lead;
-        let homes = turn.topology.layout().map_or(&[][..], |layout| layout.homes(partition));
+        let replicas = turn.topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
         let holder = turn.shared.store.promised(partition).holder();
         let other = holder.filter(|slot| {
-            Some(*slot) != turn.topology.me() && homes.contains(slot) && turn.shared.is_usable(turn.topology, *slot)
+            Some(*slot) != turn.topology.me() && replicas.contains(slot) && turn.shared.is_usable(turn.topology, *slot)
         });
         match other {
             Some(slot) if !order.request.takeover => {
@@ -243,8 +243,8 @@ impl Orders {
         // While the only home gives the key away, or has just done so, both homes must hold the write, at level one
         // too.
         let stays = turn.topology.layout().is_some_and(|layout| {
-            layout.homes(partition).len() > 1
-                || (layout.next_homes(partition).is_none() && turn.shared.is_current(turn.topology))
+            layout.replicas(partition).len() > 1
+                || (layout.next_replicas(partition).is_none() && turn.shared.is_current(turn.topology))
         });
         if stays || entry.is_none() {
             self.answer(turn, origin, WriteReply::Done(outcome.clone()));
@@ -262,10 +262,10 @@ impl Orders {
         let (Some(layout), Some(me)) = (turn.topology.layout(), turn.topology.me()) else { return };
         let key = order.request.key.clone();
         let changes_ended = turn.shared.standings.changes_ended(key.partition());
-        let look = Look::new(layout.homes(key.partition()), me);
+        let look = Look::new(layout.replicas(key.partition()), me);
         let epoch = turn.topology.epoch();
         order.stage = Stage::Look(Box::new(Lookup { ballot, epoch, look, changes_ended }));
-        for slot in layout.homes(key.partition()).iter().copied().filter(|slot| *slot != me) {
+        for slot in layout.replicas(key.partition()).iter().copied().filter(|slot| *slot != me) {
             let request =
                 Request::Read(ReadRequest { epoch, want: Want::Look(ballot), noticed: false, keys: vec![key.clone()] });
             let asked =

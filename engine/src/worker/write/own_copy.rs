@@ -72,12 +72,12 @@ impl<P> Writes<P> {
     /// Whether reads of the key through this node use its own copy, which the acknowledgement does not cover.
     fn is_read_here(&self, turn: &Turn<'_>, write: &Write<P>) -> bool {
         let (Some(layout), Some(me)) = (turn.topology.layout(), turn.topology.me()) else { return false };
-        let homes = layout.homes(write.key.partition());
-        let holders = if is_unordered(write) { 1 } else { write.copies.max(majority(homes.len())) };
-        let is_everywhere = holders >= homes.len();
+        let replicas = layout.replicas(write.key.partition());
+        let holders = if is_unordered(write) { 1 } else { write.copies.max(majority(replicas.len())) };
+        let is_everywhere = holders >= replicas.len();
         !is_everywhere
-            && homes.contains(&me)
-            && turn.shared.read_level(turn.topology, write.key.as_bytes()).needed(homes.len()) == 1
+            && replicas.contains(&me)
+            && turn.shared.read_level(turn.topology, write.key.as_bytes()).needed(replicas.len()) == 1
     }
 
     /// Whether a read through this node shows the write. If it is a set, it does after this call. If this copy has no

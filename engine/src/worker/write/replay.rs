@@ -167,12 +167,12 @@ impl Replays {
     pub(crate) fn replay(&mut self, turn: &mut Turn<'_>, mut missed: Missed, from_disk: Option<&Entry>) {
         let partition = missed.key.partition();
         let layout = turn.topology.layout();
-        let is_home = |slot| layout.is_some_and(|layout| layout.all_homes(partition).contains(&slot));
-        if missed.kind == ReplayKind::Hint && !is_home(missed.target) {
+        let is_replica = |slot| layout.is_some_and(|layout| layout.all_replicas(partition).contains(&slot));
+        if missed.kind == ReplayKind::Hint && !is_replica(missed.target) {
             // The target is no longer a home: it misses nothing.
             return self.end(turn, &missed, true);
         }
-        let is_mine = turn.topology.me().is_some_and(is_home);
+        let is_mine = turn.topology.me().is_some_and(is_replica);
         if missed.inherited && is_mine && !turn.shared.standings.is_synced(partition) {
             // This node's own copy is incomplete: the hint waits until it says more.
             return self.end(turn, &missed, false);
@@ -289,7 +289,7 @@ impl Replays {
                 }
             }
             // The home has no room, or is no home any more: the same as an eviction.
-            Acknowledgement::Refused(Refusal::Busy | Refusal::NotHome) if missed.kind == ReplayKind::Repair => {
+            Acknowledgement::Refused(Refusal::Busy | Refusal::NotReplica) if missed.kind == ReplayKind::Repair => {
                 self.end(turn, &missed, true);
             }
             Acknowledgement::Refused(_) => self.end(turn, &missed, false),

@@ -133,13 +133,13 @@ impl Orders {
     }
 
     #[cold]
-    fn send_touch(&mut self, turn: &mut Turn<'_>, id: OpId, homes: &[Slot]) {
+    fn send_touch(&mut self, turn: &mut Turn<'_>, id: OpId, replicas: &[Slot]) {
         let Some(Order { request, stage: Stage::Spread(spread), .. }) = self.orders.get(id) else { return };
         let (&Mutation::Touch(expiry), Some(&(from, to))) = (&request.mutation, spread.touched.as_deref()) else {
             return;
         };
         let touch = Box::new(TouchRequest { epoch: turn.topology.epoch(), key: request.key.clone(), from, to, expiry });
-        for &slot in homes.iter().filter(|slot| Some(**slot) != turn.topology.me()) {
+        for &slot in replicas.iter().filter(|slot| Some(**slot) != turn.topology.me()) {
             let can_answer = turn.shared.can_answer(turn.topology, slot);
             if !can_answer || !turn.call(slot, Purpose::Touch(id), Request::Touch(touch.clone())) {
                 self.on_replicate_lost(turn, id, slot);
@@ -159,7 +159,7 @@ impl Orders {
         }
         // The entry was stored before this check. If the placement is still the same, a new home copies the entry.
         spread.outdated = !turn.shared.is_current(turn.topology);
-        let (homes, answered, outdated) = (spread.quorum.homes(), spread.answered, spread.outdated);
+        let (replicas, answered, outdated) = (spread.quorum.replicas(), spread.answered, spread.outdated);
         let (epoch, is_touch) = (turn.topology.epoch(), spread.touched.is_some());
         let replicate = Replicate { epoch, fence: spread.fence, key, entry: spread.entry.clone(), resend };
         order.stage = Stage::Spread(spread);
@@ -171,10 +171,10 @@ impl Orders {
             return;
         }
         if is_touch {
-            return self.send_touch(turn, id, &homes);
+            return self.send_touch(turn, id, &replicas);
         }
         let (mut receivers, mut avoided) = (Receivers::new(), Slots::new());
-        for &slot in homes.iter().filter(|slot| Some(**slot) != me) {
+        for &slot in replicas.iter().filter(|slot| Some(**slot) != me) {
             if turn.shared.is_usable(turn.topology, slot) {
                 self.replicate_to(turn, id, slot, &mut receivers);
             } else {
@@ -314,7 +314,7 @@ impl Orders {
             let Spread { quorum, fenced, .. } = spread;
             // Lost homes have a hint already. A second one would take room on disk.
             let has_none = |slot: &Slot| !quorum.is_held_by(*slot) && (*fenced || !quorum.is_refused_by(*slot));
-            for slot in quorum.homes().into_iter().filter(has_none) {
+            for slot in quorum.replicas().into_iter().filter(has_none) {
                 turn.shared.keep_hint(slot, &order.request.key, version);
             }
         }
@@ -336,7 +336,7 @@ impl Orders {
 /// Who must hold a write, by this view.
 fn quorum_of(topology: &Topology, request: &WriteRequest) -> Option<Quorum> {
     let (layout, partition) = (topology.layout()?, request.key.partition());
-    Some(Quorum::of_writes(layout.homes(partition), layout.next_homes(partition), request.copies))
+    Some(Quorum::of_writes(layout.replicas(partition), layout.next_replicas(partition), request.copies))
 }
 
 fn in_doubt(quorum: &Quorum) -> WriteReply {

@@ -70,9 +70,9 @@ impl Orders {
                 break (ballot, digest);
             }
         };
-        let mut quorum = Quorum::of_promises(layout.homes(partition), layout.next_homes(partition));
+        let mut quorum = Quorum::of_promises(layout.replicas(partition), layout.next_replicas(partition));
         quorum.yes(me, true);
-        let others: Vec<Slot> = quorum.homes().into_iter().filter(|slot| *slot != me).collect();
+        let others: Vec<Slot> = quorum.replicas().into_iter().filter(|slot| *slot != me).collect();
         self.takeovers.insert(partition, Takeover { ballot, digest, whole: true, quorum, waiting: vec![waiting] });
         turn.timers.insert(turn.mono().after(TAKEOVER_PATIENCE), Timer::Takeover(partition, ballot));
         for slot in others {
@@ -179,8 +179,8 @@ fn backoff(turn: &Turn<'_>) -> Duration {
 /// Whether gossip counts too many homes as failed for a majority.
 fn is_hopeless(turn: &Turn<'_>, partition: Partition) -> bool {
     let Some(layout) = turn.topology.layout() else { return false };
-    let mut quorum = Quorum::of_promises(layout.homes(partition), layout.next_homes(partition));
-    for slot in quorum.homes() {
+    let mut quorum = Quorum::of_promises(layout.replicas(partition), layout.next_replicas(partition));
+    for slot in quorum.replicas() {
         if turn.topology.is_up(slot) { quorum.yes(slot, true) } else { quorum.no(slot) }
     }
     quorum.verdict() == Verdict::Impossible

@@ -18,24 +18,24 @@ impl<P> Writes<P> {
     /// The home to ask, and whether it must take over from a leader that this node cannot reach.
     pub(super) fn leader_for(&self, turn: &Turn<'_>, write: &Write<P>) -> Option<(Slot, bool)> {
         let (layout, partition) = (turn.topology.layout()?, write.key.partition());
-        let homes = layout.homes(partition);
+        let replicas = layout.replicas(partition);
         let usable = |slot: Slot| turn.shared.is_usable(turn.topology, slot) && !write.tried.contains(&slot);
-        let mine = turn.topology.me().is_some_and(|me| homes.contains(&me));
+        let mine = turn.topology.me().is_some_and(|me| replicas.contains(&me));
         let holder = if mine {
             turn.shared.store.promised(partition).holder()
         } else {
             turn.shared.standings.writer(partition).map(|writer| writer.slot)
         };
-        let holder = holder.filter(|slot| homes.contains(slot));
+        let holder = holder.filter(|slot| replicas.contains(slot));
         // Only writes that need no term avoid a slow home. Moving a term puts writes in flight in doubt, and nodes
         // disagree about which peers are slow: two homes would begin a term at once.
         let is_avoided = |slot: &Slot| is_unordered(write) && turn.shared.is_slow(turn.topology, *slot);
         if let Some(slot) = holder.filter(|slot| usable(*slot) && !is_avoided(slot)) {
             return Some((slot, false));
         }
-        let slot = homes.iter().copied().filter(|slot| usable(*slot)).min_by_key(is_avoided).or_else(|| {
+        let slot = replicas.iter().copied().filter(|slot| usable(*slot)).min_by_key(is_avoided).or_else(|| {
             let may_ask = |slot: &Slot| turn.shared.may_ask(turn.topology, *slot) && !write.tried.contains(slot);
-            homes.iter().copied().find(may_ask)
+            replicas.iter().copied().find(may_ask)
         })?;
         Some((slot, holder.is_some_and(|holder| holder != slot)))
     }
@@ -44,10 +44,10 @@ impl<P> Writes<P> {
     /// have evicted, and a later read would find it. This node's own copy comes first.
     pub(super) fn deletes_elsewhere(&mut self, turn: &Turn<'_>, id: OpId, from: Slot) -> bool {
         let Some(write) = self.writes.get_mut(id).filter(|write| is_unordered(write)) else { return false };
-        let homes = turn.topology.layout().map_or(&[][..], |layout| layout.homes(write.key.partition()));
-        let Some(position) = homes.iter().position(|slot| *slot == from) else { return false };
+        let replicas = turn.topology.layout().map_or(&[][..], |layout| layout.replicas(write.key.partition()));
+        let Some(position) = replicas.iter().position(|slot| *slot == from) else { return false };
         write.not_found_at |= 1 << position;
-        let others = homes.iter().enumerate().filter(|(position, _)| write.not_found_at >> position & 1 == 0);
+        let others = replicas.iter().enumerate().filter(|(position, _)| write.not_found_at >> position & 1 == 0);
         let others = others.map(|(_, slot)| *slot).filter(|slot| turn.shared.is_usable(turn.topology, *slot));
         (write.asked, write.named) = (None, others.min_by_key(|slot| Some(*slot) != turn.topology.me()));
         write.named.is_some()
