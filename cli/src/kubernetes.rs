@@ -56,7 +56,7 @@ pub(crate) struct ApiServer<'a> {
     /// The folder with the files `token` and `ca.crt`.
     pub(crate) credentials: &'a Path,
     /// How long all of a question may take.
-    pub(crate) patience: Duration,
+    pub(crate) timeout: Duration,
 }
 
 /// Of a StatefulSet what is asked here. The API server fills in what its author left out.
@@ -174,8 +174,8 @@ impl ApiServer<'_> {
     pub(crate) async fn stateful_set(&self, namespace: &str, name: &str) -> Result<Option<StatefulSet>, Unanswered> {
         let path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}");
         let late =
-            || Unanswered { why: format!("no answer within {:?}", self.patience), may_pass: true, is_refusal: false };
-        match tokio::time::timeout(self.patience, self.get(&path)).await.map_err(|_elapsed| late())?? {
+            || Unanswered { why: format!("no answer within {:?}", self.timeout), may_pass: true, is_refusal: false };
+        match tokio::time::timeout(self.timeout, self.get(&path)).await.map_err(|_elapsed| late())?? {
             (200, body) => serde_json::from_slice(&body)
                 .map(Some)
                 .map_err(|error| format!("cannot parse the answer: {error}").into()),
@@ -288,7 +288,7 @@ mod tests {
     #[test]
     fn an_address_is_written_as_in_a_url() {
         let authority =
-            |host| ApiServer { host, port: 443, credentials: Path::new(""), patience: Duration::ZERO }.authority();
+            |host| ApiServer { host, port: 443, credentials: Path::new(""), timeout: Duration::ZERO }.authority();
         assert_eq!(authority("10.0.0.1"), "10.0.0.1:443");
         assert_eq!(authority("fd00::1"), "[fd00::1]:443");
         assert_eq!(authority("kubernetes.default.svc"), "kubernetes.default.svc:443");

@@ -55,7 +55,7 @@ pub(crate) fn prepare(config: Config) -> Option<Config> {
 async fn wait(pod: &Pod) -> Start {
     let Some(host) = variable("KUBERNETES_SERVICE_HOST") else { return Start::default() };
     let port = variable("KUBERNETES_SERVICE_PORT").and_then(|port| port.parse().ok()).unwrap_or(443);
-    let api = ApiServer { host: &host, port, credentials: Path::new(CREDENTIALS), patience: API_TIMEOUT };
+    let api = ApiServer { host: &host, port, credentials: Path::new(CREDENTIALS), timeout: API_TIMEOUT };
     let start = match api.stateful_set(&pod.namespace, &pod.stateful_set).await {
         Ok(set) => set.map(|set| Start::of(pod.ordinal, &set)).unwrap_or_default(),
         Err(error) => {

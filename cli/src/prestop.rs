@@ -249,8 +249,8 @@ impl Hook {
     async fn verdict(&self, pod: &Pod, end: Instant) -> Result<Verdict, String> {
         let host = self.api_host.as_deref().ok_or("KUBERNETES_SERVICE_HOST is not set")?;
         let end = end.min(Instant::now() + self.api_wait);
-        let patience = ANSWER_MAX.min(self.api_wait);
-        let api = ApiServer { host, port: self.api_port, credentials: &self.credentials, patience };
+        let timeout = ANSWER_MAX.min(self.api_wait);
+        let api = ApiServer { host, port: self.api_port, credentials: &self.credentials, timeout };
         loop {
             match api.stateful_set(&pod.namespace, &pod.stateful_set).await {
                 Ok(set) => return Ok(Verdict::of(pod.ordinal, set.as_ref())),

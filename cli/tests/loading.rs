@@ -15,7 +15,7 @@ use crate::import::memcached;
 use crate::real::Node;
 
 /// Far below the leases of these tests, so that only a release can end one in time.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);
 
 fn loading() -> Loading {
@@ -26,14 +26,14 @@ fn loading() -> Loading {
 async fn on_both_servers(test: impl AsyncFn(Client, Client)) {
     let (node, memcached) = (Node::alone(), memcached());
     for server in [&node.address].into_iter().chain(memcached.as_ref().map(|(_, address)| address)) {
-        let (deadline, attempt, connect_within) = (PATIENCE, PATIENCE, PATIENCE);
+        let (deadline, attempt, connect_within) = (TIMEOUT, TIMEOUT, TIMEOUT);
         let options = memring_client::Options { deadline, attempt, connect_within, ..Default::default() };
         let connect = async || Client::connect_with([server], options.clone()).await.expect("connected");
         let (first, second) = (connect().await, connect().await);
         while first.set("ready", "", 0, 0).await.is_err() {
             sleep(Duration::from_millis(10)).await;
         }
-        timeout(PATIENCE, test(first, second)).await.unwrap_or_else(|_| panic!("{server}: a lease was not released"));
+        timeout(TIMEOUT, test(first, second)).await.unwrap_or_else(|_| panic!("{server}: a lease was not released"));
     }
 }
 

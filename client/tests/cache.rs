@@ -24,7 +24,7 @@ fn options() -> Options {
 }
 
 /// The same, for servers that fall silent.
-fn impatient() -> Options {
+fn short_timeouts() -> Options {
     Options { attempt: Duration::from_millis(50), ..options() }
 }
 
@@ -97,7 +97,7 @@ async fn calls_that_were_given_up_do_not_shift_the_answers_of_others() {
             for turn in 0..20 {
                 if (number + turn) % 3 == 0 {
                     // Given up at some moment: before it is sent, while it is on its way, or when it is there.
-                    let patience = async {
+                    let timeout = async {
                         for _ in 0..(number + turn) % 5 {
                             tokio::task::yield_now().await;
                         }
@@ -105,7 +105,7 @@ async fn calls_that_were_given_up_do_not_shift_the_answers_of_others() {
                     tokio::select! {
                         biased;
                         _ = client.get(&other) => {}
-                        () = patience => {}
+                        () = timeout => {}
                     }
                 }
                 assert_eq!(bytes(client.get(&key).await.unwrap()), Some(format!("value-{number}")));
@@ -146,7 +146,7 @@ async fn a_server_that_dies_costs_no_read_and_its_writes_go_elsewhere() {
 
 #[tokio::test]
 async fn a_silent_server_is_asked_no_more_until_it_answers_again() {
-    let (servers, client) = ring(3, impatient()).await;
+    let (servers, client) = ring(3, short_timeouts()).await;
     let silent = &servers[2];
     let keys = keys_of(&client.topology(), silent.address, 20);
     servers.iter().for_each(|server| keys.iter().for_each(|key| server.keep(key, "kept")));
@@ -278,7 +278,7 @@ async fn a_write_is_asked_again_only_if_it_may_be_applied_twice() {
 #[tokio::test]
 async fn without_a_budget_nothing_is_asked_again() {
     let retries = RetryBudget { percent: 0, floor_per_second: 0, saved_max: 0 };
-    let (servers, client) = ring(3, Options { retries, ..impatient() }).await;
+    let (servers, client) = ring(3, Options { retries, ..short_timeouts() }).await;
     let key = &keys_of(&client.topology(), servers[0].address, 1)[0];
     servers[0].change(|nature| nature.is_silent = true);
     let error = client.get(key).await.unwrap_err();

@@ -61,8 +61,8 @@ impl Folder {
 }
 
 fn options() -> Options {
-    let patience = Duration::from_secs(20);
-    Options { deadline: patience, attempt: patience, connect_within: patience, connections: 1, ..Options::default() }
+    let timeout = Duration::from_secs(20);
+    Options { deadline: timeout, attempt: timeout, connect_within: timeout, connections: 1, ..Options::default() }
 }
 
 async fn start(tls: Arc<ServerConfig>) -> StandIn {

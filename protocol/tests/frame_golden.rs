@@ -358,7 +358,7 @@ fn messages_with_milliseconds_have_these_bytes() {
         takeover: true,
         above: Ballot(3),
         upto: Ballot(5),
-        patience_ms: 500,
+        timeout_ms: 500,
     };
     let counted = Counted { number: 12, token: 0x33, before: Expiry::NEVER, expiry: ends };
     let page = FetchReply {
@@ -437,7 +437,7 @@ fn check_write(mutation: Mutation, expected: &str) {
         takeover: true,
         above: Ballot(3),
         upto: Ballot(5),
-        patience_ms: 500,
+        timeout_ms: 500,
     };
     check_request(Request::Write(write), expected);
 }
@@ -606,7 +606,7 @@ fn eviction_fields_and_what_an_earlier_release_gets_instead() {
             takeover: false,
             above,
             upto,
-            patience_ms: 1,
+            timeout_ms: 1,
             is_background,
         })
     };

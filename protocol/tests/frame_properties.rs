@@ -221,7 +221,7 @@ fn a_message_that_passes_the_frame_leaves_the_buffer_alone() {
             takeover: false,
             above: Ballot(1),
             upto: Ballot(2),
-            patience_ms: 0,
+            timeout_ms: 0,
         }))
     };
     let beside = encoded(&set(0)).len() - HEADER_BYTES;

@@ -67,7 +67,7 @@ impl Connected<IncomingStream<'_, AdminDoor>> for Visitor {
 
 /// See the top of the file.
 pub(crate) struct AdminDoor {
-    visitors: mpsc::Receiver<(Impatient, Visitor)>,
+    visitors: mpsc::Receiver<(IdleTimeoutStream, Visitor)>,
 }
 
 impl AdminDoor {
@@ -79,7 +79,7 @@ impl AdminDoor {
     }
 }
 
-async fn let_in(listener: TcpListener, guard: Rc<Guard>, inside: mpsc::Sender<(Impatient, Visitor)>) {
+async fn let_in(listener: TcpListener, guard: Rc<Guard>, inside: mpsc::Sender<(IdleTimeoutStream, Visitor)>) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     // Nobody closes the semaphore.
     while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
@@ -93,7 +93,7 @@ async fn let_in(listener: TcpListener, guard: Rc<Guard>, inside: mpsc::Sender<(I
             match tokio::time::timeout(IDLE_MAX, greet(stream, &guard)).await {
                 Ok(Ok((stream, visitor))) => {
                     // The server goes on as long as the process.
-                    let _ = inside.send((Impatient::new(stream, &visitor, permit), visitor)).await;
+                    let _ = inside.send((IdleTimeoutStream::new(stream, &visitor, permit), visitor)).await;
                 }
                 Ok(Err(error)) if guard.security.warn_of_certificate(Some(from.ip()), &error) => {}
                 Ok(Err(error)) if has_hung_up(&error) => {}
@@ -125,10 +125,10 @@ async fn greet(mut stream: TcpStream, guard: &Guard) -> io::Result<(HttpStream, 
 }
 
 impl Listener for AdminDoor {
-    type Io = Impatient;
+    type Io = IdleTimeoutStream;
     type Addr = Visitor;
 
-    async fn accept(&mut self) -> (Impatient, Visitor) {
+    async fn accept(&mut self) -> (IdleTimeoutStream, Visitor) {
         match self.visitors.recv().await {
             Some(visitor) => visitor,
             None => std::future::pending().await,
@@ -146,41 +146,41 @@ enum HttpStream {
 }
 
 /// A stream whose reads fail after [`IDLE_MAX`] without a byte, unless the other side has been promised an answer.
-pub(crate) struct Impatient {
+pub(crate) struct IdleTimeoutStream {
     stream: HttpStream,
-    patience: Pin<Box<Sleep>>,
+    idle_timer: Pin<Box<Sleep>>,
     promised: Arc<AtomicU32>,
     _permit: OwnedSemaphorePermit,
 }
 
-impl Impatient {
+impl IdleTimeoutStream {
     fn new(stream: HttpStream, visitor: &Visitor, permit: OwnedSemaphorePermit) -> Self {
         let promised = Arc::clone(&visitor.promised);
-        Self { stream, patience: Box::pin(tokio::time::sleep(IDLE_MAX)), promised, _permit: permit }
+        Self { stream, idle_timer: Box::pin(tokio::time::sleep(IDLE_MAX)), promised, _permit: permit }
     }
 }
 
-impl AsyncRead for Impatient {
+impl AsyncRead for IdleTimeoutStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let read = match &mut self.stream {
             HttpStream::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
             HttpStream::Secure(stream) => Pin::new(stream).poll_read(cx, buffer),
         };
         if let Poll::Ready(outcome) = read {
-            self.patience = Box::pin(tokio::time::sleep(IDLE_MAX));
+            self.idle_timer = Box::pin(tokio::time::sleep(IDLE_MAX));
             return Poll::Ready(outcome);
         }
-        while self.patience.as_mut().poll(cx).is_ready() {
+        while self.idle_timer.as_mut().poll(cx).is_ready() {
             if self.promised.load(Ordering::Relaxed) == 0 {
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
-            self.patience = Box::pin(tokio::time::sleep(IDLE_MAX));
+            self.idle_timer = Box::pin(tokio::time::sleep(IDLE_MAX));
         }
         Poll::Pending
     }
 }
 
-impl AsyncWrite for Impatient {
+impl AsyncWrite for IdleTimeoutStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         match &mut self.stream {
             HttpStream::Plain(stream) => Pin::new(stream).poll_write(cx, bytes),

@@ -19,7 +19,7 @@ const MEMORY_PART: usize = 8;
 const CROWDED_BYTES_MAX: usize = 64 * 1024;
 
 /// How long a client may take nothing of what waits for it, while too much waits for clients.
-pub(crate) const CROWDED_PATIENCE: Duration = Duration::from_secs(1);
+pub(crate) const OVERLOAD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What waits for all clients.
 #[derive(Debug)]

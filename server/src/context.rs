@@ -56,8 +56,8 @@ impl ServerContext {
         security: Arc<Security>,
         disks: Option<ValueDisks>,
     ) -> Self {
-        let patience = |seconds: u32| (seconds > 0).then(|| Duration::from_secs(seconds.into()));
-        let (request_timeout, idle_timeout) = (patience(config.request_timeout_s), patience(config.idle_timeout_s));
+        let timeout = |seconds: u32| (seconds > 0).then(|| Duration::from_secs(seconds.into()));
+        let (request_timeout, idle_timeout) = (timeout(config.request_timeout_s), timeout(config.idle_timeout_s));
         let watchers = Arc::new(Watchers::new(Arc::clone(&shared), facts.clock));
         let auth = config.auth_file.as_ref().map(Auth::new);
         let failures = Failures::new();

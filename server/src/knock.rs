@@ -16,10 +16,10 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// How long a dial may take, and each word after it.
-const PATIENCE: Duration = Duration::from_millis(700);
+const STEP_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// How long a handshake of TLS may take.
-const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(2);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a node with TLS says to one without: a record that holds an alert (RFC 8446, 5.1).
 const TLS_ALERT: &[u8] = &[0x15, 0x03];
@@ -53,13 +53,13 @@ pub(crate) enum Resident {
 /// Asks; `hello` is this node's preamble, encoded, and `session` its half of TLS, if it speaks that.
 pub(crate) async fn knock(at: SocketAddr, hello: &[u8], cluster: &str, session: Option<Session>) -> Resident {
     let timed_out = |_elapsed| io::Error::from(io::ErrorKind::TimedOut);
-    let dialled = tokio::time::timeout(PATIENCE, TcpStream::connect(at)).await.map_err(timed_out);
+    let dialled = tokio::time::timeout(STEP_TIMEOUT, TcpStream::connect(at)).await.map_err(timed_out);
     let stream = match dialled.and_then(|dialled| dialled) {
         Ok(stream) => stream,
         Err(error) => return Resident::Unreachable(error),
     };
     let Some(session) = session else { return ask(stream, hello, cluster).await };
-    match tokio::time::timeout(HANDSHAKE_PATIENCE, SecureStream::establish(stream, session)).await {
+    match tokio::time::timeout(HANDSHAKE_TIMEOUT, SecureStream::establish(stream, session)).await {
         Ok(Ok(stream)) => ask(stream, hello, cluster).await,
         Ok(Err(error)) => Resident::Unsafe(error),
         Err(elapsed) => Resident::Unsafe(timed_out(elapsed)),
@@ -73,7 +73,7 @@ async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin, hello: &[u8], clus
         // Whoever has closed may have said why.
         let _ = stream.write_all(said).await;
         let listening = listen(&mut stream, &mut words, cluster);
-        match tokio::time::timeout(PATIENCE, listening).await {
+        match tokio::time::timeout(STEP_TIMEOUT, listening).await {
             Ok(Some(resident)) => return resident,
             Ok(None) => break,
             Err(_elapsed) => {}

@@ -30,24 +30,24 @@ pub(crate) struct Failures(Mutex<Ledger<Option<IpAddr>, Budget>>);
 impl Failures {
     /// None so far.
     pub(crate) fn new() -> Self {
-        Self(Mutex::new(Ledger::new(patience())))
+        Self(Mutex::new(Ledger::new(new_limiter())))
     }
 
     /// Whether a login from there has to wait.
     pub(crate) fn slow_down(&self, now: Mono, from: Option<IpAddr>) -> bool {
-        self.0.lock().find(&from).is_some_and(|patience| !patience.has_some_for(now, Claim::First))
+        self.0.lock().find(&from).is_some_and(|limiter| !limiter.has_some_for(now, Claim::First))
     }
 
     /// Notes a failed login; whether it is the one after which others wait.
     pub(crate) fn note(&self, now: Mono, from: Option<IpAddr>) -> bool {
-        let patience = self.0.lock().open(now, from, patience);
-        let had_some = patience.has_some_for(now, Claim::First);
-        patience.spend(now, 1);
-        had_some && !patience.has_some_for(now, Claim::First)
+        let limiter = self.0.lock().open(now, from, new_limiter);
+        let had_some = limiter.has_some_for(now, Claim::First);
+        limiter.spend(now, 1);
+        had_some && !limiter.has_some_for(now, Claim::First)
     }
 }
 
-fn patience() -> Budget {
+fn new_limiter() -> Budget {
     Budget::new(Allowance::new(FREE_FAILURES, FORGOTTEN_AFTER))
 }
 

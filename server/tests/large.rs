@@ -18,7 +18,7 @@ const BAD_CHUNK: &str = "CLIENT_ERROR bad data chunk\r\nCLIENT_ERROR bad command
 const MIB: usize = 1024 * 1024;
 
 /// Longer than the patience with clients that stand still.
-const LONG_PATIENCE: Duration = Duration::from_secs(40);
+const LONG_TIMEOUT: Duration = Duration::from_secs(40);
 
 fn node(item_bytes_max: usize, memory_limit_bytes: usize) -> OneNode {
     OneNode::start(Config { item_bytes_max, memory_limit_bytes, ..Config::default() })
@@ -55,7 +55,7 @@ fn slow_client(node: &OneNode) -> Client<TcpStream> {
     socket.set_recv_buffer_size(64 * 1024).expect("set");
     socket.connect(&SocketAddr::from(([127, 0, 0, 1], node.config.port)).into()).expect("a connection");
     let stream = TcpStream::from(socket);
-    stream.set_read_timeout(Some(LONG_PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(LONG_TIMEOUT)).expect("a timeout");
     Client(stream)
 }
 
@@ -146,7 +146,7 @@ fn who_sends_a_large_value_too_slowly_does_not_hold_up_others() {
     until(|| figure(&node, "large_bytes_in") == 600_000);
     thread::scope(|threads| {
         threads.spawn(move || until(|| slow.0.write_all(b"a few bytes").is_err()));
-        client.0.set_read_timeout(Some(LONG_PATIENCE)).expect("a timeout");
+        client.0.set_read_timeout(Some(LONG_TIMEOUT)).expect("a timeout");
         client.check(set("set k 0 0 600000", &large), "STORED\r\n");
     });
     assert_eq!(figure(&node, "slow_senders_closed"), 1);

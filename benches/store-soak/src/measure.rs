@@ -65,12 +65,12 @@ impl Calls {
     }
 
     /// Takes in a call and the items that it evicted and moved.
-    pub(crate) fn add(&mut self, took: Duration, patience: &mut Patience, evicted: u64, moved: u64) {
+    pub(crate) fn add(&mut self, took: Duration, timeout: &mut CpuWait, evicted: u64, moved: u64) {
         self.counts[place(took.as_nanos() as u64)] += 1;
         self.calls += 1;
         self.longest = self.longest.max(took);
         self.work_max = self.work_max.max(evicted + moved);
-        let waited = patience.since_last(took > SLOW).min(took);
+        let waited = timeout.since_last(took > SLOW).min(took);
         let slow = Slow { net: took - waited, took, evicted, moved };
         if self.slowest.len() < SLOWEST_MAX || self.slowest.last() < Some(&slow) {
             let at = self.slowest.partition_point(|other| *other > slow);
@@ -112,12 +112,12 @@ impl Calls {
 }
 
 /// Tells how much of a call was waiting for a processor that others had.
-pub(crate) struct Patience {
+pub(crate) struct CpuWait {
     waited: Duration,
     calls: u32,
 }
 
-impl Patience {
+impl CpuWait {
     /// Calls after which it looks even if none was slow: what others had in between is not to count for the next slow
     /// one. Looking takes a few microseconds.
     const CALLS: u32 = 128;
@@ -139,11 +139,11 @@ impl Patience {
 
 /// What the machine does to a thread that only looks at the clock: how much of what is slow is not the store's.
 pub(crate) fn machine(look_for: Duration) -> Calls {
-    let (mut calls, mut patience, begin) = (Calls::new("nothing at all"), Patience::new(), moment());
+    let (mut calls, mut timeout, begin) = (Calls::new("nothing at all"), CpuWait::new(), moment());
     let mut last = begin;
     while last - begin < look_for {
         let next = moment();
-        calls.add(next - last, &mut patience, 0, 0);
+        calls.add(next - last, &mut timeout, 0, 0);
         // What adding it took is not part of the next.
         last = moment();
     }
@@ -192,8 +192,8 @@ mod tests {
 
     #[test]
     fn percentiles_are_the_calls_they_say() {
-        let (mut calls, mut patience) = (Calls::new("some"), Patience::new());
-        (1..=1000).rev().for_each(|nanos| calls.add(Duration::from_nanos(nanos), &mut patience, nanos, 1));
+        let (mut calls, mut timeout) = (Calls::new("some"), CpuWait::new());
+        (1..=1000).rev().for_each(|nanos| calls.add(Duration::from_nanos(nanos), &mut timeout, nanos, 1));
         for (per_mille, nanos) in [(1, 1), (500, 500), (990, 990), (1000, 1000)] {
             let told = calls.per_mille(per_mille).as_nanos() as u64;
             assert!((nanos..=nanos + nanos / PARTS).contains(&told), "{per_mille}: {told}");

@@ -10,7 +10,7 @@ use memring_protocol::entry::{Expiry, UnixMillis};
 
 use super::Bars;
 use super::load::{BEGIN, Chance, VALUE_BYTES_MAX, Writer, get, key, set, store_of};
-use super::measure::{Calls, Patience, machine, micros, moment, resident_bytes};
+use super::measure::{Calls, CpuWait, machine, micros, moment, resident_bytes};
 
 /// Sizes of values, in bytes: every order of magnitude as likely.
 struct Sizes {
@@ -75,7 +75,7 @@ struct Phase {
     gets: Calls,
     sweeps: Calls,
     fits: Calls,
-    patience: Patience,
+    timeout: CpuWait,
     /// What the store had counted after the last call.
     counted: StoreStats,
     upkeeps: u64,
@@ -143,7 +143,7 @@ impl Soak {
             gets: Calls::new("get"),
             sweeps: Calls::new("sweep"),
             fits: Calls::new("fit"),
-            patience: Patience::new(),
+            timeout: CpuWait::new(),
             counted: self.store.stats(),
             upkeeps: 0,
             is_lowering: false,
@@ -165,7 +165,7 @@ impl Soak {
         if self.chance.below(READS_ONE_IN) == 0 {
             let begin = moment();
             get(&self.store, now, &key, &mut self.reply);
-            phase.gets.add(begin.elapsed(), &mut phase.patience, 0, 0);
+            phase.gets.add(begin.elapsed(), &mut phase.timeout, 0, 0);
             return;
         }
         let expiry = match self.chance.below(ENDS_ONE_IN) {
@@ -177,7 +177,7 @@ impl Soak {
         set(&self.store, now, &key, entry);
         let took = begin.elapsed();
         let (evicted, moved) = self.work(&mut phase.counted);
-        phase.sets.add(took, &mut phase.patience, evicted, moved);
+        phase.sets.add(took, &mut phase.timeout, evicted, moved);
     }
 
     fn upkeep(&mut self, phase: &mut Phase, may_lower: bool) {
@@ -186,7 +186,7 @@ impl Soak {
         self.store.sweep(now, SWEEP_ENTRIES);
         let took = begin.elapsed();
         let (evicted, moved) = self.work(&mut phase.counted);
-        phase.sweeps.add(took, &mut phase.patience, evicted, moved);
+        phase.sweeps.add(took, &mut phase.timeout, evicted, moved);
         phase.upkeeps += 1;
         if may_lower && phase.upkeeps.is_multiple_of(LOWERED_EVERY) {
             assert!(self.store.set_limit(self.memory_bytes - self.memory_bytes / LOWERED_BY), "items give way");
@@ -196,7 +196,7 @@ impl Soak {
         let fits = self.store.fit(now, FIT_RECORDS);
         let took = begin.elapsed();
         let (evicted, moved) = self.work(&mut phase.counted);
-        phase.fits.add(took, &mut phase.patience, evicted, moved);
+        phase.fits.add(took, &mut phase.timeout, evicted, moved);
         if phase.is_lowering && fits {
             assert!(self.store.set_limit(self.memory_bytes), "more is always possible");
             phase.is_lowering = false;

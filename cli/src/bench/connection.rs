@@ -214,8 +214,8 @@ impl Connection {
     }
 
     /// Ends what has waited too long, and makes a new socket where it is time to.
-    pub(super) fn tick(&mut self, now: u64, patience: Duration, registry: &Registry, recorder: &mut Recorder) {
-        let is_over = |since: u64| now.saturating_sub(since) > patience.as_nanos() as u64;
+    pub(super) fn tick(&mut self, now: u64, timeout: Duration, registry: &Registry, recorder: &mut Recorder) {
+        let is_over = |since: u64| now.saturating_sub(since) > timeout.as_nanos() as u64;
         match &self.state {
             State::Up(_) if self.replies.oldest().is_some_and(|oldest| is_over(oldest.sent)) => {
                 self.break_off(ErrorKind::Timeout, now, recorder);

@@ -47,7 +47,7 @@ pub(super) struct Orders {
     /// How many requests that count are sent at most.
     pub(super) budget: u64,
     /// How long a reply may take.
-    pub(super) patience: Duration,
+    pub(super) timeout: Duration,
 }
 
 /// What a thread tells.
@@ -203,8 +203,8 @@ impl Driver {
     /// Everything that is due and finds room, dealt over the connections. What has found none for longer than a reply may
     /// take, after the end, is not sent any more.
     fn send_due(&mut self, mut arrivals: Arrivals, now: u64) -> Arrivals {
-        let patience = self.orders.patience.as_nanos() as u64;
-        let is_too_late = self.orders.timeline.ends_at.is_some_and(|end| now > end.saturating_add(patience));
+        let timeout = self.orders.timeout.as_nanos() as u64;
+        let is_too_late = self.orders.timeline.ends_at.is_some_and(|end| now > end.saturating_add(timeout));
         while arrivals.due() <= now && self.orders.budget > 0 && !self.orders.timeline.is_over(arrivals.due()) {
             let due = arrivals.due();
             let count = self.connections.len();
@@ -250,7 +250,7 @@ impl Driver {
 
     fn tick(&mut self, now: u64) {
         for connection in &mut self.connections {
-            connection.tick(now, self.orders.patience, self.poll.registry(), &mut self.recorder);
+            connection.tick(now, self.orders.timeout, self.poll.registry(), &mut self.recorder);
         }
         if self.connections.iter().any(Connection::is_up) {
             self.connected_at = now;

@@ -18,7 +18,7 @@ const SETS_MAX: u64 = 1000;
 const BYTES_MAX: usize = 1024 * 1024;
 
 /// How long a server may take for so many.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The error names the server.
 pub(super) async fn fill(plan: &Plan, mix: &Mix) -> Result<(), String> {
@@ -29,7 +29,7 @@ pub(super) async fn fill(plan: &Plan, mix: &Mix) -> Result<(), String> {
 }
 
 async fn fill_one(server: &str, plan: &Plan, mix: &Mix) -> Result<(), String> {
-    let limits = Limits { deadline: PATIENCE, request_bytes_max: usize::MAX, ..Limits::default() };
+    let limits = Limits { deadline: TIMEOUT, request_bytes_max: usize::MAX, ..Limits::default() };
     let mut connection = Connection::open_by(server, limits, &plan.servers.access()).await.map_err(servers::told)?;
     let (mut requests, mut key, mut bytes) = (Pipeline::new(), Vec::new(), 0);
     let mut progress = Progress::new(server);

@@ -264,7 +264,7 @@ fn start(
             Length::Operations(count) => share(count, thread, threads),
         };
         let timeline = Timeline::new(plan.warm_up, length);
-        let orders = Orders { pace, timeline, budget, patience: plan.patience };
+        let orders = Orders { pace, timeline, budget, timeout: plan.timeout };
         drivers.push(Driver::new(orders, mix, share_of_sockets, Arc::clone(stop), told.clone())?);
     }
     let start = driver::now();

@@ -92,7 +92,7 @@ pub(super) struct Plan {
     pub(super) length: Length,
     pub(super) warm_up: Duration,
     pub(super) fill: bool,
-    pub(super) patience: Duration,
+    pub(super) timeout: Duration,
     pub(super) seed: u64,
     pub(super) as_json: bool,
     pub(super) plots: Vec<PathBuf>,
@@ -181,7 +181,7 @@ impl Plan {
             length: length(&flags)?,
             warm_up: flags.read("warm-up", time)?,
             fill: matches.get_flag("fill"),
-            patience: flags.read("timeout", time)?,
+            timeout: flags.read("timeout", time)?,
             seed: flags.read("seed", |text| count(text, 0, u64::MAX))?,
             as_json: json::is_wanted(matches),
             plots: plot::paths(matches)?,
@@ -205,7 +205,7 @@ impl Plan {
                 if connections < servers { format!("{servers} servers") } else { format!("--threads {threads}") }
             ));
         }
-        if self.patience.is_zero() {
+        if self.timeout.is_zero() {
             return Err("--timeout 0s: expected more than 0s".to_owned());
         }
         Ok(self)

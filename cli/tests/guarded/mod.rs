@@ -19,7 +19,7 @@ use crate::real::{Process, eventually, memring};
 pub(crate) const CLUSTER: &str = "prod";
 
 /// How long an answer may take.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One process that listens with TLS, and for this test without it, too.
 pub(crate) struct Node {
@@ -97,7 +97,7 @@ impl Node {
     /// The lines of an answer that ends with END.
     pub(crate) fn ask(&self, command: &str) -> Vec<String> {
         let mut stream = TcpStream::connect(self.open).expect("it listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
         stream.write_all(format!("{command}\r\n").as_bytes()).expect("sent");
         let answer = BufReader::new(stream).lines().map(|line| line.expect("answered"));
         answer.take_while(|line| line != "END").collect()
@@ -113,7 +113,7 @@ impl Node {
     /// The sum of a metric.
     pub(crate) fn metric(&self, name: &str) -> u64 {
         let mut stream = TcpStream::connect(self.admin).expect("it listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").expect("sent");
         let lines = BufReader::new(stream).lines().map(|line| line.expect("answered"));
         let values =

@@ -29,7 +29,7 @@ pub(crate) fn ended(command: &mut Command) -> (Option<i32>, String, String) {
 const PORTS: Range<u16> = 12_000..14_000;
 
 /// How long a test waits for what takes moments.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Asks until there is an answer.
 #[expect(clippy::disallowed_methods, reason = "a real process is polled, for so long and no longer")]
@@ -39,7 +39,7 @@ pub(crate) fn eventually<T>(what: &str, ask: impl Fn() -> Option<T>) -> T {
         if let Some(answer) = ask() {
             return answer;
         }
-        assert!(began.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
+        assert!(began.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
         std::thread::sleep(Duration::from_millis(2));
     }
 }
@@ -161,7 +161,7 @@ impl Node {
     /// What its admin port says.
     pub(crate) fn ask(&self, path: &str) -> String {
         let mut stream = TcpStream::connect(&self.admin).expect("it answers");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
         stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).expect("sent");
         let mut answer = String::new();
         stream.read_to_string(&mut answer).expect("answered");

@@ -27,13 +27,13 @@ const SECOND: Duration = Duration::from_secs(1);
 pub struct Loading {
     ttl: Duration,
     stale: Duration,
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl Loading {
     /// Keeps values for so long, in whole seconds and one at least. A loader that takes longer than five seconds may run twice.
     pub fn keep_for(ttl: Duration) -> Self {
-        Self { ttl, stale: Duration::ZERO, patience: Duration::from_secs(5) }
+        Self { ttl, stale: Duration::ZERO, timeout: Duration::from_secs(5) }
     }
 
     /// Keeps values for so much longer. Then the first client to ask loads a new one, and the others get the old one meanwhile.
@@ -44,8 +44,8 @@ impl Loading {
 
     /// How long a loader may take, in whole seconds, before another client loads the value too.
     #[must_use]
-    pub fn loads_within(self, patience: Duration) -> Self {
-        Self { patience, ..self }
+    pub fn loads_within(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
     }
 }
 
@@ -168,11 +168,11 @@ impl Client {
                 }
             }
         };
-        let until = Instant::now() + loading.patience;
+        let until = Instant::now() + loading.timeout;
         let renew_s = (loading.stale > Duration::ZERO).then(|| seconds(loading.stale));
         // Without a lease nothing is stored, because a delete during the load would go unnoticed.
         let mut lease = loop {
-            let Ok(lease) = Lease::acquire(self, &key, seconds(loading.patience), renew_s).await else { break None };
+            let Ok(lease) = Lease::acquire(self, &key, seconds(loading.timeout), renew_s).await else { break None };
             match &lease.found {
                 Leased { won: false, value: Some(value), .. } => {
                     if let Some(read) = read(value) {

@@ -21,7 +21,7 @@ use crate::now::Mono;
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 /// How long to wait for an answer.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(1);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How many of so many replicas or voters must remain when one of them stops: a majority, or all others if those are fewer.
 pub fn needed_to_stop(count: usize) -> usize {
@@ -123,7 +123,7 @@ impl OtherCopies {
                 (held.next, held.ask_at) = (None, now.after(ASK_AGAIN_AFTER));
                 continue;
             }
-            held.ask_at = now.after(ANSWER_PATIENCE);
+            held.ask_at = now.after(REPLY_TIMEOUT);
             questions.push((slot, batch));
         }
         questions

@@ -38,7 +38,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(200);
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
 /// How long a fetch may take, or stand still, before its home may be asked again.
-const FETCH_PATIENCE: Duration = Duration::from_secs(3);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Tokens of incomplete copies (8 MiB) above which no further partition is begun: one source may be far ahead of another.
 const TOKENS_MAX: usize = 1 << 20;
@@ -213,7 +213,7 @@ impl Recovery {
             });
             let (places, batch): (Vec<usize>, Vec<_>) = missing.take(FETCH_PARTITIONS_MAX).unzip();
             // A search without a result must not repeat at once.
-            let wait = if batch.is_empty() { LOOK_AGAIN_AFTER } else { FETCH_PATIENCE };
+            let wait = if batch.is_empty() { LOOK_AGAIN_AFTER } else { FETCH_TIMEOUT };
             self.busy_until.insert(slot, now.after(wait));
             if let Some(first) = places.first() {
                 self.asked_from.insert(slot, *first);
@@ -280,7 +280,7 @@ impl Recovery {
     /// A part of a page with a large value has come.
     pub fn on_moved(&mut self, now: Mono, from: Slot) {
         if let Some(until) = self.busy_until.get_mut(&from) {
-            *until = now.after(FETCH_PATIENCE).max(*until);
+            *until = now.after(FETCH_TIMEOUT).max(*until);
         }
     }
 
@@ -448,11 +448,11 @@ mod tests {
         assert_eq!(recovery.fetches(Mono(0), [slot(1)]).len(), 1);
         let mut now = Mono(0);
         for _ in 0..3 {
-            now = now.after(FETCH_PATIENCE / 2);
+            now = now.after(FETCH_TIMEOUT / 2);
             recovery.on_moved(now, slot(1));
             assert_eq!(recovery.fetches(now, [slot(1)]), []);
         }
-        assert_eq!(recovery.fetches(now.after(FETCH_PATIENCE), [slot(1)]).len(), 1);
+        assert_eq!(recovery.fetches(now.after(FETCH_TIMEOUT), [slot(1)]).len(), 1);
     }
 
     #[test]

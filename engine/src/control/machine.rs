@@ -32,7 +32,7 @@ use crate::effect::Effect;
 use crate::now::{ClusterTime, Mono, Now};
 use crate::replica::pages::Pages;
 use crate::replica::survey::Listed;
-use crate::state::peers::CALL_PATIENCE;
+use crate::state::peers::CALL_TIMEOUT;
 use crate::state::{Settings, Shared};
 
 /// What the control thread knows of time.
@@ -333,7 +333,7 @@ impl Control {
         }
         self.next_call += 1;
         let id = RequestId(self.next_call);
-        self.calls.insert(id, ControlCall { peer, asked, expires: now.mono.after(CALL_PATIENCE) });
+        self.calls.insert(id, ControlCall { peer, asked, expires: now.mono.after(CALL_TIMEOUT) });
         effects.push(Effect::Send(peer, Message::Request(id, request)));
     }
 }

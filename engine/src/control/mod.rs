@@ -51,7 +51,7 @@ use crate::now::{Mono, Now};
 use crate::replica;
 use crate::replica::plausible::{is_plausible_reply, is_plausible_request};
 use crate::report::stats;
-use crate::state::peers::CALL_PATIENCE;
+use crate::state::peers::CALL_TIMEOUT;
 use crate::store::{DiskRead, Known, Loaded};
 use crate::trace::{self, Teller};
 
@@ -193,7 +193,7 @@ impl Control {
     /// A part of a large page has come from `from`.
     pub fn on_peer_moved(&mut self, now: Now, from: SocketAddr, id: RequestId, _effects: &mut Vec<Effect>) {
         let Some(call) = self.calls.get_mut(&id).filter(|call| call.peer == from) else { return };
-        call.expires = now.mono.after(CALL_PATIENCE);
+        call.expires = now.mono.after(CALL_TIMEOUT);
         if let Asked::Fetch(slot, _) = call.asked {
             self.recovery.on_moved(now.mono, slot);
         }

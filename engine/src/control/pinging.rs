@@ -17,10 +17,10 @@ use crate::cluster::rounds::Pinged;
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
 use crate::state::Topology;
-use crate::state::peers::CALL_PATIENCE;
+use crate::state::peers::CALL_TIMEOUT;
 
 /// How long a peer counts as in use after a question: until no operation can wait for the answer any more.
-const USED_FOR: Duration = CALL_PATIENCE;
+const USED_FOR: Duration = CALL_TIMEOUT;
 
 /// How many clocks a node listens to before it knows the time. If most nodes agree, most of these do, and a hundred
 /// nodes that start together do not all ask each other.

@@ -21,7 +21,7 @@ use crate::cluster::health::Trust;
 use crate::now::Mono;
 
 /// A request without an answer counts as lost after this time. No operation waits longer.
-pub(crate) const CALL_PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A set of peers that every request checks, and that is nearly always empty.
 #[derive(Debug, Default)]

@@ -12,7 +12,7 @@ use memring_protocol::message::{Acknowledgement, ControlReply, Message, Mutation
 use memring_protocol::version::Slot;
 
 use super::command::{Commands, Who};
-use super::read::READ_PATIENCE;
+use super::read::READ_TIMEOUT;
 use super::runtime::calls::Call;
 use super::runtime::loads::Waiter;
 use super::runtime::ops::OpId;
@@ -217,7 +217,7 @@ impl Machine {
         if let Some(parent) = self.commands.writes.moved(turn, attempt, from)
             && let Who::Read(asker) = parent.who
         {
-            self.commands.reads.moved(turn, asker, READ_PATIENCE);
+            self.commands.reads.moved(turn, asker, READ_TIMEOUT);
         }
     }
 

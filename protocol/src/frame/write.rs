@@ -73,7 +73,7 @@ pub(super) fn put_request(request: &WriteRequest, writer: &mut Writer<'_>) -> Re
     writer.u8((u8::from(request.takeover) * TAKEOVER) | (u8::from(request.is_background) * BACKGROUND));
     writer.u64(request.above.0);
     writer.u64(request.upto.0);
-    writer.u32(request.patience_ms);
+    writer.u32(request.timeout_ms);
     writer.key(&request.key)?;
     put_mutation(&request.mutation, writer)
 }
@@ -87,10 +87,10 @@ pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<WriteRequest, Fram
     };
     let above = Ballot(reader.u64()?);
     let upto = Ballot(reader.u64()?);
-    let patience_ms = reader.u32()?;
+    let timeout_ms = reader.u32()?;
     let key = reader.key()?;
     let mutation = take_mutation(reader)?;
-    Ok(WriteRequest { epoch, key, mutation, copies, takeover, above, upto, patience_ms, is_background })
+    Ok(WriteRequest { epoch, key, mutation, copies, takeover, above, upto, timeout_ms, is_background })
 }
 
 fn put_mutation(mutation: &Mutation, writer: &mut Writer<'_>) -> Result<(), FrameError> {

@@ -182,7 +182,7 @@ pub struct WriteRequest {
     /// it arrives after that.
     pub upto: Ballot,
     /// How long, in milliseconds, the sender will wait: the leader gives up then.
-    pub patience_ms: u32,
+    pub timeout_ms: u32,
     /// Whether it is for an export or a replay. The leader then restores no evicted copy, which would evict other items.
     pub is_background: bool,
 }

@@ -136,7 +136,7 @@ fn read_result() -> BoxedStrategy<ReadResult> {
 
 fn write_request() -> BoxedStrategy<WriteRequest> {
     (epoch(), key(), mutation(), any::<u8>(), any::<bool>(), ballot(), ballot(), any::<u32>())
-        .prop_map(|(epoch, key, mutation, copies, takeover, above, upto, patience_ms)| WriteRequest {
+        .prop_map(|(epoch, key, mutation, copies, takeover, above, upto, timeout_ms)| WriteRequest {
             is_background: mutation == Mutation::Confirm && takeover,
             epoch,
             key,
@@ -145,7 +145,7 @@ fn write_request() -> BoxedStrategy<WriteRequest> {
             takeover,
             above,
             upto,
-            patience_ms,
+            timeout_ms,
         })
         .boxed()
 }

@@ -15,7 +15,7 @@ use crate::watch::CloseReason;
 const DRAIN_BYTES_MAX: usize = 64 * 1024;
 
 /// How long a client that is done may take to read its last answers, where the system has not taken them.
-const CLOSE_PATIENCE: Duration = Duration::from_secs(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Connection {
     #[cold]
@@ -32,15 +32,15 @@ impl Connection {
     }
 
     pub(super) fn close(&mut self, now: Now) -> io::Result<Next> {
-        let patience = match self.closes_by {
-            Some(patience) => patience,
+        let deadline = match self.closes_by {
+            Some(deadline) => deadline,
             None => {
                 self.socket.conclude()?;
-                *self.closes_by.insert(now.mono.after(CLOSE_PATIENCE))
+                *self.closes_by.insert(now.mono.after(CLOSE_TIMEOUT))
             }
         };
-        if !self.socket.is_flushed() && now.mono < patience {
-            return Ok(Next::Wait(Some(patience)));
+        if !self.socket.is_flushed() && now.mono < deadline {
+            return Ok(Next::Wait(Some(deadline)));
         }
         if let Some(stop) = self.farewell {
             // A full queue holds reasons enough.

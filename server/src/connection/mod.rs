@@ -22,7 +22,6 @@ mod footprint;
 mod front;
 mod guard;
 mod input;
-mod lapse;
 mod large_block;
 mod long_get;
 mod long_line;
@@ -39,6 +38,7 @@ mod short;
 mod sizes;
 mod spare;
 mod table;
+mod timeouts;
 mod unfinished;
 mod watching;
 
@@ -56,12 +56,12 @@ use self::commands::Ask;
 use self::dumping::{DUMP_AHEAD_BYTES, Dump};
 use self::guard::Guard;
 use self::input::Input;
-use self::lapse::Lapse;
 use self::long_get::LongGet;
 use self::long_line::LongLine;
 use self::queueing::Queueing;
 pub(crate) use self::table::Clients;
 use self::table::Mailbox;
+use self::timeouts::Timeout;
 use self::unfinished::Unfinished;
 use self::watching::Listener;
 use crate::backlog::Owed;
@@ -133,7 +133,7 @@ struct Connection {
     /// What has come of a request that is not whole.
     unfinished: Option<Box<Unfinished>>,
     /// What the client will have let pass next, and when.
-    lapse: Option<(Mono, Lapse)>,
+    timeout: Option<(Mono, Timeout)>,
     /// Once it is over: how long its last bytes may take to leave.
     closes_by: Option<Mono>,
     /// What it watches, from when it does.
@@ -234,7 +234,7 @@ impl Connection {
             is_resting: false,
             ahead: None,
             unfinished: None,
-            lapse: None,
+            timeout: None,
             closes_by: None,
             listener: None,
             admission,
@@ -270,8 +270,8 @@ impl Connection {
             }
         } else if self.listener.is_some() {
             return self.listen(now);
-        } else if let Some((_, lapse)) = self.lapse.filter(|(at, _)| *at <= now.mono) {
-            self.end_for(now, lapse, input)?;
+        } else if let Some((_, timeout)) = self.timeout.filter(|(at, _)| *at <= now.mono) {
+            self.end_for(now, timeout, input)?;
         }
         let mut stall = self.advance_received(now, input)?;
         if self.mailbox.has_notice() {
@@ -329,8 +329,8 @@ impl Connection {
         self.note_unfinished(now, stall, input);
         self.entry().is_now(self.state(stall, unsent, input));
         self.is_resting = self.is_at_rest(stall, unsent, input);
-        self.lapse = self.next_lapse(now, unsent, input);
-        Ok(Next::Wait(self.lapse.map(|(at, _)| at)))
+        self.timeout = self.next_timeout(now, unsent, input);
+        Ok(Next::Wait(self.timeout.map(|(at, _)| at)))
     }
 
     /// Runs every whole command that may start.

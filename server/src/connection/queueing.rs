@@ -15,7 +15,7 @@ use crate::large::{LargeValues, Receiving};
 
 /// For so long a client's large value waits for room; then it is refused. Longer than a client that stands still within its
 /// own may hold up others.
-const ROOM_PATIENCE: Duration = Duration::from_secs(30);
+const BUDGET_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A place in the queue for room; given up when dropped.
 pub(super) struct Queueing {
@@ -39,7 +39,7 @@ impl Queueing {
     /// Queues for room for so many bytes. The mailbox's waker is called when it is found.
     pub(super) fn begin(now: Mono, large: &Arc<LargeValues>, bytes: usize, mailbox: &Mailbox) -> Self {
         let room = Box::pin(Arc::clone(large).receive_in_turn(bytes));
-        Self { until: now.after(ROOM_PATIENCE), room, waker: mailbox.waker.remote() }
+        Self { until: now.after(BUDGET_TIMEOUT), room, waker: mailbox.waker.remote() }
     }
 
     /// How it stands now. Asked once, it takes its place.

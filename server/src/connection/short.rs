@@ -15,8 +15,8 @@ use memring_protocol::text::{Command, Step, parse, plain_key};
 
 use super::ahead::Place;
 use super::input::Input;
-use super::lapse::Lapse;
 use super::replies::OUTPUT_BYTES_MAX;
+use super::timeouts::Timeout;
 use super::{Connection, Mode, Stall};
 use crate::reactor::Next;
 
@@ -117,8 +117,8 @@ impl Connection {
             // More has come since, or the client has ended its side.
             return Ok(Some(Next::Again));
         }
-        self.lapse = clients.context.idle_timeout.map(|patience| (now.mono.after(patience), Lapse::Idle));
-        Ok(Some(Next::Wait(self.lapse.map(|(at, _)| at))))
+        self.timeout = clients.context.idle_timeout.map(|timeout| (now.mono.after(timeout), Timeout::Idle));
+        Ok(Some(Next::Wait(self.timeout.map(|(at, _)| at))))
     }
 
     fn answer_now(&self, now: Now, command: &Command<'_>, known: Option<KeyRef<'_>>, reply: &mut BytesMut) -> bool {

@@ -9,7 +9,7 @@ use memring_engine::now::{Mono, Now};
 
 use super::input::{Input, LEFTOVER_BYTES_MAX};
 use super::{Connection, Mode, Stall};
-use crate::backlog::{CROWDED_PATIENCE, Owed};
+use crate::backlog::{OVERLOAD_TIMEOUT, Owed};
 
 /// How often it is looked whether there is still room for much.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -43,7 +43,7 @@ impl Connection {
     /// When it is to be looked at again whether the request takes too long.
     pub(super) fn request_is_due(&self, now: Now) -> Option<Mono> {
         let unfinished = self.unfinished.as_ref()?;
-        let at = self.thread.surroundings.context.request_timeout.map(|patience| unfinished.began.after(patience));
+        let at = self.thread.surroundings.context.request_timeout.map(|timeout| unfinished.began.after(timeout));
         let look = unfinished.holds_much().then(|| now.mono.after(LOOK_EVERY));
         at.into_iter().chain(look).min()
     }
@@ -53,8 +53,8 @@ impl Connection {
         let context = &self.thread.surroundings.context;
         self.unfinished.as_ref().is_some_and(|unfinished| {
             let taken = now.mono.since(unfinished.began);
-            context.request_timeout.is_some_and(|patience| taken >= patience)
-                || taken >= CROWDED_PATIENCE && unfinished.holds_much() && context.facts.inbox.is_over()
+            context.request_timeout.is_some_and(|timeout| taken >= timeout)
+                || taken >= OVERLOAD_TIMEOUT && unfinished.holds_much() && context.facts.inbox.is_over()
         })
     }
 

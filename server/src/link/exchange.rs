@@ -23,14 +23,14 @@ use crate::reactor::{Arrived, Next, Readiness, Socket};
 const SPARE_INPUT_BYTES_MAX: usize = 64 * 1024;
 
 /// How long a long message waits for the peer to say what it understands: it says so before anything else.
-const SPEECH_PATIENCE: Duration = Duration::from_secs(2);
+const NEGOTIATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A peer that was given room for a message and sends nothing of any for so long has stalled.
 const STALL_MAX: Duration = Duration::from_secs(10);
 
 /// A peer that gives no leave for any of the messages that wait for it, or does not read, for so long has stalled. Longer
 /// than it waits for room itself, as long as what has the room moves.
-const LEAVE_PATIENCE: Duration = Duration::from_secs(30);
+const SEND_CREDIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How often a link that waits for the peer looks at the clock.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -178,7 +178,7 @@ impl Exchange {
         if self.outbox.is_closed() {
             return Err(LinkEnd::GivenUp);
         }
-        self.judge_patience(now)?;
+        self.check_timeouts(now)?;
         let is_full = self.is_full();
         // What the socket has taken at once leaves whole frames to decode, or more to read or send.
         let goes_on = !is_full && (was_full || self.socket.is_readable())
@@ -305,7 +305,7 @@ impl Exchange {
         Ok(())
     }
 
-    fn judge_patience(&mut self, now: Now) -> Result<(), LinkEnd> {
+    fn check_timeouts(&mut self, now: Now) -> Result<(), LinkEnd> {
         let (waits_for_speech, frames) = (self.outbox.waits_for_speech(), self.outbox.long_frames());
         if frames.is_none() && !waits_for_speech && !self.arrivals.is_promised_more() {
             self.sent = None;
@@ -316,10 +316,10 @@ impl Exchange {
             Some((before, since)) if before == frames => (before, since),
             _ => (frames, now),
         });
-        if self.sent.is_some_and(|(_, since)| now.since(since) >= LEAVE_PATIENCE) {
+        if self.sent.is_some_and(|(_, since)| now.since(since) >= SEND_CREDIT_TIMEOUT) {
             return Err(LinkEnd::Stalled);
         }
-        if waits_for_speech && now.since(self.begun) >= SPEECH_PATIENCE {
+        if waits_for_speech && now.since(self.begun) >= NEGOTIATION_TIMEOUT {
             self.outbox.hear_features(0);
         }
         if self.arrivals.is_promised_more() && now.since(self.moved) >= STALL_MAX {

@@ -135,13 +135,13 @@ impl<M: Machine, S: Surroundings> OutgoingLink<M, S> {
                 return Ok(Next::Wait(Some(*until)));
             }
             if !dialled.is_established()? {
-                let patience = until.after(HANDSHAKE_TIMEOUT);
-                if now.mono >= patience {
+                let deadline = until.after(HANDSHAKE_TIMEOUT);
+                if now.mono >= deadline {
                     return Err(LinkEnd::Socket(io::ErrorKind::TimedOut.into()));
                 }
                 let goes_on = dialled.is_readable();
                 *socket = Some(dialled);
-                return Ok(if goes_on { Next::Again } else { Next::Wait(Some(patience)) });
+                return Ok(if goes_on { Next::Again } else { Next::Wait(Some(deadline)) });
             }
             tracing::debug!(%peer, "link up");
             tune(&dialled);

@@ -22,7 +22,7 @@ use crate::threads;
 const HANDSHAKES_MAX: usize = 1024;
 
 /// How long one may take.
-const PATIENCE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Handshakes that wait for the thread.
 const QUEUE_MAX: usize = 1024;
@@ -114,7 +114,7 @@ impl Queue {
         let outcome = tokio::select! {
             outcome = shaking => outcome,
             () = gives_way.notified() => Err(io::Error::other("gave way to newer TLS handshakes")),
-            () = tokio::time::sleep(PATIENCE) => Err(io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake took too long")),
+            () = tokio::time::sleep(HANDSHAKE_TIMEOUT) => Err(io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake took too long")),
         };
         let mut underway = self.underway.borrow_mut();
         if let Ok(index) = underway.binary_search_by_key(&number, |(number, _)| *number) {

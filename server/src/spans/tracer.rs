@@ -28,7 +28,7 @@ const REQUESTS_MAX: usize = 64;
 const QUESTIONS_MAX: usize = 512;
 
 /// A peer's request whose answer takes longer has none: its link has ended.
-const PATIENCE: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One thread's.
 pub(crate) struct Tracer {
@@ -175,7 +175,7 @@ impl Tracer {
         open.begun = None;
         let answered = open.questions.extract_if(.., |question| !machine.awaits(question.id));
         answered.for_each(|question| self.outlet.put(question.over(now)));
-        open.requests.retain(|request| now.since(request.begun) < PATIENCE);
+        open.requests.retain(|request| now.since(request.begun) < REQUEST_TIMEOUT);
         self.is_busy.set(!open.requests.is_empty() || !open.questions.is_empty());
     }
 

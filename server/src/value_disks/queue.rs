@@ -8,7 +8,7 @@ use std::time::Duration;
 use memring_engine::now::Mono;
 
 /// A read is given up after this time, well before its request is.
-const PATIENCE: Duration = Duration::from_millis(500);
+const READ_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// While a read has not begun for this long, new ones are refused: on a slow disk all would wait as long as they may.
 const BEHIND: Duration = Duration::from_millis(100);
@@ -50,7 +50,7 @@ impl<R: Ord + Copy> Queue<R> {
 
     /// Gives up the reads that are late, and says who wanted each.
     pub(super) fn give_up(&mut self, now: Mono) -> Vec<(R, Vec<usize>)> {
-        let late = self.wanted.extract_if(.., |_, (since, _)| now.since(*since) > PATIENCE);
+        let late = self.wanted.extract_if(.., |_, (since, _)| now.since(*since) > READ_TIMEOUT);
         late.map(|(read, (_, threads))| (read, threads)).collect()
     }
 }

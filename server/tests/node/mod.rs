@@ -13,7 +13,7 @@ use std::time::Duration;
 use memring_server::config::{Config, Io};
 
 /// Longer than any answer takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Looks in a row, a pause apart, after which something is taken not to happen.
 const LOOKS_MAX: usize = 3000;
@@ -77,7 +77,7 @@ impl OneNode {
     /// With more lines in its head.
     pub(crate) fn http_with(&self, method: &str, path: &str, more: &str) -> String {
         let mut stream = TcpStream::connect(self.admin()).expect("a connection");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         let request = format!("{method} {path} HTTP/1.1\r\nHost: n1\r\nConnection: close\r\n{more}\r\n");
         stream.write_all(request.as_bytes()).expect("sent");
         let mut answer = String::new();
@@ -101,7 +101,7 @@ pub(crate) struct Client<S>(pub(crate) S);
 impl Client<TcpStream> {
     pub(crate) fn over_tcp(host: &str, port: u16) -> Self {
         let stream = TcpStream::connect((host, port)).expect("a connection");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         stream.set_nodelay(true).expect("set");
         Self(stream)
     }

@@ -95,7 +95,7 @@ pub fn judge<T: Told>(told: &[T]) -> Verdict<T> {
 fn judge_with<T: Told>(told: &[T], repeats: usize) -> Verdict<T> {
     const BEGINS: u8 = 0;
     const ENDS: u8 = 1;
-    const LAPSES: u8 = 2;
+    const RETRY_ENDS: u8 = 2;
     // What is done once more ends with the operation that it is part of.
     let (again, repeated): (Vec<T>, Vec<u64>) = told
         .iter()
@@ -108,7 +108,7 @@ fn judge_with<T: Told>(told: &[T], repeats: usize) -> Verdict<T> {
         events.push((operation.begun_us(), BEGINS, index));
         let (ended_us, how) = match index.checked_sub(told.len()) {
             None => (operation.ended_us(), ENDS),
-            Some(repeat) => (repeated[repeat], LAPSES),
+            Some(repeat) => (repeated[repeat], RETRY_ENDS),
         };
         if ended_us != u64::MAX {
             events.push((ended_us, how, index));

@@ -15,7 +15,7 @@ use super::wire::Wire;
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a node that is told to stop may take.
-const STOP_PATIENCE: Duration = Duration::from_secs(90);
+const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A process and where it listens.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ impl Node {
     pub fn stop(&mut self) -> Result<(), String> {
         self.signal("TERM")?;
         let stopped =
-            wait_for(STOP_PATIENCE, || if self.has_died() { Ok(()) } else { Err("has not stopped".to_owned()) });
+            wait_for(STOP_TIMEOUT, || if self.has_died() { Ok(()) } else { Err("has not stopped".to_owned()) });
         stopped.map_err(|why| format!("{} {why}", self.name))?;
         self.process = None;
         Ok(())

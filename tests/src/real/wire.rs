@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// How long a client waits for an answer before it gives up: longer than any node tries, and than any pause of a node.
-pub const PATIENCE: Duration = Duration::from_secs(7);
+pub const REPLY_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// How long connecting may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -52,8 +52,8 @@ impl Wire {
     pub fn connect(to: SocketAddr) -> io::Result<Self> {
         let stream = TcpStream::connect_timeout(&to, CONNECT_TIMEOUT)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
+        stream.set_write_timeout(Some(REPLY_TIMEOUT))?;
         Ok(Self(BufReader::with_capacity(64 * 1024, stream)))
     }
 

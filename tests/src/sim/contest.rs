@@ -15,7 +15,7 @@ use super::meta::MetaAnswer;
 use crate::check::key_order::{Action, Operation, Outcome, Saw, expires, flags_of, piece};
 
 /// How long a client waits before it counts its operation as in doubt; longer than any node tries.
-const PATIENCE_US: u64 = 6_000_000;
+const TIMEOUT_US: u64 = 6_000_000;
 
 /// Keys in use at a time.
 const KEYS: usize = 3;
@@ -86,7 +86,7 @@ impl Contest {
 
     /// Lets open operations end.
     pub fn finish(&mut self, cluster: &mut Cluster) {
-        let until = cluster.now_us() + PATIENCE_US + 1_000_000;
+        let until = cluster.now_us() + TIMEOUT_US + 1_000_000;
         while !self.open.is_empty() && cluster.now_us() < until {
             cluster.run_for(Duration::from_millis(50));
             self.collect(cluster);
@@ -135,7 +135,7 @@ impl Contest {
         }
         let now = cluster.now_us();
         let is_lost =
-            |operation: &Operation| now - operation.begun_us > PATIENCE_US || !cluster.is_running(operation.node);
+            |operation: &Operation| now - operation.begun_us > TIMEOUT_US || !cluster.is_running(operation.node);
         let lost: Vec<u64> =
             self.open.iter().filter(|(_, operation)| is_lost(operation)).map(|(number, _)| *number).collect();
         for number in lost {

@@ -17,7 +17,7 @@ use rand::{RngExt, SeedableRng};
 const SEGMENT_BYTES: usize = 16 << 10;
 
 /// When the server gives a read up, in microseconds.
-const PATIENCE_US: u64 = 500_000;
+const READ_TIMEOUT_US: u64 = 500_000;
 
 /// What is wrong with a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -130,8 +130,8 @@ impl ValueDisk {
     pub(super) fn read(&self, read: DiskRead) -> (u64, Loaded) {
         let loaded = disk::read(&self.tier, &*self.file, read);
         let mut platter = self.file.0.lock();
-        let most = if platter.fault == Some(DiskFault::Slow) { 2 * PATIENCE_US } else { 20_000 };
+        let most = if platter.fault == Some(DiskFault::Slow) { 2 * READ_TIMEOUT_US } else { 20_000 };
         let takes = platter.random.random_range(20..most);
-        if takes < PATIENCE_US { (takes, loaded) } else { (PATIENCE_US, Loaded::Late) }
+        if takes < READ_TIMEOUT_US { (takes, loaded) } else { (READ_TIMEOUT_US, Loaded::Late) }
     }
 }

@@ -18,7 +18,7 @@ use crate::check::checks::{Action, Operation, Outcome};
 const NUMBERED_BELOW: u64 = 1 << 40;
 
 /// How long a client waits before it counts its operation as in doubt; longer than any node tries.
-const CLIENT_PATIENCE_US: u64 = 6_000_000;
+const CLIENT_TIMEOUT_US: u64 = 6_000_000;
 
 /// Clients at work.
 pub struct Workload {
@@ -61,7 +61,7 @@ impl Workload {
 
     /// Lets open operations end.
     pub fn finish(&mut self, cluster: &mut Cluster) {
-        let until = cluster.now_us() + CLIENT_PATIENCE_US + 1_000_000;
+        let until = cluster.now_us() + CLIENT_TIMEOUT_US + 1_000_000;
         while !self.open.is_empty() && cluster.now_us() < until {
             cluster.run_for(Duration::from_millis(50));
             self.collect(cluster);
@@ -144,7 +144,7 @@ impl Workload {
             .open
             .iter()
             .filter(|(_, operation)| {
-                now - operation.begun_us > CLIENT_PATIENCE_US || !cluster.is_running(operation.node)
+                now - operation.begun_us > CLIENT_TIMEOUT_US || !cluster.is_running(operation.node)
             })
             .map(|(number, _)| *number)
             .collect();

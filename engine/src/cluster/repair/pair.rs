@@ -22,7 +22,7 @@ use super::SETTLED_AFTER;
 use crate::now::Mono;
 
 /// How long a question may take, or stand still, before the home may be asked again.
-const QUESTION_PATIENCE: Duration = Duration::from_secs(6);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// How often a slice of all partitions is compared without a reason.
 const SLICE_EVERY: Duration = Duration::from_secs(1);
@@ -204,7 +204,7 @@ impl Pair {
             return None;
         }
         let question = self.lists(can_list).or_else(|| self.buckets()).or_else(|| self.digests(now, is_ready))?;
-        self.ask_at = now.after(QUESTION_PATIENCE);
+        self.ask_at = now.after(QUERY_TIMEOUT);
         Some(question)
     }
 

@@ -30,11 +30,11 @@ use crate::worker::runtime::purpose::Purpose;
 use crate::worker::runtime::turn::Turn;
 
 /// How long the first round waits for silent members if it lacks a majority.
-const PROBE_PATIENCE: Duration = Duration::from_millis(800);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// How long the second round waits after the last answer. A home that does not hear of the flush stops ordering writes
 /// before that (`contact`).
-const COMMIT_PATIENCE: Duration = IN_TOUCH.saturating_add(Duration::from_millis(100));
+const COMMIT_TIMEOUT: Duration = IN_TOUCH.saturating_add(Duration::from_millis(100));
 
 /// When a flush happens.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -89,7 +89,7 @@ impl Commands {
         };
         let flush = Flush { ticket, when, highest, needed, members, took, waiting, committing: false, support };
         let id = self.flushes.insert(flush);
-        self.flushes.set_timer(turn.mono().after(PROBE_PATIENCE), id, turn);
+        self.flushes.set_timer(turn.mono().after(PROBE_TIMEOUT), id, turn);
         self.ask_flush(turn, id, &probe);
     }
 
@@ -133,7 +133,7 @@ impl Commands {
             Some(Reply::Control(ControlReply::Refused(_))) => flush.support.on_refused(from),
             Some(Reply::Control(ControlReply::Done) | Reply::Prefixes(_)) => {
                 flush.took.push(from);
-                self.flushes.set_timer(turn.mono().after(COMMIT_PATIENCE), id, turn);
+                self.flushes.set_timer(turn.mono().after(COMMIT_TIMEOUT), id, turn);
             }
             _ => {}
         }
@@ -177,7 +177,7 @@ impl Commands {
             );
             return self.refuse_flush(turn, id, refusal);
         };
-        self.flushes.set_timer(turn.mono().after(COMMIT_PATIENCE), id, turn);
+        self.flushes.set_timer(turn.mono().after(COMMIT_TIMEOUT), id, turn);
         self.ask_flush(turn, id, &request);
     }
 

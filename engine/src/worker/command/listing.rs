@@ -24,7 +24,7 @@ use crate::worker::runtime::purpose::Purpose;
 use crate::worker::runtime::turn::Turn;
 
 /// After this time the answer goes out without the missing ones.
-const ASK_PATIENCE: Duration = Duration::from_millis(300);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// How often the others are asked again about an unchanged list: they may have told of another one since.
 const ASK_EVERY: Duration = Duration::from_secs(10);
@@ -58,7 +58,7 @@ impl Commands {
             slots.filter(|slot| Some(*slot) != turn.topology.me() && turn.topology.is_up(*slot)).collect();
         let least = seconds_of(newest_start.min(turn.cluster().0));
         let id = self.lists.insert(Listing { ticket, list, least, others: Vec::new(), waiting: waiting.clone() });
-        self.lists.set_timer(turn.mono().after(ASK_PATIENCE), id, turn);
+        self.lists.set_timer(turn.mono().after(QUERY_TIMEOUT), id, turn);
         for slot in waiting {
             if !turn.call(slot, Purpose::List(id), Request::Control(ControlRequest::Stats)) {
                 self.on_told(turn, id, slot, None);

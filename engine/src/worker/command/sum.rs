@@ -20,7 +20,7 @@ use crate::worker::runtime::purpose::Purpose;
 use crate::worker::runtime::turn::Turn;
 
 /// After this time the answer goes out without the missing members.
-const SUM_PATIENCE: Duration = Duration::from_millis(1000);
+const SUM_TIMEOUT: Duration = Duration::from_millis(1000);
 
 /// The kind of answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -67,7 +67,7 @@ impl Commands {
             waiting: waiting.clone(),
         };
         let id = self.sums.insert(sum);
-        self.sums.set_timer(turn.mono().after(SUM_PATIENCE), id, turn);
+        self.sums.set_timer(turn.mono().after(SUM_TIMEOUT), id, turn);
         for slot in waiting {
             if !turn.call(slot, Purpose::Sum(id), Request::Control(ControlRequest::Stats)) {
                 self.on_stats_reply(turn, id, slot, None);

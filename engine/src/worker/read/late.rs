@@ -6,7 +6,7 @@ use memring_protocol::entry::{Entry, Seen};
 
 use super::gather::{NEVER, Next, Progress, Reader};
 use super::hedging::HEDGE_AFTER_MAX;
-use super::{READ_PATIENCE, Reads};
+use super::{READ_TIMEOUT, Reads};
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Asker;
 use crate::worker::runtime::turn::Turn;
@@ -50,7 +50,7 @@ impl<M> Reads<M> {
     /// A part of a large answer has moved: wait longer, and ask no other home before `look_after`.
     pub(crate) fn moved(&mut self, turn: &mut Turn<'_>, asker: Asker, look_after: Duration) {
         let Some(gather) = self.gathers.get_mut(asker.gather) else { return };
-        gather.deadline = gather.deadline.max(turn.mono().after(READ_PATIENCE));
+        gather.deadline = gather.deadline.max(turn.mono().after(READ_TIMEOUT));
         if let Some(read) = gather.reads.get_mut(asker.index as usize)
             && read.hedge_at != NEVER
         {

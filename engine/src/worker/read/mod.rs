@@ -42,7 +42,7 @@ use crate::state::Unmet;
 use crate::store::WARMED_MAX;
 
 /// A read that too few homes have answered after this time is unmet.
-pub(crate) const READ_PATIENCE: Duration = Duration::from_millis(1500);
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// One request reads so many bytes from this node's disks, or an eighth of the memory limit: it holds them until it is answered.
 const LOADED_BYTES_MIN: usize = 64 << 20;
@@ -207,7 +207,7 @@ impl<M> Reads<M> {
         let watched = turn.shared.watched().has(WatchKinds::FETCHERS);
         let told = if watched { &reads[..] } else { &[] };
         let missing = told.iter().map(|read| turn.missing_before(&read.key)).collect();
-        let (waiting, deadline) = (reads.len(), turn.mono().after(READ_PATIENCE));
+        let (waiting, deadline) = (reads.len(), turn.mono().after(READ_TIMEOUT));
         Gather { shape, level, noticed, reads, missing, waiting, unmet: false, begun: None, deadline }
     }
 
@@ -248,7 +248,7 @@ impl<M> Reads<M> {
         let Progress::Asking(op) = &mut read.progress else { return };
         if result == ReadResult::Later {
             // Other keys' values filled the reply, or were nearer than its disk. So the home is not slow.
-            gather.deadline = gather.deadline.max(turn.mono().after(READ_PATIENCE));
+            gather.deadline = gather.deadline.max(turn.mono().after(READ_TIMEOUT));
             read.hedge_at = turn.mono().after(HEDGE_AFTER_MAX);
             let how = How { epoch: turn.topology.epoch(), want: Want::Value, noticed };
             return asks.push_again(from, how, asker, &read.key);

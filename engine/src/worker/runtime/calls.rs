@@ -17,7 +17,7 @@ use super::slab::{Place, Slab};
 use super::turn::Turn;
 use crate::effect::Effect;
 use crate::now::Mono;
-use crate::state::peers::{CALL_PATIENCE, Replies};
+use crate::state::peers::{CALL_TIMEOUT, Replies};
 
 /// A call that has waited this long is checked: its peer may be silent by now.
 const LOOK_AFTER: Duration = Duration::from_millis(100);
@@ -93,7 +93,7 @@ impl Calls {
         if deadlines == self.deadlines.capacity() && deadlines > DEADLINES_SWEPT_ABOVE + 2 * self.open.len() {
             self.deadlines.retain(|(_, id)| self.open.get(place_of(*id)).is_some());
         }
-        self.deadlines.push_back((now.after(CALL_PATIENCE), id));
+        self.deadlines.push_back((now.after(CALL_TIMEOUT), id));
         Ok(id)
     }
 
@@ -161,7 +161,7 @@ impl Calls {
         self.looked_at = now;
         let mut peers = SmallVec::new();
         for (deadline, id) in &self.deadlines {
-            if *deadline > now.after(CALL_PATIENCE - LOOK_AFTER) {
+            if *deadline > now.after(CALL_TIMEOUT - LOOK_AFTER) {
                 break;
             }
             let waits_for = self.open.get(place_of(*id)).map(|open| (open.call.slot, open.call.peer));
@@ -176,7 +176,7 @@ impl Calls {
         while let Some((_, id)) = self.deadlines.pop_front_if(|(deadline, _)| *deadline <= now) {
             if let Some(open) = self.named(id).filter(|open| open.moved) {
                 open.moved = false;
-                self.deadlines.push_back((now.after(CALL_PATIENCE), id));
+                self.deadlines.push_back((now.after(CALL_TIMEOUT), id));
                 continue;
             }
             calls.extend(self.open.remove(place_of(id)));
@@ -187,7 +187,7 @@ impl Calls {
     /// When to check the calls again; no call expires before.
     pub(crate) fn next_deadline(&self) -> Option<Mono> {
         let (deadline, _) = self.deadlines.front()?;
-        let look_at = Mono(deadline.0.saturating_sub((CALL_PATIENCE - LOOK_AFTER).as_micros() as u64));
+        let look_at = Mono(deadline.0.saturating_sub((CALL_TIMEOUT - LOOK_AFTER).as_micros() as u64));
         Some(look_at.max(self.looked_at.after(LOOK_EVERY)))
     }
 }
@@ -239,13 +239,13 @@ mod tests {
         assert!(calls.moved(Mono(0), peer, moving).is_some() && calls.moved(Mono(0), other, still).is_none());
         let mut now = Mono(0);
         for expected in [1, 0] {
-            now = now.after(CALL_PATIENCE);
+            now = now.after(CALL_TIMEOUT);
             assert_eq!(calls.expired(now).len(), expected, "a call that has moved is not lost");
             assert!(calls.moved(Mono(0), peer, moving).is_some());
         }
-        now = now.after(CALL_PATIENCE);
+        now = now.after(CALL_TIMEOUT);
         assert_eq!(calls.expired(now).len(), 0);
-        assert_eq!(calls.expired(now.after(CALL_PATIENCE)).len(), 1, "it has not moved since");
+        assert_eq!(calls.expired(now.after(CALL_TIMEOUT)).len(), 1, "it has not moved since");
         assert_eq!(calls.next_deadline(), None);
     }
 

@@ -27,8 +27,8 @@ use memring_protocol::message::{COPIES_ALL, Mutation, Outcome, Refusal, Request,
 use memring_protocol::version::{Ballot, Slot};
 
 pub(crate) use self::operation::{Target, Write, WriteEnd};
-use self::operation::{after_doubt, is_unordered, patience_with};
-use self::order::{Orders, Origin, WRITE_PATIENCE};
+use self::operation::{after_doubt, extra_timeout, is_unordered};
+use self::order::{Orders, Origin, WRITE_TIMEOUT};
 use self::own_copy::Fetching;
 use self::takeover::round_at;
 use super::runtime::ops::{OpId, Ops};
@@ -40,7 +40,7 @@ use crate::cluster::quorum::Slots;
 use crate::now::Mono;
 
 /// After this time the coordinator tries another home if the leader is silent and the write may be repeated.
-const ATTEMPT_PATIENCE: Duration = Duration::from_millis(600);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// How long to wait when no home can be asked, or when the homes have different ring configs.
 const RETRY_AFTER: Duration = Duration::from_millis(15);
@@ -110,7 +110,7 @@ impl<P> Writes<P> {
         let replicas = turn.topology.layout().map_or(0, |layout| layout.replicas(key.partition()).len());
         let level = level.unwrap_or_else(|| turn.shared.write_level(turn.topology, key.as_bytes()));
         let copies = turn.shared.copies_wanted(turn.topology, &key, level, &mutation);
-        let deadline = deadline.unwrap_or_else(|| turn.mono().after(WRITE_PATIENCE + patience_with(&mutation)));
+        let deadline = deadline.unwrap_or_else(|| turn.mono().after(WRITE_TIMEOUT + extra_timeout(&mutation)));
         let write = Write {
             key,
             mutation,
@@ -166,7 +166,7 @@ impl<P> Writes<P> {
         write.upto = write.upto.max(Ballot::end_of(round));
         let attempt = Attempt { write: id, number: write.attempt };
         let takeover = takeover || write.takeover;
-        let patience = write.deadline.since(turn.mono());
+        let timeout = write.deadline.since(turn.mono());
         let request = WriteRequest {
             epoch: turn.topology.epoch(),
             key: write.key.clone(),
@@ -176,9 +176,9 @@ impl<P> Writes<P> {
             above: write.above,
             is_background: write.is_background,
             upto: write.upto,
-            patience_ms: patience.as_millis() as u32,
+            timeout_ms: timeout.as_millis() as u32,
         };
-        self.writes.set_timer(turn.mono().after(ATTEMPT_PATIENCE.min(patience)), id, turn);
+        self.writes.set_timer(turn.mono().after(ATTEMPT_TIMEOUT.min(timeout)), id, turn);
         if Some(slot) == turn.topology.me() {
             self.orders.start(turn, Origin::Local(attempt), request);
         } else if !turn.call(slot, Purpose::Write(attempt), Request::Write(request)) {
@@ -312,7 +312,7 @@ impl<P> Writes<P> {
                     let attempt = Attempt { write: id, number: write.attempt };
                     self.on_lost(turn, attempt, slot, true);
                 } else {
-                    let again = turn.mono().after(ATTEMPT_PATIENCE).min(write.deadline);
+                    let again = turn.mono().after(ATTEMPT_TIMEOUT).min(write.deadline);
                     self.writes.set_timer(again, id, turn);
                 }
             }
@@ -340,7 +340,7 @@ impl<P> Writes<P> {
         if write.asked != Some(from) || write.attempt != attempt.number {
             return None;
         }
-        write.deadline = write.deadline.max(turn.mono().after(WRITE_PATIENCE));
+        write.deadline = write.deadline.max(turn.mono().after(WRITE_TIMEOUT));
         Some(&write.parent)
     }
 

@@ -94,7 +94,7 @@ pub(super) fn is_unordered<P>(write: &Write<P>) -> bool {
 }
 
 /// How much longer a write waits because of the size of its value.
-pub(super) fn patience_with(mutation: &Mutation) -> Duration {
+pub(super) fn extra_timeout(mutation: &Mutation) -> Duration {
     match mutation {
         Mutation::Store(store) => Duration::from_millis(store.new.value.len() as u64 * 1000 / COPIED_BYTES_A_SECOND),
         _ => Duration::ZERO,

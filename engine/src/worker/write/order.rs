@@ -30,7 +30,7 @@ use crate::worker::runtime::timers::Timer;
 use crate::worker::runtime::turn::Turn;
 
 /// How long a write is tried before it is given up as in doubt.
-pub(super) const WRITE_PATIENCE: Duration = Duration::from_millis(3000);
+pub(super) const WRITE_TIMEOUT: Duration = Duration::from_millis(3000);
 
 /// How many writes a thread may be ordering and still take orders from peers.
 const ORDERS_MAX: usize = 65_536;
@@ -46,7 +46,7 @@ const LOOK_GRACE: Duration = Duration::from_millis(100);
 
 /// The longest time that an order waits, whatever its coordinator asks: it bounds what a hostile peer can pile up. An
 /// order with a large value waits on while that moves.
-const ORDER_PATIENCE_MAX: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 
 /// How often a coordinator hears that its large write goes on.
 const TELL_EVERY: Duration = Duration::from_millis(1000);
@@ -139,8 +139,8 @@ impl Orders {
             self.answer(turn, origin, WriteReply::Refused(refusal));
             return;
         }
-        let patience = Duration::from_millis(u64::from(request.patience_ms)).min(ORDER_PATIENCE_MAX);
-        let deadline = turn.mono().after(patience);
+        let timeout = Duration::from_millis(u64::from(request.timeout_ms)).min(WRITE_TIMEOUT_MAX);
+        let deadline = turn.mono().after(timeout);
         if !self.renewal.is_quiet() {
             self.go_on_in_touch(turn);
         }
@@ -375,7 +375,7 @@ impl Orders {
         let order = self.orders.get_mut(id)?;
         let now = turn.mono();
         order.moved_at = Some(now);
-        order.deadline = order.deadline.max(now.after(WRITE_PATIENCE));
+        order.deadline = order.deadline.max(now.after(WRITE_TIMEOUT));
         let tells = now.since(order.told_at) >= TELL_EVERY;
         if tells {
             order.told_at = now;

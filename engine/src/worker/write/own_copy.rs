@@ -23,7 +23,7 @@ use crate::worker::runtime::purpose::Purpose;
 use crate::worker::runtime::turn::Turn;
 
 /// The longest time that a client waits for this node's own copy.
-const FETCH_PATIENCE: Duration = Duration::from_millis(100);
+const FETCH_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A write that is done, and that this node fetches.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ impl<P> Writes<P> {
         let id = self.fetches.insert(Box::new(Fetching { write, outcome }));
         let request = Request::Read(ReadRequest { epoch, want: Want::Value, noticed: false, keys });
         if turn.call(from, Purpose::Fetch(id), request) {
-            self.fetches.set_timer(turn.mono().after(FETCH_PATIENCE), id, turn);
+            self.fetches.set_timer(turn.mono().after(FETCH_TIMEOUT), id, turn);
         } else {
             self.end_fetching(turn, id);
         }

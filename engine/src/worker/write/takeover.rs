@@ -24,7 +24,7 @@ use crate::worker::runtime::timers::Timer;
 use crate::worker::runtime::turn::Turn;
 
 /// A takeover that lacks promises after this time ends. The orders that wait for it try again.
-const TAKEOVER_PATIENCE: Duration = Duration::from_millis(700);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// The round of a term that begins now.
 pub(crate) fn round_at(now: UnixMillis) -> u64 {
@@ -74,7 +74,7 @@ impl Orders {
         quorum.yes(me, true);
         let others: Vec<Slot> = quorum.replicas().into_iter().filter(|slot| *slot != me).collect();
         self.takeovers.insert(partition, Takeover { ballot, digest, whole: true, quorum, waiting: vec![waiting] });
-        turn.timers.insert(turn.mono().after(TAKEOVER_PATIENCE), Timer::Takeover(partition, ballot));
+        turn.timers.insert(turn.mono().after(TAKEOVER_TIMEOUT), Timer::Takeover(partition, ballot));
         for slot in others {
             let prepare =
                 ControlRequest::Prepare { epoch: turn.topology.epoch(), proposals: vec![(partition, ballot)] };

@@ -9,12 +9,12 @@ use memring_engine::now::{Mono, Now};
 
 use super::Connection;
 use super::input::Input;
-use crate::backlog::CROWDED_PATIENCE;
+use crate::backlog::OVERLOAD_TIMEOUT;
 use crate::watch::CloseReason;
 
 /// How long a client may send nothing within a large data block, or take nothing of a large value where room for those is
 /// short: meanwhile it holds what others want.
-const STALL_PATIENCE: Duration = Duration::from_secs(10);
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// While others wait for room, a large data block may take as long as [`STALL_PATIENCE`] and a second for so many bytes.
 const CROWDED_BLOCK_BYTES_A_SECOND: usize = 1024 * 1024;
@@ -24,7 +24,7 @@ const CROWDED_BLOCK_LOOKS: Duration = Duration::from_secs(1);
 
 /// What a client has let pass.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Lapse {
+pub(super) enum Timeout {
     /// It sent no command for as long as `--idle-timeout` says.
     Idle,
     /// It sent nothing of a large data block.
@@ -43,7 +43,7 @@ pub(super) enum Lapse {
 
 impl Connection {
     /// What the client will have let pass next, and when. It may be silent only where it is its turn.
-    pub(super) fn next_lapse(&self, now: Now, unsent: usize, input: &Input) -> Option<(Mono, Lapse)> {
+    pub(super) fn next_timeout(&self, now: Now, unsent: usize, input: &Input) -> Option<(Mono, Timeout)> {
         let idle_timeout = self.thread.surroundings.context.idle_timeout;
         // Nearly always: it is spared what follows.
         let waits = self.queueing.is_some() || self.login_at.is_some() || self.unfinished.is_some();
@@ -53,41 +53,41 @@ impl Connection {
         let may_read = self.takes_input;
         let may_idle = may_read && unsent == 0 && self.mailbox.replies.borrow().is_idle();
         let idle = idle_timeout.filter(|_| may_idle);
-        let block = (may_read && input.has_block()).then_some(STALL_PATIENCE);
+        let block = (may_read && input.has_block()).then_some(STALL_TIMEOUT);
         let slow_block = input.block_begun().filter(|_| may_read).map(|(begun, bytes)| {
             let seconds = (bytes / CROWDED_BLOCK_BYTES_A_SECOND) as u64;
-            let due = begun.after(STALL_PATIENCE + Duration::from_secs(seconds));
+            let due = begun.after(STALL_TIMEOUT + Duration::from_secs(seconds));
             let is_awaited = self.thread.surroundings.context.facts.large.is_awaited();
             if is_awaited { due } else { due.max(now.mono.after(CROWDED_BLOCK_LOOKS)) }
         });
-        let reading = (unsent > 0).then(|| now.mono.after(CROWDED_PATIENCE));
-        let lapses = [
-            idle.map(|patience| (self.heard.after(patience), Lapse::Idle)),
-            block.map(|patience| (self.heard.after(patience), Lapse::Block)),
-            slow_block.map(|at| (at, Lapse::SlowBlock)),
-            self.queueing.as_ref().map(|queueing| (queueing.until(), Lapse::Room)),
-            if may_read { self.request_is_due(now).map(|at| (at, Lapse::Request)) } else { None },
-            self.login_at.map(|at| (at, Lapse::Login)),
-            reading.map(|at| (at, Lapse::Reading)),
+        let reading = (unsent > 0).then(|| now.mono.after(OVERLOAD_TIMEOUT));
+        let deadlines = [
+            idle.map(|duration| (self.heard.after(duration), Timeout::Idle)),
+            block.map(|duration| (self.heard.after(duration), Timeout::Block)),
+            slow_block.map(|at| (at, Timeout::SlowBlock)),
+            self.queueing.as_ref().map(|queueing| (queueing.until(), Timeout::Room)),
+            if may_read { self.request_is_due(now).map(|at| (at, Timeout::Request)) } else { None },
+            self.login_at.map(|at| (at, Timeout::Login)),
+            reading.map(|at| (at, Timeout::Reading)),
         ];
-        lapses.into_iter().flatten().min()
+        deadlines.into_iter().flatten().min()
     }
 
     /// Ends the connection for it. A client that does not read is owed nothing more.
-    pub(super) fn end_for(&mut self, now: Now, lapse: Lapse, input: &mut Input) -> io::Result<()> {
-        if !self.ends_for(now, lapse)? {
+    pub(super) fn end_for(&mut self, now: Now, timeout: Timeout, input: &mut Input) -> io::Result<()> {
+        if !self.ends_for(now, timeout)? {
             return Ok(());
         }
         let connections = &self.thread.surroundings.context.facts.connections;
         self.ending = true;
         self.reason = CloseReason::IdleTimeout;
-        match lapse {
-            Lapse::Idle => connections.idle_kicks.increment(),
-            Lapse::Block | Lapse::SlowBlock | Lapse::Request | Lapse::Room | Lapse::Login => {
+        match timeout {
+            Timeout::Idle => connections.idle_kicks.increment(),
+            Timeout::Block | Timeout::SlowBlock | Timeout::Request | Timeout::Room | Timeout::Login => {
                 connections.slow_senders.increment();
                 input.drop_block();
             }
-            Lapse::Reading => {
+            Timeout::Reading => {
                 connections.slow_readers.increment();
                 return Err(io::Error::new(io::ErrorKind::TimedOut, "the client does not read"));
             }
@@ -96,20 +96,20 @@ impl Connection {
     }
 
     /// Whether it is reason enough.
-    fn ends_for(&mut self, now: Now, lapse: Lapse) -> io::Result<bool> {
-        Ok(match lapse {
-            Lapse::Idle | Lapse::Block => true,
-            Lapse::SlowBlock => self.thread.surroundings.context.facts.large.is_awaited(),
-            Lapse::Request => self.is_overdue(now),
-            Lapse::Room | Lapse::Login => false,
-            Lapse::Reading => self.is_in_the_way(now) && !self.is_taken(now)?,
+    fn ends_for(&mut self, now: Now, timeout: Timeout) -> io::Result<bool> {
+        Ok(match timeout {
+            Timeout::Idle | Timeout::Block => true,
+            Timeout::SlowBlock => self.thread.surroundings.context.facts.large.is_awaited(),
+            Timeout::Request => self.is_overdue(now),
+            Timeout::Room | Timeout::Login => false,
+            Timeout::Reading => self.is_in_the_way(now) && !self.is_taken(now)?,
         })
     }
 
     /// Whether what waits for the client takes room that others may need.
     fn is_in_the_way(&self, now: Now) -> bool {
         let facts = &self.thread.surroundings.context.facts;
-        let stands_still = |taken: Mono| now.mono.since(taken) >= STALL_PATIENCE;
+        let stands_still = |taken: Mono| now.mono.since(taken) >= STALL_TIMEOUT;
         let holds_room = || self.mailbox.replies.borrow().sends_pinned() && facts.large.is_short_of_room();
         facts.backlog.is_over() || self.crowds_requests() || self.taken.is_some_and(stands_still) && holds_room()
     }
