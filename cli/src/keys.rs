@@ -49,7 +49,7 @@ pub(crate) fn of(matches: &ArgMatches) -> Result<Vec<&[u8]>, Failure> {
 pub(crate) fn escaped(bytes: &[u8]) -> String {
     bytes.utf8_chunks().fold(String::new(), |mut shown, chunk| {
         for letter in chunk.valid().chars() {
-            if letter.is_control() || turns(letter) || letter == '\\' {
+            if letter.is_control() || is_bidi_control(letter) || letter == '\\' {
                 shown.extend(letter.escape_default());
             } else {
                 shown.push(letter);
@@ -60,7 +60,7 @@ pub(crate) fn escaped(bytes: &[u8]) -> String {
 }
 
 /// Whether a letter changes the order in which a terminal shows others (Unicode Standard Annex 9, 2).
-fn turns(letter: char) -> bool {
+fn is_bidi_control(letter: char) -> bool {
     matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 

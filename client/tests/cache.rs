@@ -94,11 +94,11 @@ async fn calls_that_were_given_up_do_not_shift_the_answers_of_others() {
         let client = client.clone();
         tasks.spawn(async move {
             let (key, other) = (format!("key-{number}"), format!("key-{}", (number + 7) % 100));
-            for turn in 0..20 {
-                if (number + turn) % 3 == 0 {
+            for round in 0..20 {
+                if (number + round) % 3 == 0 {
                     // Given up at some moment: before it is sent, while it is on its way, or when it is there.
                     let timeout = async {
-                        for _ in 0..(number + turn) % 5 {
+                        for _ in 0..(number + round) % 5 {
                             tokio::task::yield_now().await;
                         }
                     };

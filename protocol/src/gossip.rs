@@ -93,7 +93,7 @@ pub struct GossipSummary {
     /// The sender's incarnation.
     pub incarnation: u16,
     /// Whether it says that the receiver counts as failed.
-    pub turns_undead: bool,
+    pub declares_failed: bool,
     /// Everyone it has an update on.
     pub mentioned: Vec<NodeId>,
 }
@@ -114,8 +114,8 @@ impl GossipSummary {
                 mentioned.push(member.id().clone());
             }
         }
-        let turns_undead = header.message == foca::Message::TurnUndead;
-        Ok(Self { sender: header.src, incarnation: header.src_incarnation, turns_undead, mentioned })
+        let declares_failed = header.message == foca::Message::TurnUndead;
+        Ok(Self { sender: header.src, incarnation: header.src_incarnation, declares_failed, mentioned })
     }
 }
 

@@ -34,7 +34,7 @@ proptest! {
     #[test]
     fn any_interleaving_gives_the_same_messages(
         sizes in vec(WHOLE_BYTES_MAX..4 * WHOLE_BYTES_MAX, 1..5), small in vec(messages::message(), 0..12),
-        turns in vec(any::<u8>(), 64), cut in 1..100_000_usize,
+        schedule in vec(any::<u8>(), 64), cut in 1..100_000_usize,
     ) {
         let long: Vec<Message> = sizes.iter().enumerate().map(|(id, size)| replicate(id as u64, *size)).collect();
         let (mut queue, mut small_left) = (Vec::new(), small.iter());
@@ -44,14 +44,14 @@ proptest! {
             queue.push((pieces.expect("above the limit of one frame"), false));
         }
         let (mut streams, mut arrived, mut seen_small) = (Streams::default(), Vec::new(), Vec::new());
-        for turn in turns.iter().cycle() {
+        for choice in schedule.iter().cycle() {
             if queue.is_empty() && wire.is_empty() {
                 break;
             }
-            if turn % 3 == 0 && let Some(message) = small_left.next() {
+            if choice % 3 == 0 && let Some(message) = small_left.next() {
                 wire.extend_from_slice(&messages::encoded(message));
             } else if !queue.is_empty() {
-                let at = usize::from(*turn) % queue.len();
+                let at = usize::from(*choice) % queue.len();
                 let (message, may_go_on) = &mut queue[at];
                 if *may_go_on || message.unsent_bytes() == message.body_len() {
                     put(message, &mut wire);

@@ -21,7 +21,7 @@ use crate::client_socket::ClientListener;
 use crate::clock::Clock;
 use crate::control::ControlLoop;
 use crate::gauges::Connections;
-use crate::link::handshake::{PEER_LINKS_MAX, first_byte, handshake, refusal, turn_away};
+use crate::link::handshake::{PEER_LINKS_MAX, first_byte, handshake, refusal, send_refusal};
 use crate::link::{self, CONTROL_LINK, Caller};
 use crate::reactor::{Remote, Stream};
 use crate::security::Security;
@@ -53,11 +53,11 @@ impl Dealer {
 
     /// Gives a socket to the next worker; closes it if that one is too far behind.
     fn deal(&self, handoff: Handoff) {
-        let turn = self.next.get();
-        self.next.set((turn + 1) % self.workers.len());
-        let Door { handoffs, remote } = &self.workers[turn];
+        let index = self.next.get();
+        self.next.set((index + 1) % self.workers.len());
+        let Door { handoffs, remote } = &self.workers[index];
         if handoffs.try_send(handoff).is_err() {
-            tracing::warn!(worker = turn, "the worker is overloaded; closing a new connection");
+            tracing::warn!(worker = index, "the worker is overloaded; closing a new connection");
         }
         remote.call();
     }
@@ -206,7 +206,7 @@ async fn greet(stream: TcpStream, permit: OwnedSemaphorePermit, context: Rc<Peer
         Err(error) => {
             tracing::warn!(?from, %error, "refused a peer connection");
             if let PeerStream::Plain(stream) = &mut stream {
-                turn_away(stream, &error, &context.refusal).await;
+                send_refusal(stream, &error, &context.refusal).await;
             }
             return;
         }

@@ -122,7 +122,7 @@ pub(crate) fn keep_working(thread: &Rc<ControlLoop>, calls: ControlCalls) {
 
 /// Turns the loop for ever. If it cannot, its heartbeat stops, and `/livez` says so.
 async fn keep_turning(thread: Rc<ControlLoop>) {
-    let Err(error) = thread.turn_as_guest().await;
+    let Err(error) = thread.run_in_tokio().await;
     tracing::error!(%error, "the control thread cannot wait for sockets");
 }
 

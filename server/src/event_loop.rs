@@ -161,19 +161,19 @@ impl<M: Machine, S: Surroundings> EventLoop<M, S> {
     }
 
     /// Waits until there is something to do, and does it.
-    pub(crate) fn turn(self: &Rc<Self>) -> io::Result<()> {
-        self.turn_by(if self.has_lost() { Mono(0) } else { self.due.get() })
+    pub(crate) fn run_once(self: &Rc<Self>) -> io::Result<()> {
+        self.run_until(if self.has_lost() { Mono(0) } else { self.due.get() })
     }
 
     /// Turns for ever, on a thread that tokio runs.
-    pub(crate) async fn turn_as_guest(self: Rc<Self>) -> io::Result<Infallible> {
+    pub(crate) async fn run_in_tokio(self: Rc<Self>) -> io::Result<Infallible> {
         #[expect(
             deprecated,
             reason = "the new constructor is unsafe; this future holds the reactor, which owns the descriptor"
         )]
         let readable = AsyncFd::with_interest(self.reactor.as_raw_fd(), Interest::READABLE)?;
         loop {
-            self.turn_by(Mono(0))?;
+            self.run_until(Mono(0))?;
             if self.has_lost() || self.reactor.has_more() {
                 tokio::task::yield_now().await;
                 continue;
@@ -191,8 +191,8 @@ impl<M: Machine, S: Surroundings> EventLoop<M, S> {
         !self.lost.borrow().is_empty()
     }
 
-    fn turn_by(self: &Rc<Self>, until: Mono) -> io::Result<()> {
-        self.reactor.turn(until)?;
+    fn run_until(self: &Rc<Self>, until: Mono) -> io::Result<()> {
+        self.reactor.run_once(until)?;
         let now = self.reactor.now();
         if now.mono >= self.due.get() || self.has_lost() {
             self.run_timers(now);

@@ -69,7 +69,7 @@ impl LargeValues {
     }
 
     /// Room to receive a value of so many bytes, when its turn has come. `None` never comes: nobody closes the semaphore.
-    pub(crate) async fn receive_in_turn(self: Arc<Self>, bytes: usize) -> Option<Receiving> {
+    pub(crate) async fn reserve_receive(self: Arc<Self>, bytes: usize) -> Option<Receiving> {
         let _waiting = Waiting::of(&self);
         let permit = Arc::clone(&self.incoming).acquire_many_owned(units(bytes)).await.ok()?;
         Some(self.receiving(bytes, permit))
@@ -201,7 +201,7 @@ mod tests {
         let large = LargeValues::new(10 * UNIT_BYTES, 0);
         let mut cx = Context::from_waker(Waker::noop());
         let first = large.receive(6 * UNIT_BYTES);
-        let mut waiting = pin!(Arc::clone(&large).receive_in_turn(8 * UNIT_BYTES));
+        let mut waiting = pin!(Arc::clone(&large).reserve_receive(8 * UNIT_BYTES));
         assert!(first.is_some() && waiting.as_mut().poll(&mut cx).is_pending() && large.is_awaited());
         assert!(large.receive(1).is_none(), "what is free is kept for whoever came first");
         drop(first);
@@ -216,7 +216,7 @@ mod tests {
         let large = LargeValues::new(10 * UNIT_BYTES, 0);
         let first = large.receive(6 * UNIT_BYTES);
         {
-            let mut waiting = pin!(Arc::clone(&large).receive_in_turn(8 * UNIT_BYTES));
+            let mut waiting = pin!(Arc::clone(&large).reserve_receive(8 * UNIT_BYTES));
             assert!(waiting.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         }
         assert!(first.is_some() && !large.is_awaited() && large.receive(4 * UNIT_BYTES).is_some());

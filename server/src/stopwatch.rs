@@ -56,7 +56,7 @@ const FIRST_BUCKETS: [u8; 65] = first_buckets();
 const KINDS_AT_ONCE: usize = 8;
 
 /// No turn is under way.
-const NO_TURN: Mono = Mono(u64::MAX);
+const NO_SLICE: Mono = Mono(u64::MAX);
 
 /// A command and its level, of those that are timed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -280,7 +280,7 @@ pub(crate) struct Stopwatch {
     /// `None` measures nothing.
     latencies: Option<Arc<Latencies>>,
     /// When the turn began that is under way.
-    turn: Cell<Mono>,
+    slice_start: Cell<Mono>,
     /// What was answered in it last, and how often in a row: those that come together are mostly alike.
     last: Cell<(Kind, u32)>,
     /// What was answered before that, if anything was.
@@ -290,8 +290,8 @@ pub(crate) struct Stopwatch {
 
 impl Stopwatch {
     pub(crate) fn new(latencies: Option<Arc<Latencies>>) -> Self {
-        let (turn, last) = (Cell::new(NO_TURN), Cell::new((Kind(0), 0)));
-        Self { latencies, turn, last, has_before: Cell::new(false), before: RefCell::default() }
+        let (slice_start, last) = (Cell::new(NO_SLICE), Cell::new((Kind(0), 0)));
+        Self { latencies, slice_start, last, has_before: Cell::new(false), before: RefCell::default() }
     }
 
     /// Whether anything is measured.
@@ -300,13 +300,13 @@ impl Stopwatch {
     }
 
     /// A client's commands are run, as of this moment.
-    pub(crate) fn begin_turn(&self, now: Mono) {
-        self.turn.set(now);
+    pub(crate) fn begin_slice(&self, now: Mono) {
+        self.slice_start.set(now);
     }
 
     /// They have run as far as they can: what was answered has taken until now.
-    pub(crate) fn end_turn(&self, now: impl FnOnce() -> Mono) {
-        let begun = self.turn.replace(NO_TURN);
+    pub(crate) fn end_slice(&self, now: impl FnOnce() -> Mono) {
+        let begun = self.slice_start.replace(NO_SLICE);
         let (kind, count) = self.last.get();
         if count == 0 {
             return;
@@ -334,7 +334,7 @@ impl Stopwatch {
     pub(crate) fn answered(&self, asked: Option<Asked>, outcome: Outcome, begun: Mono, now: Mono) {
         let (Some(latencies), Some(asked)) = (&self.latencies, asked) else { return };
         let kind = asked.kind(outcome);
-        if self.turn.get() == begun {
+        if self.slice_start.get() == begun {
             self.note(kind);
         } else {
             latencies.add(kind, now.0.saturating_sub(begun.0), 1);
@@ -397,22 +397,22 @@ mod tests {
     }
 
     #[test]
-    fn what_one_turn_answers_shares_its_end() {
+    fn commands_of_one_time_slice_share_its_end() {
         let latencies = Arc::new(Latencies::new());
         let watch = Stopwatch::new(Some(Arc::clone(&latencies)));
-        watch.begin_turn(Mono(1000));
+        watch.begin_slice(Mono(1000));
         for status in [AnswerStatus::Hit, AnswerStatus::Miss, AnswerStatus::Hit] {
             watch.answered_alone(&command(), Answered { status, level: Some(Level::One) });
         }
         let asked = Asked::of(&command(), Some(Level::One));
         watch.answered(asked, Outcome::Hit, Mono(1000), Mono(1000));
         watch.answered_alone(&Command::MetaNoop, Answered { status: AnswerStatus::Hit, level: None });
-        watch.end_turn(|| Mono(1051));
+        watch.end_slice(|| Mono(1051));
         let (hits, misses) = (counts(&[(1, 3)]), counts(&[(1, 1)]));
         let expected = [("delete one hit".to_owned(), hits, 153), ("delete one miss".to_owned(), misses, 51)];
         assert_eq!(told(&latencies), expected);
-        watch.begin_turn(Mono(2000));
-        watch.end_turn(|| panic!("nothing was answered: the clock need not be read"));
+        watch.begin_slice(Mono(2000));
+        watch.end_slice(|| panic!("nothing was answered: the clock need not be read"));
     }
 
     #[test]
@@ -421,9 +421,9 @@ mod tests {
         let watch = Stopwatch::new(Some(Arc::clone(&latencies)));
         let asked = Asked::of(&command(), None);
         watch.answered(asked, Outcome::Unmet, Mono(1000), Mono(1050));
-        watch.begin_turn(Mono(11_001_001));
+        watch.begin_slice(Mono(11_001_001));
         watch.answered(asked, Outcome::Unmet, Mono(1000), Mono(11_001_001));
-        watch.end_turn(|| panic!("nothing of this turn was answered"));
+        watch.end_slice(|| panic!("nothing of this turn was answered"));
         let expected = [("delete none unmet".to_owned(), counts(&[(0, 1), (17, 1)]), 11_000_051)];
         assert_eq!(told(&latencies), expected);
     }
@@ -431,10 +431,10 @@ mod tests {
     #[test]
     fn off_it_measures_nothing() {
         let watch = Stopwatch::new(None);
-        watch.begin_turn(Mono(0));
+        watch.begin_slice(Mono(0));
         watch.answered_alone(&command(), Answered { status: AnswerStatus::Hit, level: None });
         watch.answered(Asked::of(&command(), None), Outcome::Hit, Mono(0), Mono(0));
-        watch.end_turn(|| panic!("the clock need not be read"));
+        watch.end_slice(|| panic!("the clock need not be read"));
         assert!(!watch.is_on());
     }
 

@@ -28,7 +28,7 @@ use crate::stopwatch::{Latencies, Stopwatch};
 pub(crate) const HANDOFFS_MAX: usize = 1024;
 
 /// Sockets that a worker takes in one turn: in a storm of new connections, the old ones are served first.
-const HANDOFFS_A_TURN: usize = 16;
+const HANDOFF_BATCH_MAX: usize = 16;
 
 /// How long clients' requests in flight may take to finish when the node stops.
 pub(crate) const STOP_GRACE: Duration = Duration::from_secs(1);
@@ -98,7 +98,7 @@ impl Worker {
                     Phase::Ended => return Ok(()),
                 }
             }
-            thread.turn()?;
+            thread.run_once()?;
         }
     }
 
@@ -112,7 +112,7 @@ impl Worker {
 
     /// Takes sockets that are on their way here; the rest in the next turns.
     fn take_some(&mut self, thread: &Rc<WorkerLoop>) {
-        for _ in 0..HANDOFFS_A_TURN {
+        for _ in 0..HANDOFF_BATCH_MAX {
             let Ok(handoff) = self.handoffs.try_recv() else { return };
             take(thread, handoff);
         }

@@ -47,7 +47,7 @@ fn ask_singly(node: &OneNode, times: usize) {
 }
 
 #[test]
-fn a_deep_pipeline_leaves_others_their_turns() {
+fn a_deep_pipeline_does_not_starve_others() {
     let node = one_worker();
     let (mut asking, answered) = (node.connect(), AtomicUsize::new(0));
     let mut reading = asking.0.try_clone().expect("a second handle");

@@ -105,7 +105,7 @@ fn a_value_that_does_not_come_whole_is_never_seen() {
 }
 
 #[test]
-fn more_than_there_is_room_for_waits_its_turn() {
+fn values_beyond_the_budget_wait_in_order() {
     // An eighth of the memory is less than one item.
     let node = node(MIB, 7 * MIB);
     let mut sender = node.connect();

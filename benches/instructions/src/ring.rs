@@ -164,10 +164,10 @@ impl Ring {
 
     /// Lets all that is on links arrive, and what follows from it.
     pub(crate) fn settle(&mut self) {
-        while self.turn() {}
+        while self.step() {}
     }
 
-    fn turn(&mut self) -> bool {
+    fn step(&mut self) -> bool {
         let mut any = false;
         for from in 0..NODES {
             for to in 0..NODES {

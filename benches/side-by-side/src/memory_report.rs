@@ -28,9 +28,9 @@ const PHASES: [Phase; 3] = [
     ("overwritten, half with TTL", |aged| aged.expiring, AGED),
 ];
 
-type Turn = (&'static str, fn(&Flipped) -> Sight);
+type FlipPhase = (&'static str, fn(&Flipped) -> Sight);
 
-const TURNS: [Turn; 5] = [
+const FLIP_PHASES: [FlipPhase; 5] = [
     ("size flip: full of 10 KB", |flipped| flipped.large),
     ("size flip: 100 B over it", |flipped| flipped.small),
     ("size flip: 100 B over it, the new keys alone", |flipped| flipped.small_alone),
@@ -110,7 +110,7 @@ impl Tables<'_> {
                 ));
             }
         }
-        for (name, sight) in TURNS {
+        for (name, sight) in FLIP_PHASES {
             let shares = self.of_flip(|seen| sight(seen).share(&self.plan));
             table.row(with_bar(name.to_owned(), &shares, 3, None));
         }
@@ -130,7 +130,7 @@ impl Tables<'_> {
                 table.row(row);
             }
         }
-        for (name, sight) in TURNS.into_iter().filter(|(name, _)| !name.ends_with("alone")) {
+        for (name, sight) in FLIP_PHASES.into_iter().filter(|(name, _)| !name.ends_with("alone")) {
             let mut row = vec![name.to_owned()];
             row.extend(dashed(self.of_flip(|seen| cell(sight(seen), seen.idle_bytes))));
             table.row(row);

@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn main_lets_go_what_was_not_used_since_its_last_turn() {
+    fn main_evicts_what_was_not_used_since_its_last_pass() {
         let mut policy = S3Fifo::new(100, 100);
         // Ghosts that come back fill main with 0 to 8.
         (0..19).for_each(|key| assert!(!read(&mut policy, key)));

@@ -70,7 +70,7 @@ pub(super) struct Driver {
     connections: Vec<Connection>,
     recorder: Recorder,
     /// The connection whose turn it is.
-    turn: usize,
+    next_connection: usize,
     /// Connections that may have more to read.
     unread: Vec<usize>,
     /// When a connection was there last.
@@ -105,7 +105,7 @@ impl Driver {
             alarm,
             connections,
             recorder,
-            turn: 0,
+            next_connection: 0,
             unread: Vec::new(),
             connected_at: 0,
             stop,
@@ -208,12 +208,12 @@ impl Driver {
         while arrivals.due() <= now && self.orders.budget > 0 && !self.orders.timeline.is_over(arrivals.due()) {
             let due = arrivals.due();
             let count = self.connections.len();
-            let places = (0..count).map(|step| (self.turn + step) % count);
+            let places = (0..count).map(|step| (self.next_connection + step) % count);
             match places.clone().find(|&at| self.connections[at].has_room()) {
                 _ if is_too_late => self.recorder.failed(ErrorKind::Unsent, due),
                 Some(at) => {
                     self.connections[at].ask(due, now);
-                    self.turn = (at + 1) % count;
+                    self.next_connection = (at + 1) % count;
                 }
                 None if places.clone().any(|at| self.connections[at].is_up()) => break,
                 None => self.recorder.failed(ErrorKind::Unsent, due),

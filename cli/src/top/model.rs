@@ -134,14 +134,14 @@ impl Model {
 
     fn on_page(&mut self, page: Page, press: Press, overflow: usize) -> Option<Page> {
         let at = PARTS.iter().position(|part| *part == page.part).unwrap_or_default();
-        let turn = |steps: usize| Page { part: PARTS[(at + steps) % PARTS.len()], above: 0, ..page.clone() };
+        let switch_tab = |steps: usize| Page { part: PARTS[(at + steps) % PARTS.len()], above: 0, ..page.clone() };
         match press {
             Press::Back => {
                 self.cluster.look_into(None);
                 None
             }
-            Press::Left => Some(turn(PARTS.len() - 1)),
-            Press::Right | Press::Enter => Some(turn(1)),
+            Press::Left => Some(switch_tab(PARTS.len() - 1)),
+            Press::Right | Press::Enter => Some(switch_tab(1)),
             Press::Move(lines) => Some(Page { above: page.above.saturating_add_signed(lines).min(overflow), ..page }),
             Press::First => Some(Page { above: 0, ..page }),
             Press::Last => Some(Page { above: overflow, ..page }),

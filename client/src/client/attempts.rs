@@ -38,7 +38,7 @@ impl Client {
         let (mut failure, mut asked) = (Error::NotSent(NOBODY), None);
         loop {
             let Some(server) = route.next(&view.topology, |server| view.may_ask(server)) else {
-                if is_second_round || !may_turn_back(&failure) {
+                if is_second_round || !allows_second_round(&failure) {
                     return Err(self.named_of(&view, key, asked, failure));
                 }
                 is_second_round = true;
@@ -131,7 +131,7 @@ impl Call {
 
 /// Whether the same servers may be asked once more. They may if only the connection had been closed, perhaps while the
 /// request waited behind others.
-pub(super) fn may_turn_back(error: &Error) -> bool {
+pub(super) fn allows_second_round(error: &Error) -> bool {
     match error {
         Error::Broken(_) | Error::Closed => true,
         error => error.is_unsent() && !matches!(error, Error::Connect(_) | Error::Tls { .. } | Error::NotSent(NOBODY)),

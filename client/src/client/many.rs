@@ -9,7 +9,7 @@ use bytes::Bytes;
 use memring_protocol::text::is_sendable_key;
 
 use super::Client;
-use super::attempts::{Call, NOBODY, may_turn_back, understood};
+use super::attempts::{Call, NOBODY, allows_second_round, understood};
 use super::view::View;
 use crate::answer::{Answer, Value};
 use crate::error::Error;
@@ -65,7 +65,7 @@ impl Client {
         while !left.is_empty() {
             let (groups, lost) = by_server(&view, left);
             left = Group::new();
-            if !lost.is_empty() && !is_second_round && may_turn_back(&failure) {
+            if !lost.is_empty() && !is_second_round && allows_second_round(&failure) {
                 is_second_round = true;
                 left.extend(lost.into_iter().map(way));
             } else {

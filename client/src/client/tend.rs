@@ -122,8 +122,8 @@ async fn refresh(shared: &Shared, round: usize) {
     let view = shared.view.load_full();
     let links: Vec<Arc<Link>> = view.links().cloned().collect();
     let known = known(&shared.seeds, &shared.options, Some(&view.topology));
-    for turn in 0..links.len() {
-        let link = &links[(round + turn) % links.len()];
+    for offset in 0..links.len() {
+        let link = &links[(round + offset) % links.len()];
         if !link.is_open_to_calls() {
             continue;
         }

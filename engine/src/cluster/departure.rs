@@ -189,16 +189,16 @@ mod tests {
     }
 
     #[test]
-    fn many_partitions_are_asked_for_in_turn() {
+    fn many_partitions_are_queried_in_batches() {
         let many = LISTED_PARTITIONS_MAX as u16 + 10;
         let claims: Vec<Claim> = (0..many).map(|number| Claim::of_leave(partition(number), slots(&[1]))).collect();
         let mut copies = OtherCopies::default();
         let (one, mut asked) = (Slot::new(1).unwrap(), 0);
-        for turn in 0..3 {
-            for (_, partitions) in copies.questions(Mono(turn), &claims) {
+        for round in 0..3 {
+            for (_, partitions) in copies.questions(Mono(round), &claims) {
                 asked += partitions.len();
                 let answers: Vec<_> = partitions.into_iter().map(|partition| (partition, false)).collect();
-                copies.on_answer(Mono(turn), Epoch(0), one, &answers);
+                copies.on_answer(Mono(round), Epoch(0), one, &answers);
             }
         }
         assert_eq!(asked, usize::from(many), "and then not at once again");

@@ -11,7 +11,7 @@ use super::health::PING_EVERY;
 use crate::now::Mono;
 
 /// How often another idle peer is pinged. In a small cluster this reaches each one once a second.
-pub const TURN_EVERY: Duration = Duration::from_millis(500);
+pub const IDLE_PING_EVERY: Duration = Duration::from_millis(500);
 
 /// The same while a peer does not answer, or while news must spread soon.
 pub const HURRIED_EVERY: Duration = Duration::from_millis(50);
@@ -47,16 +47,16 @@ impl Rounds {
         let is_ready = |peer: &&Pinged<T>| peer.last_ping.is_none_or(|last| now.since(last) >= PING_EVERY);
         let mut due: Vec<T> = peers.iter().filter(is_ready).filter(|peer| peer.is_used).map(|peer| peer.peer).collect();
         let is_hurried = peers.iter().any(|peer| peer.is_doubted || peer.is_wanted);
-        let every = if is_hurried { HURRIED_EVERY } else { TURN_EVERY };
-        let is_turn = self.turned_at.is_none_or(|at| now.since(at) >= every);
-        if !is_hurried && !is_turn {
+        let every = if is_hurried { HURRIED_EVERY } else { IDLE_PING_EVERY };
+        let rotates = self.turned_at.is_none_or(|at| now.since(at) >= every);
+        if !is_hurried && !rotates {
             return due;
         }
         let mut others: Vec<&Pinged<T>> = peers.iter().filter(is_ready).filter(|peer| !peer.is_used).collect();
         others.sort_by_key(|peer| peer.last_ping);
         due.extend(others.iter().filter(|peer| peer.is_doubted).take(DOUBTED_AT_A_TIME).map(|peer| peer.peer));
         others.retain(|peer| !peer.is_doubted);
-        if is_turn {
+        if rotates {
             let next = others.iter().find(|peer| peer.is_wanted).or(others.first());
             self.turned_at = Some(now);
             due.extend(next.map(|peer| peer.peer));
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_peers_are_pinged_in_turn_at_one_rate_however_many_they_are() {
+    fn idle_peers_are_pinged_round_robin_at_one_rate_however_many_they_are() {
         for (count, each) in [(1, 2.0), (2, 1.0), (4, 0.5), (29, 2.0 / 29.0), (99, 2.0 / 99.0)] {
             let rates = rates(&mut idle(count), 10 * count);
             assert!(rates.iter().all(|rate| (rate - each).abs() < 0.06 * each), "{count}: {rates:?}");

@@ -14,11 +14,11 @@ use memring_protocol::version::Slot;
 use super::command::{Commands, Who};
 use super::read::READ_TIMEOUT;
 use super::runtime::calls::Call;
+use super::runtime::context::Context;
 use super::runtime::loads::Waiter;
 use super::runtime::ops::OpId;
 use super::runtime::purpose::{Attempt, Purpose};
 use super::runtime::timers::Timer;
-use super::runtime::turn::Turn;
 use super::serving;
 use super::write::Target;
 use super::write::order::Origin;
@@ -41,163 +41,163 @@ impl Machine {
     }
 
     /// Passes results on until nothing is left to do at once.
-    pub(super) fn settle(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn settle(&mut self, ctx: &mut Context<'_>) {
         let Self { commands, replays } = self;
         loop {
             if let Some((write, end)) = commands.writes.ended.pop_front() {
                 match &write.parent.who {
-                    Who::Replay(missed) => replays.on_confirmed(turn, missed, end.is_done()),
-                    _ => commands.end_write(turn, write, end),
+                    Who::Replay(missed) => replays.on_confirmed(ctx, missed, end.is_done()),
+                    _ => commands.end_write(ctx, write, end),
                 }
-            } else if commands.writes.take_local_reply(turn) {
+            } else if commands.writes.take_local_reply(ctx) {
             } else if let Some((key, call, found)) = commands.reads.ended.pop_front() {
-                commands.end_meta_read(turn, key, call, found);
+                commands.end_meta_read(ctx, key, call, found);
             } else if let Some(disputed) = commands.reads.disputed.pop_front() {
                 let (who, deadline) = (Who::Read(disputed.asker), Some(disputed.deadline));
-                commands.start_write(turn, disputed.target, Mutation::Confirm, who, deadline);
+                commands.start_write(ctx, disputed.target, Mutation::Confirm, who, deadline);
             } else if let Some(missed) = replays.to_confirm.pop_front() {
                 let (target, who) =
                     (Target { is_background: true, ..Target::of(missed.key.clone()) }, Who::Replay(Box::new(missed)));
-                commands.start_write(turn, target, Mutation::Confirm, who, None);
+                commands.start_write(ctx, target, Mutation::Confirm, who, None);
             } else if commands.reads.are_asks_due() {
-                commands.reads.send_asks(turn);
+                commands.reads.send_asks(ctx);
             } else {
                 break;
             }
         }
-        if turn.timers.is_crowded() {
-            turn.timers.sweep(|at, timer| commands.stands(timer, at));
+        if ctx.timers.is_crowded() {
+            ctx.timers.sweep(|at, timer| commands.stands(timer, at));
         }
     }
 
     /// A value is here again, or will not come: whoever waits goes on.
-    pub(super) fn on_disk_read(&mut self, turn: &mut Turn<'_>, read: DiskRead, loaded: &Loaded) {
-        let Some((key, waiters)) = turn.loads.end(read) else { return };
+    pub(super) fn on_disk_read(&mut self, ctx: &mut Context<'_>, read: DiskRead, loaded: &Loaded) {
+        let Some((key, waiters)) = ctx.loads.end(read) else { return };
         if let Loaded::Value(value) = loaded
-            && waiters.iter().all(|waiter| self.is_background(turn, waiter))
-            && let Some(found) = turn.shared.store.entry_from_disk(turn.cluster(), &key, read, value)
+            && waiters.iter().all(|waiter| self.is_background(ctx, waiter))
+            && let Some(found) = ctx.shared.store.entry_from_disk(ctx.cluster(), &key, read, value)
         {
-            return waiters.into_iter().for_each(|waiter| self.resume(turn, waiter, &key, Some(&found)));
+            return waiters.into_iter().for_each(|waiter| self.resume(ctx, waiter, &key, Some(&found)));
         }
         // A write cannot ask another home instead: rather than fail, it finds the item evicted.
         let stays = matches!(loaded, Loaded::Late) && !waiters.iter().any(|waiter| matches!(waiter, Waiter::Order(_)));
         if !stays {
             let value = if let Loaded::Value(value) = loaded { Some(value) } else { None };
-            turn.shared.store.bring_back(turn.cluster(), &key, read, value);
+            ctx.shared.store.bring_back(ctx.cluster(), &key, read, value);
         }
         for waiter in waiters {
             // The value may have moved meanwhile, or a newer one have gone there.
-            if stays || !turn.load(&key, waiter.clone()) {
-                self.resume(turn, waiter, &key, None);
+            if stays || !ctx.load(&key, waiter.clone()) {
+                self.resume(ctx, waiter, &key, None);
             }
         }
     }
 
     /// Whether a value is read for an export, an import or a replay. It then bypasses memory, where it would evict what clients use.
-    fn is_background(&self, turn: &Turn<'_>, waiter: &Waiter) -> bool {
+    fn is_background(&self, ctx: &Context<'_>, waiter: &Waiter) -> bool {
         match waiter {
             Waiter::Read(asker) => !self.commands.reads.is_noticed(*asker),
-            Waiter::Peer { read, .. } => turn.loads.peer_reads.get(read).is_some_and(|read| !read.how.noticed),
+            Waiter::Peer { read, .. } => ctx.loads.peer_reads.get(read).is_some_and(|read| !read.how.noticed),
             Waiter::Replay(_) => true,
             Waiter::Order(_) | Waiter::Touch(..) => false,
         }
     }
 
     /// Continues what has waited for a value. `from_disk` is its entry, if the value was not brought back to memory.
-    fn resume(&mut self, turn: &mut Turn<'_>, waiter: Waiter, key: &Key, from_disk: Option<&(Entry, Seen)>) {
+    fn resume(&mut self, ctx: &mut Context<'_>, waiter: Waiter, key: &Key, from_disk: Option<&(Entry, Seen)>) {
         match waiter {
-            Waiter::Read(asker) => self.commands.reads.on_loaded(turn, asker, from_disk),
-            Waiter::Order(id) => self.commands.writes.orders.on_loaded(turn, id),
-            Waiter::Touch(id, to) => self.commands.writes.orders.send_touched(turn, id, to),
-            Waiter::Replay(missed) => self.replays.replay(turn, missed, from_disk.map(|(entry, _)| entry)),
-            Waiter::Peer { read, index } => serving::on_loaded(turn, read, index, key, from_disk),
+            Waiter::Read(asker) => self.commands.reads.on_loaded(ctx, asker, from_disk),
+            Waiter::Order(id) => self.commands.writes.orders.on_loaded(ctx, id),
+            Waiter::Touch(id, to) => self.commands.writes.orders.send_touched(ctx, id, to),
+            Waiter::Replay(missed) => self.replays.replay(ctx, missed, from_disk.map(|(entry, _)| entry)),
+            Waiter::Peer { read, index } => serving::on_loaded(ctx, read, index, key, from_disk),
         }
     }
 
     /// Runs the timers that are due.
-    pub(super) fn run_timers(&mut self, turn: &mut Turn<'_>) {
-        while let Some((_, timer)) = turn.timers.pop_due(turn.now.mono, |at, timer| self.commands.stands(timer, at)) {
-            self.on_due(turn, timer);
+    pub(super) fn run_timers(&mut self, ctx: &mut Context<'_>) {
+        while let Some((_, timer)) = ctx.timers.pop_due(ctx.now.mono, |at, timer| self.commands.stands(timer, at)) {
+            self.on_due(ctx, timer);
         }
         // If a peer has become silent or has failed since it was asked, those who wait ask elsewhere.
-        for (slot, peer) in turn.calls.overdue(turn.now.mono) {
-            if turn.shared.may_ask(turn.topology, slot) {
+        for (slot, peer) in ctx.calls.overdue(ctx.now.mono) {
+            if ctx.shared.may_ask(ctx.topology, slot) {
                 continue;
             }
-            for call in turn.calls.unheard(peer) {
-                turn.counters.calls_rerouted.increment();
-                self.on_answer(turn, call, None);
+            for call in ctx.calls.unheard(peer) {
+                ctx.counters.calls_rerouted.increment();
+                self.on_answer(ctx, call, None);
             }
         }
-        for call in turn.calls.expired(turn.now.mono) {
-            self.on_answer(turn, call, None);
+        for call in ctx.calls.expired(ctx.now.mono) {
+            self.on_answer(ctx, call, None);
         }
     }
 
-    fn on_due(&mut self, turn: &mut Turn<'_>, timer: Timer) {
+    fn on_due(&mut self, ctx: &mut Context<'_>, timer: Timer) {
         let Self { commands, replays } = self;
         commands.woken(timer);
         match timer {
-            Timer::Gather(id) => commands.reads.on_timer(turn, id),
-            Timer::Compare(id) => commands.reads.read_anew(turn, id),
-            Timer::Write(id) => commands.writes.on_timer(turn, id),
-            Timer::Fetch(id) => commands.writes.end_fetching(turn, id),
-            Timer::Order(id) => commands.writes.orders.on_timer(turn, id),
-            Timer::Flush(id) => commands.end_flush_round(turn, id),
-            Timer::Sum(id) => commands.finish_sum(turn, id),
-            Timer::List(id) => commands.finish_listing(turn, id),
-            Timer::Explain(id) => commands.inquiries.finish(turn, id),
-            Timer::Chore(id) => commands.step_chore(turn, id),
+            Timer::Gather(id) => commands.reads.on_timer(ctx, id),
+            Timer::Compare(id) => commands.reads.read_anew(ctx, id),
+            Timer::Write(id) => commands.writes.on_timer(ctx, id),
+            Timer::Fetch(id) => commands.writes.end_fetching(ctx, id),
+            Timer::Order(id) => commands.writes.orders.on_timer(ctx, id),
+            Timer::Flush(id) => commands.end_flush_round(ctx, id),
+            Timer::Sum(id) => commands.finish_sum(ctx, id),
+            Timer::List(id) => commands.finish_listing(ctx, id),
+            Timer::Explain(id) => commands.inquiries.finish(ctx, id),
+            Timer::Chore(id) => commands.step_chore(ctx, id),
             Timer::Takeover(partition, ballot) => {
-                commands.writes.orders.on_takeover_timer(turn, partition, ballot);
+                commands.writes.orders.on_takeover_timer(ctx, partition, ballot);
             }
-            Timer::Replay => replays.on_timer(turn),
+            Timer::Replay => replays.on_timer(ctx),
         }
     }
 
     /// The answer to a call; `None` when it is lost.
-    pub(super) fn on_answer(&mut self, turn: &mut Turn<'_>, call: Call, reply: Option<Reply>) {
+    pub(super) fn on_answer(&mut self, ctx: &mut Context<'_>, call: Call, reply: Option<Reply>) {
         let Self { commands, replays } = self;
         let (reads, writes, from) = (&mut commands.reads, &mut commands.writes, call.slot);
         match (call.purpose, reply) {
-            (Purpose::Read(askers), Some(reply)) => reads.on_reply(turn, &askers, from, reply),
+            (Purpose::Read(askers), Some(reply)) => reads.on_reply(ctx, &askers, from, reply),
             (Purpose::Read(askers), None) => {
                 for asker in askers {
-                    reads.on_lost(turn, asker, from);
+                    reads.on_lost(ctx, asker, from);
                 }
             }
-            (Purpose::Compare(op), reply) => reads.on_compared(turn, op, reply),
-            (Purpose::Look(op, ballot), reply) => writes.orders.on_look_reply(turn, op, ballot, from, reply),
-            (Purpose::Write(attempt), Some(Reply::Write(reply))) => writes.on_reply(turn, attempt, from, reply),
-            (Purpose::Write(attempt), _) => writes.on_lost(turn, attempt, from, true),
-            (Purpose::Fetch(op), reply) => writes.on_fetched(turn, op, reply),
+            (Purpose::Compare(op), reply) => reads.on_compared(ctx, op, reply),
+            (Purpose::Look(op, ballot), reply) => writes.orders.on_look_reply(ctx, op, ballot, from, reply),
+            (Purpose::Write(attempt), Some(Reply::Write(reply))) => writes.on_reply(ctx, attempt, from, reply),
+            (Purpose::Write(attempt), _) => writes.on_lost(ctx, attempt, from, true),
+            (Purpose::Fetch(op), reply) => writes.on_fetched(ctx, op, reply),
             (Purpose::Replicate(op), reply) => match reply {
-                Some(Reply::Replicate(said)) => writes.orders.on_acknowledgement(turn, op, from, said),
-                _ => writes.orders.on_acknowledgement(turn, op, from, Acknowledgement::Refused(Refusal::Busy)),
+                Some(Reply::Replicate(said)) => writes.orders.on_acknowledgement(ctx, op, from, said),
+                _ => writes.orders.on_acknowledgement(ctx, op, from, Acknowledgement::Refused(Refusal::Busy)),
             },
-            (Purpose::Touch(op), reply) => writes.orders.on_touch_reply(turn, op, from, reply),
+            (Purpose::Touch(op), reply) => writes.orders.on_touch_reply(ctx, op, from, reply),
             (Purpose::Prepare(partition, ballot), reply) => {
-                writes.orders.on_promise(turn, partition, ballot, from, reply);
+                writes.orders.on_promise(ctx, partition, ballot, from, reply);
             }
-            (Purpose::Contact(sent), reply) => writes.orders.on_touched(turn, from, sent, reply),
-            (Purpose::FlushProbe(op), reply) => commands.on_flush_reply(turn, op, from, false, reply),
-            (Purpose::FlushCommit(op), reply) => commands.on_flush_reply(turn, op, from, true, reply),
-            (Purpose::Sum(op), reply) => commands.on_stats_reply(turn, op, from, reply),
-            (Purpose::List(op), reply) => commands.on_told(turn, op, from, reply),
-            (Purpose::Explain(op), reply) => commands.inquiries.on_reply(turn, op, from, reply),
-            (Purpose::Replay(missed, bytes), reply) => replays.on_reply(turn, *missed, bytes, reply),
+            (Purpose::Contact(sent), reply) => writes.orders.on_touched(ctx, from, sent, reply),
+            (Purpose::FlushProbe(op), reply) => commands.on_flush_reply(ctx, op, from, false, reply),
+            (Purpose::FlushCommit(op), reply) => commands.on_flush_reply(ctx, op, from, true, reply),
+            (Purpose::Sum(op), reply) => commands.on_stats_reply(ctx, op, from, reply),
+            (Purpose::List(op), reply) => commands.on_told(ctx, op, from, reply),
+            (Purpose::Explain(op), reply) => commands.inquiries.on_reply(ctx, op, from, reply),
+            (Purpose::Replay(missed, bytes), reply) => replays.on_reply(ctx, *missed, bytes, reply),
         }
     }
 
     /// A part of a large request or answer has moved, so those who wait for it wait longer. A transfer that stops runs
     /// into the usual deadlines.
-    pub(super) fn on_moved(&mut self, turn: &mut Turn<'_>, slot: Slot, purpose: Purpose) {
+    pub(super) fn on_moved(&mut self, ctx: &mut Context<'_>, slot: Slot, purpose: Purpose) {
         match purpose {
             Purpose::Read(askers) => {
-                askers.into_iter().for_each(|asker| self.commands.reads.moved(turn, asker, HEDGE_STOPPED_AFTER));
+                askers.into_iter().for_each(|asker| self.commands.reads.moved(ctx, asker, HEDGE_STOPPED_AFTER));
             }
-            Purpose::Write(attempt) => self.write_moved(turn, attempt, slot),
-            Purpose::Replicate(op) | Purpose::Look(op, _) => self.order_moved(turn, op),
+            Purpose::Write(attempt) => self.write_moved(ctx, attempt, slot),
+            Purpose::Replicate(op) | Purpose::Look(op, _) => self.order_moved(ctx, op),
             // These messages and their answers are short.
             Purpose::Compare(_)
             | Purpose::Fetch(_)
@@ -213,26 +213,26 @@ impl Machine {
         }
     }
 
-    fn write_moved(&mut self, turn: &mut Turn<'_>, attempt: Attempt, from: Slot) {
-        if let Some(parent) = self.commands.writes.moved(turn, attempt, from)
+    fn write_moved(&mut self, ctx: &mut Context<'_>, attempt: Attempt, from: Slot) {
+        if let Some(parent) = self.commands.writes.moved(ctx, attempt, from)
             && let Who::Read(asker) = parent.who
         {
-            self.commands.reads.moved(turn, asker, READ_TIMEOUT);
+            self.commands.reads.moved(ctx, asker, READ_TIMEOUT);
         }
     }
 
     /// The leader tells the coordinator that a large write goes on: the coordinator cannot see it.
-    fn order_moved(&mut self, turn: &mut Turn<'_>, id: OpId) {
-        match self.commands.writes.orders.moved(turn, id) {
+    fn order_moved(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        match self.commands.writes.orders.moved(ctx, id) {
             Some((Origin::Local(attempt), _)) => {
-                if let Some(me) = turn.topology.me() {
-                    self.write_moved(turn, attempt, me);
+                if let Some(me) = ctx.topology.me() {
+                    self.write_moved(ctx, attempt, me);
                 }
             }
             // Peers of an earlier release know neither this message nor items of such a size.
-            Some((Origin::Remote(link, request), true)) if turn.shared.settings().item_bytes_max > FRAME_BYTES_MAX => {
+            Some((Origin::Remote(link, request), true)) if ctx.shared.settings().item_bytes_max > FRAME_BYTES_MAX => {
                 let working = Message::Reply(request, Reply::Control(ControlReply::Working));
-                turn.effects.push(Effect::Answer(link, working));
+                ctx.effects.push(Effect::Answer(link, working));
             }
             _ => {}
         }

@@ -42,10 +42,10 @@ pub use self::causes::{Cause, Causes};
 pub use self::command::Unkept;
 use self::machine::Machine;
 use self::runtime::calls::Calls;
+use self::runtime::context::Context;
 use self::runtime::loads::Loads;
 use self::runtime::tally::Tally;
 use self::runtime::timers::{Timer, Timers};
-use self::runtime::turn::Turn;
 use crate::effect::{Effect, Ticket};
 use crate::now::{Mono, Now};
 use crate::report::StatusText;
@@ -95,17 +95,17 @@ impl Node {
     }
 
     /// One turn: the step itself, then everything that follows at once.
-    fn turn(&mut self, now: Now, effects: &mut Vec<Effect>, step: impl FnOnce(&mut Machine, &mut Turn<'_>)) {
-        self.turn_over(now, None, effects, step);
+    fn run_step(&mut self, now: Now, effects: &mut Vec<Effect>, step: impl FnOnce(&mut Machine, &mut Context<'_>)) {
+        self.run_step_with_frame(now, None, effects, step);
     }
 
     /// A turn for a command that was read from `frame`.
-    fn turn_over(
+    fn run_step_with_frame(
         &mut self,
         now: Now,
         frame: Option<&Bytes>,
         effects: &mut Vec<Effect>,
-        step: impl FnOnce(&mut Machine, &mut Turn<'_>),
+        step: impl FnOnce(&mut Machine, &mut Context<'_>),
     ) {
         if !self.shared.is_awake(now.mono) {
             self.shared.note_sleep();
@@ -115,10 +115,10 @@ impl Node {
         let topology = view.get_or_insert_with(|| shared.follow_topology()).load();
         let tally = Tally { shared, counters, namespace_reads };
         let worker = *worker;
-        let mut turn = Turn { now, topology, shared, worker, counters, tally, timers, calls, loads, effects, frame };
-        step(machine, &mut turn);
-        machine.settle(&mut turn);
-        turn.tell_evictions();
+        let mut ctx = Context { now, topology, shared, worker, counters, tally, timers, calls, loads, effects, frame };
+        step(machine, &mut ctx);
+        machine.settle(&mut ctx);
+        ctx.tell_evictions();
         if trace::is_on() {
             self.teller().effects(&effects[before..]);
         }
@@ -133,7 +133,7 @@ impl Node {
         if trace::is_on() {
             self.teller().command(ticket, command);
         }
-        self.turn(now, effects, |machine, turn| machine.commands.start(turn, ticket, command));
+        self.run_step(now, effects, |machine, ctx| machine.commands.start(ctx, ticket, command));
     }
 
     /// Like [`Node::on_request`], for a command with a large value in `frame`. The node keeps the value as a part of
@@ -153,7 +153,9 @@ impl Node {
         if trace::is_on() {
             self.teller().command(ticket, command);
         }
-        self.turn_over(now, Some(frame), effects, |machine, turn| machine.commands.start(turn, ticket, command));
+        self.run_step_with_frame(now, Some(frame), effects, |machine, ctx| {
+            machine.commands.start(ctx, ticket, command)
+        });
     }
 
     /// A client's storage command whose value is not received, with the reason. It is answered like a request.
@@ -166,19 +168,19 @@ impl Node {
         removes: bool,
         effects: &mut Vec<Effect>,
     ) {
-        self.turn(now, effects, |machine, turn| machine.commands.refuse_value(turn, ticket, key, removes, why));
+        self.run_step(now, effects, |machine, ctx| machine.commands.refuse_value(ctx, ticket, key, removes, why));
     }
 
     /// What has come of a read from a disk.
     pub fn on_disk_read(&mut self, now: Now, read: DiskRead, loaded: &Loaded, effects: &mut Vec<Effect>) {
-        self.turn(now, effects, |machine, turn| machine.on_disk_read(turn, read, loaded));
+        self.run_step(now, effects, |machine, ctx| machine.on_disk_read(ctx, read, loaded));
     }
 
     /// Runs the timers that are due.
     pub fn on_timer(&mut self, now: Now, effects: &mut Vec<Effect>) {
         // If a caller forgot to release the questions, clients must not wait for ever.
         self.machine.commands.reads.hold_asks(false);
-        self.turn(now, effects, Machine::run_timers);
+        self.run_step(now, effects, Machine::run_timers);
     }
 
     /// When [`Node::on_timer`] wants the next call. The timer may have been cancelled since.
@@ -197,8 +199,8 @@ impl Node {
         let Command::Get { keys, with_cas } = command else { return false };
         let mut begun = false;
         if keys.count() <= READ_KEYS_MAX {
-            self.turn(now, effects, |machine, turn| {
-                begun = machine.commands.reads.start_comparing(turn, ticket, keys, *with_cas);
+            self.run_step(now, effects, |machine, ctx| {
+                begun = machine.commands.reads.start_comparing(ctx, ticket, keys, *with_cas);
             });
         }
         begun
@@ -214,7 +216,7 @@ impl Node {
     pub fn release_asks(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.machine.commands.reads.hold_asks(false);
         if self.machine.commands.reads.are_asks_due() {
-            self.turn(now, effects, |_, _| {});
+            self.run_step(now, effects, |_, _| {});
         }
     }
 
@@ -278,9 +280,9 @@ impl Node {
         command: &Command<'_>,
         effects: &mut Vec<Effect>,
     ) {
-        self.turn(now, effects, |machine, turn| {
+        self.run_step(now, effects, |machine, ctx| {
             happens();
-            machine.commands.start(turn, Ticket { connection: 1, sequence: 1 }, command);
+            machine.commands.start(ctx, Ticket { connection: 1, sequence: 1 }, command);
         });
     }
 
@@ -314,14 +316,14 @@ mod tests {
     use crate::state::{Settings, Topology};
 
     #[test]
-    fn each_turn_sees_the_newest_view_and_no_turn_counts_its_references() {
+    fn each_step_sees_the_newest_topology_without_counting_references() {
         let shared = Shared::new(Settings::alone(NodeName::new("n1").expect("a legal name")));
         let (mut node, now) = (Node::new(Arc::clone(&shared), 0), Now { mono: Mono(0), cluster: UnixMillis(0) });
         let count = || Arc::strong_count(&shared.topology());
         let mut is_newest_and_uncounted = || {
             let mut seen = (false, 0);
-            node.turn(now, &mut Vec::new(), |_, turn| {
-                seen = (std::ptr::eq(turn.topology, Arc::as_ptr(&shared.topology())), count());
+            node.run_step(now, &mut Vec::new(), |_, ctx| {
+                seen = (std::ptr::eq(ctx.topology, Arc::as_ptr(&shared.topology())), count());
             });
             seen == (true, count())
         };

@@ -36,13 +36,13 @@ impl Node {
             effects.push(Effect::Answer(link, refused));
             return;
         }
-        self.turn(now, effects, |machine, turn| match request {
-            Request::Write(write) => machine.commands.writes.orders.start(turn, Origin::Remote(link, id), write),
+        self.run_step(now, effects, |machine, ctx| match request {
+            Request::Write(write) => machine.commands.writes.orders.start(ctx, Origin::Remote(link, id), write),
             Request::Control(ControlRequest::Stats) => {
-                let counts = Reply::Control(ControlReply::Stats(stats::counts(turn.shared, turn.cluster())));
-                turn.effects.push(Effect::Answer(link, Message::Reply(id, counts)));
+                let counts = Reply::Control(ControlReply::Stats(stats::counts(ctx.shared, ctx.cluster())));
+                ctx.effects.push(Effect::Answer(link, Message::Reply(id, counts)));
             }
-            request => serving::answer(turn, link, id, request),
+            request => serving::answer(ctx, link, id, request),
         });
     }
 
@@ -61,19 +61,19 @@ impl Node {
         if trace::is_on() {
             self.teller().reply(from, id, &reply);
         }
-        self.turn(now, effects, |machine, turn| {
-            if let Some(call) = turn.calls.answered(turn.mono(), from, id) {
+        self.run_step(now, effects, |machine, ctx| {
+            if let Some(call) = ctx.calls.answered(ctx.mono(), from, id) {
                 let reply = plausible::is_plausible_reply(now.cluster, &reply).then_some(reply);
-                machine.on_answer(turn, call, reply);
+                machine.on_answer(ctx, call, reply);
             }
         });
     }
 
     /// A part of a large request has gone to `from`, or a part of a large reply has come from there.
     pub fn on_peer_moved(&mut self, now: Now, from: SocketAddr, id: RequestId, effects: &mut Vec<Effect>) {
-        self.turn(now, effects, |machine, turn| {
-            if let Some((slot, purpose)) = turn.calls.moved(turn.mono(), from, id) {
-                machine.on_moved(turn, slot, purpose);
+        self.run_step(now, effects, |machine, ctx| {
+            if let Some((slot, purpose)) = ctx.calls.moved(ctx.mono(), from, id) {
+                machine.on_moved(ctx, slot, purpose);
             }
         });
     }
@@ -81,9 +81,9 @@ impl Node {
     /// This thread's link to `peer` was refused, was reset or has ended: its open questions stay unanswered.
     pub fn on_peer_lost(&mut self, now: Now, peer: SocketAddr, effects: &mut Vec<Effect>) {
         self.shared.peers.lose(peer, now.mono);
-        self.turn(now, effects, |machine, turn| {
-            for call in turn.calls.lost(peer) {
-                machine.on_answer(turn, call, None);
+        self.run_step(now, effects, |machine, ctx| {
+            for call in ctx.calls.lost(peer) {
+                machine.on_answer(ctx, call, None);
             }
         });
     }
@@ -96,17 +96,17 @@ impl Node {
         acknowledgements: impl Iterator<Item = (RequestId, Acknowledgement)>,
         effects: &mut Vec<Effect>,
     ) {
-        self.turn(now, effects, |machine, turn| {
+        self.run_step(now, effects, |machine, ctx| {
             for (id, said) in acknowledgements {
                 if trace::is_on() {
-                    Teller::new(turn.shared.settings(), Some(turn.worker)).acknowledgement(from, id, said);
+                    Teller::new(ctx.shared.settings(), Some(ctx.worker)).acknowledgement(from, id, said);
                 }
-                let Some(call) = turn.calls.answered(turn.mono(), from, id) else { continue };
+                let Some(call) = ctx.calls.answered(ctx.mono(), from, id) else { continue };
                 match (call, plausible::is_plausible_acknowledgement(now.cluster, said)) {
                     (Call { purpose: Purpose::Replicate(op), slot, .. }, true) => {
-                        machine.commands.writes.orders.on_acknowledgement(turn, op, slot, said);
+                        machine.commands.writes.orders.on_acknowledgement(ctx, op, slot, said);
                     }
-                    (call, plausible) => machine.on_answer(turn, call, plausible.then_some(Reply::Replicate(said))),
+                    (call, plausible) => machine.on_answer(ctx, call, plausible.then_some(Reply::Replicate(said))),
                 }
             }
         });

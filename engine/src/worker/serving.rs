@@ -10,8 +10,8 @@ use memring_protocol::ring::Epoch;
 use memring_protocol::text::WatchKinds;
 
 use super::Node;
+use super::runtime::context::Context;
 use super::runtime::loads::{PeerRead, Waiter};
-use super::runtime::turn::Turn;
 use crate::effect::{Effect, LinkId};
 use crate::now::Now;
 use crate::replica::compare::holds_the_same;
@@ -20,50 +20,56 @@ use crate::replica::{self, How, ON_DISK, READ_REPLY_BYTES, keep};
 use crate::trace;
 
 /// Answers a request from what this node holds.
-pub(super) fn answer(turn: &mut Turn<'_>, link: LinkId, id: RequestId, request: Request) {
-    if let (Request::Read(read), true) = (&request, turn.shared.store.has_disks()) {
-        return answer_with_disks(turn, link, id, read);
+pub(super) fn answer(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request: Request) {
+    if let (Request::Read(read), true) = (&request, ctx.shared.store.has_disks()) {
+        return answer_with_disks(ctx, link, id, read);
     }
-    let answer = replica::answer(turn.shared, turn.topology, turn.cluster(), request);
+    let answer = replica::answer(ctx.shared, ctx.topology, ctx.cluster(), request);
     let reply = answer.unwrap_or(Reply::Control(ControlReply::Refused(Refusal::Busy)));
-    turn.effects.push(Effect::Answer(link, Message::Reply(id, reply)));
+    ctx.effects.push(Effect::Answer(link, Message::Reply(id, reply)));
 }
 
 /// The keys of a message are those of many clients. So what memory can answer goes at once, and the rest is asked for again.
 #[inline(never)]
-fn answer_with_disks(turn: &mut Turn<'_>, link: LinkId, id: RequestId, request: &ReadRequest) {
-    let mut results = replica::answer_read(turn.shared, turn.topology, turn.cluster(), request);
+fn answer_with_disks(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request: &ReadRequest) {
+    let mut results = replica::answer_read(ctx.shared, ctx.topology, ctx.cluster(), request);
     results.iter_mut().filter(|result| **result == ON_DISK).for_each(|result| *result = ReadResult::Later);
     if results.iter().any(|result| *result != ReadResult::Later) {
-        return turn.effects.push(Effect::Answer(link, Message::Reply(id, Reply::Read(results))));
+        return ctx.effects.push(Effect::Answer(link, Message::Reply(id, Reply::Read(results))));
     }
     let mut bytes = 0;
     let fits = |key: &&Key| {
         let before = bytes;
-        bytes += turn.shared.store.version_away(turn.cluster(), key).map_or(0, |(_, len)| len);
+        bytes += ctx.shared.store.version_away(ctx.cluster(), key).map_or(0, |(_, len)| len);
         before < READ_REPLY_BYTES
     };
     let missing = request.keys.iter().take_while(fits).count();
     let how = How { epoch: request.epoch, want: request.want, noticed: request.noticed };
-    let read = turn.loads.peer_reads.last_key_value().map_or(0, |(last, _)| last + 1);
-    turn.loads.peer_reads.insert(read, PeerRead { link, id, how, results, missing });
+    let read = ctx.loads.peer_reads.last_key_value().map_or(0, |(last, _)| last + 1);
+    ctx.loads.peer_reads.insert(read, PeerRead { link, id, how, results, missing });
     for (index, key) in request.keys[..missing].iter().enumerate() {
-        if !turn.load(key, Waiter::Peer { read, index }) {
-            on_loaded(turn, read, index, key, None);
+        if !ctx.load(key, Waiter::Peer { read, index }) {
+            on_loaded(ctx, read, index, key, None);
         }
     }
 }
 
 /// One value of a peer's read is here, or will not come. It is taken at once: the next ones may push it out again.
-pub(super) fn on_loaded(turn: &mut Turn<'_>, number: u64, index: usize, key: &Key, from_disk: Option<&(Entry, Seen)>) {
-    let Some(read) = turn.loads.peer_reads.get_mut(&number) else { return };
-    let result = replica::read_key(turn.shared, turn.topology, turn.now.cluster, read.how, key);
+pub(super) fn on_loaded(
+    ctx: &mut Context<'_>,
+    number: u64,
+    index: usize,
+    key: &Key,
+    from_disk: Option<&(Entry, Seen)>,
+) {
+    let Some(read) = ctx.loads.peer_reads.get_mut(&number) else { return };
+    let result = replica::read_key(ctx.shared, ctx.topology, ctx.now.cluster, read.how, key);
     read.results[index] = replica::or_from_disk(result, from_disk);
     read.missing -= 1;
     if read.missing == 0
-        && let Some(PeerRead { link, id, results, .. }) = turn.loads.peer_reads.remove(&number)
+        && let Some(PeerRead { link, id, results, .. }) = ctx.loads.peer_reads.remove(&number)
     {
-        turn.effects.push(Effect::Answer(link, Message::Reply(id, Reply::Read(results))));
+        ctx.effects.push(Effect::Answer(link, Message::Reply(id, Reply::Read(results))));
     }
 }
 
@@ -92,7 +98,7 @@ impl Node {
             self.teller().effects(&effects[before..]);
         }
         if self.shared.watched().has(WatchKinds::EVICTIONS) {
-            self.turn(now, effects, |_, _| {});
+            self.run_step(now, effects, |_, _| {});
         }
     }
 

@@ -106,7 +106,7 @@ fn automove(mut arguments: Tokens<'_>) -> Fallible<()> {
         (Some(b"ratio" | b"freeratio"), ratio) => {
             ratio.and_then(number::fraction).map(|_| ()).ok_or(ErrorReply::Unknown)
         }
-        (Some(b"window"), turns) => match turns.and_then(number::strict_u32) {
+        (Some(b"window"), window) => match window.and_then(number::strict_u32) {
             Some(3..=1800) => Ok(()),
             Some(_) => Err(ErrorReply::AutomoveWindow),
             None => Err(ErrorReply::BadLineFormat),

@@ -74,8 +74,8 @@ async fn take<T: Send + 'static>(
         let why = format!("seconds: expected a whole number from {} to {}", SECONDS.start(), SECONDS.end());
         return refuse(StatusCode::BAD_REQUEST, &why);
     };
-    let Some(turn) = profiler.turn() else {
+    let Some(permit) = profiler.try_acquire() else {
         return refuse(StatusCode::CONFLICT, "another profile is being taken: try again when it has ended");
     };
-    visitor.wait_for(turn.take(seconds, make)).await.or_else(|why| refuse(StatusCode::NOT_IMPLEMENTED, &why))
+    visitor.wait_for(permit.take(seconds, make)).await.or_else(|why| refuse(StatusCode::NOT_IMPLEMENTED, &why))
 }

@@ -63,8 +63,8 @@ mod tests {
     #[test]
     fn keys_are_looked_for_a_group_at_a_time_and_have_their_own_tokens() {
         let (ahead, mut looks) = (Ahead::default(), Vec::new());
-        for turn in 0..2 {
-            let keys: Vec<String> = (0..WARMED_MAX + 5).map(|number| format!("{turn}-{number}")).collect();
+        for round in 0..2 {
+            let keys: Vec<String> = (0..WARMED_MAX + 5).map(|number| format!("{round}-{number}")).collect();
             let places: Vec<Place> = keys.iter().map(|key| ahead.add(key.as_bytes())).collect();
             for (key, place) in keys.iter().zip(places) {
                 let token = ahead.token(place, |keys| looks.push(keys.len()));

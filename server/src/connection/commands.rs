@@ -18,7 +18,7 @@ use super::due::{Due, Part};
 use super::front::is_http;
 use super::input::Input;
 use super::large_block::is_awaited;
-use super::long_get::{LongGet, TURN_KEYS_MAX};
+use super::long_get::{LongGet, SLICE_KEYS_MAX};
 use super::pipeline::Footprint;
 use super::{Connection, Mode, Stall, footprint};
 use crate::stopwatch::{Asked, Outcome};
@@ -238,8 +238,8 @@ impl Connection {
             if self.mailbox.replies.borrow().is_full() {
                 break Some(Stall::Output);
             }
-            if keys >= long_get.a_turn {
-                break Some(Stall::Turn);
+            if keys >= long_get.slice_keys {
+                break Some(Stall::Yield);
             }
         };
         if stalled.is_some() {
@@ -305,8 +305,8 @@ impl Connection {
 
     /// Asks the node for all keys of a long get, if they are not too many; else says how many to ask for at once.
     fn start_whole(&self, now: Now, command: &Command<'_>, keys: usize) -> Result<Option<usize>, Stall> {
-        if keys > TURN_KEYS_MAX {
-            return Ok(Some(TURN_KEYS_MAX));
+        if keys > SLICE_KEYS_MAX {
+            return Ok(Some(SLICE_KEYS_MAX));
         }
         let is_started = self.start_long(now, Part::Whole, command)?;
         Ok((!is_started).then(|| self.fewer_than(keys)))

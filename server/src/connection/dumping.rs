@@ -60,7 +60,7 @@ impl Connection {
 
     /// Sends the next page if the client has read enough. Nothing else is in flight meanwhile.
     pub(super) fn advance_dump(&mut self, now: Now) -> Stall {
-        let Mode::Dumping(dump) = &mut self.mode else { return Stall::Turn };
+        let Mode::Dumping(dump) = &mut self.mode else { return Stall::Yield };
         if self.mailbox.is_stopping() {
             self.ending = true;
             self.mode = Mode::Commands;
@@ -68,7 +68,7 @@ impl Connection {
         }
         let mut replies = self.mailbox.replies.borrow_mut();
         if replies.unsent() >= DUMP_AHEAD_BYTES {
-            return Stall::Turn;
+            return Stall::Yield;
         }
         let shared = &self.thread.surroundings.context.shared;
         let (mut page, ahead) = (Vec::new(), shared.wall_ahead());
@@ -85,7 +85,7 @@ impl Connection {
         if ended {
             self.mode = Mode::Commands;
         }
-        Stall::Turn
+        Stall::Yield
     }
 }
 

@@ -294,7 +294,7 @@ impl Connection {
     pub(super) fn state(&self, stall: Stall, unsent: usize, input: &Input) -> State {
         match stall {
             _ if unsent > 0 => State::Write,
-            Stall::Output | Stall::Turn => State::Write,
+            Stall::Output | Stall::Yield => State::Write,
             Stall::InFlight => State::InFlight,
             Stall::Room => State::DataBlock,
             Stall::Login => State::Read,

@@ -13,7 +13,7 @@ use memring_protocol::text::{ErrorReply, Step, awaited_block, parse};
 use super::due::Part;
 use super::front::part_of;
 use super::input::Input;
-use super::queueing::{Queueing, Turn};
+use super::queueing::{Queueing, Reservation};
 use super::{Ask, Connection, Stall};
 use crate::large::LARGE_VALUE_BYTES;
 
@@ -35,15 +35,15 @@ impl Connection {
         let (needed, value_len) = (block.consumed + block.swallow, block.value_len);
         let clients = &self.thread.surroundings;
         let large = &clients.context.facts.large;
-        let turn = match &mut self.queueing {
-            Some(queueing) => queueing.turn(now.mono),
+        let reservation = match &mut self.queueing {
+            Some(queueing) => queueing.poll(now.mono),
             None => match large.receive(value_len) {
-                Some(room) => Turn::Come(room),
-                None => self.queueing.insert(Queueing::begin(now.mono, large, value_len, &self.mailbox)).turn(now.mono),
+                Some(room) => Reservation::Come(room),
+                None => self.queueing.insert(Queueing::begin(now.mono, large, value_len, &self.mailbox)).poll(now.mono),
             },
         };
-        match turn {
-            Turn::Come(room) => {
+        match reservation {
+            Reservation::Come(room) => {
                 self.queueing = None;
                 if input.expect(now.mono, needed, room, &clients.spare) {
                     self.heard = now.mono;
@@ -51,8 +51,8 @@ impl Connection {
                 }
                 // The system has no memory.
             }
-            Turn::ToCome => return Err(Stall::Room),
-            Turn::Never => {}
+            Reservation::ToCome => return Err(Stall::Room),
+            Reservation::Never => {}
         }
         let (Some(block), mut longer) = (awaited(input.bytes()), Vec::new()) else { return Err(Stall::Input) };
         let Some(key) = self.whole_key(block.key, &mut longer) else { return Err(Stall::Input) };

@@ -11,10 +11,10 @@ use memring_protocol::text::{Step, TextLimits, parse};
 use super::due::Part;
 
 /// How many keys one client may ask for before others have their turn.
-pub(super) const TURN_KEYS_MAX: usize = 256;
+pub(super) const SLICE_KEYS_MAX: usize = 256;
 
 /// The same for a line that came in pieces. It takes thousands of turns, so nearly every request of others waits for one.
-const PIECES_TURN_KEYS_MAX: usize = 64;
+const PIECES_SLICE_KEYS_MAX: usize = 64;
 
 /// The keys of a get or gat that have not been asked for.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub(super) struct LongGet {
     /// How many are asked for together.
     pub(super) at_once: usize,
     /// How many in one turn.
-    pub(super) a_turn: usize,
+    pub(super) slice_keys: usize,
 }
 
 /// A short get.
@@ -47,12 +47,17 @@ impl LongGet {
         for _ in 0..words_before {
             start += word_len(&line[start..end]);
         }
-        Self { name: line.slice(..start), pieces: [line.slice(start..end)].into(), at_once, a_turn: TURN_KEYS_MAX }
+        Self { name: line.slice(..start), pieces: [line.slice(start..end)].into(), at_once, slice_keys: SLICE_KEYS_MAX }
     }
 
     /// The same in pieces, with a command that ends in a space.
     pub(super) fn of_pieces(name: &'static [u8], pieces: VecDeque<Bytes>) -> Self {
-        Self { name: Bytes::from_static(name), pieces, at_once: PIECES_TURN_KEYS_MAX, a_turn: PIECES_TURN_KEYS_MAX }
+        Self {
+            name: Bytes::from_static(name),
+            pieces,
+            at_once: PIECES_SLICE_KEYS_MAX,
+            slice_keys: PIECES_SLICE_KEYS_MAX,
+        }
     }
 
     /// The next keys.

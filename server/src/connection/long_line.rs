@@ -82,7 +82,7 @@ impl Connection {
             input.consume(end, 0);
         }
         self.mode = Mode::LongLine(line);
-        Some(if is_full { Stall::Turn } else { Stall::Input })
+        Some(if is_full { Stall::Yield } else { Stall::Input })
     }
 
     /// Takes the words of the next piece.

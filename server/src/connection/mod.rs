@@ -78,7 +78,7 @@ pub(crate) type WorkerLoop = EventLoop<Node, Clients>;
 
 /// What a client may be owed before no more of its commands are taken: a turn that makes more keeps others waiting, and many
 /// clients that do not read would fill the memory. A single reply may pass it.
-const TURN_OUTPUT_BYTES: usize = 256 * 1024;
+const SLICE_OUTPUT_BYTES: usize = 256 * 1024;
 
 /// A client. What has come from it is apart, so that a command can borrow it while the connection works.
 struct Client {
@@ -169,7 +169,7 @@ enum Stall {
     /// Others' large values must be received first.
     Room,
     /// Others may have their turn.
-    Turn,
+    Yield,
     /// Too many logins from the client's address have failed.
     Login,
 }
@@ -196,7 +196,7 @@ impl Task for Client {
     fn run(&mut self, now: Now, ready: Readiness) -> Next {
         let Self { input, connection } = self;
         connection.socket.note(ready);
-        let next = connection.turn(now, input).unwrap_or_else(|error| connection.break_off(&error));
+        let next = connection.poll(now, input).unwrap_or_else(|error| connection.break_off(&error));
         if next == Next::End {
             connection.leave();
         }
@@ -253,7 +253,7 @@ impl Connection {
         clients.leave(self.id);
     }
 
-    fn turn(&mut self, now: Now, input: &mut Input) -> io::Result<Next> {
+    fn poll(&mut self, now: Now, input: &mut Input) -> io::Result<Next> {
         let was_resting = std::mem::replace(&mut self.is_resting, false);
         let ahead = self.ahead.take();
         if ahead.is_some() || self.takes_input && self.socket.is_readable() {
@@ -314,7 +314,7 @@ impl Connection {
             return self.close(now);
         }
         let goes_on = unsent > 0 && self.socket.is_writable()
-            || stall == Stall::Turn && unsent < DUMP_AHEAD_BYTES
+            || stall == Stall::Yield && unsent < DUMP_AHEAD_BYTES
             || stall == Stall::Output && !self.mailbox.replies.borrow().is_full();
         if goes_on {
             return Ok(Next::Again);
@@ -335,14 +335,14 @@ impl Connection {
 
     /// Runs every whole command that may start.
     fn advance(&mut self, now: Now, input: &mut Input) -> Stall {
-        self.thread.surroundings.stopwatch.begin_turn(now.mono);
+        self.thread.surroundings.stopwatch.begin_slice(now.mono);
         let stall = self.advance_at(now, input);
-        self.thread.surroundings.stopwatch.end_turn(|| self.thread.reactor.read_clock().mono);
+        self.thread.surroundings.stopwatch.end_slice(|| self.thread.reactor.read_clock().mono);
         stall
     }
 
     fn advance_at(&mut self, now: Now, input: &mut Input) -> Stall {
-        let allowance = self.thread.surroundings.context.facts.backlog.allowance(TURN_OUTPUT_BYTES);
+        let allowance = self.thread.surroundings.context.facts.backlog.allowance(SLICE_OUTPUT_BYTES);
         self.mailbox.replies.borrow_mut().allow(allowance);
         loop {
             if self.mailbox.replies.borrow().is_full() {

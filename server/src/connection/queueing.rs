@@ -26,7 +26,7 @@ pub(super) struct Queueing {
 }
 
 /// How it stands.
-pub(super) enum Turn {
+pub(super) enum Reservation {
     /// Room was found.
     Come(Receiving),
     /// Others are first.
@@ -38,16 +38,16 @@ pub(super) enum Turn {
 impl Queueing {
     /// Queues for room for so many bytes. The mailbox's waker is called when it is found.
     pub(super) fn begin(now: Mono, large: &Arc<LargeValues>, bytes: usize, mailbox: &Mailbox) -> Self {
-        let room = Box::pin(Arc::clone(large).receive_in_turn(bytes));
+        let room = Box::pin(Arc::clone(large).reserve_receive(bytes));
         Self { until: now.after(BUDGET_TIMEOUT), room, waker: mailbox.waker.remote() }
     }
 
     /// How it stands now. Asked once, it takes its place.
-    pub(super) fn turn(&mut self, now: Mono) -> Turn {
+    pub(super) fn poll(&mut self, now: Mono) -> Reservation {
         match self.room.as_mut().poll(&mut Context::from_waker(&self.waker)) {
-            Poll::Ready(Some(room)) => Turn::Come(room),
-            Poll::Pending if now < self.until => Turn::ToCome,
-            Poll::Pending | Poll::Ready(None) => Turn::Never,
+            Poll::Ready(Some(room)) => Reservation::Come(room),
+            Poll::Pending if now < self.until => Reservation::ToCome,
+            Poll::Pending | Poll::Ready(None) => Reservation::Never,
         }
     }
 

@@ -13,7 +13,7 @@ use crate::reactor::Socket;
 
 /// Bytes that one connection sends before others have their turn: a client that reads as fast as it is sent a large value
 /// must not hold its thread.
-const TURN_BYTES: usize = 128 * 1024;
+const SLICE_BYTES: usize = 128 * 1024;
 
 impl Connection {
     /// Runs the commands that the last read has brought.
@@ -49,7 +49,7 @@ impl Connection {
     pub(super) fn flush(&mut self, now: Now) -> io::Result<usize> {
         let mut replies = self.mailbox.replies.borrow_mut();
         let mut sent = 0;
-        while replies.unsent() > 0 && sent < TURN_BYTES {
+        while replies.unsent() > 0 && sent < SLICE_BYTES {
             if self.socket.is_secure() {
                 let Some(count) = send_records(&mut self.socket, &mut replies)? else { break };
                 sent += count;
@@ -58,7 +58,7 @@ impl Connection {
             let written = if replies.is_plain() {
                 self.socket.write(replies.output())?
             } else {
-                self.socket.write_vectored(&replies.slices(TURN_BYTES - sent))?
+                self.socket.write_vectored(&replies.slices(SLICE_BYTES - sent))?
             };
             let Some(count) = written else { break };
             replies.sent(count);
@@ -101,6 +101,6 @@ impl Connection {
 /// Writes once by TLS; `None` if the socket takes nothing now.
 #[inline(never)]
 fn send_records(socket: &mut Socket, replies: &mut Replies) -> io::Result<Option<usize>> {
-    let written = socket.write_records(&replies.slices(TURN_BYTES), replies.record_cuts())?;
+    let written = socket.write_records(&replies.slices(SLICE_BYTES), replies.record_cuts())?;
     Ok(written.inspect(|count| replies.sent_records(*count)))
 }

@@ -76,12 +76,12 @@ impl Connection {
         let (bytes, clients) = (input.bytes(), &self.thread.surroundings);
         let Some(request) = plain(bytes) else { return Ok(None) };
         let mut reply = clients.spare_output.take();
-        clients.stopwatch.begin_turn(now.mono);
+        clients.stopwatch.begin_slice(now.mono);
         let answered = self.answer_binary_locally(now, &request, &mut reply);
         if let Some(answered) = answered {
             clients.stopwatch.answered_alone(&request.command(), answered);
         }
-        clients.stopwatch.end_turn(|| self.thread.reactor.read_clock().mono);
+        clients.stopwatch.end_slice(|| self.thread.reactor.read_clock().mono);
         if answered.is_none() {
             clients.spare_output.put(reply);
             return Ok(None);
@@ -123,9 +123,9 @@ impl Connection {
 
     fn answer_now(&self, now: Now, command: &Command<'_>, known: Option<KeyRef<'_>>, reply: &mut BytesMut) -> bool {
         let stopwatch = &self.thread.surroundings.stopwatch;
-        stopwatch.begin_turn(now.mono);
+        stopwatch.begin_slice(now.mono);
         let answered = self.answer_locally(now, slice::from_ref(command), known, OUTPUT_BYTES_MAX, reply);
-        stopwatch.end_turn(|| self.thread.reactor.read_clock().mono);
+        stopwatch.end_slice(|| self.thread.reactor.read_clock().mono);
         answered == 1
     }
 }

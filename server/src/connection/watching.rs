@@ -21,7 +21,7 @@ const LISTENS_POLL: Duration = Duration::from_secs(1);
 const IGNORED_BYTES: usize = 4 * 1024;
 
 /// Writes of one turn.
-const TURN_WRITES: usize = 16;
+const SLICE_WRITES_MAX: usize = 16;
 
 /// What a connection that watches has.
 pub(super) struct Listener {
@@ -93,7 +93,7 @@ impl Connection {
 
     /// Sends as much as the socket takes now, and one turn may; whether there is more for the next one.
     fn send_lines(&mut self, listener: &mut Listener) -> io::Result<bool> {
-        for _ in 0..TURN_WRITES {
+        for _ in 0..SLICE_WRITES_MAX {
             listener.watching.take(&mut listener.lines);
             if listener.lines.is_empty() {
                 return Ok(false);

@@ -55,19 +55,19 @@ impl SlowRequests {
 pub(crate) struct Suspects {
     found: Arc<SlowRequests>,
     /// The turn of which one is remembered.
-    turn: Cell<Mono>,
+    sampled_at: Cell<Mono>,
     count: Cell<usize>,
     waiting: RefCell<Vec<(Ticket, Bytes)>>,
 }
 
 impl Suspects {
     pub(crate) fn new(found: Arc<SlowRequests>) -> Self {
-        Self { found, turn: Cell::new(Mono(u64::MAX)), count: Cell::new(0), waiting: RefCell::default() }
+        Self { found, sampled_at: Cell::new(Mono(u64::MAX)), count: Cell::new(0), waiting: RefCell::default() }
     }
 
     /// A request is begun, and not answered yet.
     pub(crate) fn begun(&self, now: Mono, ticket: Ticket, key: impl FnOnce() -> Option<Bytes>) {
-        if self.turn.replace(now) == now {
+        if self.sampled_at.replace(now) == now {
             return;
         }
         let mut waiting = self.waiting.borrow_mut();
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn the_slow_ones_of_each_turn_are_kept() {
+    fn the_slow_ones_of_each_iteration_are_kept() {
         let found = Arc::new(SlowRequests::default());
         let suspects = Suspects::new(Arc::clone(&found));
         let ticket = |connection, sequence| Ticket { connection, sequence };

@@ -153,7 +153,7 @@ impl Exchange {
     }
 
     /// Does what can be done now, and says when to go on.
-    pub(super) fn turn(
+    pub(super) fn poll(
         &mut self,
         now: Now,
         ready: Readiness,

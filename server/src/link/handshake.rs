@@ -62,7 +62,7 @@ pub(crate) fn refusal(settings: &Settings) -> Bytes {
 }
 
 /// Tells a node of another cluster so, that it can tell its operator.
-pub(crate) async fn turn_away(stream: &mut TcpStream, error: &HandshakeError, refusal: &[u8]) {
+pub(crate) async fn send_refusal(stream: &mut TcpStream, error: &HandshakeError, refusal: &[u8]) {
     if matches!(error, HandshakeError::Refused(PreambleError::Cluster(_))) {
         // A fresh socket takes so little at once; one that does not is closed without it.
         let _ = tokio::time::timeout(PREAMBLE_TIMEOUT, stream.write_all(refusal)).await;

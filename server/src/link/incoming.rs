@@ -76,7 +76,7 @@ impl<M: Machine, S: Surroundings> Task for IncomingLink<M, S> {
             let incoming = if pass.holds() { incoming } else { restricted(pass, incoming)? };
             deliver(thread, *link, outbox, now, incoming)
         };
-        exchange.turn(now, ready, &thread.links, &mut deliver).unwrap_or_else(|end| {
+        exchange.poll(now, ready, &thread.links, &mut deliver).unwrap_or_else(|end| {
             end.tell(link.0, "incoming");
             thread.links.leave(*link);
             Next::End

@@ -99,7 +99,7 @@ fn dial<M: Machine, S: Surroundings>(thread: &Rc<EventLoop<M, S>>, peer: SocketA
 
 impl<M: Machine, S: Surroundings> Task for OutgoingLink<M, S> {
     fn run(&mut self, now: Now, ready: Readiness) -> Next {
-        self.turn(now, ready).unwrap_or_else(|end| {
+        self.poll(now, ready).unwrap_or_else(|end| {
             let links = &self.thread.links;
             if let LinkEnd::Stranger(why) | LinkEnd::Socket(why) = &end
                 && matches!(why.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData)
@@ -119,7 +119,7 @@ impl<M: Machine, S: Surroundings> Task for OutgoingLink<M, S> {
 }
 
 impl<M: Machine, S: Surroundings> OutgoingLink<M, S> {
-    fn turn(&mut self, now: Now, ready: Readiness) -> Result<Next, LinkEnd> {
+    fn poll(&mut self, now: Now, ready: Readiness) -> Result<Next, LinkEnd> {
         let Self { thread, peer, outbox, state, rings_left } = self;
         if *rings_left != thread.links.whereabouts.rings_left() {
             return Err(LinkEnd::Replaced);
@@ -150,7 +150,7 @@ impl<M: Machine, S: Surroundings> OutgoingLink<M, S> {
         }
         let State::Up { exchange, .. } = state else { return Ok(Next::Again) };
         let mut deliver = |incoming: Incoming<'_>| deliver(thread, *peer, now, incoming);
-        exchange.turn(now, ready, &thread.links, &mut deliver)
+        exchange.poll(now, ready, &thread.links, &mut deliver)
     }
 }
 

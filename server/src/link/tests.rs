@@ -140,7 +140,7 @@ fn machine_with(room: &Arc<Room>, features: Option<u64>) -> (Rc<EventLoop<Echo, 
         heartbeat: Arc::new(AtomicU64::new(0)),
     };
     let machine = EventLoop::new(Echo(Rc::clone(&notes)), Nobody, wiring);
-    tokio::task::spawn_local(Rc::clone(&machine).turn_as_guest());
+    tokio::task::spawn_local(Rc::clone(&machine).run_in_tokio());
     (machine, notes)
 }
 
@@ -383,7 +383,7 @@ fn peers_of_an_earlier_release_get_whole_frames_or_a_refusal() {
 }
 
 #[test]
-fn acknowledgements_of_a_turn_come_in_one_frame_or_one_by_one_to_a_peer_of_an_earlier_release() {
+fn acknowledgements_are_batched_except_for_a_peer_of_an_earlier_release() {
     on_one_thread(async {
         let (listener, address) = listener().await;
         for (features, kinds) in

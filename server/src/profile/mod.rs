@@ -49,7 +49,7 @@ struct Stack {
 pub(crate) struct Profiler(Arc<Semaphore>);
 
 /// The right to take one.
-pub(crate) struct Turn {
+pub(crate) struct ProfilePermit {
     _permit: OwnedSemaphorePermit,
 }
 
@@ -59,12 +59,12 @@ impl Profiler {
     }
 
     /// `None` while another profile is taken.
-    pub(crate) fn turn(&self) -> Option<Turn> {
-        Arc::clone(&self.0).try_acquire_owned().ok().map(|permit| Turn { _permit: permit })
+    pub(crate) fn try_acquire(&self) -> Option<ProfilePermit> {
+        Arc::clone(&self.0).try_acquire_owned().ok().map(|permit| ProfilePermit { _permit: permit })
     }
 }
 
-impl Turn {
+impl ProfilePermit {
     /// Samples for so long and makes something of it, on a thread of its own. Dropped before, it ends at once.
     pub(crate) async fn take<T: Send + 'static>(
         self,

@@ -174,7 +174,7 @@ impl Reactor {
     }
 
     /// Waits until there is something to do, or for this time, and lets every task run that has something to do.
-    pub(crate) fn turn(&self, until: Mono) -> io::Result<()> {
+    pub(crate) fn run_once(&self, until: Mono) -> io::Result<()> {
         let wait = if self.woken.is_empty() {
             until.min(self.tasks.borrow().next_deadline()).since(self.now.get().mono)
         } else {

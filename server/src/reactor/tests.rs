@@ -54,8 +54,8 @@ fn reader(reactor: &Reactor, notes: &Notes, deadline: Option<Mono>) -> (Rc<Local
     (waker.expect("it has one"), theirs)
 }
 
-fn turn(reactor: &Reactor) {
-    reactor.turn(reactor.now().mono.after(Duration::from_secs(5))).expect("a turn");
+fn run_once(reactor: &Reactor) {
+    reactor.run_once(reactor.now().mono.after(Duration::from_secs(5))).expect("a turn");
 }
 
 fn take(notes: &Notes) -> Vec<String> {
@@ -67,11 +67,11 @@ fn a_task_runs_when_its_socket_is_ready_and_reads_the_end_that_came_with_the_byt
     let (reactor, notes) = (reactor(), Notes::default());
     let (_waker, mut client) = reader(&reactor, &notes, None);
     client.write_all(b"123456").expect("sent");
-    turn(&reactor);
+    run_once(&reactor);
     assert_eq!(take(&notes), ["4 bytes", "2 bytes"]);
     client.write_all(b"12").expect("sent");
     drop(client);
-    turn(&reactor);
+    run_once(&reactor);
     assert_eq!(take(&notes), ["2 bytes", "end"]);
     assert!(reactor.tasks.borrow_mut().take(0).is_none(), "it is over");
 }
@@ -82,11 +82,11 @@ fn a_task_runs_at_its_time_once() {
     let [first, second] = [5, 10].map(|ms| reactor.now().mono.after(Duration::from_millis(ms)));
     let _readers = [reader(&reactor, &notes, Some(second)), reader(&reactor, &notes, Some(first))];
     while take(&notes).is_empty() {
-        turn(&reactor);
+        run_once(&reactor);
     }
     assert!(reactor.now().mono >= first && reactor.next_deadline() == second);
     while take(&notes).is_empty() {
-        turn(&reactor);
+        run_once(&reactor);
     }
     assert!(reactor.now().mono >= second && reactor.next_deadline() == Mono(u64::MAX));
 }
@@ -95,11 +95,11 @@ fn a_task_runs_at_its_time_once() {
 fn a_task_is_woken_from_its_thread_and_from_others() {
     let (reactor, notes) = (reactor(), Notes::default());
     let (waker, client) = reader(&reactor, &notes, None);
-    turn(&reactor);
+    run_once(&reactor);
     waker.wake();
     waker.wake();
     assert_eq!(reactor.woken.len(), 1);
-    turn(&reactor);
+    run_once(&reactor);
     assert!(reactor.woken.is_empty());
     let (far, remote) = (waker.remote(), Arc::clone(reactor.remote()));
     let other = std::thread::Builder::new().spawn(move || {
@@ -107,11 +107,11 @@ fn a_task_is_woken_from_its_thread_and_from_others() {
         remote.call();
     });
     other.expect("a thread").join().expect("it ends");
-    turn(&reactor);
+    run_once(&reactor);
     assert!(reactor.remote().take_called() && !reactor.remote().take_called());
     drop(client);
     reactor.end_tasks();
     // Late, and in vain.
     waker.wake();
-    turn(&reactor);
+    run_once(&reactor);
 }

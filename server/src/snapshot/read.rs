@@ -190,8 +190,8 @@ impl<'a> Reading<'a> {
     /// Reads one page after the other, until there are no more.
     pub(super) fn work(&self) {
         while !self.attempt.is_called_off() {
-            let turn = self.next.fetch_add(1, Ordering::Relaxed);
-            let Some(page) = self.order.get(turn) else { return };
+            let position = self.next.fetch_add(1, Ordering::Relaxed);
+            let Some(page) = self.order.get(position) else { return };
             let outcome = self.read(page);
             let mut tally = self.tally.lock();
             match outcome {
@@ -199,7 +199,7 @@ impl<'a> Reading<'a> {
                 Err(why) => tally.lost.get_or_insert((0, why)).0 += 1,
             }
             drop(tally);
-            self.attempt.tell(turn as u64 + 1, self.order.len() as u64);
+            self.attempt.tell(position as u64 + 1, self.order.len() as u64);
         }
     }
 

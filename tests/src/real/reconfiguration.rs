@@ -128,11 +128,11 @@ fn under_load(
 impl Load {
     fn run(&self, seed: u64) {
         let (mut random, mut wires) = (StdRng::seed_from_u64(seed), BTreeMap::new());
-        for turn in (0_usize..).take_while(|_| !self.is_over.load(Ordering::Relaxed)) {
+        for iteration in (0_usize..).take_while(|_| !self.is_over.load(Ordering::Relaxed)) {
             let targets: Vec<SocketAddr> = self.targets.lock().keys().copied().collect();
             let target = targets[random.random_range(0..targets.len())];
-            let key = match turn % 10 {
-                0 => format!("cold-{turn}"),
+            let key = match iteration % 10 {
+                0 => format!("cold-{iteration}"),
                 _ => format!("hot-{}", random.random_range(0..HOT_KEYS)),
             };
             let outcome = wires.remove(&target).map_or_else(|| Wire::connect(target), Ok).and_then(|mut wire| {

@@ -1053,14 +1053,14 @@ impl Cluster {
         });
     }
 
-    fn on_thread(&mut self, thread: Thread, turn: impl FnOnce(Machine<'_>, Now, &mut Vec<Effect>)) {
+    fn on_thread(&mut self, thread: Thread, action: impl FnOnce(Machine<'_>, Now, &mut Vec<Effect>)) {
         let now = self.node_now(thread.node);
         let place = &mut self.places[thread.node];
         let Some(running) = place.running.as_mut().filter(|_| place.life == thread.life) else { return };
         let mut effects = Vec::new();
         match thread.thread {
-            CONTROL => turn(Machine::Control(&mut running.control), now, &mut effects),
-            worker => turn(Machine::Worker(&mut running.workers[worker]), now, &mut effects),
+            CONTROL => action(Machine::Control(&mut running.control), now, &mut effects),
+            worker => action(Machine::Worker(&mut running.workers[worker]), now, &mut effects),
         }
         self.perform(thread.node, thread.thread, effects);
     }

@@ -166,15 +166,15 @@ pub(super) fn check_agreement(cluster: &mut Cluster, members: &[usize], within: 
 pub(super) fn check_hits(cluster: &mut Cluster, members: &[usize]) -> (Vec<Violation>, u64) {
     let keys = cluster.pressure.as_ref().map(Pressure::checked_keys).unwrap_or_default();
     let (mut misses, mut reads) = (Vec::new(), 0);
-    for (turn, name) in keys.iter().filter(|name| !name.starts_with("all:")).enumerate() {
+    for (index, name) in keys.iter().filter(|name| !name.starts_with("all:")).enumerate() {
         let replicas = cluster.replicas_of(members[0], name);
-        evict(cluster, replicas[turn % replicas.len()], name);
+        evict(cluster, replicas[index % replicas.len()], name);
         let held = copies(cluster, members[0], name);
         let newest = held.iter().max().filter(|(_, is_item)| *is_item);
         if held.iter().filter(|copy| Some(*copy) == newest).count() < majority(replicas.len()) {
             continue;
         }
-        let node = members[turn / replicas.len() % members.len()];
+        let node = members[index / replicas.len() % members.len()];
         let answer = cluster.ask(node, &format!("get {name}"));
         if !matches!(&answer, Some(Response::Values { values, .. }) if !values.is_empty()) {
             misses

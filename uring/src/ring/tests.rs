@@ -111,14 +111,14 @@ fn more_sockets_than_buffers_are_all_heard() {
 }
 
 #[test]
-fn busy_sockets_take_turns_at_the_buffers_and_a_read_costs_two_completions_at_most() {
+fn busy_sockets_share_the_buffers_fairly_and_a_read_costs_two_completions_at_most() {
     const SOCKETS: usize = 3 * BUFFERS as usize + 7;
-    const TURNS: usize = 40;
+    const ITERATIONS: usize = 40;
     let Some(mut story) = story() else { return };
     let mut sockets: Vec<_> = (0..SOCKETS).map(|index| story.socket(index)).collect();
     sockets.iter_mut().for_each(|(_, client)| client.write_all(b"x").expect("sent"));
     let (mut reads, mut completions) = ([0; SOCKETS], 0);
-    for _ in 0..TURNS {
+    for _ in 0..ITERATIONS {
         completions += story.wait_for_all();
         while let Some(Happened::Readable(index)) = story.ring.take_next() {
             sockets[index].1.write_all(b"x").expect("sent");
@@ -126,8 +126,8 @@ fn busy_sockets_take_turns_at_the_buffers_and_a_read_costs_two_completions_at_mo
             reads[index] += 1;
         }
     }
-    let turns_per_round = SOCKETS.div_ceil(BUFFERS.into());
-    assert!(reads.iter().all(|count| *count >= TURNS / turns_per_round), "{reads:?}");
+    let iterations_per_round = SOCKETS.div_ceil(BUFFERS.into());
+    assert!(reads.iter().all(|count| *count >= ITERATIONS / iterations_per_round), "{reads:?}");
     let total: usize = reads.iter().sum();
     assert!(completions <= 2 * total + SOCKETS, "{completions} completions for {total} reads");
 }

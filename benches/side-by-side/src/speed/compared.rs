@@ -41,8 +41,8 @@ pub(crate) fn measured(plan: &Plan, targets: &[Target], rows: &[Row]) -> Result<
     let measure = |row: &Row| {
         // Who takes no part in some rows is the last.
         let loads: Vec<Workload> = targets.iter().map_while(|target| target.load(&row.workload)).collect();
-        let turns: Vec<_> = targets.iter().zip(&loads).collect();
-        let columns = interleaved(plan, &turns)?;
+        let pairs: Vec<_> = targets.iter().zip(&loads).collect();
+        let columns = interleaved(plan, &pairs)?;
         let seen = Seen { name: row.name.clone(), generator: OWN_GENERATOR, bar: row.bar, columns };
         tell(&seen);
         Ok(seen)

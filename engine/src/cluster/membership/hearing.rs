@@ -100,7 +100,7 @@ impl Membership {
         if !self.has_room_for(&summary) {
             return false;
         }
-        if summary.turns_undead {
+        if summary.declares_failed {
             if self.has_just_renewed(now) {
                 return true;
             }

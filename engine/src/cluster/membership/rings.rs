@@ -133,8 +133,9 @@ impl Membership {
         // The member that reaches the other ring may not be one that the other ring reaches.
         let is_due = |answer: &&Answer| self.discovery.reached_for(answer) >= MERGE_AFTER;
         if let Some(ring) = self.discovery.all_answers().filter(is_due).find_map(Answer::ring) {
-            let turn = live.iter().cycle().skip(self.merges.notices_sent % live.len().max(1));
-            turn.take(NOTICE_FANOUT.min(live.len()))
+            let rotation = live.iter().cycle().skip(self.merges.notices_sent % live.len().max(1));
+            rotation
+                .take(NOTICE_FANOUT.min(live.len()))
                 .for_each(|peer| self.send_tagged(*peer, &Packet::Reaches(ring), out));
             self.merges.notices_sent += NOTICE_FANOUT;
         }

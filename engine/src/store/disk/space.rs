@@ -182,8 +182,8 @@ impl Space {
             let pool = &mut pools[segment.stream.pool];
             pool.bytes += self.segment_bytes;
             if self.open.get(&segment.stream).is_none_or(|open| open.number != number) {
-                let turn = (segment.stream.proven && now_s.saturating_sub(segment.used_at_s) < IDLE_S, number);
-                pool.next = Some(pool.next.map_or(turn, |next| next.min(turn)));
+                let priority = (segment.stream.proven && now_s.saturating_sub(segment.used_at_s) < IDLE_S, number);
+                pool.next = Some(pool.next.map_or(priority, |next| next.min(priority)));
                 sparse = sparse.min((segment.live, Some(number)));
             }
         }

@@ -13,8 +13,8 @@ use crate::effect::{Effect, Ticket};
 use crate::report::discovery::told_ring;
 use crate::report::stats;
 use crate::state::DrainState;
+use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
-use crate::worker::runtime::turn::Turn;
 
 /// Places that one step of a crawl looks at: well under a millisecond of work.
 const CRAWL_STEP: usize = 4096;
@@ -33,32 +33,32 @@ pub(crate) enum Chore {
 
 impl Commands {
     /// Answers at once, unless other nodes must be asked.
-    pub(crate) fn administer(&mut self, turn: &mut Turn<'_>, ticket: Ticket, command: &Command<'_>) {
+    pub(crate) fn administer(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
         let response = match command {
-            Command::Stats { arguments: b"cluster" } => return self.start_sum(turn, ticket, Told::Sum),
-            Command::ConfigGetStatus => return self.start_sum(turn, ticket, Told::Status),
-            Command::ConfigDrain => want_drain(turn),
-            Command::Stats { arguments } => stats::respond(turn.shared, turn.cluster(), arguments),
-            Command::MemoryLimit { megabytes, .. } => self.set_memory_limit(turn, *megabytes),
-            Command::Crawler(what) => self.crawl(turn, *what),
-            Command::ConfigGetCluster => return self.start_listing(turn, ticket),
-            Command::ConfigGetRing => told_ring(turn.shared),
+            Command::Stats { arguments: b"cluster" } => return self.start_sum(ctx, ticket, Told::Sum),
+            Command::ConfigGetStatus => return self.start_sum(ctx, ticket, Told::Status),
+            Command::ConfigDrain => want_drain(ctx),
+            Command::Stats { arguments } => stats::respond(ctx.shared, ctx.cluster(), arguments),
+            Command::MemoryLimit { megabytes, .. } => self.set_memory_limit(ctx, *megabytes),
+            Command::Crawler(what) => self.crawl(ctx, *what),
+            Command::ConfigGetCluster => return self.start_listing(ctx, ticket),
+            Command::ConfigGetRing => told_ring(ctx.shared),
             _ => Response::Failed(ErrorReply::Unknown),
         };
-        turn.effects.push(Effect::Respond(ticket, response));
+        ctx.effects.push(Effect::Respond(ticket, response));
     }
 
-    fn set_memory_limit(&mut self, turn: &mut Turn<'_>, megabytes: u32) -> Response {
+    fn set_memory_limit(&mut self, ctx: &mut Context<'_>, megabytes: u32) -> Response {
         let bytes = usize::try_from(u64::from(megabytes) << 20).unwrap_or(usize::MAX);
-        if !turn.shared.set_memory_limit(bytes) {
+        if !ctx.shared.set_memory_limit(bytes) {
             return Response::Failed(ErrorReply::MemoryLimitFailed);
         }
-        self.start_chore(turn, Chore::Shrink);
+        self.start_chore(ctx, Chore::Shrink);
         Response::Ok
     }
 
-    fn crawl(&mut self, turn: &mut Turn<'_>, what: Crawler) -> Response {
-        let enabled = &turn.shared.crawler_enabled;
+    fn crawl(&mut self, ctx: &mut Context<'_>, what: Crawler) -> Response {
+        let enabled = &ctx.shared.crawler_enabled;
         match what {
             Crawler::Enable if enabled.swap(true, Ordering::Relaxed) => Response::Failed(ErrorReply::CrawlerRuns),
             Crawler::Disable if !enabled.swap(false, Ordering::Relaxed) => Response::Failed(ErrorReply::CrawlerStopped),
@@ -66,10 +66,10 @@ impl Commands {
             Crawler::Crawl if !enabled.load(Ordering::Relaxed) => Response::Failed(ErrorReply::CrawlerDisabled),
             Crawler::Crawl => {
                 // A crawl that already runs does the same.
-                if !turn.shared.crawling.swap(true, Ordering::Relaxed) {
-                    turn.shared.crawls.fetch_add(1, Ordering::Relaxed);
-                    let places = turn.shared.store.places();
-                    self.start_chore(turn, Chore::Crawl(places));
+                if !ctx.shared.crawling.swap(true, Ordering::Relaxed) {
+                    ctx.shared.crawls.fetch_add(1, Ordering::Relaxed);
+                    let places = ctx.shared.store.places();
+                    self.start_chore(ctx, Chore::Crawl(places));
                 }
                 Response::Ok
             }
@@ -78,47 +78,47 @@ impl Commands {
         }
     }
 
-    fn start_chore(&mut self, turn: &mut Turn<'_>, chore: Chore) {
+    fn start_chore(&mut self, ctx: &mut Context<'_>, chore: Chore) {
         let id = self.chores.insert(chore);
-        self.step_chore(turn, id);
+        self.step_chore(ctx, id);
     }
 
     /// Runs the next step of a chore, and ends the chore after its last.
-    pub(crate) fn step_chore(&mut self, turn: &mut Turn<'_>, id: OpId) {
-        let (store, now) = (&turn.shared.store, turn.cluster());
+    pub(crate) fn step_chore(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let (store, now) = (&ctx.shared.store, ctx.cluster());
         let done = match self.chores.get_mut(id) {
             Some(Chore::Crawl(left)) => {
                 let step = CRAWL_STEP.min(*left);
                 store.sweep(now, step);
                 *left -= step;
-                let done = *left == 0 || !turn.shared.crawler_enabled.load(Ordering::Relaxed);
+                let done = *left == 0 || !ctx.shared.crawler_enabled.load(Ordering::Relaxed);
                 if done {
-                    turn.shared.crawling.store(false, Ordering::Relaxed);
+                    ctx.shared.crawling.store(false, Ordering::Relaxed);
                 }
                 done
             }
-            Some(Chore::Shrink) => turn.shared.shrink(now),
+            Some(Chore::Shrink) => ctx.shared.shrink(now),
             _ => return,
         };
         if done {
-            self.chores.close(id, turn);
+            self.chores.close(id, ctx);
         } else {
-            self.chores.set_timer(turn.mono().after(STEP_AFTER), id, turn);
+            self.chores.set_timer(ctx.mono().after(STEP_AFTER), id, ctx);
         }
     }
 }
 
 /// A client asks this node to leave the ring.
-fn want_drain(turn: &Turn<'_>) -> Response {
-    if !turn.shared.settings().drain_enabled {
+fn want_drain(ctx: &Context<'_>) -> Response {
+    if !ctx.shared.settings().drain_enabled {
         return Response::ServerError("drain is disabled on this node".into());
     }
-    if let Some(refusal) = turn.shared.drain_refusal() {
+    if let Some(refusal) = ctx.shared.drain_refusal() {
         return Response::ServerError(refusal);
     }
     // The control thread begins at its next tick.
-    if turn.shared.drain_view().state == DrainState::None {
-        turn.shared.drain_wanted.store(true, Ordering::Relaxed);
+    if ctx.shared.drain_view().state == DrainState::None {
+        ctx.shared.drain_wanted.store(true, Ordering::Relaxed);
     }
     Response::Ok
 }

@@ -10,67 +10,67 @@ use crate::cluster::mutation::counts_as_cas;
 use crate::effect::{Effect, Ticket};
 use crate::event::{Event, StoreStatus, StoreWord};
 use crate::store::Missing;
-use crate::worker::runtime::turn::Turn;
+use crate::worker::runtime::context::Context;
 use crate::worker::runtime::watching::{Before, class};
 use crate::worker::write::{Write, WriteEnd};
 
 /// Tells how a client's write ended. Nothing is told of a write in doubt.
-pub(crate) fn tell_write(turn: &mut Turn<'_>, write: &Write<Parent>, end: &WriteEnd) {
-    if turn.shared.watched() == WatchKinds::NONE {
+pub(crate) fn tell_write(ctx: &mut Context<'_>, write: &Write<Parent>, end: &WriteEnd) {
+    if ctx.shared.watched() == WatchKinds::NONE {
         return;
     }
     let (Some(ticket), WriteEnd::Done(outcome)) = (write.parent.who.ticket(), end) else { return };
     let (key, before) = (&write.key, &write.parent.before);
     if let Who::Refused(_, why) = write.parent.who {
-        tell_unkept(turn, ticket, key.clone(), why, StoreWord::Set);
-        turn.tell_lookup(ticket, key, before);
+        tell_unkept(ctx, ticket, key.clone(), why, StoreWord::Set);
+        ctx.tell_lookup(ticket, key, before);
         return;
     }
     match (&write.mutation, outcome) {
         (Mutation::Store(store), _) => {
-            turn.tell_lookup(ticket, key, before);
+            ctx.tell_lookup(ticket, key, before);
             if let Some((status, size)) = stored_size(store, outcome) {
-                let ttl_s = ttl_s(stored_expiry(store, outcome, before), turn.cluster());
-                turn.tell_store(ticket, key, (status, word_of(&write.mutation, store.mode)), (size, ttl_s));
+                let ttl_s = ttl_s(stored_expiry(store, outcome, before), ctx.cluster());
+                ctx.tell_store(ticket, key, (status, word_of(&write.mutation, store.mode)), (size, ttl_s));
             }
         }
         (Mutation::Count(_), Outcome::Stored { bytes, .. }) => {
             // memcached looks the key up again before it adds, and sets the expiry afterwards.
-            turn.tell_lookup(ticket, key, before);
+            ctx.tell_lookup(ticket, key, before);
             if matches!(before, Before::Missing(_)) {
-                turn.tell_lookup(ticket, key, &Before::Missing(Missing::Absent));
+                ctx.tell_lookup(ticket, key, &Before::Missing(Missing::Absent));
             }
-            turn.tell_store(ticket, key, (StoreStatus::Stored, StoreWord::Add), (*bytes as usize, 0));
+            ctx.tell_store(ticket, key, (StoreStatus::Stored, StoreWord::Add), (*bytes as usize, 0));
         }
-        (Mutation::Remove(remove), Outcome::Deleted) => tell_removal(turn, ticket, write, remove),
+        (Mutation::Remove(remove), Outcome::Deleted) => tell_removal(ctx, ticket, write, remove),
         (Mutation::Fetch(fetch), Outcome::Item(fetched)) => {
             let size = fetched.item.value.len();
             let created = fetch.create.is_some() && fetched.won && size == 0 && !before.is_held();
-            turn.tell_fetch(ticket, key, if created { Err(before.missing()) } else { Ok(size) });
+            ctx.tell_fetch(ticket, key, if created { Err(before.missing()) } else { Ok(size) });
         }
         (Mutation::GetAndTouch(_), Outcome::Item(fetched)) => {
-            turn.tell_fetch(ticket, key, Ok(fetched.item.value.len()));
+            ctx.tell_fetch(ticket, key, Ok(fetched.item.value.len()));
         }
         (Mutation::Fetch(_) | Mutation::GetAndTouch(_), _) => {
-            turn.tell_fetch(ticket, key, Err(before.missing()));
+            ctx.tell_fetch(ticket, key, Err(before.missing()));
         }
         (Mutation::Count(_) | Mutation::Touch(_) | Mutation::Remove(_) | Mutation::Confirm, _) => {
-            turn.tell_lookup(ticket, key, before);
+            ctx.tell_lookup(ticket, key, before);
         }
     }
 }
 
-fn tell_removal(turn: &mut Turn<'_>, ticket: Ticket, write: &Write<Parent>, remove: &Remove) {
+fn tell_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &Write<Parent>, remove: &Remove) {
     let (key, before) = (&write.key, &write.parent.before);
-    turn.tell_lookup(ticket, key, before);
+    ctx.tell_lookup(ticket, key, before);
     let instead = remove.instead.unwrap_or_default();
     let empties = instead.empty.is_some();
     if empties {
-        turn.tell_lookup(ticket, key, before);
-        let ttl_s = ttl_s(instead.expiry.unwrap_or(Expiry::NEVER), turn.cluster());
-        turn.tell_store(ticket, key, (StoreStatus::Stored, StoreWord::Set), (0, ttl_s));
+        ctx.tell_lookup(ticket, key, before);
+        let ttl_s = ttl_s(instead.expiry.unwrap_or(Expiry::NEVER), ctx.cluster());
+        ctx.tell_store(ticket, key, (StoreStatus::Stored, StoreWord::Set), (0, ttl_s));
     }
-    if !instead.stale && turn.shared.watched().has(WatchKinds::DELETIONS) {
+    if !instead.stale && ctx.shared.watched().has(WatchKinds::DELETIONS) {
         let size = if empties { Some(0) } else { before.size() };
         let deleted = Event::Deleted {
             key: key.to_bytes(),
@@ -78,13 +78,13 @@ fn tell_removal(turn: &mut Turn<'_>, ticket: Ticket, write: &Write<Parent>, remo
             class: size.map_or(0, |size| class(key, size)),
             size: size.unwrap_or(0),
         };
-        turn.effects.push(Effect::Event(deleted));
+        ctx.effects.push(Effect::Event(deleted));
     }
 }
 
 /// Tells of a value that was not received.
-pub(crate) fn tell_unkept(turn: &mut Turn<'_>, ticket: Ticket, key: Key, why: Unkept, word: StoreWord) {
-    if turn.shared.watched().has(WatchKinds::MUTATIONS) {
+pub(crate) fn tell_unkept(ctx: &mut Context<'_>, ticket: Ticket, key: Key, why: Unkept, word: StoreWord) {
+    if ctx.shared.watched().has(WatchKinds::MUTATIONS) {
         let stored = Event::Stored {
             connection: ticket.connection,
             key: key.to_bytes(),
@@ -97,7 +97,7 @@ pub(crate) fn tell_unkept(turn: &mut Turn<'_>, ticket: Ticket, key: Key, why: Un
             class: 0,
             size: 0,
         };
-        turn.effects.push(Effect::Event(stored));
+        ctx.effects.push(Effect::Event(stored));
     }
 }
 

@@ -9,10 +9,10 @@ use memring_protocol::version::Slot;
 
 use crate::effect::{Effect, Ticket};
 use crate::report::{MemberAnswer, explain};
+use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::{OpId, Ops};
 use crate::worker::runtime::purpose::Purpose;
 use crate::worker::runtime::timers::Timer;
-use crate::worker::runtime::turn::Turn;
 
 /// After this time, members without an answer count as silent.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -38,28 +38,28 @@ impl Inquiries {
     }
 
     #[cold]
-    pub(super) fn start(&mut self, turn: &mut Turn<'_>, ticket: Ticket, key: Key) {
+    pub(super) fn start(&mut self, ctx: &mut Context<'_>, ticket: Ticket, key: Key) {
         let id = self.ops.insert(Inquiry { ticket, key: key.clone(), waiting: Vec::new(), answers: Vec::new() });
-        let topology = turn.topology;
+        let topology = ctx.topology;
         let mut waiting = Vec::new();
         for member in topology.layout().iter().flat_map(|layout| &layout.config.members) {
             let is_asked = Some(member.slot) != topology.me() && topology.is_up(member.slot);
-            if is_asked && turn.call(member.slot, Purpose::Explain(id), Request::Explain(key.clone())) {
+            if is_asked && ctx.call(member.slot, Purpose::Explain(id), Request::Explain(key.clone())) {
                 waiting.push((member.slot, member.name.to_string()));
             }
         }
         match self.ops.get_mut(id) {
             Some(inquiry) if !waiting.is_empty() => {
                 inquiry.waiting = waiting;
-                self.ops.set_timer(turn.mono().after(TIMEOUT), id, turn);
+                self.ops.set_timer(ctx.mono().after(TIMEOUT), id, ctx);
             }
-            _ => self.finish(turn, id),
+            _ => self.finish(ctx, id),
         }
     }
 
     /// Takes a member's reply, which is `None` if it is lost.
     #[cold]
-    pub(crate) fn on_reply(&mut self, turn: &mut Turn<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
+    pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
         let Some(inquiry) = self.ops.get_mut(id) else { return };
         let Some(index) = inquiry.waiting.iter().position(|(slot, _)| *slot == from) else { return };
         let answer = match reply {
@@ -70,18 +70,18 @@ impl Inquiries {
         };
         inquiry.answers.push((inquiry.waiting.swap_remove(index).1, answer));
         if inquiry.waiting.is_empty() {
-            self.finish(turn, id);
+            self.finish(ctx, id);
         }
     }
 
     /// Answers with the replies that have arrived.
     #[cold]
-    pub(crate) fn finish(&mut self, turn: &mut Turn<'_>, id: OpId) {
-        let Some(Inquiry { ticket, key, answers, .. }) = self.ops.close(id, turn) else { return };
-        let response = match explain(turn.shared, turn.topology, turn.cluster(), &key, answers) {
+    pub(crate) fn finish(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(Inquiry { ticket, key, answers, .. }) = self.ops.close(id, ctx) else { return };
+        let response = match explain(ctx.shared, ctx.topology, ctx.cluster(), &key, answers) {
             Ok(explanation) => Response::Stats(explanation.lines()),
             Err(why) => Response::ServerError(why),
         };
-        turn.effects.push(Effect::Respond(ticket, response));
+        ctx.effects.push(Effect::Respond(ticket, response));
     }
 }

@@ -25,9 +25,9 @@ use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::state::contact::IN_TOUCH;
 use crate::state::{Layout, Shared};
+use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
-use crate::worker::runtime::turn::Turn;
 
 /// How long the first round waits for silent members if it lacks a majority.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
@@ -64,51 +64,51 @@ pub(crate) struct Flush {
 }
 
 impl Commands {
-    pub(crate) fn start_flush(&mut self, turn: &mut Turn<'_>, ticket: Ticket, when: When) {
-        let (Some(layout), Some(me)) = (turn.topology.layout(), turn.topology.me()) else {
-            turn.effects.push(Effect::Respond(ticket, Response::Unmet(turn.shared.no_ring_text())));
+    pub(crate) fn start_flush(&mut self, ctx: &mut Context<'_>, ticket: Ticket, when: When) {
+        let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else {
+            ctx.effects.push(Effect::Respond(ticket, Response::Unmet(ctx.shared.no_ring_text())));
             return;
         };
-        if matches!(when, When::Over(_)) && turn.shared.store.flush().running(turn.cluster()).is_some() {
+        if matches!(when, When::Over(_)) && ctx.shared.store.flush().running(ctx.cluster()).is_some() {
             // A second paced flush would have to do the rest of the first at once.
             let refusal = Response::ServerError("a paced flush goes on already".to_owned());
-            turn.effects.push(Effect::Respond(ticket, refusal));
+            ctx.effects.push(Effect::Respond(ticket, refusal));
             return;
         }
         let members = layout.config.members.len();
         let needed = majority(members);
-        let waiting = others_up(turn, layout, me);
-        let highest = turn.shared.clock.latest();
+        let waiting = others_up(ctx, layout, me);
+        let highest = ctx.shared.clock.latest();
         let took = Slots::from_slice(&[me]);
         let mut support = Support::default();
         let probe = if matches!(when, When::Prefix(..)) {
-            support.on_report(&turn.shared.prefix_support.of_members(&layout.config));
-            turn.shared.prefix_request(PrefixTable::default())
+            support.on_report(&ctx.shared.prefix_support.of_members(&layout.config));
+            ctx.shared.prefix_request(PrefixTable::default())
         } else {
             Request::Control(ControlRequest::FlushProbe)
         };
         let flush = Flush { ticket, when, highest, needed, members, took, waiting, committing: false, support };
         let id = self.flushes.insert(flush);
-        self.flushes.set_timer(turn.mono().after(PROBE_TIMEOUT), id, turn);
-        self.ask_flush(turn, id, &probe);
+        self.flushes.set_timer(ctx.mono().after(PROBE_TIMEOUT), id, ctx);
+        self.ask_flush(ctx, id, &probe);
     }
 
-    fn ask_flush(&mut self, turn: &mut Turn<'_>, id: OpId, request: &Request) {
+    fn ask_flush(&mut self, ctx: &mut Context<'_>, id: OpId, request: &Request) {
         let Some(flush) = self.flushes.get(id) else { return };
         let (committing, slots) = (flush.committing, flush.waiting.clone());
         for slot in slots {
             let purpose = if committing { Purpose::FlushCommit(id) } else { Purpose::FlushProbe(id) };
-            if !turn.call(slot, purpose, request.clone()) {
-                self.on_flush_reply(turn, id, slot, committing, None);
+            if !ctx.call(slot, purpose, request.clone()) {
+                self.on_flush_reply(ctx, id, slot, committing, None);
             }
         }
-        self.judge_flush(turn, id);
+        self.judge_flush(ctx, id);
     }
 
     /// The answer of a member; `None` when it is lost.
     pub(crate) fn on_flush_reply(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         id: OpId,
         from: Slot,
         committing: bool,
@@ -125,7 +125,7 @@ impl Commands {
                 flush.took.push(from);
             }
             Some(Reply::Prefixes(reply)) if !committing => {
-                turn.shared.merge_prefix_reply(&reply);
+                ctx.shared.merge_prefix_reply(&reply);
                 flush.support.on_report(&reply.support);
                 flush.highest = flush.highest.max(reply.latest);
                 flush.took.push(from);
@@ -133,67 +133,67 @@ impl Commands {
             Some(Reply::Control(ControlReply::Refused(_))) => flush.support.on_refused(from),
             Some(Reply::Control(ControlReply::Done) | Reply::Prefixes(_)) => {
                 flush.took.push(from);
-                self.flushes.set_timer(turn.mono().after(COMMIT_TIMEOUT), id, turn);
+                self.flushes.set_timer(ctx.mono().after(COMMIT_TIMEOUT), id, ctx);
             }
             _ => {}
         }
-        self.judge_flush(turn, id);
+        self.judge_flush(ctx, id);
     }
 
     /// The first round ends once every member that seems alive has answered or is lost. The second ends early only if
     /// all members have taken the flush. A member that seems dead, or that this node cannot reach, may still order
     /// writes for a while: so the second round waits until that time is over.
-    fn judge_flush(&mut self, turn: &mut Turn<'_>, id: OpId) {
+    fn judge_flush(&mut self, ctx: &mut Context<'_>, id: OpId) {
         if let Some(flush) = self.flushes.get(id)
             && flush.waiting.is_empty()
             && (!flush.committing || flush.took.len() == flush.members)
         {
-            self.end_flush_round(turn, id);
+            self.end_flush_round(ctx, id);
         }
     }
 
     /// The members that were waited for have answered, or are silent.
-    pub(crate) fn end_flush_round(&mut self, turn: &mut Turn<'_>, id: OpId) {
+    pub(crate) fn end_flush_round(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(flush) = self.flushes.get_mut(id) else { return };
-        if let Some(refusal) = turn.topology.layout().and_then(|layout| flush.unsupported(layout)) {
-            return self.refuse_flush(turn, id, refusal);
+        if let Some(refusal) = ctx.topology.layout().and_then(|layout| flush.unsupported(layout)) {
+            return self.refuse_flush(ctx, id, refusal);
         }
         if flush.took.len() < flush.needed || flush.committing {
-            self.finish_flush(turn, id);
+            self.finish_flush(ctx, id);
             return;
         }
         let (highest, when) = (flush.highest, flush.when.clone());
-        let (Some(layout), Some(me)) = (turn.topology.layout(), turn.topology.me()) else { return };
+        let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else { return };
         flush.committing = true;
         flush.members = layout.config.members.len();
         flush.took = Slots::from_slice(&[me]);
-        flush.waiting = others_up(turn, layout, me);
-        turn.shared.clock.observe(highest);
-        let stamp = turn.shared.clock.stamp(turn.cluster(), me, highest);
-        let Some(request) = commit(turn.shared, turn.cluster(), when, stamp) else {
+        flush.waiting = others_up(ctx, layout, me);
+        ctx.shared.clock.observe(highest);
+        let stamp = ctx.shared.clock.stamp(ctx.cluster(), me, highest);
+        let Some(request) = commit(ctx.shared, ctx.cluster(), when, stamp) else {
             let refusal = format!(
                 "too many prefix flushes are pending ({PREFIXES_MAX}): they end 10 to 20 minutes after every node has them; \
                  try again later, or flush a shorter prefix that covers some of them"
             );
-            return self.refuse_flush(turn, id, refusal);
+            return self.refuse_flush(ctx, id, refusal);
         };
-        self.flushes.set_timer(turn.mono().after(COMMIT_TIMEOUT), id, turn);
-        self.ask_flush(turn, id, &request);
+        self.flushes.set_timer(ctx.mono().after(COMMIT_TIMEOUT), id, ctx);
+        self.ask_flush(ctx, id, &request);
     }
 
     /// Ends a flush that has changed nothing.
-    fn refuse_flush(&mut self, turn: &mut Turn<'_>, id: OpId, reason: String) {
-        if let Some(flush) = self.flushes.close(id, turn) {
-            turn.effects.push(Effect::Respond(flush.ticket, Response::ServerError(reason)));
+    fn refuse_flush(&mut self, ctx: &mut Context<'_>, id: OpId, reason: String) {
+        if let Some(flush) = self.flushes.close(id, ctx) {
+            ctx.effects.push(Effect::Respond(flush.ticket, Response::ServerError(reason)));
         }
     }
 
     /// Answers OK if no read at quorum can miss the flush, on any node.
-    fn finish_flush(&mut self, turn: &mut Turn<'_>, id: OpId) {
-        let Some(flush) = self.flushes.close(id, turn) else { return };
+    fn finish_flush(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(flush) = self.flushes.close(id, ctx) else { return };
         let Flush { took, needed, committing, ticket, .. } = flush;
         let refused = |text: String| Response::ServerError(text);
-        let response = match turn.topology.layout() {
+        let response = match ctx.topology.layout() {
             Some(layout) if committing && took.len() >= needed => {
                 if is_on_each_majority(layout, &took) {
                     Response::Ok
@@ -204,7 +204,7 @@ impl Commands {
             }
             _ => Response::Unmet(format!("quorum not reached ({} of {needed})", took.len())),
         };
-        turn.effects.push(Effect::Respond(ticket, response));
+        ctx.effects.push(Effect::Respond(ticket, response));
     }
 }
 
@@ -240,9 +240,9 @@ fn commit(shared: &Shared, now: UnixMillis, when: When, stamp: Stamp) -> Option<
     Some(Request::Control(ControlRequest::FlushCommit(shared.store.flush())))
 }
 
-fn others_up(turn: &Turn<'_>, layout: &Layout, me: Slot) -> Slots {
+fn others_up(ctx: &Context<'_>, layout: &Layout, me: Slot) -> Slots {
     let members = layout.config.members.iter().map(|member| member.slot);
-    members.filter(|slot| *slot != me && turn.topology.is_up(*slot)).collect()
+    members.filter(|slot| *slot != me && ctx.topology.is_up(*slot)).collect()
 }
 
 /// Whether these nodes include a majority of the homes of every partition. A majority of the ring is not enough: in a

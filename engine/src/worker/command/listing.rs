@@ -19,9 +19,9 @@ use crate::effect::{Effect, Ticket};
 use crate::now::Mono;
 use crate::report::discovery::{config_text, node_list};
 use crate::state::told::{LastTold, Told};
+use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
-use crate::worker::runtime::turn::Turn;
 
 /// After this time the answer goes out without the missing ones.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(300);
@@ -41,58 +41,58 @@ pub(crate) struct Listing {
 }
 
 impl Commands {
-    pub(crate) fn start_listing(&mut self, turn: &mut Turn<'_>, ticket: Ticket) {
-        let Some((list, newest_start)) = node_list(turn.shared, turn.topology) else {
+    pub(crate) fn start_listing(&mut self, ctx: &mut Context<'_>, ticket: Ticket) {
+        let Some((list, newest_start)) = node_list(ctx.shared, ctx.topology) else {
             // memcached gives the same answer. Clients then keep the address that they have.
-            turn.effects.push(Effect::Respond(ticket, Response::Failed(ErrorReply::Unknown)));
+            ctx.effects.push(Effect::Respond(ticket, Response::Failed(ErrorReply::Unknown)));
             return;
         };
-        let LastTold { told, asked } = *turn.shared.last_told.lock();
-        if told.version > 0 && told.digest == digest_of(&list) && turn.mono().since(asked) < ASK_EVERY {
-            turn.effects.push(Effect::Respond(ticket, listed(told.version, &list)));
+        let LastTold { told, asked } = *ctx.shared.last_told.lock();
+        if told.version > 0 && told.digest == digest_of(&list) && ctx.mono().since(asked) < ASK_EVERY {
+            ctx.effects.push(Effect::Respond(ticket, listed(told.version, &list)));
             return;
         }
-        let members = turn.topology.layout().map_or(&[][..], |layout| &layout.config.members[..]);
+        let members = ctx.topology.layout().map_or(&[][..], |layout| &layout.config.members[..]);
         let slots = members.iter().map(|member| member.slot);
         let waiting: Slots =
-            slots.filter(|slot| Some(*slot) != turn.topology.me() && turn.topology.is_up(*slot)).collect();
-        let least = seconds_of(newest_start.min(turn.cluster().0));
+            slots.filter(|slot| Some(*slot) != ctx.topology.me() && ctx.topology.is_up(*slot)).collect();
+        let least = seconds_of(newest_start.min(ctx.cluster().0));
         let id = self.lists.insert(Listing { ticket, list, least, others: Vec::new(), waiting: waiting.clone() });
-        self.lists.set_timer(turn.mono().after(QUERY_TIMEOUT), id, turn);
+        self.lists.set_timer(ctx.mono().after(QUERY_TIMEOUT), id, ctx);
         for slot in waiting {
-            if !turn.call(slot, Purpose::List(id), Request::Control(ControlRequest::Stats)) {
-                self.on_told(turn, id, slot, None);
+            if !ctx.call(slot, Purpose::List(id), Request::Control(ControlRequest::Stats)) {
+                self.on_told(ctx, id, slot, None);
             }
         }
-        self.judge_listing(turn, id);
+        self.judge_listing(ctx, id);
     }
 
     /// The version that another node has told; `None` if its answer is lost.
-    pub(crate) fn on_told(&mut self, turn: &mut Turn<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
+    pub(crate) fn on_told(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
         let Some(listing) = self.lists.get_mut(id) else { return };
         listing.waiting.retain(|slot| *slot != from);
         if let Some(Reply::Control(ControlReply::Stats(counts))) = reply {
             listing.others.extend(Told::among(&counts));
         }
-        self.judge_listing(turn, id);
+        self.judge_listing(ctx, id);
     }
 
-    fn judge_listing(&mut self, turn: &mut Turn<'_>, id: OpId) {
+    fn judge_listing(&mut self, ctx: &mut Context<'_>, id: OpId) {
         if self.lists.get(id).is_some_and(|listing| listing.waiting.is_empty()) {
-            self.finish_listing(turn, id);
+            self.finish_listing(ctx, id);
         }
     }
 
     /// Answers with the versions that have arrived.
-    pub(crate) fn finish_listing(&mut self, turn: &mut Turn<'_>, id: OpId) {
-        let Some(Listing { ticket, list, least, others, waiting }) = self.lists.close(id, turn) else { return };
-        let mut last = turn.shared.last_told.lock();
+    pub(crate) fn finish_listing(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(Listing { ticket, list, least, others, waiting }) = self.lists.close(id, ctx) else { return };
+        let mut last = ctx.shared.last_told.lock();
         let told = next_told(digest_of(&list), least, last.told, &others);
         // If an answer is missing, ask again next time.
-        let asked = if waiting.is_empty() { turn.mono() } else { Mono(0) };
+        let asked = if waiting.is_empty() { ctx.mono() } else { Mono(0) };
         *last = LastTold { told, asked };
         drop(last);
-        turn.effects.push(Effect::Respond(ticket, listed(told.version, &list)));
+        ctx.effects.push(Effect::Respond(ticket, listed(told.version, &list)));
     }
 }
 

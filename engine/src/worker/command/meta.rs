@@ -19,12 +19,12 @@ use crate::effect::{Effect, Ticket};
 use crate::state::Unmet;
 use crate::store::Missing;
 use crate::worker::read::{KeyReads, Read, Shape};
-use crate::worker::runtime::turn::Turn;
+use crate::worker::runtime::context::Context;
 use crate::worker::write::{Target, WriteEnd};
 
 impl Commands {
-    pub(crate) fn start_meta_get(&mut self, turn: &mut Turn<'_>, ticket: Ticket, request: &MetaRequest<'_>) {
-        let expiry = turn.shared.exptimes(turn.cluster());
+    pub(crate) fn start_meta_get(&mut self, ctx: &mut Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) {
+        let expiry = ctx.shared.exptimes(ctx.cluster());
         let call = MetaCall::new(ticket, Kind::Get, request, expiry);
         let target = Target::at(request.key().to_key(), request.level());
         if request.has_any(b"NRT") {
@@ -32,19 +32,19 @@ impl Commands {
             let fetch = Fetch {
                 expiry: touched,
                 // A limit in the past matches no item.
-                recache: request.recache().map(expiry).filter(|recache| !recache.is_past(turn.cluster())),
+                recache: request.recache().map(expiry).filter(|recache| !recache.is_past(ctx.cluster())),
                 recache_after_touch: request.recaches_after_touch(),
                 create: request.vivify().map(|exptime| created_expiry(request, expiry(exptime), touched)),
                 token: request.token(),
                 unnoticed: request.is_unnoticed(),
             };
-            self.start_write(turn, target, Mutation::Fetch(fetch), Who::Meta(call), None);
+            self.start_write(ctx, target, Mutation::Fetch(fetch), Who::Meta(call), None);
         } else {
-            self.start_meta_read(turn, target.key, call);
+            self.start_meta_read(ctx, target.key, call);
         }
     }
 
-    pub(crate) fn start_meta_debug(&mut self, turn: &mut Turn<'_>, ticket: Ticket, key: MetaKey<'_>) {
+    pub(crate) fn start_meta_debug(&mut self, ctx: &mut Context<'_>, ticket: Ticket, key: MetaKey<'_>) {
         let call = MetaCall {
             ticket,
             kind: Kind::Debug,
@@ -60,18 +60,18 @@ impl Commands {
             missing: Missing::Absent,
             seen: None,
         };
-        turn.counters.cmd_meta.increment();
-        self.start_meta_read(turn, key.to_key(), call);
+        ctx.counters.cmd_meta.increment();
+        self.start_meta_read(ctx, key.to_key(), call);
     }
 
     /// A read that changes nothing, unless it finds an item that is stale or has a lease.
-    fn start_meta_read(&mut self, turn: &mut Turn<'_>, key: Key, mut call: MetaCall) {
-        call.missing = turn.missing_before(&key);
+    fn start_meta_read(&mut self, ctx: &mut Context<'_>, key: Key, mut call: MetaCall) {
+        call.missing = ctx.missing_before(&key);
         let (noticed, target) = (call.is_noticed(), Target::at(key, call.level));
-        match self.reads.read_at_once(turn, &target, noticed) {
-            Some(found) => self.end_meta_read(turn, target.key, call, Ok(Some(found))),
+        match self.reads.read_at_once(ctx, &target, noticed) {
+            Some(found) => self.end_meta_read(ctx, target.key, call, Ok(Some(found))),
             None => self.reads.start(
-                turn,
+                ctx,
                 Shape::Meta(call),
                 KeyReads::from_buf([Read::of(target.key)]),
                 target.level,
@@ -83,7 +83,7 @@ impl Commands {
     /// The result of a read; `Err` when too few homes could answer.
     pub(crate) fn end_meta_read(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         key: Key,
         mut call: MetaCall,
         found: Result<Option<(Item, Seen)>, ()>,
@@ -94,37 +94,37 @@ impl Commands {
                 call.seen = Some(seen);
                 let fetch = Fetch { unnoticed: call.unnoticed, ..Fetch::default() };
                 let target = Target::at(key, call.level);
-                self.start_write(turn, target, Mutation::Fetch(fetch), Who::Meta(call), None);
+                self.start_write(ctx, target, Mutation::Fetch(fetch), Who::Meta(call), None);
             }
             Ok(found) => {
                 let size = found.as_ref().map(|(item, _)| item.value.len());
-                turn.tell_fetch(call.ticket, &key, size.ok_or(call.missing));
+                ctx.tell_fetch(call.ticket, &key, size.ok_or(call.missing));
                 let fetched = found.map(|(item, seen)| {
                     let before = item.expiry;
                     Fetched { item, seen, before, won: false, created: false }
                 });
-                self.answer_fetched(turn, &key, &call, fetched);
+                self.answer_fetched(ctx, &key, &call, fetched);
             }
-            Err(()) => self.answer_meta_unmet(turn, &key, &call, None),
+            Err(()) => self.answer_meta_unmet(ctx, &key, &call, None),
         }
     }
 
     pub(crate) fn start_meta_set(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         ticket: Ticket,
         request: &MetaRequest<'_>,
         mode: StoreMode,
         value: &[u8],
     ) {
         let target = Target::at(request.key().to_key(), request.level());
-        turn.tally.count_store(target.key.len(), value.len());
-        let expiry = turn.shared.exptimes(turn.cluster());
+        ctx.tally.count_store(target.key.len(), value.len());
+        let expiry = ctx.shared.exptimes(ctx.cluster());
         let call = MetaCall::new(ticket, Kind::Set(value.len()), request, expiry);
         let joins = matches!(mode, StoreMode::Append | StoreMode::Prepend);
         let exptime = if joins { request.vivify() } else { request.exptime() };
         let new = NewValue {
-            value: turn.owned(value),
+            value: ctx.owned(value),
             flags: request.flags(),
             expiry: exptime.map_or(Expiry::NEVER, expiry),
             binary_key: request.key().needs_base64(),
@@ -138,11 +138,11 @@ impl Commands {
             token: request.token().filter(|&token| token != 0),
             create: joins && request.vivify().is_some(),
         };
-        self.start_write(turn, target, Mutation::Store(store), Who::Meta(call), None);
+        self.start_write(ctx, target, Mutation::Store(store), Who::Meta(call), None);
     }
 
-    pub(crate) fn start_meta_delete(&mut self, turn: &mut Turn<'_>, ticket: Ticket, request: &MetaRequest<'_>) {
-        let expiry = turn.shared.exptimes(turn.cluster());
+    pub(crate) fn start_meta_delete(&mut self, ctx: &mut Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) {
+        let expiry = ctx.shared.exptimes(ctx.cluster());
         let stays = request.invalidates() || request.empties();
         let instead = stays.then(|| Invalidate {
             stale: request.invalidates(),
@@ -153,17 +153,17 @@ impl Commands {
         let remove = Remove { compare: request.compare(), instead };
         let call = MetaCall::new(ticket, Kind::Delete(request.invalidates()), request, expiry);
         let target = Target::at(request.key().to_key(), request.level());
-        self.start_write(turn, target, Mutation::Remove(remove), Who::Meta(call), None);
+        self.start_write(ctx, target, Mutation::Remove(remove), Who::Meta(call), None);
     }
 
     pub(crate) fn start_meta_arithmetic(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         ticket: Ticket,
         request: &MetaRequest<'_>,
         direction: Direction,
     ) {
-        let expiry = turn.shared.exptimes(turn.cluster());
+        let expiry = ctx.shared.exptimes(ctx.cluster());
         let touched = request.exptime().map(expiry);
         let created = |exptime| created_expiry(request, expiry(exptime), touched);
         let count = Count {
@@ -178,13 +178,13 @@ impl Commands {
         };
         let call = MetaCall::new(ticket, Kind::Arithmetic, request, expiry);
         let target = Target::at(request.key().to_key(), request.level());
-        self.start_write(turn, target, Mutation::Count(count), Who::Meta(call), None);
+        self.start_write(ctx, target, Mutation::Count(count), Who::Meta(call), None);
     }
 
     /// Answers a meta command that ran at the leader.
     pub(crate) fn answer_meta(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         key: &Key,
         mutation: &Mutation,
         call: &MetaCall,
@@ -194,55 +194,55 @@ impl Commands {
             WriteEnd::Done(outcome) => outcome,
             WriteEnd::Unmet(acknowledged, needed) => {
                 if call.is_read() {
-                    turn.counters.reads_unmet.increment();
+                    ctx.counters.reads_unmet.increment();
                 }
-                return self.answer_meta_unmet(turn, key, call, Some((acknowledged, needed)));
+                return self.answer_meta_unmet(ctx, key, call, Some((acknowledged, needed)));
             }
         };
         match outcome {
-            Outcome::Item(fetched) => self.answer_fetched(turn, key, call, Some(fetched)),
-            Outcome::Miss => self.answer_fetched(turn, key, call, None),
+            Outcome::Item(fetched) => self.answer_fetched(ctx, key, call, Some(fetched)),
+            Outcome::Miss => self.answer_fetched(ctx, key, call, None),
             outcome => {
-                count_meta(turn, mutation, call.kind, &outcome);
-                let response = respond(turn.cluster(), key, call, mutation, &outcome);
-                turn.effects.push(Effect::Respond(call.ticket, response));
+                count_meta(ctx, mutation, call.kind, &outcome);
+                let response = respond(ctx.cluster(), key, call, mutation, &outcome);
+                ctx.effects.push(Effect::Respond(call.ticket, response));
             }
         }
     }
 
     /// Too few copies could answer: mg is a miss without a lease, the other commands are in doubt.
-    fn answer_meta_unmet(&mut self, turn: &mut Turn<'_>, key: &Key, call: &MetaCall, copies: Option<(usize, usize)>) {
+    fn answer_meta_unmet(&mut self, ctx: &mut Context<'_>, key: &Key, call: &MetaCall, copies: Option<(usize, usize)>) {
         let reads = call.is_read();
-        if reads && turn.shared.levels.unmet() == Unmet::Miss {
-            return self.answer_fetched(turn, key, call, None);
+        if reads && ctx.shared.levels.unmet() == Unmet::Miss {
+            return self.answer_fetched(ctx, key, call, None);
         }
         if !reads {
-            turn.counters.writes_unmet.increment();
+            ctx.counters.writes_unmet.increment();
         }
-        let text = turn.shared.unmet_text(turn.topology, copies);
-        turn.effects.push(Effect::Respond(call.ticket, Response::Unmet(text)));
+        let text = ctx.shared.unmet_text(ctx.topology, copies);
+        ctx.effects.push(Effect::Respond(call.ticket, Response::Unmet(text)));
     }
 
-    fn answer_fetched(&mut self, turn: &mut Turn<'_>, key: &Key, call: &MetaCall, fetched: Option<Fetched>) {
+    fn answer_fetched(&mut self, ctx: &mut Context<'_>, key: &Key, call: &MetaCall, fetched: Option<Fetched>) {
         let response = match (call.kind, fetched) {
-            (Kind::Debug, Some(fetched)) => debug_response(turn.cluster(), key, &fetched),
+            (Kind::Debug, Some(fetched)) => debug_response(ctx.cluster(), key, &fetched),
             (Kind::Debug, None) => {
                 Response::Meta(meta_line(MetaCode::Miss, &Echo::default(), &MetaFacts::default()), None)
             }
             (_, Some(fetched)) => {
                 if call.touched.is_some() {
-                    turn.counters.cmd_touch.increment();
+                    ctx.counters.cmd_touch.increment();
                 }
-                turn.tally.count_reads(call.touched.is_some(), 1, 0);
-                turn.tally.count_hit(call.touched.is_some(), key.len(), fetched.item.value.len());
+                ctx.tally.count_reads(call.touched.is_some(), 1, 0);
+                ctx.tally.count_hit(call.touched.is_some(), key.len(), fetched.item.value.len());
                 if call.touched.is_none() {
-                    turn.tally.count_in_namespace(key.as_bytes(), true);
+                    ctx.tally.count_in_namespace(key.as_bytes(), true);
                 }
-                hit_response(turn.cluster(), key, call, fetched)
+                hit_response(ctx.cluster(), key, call, fetched)
             }
             (_, None) => {
-                turn.tally.count_reads(false, 0, 1);
-                turn.tally.count_in_namespace(key.as_bytes(), false);
+                ctx.tally.count_reads(false, 0, 1);
+                ctx.tally.count_in_namespace(key.as_bytes(), false);
                 if call.quiet {
                     Response::Hidden
                 } else {
@@ -251,19 +251,19 @@ impl Commands {
                 }
             }
         };
-        turn.effects.push(Effect::Respond(call.ticket, response));
+        ctx.effects.push(Effect::Respond(call.ticket, response));
     }
 }
 
-fn count_meta(turn: &Turn<'_>, mutation: &Mutation, kind: Kind, outcome: &Outcome) {
+fn count_meta(ctx: &Context<'_>, mutation: &Mutation, kind: Kind, outcome: &Outcome) {
     match (kind, outcome) {
-        (_, Outcome::OutOfMemory) => turn.tally.count_write(mutation, outcome),
+        (_, Outcome::OutOfMemory) => ctx.tally.count_write(mutation, outcome),
         // An invalidated item is not deleted.
         (Kind::Delete(true), Outcome::Deleted) => {}
-        (Kind::Delete(_), Outcome::Exists) => turn.counters.delete_misses.increment(),
+        (Kind::Delete(_), Outcome::Exists) => ctx.counters.delete_misses.increment(),
         (Kind::Arithmetic, Outcome::Exists) => {}
         (Kind::Set(_), _) if !counts_as_cas(mutation) => {}
-        _ => turn.tally.count_write(mutation, outcome),
+        _ => ctx.tally.count_write(mutation, outcome),
     }
 }
 

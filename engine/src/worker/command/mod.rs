@@ -30,10 +30,10 @@ pub use self::parent::Unkept;
 pub(crate) use self::parent::{Parent, Who};
 use self::sum::Sum;
 use super::read::{Read, Reads, Shape, key_of};
+use super::runtime::context::Context;
 use super::runtime::ops::Ops;
 use super::runtime::purpose::Asker;
 use super::runtime::timers::Timer;
-use super::runtime::turn::Turn;
 use super::runtime::watching::Before;
 use super::write::{Target, Write, WriteEnd, Writes};
 use crate::effect::{Effect, Ticket};
@@ -106,35 +106,35 @@ impl Commands {
     /// Starts a write. `deadline` replaces the usual one.
     pub(crate) fn start_write(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         target: Target,
         mutation: Mutation,
         who: Who,
         deadline: Option<Mono>,
     ) {
-        let before = if who.ticket().is_some() { turn.look_before(&target.key) } else { Before::Unknown };
-        self.writes.start(turn, target, mutation, Parent { who, before }, deadline);
+        let before = if who.ticket().is_some() { ctx.look_before(&target.key) } else { Before::Unknown };
+        self.writes.start(ctx, target, mutation, Parent { who, before }, deadline);
     }
 
     /// Tells a client how its write ended, or a read what its leader has found.
-    pub(crate) fn end_write(&mut self, turn: &mut Turn<'_>, write: Write<Parent>, end: WriteEnd) {
+    pub(crate) fn end_write(&mut self, ctx: &mut Context<'_>, write: Write<Parent>, end: WriteEnd) {
         if let (Who::Client(_) | Who::Meta(_), WriteEnd::Done(outcome)) = (&write.parent.who, &end) {
-            turn.tally.count_cas(write.key.len(), &write.mutation, outcome);
+            ctx.tally.count_cas(write.key.len(), &write.mutation, outcome);
         } else if let (Who::Client(_) | Who::Meta(_), Mutation::Store(_)) = (&write.parent.who, &write.mutation) {
-            turn.shared.failed_writes.note_unmet(&write.key, turn.cluster());
+            ctx.shared.failed_writes.note_unmet(&write.key, ctx.cluster());
         }
-        tell_write(turn, &write, &end);
+        tell_write(ctx, &write, &end);
         let Write { key, mutation, parent, .. } = write;
         match parent.who {
-            Who::Client(ticket) => answer_write(turn, ticket, &mutation, end),
-            Who::Meta(call) => self.answer_meta(turn, &key, &mutation, &call, end),
-            Who::Refused(ticket, why) => answer_unkept(turn, ticket, why),
+            Who::Client(ticket) => answer_write(ctx, ticket, &mutation, end),
+            Who::Meta(call) => self.answer_meta(ctx, &key, &mutation, &call, end),
+            Who::Refused(ticket, why) => answer_unkept(ctx, ticket, why),
             Who::Read(asker) => {
                 let outcome = match end {
                     WriteEnd::Done(outcome) => Some(outcome),
                     WriteEnd::Unmet(..) => None,
                 };
-                self.reads.on_confirmed(turn, asker, outcome);
+                self.reads.on_confirmed(ctx, asker, outcome);
             }
             Who::Gather(asker) => {
                 let result = match end {
@@ -142,28 +142,28 @@ impl Commands {
                     WriteEnd::Done(_) => Ok(None),
                     WriteEnd::Unmet(..) => Err(()),
                 };
-                self.reads.set_result(turn, asker, result);
+                self.reads.set_result(ctx, asker, result);
             }
             Who::Replay(_) => debug_assert!(false, "replays are told before"),
         }
     }
 
-    pub(crate) fn start(&mut self, turn: &mut Turn<'_>, ticket: Ticket, command: &Command<'_>) {
-        let expiry = turn.shared.exptimes(turn.cluster());
+    pub(crate) fn start(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
+        let expiry = ctx.shared.exptimes(ctx.cluster());
         let client = Who::Client(ticket);
         match command {
-            Command::Get { keys, with_cas } => self.reads.start_get(turn, ticket, keys, *with_cas),
+            Command::Get { keys, with_cas } => self.reads.start_get(ctx, ticket, keys, *with_cas),
             Command::GetAndTouch { exptime, keys, with_cas } => {
                 let expiry = expiry(*exptime);
-                self.start_touching_reads(turn, ticket, keys, expiry, *with_cas);
+                self.start_touching_reads(ctx, ticket, keys, expiry, *with_cas);
             }
             Command::Store { verb, key, flags, exptime, value, .. } => {
-                turn.tally.count_store(key.len(), value.len());
-                turn.shared.details.note_store(key);
+                ctx.tally.count_store(key.len(), value.len());
+                ctx.shared.details.note_store(key);
                 let expiry = expiry(*exptime);
-                let (key, value) = turn.owned_with_key(key, value);
+                let (key, value) = ctx.owned_with_key(key, value);
                 let store = store_of(*verb, *flags, expiry, value);
-                self.start_write(turn, Target::of(key), Mutation::Store(store), client, None);
+                self.start_write(ctx, Target::of(key), Mutation::Store(store), client, None);
             }
             Command::Arithmetic { direction, key, delta, .. } => {
                 let step = match direction {
@@ -171,108 +171,108 @@ impl Commands {
                     Direction::Decrease => Step::Down(*delta),
                 };
                 let mutation = Mutation::Count(Count::plain(step));
-                self.start_write(turn, Target::of(key_of(key)), mutation, client, None);
+                self.start_write(ctx, Target::of(key_of(key)), mutation, client, None);
             }
             Command::Touch { key, exptime, .. } => {
-                turn.counters.cmd_touch.increment();
+                ctx.counters.cmd_touch.increment();
                 let mutation = Mutation::Touch(expiry(*exptime));
-                self.start_write(turn, Target::of(key_of(key)), mutation, client, None);
+                self.start_write(ctx, Target::of(key_of(key)), mutation, client, None);
             }
             Command::Delete { key, .. } => {
-                turn.shared.details.note_delete(key);
+                ctx.shared.details.note_delete(key);
                 let mutation = Mutation::Remove(Remove::default());
-                self.start_write(turn, Target::of(key_of(key)), mutation, client, None);
+                self.start_write(ctx, Target::of(key_of(key)), mutation, client, None);
             }
             Command::FlushAll { .. } | Command::FlushOver { .. } | Command::FlushPrefix { .. } => {
-                self.flush(turn, ticket, command)
+                self.flush(ctx, ticket, command)
             }
             Command::MetaGet(_)
             | Command::MetaSet { .. }
             | Command::MetaDelete(_)
             | Command::MetaArithmetic { .. }
-            | Command::MetaDebug { .. } => self.start_meta(turn, ticket, command),
-            other => self.answer_at_once(turn, ticket, other),
+            | Command::MetaDebug { .. } => self.start_meta(ctx, ticket, command),
+            other => self.answer_at_once(ctx, ticket, other),
         }
     }
 
-    fn flush(&mut self, turn: &mut Turn<'_>, ticket: Ticket, command: &Command<'_>) {
-        turn.counters.cmd_flush.increment();
-        if !turn.shared.settings().flush_enabled {
-            turn.effects.push(Effect::Respond(ticket, Response::Failed(ErrorReply::FlushDisabled)));
+    fn flush(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
+        ctx.counters.cmd_flush.increment();
+        if !ctx.shared.settings().flush_enabled {
+            ctx.effects.push(Effect::Respond(ticket, Response::Failed(ErrorReply::FlushDisabled)));
             return;
         }
         let when = match command {
             Command::FlushOver { seconds, .. } => When::Over(u64::from(*seconds) * 1000),
             Command::FlushPrefix { prefix, exptime, .. } => {
-                let at = exptime.and_then(|exptime| turn.shared.flush_moment(exptime, turn.cluster()));
+                let at = exptime.and_then(|exptime| ctx.shared.flush_moment(exptime, ctx.cluster()));
                 When::Prefix(Bytes::copy_from_slice(prefix), at)
             }
             Command::FlushAll { exptime: Some(exptime), .. } => {
-                turn.shared.flush_moment(*exptime, turn.cluster()).map_or(When::Now, When::At)
+                ctx.shared.flush_moment(*exptime, ctx.cluster()).map_or(When::Now, When::At)
             }
             _ => When::Now,
         };
-        self.start_flush(turn, ticket, when);
+        self.start_flush(ctx, ticket, when);
     }
 
-    fn start_meta(&mut self, turn: &mut Turn<'_>, ticket: Ticket, command: &Command<'_>) {
+    fn start_meta(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
         let level = match command {
             Command::MetaGet(request) | Command::MetaDelete(request) => request.level(),
             Command::MetaSet { request, .. } | Command::MetaArithmetic { request, .. } => request.level(),
             _ => None,
         };
-        let replicas = turn.topology.layout().map_or(usize::MAX, |layout| usize::from(layout.config.replicas));
+        let replicas = ctx.topology.layout().map_or(usize::MAX, |layout| usize::from(layout.config.replicas));
         if level.is_some_and(|level| level.needed(replicas) > replicas) {
-            turn.effects.push(Effect::Respond(ticket, Response::Failed(ErrorReply::LevelTooHigh)));
+            ctx.effects.push(Effect::Respond(ticket, Response::Failed(ErrorReply::LevelTooHigh)));
             return;
         }
         match command {
-            Command::MetaGet(request) => self.start_meta_get(turn, ticket, request),
-            Command::MetaSet { request, mode, value } => self.start_meta_set(turn, ticket, request, *mode, value),
-            Command::MetaDelete(request) => self.start_meta_delete(turn, ticket, request),
+            Command::MetaGet(request) => self.start_meta_get(ctx, ticket, request),
+            Command::MetaSet { request, mode, value } => self.start_meta_set(ctx, ticket, request, *mode, value),
+            Command::MetaDelete(request) => self.start_meta_delete(ctx, ticket, request),
             Command::MetaArithmetic { request, direction } => {
-                self.start_meta_arithmetic(turn, ticket, request, *direction);
+                self.start_meta_arithmetic(ctx, ticket, request, *direction);
             }
-            Command::MetaDebug { key } => self.start_meta_debug(turn, ticket, *key),
+            Command::MetaDebug { key } => self.start_meta_debug(ctx, ticket, *key),
             _ => {}
         }
     }
 
     /// Commands that need no other node. The server has already answered those about its connections.
-    fn answer_at_once(&mut self, turn: &mut Turn<'_>, ticket: Ticket, command: &Command<'_>) {
+    fn answer_at_once(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
         let response = match command {
             Command::Version => Response::Version(VERSION),
             Command::Accepted { .. } => Response::Ok,
             Command::MetaNoop => Response::MetaNoop,
             Command::Quit => return,
-            Command::Explain { key } => return self.inquiries.start(turn, ticket, key.to_key()),
+            Command::Explain { key } => return self.inquiries.start(ctx, ticket, key.to_key()),
             Command::Stats { .. }
             | Command::MemoryLimit { .. }
             | Command::Crawler(_)
             | Command::ConfigGetCluster
             | Command::ConfigGetRing
             | Command::ConfigGetStatus
-            | Command::ConfigDrain => return self.administer(turn, ticket, command),
+            | Command::ConfigDrain => return self.administer(ctx, ticket, command),
             _ => Response::Failed(ErrorReply::Unknown),
         };
-        turn.effects.push(Effect::Respond(ticket, response));
+        ctx.effects.push(Effect::Respond(ticket, response));
     }
 
     fn start_touching_reads(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         ticket: Ticket,
         keys: &Keys<'_>,
         expiry: Expiry,
         with_cas: bool,
     ) {
         let keys: Vec<Key> = keys.iter().map(key_of).collect();
-        turn.counters.cmd_touch.add(keys.len() as u64);
+        ctx.counters.cmd_touch.add(keys.len() as u64);
         let reads = keys.iter().cloned().map(Read::of).collect();
-        let gather = self.reads.open(turn, Shape::Values { ticket, with_cas, touching: true }, reads);
+        let gather = self.reads.open(ctx, Shape::Values { ticket, with_cas, touching: true }, reads);
         for (index, key) in keys.into_iter().enumerate() {
             let parent = Who::Gather(Asker { gather, index: index as u32 });
-            self.start_write(turn, Target::of(key), Mutation::GetAndTouch(expiry), parent, None);
+            self.start_write(ctx, Target::of(key), Mutation::GetAndTouch(expiry), parent, None);
         }
     }
 
@@ -280,7 +280,7 @@ impl Commands {
     /// commands keep it (protocol.txt, "Storage commands").
     pub(crate) fn refuse_value(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         ticket: Ticket,
         key: &MetaKey<'_>,
         removes: bool,
@@ -288,44 +288,44 @@ impl Commands {
     ) {
         match why {
             Unkept::TooLarge => {
-                turn.counters.store_too_large.increment();
-                turn.shared.tell_too_large();
-                turn.shared.failed_writes.note_too_large(&key.to_key(), turn.cluster());
+                ctx.counters.store_too_large.increment();
+                ctx.shared.tell_too_large();
+                ctx.shared.failed_writes.note_too_large(&key.to_key(), ctx.cluster());
             }
-            Unkept::NoMemory => turn.counters.store_no_memory.increment(),
+            Unkept::NoMemory => ctx.counters.store_no_memory.increment(),
         }
         let key = key.to_key();
-        turn.shared.details.note_store(key.as_bytes());
+        ctx.shared.details.note_store(key.as_bytes());
         if removes {
             let mutation = Mutation::Remove(Remove::default());
-            self.start_write(turn, Target::of(key), mutation, Who::Refused(ticket, why), None);
+            self.start_write(ctx, Target::of(key), mutation, Who::Refused(ticket, why), None);
         } else {
-            tell_unkept(turn, ticket, key, why, StoreWord::Unknown);
-            answer_unkept(turn, ticket, why);
+            tell_unkept(ctx, ticket, key, why, StoreWord::Unknown);
+            answer_unkept(ctx, ticket, why);
         }
     }
 }
 
-fn answer_unkept(turn: &mut Turn<'_>, ticket: Ticket, why: Unkept) {
+fn answer_unkept(ctx: &mut Context<'_>, ticket: Ticket, why: Unkept) {
     let error = match why {
         Unkept::TooLarge => ErrorReply::ObjectTooLarge,
         Unkept::NoMemory => ErrorReply::OutOfMemoryStoring,
     };
-    turn.effects.push(Effect::Respond(ticket, Response::Failed(error)));
+    ctx.effects.push(Effect::Respond(ticket, Response::Failed(error)));
 }
 
-fn answer_write(turn: &mut Turn<'_>, ticket: Ticket, mutation: &Mutation, end: WriteEnd) {
+fn answer_write(ctx: &mut Context<'_>, ticket: Ticket, mutation: &Mutation, end: WriteEnd) {
     let response = match end {
         WriteEnd::Done(outcome) => {
-            turn.tally.count_write(mutation, &outcome);
+            ctx.tally.count_write(mutation, &outcome);
             response_to(outcome)
         }
         WriteEnd::Unmet(acknowledged, needed) => {
-            turn.counters.writes_unmet.increment();
-            Response::Unmet(turn.shared.unmet_text(turn.topology, Some((acknowledged, needed))))
+            ctx.counters.writes_unmet.increment();
+            Response::Unmet(ctx.shared.unmet_text(ctx.topology, Some((acknowledged, needed))))
         }
     };
-    turn.effects.push(Effect::Respond(ticket, response));
+    ctx.effects.push(Effect::Respond(ticket, response));
 }
 
 fn store_of(verb: StoreVerb, flags: u32, expiry: Expiry, value: Bytes) -> Store {

@@ -15,9 +15,9 @@ use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::report::discovery::config_text;
 use crate::report::{MemberLoad, StatusView, cluster_view, stats};
+use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
-use crate::worker::runtime::turn::Turn;
 
 /// After this time the answer goes out without the missing members.
 const SUM_TIMEOUT: Duration = Duration::from_millis(1000);
@@ -47,37 +47,37 @@ pub(crate) struct Sum {
 }
 
 impl Commands {
-    pub(crate) fn start_sum(&mut self, turn: &mut Turn<'_>, ticket: Ticket, told: Told) {
-        let mine = stats::summable(turn.shared, turn.cluster());
-        let me = turn.topology.me();
-        let members: Slots = turn
+    pub(crate) fn start_sum(&mut self, ctx: &mut Context<'_>, ticket: Ticket, told: Told) {
+        let mine = stats::summable(ctx.shared, ctx.cluster());
+        let me = ctx.topology.me();
+        let members: Slots = ctx
             .topology
             .layout()
             .map_or_else(Slots::new, |layout| layout.config.members.iter().map(|member| member.slot).collect());
-        let others = members.iter().copied().filter(|slot| Some(*slot) != me && turn.topology.is_up(*slot));
+        let others = members.iter().copied().filter(|slot| Some(*slot) != me && ctx.topology.is_up(*slot));
         let waiting: Slots = others.collect();
         let sum = Sum {
             ticket,
             told,
             loads: me.map(|me| (me, MemberLoad::of(&mine))).into_iter().collect(),
             names: mine.iter().map(|(name, _)| name.clone()).collect(),
-            counts: mine.into_iter().chain(stats::namespaces::counts(turn.shared)).collect(),
+            counts: mine.into_iter().chain(stats::namespaces::counts(ctx.shared)).collect(),
             nodes: members.len() + usize::from(me.is_none()),
             answered: 1,
             waiting: waiting.clone(),
         };
         let id = self.sums.insert(sum);
-        self.sums.set_timer(turn.mono().after(SUM_TIMEOUT), id, turn);
+        self.sums.set_timer(ctx.mono().after(SUM_TIMEOUT), id, ctx);
         for slot in waiting {
-            if !turn.call(slot, Purpose::Sum(id), Request::Control(ControlRequest::Stats)) {
-                self.on_stats_reply(turn, id, slot, None);
+            if !ctx.call(slot, Purpose::Sum(id), Request::Control(ControlRequest::Stats)) {
+                self.on_stats_reply(ctx, id, slot, None);
             }
         }
-        self.judge_sum(turn, id);
+        self.judge_sum(ctx, id);
     }
 
     /// The counts of a member; `None` when they are lost. Names that this node does not add up are left out.
-    pub(crate) fn on_stats_reply(&mut self, turn: &mut Turn<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
+    pub(crate) fn on_stats_reply(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
         let Some(sum) = self.sums.get_mut(id) else { return };
         if !sum.waiting.contains(&from) {
             return;
@@ -92,23 +92,23 @@ impl Commands {
                 }
             }
         }
-        self.judge_sum(turn, id);
+        self.judge_sum(ctx, id);
     }
 
-    fn judge_sum(&mut self, turn: &mut Turn<'_>, id: OpId) {
+    fn judge_sum(&mut self, ctx: &mut Context<'_>, id: OpId) {
         if let Some(sum) = self.sums.get(id)
             && sum.waiting.is_empty()
         {
-            self.finish_sum(turn, id);
+            self.finish_sum(ctx, id);
         }
     }
 
     /// Answers with the counts that have arrived.
-    pub(crate) fn finish_sum(&mut self, turn: &mut Turn<'_>, id: OpId) {
-        let Some(sum) = self.sums.close(id, turn) else { return };
+    pub(crate) fn finish_sum(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(sum) = self.sums.close(id, ctx) else { return };
         if sum.told == Told::Status {
-            let status = self.status(turn, &sum);
-            turn.effects.push(Effect::Respond(sum.ticket, status));
+            let status = self.status(ctx, &sum);
+            ctx.effects.push(Effect::Respond(sum.ticket, status));
             return;
         }
         let mut lines = vec![
@@ -119,13 +119,13 @@ impl Commands {
             let count = sum.counts.get(&name).copied().unwrap_or_default();
             lines.push((Cow::Owned(name), count.to_string()));
         }
-        turn.effects.push(Effect::Respond(sum.ticket, Response::Stats(lines)));
+        ctx.effects.push(Effect::Respond(sum.ticket, Response::Stats(lines)));
     }
 
-    fn status(&self, turn: &Turn<'_>, sum: &Sum) -> Response {
-        let mut cluster = cluster_view(turn.shared);
+    fn status(&self, ctx: &Context<'_>, sum: &Sum) -> Response {
+        let mut cluster = cluster_view(ctx.shared);
         for (slot, load) in &sum.loads {
-            let member = turn.topology.layout().and_then(|layout| layout.config.member(*slot));
+            let member = ctx.topology.layout().and_then(|layout| layout.config.member(*slot));
             let row =
                 member.and_then(|member| cluster.members.iter_mut().find(|row| row.name == *member.name.as_str()));
             if let Some(row) = row {
@@ -133,8 +133,8 @@ impl Commands {
             }
         }
         let namespaces = stats::namespaces::rows(&sum.counts);
-        let view = StatusView { cluster, namespaces, drain: turn.shared.drain_view() };
-        let text = self.status_text.as_ref().and_then(|write| write(turn.shared, view));
+        let view = StatusView { cluster, namespaces, drain: ctx.shared.drain_view() };
+        let text = self.status_text.as_ref().and_then(|write| write(ctx.shared, view));
         text.map_or(Response::Failed(ErrorReply::Unknown), |text| config_text("status", &text))
     }
 }

@@ -10,8 +10,8 @@ use memring_protocol::version::Slot;
 
 use super::Reads;
 use crate::replica::How;
+use crate::worker::runtime::context::Context;
 use crate::worker::runtime::purpose::{Asker, Askers, Purpose};
-use crate::worker::runtime::turn::Turn;
 
 /// The most questions that are held back: a few messages' worth, and far more than one read of a socket brings.
 const HELD_MAX: usize = 4 * READ_KEYS_MAX;
@@ -86,14 +86,14 @@ impl<M> Reads<M> {
         self.asks.are_due()
     }
 
-    pub(crate) fn send_asks(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn send_asks(&mut self, ctx: &mut Context<'_>) {
         self.asks.waiting = 0;
         let mut batches = std::mem::take(&mut self.asks.batches);
         for Batch { slot, how: How { epoch, want, noticed }, keys, askers, .. } in batches.drain(..) {
             let request = Request::Read(ReadRequest { epoch, want, noticed, keys });
-            if let Err(Purpose::Read(askers)) = turn.call_or_give_back(slot, Purpose::Read(askers), request) {
+            if let Err(Purpose::Read(askers)) = ctx.call_or_give_back(slot, Purpose::Read(askers), request) {
                 for asker in askers {
-                    self.on_lost(turn, asker, slot);
+                    self.on_lost(ctx, asker, slot);
                 }
             }
         }

@@ -22,9 +22,9 @@ use crate::effect::{Effect, Ticket};
 use crate::state::Shared;
 use crate::store::{Look, WARMED_MAX};
 use crate::worker::runtime::block::put_block;
+use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
-use crate::worker::runtime::turn::Turn;
 
 /// The most bytes of values that wait here; a larger get is read key by key.
 const BLOCKS_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -64,21 +64,21 @@ impl<M> Reads<M> {
     /// nothing has happened.
     pub(crate) fn start_comparing(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         ticket: Ticket,
         keys: &Keys<'_>,
         with_cas: bool,
     ) -> bool {
         let count = keys.count();
-        if count < 2 || turn.shared.watched() != WatchKinds::NONE || turn.shared.details.is_on() {
+        if count < 2 || ctx.shared.watched() != WatchKinds::NONE || ctx.shared.details.is_on() {
             return false;
         }
         let mut bytes = Vec::with_capacity(keys.iter().map(<[u8]>::len).sum());
         keys.iter().for_each(|key| bytes.extend_from_slice(key));
         let keys_bytes = Bytes::from(bytes);
         let mut reader = Reader {
-            shared: turn.shared,
-            turn,
+            shared: ctx.shared,
+            ctx,
             with_cas,
             blocks: self.spare.take(),
             rows: Vec::with_capacity(count),
@@ -94,11 +94,11 @@ impl<M> Reads<M> {
         }
         let waiting = asked.len();
         let id = self.comparisons.insert(Comparing { ticket, with_cas, blocks, keys: keys_bytes, rows, waiting });
-        self.comparisons.set_timer(turn.mono().after(HEDGE_AFTER_MAX), id, turn);
+        self.comparisons.set_timer(ctx.mono().after(HEDGE_AFTER_MAX), id, ctx);
         for (slot, holdings) in asked {
-            let compare = CompareRequest { epoch: turn.topology.epoch(), noticed: true, holdings };
-            if !turn.call(slot, Purpose::Compare(id), Request::Compare(compare)) {
-                self.read_anew(turn, id);
+            let compare = CompareRequest { epoch: ctx.topology.epoch(), noticed: true, holdings };
+            if !ctx.call(slot, Purpose::Compare(id), Request::Compare(compare)) {
+                self.read_anew(ctx, id);
                 break;
             }
         }
@@ -106,37 +106,37 @@ impl<M> Reads<M> {
     }
 
     /// The answer of a home; `None` if it is lost.
-    pub(crate) fn on_compared(&mut self, turn: &mut Turn<'_>, id: OpId, reply: Option<Reply>) {
+    pub(crate) fn on_compared(&mut self, ctx: &mut Context<'_>, id: OpId, reply: Option<Reply>) {
         let Some(comparing) = self.comparisons.get_mut(id) else { return };
         if !matches!(reply, Some(Reply::Compare(true))) {
-            return self.read_anew(turn, id);
+            return self.read_anew(ctx, id);
         }
         comparing.waiting -= 1;
         if comparing.waiting == 0 {
-            self.finish_comparing(turn, id);
+            self.finish_comparing(ctx, id);
         }
     }
 
-    fn finish_comparing(&mut self, turn: &mut Turn<'_>, id: OpId) {
-        let Some(comparing) = self.comparisons.close(id, turn) else { return };
+    fn finish_comparing(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(comparing) = self.comparisons.close(id, ctx) else { return };
         let (mut hits, mut at) = (0, 0);
         for row in &comparing.rows {
             let end = at + usize::from(row.key_len);
-            turn.tally.count_in_namespace(&comparing.keys[at..end], row.found.is_some());
+            ctx.tally.count_in_namespace(&comparing.keys[at..end], row.found.is_some());
             at = end;
             if let Some(value_len) = row.found {
                 hits += 1;
-                turn.tally.count_hit(false, row.key_len.into(), value_len as usize);
+                ctx.tally.count_hit(false, row.key_len.into(), value_len as usize);
             }
         }
-        turn.tally.count_reads(false, hits, comparing.rows.len() as u64 - hits);
+        ctx.tally.count_reads(false, hits, comparing.rows.len() as u64 - hits);
         let response = Response::Blocks(self.spare.give(comparing.blocks));
-        turn.effects.push(Effect::Respond(comparing.ticket, response));
+        ctx.effects.push(Effect::Respond(comparing.ticket, response));
     }
 
     /// Drops the reply and reads every key by itself.
-    pub(crate) fn read_anew(&mut self, turn: &mut Turn<'_>, id: OpId) {
-        let Some(Comparing { ticket, with_cas, blocks, keys, rows, .. }) = self.comparisons.close(id, turn) else {
+    pub(crate) fn read_anew(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(Comparing { ticket, with_cas, blocks, keys, rows, .. }) = self.comparisons.close(id, ctx) else {
             return;
         };
         self.spare.put_back(blocks);
@@ -148,14 +148,14 @@ impl<M> Reads<M> {
         };
         let reads = rows.iter().map(read).collect();
         let shape = Shape::Values { ticket, with_cas, touching: false };
-        self.start(turn, shape, reads, None, true);
+        self.start(ctx, shape, reads, None, true);
     }
 }
 
 /// Reads the keys of a get from this node's store, and notes which home to ask about each.
 struct Reader<'a, 't> {
     shared: &'a Shared,
-    turn: &'a Turn<'t>,
+    ctx: &'a Context<'t>,
     with_cas: bool,
     blocks: BytesMut,
     rows: Vec<Row>,
@@ -175,7 +175,7 @@ impl Reader<'_, '_> {
                 return true;
             }
             // In a large cluster most gets have a key with other homes. Find that out before any work.
-            let (Some(layout), Some(me)) = (self.turn.topology.layout(), self.turn.topology.me()) else { return false };
+            let (Some(layout), Some(me)) = (self.ctx.topology.layout(), self.ctx.topology.me()) else { return false };
             // While a member moves, each key must be read by itself.
             let is_here =
                 |partition| layout.replicas(partition).contains(&me) && layout.next_replicas(partition).is_none();
@@ -193,7 +193,7 @@ impl Reader<'_, '_> {
     }
 
     fn read(&mut self, key: KeyRef<'_>, replicas: &[Slot], me: Slot) -> bool {
-        let needed = self.shared.read_level(self.turn.topology, key.as_bytes()).needed(replicas.len());
+        let needed = self.shared.read_level(self.ctx.topology, key.as_bytes()).needed(replicas.len());
         // If one copy is enough, there is nothing to compare, and this node has already declined to answer the get
         // alone.
         if needed < 2 || !self.shared.standings.is_synced(key.partition()) {
@@ -212,7 +212,7 @@ impl Reader<'_, '_> {
     /// large to copy.
     fn put_block(&mut self, key: KeyRef<'_>) -> Option<(Option<Version>, Option<u32>)> {
         let Self { blocks, with_cas, .. } = self;
-        let (version, look) = self.shared.store.look_held(self.turn.cluster(), key, true, |item| {
+        let (version, look) = self.shared.store.look_held(self.ctx.cluster(), key, true, |item| {
             let value_len = item.value_len();
             if value_len > COPIED_VALUE_BYTES_MAX {
                 return None;
@@ -234,12 +234,12 @@ impl Reader<'_, '_> {
         let others = replicas.iter().copied().filter(|slot| *slot != me);
         let (asked, mut new): (Slots, Slots) = others.partition(|slot| is_asked(&self.asked, *slot));
         if !self.shared.peers.none_is_slow() {
-            new.sort_by_key(|slot| self.shared.is_slow(self.turn.topology, *slot));
+            new.sort_by_key(|slot| self.shared.is_slow(self.ctx.topology, *slot));
         }
-        let usable = new.into_iter().filter(|slot| self.shared.is_usable(self.turn.topology, *slot));
+        let usable = new.into_iter().filter(|slot| self.shared.is_usable(self.ctx.topology, *slot));
         let mut chosen: Slots = asked.into_iter().chain(usable).take(count).collect();
         if let (key, None) = holding
-            && let Some(leader) = leader_to_ask(self.shared, self.turn.topology, key.partition())
+            && let Some(leader) = leader_to_ask(self.shared, self.ctx.topology, key.partition())
             && leader != me
             && replicas.contains(&leader)
             && !chosen.contains(&leader)

@@ -7,25 +7,25 @@ use memring_protocol::entry::{Entry, Seen};
 use super::gather::{NEVER, Next, Progress, Reader};
 use super::hedging::HEDGE_AFTER_MAX;
 use super::{READ_TIMEOUT, Reads};
+use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Asker;
-use crate::worker::runtime::turn::Turn;
 
 impl<M> Reads<M> {
     /// Asks one more home for slow keys, or gives up at the deadline.
-    pub(crate) fn on_timer(&mut self, turn: &mut Turn<'_>, id: OpId) {
+    pub(crate) fn on_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Self { gathers, asks, hedging, .. } = self;
-        let (shared, counters) = (turn.shared, turn.counters);
+        let (shared, counters) = (ctx.shared, ctx.counters);
         let Some(gather) = gathers.get_mut(id) else { return };
-        let now = turn.mono();
+        let now = ctx.mono();
         if now >= gather.deadline {
             gather.unmet = true;
             counters.reads_unmet.add(gather.waiting as u64);
-            self.finish_gather(turn, id);
+            self.finish_gather(ctx, id);
             return;
         }
         let (noticed, mut wake_at) = (gather.noticed, gather.deadline);
-        let mut reader = Reader { shared, topology: turn.topology, now: turn.now, noticed, asks, from_disk: None };
+        let mut reader = Reader { shared, topology: ctx.topology, now: ctx.now, noticed, asks, from_disk: None };
         let mut decided = Vec::new();
         for (index, read) in gather.reads.iter_mut().enumerate() {
             match read.progress {
@@ -41,20 +41,20 @@ impl<M> Reads<M> {
                 Progress::Loading | Progress::Confirming(_) | Progress::Written | Progress::Done(_) => {}
             }
         }
-        self.gathers.set_timer(wake_at, id, turn);
+        self.gathers.set_timer(wake_at, id, ctx);
         for (asker, next) in decided {
-            self.after_steps(turn, asker, next);
+            self.after_steps(ctx, asker, next);
         }
     }
 
     /// A part of a large answer has moved: wait longer, and ask no other home before `look_after`.
-    pub(crate) fn moved(&mut self, turn: &mut Turn<'_>, asker: Asker, look_after: Duration) {
+    pub(crate) fn moved(&mut self, ctx: &mut Context<'_>, asker: Asker, look_after: Duration) {
         let Some(gather) = self.gathers.get_mut(asker.gather) else { return };
-        gather.deadline = gather.deadline.max(turn.mono().after(READ_TIMEOUT));
+        gather.deadline = gather.deadline.max(ctx.mono().after(READ_TIMEOUT));
         if let Some(read) = gather.reads.get_mut(asker.index as usize)
             && read.hedge_at != NEVER
         {
-            read.hedge_at = turn.mono().after(look_after);
+            read.hedge_at = ctx.mono().after(look_after);
         }
     }
 
@@ -64,7 +64,7 @@ impl<M> Reads<M> {
     }
 
     /// A value is here again, or will not come: the key is read as if it had never been away.
-    pub(crate) fn on_loaded(&mut self, turn: &mut Turn<'_>, asker: Asker, from_disk: Option<&(Entry, Seen)>) {
+    pub(crate) fn on_loaded(&mut self, ctx: &mut Context<'_>, asker: Asker, from_disk: Option<&(Entry, Seen)>) {
         let Self { gathers, asks, .. } = self;
         let Some(gather) = gathers.get_mut(asker.gather) else { return };
         let (level, noticed) = (gather.level, gather.noticed);
@@ -72,11 +72,10 @@ impl<M> Reads<M> {
         if !matches!(read.progress, Progress::Loading) {
             return;
         }
-        read.hedge_at = turn.mono().after(HEDGE_AFTER_MAX);
-        let mut reader =
-            Reader { shared: turn.shared, topology: turn.topology, now: turn.now, noticed, asks, from_disk };
-        let next = reader.begin(asker, read, level, turn.counters);
+        read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
+        let mut reader = Reader { shared: ctx.shared, topology: ctx.topology, now: ctx.now, noticed, asks, from_disk };
+        let next = reader.begin(asker, read, level, ctx.counters);
         let look_at = read.hedge_at;
-        self.wait_or_end(turn, asker, next, look_at);
+        self.wait_or_end(ctx, asker, next, look_at);
     }
 }

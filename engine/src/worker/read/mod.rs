@@ -28,12 +28,12 @@ use self::gather::{Gather, Next, Progress, Reader};
 use self::hedging::{HEDGE_AFTER_MAX, Hedging};
 pub(crate) use self::values::key_of;
 use self::values::{reads_of, values_response};
+use super::runtime::context::Context;
 use super::runtime::loads::Waiter;
 use super::runtime::ops::{OpId, Ops};
 use super::runtime::purpose::Asker;
 use super::runtime::spare::Spare;
 use super::runtime::timers::Timer;
-use super::runtime::turn::Turn;
 use super::write::Target;
 use crate::effect::{Effect, Ticket};
 use crate::now::Mono;
@@ -126,30 +126,30 @@ impl<M> Reads<M> {
     }
 
     /// get and gets.
-    pub(crate) fn start_get(&mut self, turn: &mut Turn<'_>, ticket: Ticket, keys: &Keys<'_>, with_cas: bool) {
-        if self.start_comparing(turn, ticket, keys, with_cas) {
+    pub(crate) fn start_get(&mut self, ctx: &mut Context<'_>, ticket: Ticket, keys: &Keys<'_>, with_cas: bool) {
+        if self.start_comparing(ctx, ticket, keys, with_cas) {
             return;
         }
         let shape = Shape::Values { ticket, with_cas, touching: false };
-        self.start(turn, shape, reads_of(keys), None, true);
+        self.start(ctx, shape, reads_of(keys), None, true);
     }
 
     /// Reads keys at the level of the request, or at their own.
     pub(crate) fn start(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         shape: Shape<M>,
         reads: KeyReads,
         level: Option<Level>,
         noticed: bool,
     ) {
-        let gather = self.new_gather(turn, shape, reads, level, noticed);
+        let gather = self.new_gather(ctx, shape, reads, level, noticed);
         let id = self.gathers.insert(gather);
-        let hedge_at = turn.mono().after(self.hedging.after());
+        let hedge_at = ctx.mono().after(self.hedging.after());
         let Self { gathers, asks, .. } = self;
-        let (shared, counters) = (turn.shared, turn.counters);
+        let (shared, counters) = (ctx.shared, ctx.counters);
         let Some(gather) = gathers.get_mut(id) else { return };
-        let mut reader = Reader { shared, topology: turn.topology, now: turn.now, noticed, asks, from_disk: None };
+        let mut reader = Reader { shared, topology: ctx.topology, now: ctx.now, noticed, asks, from_disk: None };
         let mut disputed = Vec::new();
         let mut load_room =
             if shared.store.has_disks() { LOADED_BYTES_MIN.max(shared.store.limit_bytes() / 8) } else { 0 };
@@ -160,8 +160,8 @@ impl<M> Reads<M> {
             let (asker, read) = (Asker { gather: id, index: index as u32 }, &mut gather.reads[index]);
             read.hedge_at = hedge_at;
             if load_room > 0
-                && let Some(away) = shared.store.away(turn.now.cluster, &read.key)
-                && turn.loads.start(away, &read.key, Waiter::Read(asker), turn.effects)
+                && let Some(away) = shared.store.away(ctx.now.cluster, &read.key)
+                && ctx.loads.start(away, &read.key, Waiter::Read(asker), ctx.effects)
             {
                 (read.progress, load_room) = (Progress::Loading, load_room.saturating_sub(away.value_len()));
                 continue;
@@ -180,113 +180,113 @@ impl<M> Reads<M> {
             }
         }
         if gather.waiting == 0 {
-            return self.finish_gather(turn, id);
+            return self.finish_gather(ctx, id);
         }
-        gather.begun = Some(turn.mono());
+        gather.begun = Some(ctx.mono());
         self.hedging.on_begun(gather.waiting);
-        self.gathers.set_timer(hedge_at, id, turn);
+        self.gathers.set_timer(hedge_at, id, ctx);
         for asker in disputed {
-            self.after_steps(turn, asker, Next::Confirm);
+            self.after_steps(ctx, asker, Next::Confirm);
         }
     }
 
     /// A gather that gets its results from writes.
-    pub(crate) fn open(&mut self, turn: &Turn<'_>, shape: Shape<M>, reads: KeyReads) -> OpId {
-        let gather = self.new_gather(turn, shape, reads, None, true);
+    pub(crate) fn open(&mut self, ctx: &Context<'_>, shape: Shape<M>, reads: KeyReads) -> OpId {
+        let gather = self.new_gather(ctx, shape, reads, None, true);
         self.gathers.insert(gather)
     }
 
     fn new_gather(
         &self,
-        turn: &Turn<'_>,
+        ctx: &Context<'_>,
         shape: Shape<M>,
         reads: KeyReads,
         level: Option<Level>,
         noticed: bool,
     ) -> Gather<M> {
-        let watched = turn.shared.watched().has(WatchKinds::FETCHERS);
+        let watched = ctx.shared.watched().has(WatchKinds::FETCHERS);
         let told = if watched { &reads[..] } else { &[] };
-        let missing = told.iter().map(|read| turn.missing_before(&read.key)).collect();
-        let (waiting, deadline) = (reads.len(), turn.mono().after(READ_TIMEOUT));
+        let missing = told.iter().map(|read| ctx.missing_before(&read.key)).collect();
+        let (waiting, deadline) = (reads.len(), ctx.mono().after(READ_TIMEOUT));
         Gather { shape, level, noticed, reads, missing, waiting, unmet: false, begun: None, deadline }
     }
 
     /// Reads this node's own copy if one copy is enough, and the copy is complete and has the item. `None`: ask others.
-    pub(crate) fn read_at_once(&self, turn: &Turn<'_>, target: &Target, noticed: bool) -> Found {
-        let alone = turn.shared.reads_alone(turn.topology, (&target.key).into(), target.level);
-        if alone { turn.shared.store.fetch(turn.cluster(), &target.key, noticed) } else { None }
+    pub(crate) fn read_at_once(&self, ctx: &Context<'_>, target: &Target, noticed: bool) -> Found {
+        let alone = ctx.shared.reads_alone(ctx.topology, (&target.key).into(), target.level);
+        if alone { ctx.shared.store.fetch(ctx.cluster(), &target.key, noticed) } else { None }
     }
 
-    pub(crate) fn on_reply(&mut self, turn: &mut Turn<'_>, askers: &[Asker], from: Slot, reply: Reply) {
+    pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, askers: &[Asker], from: Slot, reply: Reply) {
         match reply {
             Reply::Read(results)
                 if results.len() == askers.len()
                     && results.iter().any(|result| !matches!(result, ReadResult::Later)) =>
             {
                 for (asker, result) in askers.iter().zip(results) {
-                    self.on_read_result(turn, *asker, from, result);
+                    self.on_read_result(ctx, *asker, from, result);
                 }
             }
             _ => {
                 for asker in askers {
-                    self.on_lost(turn, *asker, from);
+                    self.on_lost(ctx, *asker, from);
                 }
             }
         }
     }
 
-    pub(crate) fn on_lost(&mut self, turn: &mut Turn<'_>, asker: Asker, from: Slot) {
-        self.on_read_result(turn, asker, from, ReadResult::Refused(Refusal::Busy));
+    pub(crate) fn on_lost(&mut self, ctx: &mut Context<'_>, asker: Asker, from: Slot) {
+        self.on_read_result(ctx, asker, from, ReadResult::Refused(Refusal::Busy));
     }
 
-    fn on_read_result(&mut self, turn: &mut Turn<'_>, asker: Asker, from: Slot, result: ReadResult) {
+    fn on_read_result(&mut self, ctx: &mut Context<'_>, asker: Asker, from: Slot, result: ReadResult) {
         let Self { gathers, asks, .. } = self;
-        let shared = turn.shared;
+        let shared = ctx.shared;
         let Some(gather) = gathers.get_mut(asker.gather) else { return };
         let noticed = gather.noticed;
         let Some(read) = gather.reads.get_mut(asker.index as usize) else { return };
         let Progress::Asking(op) = &mut read.progress else { return };
         if result == ReadResult::Later {
             // Other keys' values filled the reply, or were nearer than its disk. So the home is not slow.
-            gather.deadline = gather.deadline.max(turn.mono().after(READ_TIMEOUT));
-            read.hedge_at = turn.mono().after(HEDGE_AFTER_MAX);
-            let how = How { epoch: turn.topology.epoch(), want: Want::Value, noticed };
+            gather.deadline = gather.deadline.max(ctx.mono().after(READ_TIMEOUT));
+            read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
+            let how = How { epoch: ctx.topology.epoch(), want: Want::Value, noticed };
             return asks.push_again(from, how, asker, &read.key);
         }
         op.on_result(from, result);
-        let mut reader = Reader { shared, topology: turn.topology, now: turn.now, noticed, asks, from_disk: None };
+        let mut reader = Reader { shared, topology: ctx.topology, now: ctx.now, noticed, asks, from_disk: None };
         let next = reader.go_on(asker, read);
         let look_at = read.hedge_at;
-        self.wait_or_end(turn, asker, next, look_at);
+        self.wait_or_end(ctx, asker, next, look_at);
     }
 
     #[inline(always)]
-    fn wait_or_end(&mut self, turn: &mut Turn<'_>, asker: Asker, next: Next, look_at: Mono) {
+    fn wait_or_end(&mut self, ctx: &mut Context<'_>, asker: Asker, next: Next, look_at: Mono) {
         if matches!(next, Next::Wait) && self.gathers.wake_at(asker.gather).is_some_and(|at| at > look_at) {
-            self.gathers.set_timer(look_at, asker.gather, turn);
+            self.gathers.set_timer(look_at, asker.gather, ctx);
         }
-        self.after_steps(turn, asker, next);
+        self.after_steps(ctx, asker, next);
     }
 
-    fn after_steps(&mut self, turn: &mut Turn<'_>, asker: Asker, next: Next) {
+    fn after_steps(&mut self, ctx: &mut Context<'_>, asker: Asker, next: Next) {
         match next {
             Next::Wait => {}
-            Next::Done => self.end_read(turn, asker.gather, false),
-            Next::Unmet => self.end_read(turn, asker.gather, true),
+            Next::Done => self.end_read(ctx, asker.gather, false),
+            Next::Unmet => self.end_read(ctx, asker.gather, true),
             Next::Confirm => {
                 let Some(gather) = self.gathers.get(asker.gather) else { return };
                 // The keys of one request share their bytes. A written key lives longer and needs its own.
                 let key = key_of(gather.reads[asker.index as usize].key.as_bytes());
                 let (target, deadline) =
                     (Target { key, level: gather.level, is_background: !gather.noticed }, gather.deadline);
-                turn.counters.read_repairs.increment();
+                ctx.counters.read_repairs.increment();
                 self.disputed.push_back(Disputed { asker, target, deadline });
             }
         }
     }
 
     /// The leader has made the homes agree, or could not.
-    pub(crate) fn on_confirmed(&mut self, turn: &mut Turn<'_>, asker: Asker, outcome: Option<Outcome>) {
+    pub(crate) fn on_confirmed(&mut self, ctx: &mut Context<'_>, asker: Asker, outcome: Option<Outcome>) {
         let Some(gather) = self.gathers.get(asker.gather) else { return };
         let before = match gather.reads.get(asker.index as usize).map(|read| &read.progress) {
             Some(Progress::Confirming(before)) => *before,
@@ -305,11 +305,11 @@ impl<M> Reads<M> {
             Some(_) => Ok(None),
             None => Err(()),
         };
-        self.set_result(turn, asker, result);
+        self.set_result(ctx, asker, result);
     }
 
     /// The result of a key that a write has read; `Err` when too few homes could answer.
-    pub(crate) fn set_result(&mut self, turn: &mut Turn<'_>, asker: Asker, result: Result<Found, ()>) {
+    pub(crate) fn set_result(&mut self, ctx: &mut Context<'_>, asker: Asker, result: Result<Found, ()>) {
         let Some(gather) = self.gathers.get_mut(asker.gather) else { return };
         let Some(read) = gather.reads.get_mut(asker.index as usize) else { return };
         if matches!(read.progress, Progress::Done(_)) {
@@ -317,40 +317,40 @@ impl<M> Reads<M> {
         }
         let is_unmet = result.is_err();
         read.progress = Progress::Done(result.unwrap_or_default());
-        self.end_read(turn, asker.gather, is_unmet);
+        self.end_read(ctx, asker.gather, is_unmet);
     }
 
     /// One key has its result, or is unmet. After the last key the client gets its answer.
-    fn end_read(&mut self, turn: &mut Turn<'_>, id: OpId, is_unmet: bool) {
+    fn end_read(&mut self, ctx: &mut Context<'_>, id: OpId, is_unmet: bool) {
         let Some(gather) = self.gathers.get_mut(id) else { return };
         gather.waiting -= 1;
         if is_unmet {
             gather.unmet = true;
-            turn.counters.reads_unmet.increment();
+            ctx.counters.reads_unmet.increment();
         }
         if gather.waiting == 0 {
-            self.finish_gather(turn, id);
+            self.finish_gather(ctx, id);
         }
     }
 
-    fn finish_gather(&mut self, turn: &mut Turn<'_>, id: OpId) {
-        let Some(gather) = self.gathers.close(id, turn) else { return };
+    fn finish_gather(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(gather) = self.gathers.close(id, ctx) else { return };
         let Gather { shape, mut reads, missing, unmet, begun, .. } = gather;
         if let Some(begun) = begun {
-            self.hedging.on_ended(turn.mono().since(begun));
+            self.hedging.on_ended(ctx.mono().since(begun));
         }
         match shape {
             Shape::Values { ticket, with_cas, touching } => {
                 for (read, why) in reads.iter().zip(&missing) {
                     let size = read.found().map(|(item, _)| item.value.len());
-                    turn.tell_fetch(ticket, &read.key, size.ok_or(*why));
+                    ctx.tell_fetch(ticket, &read.key, size.ok_or(*why));
                 }
-                let response = if unmet && turn.shared.levels.unmet() == Unmet::Error {
-                    Response::Unmet(turn.shared.unmet_text(turn.topology, None))
+                let response = if unmet && ctx.shared.levels.unmet() == Unmet::Error {
+                    Response::Unmet(ctx.shared.unmet_text(ctx.topology, None))
                 } else {
-                    values_response(turn, reads, with_cas, touching)
+                    values_response(ctx, reads, with_cas, touching)
                 };
-                turn.effects.push(Effect::Respond(ticket, response));
+                ctx.effects.push(Effect::Respond(ticket, response));
             }
             Shape::Meta(call) => {
                 if let Some(Read { key, progress, .. }) = reads.pop() {

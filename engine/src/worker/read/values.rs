@@ -6,24 +6,24 @@ use memring_protocol::key::Key;
 use memring_protocol::text::{Keys, Response};
 
 use super::gather::{KeyReads, Progress, Read};
-use crate::worker::runtime::turn::Turn;
+use crate::worker::runtime::context::Context;
 
-pub(super) fn values_response(turn: &Turn<'_>, reads: KeyReads, with_cas: bool, touching: bool) -> Response {
-    turn.shared.details.note_reads(reads.iter().map(|read| (&read.key, read.found().is_some())));
+pub(super) fn values_response(ctx: &Context<'_>, reads: KeyReads, with_cas: bool, touching: bool) -> Response {
+    ctx.shared.details.note_reads(reads.iter().map(|read| (&read.key, read.found().is_some())));
     let count = reads.len() as u64;
     let mut values: Vec<(Bytes, Item)> = Vec::with_capacity(reads.len());
     for Read { key, progress, .. } in reads {
         let found = if let Progress::Done(found) = progress { found } else { None };
         if !touching {
-            turn.tally.count_in_namespace(key.as_bytes(), found.is_some());
+            ctx.tally.count_in_namespace(key.as_bytes(), found.is_some());
         }
         if let Some((item, _)) = found {
-            turn.tally.count_hit(touching, key.len(), item.value.len());
+            ctx.tally.count_hit(touching, key.len(), item.value.len());
             values.push((key.into_bytes(), item));
         }
     }
     let hits = values.len() as u64;
-    turn.tally.count_reads(touching, hits, count - hits);
+    ctx.tally.count_reads(touching, hits, count - hits);
     Response::Values { with_cas, values }
 }
 

@@ -12,9 +12,9 @@ use memring_protocol::message::{Message, Request, RequestId};
 use memring_protocol::version::Slot;
 use smallvec::SmallVec;
 
+use super::context::Context;
 use super::purpose::{Purpose, hops_of};
 use super::slab::{Place, Slab};
-use super::turn::Turn;
 use crate::effect::Effect;
 use crate::now::Mono;
 use crate::state::peers::{CALL_TIMEOUT, Replies};
@@ -192,7 +192,7 @@ impl Calls {
     }
 }
 
-impl Turn<'_> {
+impl Context<'_> {
     /// Sends a request to a member. False if its address is unknown or too many calls are open: nothing was sent.
     pub(crate) fn call(&mut self, slot: Slot, purpose: Purpose, request: Request) -> bool {
         self.call_or_give_back(slot, purpose, request).is_ok()

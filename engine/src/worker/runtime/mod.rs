@@ -4,6 +4,7 @@
 
 pub(crate) mod block;
 pub(crate) mod calls;
+pub(crate) mod context;
 pub(crate) mod loads;
 pub(crate) mod ops;
 pub(crate) mod purpose;
@@ -11,5 +12,4 @@ mod slab;
 pub(crate) mod spare;
 pub(crate) mod tally;
 pub(crate) mod timers;
-pub(crate) mod turn;
 pub(crate) mod watching;

@@ -2,9 +2,9 @@
 //!
 //! Must not know what an operation does.
 
+use super::context::Context;
 use super::slab::{Place, Slab};
 use super::timers::Timer;
-use super::turn::Turn;
 use crate::now::Mono;
 
 /// The number of an operation. It is not used again for the next operation in the same place.
@@ -45,17 +45,17 @@ impl<T> Ops<T> {
 
     /// Ends an operation and its timer.
     #[inline]
-    pub(crate) fn close(&mut self, id: OpId, turn: &mut Turn<'_>) -> Option<T> {
+    pub(crate) fn close(&mut self, id: OpId, ctx: &mut Context<'_>) -> Option<T> {
         let Running { op, wake_at } = self.running.remove(place_of(id))?;
         if let Some(at) = wake_at {
-            turn.timers.cancel(at);
+            ctx.timers.cancel(at);
         }
         Some(op)
     }
 
     /// Like [`Ops::close`], for an operation that nobody needs any more: it is dropped in place.
-    pub(crate) fn discard(&mut self, id: OpId, turn: &mut Turn<'_>) {
-        self.clear_timer(id, turn);
+    pub(crate) fn discard(&mut self, id: OpId, ctx: &mut Context<'_>) {
+        self.clear_timer(id, ctx);
         self.running.discard(place_of(id));
     }
 
@@ -69,19 +69,19 @@ impl<T> Ops<T> {
         self.running.get_mut(place_of(id)).map(|running| &mut running.op)
     }
 
-    fn clear_timer(&mut self, id: OpId, turn: &mut Turn<'_>) {
+    fn clear_timer(&mut self, id: OpId, ctx: &mut Context<'_>) {
         if let Some(at) = self.running.get_mut(place_of(id)).and_then(|running| running.wake_at.take()) {
-            turn.timers.cancel(at);
+            ctx.timers.cancel(at);
         }
     }
 
     /// Wakes an operation at `at`, and at no time set before.
-    pub(crate) fn set_timer(&mut self, at: Mono, id: OpId, turn: &mut Turn<'_>) {
+    pub(crate) fn set_timer(&mut self, at: Mono, id: OpId, ctx: &mut Context<'_>) {
         let Some(running) = self.running.get_mut(place_of(id)) else { return };
         if let Some(at) = running.wake_at {
-            turn.timers.cancel(at);
+            ctx.timers.cancel(at);
         }
-        running.wake_at = Some(turn.timers.insert(at, (self.timer)(id)));
+        running.wake_at = Some(ctx.timers.insert(at, (self.timer)(id)));
     }
 
     /// Whether an operation exists and has no timer.

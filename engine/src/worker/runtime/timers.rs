@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timer_that_is_over_when_it_is_set_is_due_in_the_next_turn() {
+    fn a_timer_in_the_past_is_due_in_the_next_step() {
         let mut world = World::new();
         world.fire(Mono(5_000_000));
         world.timers().insert(Mono(3), Timer::Replay);

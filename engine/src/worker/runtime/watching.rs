@@ -6,7 +6,7 @@
 use memring_protocol::key::Key;
 use memring_protocol::text::WatchKinds;
 
-use super::turn::Turn;
+use super::context::Context;
 use crate::effect::{Effect, Ticket};
 use crate::event::{Event, StoreStatus, StoreWord};
 use crate::store::{Listing, Missing, class_of, item_size};
@@ -29,7 +29,7 @@ impl Before {
     }
 }
 
-impl Turn<'_> {
+impl Context<'_> {
     /// Tells of a client's lookup of a key.
     pub(crate) fn tell_fetch(&mut self, ticket: Ticket, key: &Key, found: Result<usize, Missing>) {
         if self.shared.watched().has(WatchKinds::FETCHERS) {

@@ -18,7 +18,7 @@ use crate::cluster::look::{Look, OwnCopy};
 use crate::cluster::mutation::{Change, Put, is_blind, is_unordered_at_one, mutate, with_token};
 use crate::state::standings::Lead;
 use crate::store::{self, Held, Updated};
-use crate::worker::runtime::turn::Turn;
+use crate::worker::runtime::context::Context;
 
 /// The result of applying an order to the store.
 pub(crate) enum Applied {
@@ -50,15 +50,15 @@ pub(crate) struct Lookup {
 
 impl Lookup {
     /// Whether a further answer could prove what the present ones do not.
-    pub(super) fn can_learn_more(&self, turn: &Turn<'_>, key: &Key) -> bool {
-        let store = &turn.shared.store;
+    pub(super) fn can_learn_more(&self, ctx: &Context<'_>, key: &Key) -> bool {
+        let store = &ctx.shared.store;
         let own =
-            self.own_copy(turn, key, store.version(turn.cluster(), key, false), store.eviction_mark(key.partition()));
+            self.own_copy(ctx, key, store.version(ctx.cluster(), key, false), store.eviction_mark(key.partition()));
         self.look.is_waiting() && !self.look.proves_newest(own)
     }
 
-    fn own_copy(&self, turn: &Turn<'_>, key: &Key, version: Option<Version>, eviction_mark: EvictionMark) -> OwnCopy {
-        let was_quiet = turn.shared.standings.changes_begun(key.partition()) == self.changes_ended;
+    fn own_copy(&self, ctx: &Context<'_>, key: &Key, version: Option<Version>, eviction_mark: EvictionMark) -> OwnCopy {
+        let was_quiet = ctx.shared.standings.changes_begun(key.partition()) == self.changes_ended;
         OwnCopy { version, eviction_mark, was_quiet }
     }
 }
@@ -77,19 +77,19 @@ enum Knowledge {
 }
 
 /// Applies the mutation under the shard lock, in the term of `lead`.
-pub(crate) fn apply_order(turn: &Turn<'_>, order: &Order, lead: Lead) -> Applied {
-    let (shared, request, now) = (turn.shared, &order.request, turn.cluster());
-    let (me, partition, blind) = (member(turn), request.key.partition(), is_blind(&request.mutation));
+pub(crate) fn apply_order(ctx: &Context<'_>, order: &Order, lead: Lead) -> Applied {
+    let (shared, request, now) = (ctx.shared, &order.request, ctx.cluster());
+    let (me, partition, blind) = (member(ctx), request.key.partition(), is_blind(&request.mutation));
     let decide = |held: &Held<'_>| -> (store::Change<'_>, Applied) {
         if held.promised() != lead.ballot {
             return (store::Change::Keep, Applied::Deposed);
         }
-        let (knowledge, found) = if blind || knows_newest(turn, request, held, lead) {
+        let (knowledge, found) = if blind || knows_newest(ctx, request, held, lead) {
             (Knowledge::Newest, None)
         } else if let Some(lookup) = order.looked.as_deref().filter(|lookup| lookup.ballot == lead.ballot) {
             // What has expired here may be newer than what another home still has.
             let found = lookup.look.newest().filter(|entry| held.version() < Some(entry.version));
-            (weigh(turn, request, lookup, held), found)
+            (weigh(ctx, request, lookup, held), found)
         } else {
             return (store::Change::Keep, Applied::Look);
         };
@@ -100,8 +100,8 @@ pub(crate) fn apply_order(turn: &Turn<'_>, order: &Order, lead: Lead) -> Applied
         }
         let base = if is_proven && !blind { newest(held.entry(), found.cloned()) } else { None };
         let item = base.as_ref().and_then(|entry| entry.live_item(now));
-        let (outcome, change) = mutate(&request.mutation, item, held.seen(), value_bytes_max(turn, request));
-        turn.tally.count_order(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
+        let (outcome, change) = mutate(&request.mutation, item, held.seen(), value_bytes_max(ctx, request));
+        ctx.tally.count_order(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
         let must_stay_absent = match knowledge {
             Knowledge::Newest | Knowledge::NoCopy => false,
             Knowledge::Unprovable => true,
@@ -159,19 +159,19 @@ fn unchanged<'a>(held: &Held<'_>, entry: Option<&Entry>, noticed: bool) -> store
 }
 
 /// Whether the leader knows the newest version of a key without asking. Every write of its term has passed through its store.
-fn knows_newest(turn: &Turn<'_>, request: &WriteRequest, held: &Held<'_>, lead: Lead) -> bool {
+fn knows_newest(ctx: &Context<'_>, request: &WriteRequest, held: &Held<'_>, lead: Lead) -> bool {
     match held.version() {
         Some(version) => lead.whole || version.ballot == lead.ballot,
-        None => lead.whole && (held.eviction_mark() == EvictionMark::NONE || !has_other_replicas(turn, request)),
+        None => lead.whole && (held.eviction_mark() == EvictionMark::NONE || !has_other_replicas(ctx, request)),
     }
 }
 
 #[cold]
-fn weigh(turn: &Turn<'_>, request: &WriteRequest, lookup: &Lookup, held: &Held<'_>) -> Knowledge {
-    let (look, own) = (&lookup.look, lookup.own_copy(turn, &request.key, held.version(), held.eviction_mark()));
+fn weigh(ctx: &Context<'_>, request: &WriteRequest, lookup: &Lookup, held: &Held<'_>) -> Knowledge {
+    let (look, own) = (&lookup.look, lookup.own_copy(ctx, &request.key, held.version(), held.eviction_mark()));
     // A replica that joins may have copied the key, and was not asked.
-    let is_stable = turn.topology.epoch() == lookup.epoch
-        && turn.topology.layout().is_some_and(|layout| layout.next_replicas(request.key.partition()).is_none());
+    let is_stable = ctx.topology.epoch() == lookup.epoch
+        && ctx.topology.layout().is_some_and(|layout| layout.next_replicas(request.key.partition()).is_none());
     let has_seen_all = look.is_complete() && is_stable && own.was_quiet;
     if has_seen_all && own.version.is_none() && look.newest().is_none() {
         Knowledge::NoCopy
@@ -187,24 +187,24 @@ fn weigh(turn: &Turn<'_>, request: &WriteRequest, lookup: &Lookup, held: &Held<'
 /// A replay ends with this order, although its replica may still be outdated. So each replica that has not answered gets a hint, whose
 /// version is of no term: replaying such a hint confirms the key again.
 #[cold]
-pub(super) fn confirm_again_later(turn: &Turn<'_>, order: &Order, ballot: Ballot) {
-    let (Some(lookup), Some(me), true) = (&order.looked, turn.topology.me(), order.request.is_background) else {
+pub(super) fn confirm_again_later(ctx: &Context<'_>, order: &Order, ballot: Ballot) {
+    let (Some(lookup), Some(me), true) = (&order.looked, ctx.topology.me(), order.request.is_background) else {
         return;
     };
     let version =
-        Version { ballot: Ballot(ballot.0 - 1), stamp: turn.shared.clock.stamp(turn.cluster(), me, Stamp::ZERO) };
-    lookup.look.unheard().for_each(|slot| turn.shared.keep_hint(slot, &order.request.key, version));
+        Version { ballot: Ballot(ballot.0 - 1), stamp: ctx.shared.clock.stamp(ctx.cluster(), me, Stamp::ZERO) };
+    lookup.look.unheard().for_each(|slot| ctx.shared.keep_hint(slot, &order.request.key, version));
 }
 
 /// Applies a set or delete at level one. This home makes the stamp, and versions alone decide between writes. Returns
 /// the entry that the others must hold, if anything changed.
-pub(crate) fn apply_unordered(turn: &Turn<'_>, request: &WriteRequest) -> (Outcome, Option<Entry>) {
-    let (shared, now, me) = (turn.shared, turn.cluster(), member(turn));
+pub(crate) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (Outcome, Option<Entry>) {
+    let (shared, now, me) = (ctx.shared, ctx.cluster(), member(ctx));
     let decide = |held: &Held<'_>| {
         let entry = if is_blind(&request.mutation) { None } else { held.entry() };
         let item = entry.as_ref().and_then(|entry| entry.live_item(now));
-        let (outcome, change) = mutate(&request.mutation, item, held.seen(), value_bytes_max(turn, request));
-        turn.tally.count_order(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
+        let (outcome, change) = mutate(&request.mutation, item, held.seen(), value_bytes_max(ctx, request));
+        ctx.tally.count_order(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
         let version = held.version().unwrap_or_default();
         let ballot = held.promised().max(version.ballot);
         let next = || Version { ballot, stamp: shared.clock.stamp(now, me, version.stamp) };
@@ -222,34 +222,34 @@ pub(crate) fn apply_unordered(turn: &Turn<'_>, request: &WriteRequest) -> (Outco
 
 /// Stores a set at level one that another home has made, with the stamp that it gave. The entry also arrives from
 /// there. False if there is no room.
-pub(crate) fn apply_alike(turn: &Turn<'_>, key: &Key, mutation: &Mutation, stamp: Stamp) -> bool {
-    turn.shared.clock.observe(stamp);
+pub(crate) fn apply_alike(ctx: &Context<'_>, key: &Key, mutation: &Mutation, stamp: Stamp) -> bool {
+    ctx.shared.clock.observe(stamp);
     let decide = |held: &Held<'_>| {
         let before = held.version().unwrap_or_default();
         let version = Version { ballot: held.promised().max(before.ballot), stamp };
         if version <= before {
             return (store::Change::Keep, ());
         }
-        let (outcome, change) = mutate(mutation, None, held.seen(), turn.shared.settings().item_bytes_max);
+        let (outcome, change) = mutate(mutation, None, held.seen(), ctx.shared.settings().item_bytes_max);
         match make(mutation, outcome, change, || version) {
             Made::New(_, change, _) => (change, ()),
             Made::Same(_) => (store::Change::Keep, ()),
         }
     };
-    let (updated, ()) = turn.shared.store.update(turn.cluster(), key, decide);
+    let (updated, ()) = ctx.shared.store.update(ctx.cluster(), key, decide);
     matches!(updated, Updated::Kept | Updated::Put)
 }
 
-fn has_other_replicas(turn: &Turn<'_>, request: &WriteRequest) -> bool {
-    turn.topology.layout().is_some_and(|layout| layout.all_replicas(request.key.partition()).len() > 1)
+fn has_other_replicas(ctx: &Context<'_>, request: &WriteRequest) -> bool {
+    ctx.topology.layout().is_some_and(|layout| layout.all_replicas(request.key.partition()).len() > 1)
 }
 
-fn value_bytes_max(turn: &Turn<'_>, request: &WriteRequest) -> usize {
-    turn.shared.settings().item_bytes_max.saturating_sub(request.key.len())
+fn value_bytes_max(ctx: &Context<'_>, request: &WriteRequest) -> usize {
+    ctx.shared.settings().item_bytes_max.saturating_sub(request.key.len())
 }
 
-fn member(turn: &Turn<'_>) -> Slot {
-    turn.topology.me().expect("orders are admitted by members only")
+fn member(ctx: &Context<'_>) -> Slot {
+    ctx.topology.me().expect("orders are admitted by members only")
 }
 
 /// The effect of a change on a key.

@@ -10,83 +10,83 @@ use memring_protocol::version::{Slot, Version};
 use super::order::{Order, Orders, Stage};
 use crate::state::standings::Lead;
 use crate::store::Applied;
+use crate::worker::runtime::context::Context;
 use crate::worker::runtime::loads::Waiter;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
-use crate::worker::runtime::turn::Turn;
 
 /// When an order is tried again whose value was in memory still, or found too many waiting.
 const AGAIN_AFTER: Duration = Duration::from_millis(1);
 
 impl Orders {
     #[cold]
-    pub(super) fn on_away(&mut self, turn: &mut Turn<'_>, id: OpId, lead: Lead) {
+    pub(super) fn on_away(&mut self, ctx: &mut Context<'_>, id: OpId, lead: Lead) {
         let Some(order) = self.orders.get_mut(id) else { return };
-        if let Some((from, version)) = touch(turn, order, lead) {
-            return self.spread_touch(turn, id, from, version);
+        if let Some((from, version)) = touch(ctx, order, lead) {
+            return self.spread_touch(ctx, id, from, version);
         }
-        let is_loading = turn.load(&order.request.key, Waiter::Order(id));
+        let is_loading = ctx.load(&order.request.key, Waiter::Order(id));
         order.stage = if is_loading { Stage::Load } else { Stage::Lead };
-        let at = if is_loading { order.deadline } else { turn.mono().after(AGAIN_AFTER) };
-        self.orders.set_timer(at, id, turn);
+        let at = if is_loading { order.deadline } else { ctx.mono().after(AGAIN_AFTER) };
+        self.orders.set_timer(at, id, ctx);
     }
 
     /// The value is here, or evicted.
-    pub(crate) fn on_loaded(&mut self, turn: &mut Turn<'_>, id: OpId) {
+    pub(crate) fn on_loaded(&mut self, ctx: &mut Context<'_>, id: OpId) {
         if let Some(Order { stage: stage @ Stage::Load, .. }) = self.orders.get_mut(id) {
             *stage = Stage::Lead;
-            self.advance(turn, id);
+            self.advance(ctx, id);
         }
     }
 
     /// What a home says to a touch without the value; `None` when the answer is lost.
     #[cold]
-    pub(crate) fn on_touch_reply(&mut self, turn: &mut Turn<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
+    pub(crate) fn on_touch_reply(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
         let Some(order) = self.orders.get(id) else { return };
         match reply {
-            None => self.on_replicate_lost(turn, id, from),
+            None => self.on_replicate_lost(ctx, id, from),
             Some(Reply::Replicate(said)) if said != Acknowledgement::Refused(Refusal::Busy) => {
-                self.on_acknowledgement(turn, id, from, said);
+                self.on_acknowledgement(ctx, id, from, said);
             }
             // It lacks the value, or is of an earlier release.
-            Some(_) if turn.load(&order.request.key, Waiter::Touch(id, from)) => {}
-            Some(_) => self.send_touched(turn, id, from),
+            Some(_) if ctx.load(&order.request.key, Waiter::Touch(id, from)) => {}
+            Some(_) => self.send_touched(ctx, id, from),
         }
     }
 
     /// Sends a home the whole entry that a touch has made, or a later one of the same term.
-    pub(crate) fn send_touched(&mut self, turn: &mut Turn<'_>, id: OpId, to: Slot) {
+    pub(crate) fn send_touched(&mut self, ctx: &mut Context<'_>, id: OpId, to: Slot) {
         let Some(Order { request, stage: Stage::Spread(spread), .. }) = self.orders.get(id) else { return };
         let Some(made) = spread.version() else { return };
-        let held = turn.shared.store.peek(turn.cluster(), &request.key);
+        let held = ctx.shared.store.peek(ctx.cluster(), &request.key);
         let entry = held.filter(|entry| entry.version >= made && entry.version.ballot == made.ballot);
         let whole = Replicate {
-            epoch: turn.topology.epoch(),
+            epoch: ctx.topology.epoch(),
             fence: Some(made.ballot),
             key: request.key.clone(),
             entry,
             resend: None,
         };
-        if whole.entry.is_none() || !turn.call(to, Purpose::Replicate(id), Request::Replicate(whole)) {
-            self.on_replicate_lost(turn, id, to);
+        if whole.entry.is_none() || !ctx.call(to, Purpose::Replicate(id), Request::Replicate(whole)) {
+            self.on_replicate_lost(ctx, id, to);
         }
     }
 }
 
 /// Applies an order to the stub, if it is a touch and no other home has a newer entry. Returns the old and the new version.
-fn touch(turn: &Turn<'_>, order: &Order, lead: Lead) -> Option<(Version, Version)> {
-    let (shared, request, now) = (turn.shared, &order.request, turn.cluster());
+fn touch(ctx: &Context<'_>, order: &Order, lead: Lead) -> Option<(Version, Version)> {
+    let (shared, request, now) = (ctx.shared, &order.request, ctx.cluster());
     let Mutation::Touch(expiry) = request.mutation else { return None };
     let (from, value_len) = shared.store.version_away(now, &request.key)?;
     if order.looked.as_deref().and_then(|lookup| lookup.look.newest()).is_some_and(|found| found.version > from) {
         return None;
     }
-    let to = Version { ballot: lead.ballot, stamp: shared.clock.stamp(now, turn.topology.me()?, from.stamp) };
+    let to = Version { ballot: lead.ballot, stamp: shared.clock.stamp(now, ctx.topology.me()?, from.stamp) };
     shared.standings.begin_change(request.key.partition());
     if shared.store.touch(now, &request.key, from, to, expiry) != Some(Applied::Stored) {
         shared.standings.end_change(request.key.partition());
         return None;
     }
-    turn.tally.count_order(request.key.len(), &request.mutation, Some(value_len), &Outcome::Touched);
+    ctx.tally.count_order(request.key.len(), &request.mutation, Some(value_len), &Outcome::Touched);
     Some((from, to))
 }

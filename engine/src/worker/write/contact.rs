@@ -13,9 +13,9 @@ use memring_protocol::version::Slot;
 
 use super::order::{Orders, Stage};
 use crate::now::Mono;
+use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
-use crate::worker::runtime::turn::Turn;
 
 /// A home that has not answered after this time is asked again: the question may be lost.
 const ASKED_AGAIN_AFTER: Duration = Duration::from_millis(50);
@@ -29,79 +29,79 @@ pub(super) struct Renewal {
 
 impl Orders {
     /// Lets an order wait for contact with its partition's homes, or refuses it if too few can answer.
-    pub(super) fn await_touch(&mut self, turn: &mut Turn<'_>, partition: Partition, id: OpId) {
-        self.ask_for_touch(turn, partition);
-        if !self.may_be_in_touch(turn, partition) {
-            return self.refuse(turn, id, Refusal::Recovering);
+    pub(super) fn await_touch(&mut self, ctx: &mut Context<'_>, partition: Partition, id: OpId) {
+        self.ask_for_touch(ctx, partition);
+        if !self.may_be_in_touch(ctx, partition) {
+            return self.refuse(ctx, id, Refusal::Recovering);
         }
         let Some(order) = self.orders.get_mut(id) else { return };
-        let look_at = turn.mono().after(ASKED_AGAIN_AFTER).min(order.deadline);
+        let look_at = ctx.mono().after(ASKED_AGAIN_AFTER).min(order.deadline);
         if !matches!(order.stage, Stage::Touch) {
             order.stage = Stage::Touch;
             self.renewal.waiting.push(id);
         }
-        self.orders.set_timer(look_at, id, turn);
+        self.orders.set_timer(look_at, id, ctx);
     }
 
     /// Asks the homes of a partition that this node is not in touch with.
-    fn ask_for_touch(&mut self, turn: &mut Turn<'_>, partition: Partition) {
-        let now = turn.mono();
+    fn ask_for_touch(&mut self, ctx: &mut Context<'_>, partition: Partition) {
+        let now = ctx.mono();
         self.renewal.asked.retain(|(_, at)| now.since(*at) < ASKED_AGAIN_AFTER);
-        for replica in turn.topology.layout().map_or(&[][..], |layout| layout.replicas(partition)) {
-            let is_known = Some(*replica) == turn.topology.me() || turn.shared.contact.is(now, *replica);
-            if is_known || self.renewal.has_asked(*replica) || !turn.shared.can_answer(turn.topology, *replica) {
+        for replica in ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(partition)) {
+            let is_known = Some(*replica) == ctx.topology.me() || ctx.shared.contact.is(now, *replica);
+            if is_known || self.renewal.has_asked(*replica) || !ctx.shared.can_answer(ctx.topology, *replica) {
                 continue;
             }
-            let nothing = Request::Fetch(FetchRequest { epoch: turn.topology.epoch(), wants: Vec::new() });
-            if turn.call(*replica, Purpose::Contact(now), nothing) {
+            let nothing = Request::Fetch(FetchRequest { epoch: ctx.topology.epoch(), wants: Vec::new() });
+            if ctx.call(*replica, Purpose::Contact(now), nothing) {
                 self.renewal.asked.push((*replica, now));
             }
         }
     }
 
     /// Whether this node is in touch with a majority of the homes, or can be once those that were asked answer.
-    fn may_be_in_touch(&self, turn: &Turn<'_>, partition: Partition) -> bool {
-        let replicas = turn.topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
+    fn may_be_in_touch(&self, ctx: &Context<'_>, partition: Partition) -> bool {
+        let replicas = ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
         let counts = |replica: &&Slot| {
-            let is_there = Some(**replica) == turn.topology.me() || turn.shared.contact.is(turn.mono(), **replica);
+            let is_there = Some(**replica) == ctx.topology.me() || ctx.shared.contact.is(ctx.mono(), **replica);
             is_there || self.renewal.has_asked(**replica)
         };
         replicas.iter().filter(counts).count() >= majority(replicas.len())
     }
 
     /// The flushes that a home knows, asked at `sent`; `None` if its answer is lost.
-    pub(crate) fn on_touched(&mut self, turn: &mut Turn<'_>, from: Slot, sent: Mono, reply: Option<Reply>) {
+    pub(crate) fn on_touched(&mut self, ctx: &mut Context<'_>, from: Slot, sent: Mono, reply: Option<Reply>) {
         self.renewal.asked.retain(|(slot, _)| *slot != from);
         if let Some(Reply::Fetch(page)) = reply {
-            turn.shared.merge_flushes_of(&page);
-            turn.shared.contact.note(from, sent);
+            ctx.shared.merge_flushes_of(&page);
+            ctx.shared.contact.note(from, sent);
         }
-        self.go_on_in_touch(turn);
+        self.go_on_in_touch(ctx);
     }
 
     /// Continues the orders whose partition is in touch, before any that comes later. Refuses those for which too few
     /// homes can still answer.
-    pub(super) fn go_on_in_touch(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn go_on_in_touch(&mut self, ctx: &mut Context<'_>) {
         for id in std::mem::take(&mut self.renewal.waiting) {
             let Some(order) = self.orders.get_mut(id) else { continue };
             let partition = order.request.key.partition();
-            if turn.shared.is_in_touch(turn.mono(), turn.topology, partition) {
+            if ctx.shared.is_in_touch(ctx.mono(), ctx.topology, partition) {
                 order.stage = Stage::Lead;
-                self.advance(turn, id);
-            } else if self.may_be_in_touch(turn, partition) {
+                self.advance(ctx, id);
+            } else if self.may_be_in_touch(ctx, partition) {
                 self.renewal.waiting.push(id);
             } else {
-                self.refuse(turn, id, Refusal::Recovering);
+                self.refuse(ctx, id, Refusal::Recovering);
             }
         }
     }
 
     /// An order has waited for a while: a ping may have renewed the contact, or an answer is lost.
-    pub(super) fn on_touch_timer(&mut self, turn: &mut Turn<'_>, partition: Partition, id: OpId) {
-        if turn.shared.is_in_touch(turn.mono(), turn.topology, partition) {
-            self.go_on_in_touch(turn);
+    pub(super) fn on_touch_timer(&mut self, ctx: &mut Context<'_>, partition: Partition, id: OpId) {
+        if ctx.shared.is_in_touch(ctx.mono(), ctx.topology, partition) {
+            self.go_on_in_touch(ctx);
         } else {
-            self.await_touch(turn, partition, id);
+            self.await_touch(ctx, partition, id);
         }
     }
 }

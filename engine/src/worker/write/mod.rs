@@ -31,10 +31,10 @@ use self::operation::{after_doubt, extra_timeout, is_unordered};
 use self::order::{Orders, Origin, WRITE_TIMEOUT};
 use self::own_copy::Fetching;
 use self::takeover::round_at;
+use super::runtime::context::Context;
 use super::runtime::ops::{OpId, Ops};
 use super::runtime::purpose::{Attempt, Purpose};
 use super::runtime::timers::Timer;
-use super::runtime::turn::Turn;
 use crate::cluster::mutation::is_repeatable;
 use crate::cluster::quorum::Slots;
 use crate::now::Mono;
@@ -100,17 +100,17 @@ impl<P> Writes<P> {
     /// Starts a write at the level of the request or of its key. `deadline` replaces the usual one.
     pub(crate) fn start(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         target: Target,
         mutation: Mutation,
         parent: P,
         deadline: Option<Mono>,
     ) {
         let Target { key, level, is_background } = target;
-        let replicas = turn.topology.layout().map_or(0, |layout| layout.replicas(key.partition()).len());
-        let level = level.unwrap_or_else(|| turn.shared.write_level(turn.topology, key.as_bytes()));
-        let copies = turn.shared.copies_wanted(turn.topology, &key, level, &mutation);
-        let deadline = deadline.unwrap_or_else(|| turn.mono().after(WRITE_TIMEOUT + extra_timeout(&mutation)));
+        let replicas = ctx.topology.layout().map_or(0, |layout| layout.replicas(key.partition()).len());
+        let level = level.unwrap_or_else(|| ctx.shared.write_level(ctx.topology, key.as_bytes()));
+        let copies = ctx.shared.copies_wanted(ctx.topology, &key, level, &mutation);
+        let deadline = deadline.unwrap_or_else(|| ctx.mono().after(WRITE_TIMEOUT + extra_timeout(&mutation)));
         let write = Write {
             key,
             mutation,
@@ -137,38 +137,38 @@ impl<P> Writes<P> {
             return self.end(write, WriteEnd::Unmet(0, copies));
         }
         let id = self.writes.insert(write);
-        self.attempt(turn, id);
+        self.attempt(ctx, id);
     }
 
     /// Asks the home that is most likely the leader. If no home can be asked, waits a little.
-    fn attempt(&mut self, turn: &mut Turn<'_>, id: OpId) {
+    fn attempt(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get(id) else { return };
-        if turn.mono() >= write.deadline || turn.shared.is_in_vain(turn.topology, write.key.partition()) {
+        if ctx.mono() >= write.deadline || ctx.shared.is_in_vain(ctx.topology, write.key.partition()) {
             let needed = write.copies;
-            let Some(write) = self.writes.close(id, turn) else { return };
+            let Some(write) = self.writes.close(id, ctx) else { return };
             self.end(write, WriteEnd::Unmet(0, needed));
             return;
         }
-        let named = write.named.filter(|slot| turn.shared.is_usable(turn.topology, *slot));
-        let target = named.map(|slot| (slot, false)).or_else(|| self.leader_for(turn, write));
+        let named = write.named.filter(|slot| ctx.shared.is_usable(ctx.topology, *slot));
+        let target = named.map(|slot| (slot, false)).or_else(|| self.leader_for(ctx, write));
         let Some(write) = self.writes.get_mut(id) else { return };
         write.named = None;
         let Some((slot, takeover)) = target else {
             write.tried.clear();
             write.asked = None;
-            self.writes.set_timer(turn.mono().after(RETRY_AFTER), id, turn);
+            self.writes.set_timer(ctx.mono().after(RETRY_AFTER), id, ctx);
             return;
         };
         write.asked = Some(slot);
         write.attempt = write.attempt.wrapping_add(1);
         // Rounds follow the clock, so this covers all present terms. If it does not, the leader says so.
-        let round = round_at(turn.cluster()).max(write.above.round()) + ROUNDS_AHEAD;
+        let round = round_at(ctx.cluster()).max(write.above.round()) + ROUNDS_AHEAD;
         write.upto = write.upto.max(Ballot::end_of(round));
         let attempt = Attempt { write: id, number: write.attempt };
         let takeover = takeover || write.takeover;
-        let timeout = write.deadline.since(turn.mono());
+        let timeout = write.deadline.since(ctx.mono());
         let request = WriteRequest {
-            epoch: turn.topology.epoch(),
+            epoch: ctx.topology.epoch(),
             key: write.key.clone(),
             mutation: write.mutation.clone(),
             copies: write.copies_asked,
@@ -178,113 +178,113 @@ impl<P> Writes<P> {
             upto: write.upto,
             timeout_ms: timeout.as_millis() as u32,
         };
-        self.writes.set_timer(turn.mono().after(ATTEMPT_TIMEOUT.min(timeout)), id, turn);
-        if Some(slot) == turn.topology.me() {
-            self.orders.start(turn, Origin::Local(attempt), request);
-        } else if !turn.call(slot, Purpose::Write(attempt), Request::Write(request)) {
-            self.on_lost(turn, attempt, slot, false);
+        self.writes.set_timer(ctx.mono().after(ATTEMPT_TIMEOUT.min(timeout)), id, ctx);
+        if Some(slot) == ctx.topology.me() {
+            self.orders.start(ctx, Origin::Local(attempt), request);
+        } else if !ctx.call(slot, Purpose::Write(attempt), Request::Write(request)) {
+            self.on_lost(ctx, attempt, slot, false);
         }
     }
 
     /// The answer to an attempt. An answer to an abandoned attempt does not count, even a success: a later attempt is
     /// on its way, and would be ordered after the client's next write.
-    pub(crate) fn on_reply(&mut self, turn: &mut Turn<'_>, attempt: Attempt, from: Slot, reply: WriteReply) {
+    pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, attempt: Attempt, from: Slot, reply: WriteReply) {
         let id = attempt.write;
         let Some(write) = self.writes.get(id) else { return };
         let awaited = write.asked == Some(from) && write.attempt == attempt.number;
         if !awaited {
             return;
         }
-        if matches!(reply, WriteReply::Done(Outcome::NotFound)) && self.deletes_elsewhere(turn, id, from) {
-            return self.attempt(turn, id);
+        if matches!(reply, WriteReply::Done(Outcome::NotFound)) && self.deletes_elsewhere(ctx, id, from) {
+            return self.attempt(ctx, id);
         }
         let Some(write) = self.writes.get_mut(id) else { return };
         match reply {
             WriteReply::Done(outcome) => {
-                let Some(write) = self.writes.close(id, turn) else { return };
-                if Some(from) == turn.topology.me() {
+                let Some(write) = self.writes.close(id, ctx) else { return };
+                if Some(from) == ctx.topology.me() {
                     return self.end(write, WriteEnd::Done(outcome));
                 }
-                turn.shared.standings.note_written(write.key.partition(), from, turn.mono());
-                self.end_elsewhere(turn, write, from, outcome);
+                ctx.shared.standings.note_written(write.key.partition(), from, ctx.mono());
+                self.end_elsewhere(ctx, write, from, outcome);
             }
-            WriteReply::Redirect(slot) => self.on_redirect(turn, id, from, slot),
+            WriteReply::Redirect(slot) => self.on_redirect(ctx, id, from, slot),
             WriteReply::Deposed(slot) => {
                 write.in_doubt = true;
-                self.on_redirect(turn, id, from, slot);
+                self.on_redirect(ctx, id, from, slot);
             }
             WriteReply::Refused(refusal) => {
                 match refusal {
                     Refusal::Epoch(_) => {
                         write.asked = None;
-                        self.writes.set_timer(turn.mono().after(RETRY_AFTER), id, turn);
+                        self.writes.set_timer(ctx.mono().after(RETRY_AFTER), id, ctx);
                         return;
                     }
-                    Refusal::Fenced(ballot) => return self.on_later_term(turn, id, from, ballot),
+                    Refusal::Fenced(ballot) => return self.on_later_term(ctx, id, from, ballot),
                     _ => {}
                 }
                 write.tried.push(from);
-                self.attempt(turn, id);
+                self.attempt(ctx, id);
             }
             // Two homes that take over from each other disturb each other only for a moment.
             WriteReply::InDoubt { .. } if is_repeatable(&write.mutation) && write.doubts < DOUBTS_MAX => {
                 write.doubts += 1;
                 write.in_doubt = true;
                 write.asked = None;
-                self.writes.set_timer(turn.mono().after(RETRY_AFTER), id, turn);
+                self.writes.set_timer(ctx.mono().after(RETRY_AFTER), id, ctx);
             }
             WriteReply::InDoubt { acknowledged, needed } => {
-                let Some(write) = self.writes.close(id, turn) else { return };
+                let Some(write) = self.writes.close(id, ctx) else { return };
                 self.end(write, WriteEnd::Unmet(usize::from(acknowledged), usize::from(needed)));
             }
         }
     }
 
     /// `from` names `holder` as the leader. If this node cannot reach `holder`, `from` must take over.
-    fn on_redirect(&mut self, turn: &mut Turn<'_>, id: OpId, from: Slot, holder: Slot) {
+    fn on_redirect(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, holder: Slot) {
         let Some(write) = self.writes.get_mut(id) else { return };
-        turn.shared.standings.set_writer(write.key.partition(), holder);
+        ctx.shared.standings.set_writer(write.key.partition(), holder);
         write.asked = None;
-        if turn.shared.is_usable(turn.topology, holder) && !write.tried.contains(&holder) {
+        if ctx.shared.is_usable(ctx.topology, holder) && !write.tried.contains(&holder) {
             write.takeover = false;
             write.named = Some(holder);
         } else {
             write.takeover = true;
             write.named = Some(from);
         }
-        self.attempt_again(turn, id);
+        self.attempt_again(ctx, id);
     }
 
     /// `from` leads a term that the attempt was not meant for. Nothing was done.
-    fn on_later_term(&mut self, turn: &mut Turn<'_>, id: OpId, from: Slot, ballot: Ballot) {
+    fn on_later_term(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, ballot: Ballot) {
         let Some(write) = self.writes.get_mut(id) else { return };
         write.upto = write.upto.max(ballot);
         write.asked = None;
         write.named = Some(from);
-        self.attempt_again(turn, id);
+        self.attempt_again(ctx, id);
     }
 
     /// Waits after some redirects: two homes that name each other must not keep a thread busy.
-    fn attempt_again(&mut self, turn: &mut Turn<'_>, id: OpId) {
+    fn attempt_again(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
         // A counter that saturates would never reach another multiple, and the write would never wait again.
         write.redirects = write.redirects.wrapping_add(1);
         if write.redirects.is_multiple_of(REDIRECTS_AT_ONCE) {
-            self.writes.set_timer(turn.mono().after(RETRY_AFTER), id, turn);
+            self.writes.set_timer(ctx.mono().after(RETRY_AFTER), id, ctx);
         } else {
-            self.attempt(turn, id);
+            self.attempt(ctx, id);
         }
     }
 
     /// The home that was asked is lost. `sent`: it may have received the write.
-    pub(crate) fn on_lost(&mut self, turn: &mut Turn<'_>, attempt: Attempt, from: Slot, sent: bool) {
+    pub(crate) fn on_lost(&mut self, ctx: &mut Context<'_>, attempt: Attempt, from: Slot, sent: bool) {
         let id = attempt.write;
         let Some(write) = self.writes.get_mut(id) else { return };
         if write.asked != Some(from) || write.attempt != attempt.number {
             return;
         }
         if sent && !is_repeatable(&write.mutation) {
-            let Some(write) = self.writes.close(id, turn) else { return };
+            let Some(write) = self.writes.close(id, ctx) else { return };
             let needed = write.copies;
             self.end(write, WriteEnd::Unmet(0, needed));
             return;
@@ -296,28 +296,28 @@ impl<P> Writes<P> {
         write.takeover = true;
         write.asked = None;
         write.tried.push(from);
-        self.attempt(turn, id);
+        self.attempt(ctx, id);
     }
 
-    pub(crate) fn on_timer(&mut self, turn: &mut Turn<'_>, id: OpId) {
+    pub(crate) fn on_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
         match write.asked {
             None => {
-                follow_replica_count(turn, write);
-                self.attempt(turn, id);
+                follow_replica_count(ctx, write);
+                self.attempt(ctx, id);
             }
-            Some(slot) if turn.mono() < write.deadline => {
-                let silent = Some(slot) != turn.topology.me() && !turn.shared.is_usable(turn.topology, slot);
+            Some(slot) if ctx.mono() < write.deadline => {
+                let silent = Some(slot) != ctx.topology.me() && !ctx.shared.is_usable(ctx.topology, slot);
                 if silent && is_repeatable(&write.mutation) {
                     let attempt = Attempt { write: id, number: write.attempt };
-                    self.on_lost(turn, attempt, slot, true);
+                    self.on_lost(ctx, attempt, slot, true);
                 } else {
-                    let again = turn.mono().after(ATTEMPT_TIMEOUT).min(write.deadline);
-                    self.writes.set_timer(again, id, turn);
+                    let again = ctx.mono().after(ATTEMPT_TIMEOUT).min(write.deadline);
+                    self.writes.set_timer(again, id, ctx);
                 }
             }
             Some(_) => {
-                let Some(write) = self.writes.close(id, turn) else { return };
+                let Some(write) = self.writes.close(id, ctx) else { return };
                 let needed = write.copies;
                 self.end(write, WriteEnd::Unmet(0, needed));
             }
@@ -325,22 +325,22 @@ impl<P> Writes<P> {
     }
 
     /// Takes one answer of this node's own orders to a write that this thread coordinates. False if there is none.
-    pub(crate) fn take_local_reply(&mut self, turn: &mut Turn<'_>) -> bool {
+    pub(crate) fn take_local_reply(&mut self, ctx: &mut Context<'_>) -> bool {
         let Some((attempt, reply)) = self.orders.local_replies.pop_front() else { return false };
         // By the slot that the node had then: it may have left the ring since.
         if let Some(me) = self.writes.get(attempt.write).and_then(|write| write.asked) {
-            self.on_reply(turn, attempt, me, reply);
+            self.on_reply(ctx, attempt, me, reply);
         }
         true
     }
 
     /// A part of this attempt's request or answer has moved. Returns who waits for the write.
-    pub(crate) fn moved(&mut self, turn: &Turn<'_>, attempt: Attempt, from: Slot) -> Option<&P> {
+    pub(crate) fn moved(&mut self, ctx: &Context<'_>, attempt: Attempt, from: Slot) -> Option<&P> {
         let write = self.writes.get_mut(attempt.write)?;
         if write.asked != Some(from) || write.attempt != attempt.number {
             return None;
         }
-        write.deadline = write.deadline.max(turn.mono().after(WRITE_TIMEOUT));
+        write.deadline = write.deadline.max(ctx.mono().after(WRITE_TIMEOUT));
         Some(&write.parent)
     }
 
@@ -354,11 +354,11 @@ impl<P> Writes<P> {
 }
 
 /// Counts the copies of a retried write again if the ring has changed their number: a quorum of two is out of reach for one replica.
-fn follow_replica_count<P>(turn: &Turn<'_>, write: &mut Write<P>) {
-    let replicas = turn.topology.layout().map_or(0, |layout| layout.replicas(write.key.partition()).len());
+fn follow_replica_count<P>(ctx: &Context<'_>, write: &mut Write<P>) {
+    let replicas = ctx.topology.layout().map_or(0, |layout| layout.replicas(write.key.partition()).len());
     if replicas != 0 && replicas != usize::from(write.replicas) {
         write.replicas = replicas as u8;
-        write.copies = turn.shared.copies_wanted(turn.topology, &write.key, write.level, &write.mutation);
+        write.copies = ctx.shared.copies_wanted(ctx.topology, &write.key, write.level, &write.mutation);
         write.copies_asked = copies_asked(write.level, write.copies);
     }
 }

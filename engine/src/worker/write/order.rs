@@ -24,10 +24,10 @@ use crate::cluster::mutation::is_unordered_at_one;
 use crate::cluster::quorum::Verdict;
 use crate::effect::{Effect, LinkId};
 use crate::now::Mono;
+use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::{OpId, Ops};
 use crate::worker::runtime::purpose::{Attempt, Purpose};
 use crate::worker::runtime::timers::Timer;
-use crate::worker::runtime::turn::Turn;
 
 /// How long a write is tried before it is given up as in doubt.
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_millis(3000);
@@ -117,18 +117,18 @@ impl Orders {
     }
 
     /// Orders a write, or names the node that can.
-    pub(crate) fn start(&mut self, turn: &mut Turn<'_>, origin: Origin, request: WriteRequest) {
+    pub(crate) fn start(&mut self, ctx: &mut Context<'_>, origin: Origin, request: WriteRequest) {
         let partition = request.key.partition();
-        let admitted = match (turn.topology.layout(), turn.topology.me()) {
+        let admitted = match (ctx.topology.layout(), ctx.topology.me()) {
             (Some(layout), Some(me)) if layout.replicas(partition).contains(&me) => Ok(()),
             (Some(_), Some(_)) => Err(Refusal::NotReplica),
-            _ => Err(Refusal::Epoch(turn.topology.epoch())),
+            _ => Err(Refusal::Epoch(ctx.topology.epoch())),
         };
-        let refusal = if !turn.topology.agrees(request.epoch, partition) {
-            Some(Refusal::Epoch(turn.topology.epoch()))
+        let refusal = if !ctx.topology.agrees(request.epoch, partition) {
+            Some(Refusal::Epoch(ctx.topology.epoch()))
         } else if let Err(refusal) = admitted {
             Some(refusal)
-        } else if !turn.shared.is_counted(turn.topology, request.key.partition()) {
+        } else if !ctx.shared.is_counted(ctx.topology, request.key.partition()) {
             Some(Refusal::Recovering)
         } else if matches!(origin, Origin::Remote(..)) && self.orders.len() >= ORDERS_MAX {
             Some(Refusal::Busy)
@@ -136,90 +136,90 @@ impl Orders {
             None
         };
         if let Some(refusal) = refusal {
-            self.answer(turn, origin, WriteReply::Refused(refusal));
+            self.answer(ctx, origin, WriteReply::Refused(refusal));
             return;
         }
         let timeout = Duration::from_millis(u64::from(request.timeout_ms)).min(WRITE_TIMEOUT_MAX);
-        let deadline = turn.mono().after(timeout);
+        let deadline = ctx.mono().after(timeout);
         if !self.renewal.is_quiet() {
-            self.go_on_in_touch(turn);
+            self.go_on_in_touch(ctx);
         }
         let unordered = is_unordered(&request);
-        let (stage, told_at) = (Stage::Lead, turn.mono());
+        let (stage, told_at) = (Stage::Lead, ctx.mono());
         let order = Order { origin, request, stage, looked: None, deadline, moved_at: None, told_at };
         let id = self.orders.insert(order);
         if unordered {
-            self.order_at_one(turn, id)
+            self.order_at_one(ctx, id)
         } else {
-            self.advance(turn, id)
+            self.advance(ctx, id)
         }
         // Most orders are spread by now, and have a timer for that.
         if self.orders.has_no_timer(id) {
-            self.orders.set_timer(deadline, id, turn);
+            self.orders.set_timer(deadline, id, ctx);
         }
     }
 
     /// Goes on with an order that waits for the lead, or has looked.
-    pub(crate) fn advance(&mut self, turn: &mut Turn<'_>, id: OpId) {
+    pub(crate) fn advance(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(order) = self.orders.get(id) else { return };
         let partition = order.request.key.partition();
         // The copy must be complete, and this node must know the latest flushes.
-        if !turn.shared.is_counted(turn.topology, partition) {
-            return self.refuse(turn, id, Refusal::Recovering);
+        if !ctx.shared.is_counted(ctx.topology, partition) {
+            return self.refuse(ctx, id, Refusal::Recovering);
         }
-        if !turn.shared.is_in_touch(turn.mono(), turn.topology, partition) {
-            return self.await_touch(turn, partition, id);
+        if !ctx.shared.is_in_touch(ctx.mono(), ctx.topology, partition) {
+            return self.await_touch(ctx, partition, id);
         }
         for _ in 0..2 {
-            let Some(lead) = turn.shared.standings.lead(partition) else { break };
+            let Some(lead) = ctx.shared.standings.lead(partition) else { break };
             let Some(order) = self.orders.get(id) else { return };
             if lead.ballot <= order.request.above {
                 break;
             }
             if lead.ballot > order.request.upto {
-                return self.refuse(turn, id, Refusal::Fenced(lead.ballot));
+                return self.refuse(ctx, id, Refusal::Fenced(lead.ballot));
             }
-            match apply_order(turn, order, lead) {
-                Applied::Deposed => turn.shared.standings.end_lead(partition, lead.ballot),
-                Applied::Away => return self.on_away(turn, id, lead),
-                Applied::Look => return self.start_look(turn, id, lead.ballot),
-                Applied::Changed(outcome, entry) => return self.spread_change(turn, id, lead.ballot, outcome, entry),
-                Applied::Unchanged(outcome, newest) => return self.confirm(turn, id, lead.ballot, outcome, newest),
+            match apply_order(ctx, order, lead) {
+                Applied::Deposed => ctx.shared.standings.end_lead(partition, lead.ballot),
+                Applied::Away => return self.on_away(ctx, id, lead),
+                Applied::Look => return self.start_look(ctx, id, lead.ballot),
+                Applied::Changed(outcome, entry) => return self.spread_change(ctx, id, lead.ballot, outcome, entry),
+                Applied::Unchanged(outcome, newest) => return self.confirm(ctx, id, lead.ballot, outcome, newest),
                 Applied::Undecided(outcome) => {
-                    confirm_again_later(turn, order, lead.ballot);
-                    return self.confirm(turn, id, lead.ballot, outcome, None);
+                    confirm_again_later(ctx, order, lead.ballot);
+                    return self.confirm(ctx, id, lead.ballot, outcome, None);
                 }
-                Applied::Absent(outcome) => return self.conclude(turn, id, WriteReply::Done(outcome)),
+                Applied::Absent(outcome) => return self.conclude(ctx, id, WriteReply::Done(outcome)),
             }
         }
-        self.gain_lead(turn, id);
+        self.gain_lead(ctx, id);
     }
 
-    pub(crate) fn refuse(&mut self, turn: &mut Turn<'_>, id: OpId, refusal: Refusal) {
-        self.conclude(turn, id, WriteReply::Refused(refusal));
+    pub(crate) fn refuse(&mut self, ctx: &mut Context<'_>, id: OpId, refusal: Refusal) {
+        self.conclude(ctx, id, WriteReply::Refused(refusal));
     }
 
-    fn conclude(&mut self, turn: &mut Turn<'_>, id: OpId, reply: WriteReply) {
-        if let Some(order) = self.orders.close(id, turn) {
-            self.answer(turn, order.origin, reply);
+    fn conclude(&mut self, ctx: &mut Context<'_>, id: OpId, reply: WriteReply) {
+        if let Some(order) = self.orders.close(id, ctx) {
+            self.answer(ctx, order.origin, reply);
         }
     }
 
     /// This node does not lead the partition: name the one that does, or take over.
-    fn gain_lead(&mut self, turn: &mut Turn<'_>, id: OpId) {
+    fn gain_lead(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let partition = order.request.key.partition();
         order.stage = Stage::Lead;
-        let replicas = turn.topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
-        let holder = turn.shared.store.promised(partition).holder();
+        let replicas = ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
+        let holder = ctx.shared.store.promised(partition).holder();
         let other = holder.filter(|slot| {
-            Some(*slot) != turn.topology.me() && replicas.contains(slot) && turn.shared.is_usable(turn.topology, *slot)
+            Some(*slot) != ctx.topology.me() && replicas.contains(slot) && ctx.shared.is_usable(ctx.topology, *slot)
         });
         match other {
             Some(slot) if !order.request.takeover => {
                 let origin = order.origin;
-                self.orders.discard(id, turn);
-                self.answer(turn, origin, WriteReply::Redirect(slot));
+                self.orders.discard(id, ctx);
+                self.answer(ctx, origin, WriteReply::Redirect(slot));
             }
             _ => {
                 // One takeover is enough: if another node takes over later, this one must follow it.
@@ -227,67 +227,66 @@ impl Orders {
                 let deadline = order.deadline;
                 let (above, upto) = (order.request.above, order.request.upto);
                 // Set first: a takeover that fails at once sets an earlier timer.
-                self.orders.set_timer(deadline, id, turn);
-                if !self.take_over(turn, partition, id, above, upto) {
-                    self.orders.set_timer(turn.mono().after(TAKEOVER_POLL).min(deadline), id, turn);
+                self.orders.set_timer(deadline, id, ctx);
+                if !self.take_over(ctx, partition, id, above, upto) {
+                    self.orders.set_timer(ctx.mono().after(TAKEOVER_POLL).min(deadline), id, ctx);
                 }
             }
         }
     }
 
     /// A set or delete at level one.
-    fn order_at_one(&mut self, turn: &mut Turn<'_>, id: OpId) {
+    fn order_at_one(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(order) = self.orders.get(id) else { return };
-        let (outcome, entry) = apply_unordered(turn, &order.request);
+        let (outcome, entry) = apply_unordered(ctx, &order.request);
         let (origin, partition) = (order.origin, order.request.key.partition());
         // While the only home gives the key away, or has just done so, both homes must hold the write, at level one
         // too.
-        let stays = turn.topology.layout().is_some_and(|layout| {
+        let stays = ctx.topology.layout().is_some_and(|layout| {
             layout.replicas(partition).len() > 1
-                || (layout.next_replicas(partition).is_none() && turn.shared.is_current(turn.topology))
+                || (layout.next_replicas(partition).is_none() && ctx.shared.is_current(ctx.topology))
         });
         if stays || entry.is_none() {
-            self.answer(turn, origin, WriteReply::Done(outcome.clone()));
+            self.answer(ctx, origin, WriteReply::Done(outcome.clone()));
         }
         match entry {
-            Some(entry) => self.spread_unordered(turn, id, outcome, entry, stays),
-            None => self.orders.discard(id, turn),
+            Some(entry) => self.spread_unordered(ctx, id, outcome, entry, stays),
+            None => self.orders.discard(id, ctx),
         }
     }
 
     /// Looks at the key on a majority of the homes. A home that is looked at promises this ballot first. Without that
     /// promise a write of an earlier term, still on its way to the home, could be acknowledged after the look.
-    fn start_look(&mut self, turn: &mut Turn<'_>, id: OpId, ballot: Ballot) {
+    fn start_look(&mut self, ctx: &mut Context<'_>, id: OpId, ballot: Ballot) {
         let Some(order) = self.orders.get_mut(id) else { return };
-        let (Some(layout), Some(me)) = (turn.topology.layout(), turn.topology.me()) else { return };
+        let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else { return };
         let key = order.request.key.clone();
-        let changes_ended = turn.shared.standings.changes_ended(key.partition());
+        let changes_ended = ctx.shared.standings.changes_ended(key.partition());
         let look = Look::new(layout.replicas(key.partition()), me);
-        let epoch = turn.topology.epoch();
+        let epoch = ctx.topology.epoch();
         order.stage = Stage::Look(Box::new(Lookup { ballot, epoch, look, changes_ended }));
         for slot in layout.replicas(key.partition()).iter().copied().filter(|slot| *slot != me) {
             let request =
                 Request::Read(ReadRequest { epoch, want: Want::Look(ballot), noticed: false, keys: vec![key.clone()] });
-            let asked =
-                turn.shared.can_answer(turn.topology, slot) && turn.call(slot, Purpose::Look(id, ballot), request);
+            let asked = ctx.shared.can_answer(ctx.topology, slot) && ctx.call(slot, Purpose::Look(id, ballot), request);
             if !asked {
-                self.on_look_reply(turn, id, ballot, slot, None);
+                self.on_look_reply(ctx, id, ballot, slot, None);
             }
         }
-        self.finish_look(turn, id, false);
+        self.finish_look(ctx, id, false);
     }
 
     /// The entry that a home holds; `None` when the answer is lost. Only looks of this term count: another leader may
     /// have overwritten since what a home held in an earlier term.
     pub(crate) fn on_look_reply(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         id: OpId,
         ballot: Ballot,
         from: Slot,
         reply: Option<Reply>,
     ) {
-        let now = turn.cluster();
+        let now = ctx.cluster();
         let Some(order) = self.orders.get_mut(id) else { return };
         let partition = order.request.key.partition();
         let look = match &mut order.stage {
@@ -302,7 +301,7 @@ impl Orders {
             Some(ReadResult::Absent) => look.on_absent(from, EvictionMark::NONE),
             Some(ReadResult::MaybeEvicted(mark)) => look.on_absent(from, mark),
             Some(ReadResult::Found(entry, _))
-                if turn.shared.store.is_flushed(now, &order.request.key, entry.version.stamp) =>
+                if ctx.shared.store.is_flushed(now, &order.request.key, entry.version.stamp) =>
             {
                 // That home does not know of a flush yet.
                 look.on_absent(from, EvictionMark::NONE);
@@ -311,69 +310,69 @@ impl Orders {
             Some(ReadResult::Refused(Refusal::Fenced(later))) if later > ballot => {
                 // This term is over and no home lets it look any more. The leader of the later term must order the
                 // write.
-                turn.shared.store.raise_promised(partition, later);
+                ctx.shared.store.raise_promised(partition, later);
                 order.stage = Stage::Lead;
-                return self.advance(turn, id);
+                return self.advance(ctx, id);
             }
             Some(ReadResult::Digest(_) | ReadResult::Refused(_) | ReadResult::Later) | None => look.on_failure(from),
         }
-        self.finish_look(turn, id, false);
+        self.finish_look(ctx, id, false);
     }
 
-    fn finish_look(&mut self, turn: &mut Turn<'_>, id: OpId, grace_is_over: bool) {
+    fn finish_look(&mut self, ctx: &mut Context<'_>, id: OpId, grace_is_over: bool) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let Stage::Look(lookup) = &order.stage else { return };
         match lookup.look.verdict() {
             Verdict::Pending => {}
-            Verdict::Reached if !grace_is_over && lookup.can_learn_more(turn, &order.request.key) => {
-                let at = turn.mono().after(LOOK_GRACE).min(order.deadline);
-                self.orders.set_timer(at, id, turn);
+            Verdict::Reached if !grace_is_over && lookup.can_learn_more(ctx, &order.request.key) => {
+                let at = ctx.mono().after(LOOK_GRACE).min(order.deadline);
+                self.orders.set_timer(at, id, ctx);
             }
             Verdict::Reached => {
                 if let Stage::Look(lookup) = std::mem::replace(&mut order.stage, Stage::Lead) {
                     order.looked = Some(lookup);
                 }
-                self.advance(turn, id);
+                self.advance(ctx, id);
             }
             Verdict::Impossible => {
                 // Nothing has changed yet. A home may be back in a moment.
                 order.stage = Stage::Lead;
-                let again = turn.mono().after(LOOK_AGAIN_AFTER).min(order.deadline);
-                self.orders.set_timer(again, id, turn);
+                let again = ctx.mono().after(LOOK_AGAIN_AFTER).min(order.deadline);
+                self.orders.set_timer(again, id, ctx);
             }
         }
     }
 
-    pub(crate) fn on_timer(&mut self, turn: &mut Turn<'_>, id: OpId) {
+    pub(crate) fn on_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(order) = self.orders.get_mut(id) else { return };
-        let overdue = turn.mono() >= order.deadline;
+        let overdue = ctx.mono() >= order.deadline;
         let (origin, partition) = (order.origin, order.request.key.partition());
         match &mut order.stage {
             Stage::Touch | Stage::Lead | Stage::Load | Stage::Look(_) if overdue => {
-                self.orders.discard(id, turn);
-                self.answer(turn, origin, WriteReply::Refused(Refusal::Busy));
+                self.orders.discard(id, ctx);
+                self.answer(ctx, origin, WriteReply::Refused(Refusal::Busy));
             }
-            Stage::Touch => self.on_touch_timer(turn, partition, id),
-            Stage::Lead => self.advance(turn, id),
+            Stage::Touch => self.on_touch_timer(ctx, partition, id),
+            Stage::Lead => self.advance(ctx, id),
             Stage::Load => {}
-            Stage::Look(_) => self.finish_look(turn, id, true),
-            Stage::Spread(_) => self.on_spread_timer(turn, id, overdue),
+            Stage::Look(_) => self.finish_look(ctx, id, true),
+            Stage::Spread(_) => self.on_spread_timer(ctx, id, overdue),
         }
     }
 
-    pub(crate) fn answer(&mut self, turn: &mut Turn<'_>, origin: Origin, reply: WriteReply) {
+    pub(crate) fn answer(&mut self, ctx: &mut Context<'_>, origin: Origin, reply: WriteReply) {
         match origin {
             Origin::Local(attempt) => self.local_replies.push_back((attempt, reply)),
             Origin::Remote(link, id) => {
-                turn.effects.push(Effect::Answer(link, Message::Reply(id, Reply::Write(reply))));
+                ctx.effects.push(Effect::Answer(link, Message::Reply(id, Reply::Write(reply))));
             }
         }
     }
 
     /// A part of a large value has moved, so the order waits longer. Returns who asked, and whether to tell them now.
-    pub(crate) fn moved(&mut self, turn: &mut Turn<'_>, id: OpId) -> Option<(Origin, bool)> {
+    pub(crate) fn moved(&mut self, ctx: &mut Context<'_>, id: OpId) -> Option<(Origin, bool)> {
         let order = self.orders.get_mut(id)?;
-        let now = turn.mono();
+        let now = ctx.mono();
         order.moved_at = Some(now);
         order.deadline = order.deadline.max(now.after(WRITE_TIMEOUT));
         let tells = now.since(order.told_at) >= TELL_EVERY;
@@ -382,7 +381,7 @@ impl Orders {
         }
         let (origin, deadline) = (order.origin, order.deadline);
         if matches!(order.stage, Stage::Look(_)) {
-            self.orders.set_timer(deadline, id, turn);
+            self.orders.set_timer(deadline, id, ctx);
         }
         Some((origin, tells))
     }

@@ -18,9 +18,9 @@ use super::apply::apply_alike;
 use super::{Write, WriteEnd, Writes, is_unordered};
 use crate::replica::plausible::is_plausible_stamp;
 use crate::store::{ItemView, Look};
+use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
-use crate::worker::runtime::turn::Turn;
 
 /// The longest time that a client waits for this node's own copy.
 const FETCH_TIMEOUT: Duration = Duration::from_millis(100);
@@ -34,63 +34,63 @@ pub(crate) struct Fetching<P> {
 
 impl<P> Writes<P> {
     /// Ends a write that another home has done. If clients read the key here, this copy gets it first.
-    pub(crate) fn end_elsewhere(&mut self, turn: &mut Turn<'_>, write: Write<P>, from: Slot, outcome: Outcome) {
-        if !self.is_read_here(turn, &write) || self.shows(turn, &write, &outcome) {
+    pub(crate) fn end_elsewhere(&mut self, ctx: &mut Context<'_>, write: Write<P>, from: Slot, outcome: Outcome) {
+        if !self.is_read_here(ctx, &write) || self.shows(ctx, &write, &outcome) {
             return self.end(write, WriteEnd::Done(outcome));
         }
-        let (epoch, keys) = (turn.topology.epoch(), vec![write.key.clone()]);
+        let (epoch, keys) = (ctx.topology.epoch(), vec![write.key.clone()]);
         let id = self.fetches.insert(Box::new(Fetching { write, outcome }));
         let request = Request::Read(ReadRequest { epoch, want: Want::Value, noticed: false, keys });
-        if turn.call(from, Purpose::Fetch(id), request) {
-            self.fetches.set_timer(turn.mono().after(FETCH_TIMEOUT), id, turn);
+        if ctx.call(from, Purpose::Fetch(id), request) {
+            self.fetches.set_timer(ctx.mono().after(FETCH_TIMEOUT), id, ctx);
         } else {
-            self.end_fetching(turn, id);
+            self.end_fetching(ctx, id);
         }
     }
 
     /// The entry that the other home holds now; `None` if its answer is lost.
-    pub(crate) fn on_fetched(&mut self, turn: &mut Turn<'_>, id: OpId, reply: Option<Reply>) {
+    pub(crate) fn on_fetched(&mut self, ctx: &mut Context<'_>, id: OpId, reply: Option<Reply>) {
         let Some(fetching) = self.fetches.get(id) else { return };
         if let Some(Reply::Read(results)) = reply
             && let Some(ReadResult::Found(entry, _)) = results.first()
         {
             // This is the entry that is on its way here, only sooner.
             let fence = Some(entry.version.ballot);
-            turn.shared.clock.observe(entry.version.stamp);
-            turn.shared.store.apply(turn.cluster(), &fetching.write.key, fence, entry);
+            ctx.shared.clock.observe(entry.version.stamp);
+            ctx.shared.store.apply(ctx.cluster(), &fetching.write.key, fence, entry);
         }
-        self.end_fetching(turn, id);
+        self.end_fetching(ctx, id);
     }
 
     /// Answers the client.
-    pub(crate) fn end_fetching(&mut self, turn: &mut Turn<'_>, id: OpId) {
-        let Some(fetching) = self.fetches.close(id, turn) else { return };
+    pub(crate) fn end_fetching(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(fetching) = self.fetches.close(id, ctx) else { return };
         let Fetching { write, outcome } = *fetching;
         self.end(write, WriteEnd::Done(outcome));
     }
 
     /// Whether reads of the key through this node use its own copy, which the acknowledgement does not cover.
-    fn is_read_here(&self, turn: &Turn<'_>, write: &Write<P>) -> bool {
-        let (Some(layout), Some(me)) = (turn.topology.layout(), turn.topology.me()) else { return false };
+    fn is_read_here(&self, ctx: &Context<'_>, write: &Write<P>) -> bool {
+        let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else { return false };
         let replicas = layout.replicas(write.key.partition());
         let holders = if is_unordered(write) { 1 } else { write.copies.max(majority(replicas.len())) };
         let is_everywhere = holders >= replicas.len();
         !is_everywhere
             && replicas.contains(&me)
-            && turn.shared.read_level(turn.topology, write.key.as_bytes()).needed(replicas.len()) == 1
+            && ctx.shared.read_level(ctx.topology, write.key.as_bytes()).needed(replicas.len()) == 1
     }
 
     /// Whether a read through this node shows the write. If it is a set, it does after this call. If this copy has no
     /// item, reads ask the home that did the write.
-    fn shows(&self, turn: &Turn<'_>, write: &Write<P>, outcome: &Outcome) -> bool {
+    fn shows(&self, ctx: &Context<'_>, write: &Write<P>, outcome: &Outcome) -> bool {
         if let (Outcome::Stored { token, .. }, Mutation::Store(Store { token: None, .. })) = (outcome, &write.mutation)
             && is_unordered(write)
-            && is_plausible_stamp(turn.cluster(), Stamp(*token))
+            && is_plausible_stamp(ctx.cluster(), Stamp(*token))
         {
-            return apply_alike(turn, &write.key, &write.mutation, Stamp(*token));
+            return apply_alike(ctx, &write.key, &write.mutation, Stamp(*token));
         }
         let look = |item: &ItemView<'_>| Some((item.cas(), item.expiry(), item.marks()));
-        let held = match turn.shared.store.look_held(turn.cluster(), &write.key, false, look).1 {
+        let held = match ctx.shared.store.look_held(ctx.cluster(), &write.key, false, look).1 {
             Look::Found(held) => held,
             Look::Absent => return true,
             // Its value is on disk, and may be the one before.

@@ -22,10 +22,10 @@ use crate::cluster::hints::{Hint, Hints};
 use crate::now::Mono;
 use crate::state::Shared;
 use crate::store::Look;
+use crate::worker::runtime::context::Context;
 use crate::worker::runtime::loads::Waiter;
 use crate::worker::runtime::purpose::{Missed, Purpose, ReplayKind};
 use crate::worker::runtime::timers::Timer;
-use crate::worker::runtime::turn::Turn;
 
 /// How often targets are looked at.
 pub(crate) const REPLAY_EVERY: Duration = Duration::from_millis(50);
@@ -104,18 +104,18 @@ pub(crate) struct Replays {
 }
 
 impl Replays {
-    pub(crate) fn on_timer(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn on_timer(&mut self, ctx: &mut Context<'_>) {
         let mut every = REPLAY_QUIET;
         let in_a_round = (REPAIR_BYTES_A_SECOND as u128 * REPLAY_EVERY.as_millis() / 1000) as i64;
         self.repair_room = (self.repair_room + in_a_round).min(in_a_round);
         for kind in [ReplayKind::Hint, ReplayKind::Repair] {
-            let targets: Vec<Slot> = queue(kind, turn.shared).lock().targets().collect();
+            let targets: Vec<Slot> = queue(kind, ctx.shared).lock().targets().collect();
             for target in targets {
                 every = REPLAY_EVERY;
-                let known = turn.topology.layout().is_some_and(|layout| layout.config.member(target).is_some());
+                let known = ctx.topology.layout().is_some_and(|layout| layout.config.member(target).is_some());
                 if !known {
-                    queue(kind, turn.shared).lock().forget(target);
-                } else if turn.shared.is_usable(turn.topology, target) && self.replay_to(turn, kind, target) == 0 {
+                    queue(kind, ctx.shared).lock().forget(target);
+                } else if ctx.shared.is_usable(ctx.topology, target) && self.replay_to(ctx, kind, target) == 0 {
                     // Begin again with the first hint: some were lost, others came meanwhile.
                     if let Some(replaying) = self.replaying.get_mut(&(kind, target)) {
                         replaying.after = None;
@@ -123,20 +123,20 @@ impl Replays {
                 }
             }
         }
-        turn.timers.insert(turn.mono().after(every), Timer::Replay);
+        ctx.timers.insert(ctx.mono().after(every), Timer::Replay);
     }
 
     /// Sends as much as the limits allow, and returns how much there was to send.
-    fn replay_to(&mut self, turn: &mut Turn<'_>, kind: ReplayKind, target: Slot) -> usize {
+    fn replay_to(&mut self, ctx: &mut Context<'_>, kind: ReplayKind, target: Slot) -> usize {
         let replaying = self.replaying.entry((kind, target)).or_default();
-        let rate = turn.shared.settings().hint_rate_bytes;
-        replaying.pace.fill(turn.mono(), rate);
+        let rate = ctx.shared.settings().hint_rate_bytes;
+        replaying.pace.fill(ctx.mono(), rate);
         let room = in_flight_max(kind).saturating_sub(replaying.keys.len());
         if room == 0 || self.must_wait(kind, target) {
             return room.max(1);
         }
         let after = self.replaying.get(&(kind, target)).and_then(|replaying| replaying.after.as_ref());
-        let batch = queue(kind, turn.shared).lock().batch(target, after, room);
+        let batch = queue(kind, ctx.shared).lock().batch(target, after, room);
         let (found, mut loading) = (batch.len(), 0);
         for Hint { key, version, inherited } in batch {
             if self.must_wait(kind, target) || loading > REPLAY_BYTES_IN_FLIGHT {
@@ -146,10 +146,10 @@ impl Replays {
             replaying.after = Some(key.clone());
             if replaying.keys.insert(key.clone()) {
                 let missed = Missed { kind, target, key, version, inherited };
-                let away = turn.shared.store.version_away(turn.cluster(), &missed.key);
-                match away.filter(|_| turn.load(&missed.key, Waiter::Replay(missed.clone()))) {
+                let away = ctx.shared.store.version_away(ctx.cluster(), &missed.key);
+                match away.filter(|_| ctx.load(&missed.key, Waiter::Replay(missed.clone()))) {
                     Some((_, bytes)) => loading += bytes,
-                    None => self.replay(turn, missed, None),
+                    None => self.replay(ctx, missed, None),
                 }
             }
         }
@@ -164,34 +164,34 @@ impl Replays {
     }
 
     /// Sends what a replica has missed. `from_disk` is the key's entry, if its value was just read from disk.
-    pub(crate) fn replay(&mut self, turn: &mut Turn<'_>, mut missed: Missed, from_disk: Option<&Entry>) {
+    pub(crate) fn replay(&mut self, ctx: &mut Context<'_>, mut missed: Missed, from_disk: Option<&Entry>) {
         let partition = missed.key.partition();
-        let layout = turn.topology.layout();
+        let layout = ctx.topology.layout();
         let is_replica = |slot| layout.is_some_and(|layout| layout.all_replicas(partition).contains(&slot));
         if missed.kind == ReplayKind::Hint && !is_replica(missed.target) {
             // The target is no longer a home: it misses nothing.
-            return self.end(turn, &missed, true);
+            return self.end(ctx, &missed, true);
         }
-        let is_mine = turn.topology.me().is_some_and(is_replica);
-        if missed.inherited && is_mine && !turn.shared.standings.is_synced(partition) {
+        let is_mine = ctx.topology.me().is_some_and(is_replica);
+        if missed.inherited && is_mine && !ctx.shared.standings.is_synced(partition) {
             // This node's own copy is incomplete: the hint waits until it says more.
-            return self.end(turn, &missed, false);
+            return self.end(ctx, &missed, false);
         }
-        let held = match turn.shared.store.read_here(turn.cluster(), &missed.key, false) {
+        let held = match ctx.shared.store.read_here(ctx.cluster(), &missed.key, false) {
             Look::Found((entry, _)) => Some(entry),
             Look::Absent => None,
             Look::Declined if from_disk.is_some() => from_disk.cloned(),
             // The disk is late.
-            Look::Declined => return self.end(turn, &missed, false),
+            Look::Declined => return self.end(ctx, &missed, false),
         };
         // These bytes count in both cases: a confirmation also sends the value to all homes.
         let bytes = missed.key.len() + held.as_ref().map_or(0, Entry::value_len);
         self.replaying.entry((missed.kind, missed.target)).or_default().pace.room -= bytes as i64;
-        let promised = turn.shared.store.promised(partition);
+        let promised = ctx.shared.store.promised(partition);
         let entry = match (held.filter(|entry| entry.version >= missed.version), missed.kind) {
             (Some(entry), _) if promised > entry.version.ballot => {
                 missed.version = entry.version;
-                return self.offer(turn, missed, entry, promised);
+                return self.offer(ctx, missed, entry, promised);
             }
             (Some(entry), _) => {
                 missed.version = entry.version;
@@ -205,36 +205,36 @@ impl Replays {
                 return self.confirm(missed);
             }
             (None, ReplayKind::Hint) => forgotten(missed.version),
-            (None, ReplayKind::Repair) => return self.end(turn, &missed, true),
+            (None, ReplayKind::Repair) => return self.end(ctx, &missed, true),
         };
         let (to, fence) = (missed.target, entry.version.ballot);
-        self.send_missed(turn, missed, entry, to, fence);
+        self.send_missed(ctx, missed, entry, to, fence);
     }
 
     /// Sends an entry to its target, or to the leader of a later term.
-    fn send_missed(&mut self, turn: &mut Turn<'_>, missed: Missed, entry: Entry, to: Slot, fence: Ballot) {
+    fn send_missed(&mut self, ctx: &mut Context<'_>, missed: Missed, entry: Entry, to: Slot, fence: Ballot) {
         let (bytes, value_bytes) = (missed.key.len() + entry.value_len(), entry.value_len());
         let key = missed.key.clone();
-        let resend = Some(Resend::Replay(turn.shared.store.popularity(&key)));
-        let request = Replicate { epoch: turn.topology.epoch(), fence: Some(fence), key, entry: Some(entry), resend };
+        let resend = Some(Resend::Replay(ctx.shared.store.popularity(&key)));
+        let request = Replicate { epoch: ctx.topology.epoch(), fence: Some(fence), key, entry: Some(entry), resend };
         let purpose = Purpose::Replay(Box::new(missed.clone()), value_bytes);
-        if !turn.call(to, purpose, Request::Replicate(request)) {
-            return self.end(turn, &missed, false);
+        if !ctx.call(to, purpose, Request::Replicate(request)) {
+            return self.end(ctx, &missed, false);
         }
         let replaying = self.replaying.entry((missed.kind, missed.target)).or_default();
         replaying.bytes += value_bytes;
         if missed.kind == ReplayKind::Repair {
             self.repair_room -= bytes as i64;
-            turn.counters.repairs_sent.increment();
-            turn.counters.repair_bytes.add(bytes as u64);
+            ctx.counters.repairs_sent.increment();
+            ctx.counters.repair_bytes.add(bytes as u64);
         }
     }
 
     /// A later term than the entry's is promised: its leader gets the entry.
-    fn offer(&mut self, turn: &mut Turn<'_>, missed: Missed, entry: Entry, promised: Ballot) {
-        let holder = promised.holder().filter(|slot| turn.shared.is_usable(turn.topology, *slot));
+    fn offer(&mut self, ctx: &mut Context<'_>, missed: Missed, entry: Entry, promised: Ballot) {
+        let holder = promised.holder().filter(|slot| ctx.shared.is_usable(ctx.topology, *slot));
         match holder {
-            Some(slot) if Some(slot) != turn.topology.me() => self.send_missed(turn, missed, entry, slot, promised),
+            Some(slot) if Some(slot) != ctx.topology.me() => self.send_missed(ctx, missed, entry, slot, promised),
             // This home holds the entry, so any leader finds it: this node, or one that looks here.
             _ => self.confirm(missed),
         }
@@ -247,59 +247,59 @@ impl Replays {
 
     /// The key was confirmed, or could not be. If this node still holds the old version, the confirmation has missed
     /// the entry, and it is tried again.
-    pub(crate) fn on_confirmed(&mut self, turn: &mut Turn<'_>, missed: &Missed, is_done: bool) {
-        let held = turn.shared.store.version(turn.cluster(), &missed.key, false);
-        self.end(turn, missed, is_done && held != Some(missed.version));
+    pub(crate) fn on_confirmed(&mut self, ctx: &mut Context<'_>, missed: &Missed, is_done: bool) {
+        let held = ctx.shared.store.version(ctx.cluster(), &missed.key, false);
+        self.end(ctx, missed, is_done && held != Some(missed.version));
     }
 
     /// The answer to an entry that was sent; `None` when it is lost, and the entry goes out again. The next hints leave
     /// when half of the bytes in flight have arrived. Repairs wait for the next round.
-    pub(crate) fn on_reply(&mut self, turn: &mut Turn<'_>, missed: Missed, bytes: usize, reply: Option<Reply>) {
+    pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, missed: Missed, bytes: usize, reply: Option<Reply>) {
         let (kind, target, is_answered) = (missed.kind, missed.target, reply.is_some());
         let replaying = self.replaying.entry((kind, target)).or_default();
         replaying.bytes = replaying.bytes.saturating_sub(bytes);
-        self.judge_replay(turn, missed, reply);
+        self.judge_replay(ctx, missed, reply);
         let is_half_free = self.replaying.get(&(kind, target)).is_some_and(|replaying| {
             replaying.bytes < REPLAY_BYTES_IN_FLIGHT / 2 && replaying.keys.len() < HINTS_IN_FLIGHT / 2
         });
-        if kind == ReplayKind::Hint && is_answered && is_half_free && turn.shared.is_usable(turn.topology, target) {
-            self.replay_to(turn, kind, target);
+        if kind == ReplayKind::Hint && is_answered && is_half_free && ctx.shared.is_usable(ctx.topology, target) {
+            self.replay_to(ctx, kind, target);
         }
     }
 
-    fn judge_replay(&mut self, turn: &mut Turn<'_>, missed: Missed, reply: Option<Reply>) {
-        let Some(Reply::Replicate(said)) = reply else { return self.end(turn, &missed, false) };
+    fn judge_replay(&mut self, ctx: &mut Context<'_>, missed: Missed, reply: Option<Reply>) {
+        let Some(Reply::Replicate(said)) = reply else { return self.end(ctx, &missed, false) };
         let partition = missed.key.partition();
         match said {
             // The leader of a later term took the entry. That may be the target itself.
-            Acknowledgement::Held { .. } if turn.shared.store.promised(partition) > missed.version.ballot => {
+            Acknowledgement::Held { .. } if ctx.shared.store.promised(partition) > missed.version.ballot => {
                 self.confirm(missed);
             }
             Acknowledgement::Held { .. } => {
                 if missed.kind == ReplayKind::Hint {
-                    turn.counters.hints_replayed.increment();
+                    ctx.counters.hints_replayed.increment();
                 }
-                self.end(turn, &missed, true);
+                self.end(ctx, &missed, true);
             }
             Acknowledgement::Fenced(ballot) => {
-                turn.shared.store.raise_promised(partition, ballot);
-                match turn.shared.store.peek(turn.cluster(), &missed.key) {
-                    Some(entry) if entry.version == missed.version => self.offer(turn, missed, entry, ballot),
+                ctx.shared.store.raise_promised(partition, ballot);
+                match ctx.shared.store.peek(ctx.cluster(), &missed.key) {
+                    Some(entry) if entry.version == missed.version => self.offer(ctx, missed, entry, ballot),
                     _ => self.confirm(missed),
                 }
             }
             // The home has no room, or is no home any more: the same as an eviction.
             Acknowledgement::Refused(Refusal::Busy | Refusal::NotReplica) if missed.kind == ReplayKind::Repair => {
-                self.end(turn, &missed, true);
+                self.end(ctx, &missed, true);
             }
-            Acknowledgement::Refused(_) => self.end(turn, &missed, false),
+            Acknowledgement::Refused(_) => self.end(ctx, &missed, false),
         }
     }
 
     /// An entry is no longer on its way. It is tried again unless it is settled.
-    fn end(&mut self, turn: &Turn<'_>, missed: &Missed, is_settled: bool) {
+    fn end(&mut self, ctx: &Context<'_>, missed: &Missed, is_settled: bool) {
         if is_settled {
-            queue(missed.kind, turn.shared).lock().settle(missed.target, &missed.key, missed.version);
+            queue(missed.kind, ctx.shared).lock().settle(missed.target, &missed.key, missed.version);
         }
         if let Some(replaying) = self.replaying.get_mut(&(missed.kind, missed.target)) {
             replaying.keys.remove(&missed.key);

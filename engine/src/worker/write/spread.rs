@@ -18,9 +18,9 @@ use crate::cluster::mutation::is_repeatable;
 use crate::cluster::quorum::{Quorum, Slots, Verdict};
 use crate::effect::{Effect, Receivers};
 use crate::state::Topology;
+use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
-use crate::worker::runtime::turn::Turn;
 
 /// A home that has not acknowledged a write after this time gets a hint, whatever the client was told. A large write
 /// gets none while it moves.
@@ -83,133 +83,133 @@ impl Orders {
     /// Sends an ordered write to the other homes.
     pub(super) fn spread_change(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         id: OpId,
         ballot: Ballot,
         outcome: Outcome,
         entry: Entry,
     ) {
-        let Some(quorum) = self.quorum(turn, id) else { return };
-        self.send_spread(turn, id, Spread::new(quorum, Some(ballot), outcome, Some(entry)));
+        let Some(quorum) = self.quorum(ctx, id) else { return };
+        self.send_spread(ctx, id, Spread::new(quorum, Some(ballot), outcome, Some(entry)));
     }
 
     /// Has the other homes confirm the term of a write that has changed nothing, and restores their copies of the key's entry.
     pub(super) fn confirm(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         id: OpId,
         ballot: Ballot,
         outcome: Outcome,
         newest: Option<(Entry, Stamp)>,
     ) {
-        let Some(quorum) = self.quorum(turn, id) else { return };
+        let Some(quorum) = self.quorum(ctx, id) else { return };
         let (entry, newest_at) = newest.unzip();
         let spread = Spread { newest_at, changed: false, ..Spread::new(quorum, Some(ballot), outcome, entry) };
-        self.send_spread(turn, id, spread);
+        self.send_spread(ctx, id, spread);
     }
 
     /// Sends a write at level one, which has no order. `answered`: the client has its answer already.
     pub(crate) fn spread_unordered(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         id: OpId,
         outcome: Outcome,
         entry: Entry,
         answered: bool,
     ) {
-        let Some(quorum) = self.quorum(turn, id) else { return };
-        self.send_spread(turn, id, Spread { answered, ..Spread::new(quorum, None, outcome, Some(entry)) });
+        let Some(quorum) = self.quorum(ctx, id) else { return };
+        self.send_spread(ctx, id, Spread { answered, ..Spread::new(quorum, None, outcome, Some(entry)) });
     }
 
     /// Sends a touch without its value.
-    pub(super) fn spread_touch(&mut self, turn: &mut Turn<'_>, id: OpId, from: Version, to: Version) {
-        let Some(quorum) = self.quorum(turn, id) else { return };
+    pub(super) fn spread_touch(&mut self, ctx: &mut Context<'_>, id: OpId, from: Version, to: Version) {
+        let Some(quorum) = self.quorum(ctx, id) else { return };
         let touched = Some(Box::new((from, to)));
-        self.send_spread(turn, id, Spread { touched, ..Spread::new(quorum, Some(to.ballot), Outcome::Touched, None) });
+        self.send_spread(ctx, id, Spread { touched, ..Spread::new(quorum, Some(to.ballot), Outcome::Touched, None) });
     }
 
-    fn quorum(&self, turn: &Turn<'_>, id: OpId) -> Option<Quorum> {
-        quorum_of(turn.topology, &self.orders.get(id)?.request)
+    fn quorum(&self, ctx: &Context<'_>, id: OpId) -> Option<Quorum> {
+        quorum_of(ctx.topology, &self.orders.get(id)?.request)
     }
 
     #[cold]
-    fn send_touch(&mut self, turn: &mut Turn<'_>, id: OpId, replicas: &[Slot]) {
+    fn send_touch(&mut self, ctx: &mut Context<'_>, id: OpId, replicas: &[Slot]) {
         let Some(Order { request, stage: Stage::Spread(spread), .. }) = self.orders.get(id) else { return };
         let (&Mutation::Touch(expiry), Some(&(from, to))) = (&request.mutation, spread.touched.as_deref()) else {
             return;
         };
-        let touch = Box::new(TouchRequest { epoch: turn.topology.epoch(), key: request.key.clone(), from, to, expiry });
-        for &slot in replicas.iter().filter(|slot| Some(**slot) != turn.topology.me()) {
-            let can_answer = turn.shared.can_answer(turn.topology, slot);
-            if !can_answer || !turn.call(slot, Purpose::Touch(id), Request::Touch(touch.clone())) {
-                self.on_replicate_lost(turn, id, slot);
+        let touch = Box::new(TouchRequest { epoch: ctx.topology.epoch(), key: request.key.clone(), from, to, expiry });
+        for &slot in replicas.iter().filter(|slot| Some(**slot) != ctx.topology.me()) {
+            let can_answer = ctx.shared.can_answer(ctx.topology, slot);
+            if !can_answer || !ctx.call(slot, Purpose::Touch(id), Request::Touch(touch.clone())) {
+                self.on_replicate_lost(ctx, id, slot);
             }
         }
-        self.judge_spread(turn, id);
+        self.judge_spread(ctx, id);
     }
 
     /// Sends the write to all other homes of this view. This node may no longer be a home.
-    fn send_spread(&mut self, turn: &mut Turn<'_>, id: OpId, mut spread: Spread) {
+    fn send_spread(&mut self, ctx: &mut Context<'_>, id: OpId, mut spread: Spread) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let key = order.request.key.clone();
         let resend = spread.newest_at.filter(|_| !order.request.is_background).map(Resend::Restore);
-        let me = turn.topology.me();
+        let me = ctx.topology.me();
         if let Some(me) = me {
             spread.quorum.yes(me, true);
         }
         // The entry was stored before this check. If the placement is still the same, a new home copies the entry.
-        spread.outdated = !turn.shared.is_current(turn.topology);
+        spread.outdated = !ctx.shared.is_current(ctx.topology);
         let (replicas, answered, outdated) = (spread.quorum.replicas(), spread.answered, spread.outdated);
-        let (epoch, is_touch) = (turn.topology.epoch(), spread.touched.is_some());
+        let (epoch, is_touch) = (ctx.topology.epoch(), spread.touched.is_some());
         let replicate = Replicate { epoch, fence: spread.fence, key, entry: spread.entry.clone(), resend };
         order.stage = Stage::Spread(spread);
         let wait = if outdated { SPREAD_AGAIN_AFTER } else { HINT_AFTER };
-        let at = turn.mono().after(wait);
+        let at = ctx.mono().after(wait);
         let timer = if answered { at } else { at.min(order.deadline) };
-        self.orders.set_timer(timer, id, turn);
+        self.orders.set_timer(timer, id, ctx);
         if outdated {
             return;
         }
         if is_touch {
-            return self.send_touch(turn, id, &replicas);
+            return self.send_touch(ctx, id, &replicas);
         }
         let (mut receivers, mut avoided) = (Receivers::new(), Slots::new());
         for &slot in replicas.iter().filter(|slot| Some(**slot) != me) {
-            if turn.shared.is_usable(turn.topology, slot) {
-                self.replicate_to(turn, id, slot, &mut receivers);
+            if ctx.shared.is_usable(ctx.topology, slot) {
+                self.replicate_to(ctx, id, slot, &mut receivers);
             } else {
                 avoided.push(slot);
             }
         }
         if !avoided.is_empty() {
-            self.spread_to_avoided(turn, id, avoided, &mut receivers);
+            self.spread_to_avoided(ctx, id, avoided, &mut receivers);
         }
         if !receivers.is_empty() {
-            turn.effects.push(Effect::Replicate(receivers, replicate));
+            ctx.effects.push(Effect::Replicate(receivers, replicate));
         }
-        self.judge_spread(turn, id);
+        self.judge_spread(ctx, id);
     }
 
     /// Silent and failed homes get hints. A home that may be back is asked only if the others are too few.
-    fn spread_to_avoided(&mut self, turn: &mut Turn<'_>, id: OpId, avoided: Slots, receivers: &mut Receivers) {
+    fn spread_to_avoided(&mut self, ctx: &mut Context<'_>, id: OpId, avoided: Slots, receivers: &mut Receivers) {
         let (doubted, lost): (Slots, Slots) =
-            avoided.into_iter().partition(|slot| turn.shared.can_answer(turn.topology, *slot));
+            avoided.into_iter().partition(|slot| ctx.shared.can_answer(ctx.topology, *slot));
         for slot in lost {
-            self.on_replicate_lost(turn, id, slot);
+            self.on_replicate_lost(ctx, id, slot);
         }
         for slot in doubted {
             if self.could_do_without(id, slot) {
-                self.on_replicate_lost(turn, id, slot);
+                self.on_replicate_lost(ctx, id, slot);
             } else {
-                self.replicate_to(turn, id, slot, receivers);
+                self.replicate_to(ctx, id, slot, receivers);
             }
         }
     }
 
-    fn replicate_to(&mut self, turn: &mut Turn<'_>, id: OpId, slot: Slot, receivers: &mut Receivers) {
-        match turn.open_call(slot, Purpose::Replicate(id)) {
+    fn replicate_to(&mut self, ctx: &mut Context<'_>, id: OpId, slot: Slot, receivers: &mut Receivers) {
+        match ctx.open_call(slot, Purpose::Replicate(id)) {
             Ok(receiver) => receivers.push(receiver),
-            Err(_) => self.on_replicate_lost(turn, id, slot),
+            Err(_) => self.on_replicate_lost(ctx, id, slot),
         }
     }
 
@@ -224,7 +224,7 @@ impl Orders {
         }
     }
 
-    pub(crate) fn on_acknowledgement(&mut self, turn: &mut Turn<'_>, id: OpId, from: Slot, ack: Acknowledgement) {
+    pub(crate) fn on_acknowledgement(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, ack: Acknowledgement) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let partition = order.request.key.partition();
         let Stage::Spread(spread) = &mut order.stage else { return };
@@ -232,24 +232,24 @@ impl Orders {
             Acknowledgement::Held { synced } => spread.quorum.yes(from, synced),
             Acknowledgement::Refused(Refusal::Epoch(_)) if !spread.answered || spread.again < SPREAD_AGAIN_MAX => {
                 spread.outdated = true;
-                let again = turn.mono().after(SPREAD_AGAIN_AFTER);
+                let again = ctx.mono().after(SPREAD_AGAIN_AFTER);
                 let again = if spread.answered { again } else { again.min(order.deadline) };
-                self.orders.set_timer(again, id, turn);
+                self.orders.set_timer(again, id, ctx);
                 return;
             }
-            Acknowledgement::Refused(_) => return self.on_replicate_lost(turn, id, from),
+            Acknowledgement::Refused(_) => return self.on_replicate_lost(ctx, id, from),
             Acknowledgement::Fenced(ballot) => {
                 // The lead ends by itself: from now on the store refuses its ballot.
                 spread.quorum.no(from);
                 spread.fenced = true;
-                turn.shared.store.raise_promised(partition, ballot);
+                ctx.shared.store.raise_promised(partition, ballot);
             }
         }
-        self.judge_spread(turn, id);
+        self.judge_spread(ctx, id);
     }
 
     /// A home did not take the write: it gets a hint.
-    pub(crate) fn on_replicate_lost(&mut self, turn: &mut Turn<'_>, id: OpId, from: Slot) {
+    pub(crate) fn on_replicate_lost(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let Stage::Spread(spread) = &mut order.stage else { return };
         if spread.quorum.is_held_by(from) {
@@ -257,13 +257,13 @@ impl Orders {
         }
         spread.quorum.no(from);
         if let Some(version) = spread.version() {
-            turn.shared.keep_hint(from, &order.request.key, version);
+            ctx.shared.keep_hint(from, &order.request.key, version);
         }
-        self.judge_spread(turn, id);
+        self.judge_spread(ctx, id);
     }
 
     /// Answers when the count is decided. Forgets the order when every home has answered.
-    fn judge_spread(&mut self, turn: &mut Turn<'_>, id: OpId) {
+    fn judge_spread(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let partition = order.request.key.partition();
         let Stage::Spread(Spread { quorum, fence, outcome, changed, answered, .. }) = &mut order.stage else { return };
@@ -272,13 +272,13 @@ impl Orders {
         if !*answered && let verdict @ (Verdict::Reached | Verdict::Impossible) = quorum.verdict() {
             *answered = true;
             if *changed && fence.is_some() {
-                turn.shared.standings.end_change(partition);
+                ctx.shared.standings.end_change(partition);
             }
             reply = Some(match verdict {
                 Verdict::Reached => WriteReply::Done(outcome.clone()),
                 _ => {
-                    let holder = turn.shared.store.promised(partition).holder();
-                    let deposed = holder.filter(|slot| Some(*slot) != turn.topology.me());
+                    let holder = ctx.shared.store.promised(partition).holder();
+                    let deposed = holder.filter(|slot| Some(*slot) != ctx.topology.me());
                     match deposed {
                         Some(slot) if !*changed => WriteReply::Redirect(slot),
                         Some(slot) if is_repeatable(&order.request.mutation) => WriteReply::Deposed(slot),
@@ -288,47 +288,47 @@ impl Orders {
             });
         }
         if all_heard {
-            self.orders.discard(id, turn);
+            self.orders.discard(id, ctx);
         }
         if let Some(reply) = reply {
-            self.answer(turn, origin, reply);
+            self.answer(ctx, origin, reply);
         }
     }
 
     /// Silent homes get hints. A client that still waits is answered at its deadline.
-    pub(crate) fn on_spread_timer(&mut self, turn: &mut Turn<'_>, id: OpId, overdue: bool) {
+    pub(crate) fn on_spread_timer(&mut self, ctx: &mut Context<'_>, id: OpId, overdue: bool) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let (origin, deadline) = (order.origin, order.deadline);
-        let hint_at = order.moved_at.map(|at| at.after(HINT_AFTER)).filter(|at| *at > turn.mono());
+        let hint_at = order.moved_at.map(|at| at.after(HINT_AFTER)).filter(|at| *at > ctx.mono());
         let Stage::Spread(spread) = &mut order.stage else { return };
         let goes_on = if spread.answered { spread.again < SPREAD_AGAIN_MAX } else { !overdue };
         if spread.outdated && goes_on {
-            let Some(quorum) = quorum_of(turn.topology, &order.request) else { return };
+            let Some(quorum) = quorum_of(ctx.topology, &order.request) else { return };
             let spread = Spread { quorum, again: spread.again.saturating_add(1), ..spread.clone() };
-            return self.send_spread(turn, id, spread);
+            return self.send_spread(ctx, id, spread);
         }
         if let Some(hint_at) = hint_at {
-            return self.orders.set_timer(hint_at, id, turn);
+            return self.orders.set_timer(hint_at, id, ctx);
         }
         if let Some(version) = spread.version() {
             let Spread { quorum, fenced, .. } = spread;
             // Lost homes have a hint already. A second one would take room on disk.
             let has_none = |slot: &Slot| !quorum.is_held_by(*slot) && (*fenced || !quorum.is_refused_by(*slot));
             for slot in quorum.replicas().into_iter().filter(has_none) {
-                turn.shared.keep_hint(slot, &order.request.key, version);
+                ctx.shared.keep_hint(slot, &order.request.key, version);
             }
         }
         if spread.answered {
-            self.orders.discard(id, turn);
+            self.orders.discard(id, ctx);
         } else if overdue {
             if spread.changed && spread.fence.is_some() {
-                turn.shared.standings.end_change(order.request.key.partition());
+                ctx.shared.standings.end_change(order.request.key.partition());
             }
             let reply = in_doubt(&spread.quorum);
-            self.orders.discard(id, turn);
-            self.answer(turn, origin, reply);
+            self.orders.discard(id, ctx);
+            self.answer(ctx, origin, reply);
         } else {
-            self.orders.set_timer(deadline, id, turn);
+            self.orders.set_timer(deadline, id, ctx);
         }
     }
 }

@@ -18,10 +18,10 @@ use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot};
 use super::order::Orders;
 use crate::cluster::quorum::{Quorum, Verdict};
 use crate::state::standings::Lead;
+use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
 use crate::worker::runtime::timers::Timer;
-use crate::worker::runtime::turn::Turn;
 
 /// A takeover that lacks promises after this time ends. The orders that wait for it try again.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(700);
@@ -46,7 +46,7 @@ impl Orders {
     /// the partition over, or has just done so. The term is above `above` and, if possible, not above `upto`.
     pub(crate) fn take_over(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         partition: Partition,
         waiting: OpId,
         above: Ballot,
@@ -58,15 +58,15 @@ impl Orders {
             }
             return true;
         }
-        let (Some(layout), Some(me)) = (turn.topology.layout(), turn.topology.me()) else { return false };
-        if !turn.shared.standings.claim_takeover(partition, above) {
+        let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else { return false };
+        if !ctx.shared.standings.claim_takeover(partition, above) {
             return false;
         }
         // The round follows the clock. So a new term is above earlier ones even if all nodes have forgotten them.
-        let round = round_at(turn.cluster()).min(upto.round());
+        let round = round_at(ctx.cluster()).min(upto.round());
         let (ballot, digest) = loop {
-            let ballot = turn.shared.store.promised(partition).max(above).above(round, me);
-            if let Ok(digest) = turn.shared.store.promise(partition, ballot) {
+            let ballot = ctx.shared.store.promised(partition).max(above).above(round, me);
+            if let Ok(digest) = ctx.shared.store.promise(partition, ballot) {
                 break (ballot, digest);
             }
         };
@@ -74,17 +74,16 @@ impl Orders {
         quorum.yes(me, true);
         let others: Vec<Slot> = quorum.replicas().into_iter().filter(|slot| *slot != me).collect();
         self.takeovers.insert(partition, Takeover { ballot, digest, whole: true, quorum, waiting: vec![waiting] });
-        turn.timers.insert(turn.mono().after(TAKEOVER_TIMEOUT), Timer::Takeover(partition, ballot));
+        ctx.timers.insert(ctx.mono().after(TAKEOVER_TIMEOUT), Timer::Takeover(partition, ballot));
         for slot in others {
-            let prepare =
-                ControlRequest::Prepare { epoch: turn.topology.epoch(), proposals: vec![(partition, ballot)] };
-            let asked = turn.shared.can_answer(turn.topology, slot)
-                && turn.call(slot, Purpose::Prepare(partition, ballot), Request::Control(prepare));
+            let prepare = ControlRequest::Prepare { epoch: ctx.topology.epoch(), proposals: vec![(partition, ballot)] };
+            let asked = ctx.shared.can_answer(ctx.topology, slot)
+                && ctx.call(slot, Purpose::Prepare(partition, ballot), Request::Control(prepare));
             if !asked {
-                self.on_promise(turn, partition, ballot, slot, None);
+                self.on_promise(ctx, partition, ballot, slot, None);
             }
         }
-        self.judge_takeover(turn, partition);
+        self.judge_takeover(ctx, partition);
         true
     }
 
@@ -92,7 +91,7 @@ impl Orders {
     /// promise the home may have promised another node's ballot.
     pub(crate) fn on_promise(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         partition: Partition,
         ballot: Ballot,
         from: Slot,
@@ -107,81 +106,81 @@ impl Orders {
         };
         match promise {
             Some(PromiseReply::Promised { synced, digest, stamp }) => {
-                turn.shared.clock.observe(stamp);
+                ctx.shared.clock.observe(stamp);
                 takeover.whole &= digest == takeover.digest;
                 takeover.quorum.yes(from, synced);
             }
             Some(PromiseReply::Outbid(higher)) => {
-                turn.shared.store.raise_promised(partition, higher);
+                ctx.shared.store.raise_promised(partition, higher);
                 takeover.quorum.no(from);
             }
             Some(PromiseReply::Refused(_)) | None => takeover.quorum.no(from),
         }
-        self.judge_takeover(turn, partition);
+        self.judge_takeover(ctx, partition);
     }
 
-    fn judge_takeover(&mut self, turn: &mut Turn<'_>, partition: Partition) {
+    fn judge_takeover(&mut self, ctx: &mut Context<'_>, partition: Partition) {
         let Some(takeover) = self.takeovers.get(&partition) else { return };
         let verdict = takeover.quorum.verdict();
-        let outbid = turn.shared.store.promised(partition) != takeover.ballot;
+        let outbid = ctx.shared.store.promised(partition) != takeover.ballot;
         match verdict {
             Verdict::Pending if !outbid => {}
             Verdict::Reached if !outbid => {
                 let lead = Lead { ballot: takeover.ballot, whole: takeover.whole };
-                turn.shared.standings.set_lead(partition, lead);
-                turn.counters.takeovers.increment();
-                self.end_takeover(turn, partition, Duration::ZERO);
+                ctx.shared.standings.set_lead(partition, lead);
+                ctx.counters.takeovers.increment();
+                self.end_takeover(ctx, partition, Duration::ZERO);
             }
-            Verdict::Impossible if !outbid && is_hopeless(turn, partition) => self.give_up_takeover(turn, partition),
-            _ => self.end_takeover(turn, partition, backoff(turn)),
+            Verdict::Impossible if !outbid && is_hopeless(ctx, partition) => self.give_up_takeover(ctx, partition),
+            _ => self.end_takeover(ctx, partition, backoff(ctx)),
         }
     }
 
     /// Too many homes are down for any takeover: the orders that wait are answered at once.
-    fn give_up_takeover(&mut self, turn: &mut Turn<'_>, partition: Partition) {
+    fn give_up_takeover(&mut self, ctx: &mut Context<'_>, partition: Partition) {
         let Some(takeover) = self.takeovers.remove(&partition) else { return };
-        turn.shared.standings.end_takeover(partition);
+        ctx.shared.standings.end_takeover(partition);
         for waiting in takeover.waiting {
-            if let Some(order) = self.orders.close(waiting, turn) {
+            if let Some(order) = self.orders.close(waiting, ctx) {
                 let needed = takeover.quorum.needed().min(usize::from(u8::MAX)) as u8;
-                self.answer(turn, order.origin, WriteReply::InDoubt { acknowledged: 0, needed });
+                self.answer(ctx, order.origin, WriteReply::InDoubt { acknowledged: 0, needed });
             }
         }
     }
 
     /// The takeover is over: the orders that wait go on, now or after `wait`.
-    fn end_takeover(&mut self, turn: &mut Turn<'_>, partition: Partition, wait: Duration) {
+    fn end_takeover(&mut self, ctx: &mut Context<'_>, partition: Partition, wait: Duration) {
         let Some(takeover) = self.takeovers.remove(&partition) else { return };
-        turn.shared.standings.end_takeover(partition);
+        ctx.shared.standings.end_takeover(partition);
         for waiting in takeover.waiting {
             if wait.is_zero() {
-                self.advance(turn, waiting);
+                self.advance(ctx, waiting);
             } else {
-                self.orders.set_timer(turn.mono().after(wait), waiting, turn);
+                self.orders.set_timer(ctx.mono().after(wait), waiting, ctx);
             }
         }
     }
 
-    pub(crate) fn on_takeover_timer(&mut self, turn: &mut Turn<'_>, partition: Partition, ballot: Ballot) {
+    pub(crate) fn on_takeover_timer(&mut self, ctx: &mut Context<'_>, partition: Partition, ballot: Ballot) {
         if self.takeovers.get(&partition).is_some_and(|takeover| takeover.ballot == ballot) {
-            self.end_takeover(turn, partition, backoff(turn));
+            self.end_takeover(ctx, partition, backoff(ctx));
         }
     }
 }
 
 /// Differs from node to node, so that two nodes do not outbid each other for ever.
-fn backoff(turn: &Turn<'_>) -> Duration {
-    let name = turn.shared.settings().name.as_str();
+fn backoff(ctx: &Context<'_>) -> Duration {
+    let name = ctx.shared.settings().name.as_str();
     let spread = memring_protocol::key::Token::of(name.as_bytes()).0 % 20;
-    Duration::from_millis(5 + spread + u64::from(turn.worker) % 3)
+    Duration::from_millis(5 + spread + u64::from(ctx.worker) % 3)
 }
 
 /// Whether gossip counts too many homes as failed for a majority.
-fn is_hopeless(turn: &Turn<'_>, partition: Partition) -> bool {
-    let Some(layout) = turn.topology.layout() else { return false };
+fn is_hopeless(ctx: &Context<'_>, partition: Partition) -> bool {
+    let Some(layout) = ctx.topology.layout() else { return false };
     let mut quorum = Quorum::of_promises(layout.replicas(partition), layout.next_replicas(partition));
     for slot in quorum.replicas() {
-        if turn.topology.is_up(slot) { quorum.yes(slot, true) } else { quorum.no(slot) }
+        if ctx.topology.is_up(slot) { quorum.yes(slot, true) } else { quorum.no(slot) }
     }
     quorum.verdict() == Verdict::Impossible
 }

@@ -11,30 +11,30 @@
 use memring_protocol::version::Slot;
 
 use super::{Write, Writes, is_unordered};
+use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
-use crate::worker::runtime::turn::Turn;
 
 impl<P> Writes<P> {
     /// The home to ask, and whether it must take over from a leader that this node cannot reach.
-    pub(super) fn leader_for(&self, turn: &Turn<'_>, write: &Write<P>) -> Option<(Slot, bool)> {
-        let (layout, partition) = (turn.topology.layout()?, write.key.partition());
+    pub(super) fn leader_for(&self, ctx: &Context<'_>, write: &Write<P>) -> Option<(Slot, bool)> {
+        let (layout, partition) = (ctx.topology.layout()?, write.key.partition());
         let replicas = layout.replicas(partition);
-        let usable = |slot: Slot| turn.shared.is_usable(turn.topology, slot) && !write.tried.contains(&slot);
-        let mine = turn.topology.me().is_some_and(|me| replicas.contains(&me));
+        let usable = |slot: Slot| ctx.shared.is_usable(ctx.topology, slot) && !write.tried.contains(&slot);
+        let mine = ctx.topology.me().is_some_and(|me| replicas.contains(&me));
         let holder = if mine {
-            turn.shared.store.promised(partition).holder()
+            ctx.shared.store.promised(partition).holder()
         } else {
-            turn.shared.standings.writer(partition).map(|writer| writer.slot)
+            ctx.shared.standings.writer(partition).map(|writer| writer.slot)
         };
         let holder = holder.filter(|slot| replicas.contains(slot));
         // Only writes that need no term avoid a slow home. Moving a term puts writes in flight in doubt, and nodes
         // disagree about which peers are slow: two homes would begin a term at once.
-        let is_avoided = |slot: &Slot| is_unordered(write) && turn.shared.is_slow(turn.topology, *slot);
+        let is_avoided = |slot: &Slot| is_unordered(write) && ctx.shared.is_slow(ctx.topology, *slot);
         if let Some(slot) = holder.filter(|slot| usable(*slot) && !is_avoided(slot)) {
             return Some((slot, false));
         }
         let slot = replicas.iter().copied().filter(|slot| usable(*slot)).min_by_key(is_avoided).or_else(|| {
-            let may_ask = |slot: &Slot| turn.shared.may_ask(turn.topology, *slot) && !write.tried.contains(slot);
+            let may_ask = |slot: &Slot| ctx.shared.may_ask(ctx.topology, *slot) && !write.tried.contains(slot);
             replicas.iter().copied().find(may_ask)
         })?;
         Some((slot, holder.is_some_and(|holder| holder != slot)))
@@ -42,14 +42,14 @@ impl<P> Writes<P> {
 
     /// Whether a delete at level one that found nothing goes to another replica. Any of them may still have what the others
     /// have evicted, and a later read would find it. This node's own copy comes first.
-    pub(super) fn deletes_elsewhere(&mut self, turn: &Turn<'_>, id: OpId, from: Slot) -> bool {
+    pub(super) fn deletes_elsewhere(&mut self, ctx: &Context<'_>, id: OpId, from: Slot) -> bool {
         let Some(write) = self.writes.get_mut(id).filter(|write| is_unordered(write)) else { return false };
-        let replicas = turn.topology.layout().map_or(&[][..], |layout| layout.replicas(write.key.partition()));
+        let replicas = ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(write.key.partition()));
         let Some(position) = replicas.iter().position(|slot| *slot == from) else { return false };
         write.not_found_at |= 1 << position;
         let others = replicas.iter().enumerate().filter(|(position, _)| write.not_found_at >> position & 1 == 0);
-        let others = others.map(|(_, slot)| *slot).filter(|slot| turn.shared.is_usable(turn.topology, *slot));
-        (write.asked, write.named) = (None, others.min_by_key(|slot| Some(*slot) != turn.topology.me()));
+        let others = others.map(|(_, slot)| *slot).filter(|slot| ctx.shared.is_usable(ctx.topology, *slot));
+        (write.asked, write.named) = (None, others.min_by_key(|slot| Some(*slot) != ctx.topology.me()));
         write.named.is_some()
     }
 }

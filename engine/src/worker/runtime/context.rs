@@ -13,7 +13,7 @@ use crate::now::{Mono, Now};
 use crate::state::{Counters, Shared, Topology};
 
 /// What all steps of one turn share.
-pub(crate) struct Turn<'a> {
+pub(crate) struct Context<'a> {
     pub(crate) now: Now,
     pub(crate) topology: &'a Topology,
     pub(crate) shared: &'a Shared,
@@ -30,7 +30,7 @@ pub(crate) struct Turn<'a> {
     pub(crate) frame: Option<&'a Bytes>,
 }
 
-impl Turn<'_> {
+impl Context<'_> {
     pub(crate) fn mono(&self) -> Mono {
         self.now.mono
     }
