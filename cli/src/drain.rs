@@ -117,7 +117,7 @@ impl Way<'_> {
     async fn look(&self) -> Result<Drain, String> {
         match self {
             Self::Clients(servers, server) => {
-                let status = servers.connect(server).await?.status().await.map_err(servers::told)?;
+                let status = servers.connect(server).await?.status().await.map_err(servers::describe_error)?;
                 let status: Status = serde_json::from_str(&status).map_err(|error| not_understood(&error))?;
                 Ok(status.drain)
             }
@@ -166,7 +166,7 @@ impl Target {
                 // Told to take it from operators alone, or of an earlier release.
                 Err(Error::Failed(_)) => {}
                 Err(Error::Refused(words)) if words == "ERROR" => {}
-                Err(error) => return Err(wrong(servers::told(error))),
+                Err(error) => return Err(wrong(servers::describe_error(error))),
             }
         }
         let admin = self.admin().await?;
@@ -229,7 +229,7 @@ async fn cancel(target: &Target, shown: Shown) -> Result<ExitCode, Failure> {
 }
 
 async fn node_name(servers: &Servers, server: &str) -> Result<String, String> {
-    let settings = servers.connect(server).await?.stats("settings").await.map_err(servers::told)?;
+    let settings = servers.connect(server).await?.stats("settings").await.map_err(servers::describe_error)?;
     let name = settings.into_iter().find_map(|(setting, value)| (setting == "node_name").then_some(value));
     name.ok_or_else(|| "the server does not report its node_name; is it a memring node?".to_owned())
 }

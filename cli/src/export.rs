@@ -153,20 +153,20 @@ async fn write(
     };
     let mut source = Source::new(cache, Duplicates::find(cache, KeyReader::new(&keys, &keys_path, 0)?, all)?);
     let (mut keys, mut pace) = (KeyReader::new(&keys, &keys_path, 0)?, Pace::of(import::rate_of(matches)));
-    let told = |error: io::Error| format!("{name}: {error}");
-    let mut items = ItemWriter::new(BufWriter::with_capacity(BUFFER_BYTES, out)).map_err(told)?;
+    let with_name = |error: io::Error| format!("{name}: {error}");
+    let mut items = ItemWriter::new(BufWriter::with_capacity(BUFFER_BYTES, out)).map_err(with_name)?;
     let (mut done, mut tally) = (0, Tally::default());
     progress.begin(0);
     while let Some((keys, bytes)) = keys.batch()? {
         pace.wait(keys.len(), bytes).await;
         for carried in source.read(&keys, &mut tally).await? {
-            items.add(&carried).map_err(told)?;
+            items.add(&carried).map_err(with_name)?;
         }
         done += keys.len() as u64;
         progress.show(done, Some(all));
     }
     let count = items.count;
-    items.finish().map_err(told)?;
+    items.finish().map_err(with_name)?;
     Ok(Exported { items: count, tally, is_whole })
 }
 

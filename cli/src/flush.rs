@@ -62,7 +62,7 @@ async fn flush_prefix(servers: &Servers, prefix: &str, as_json: bool) -> Result<
         Error::Refused(words) if words == "ERROR" => {
             "cannot flush a prefix: the server is memcached or an earlier release; upgrade all nodes first".to_owned()
         }
-        error => servers::told(error),
+        error => servers::describe_error(error),
     };
     let flush =
         async |server: &str| servers.connect(server).await?.flush_prefix(prefix.as_bytes()).await.map_err(explain);
@@ -87,13 +87,15 @@ fn over(text: &str) -> Result<u32, String> {
 async fn flush(servers: &Servers, over: Option<u32>, as_json: bool) -> Result<ExitCode, Failure> {
     let done = if as_json { "{\"flushed\":true}\n" } else { "flushed\n" };
     let Some(seconds) = over else {
-        let flush = async |server: &str| servers.connect(server).await?.flush_all(None).await.map_err(servers::told);
+        let flush =
+            async |server: &str| servers.connect(server).await?.flush_all(None).await.map_err(servers::describe_error);
         servers.first(flush).await?;
         say(done);
         return Ok(ExitCode::SUCCESS);
     };
-    let begun =
-        servers.first(async |server| servers.connect(server).await?.flush_over(seconds).await.map_err(servers::told));
+    let begun = servers.first(async |server| {
+        servers.connect(server).await?.flush_over(seconds).await.map_err(servers::describe_error)
+    });
     tokio::select! {
         begun = begun => begun?,
         _ = tokio::signal::ctrl_c() => {
@@ -134,7 +136,7 @@ async fn watch(servers: &Servers, progress: &mut Progress) -> Result<(), String>
 
 /// How many partitions are done and how many are left.
 async fn look(connection: &mut Connection) -> Result<(u32, u32), String> {
-    let stats = connection.stats("").await.map_err(servers::told)?;
+    let stats = connection.stats("").await.map_err(servers::describe_error)?;
     let count = |wanted: &str| {
         let found = stats.iter().find(|(name, _)| name == wanted).and_then(|(_, value)| value.parse().ok());
         found.ok_or_else(|| format!("the server does not report {wanted}; is it a memring node?"))

@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_tells_what_is_there_and_what_is_not() {
+    fn json_shows_what_is_there_and_what_is_not() {
         let value = |bytes: &'static [u8]| Value { key: "k".into(), bytes: bytes.into(), flags: 7, cas: None };
         let shown = |value: Option<&Value>| serde_json::Value::Object(as_json(b"k", value));
         assert_eq!(

@@ -109,10 +109,10 @@ pub(crate) async fn over(mut stream: impl AsyncRead + AsyncWrite + Unpin, reques
 fn is_whole(answer: &[u8]) -> bool {
     let Some(end) = end_of_head(answer) else { return false };
     let head = String::from_utf8_lossy(&answer[..end]);
-    let told = head.lines().filter_map(|line| line.split_once(':')).find_map(|(name, value)| {
+    let length = head.lines().filter_map(|line| line.split_once(':')).find_map(|(name, value)| {
         if name.eq_ignore_ascii_case("content-length") { value.trim().parse::<usize>().ok() } else { None }
     });
-    told.is_some_and(|bytes| answer.len() - end - END_OF_HEAD.len() >= bytes)
+    length.is_some_and(|bytes| answer.len() - end - END_OF_HEAD.len() >= bytes)
 }
 
 /// What a server of TLS answers to plain words (RFC 8446, 5.1 and 6).
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_is_whole_by_the_length_that_its_head_tells() {
+    fn a_body_is_complete_at_its_content_length() {
         for (answer, expected) in [
             ("HTTP/1.0 200 OK\r\nContent-Length: 4\r\n\r\nbody", true),
             ("HTTP/1.0 200 OK\r\ncontent-length:4\r\nA: b\r\n\r\nbody", true),
@@ -155,14 +155,14 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_told_with_its_first_words() {
+    fn an_error_status_is_shown_with_the_first_line_of_its_body() {
         let long = "x".repeat(201);
-        for (body, told) in [
+        for (body, expected) in [
             ("", "HTTP status 400"),
             ("This port speaks HTTPS.\nmore", "HTTP status 400: This port speaks HTTPS."),
             (&long, "HTTP status 400"),
         ] {
-            assert_eq!(refusal(400, body.as_bytes()), told);
+            assert_eq!(refusal(400, body.as_bytes()), expected);
         }
     }
 

@@ -183,10 +183,10 @@ fn refuse(error: &clap::Error) -> ExitCode {
 fn in_one_line(shown: &str) -> String {
     let is_general = |line: &&str| !line.starts_with("Usage:") && !line.starts_with("For more information");
     let lines = shown.lines().map(str::trim).take_while(is_general).filter(|line| !line.is_empty());
-    lines.fold(String::new(), |told, line| match line.strip_prefix("tip: ") {
-        Some(tip) => format!("{told}; {tip}"),
-        None if told.is_empty() => line.trim_start_matches("error: ").to_owned(),
-        None => format!("{told} {line}"),
+    lines.fold(String::new(), |joined, line| match line.strip_prefix("tip: ") {
+        Some(tip) => format!("{joined}; {tip}"),
+        None if joined.is_empty() => line.trim_start_matches("error: ").to_owned(),
+        None => format!("{joined} {line}"),
     })
 }
 

@@ -49,11 +49,11 @@ pub(crate) fn of(work: impl Future<Output = Result<ExitCode, Failure>>) -> ExitC
         }
         Err(error) => Err(Failure::Failed(error.to_string())),
     };
-    told(ended)
+    exit_code(ended)
 }
 
 /// The exit code of what has ended so.
-pub(crate) fn told(ended: Result<ExitCode, Failure>) -> ExitCode {
+pub(crate) fn exit_code(ended: Result<ExitCode, Failure>) -> ExitCode {
     let (why, code) = match ended {
         Ok(code) => return code,
         Err(Failure::Usage(why)) => (why, USAGE),

@@ -29,7 +29,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 
 async fn ping(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let servers = servers::Servers::of(matches)?;
-    let (mut told, mut code) = (Vec::new(), ExitCode::SUCCESS);
+    let (mut results, mut code) = (Vec::new(), ExitCode::SUCCESS);
     for server in servers.all() {
         let answer = ask(&servers, server).await;
         if let Err(error) = &answer {
@@ -39,13 +39,13 @@ async fn ping(matches: &ArgMatches) -> Result<ExitCode, Failure> {
             }
         }
         match answer {
-            _ if json::is_wanted(matches) => told.push(as_json(server, answer)),
+            _ if json::is_wanted(matches) => results.push(as_json(server, answer)),
             Ok((version, ms)) => say(&format!("{server}: {version}, {ms:.3} ms\n")),
             Err(_) => {}
         }
     }
     if json::is_wanted(matches) {
-        say(&format!("{}\n", json!({ "servers": told })));
+        say(&format!("{}\n", json!({ "servers": results })));
     }
     Ok(code)
 }
@@ -61,7 +61,7 @@ fn as_json(server: &str, answer: Result<(String, f64), String>) -> Value {
 async fn ask(servers: &servers::Servers, server: &str) -> Result<(String, f64), String> {
     let mut connection = servers.connect(server).await?;
     let asked = now();
-    let version = connection.version().await.map_err(servers::told)?;
+    let version = connection.version().await.map_err(servers::describe_error)?;
     Ok((version, asked.elapsed().as_secs_f64() * 1000.0))
 }
 

@@ -38,7 +38,7 @@ const REPORT_MAX: Duration = Duration::from_secs(1);
 pub(crate) const ADMIN_PORT: u16 = 11_213;
 
 pub(crate) fn command() -> Command {
-    let told = |name: &'static str, variable: &'static str, help: &'static str| {
+    let option = |name: &'static str, variable: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name("NAME").env(variable).hide_env_values(true).help(help)
     };
     let time = |name: &'static str, default: &'static str, help: &'static str| {
@@ -46,9 +46,9 @@ pub(crate) fn command() -> Command {
     };
     Command::new("prestop")
         .about("Drain the node of this pod if Kubernetes scales it in (preStop hook)")
-        .arg(told("statefulset", "MEMRING_STATEFULSET", "StatefulSet of this pod; if it is not set, nothing is drained"))
-        .arg(told("pod", "POD_NAME", "Name of this pod"))
-        .arg(told("namespace", "POD_NAMESPACE", "Namespace of this pod"))
+        .arg(option("statefulset", "MEMRING_STATEFULSET", "StatefulSet of this pod; if it is not set, nothing is drained"))
+        .arg(option("pod", "POD_NAME", "Name of this pod"))
+        .arg(option("namespace", "POD_NAMESPACE", "Namespace of this pod"))
         .arg(time("wait", "2m", "Maximum time for the API requests and the drain together"))
         .arg(time("linger", "0s", "Minimum run time, so that services stop using the pod before it stops"))
         .arg(
@@ -60,9 +60,9 @@ pub(crate) fn command() -> Command {
         )
         .args(node_files())
         .arg(tls::token_argument())
-        .arg(told("api-host", "KUBERNETES_SERVICE_HOST", "Host of the API server").value_name("HOST"))
+        .arg(option("api-host", "KUBERNETES_SERVICE_HOST", "Host of the API server").value_name("HOST"))
         .arg(
-            told("api-port", "KUBERNETES_SERVICE_PORT", "Port of the API server")
+            option("api-port", "KUBERNETES_SERVICE_PORT", "Port of the API server")
                 .value_name("PORT")
                 .default_value("443")
                 .value_parser(|text: &str| text.trim().parse::<NonZeroU16>()),
@@ -289,9 +289,9 @@ impl Hook {
     async fn report(&self, line: &str, failed: bool) {
         say(&format!("prestop: {line}\n"));
         let report = serde_json::json!({ "line": line, "failed": failed }).to_string();
-        let told = self.admin.post_json("/api/prestop", &report);
+        let request = self.admin.post_json("/api/prestop", &report);
         // A node that hangs cannot log it: the exit code, which is an event of the pod, has to do.
-        let _ = tokio::time::timeout(REPORT_MAX, told).await;
+        let _ = tokio::time::timeout(REPORT_MAX, request).await;
     }
 }
 

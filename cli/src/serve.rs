@@ -49,18 +49,18 @@ pub(crate) fn command() -> Command {
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     if matches.get_flag("check") {
-        return outcome::told(check(matches));
+        return outcome::exit_code(check(matches));
     }
     match config::from_arguments(matches) {
         Ok(config) => crate::pod_start::prepare(config).map_or(ExitCode::SUCCESS, |config| node(&config, || {})),
-        Err(error) => outcome::told(Err(Failure::Usage(error.to_string()))),
+        Err(error) => outcome::exit_code(Err(Failure::Usage(error.to_string()))),
     }
 }
 
 /// Runs a node in this process; calls `listens` as soon as clients can come.
 pub(crate) fn node(config: &Config, listens: impl FnOnce()) -> ExitCode {
     memring_allocator::give_back_when_idle();
-    memring_server::serve_and_tell(config, listens)
+    memring_server::serve_and_notify(config, listens)
 }
 
 fn check(matches: &ArgMatches) -> Result<ExitCode, Failure> {

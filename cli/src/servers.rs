@@ -45,11 +45,11 @@ const PASSWORD_FILE: &str = "password-file";
 
 /// The flags `--server`, `--port`, `--user` and `--password-file`, and those of TLS.
 pub(crate) fn arguments() -> impl Iterator<Item = Arg> {
-    let told = |name: &'static str, variable: &'static str, shown: &'static str, help: &'static str| {
+    let option = |name: &'static str, variable: &'static str, shown: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name(shown).env(variable).hide_env_values(true).help(help)
     };
     let own = [
-        told(
+        option(
             SERVER,
             "MEMRING_SERVER",
             "HOST[:PORT],…",
@@ -62,8 +62,8 @@ pub(crate) fn arguments() -> impl Iterator<Item = Arg> {
             .value_name("PORT")
             .value_parser(value_parser!(u16).range(1..))
             .help("Client port on this host, or on the hosts of --server that have no port"),
-        told(USER, "MEMRING_USER", "USER", "User name, if the servers require a login (--auth-file)"),
-        told(
+        option(USER, "MEMRING_USER", "USER", "User name, if the servers require a login (--auth-file)"),
+        option(
             PASSWORD_FILE,
             "MEMRING_PASSWORD_FILE",
             "FILE",
@@ -153,14 +153,14 @@ impl Servers {
     }
 
     /// What [`told`] says, with the flags that help with these servers.
-    pub(crate) fn told(&self, error: Error) -> String {
-        let (told, begin) = (told(error), self.begin);
-        match told.as_str() {
+    pub(crate) fn describe_error(&self, error: Error) -> String {
+        let (message, begin) = (describe_error(error), self.begin);
+        match message.as_str() {
             WANTS_LOGIN if begin != BEGIN => {
                 format!("the server requires a login: set {begin}user and {begin}password-file")
             }
             SPEAKS_TLS if begin != BEGIN => format!("the server speaks TLS: set {begin}tls or {begin}ca"),
-            _ => told,
+            _ => message,
         }
     }
 
@@ -178,7 +178,7 @@ impl Servers {
 
     /// A connection for people's requests: patient, and with room for the largest value.
     pub(crate) async fn connect(&self, server: &str) -> Result<Connection, String> {
-        self.open(server).await.map_err(|error| self.told(error))
+        self.open(server).await.map_err(|error| self.describe_error(error))
     }
 
     /// Like [`Servers::connect`], for callers that decide by the error whether to retry.
@@ -217,16 +217,16 @@ pub(crate) async fn first_of<T>(
     let servers = Servers::of(matches)?;
     let answer = servers.first(async |server| match ask(&mut servers.connect(server).await?).await {
         Err(error @ (Error::Refused(_) | Error::Failed(_) | Error::InvalidRequest(_))) => {
-            Ok(Err(format!("{server}: {}", told(error))))
+            Ok(Err(format!("{server}: {}", describe_error(error))))
         }
-        Err(error) => Err(told(error)),
+        Err(error) => Err(describe_error(error)),
         Ok(answer) => Ok(Ok(answer)),
     });
     answer.await.flatten().map_err(Failure::Failed)
 }
 
 /// An error with what caused it, and what helps. Callers name the server.
-pub(crate) fn told(error: Error) -> String {
+pub(crate) fn describe_error(error: Error) -> String {
     if matches!(&error, Error::Refused(words) if words == "unauthenticated") {
         return WANTS_LOGIN.to_owned();
     }

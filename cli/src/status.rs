@@ -55,7 +55,7 @@ pub(crate) async fn ask(servers: &Servers, server: &str) -> Result<String, Strin
         Err(Error::Refused(words)) if words == "ERROR" => {
             ask_admin(&servers.admin(admin_address(&mut connection, server).await?, None)).await
         }
-        told => told.map_err(servers::told),
+        result => result.map_err(servers::describe_error),
     }
 }
 
@@ -68,7 +68,7 @@ pub(crate) async fn ask_admin(admin: &Admin) -> Result<String, String> {
 
 /// The admin address of the node with this client address or Unix socket.
 pub(crate) async fn admin_address(connection: &mut Connection, server: &str) -> Result<String, String> {
-    let settings = connection.stats("settings").await.map_err(servers::told)?;
+    let settings = connection.stats("settings").await.map_err(servers::describe_error)?;
     let port = settings.iter().find(|(name, _)| name == "admin_port").and_then(|(_, value)| value.parse::<u16>().ok());
     let port = port.ok_or_else(|| "the server does not report its admin port; is it a memring node?".to_owned())?;
     let host = server.rsplit_once(':').filter(|_| !server.contains('/')).map_or("127.0.0.1", |(host, _port)| host);

@@ -39,7 +39,7 @@ const FLAGS: Flags = Flags { begin: "--", tls: TLS, ca: CA, cert: CERT, key: KEY
 
 /// The flags `--tls`, `--ca`, `--cert`, `--key` and `--server-name`.
 pub(crate) fn arguments() -> [Arg; 5] {
-    let told = |name: &'static str, long: &'static str, variable: &'static str, help: &'static str| {
+    let option = |name: &'static str, long: &'static str, variable: &'static str, help: &'static str| {
         Arg::new(name).long(long).value_name("FILE").env(variable).hide_env_values(true).help(help)
     };
     [
@@ -50,10 +50,10 @@ pub(crate) fn arguments() -> [Arg; 5] {
             .action(ArgAction::SetTrue)
             .value_parser(FalseyValueParser::new())
             .help("Use TLS, and trust the CAs of this system; not needed with --ca or --cert"),
-        told(CA, "ca", "MEMRING_CA", "Use TLS, and trust the CAs in this file (PEM)"),
-        told(CERT, "cert", "MEMRING_CERT", "Use TLS, and show this certificate (PEM) to servers that ask for one"),
-        told(KEY, "key", "MEMRING_KEY", "Private key of --cert (PEM) [the file of --cert]"),
-        told(
+        option(CA, "ca", "MEMRING_CA", "Use TLS, and trust the CAs in this file (PEM)"),
+        option(CERT, "cert", "MEMRING_CERT", "Use TLS, and show this certificate (PEM) to servers that ask for one"),
+        option(KEY, "key", "MEMRING_KEY", "Private key of --cert (PEM) [the file of --cert]"),
+        option(
             SERVER_NAME,
             "server-name",
             "MEMRING_SERVER_NAME",

@@ -35,9 +35,9 @@ async fn touch(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         level::ask(connection, level, |requests| keys.iter().try_for_each(|key| requests.touch(key, ttl))).await
     });
     let touched: Vec<bool> = answers.await?.iter().map(|answer| *answer == Answer::Touched).collect();
-    let told = || keys.iter().zip(&touched);
+    let results = || keys.iter().zip(&touched);
     if json::is_wanted(matches) {
-        let shown = told().map(|(key, touched)| {
+        let shown = results().map(|(key, touched)| {
             let mut object = Map::new();
             json::put_bytes(&mut object, "key", key);
             object.insert("touched".to_owned(), (*touched).into());
@@ -45,11 +45,12 @@ async fn touch(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         });
         say(&format!("{}\n", json!({ "keys": shown.collect::<Vec<_>>() })));
     } else {
-        let lines = told().filter(|(_, touched)| **touched).map(|(key, _)| format!("{} touched\n", keys::escaped(key)));
+        let lines =
+            results().filter(|(_, touched)| **touched).map(|(key, _)| format!("{} touched\n", keys::escaped(key)));
         say(&lines.collect::<String>());
     }
     let mut code = ExitCode::SUCCESS;
-    for (key, _) in told().filter(|(_, touched)| !**touched) {
+    for (key, _) in results().filter(|(_, touched)| !**touched) {
         outcome::complain(&format!("{}: not found", keys::escaped(key)));
         code = ExitCode::from(FAILED);
     }

@@ -38,16 +38,16 @@ fn outcome(load: &mut Process) -> (Option<i32>, String) {
 }
 
 #[test]
-fn a_closed_loop_asks_just_what_it_was_told() {
-    asks_what_it_was_told("ascii");
+fn a_closed_loop_sends_just_what_was_configured() {
+    sends_what_was_configured("ascii");
 }
 
 #[test]
 fn it_does_so_by_the_binary_protocol_too() {
-    asks_what_it_was_told("binary");
+    sends_what_was_configured("binary");
 }
 
-fn asks_what_it_was_told(protocol: &str) {
+fn sends_what_was_configured(protocol: &str) {
     let node = Node::alone();
     let words =
         "--fill --keys 500 --operations 5k --multi-get 3 --value-size 10..2k --pipeline 8 --threads 2 --connections 4";
@@ -97,7 +97,7 @@ fn several_servers_have_their_share() {
 }
 
 #[test]
-fn ctrl_c_ends_a_load_and_tells_what_was_measured() {
+fn ctrl_c_ends_a_load_and_reports_what_was_measured() {
     let (node, folder) = (Node::alone(), tempfile::tempdir().expect("a folder"));
     let picture = folder.path().join("run.svg");
     let mut load = Process::start(bench(&node, "--duration 60s --plot").arg(&picture).stdout(Stdio::piped()));
@@ -177,7 +177,7 @@ fn what_cannot_be_written_is_said_before_the_load() {
     fs::write(at("notes.txt"), "mine").expect("written");
     fs::create_dir(at("folder.svg")).expect("a folder");
     let closed = nobody();
-    for (words, told) in [
+    for (words, message) in [
         (["--plot", &at("notes.txt")], "expected a name that ends in .svg or .png"),
         (["--csv", &at("notes.txt")], "expected a name that ends in .csv, or -"),
         (["--plot", &at("nowhere/a.svg")], "No such file or directory (os error 2)"),
@@ -186,7 +186,7 @@ fn what_cannot_be_written_is_said_before_the_load() {
     ] {
         let (code, stdout, stderr) = ended(memring(&["bench", "--server", &closed]).args(words));
         assert_eq!((code, stdout.as_str(), stderr.lines().count()), (Some(2), "", 1), "{stderr}");
-        assert!(stderr.ends_with(&format!("{}: {told}\n", words[1])), "{stderr}");
+        assert!(stderr.ends_with(&format!("{}: {message}\n", words[1])), "{stderr}");
     }
     assert_eq!(fs::read_to_string(at("notes.txt")).expect("it is there"), "mine");
     // A load that fails leaves what there was.

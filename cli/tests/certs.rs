@@ -158,8 +158,8 @@ impl Cluster {
     fn ring(&self) -> String {
         let head = "1\nring id=00000000000000ab epoch=7 replicas=2 vnodes=256 cluster=memring\n".to_owned();
         self.addresses.iter().enumerate().fold(head, |text, (number, address)| {
-            let told = format!("standing=active client={address} state=alive synced=1000");
-            format!("{text}member name=n{number} slot={} zone= weight=100 {told}\n", number + 1)
+            let line = format!("standing=active client={address} state=alive synced=1000");
+            format!("{text}member name=n{number} slot={} zone= weight=100 {line}\n", number + 1)
         })
     }
 

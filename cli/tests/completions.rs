@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use crate::real::{ended, memring};
 
 #[test]
-fn every_shell_is_told_every_command() {
+fn every_shell_completes_every_command() {
     for shell in ["bash", "zsh", "fish"] {
         let (code, script, stderr) = ended(&mut memring(&["completions", shell]));
         assert_eq!((code, stderr.as_str()), (Some(0), ""), "{shell}");
@@ -25,6 +25,6 @@ fn bash_completes_with_it() {
     let mut bash = bash.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("bash is there");
     let ask = "\nCOMP_WORDS=(memring sta) COMP_CWORD=1; _memring memring sta memring; echo \"${COMPREPLY[*]}\"\n";
     bash.stdin.take().expect("piped").write_all((script + ask).as_bytes()).expect("written");
-    let told = bash.wait_with_output().expect("it ends");
-    assert_eq!(String::from_utf8_lossy(&told.stdout), "status stats\n");
+    let output = bash.wait_with_output().expect("it ends");
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "status stats\n");
 }

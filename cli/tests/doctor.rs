@@ -19,7 +19,9 @@ fn found(servers: &[&str]) -> Vec<(String, String)> {
 }
 
 fn finds(servers: &[&str], node: &str, what: &str) {
-    eventually(what, || found(servers).iter().any(|(at, told)| at == node && told.starts_with(what)).then_some(()));
+    eventually(what, || {
+        found(servers).iter().any(|(at, finding)| at == node && finding.starts_with(what)).then_some(())
+    });
 }
 
 fn alone(name: &str, more: &[&str]) -> Node {
@@ -56,7 +58,7 @@ fn mistakes_of_one_node_are_named() {
     eventually("refused connections are found", || {
         found(&[&node.address])
             .iter()
-            .any(|(_, told)| told.ends_with(" in the last 5 minutes; its limit is 10"))
+            .any(|(_, finding)| finding.ends_with(" in the last 5 minutes; its limit is 10"))
             .then_some(())
     });
     let few = Node::start(&["--expect", "1", "--name", "few"]);

@@ -9,7 +9,7 @@ use crate::operator::{cluster, finds, run, sees, stores, three};
 use crate::real::{Node, Process, ended, memring};
 
 #[test]
-fn a_drain_is_told_in_lines_and_again_when_it_is_over() {
+fn a_drain_is_reported_in_lines_and_again_when_it_is_over() {
     let [first, second] = Node::pair(["n1", "n2"]);
     let set = ended(&mut memring(&["set", "k", "v", "--server", &second.address]));
     assert_eq!(set, (Some(0), "stored\n".to_owned(), String::new()));

@@ -71,12 +71,12 @@ fn a_cut_file_changes_nothing_unless_its_whole_items_are_wanted() {
     std::fs::File::open(folder.join("whole")).expect("a file").read_to_end(&mut whole).expect("read");
     for end in (17..whole.len()).step_by(whole.len() / 10).chain([whole.len() - 1]) {
         std::fs::write(folder.join("cut"), &whole[..end]).expect("written");
-        let (code, told, errors) = run(&["import", "cut"]);
+        let (code, output, errors) = run(&["import", "cut"]);
         let rest = errors.strip_prefix("memring: cut: the file is cut off after ").expect("the cause");
         let count: usize = rest.split(' ').next().expect("a number").parse().expect("a number");
-        assert_eq!((code, told.as_str(), items()), (Some(1), "", 0), "cut at {end}: {errors}");
-        let (code, told, _) = run(&["import", "cut", "--partial"]);
-        assert!(code == Some(1) && told.starts_with(&format!("{count} copied, ")), "cut at {end}: {told}");
+        assert_eq!((code, output.as_str(), items()), (Some(1), "", 0), "cut at {end}: {errors}");
+        let (code, output, _) = run(&["import", "cut", "--partial"]);
+        assert!(code == Some(1) && output.starts_with(&format!("{count} copied, ")), "cut at {end}: {output}");
         assert_eq!(items(), count);
         ask(&node, b"flush_all\r\n");
     }

@@ -73,12 +73,12 @@ fn a_paced_flush_that_is_stopped_says_what_was_flushed_and_goes_on() {
     let mut lines = BufReader::new(paced.0.stdout.take().expect("piped")).lines();
     assert!(lines.next().expect("a line").expect("text").starts_with("0 % flushed, "));
     paced.interrupt();
-    let mut told = String::new();
-    paced.0.stderr.take().expect("piped").read_to_string(&mut told).expect("text");
+    let mut output = String::new();
+    paced.0.stderr.take().expect("piped").read_to_string(&mut output).expect("text");
     assert_eq!(paced.0.wait().expect("it ends").code(), Some(130));
-    let (done, rest) = told.split_once(" of 16384 partitions); ").expect("how many");
-    assert!(done.starts_with("memring: 0 % is flushed ("), "{told}");
-    assert!(rest.starts_with("the nodes flush the rest within "), "{told}");
+    let (done, rest) = output.split_once(" of 16384 partitions); ").expect("how many");
+    assert!(done.starts_with("memring: 0 % is flushed ("), "{output}");
+    assert!(rest.starts_with("the nodes flush the rest within "), "{output}");
 
     let held = found(&node);
     assert!(held > KEYS / 2 && ask(&node, "stats\r\n", "END\r\n").contains("STAT flush_over_left 1"), "{held}");
@@ -91,7 +91,7 @@ fn a_paced_flush_that_is_stopped_says_what_was_flushed_and_goes_on() {
 }
 
 #[test]
-fn a_flush_told_to_programs_is_an_object_a_line() {
+fn a_flush_with_json_prints_an_object_a_line() {
     let node = Node::alone();
     let object = |line: &str| -> serde_json::Value { serde_json::from_str(line).expect("JSON") };
     let (code, stdout, _) = real::ended(&mut memring(&["flush", "--json", "--server", &node.address]));

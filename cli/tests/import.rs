@@ -161,9 +161,9 @@ fn an_import_that_was_killed_goes_on_and_loses_nothing_while_clients_write() {
         done.store(true, Ordering::Relaxed);
         writer.join().expect("it wrote")
     });
-    let (code, told, errors) = ended(&mut import(&source, &node, &folder, &[]));
-    assert_eq!((code, errors.as_str()), (Some(0), ""), "{told}");
-    assert!(told.starts_with("continuing the import that memring-import.json describes\n"), "{told}");
+    let (code, output, errors) = ended(&mut import(&source, &node, &folder, &[]));
+    assert_eq!((code, errors.as_str()), (Some(0), ""), "{output}");
+    assert!(output.starts_with("continuing the import that memring-import.json describes\n"), "{output}");
     assert_eq!(std::fs::read_dir(&folder).expect("a folder").count(), 0, "nothing is left to go on with");
 
     let mut new = Client::of(&node.address);
@@ -197,9 +197,9 @@ fn a_prefix_a_refusal_and_a_second_run_are_counted() {
     Client::of(&source).store(keys.into_iter().map(|key| (format!("{key} 1"), &b"x"[..])));
     Client::of(&source).store([("user:large 20000".to_owned(), &large[..])].into_iter());
     Client::of(&node.address).store([("user:2 1".to_owned(), &b"y"[..])].into_iter());
-    let (code, told, errors) = ended(&mut import(&source, &node, &folder, &["--prefix", "user:"]));
+    let (code, output, errors) = ended(&mut import(&source, &node, &folder, &["--prefix", "user:"]));
     assert_eq!(
-        (code, told.as_str()),
+        (code, output.as_str()),
         (Some(1), "2 copied, 1 already there, 0 gone meanwhile, 1 refused\n"),
         "{errors}"
     );
@@ -207,8 +207,8 @@ fn a_prefix_a_refusal_and_a_second_run_are_counted() {
     assert_eq!(errors, format!("memring: 1 refused: {why}\n"));
     let mut new = Client::of(&node.address);
     assert_eq!((new.look("page:1"), new.look("user:2").map(|found| found.2)), (None, Some(b"y".to_vec())));
-    let (code, told, _) = ended(&mut import(&source, &node, &folder, &["--json", "--prefix", "user:1"]));
-    let counts: BTreeMap<String, Value> = serde_json::from_str(&told).expect("JSON");
+    let (code, output, _) = ended(&mut import(&source, &node, &folder, &["--json", "--prefix", "user:1"]));
+    let counts: BTreeMap<String, Value> = serde_json::from_str(&output).expect("JSON");
     assert_eq!((code, &counts["copied"], &counts["already_there"]), (Some(0), &0.into(), &1.into()));
 }
 
@@ -216,9 +216,9 @@ fn a_prefix_a_refusal_and_a_second_run_are_counted() {
 fn a_ring_is_copied_each_item_once() {
     let (pair, node, folder) = (Node::pair(["a", "b"]), Node::alone(), folder("ring"));
     Client::of(&pair[0].address).store((0..500).map(|number| (format!("item-{number} 1 F3 T600"), &b"x"[..])));
-    let (code, told, errors) = ended(&mut import(&pair[1].address, &node, &folder, &[]));
+    let (code, output, errors) = ended(&mut import(&pair[1].address, &node, &folder, &[]));
     let counted = "500 copied, 0 already there, 0 gone meanwhile, 0 refused\n";
-    assert_eq!((code, told.as_str(), errors.as_str()), (Some(0), counted, ""));
+    assert_eq!((code, output.as_str(), errors.as_str()), (Some(0), counted, ""));
     let mut new = Client::of(&node.address);
     let found = (0..500).filter_map(|number| new.look(&format!("item-{number}")));
     assert_eq!(found.filter(|(flags, ttl, _)| flags == "f3" && (590..=600).contains(ttl)).count(), 500);
@@ -255,9 +255,9 @@ fn a_source_may_want_a_login_and_tls_of_its_own() {
     ] {
         assert_eq!(import(more), (Some(1), String::new(), format!("{at}{why}")), "{more:?}");
     }
-    let (code, told, errors) = import(&[&["--from-ca", &ca][..], &from_bob].concat());
+    let (code, output, errors) = import(&[&["--from-ca", &ca][..], &from_bob].concat());
     let counted = "1 copied, 0 already there, 0 gone meanwhile, 0 refused\n";
-    assert_eq!((code, told.as_str(), errors.as_str()), (Some(0), counted, ""));
+    assert_eq!((code, output.as_str(), errors.as_str()), (Some(0), counted, ""));
     assert_eq!(run(&["get", "k"], &node, &[]).1, "v");
 
     for (more, line) in [
@@ -271,7 +271,7 @@ fn a_source_may_want_a_login_and_tls_of_its_own() {
 }
 
 #[test]
-fn a_memcached_that_does_not_list_its_keys_is_told_with_the_remedy() {
+fn a_memcached_that_does_not_list_its_keys_is_reported_with_the_remedy() {
     let (node, folder) = (Node::alone(), folder("unlisted"));
     for (option, why) in [
         (&["-o", "no_lru_crawler"][..], "its LRU crawler is off, which lists its keys: send it `lru_crawler enable`"),
@@ -279,14 +279,14 @@ fn a_memcached_that_does_not_list_its_keys_is_told_with_the_remedy() {
     ] {
         let Some((_memcached, source)) = memcached_with(option) else { return };
         Client::of(&source).store([("k 1".to_owned(), &b"x"[..])].into_iter());
-        let (code, told, errors) = ended(&mut import(&source, &node, &folder, &["--state", &source]));
+        let (code, output, errors) = ended(&mut import(&source, &node, &folder, &["--state", &source]));
         let expected = format!("memring: {source}: {why}; run the same command again to continue\n");
-        assert_eq!((code, told.as_str(), errors), (Some(1), "", expected));
+        assert_eq!((code, output.as_str(), errors), (Some(1), "", expected));
     }
 }
 
 #[test]
-fn a_memcached_that_is_too_old_is_told_before_anything_is_listed() {
+fn a_memcached_that_is_too_old_is_reported_before_anything_is_listed() {
     let (node, folder) = (Node::alone(), folder("old"));
     // It knows no command that came with 1.6.
     let old = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -322,8 +322,8 @@ fn what_cannot_be_imported_is_one_line() {
         (&nobody, &[], 1, format!("memring: {nobody}: cannot connect: ")),
         (",", &[], 2, "memring: --from: expected at least one server\n".to_owned()),
     ] {
-        let (ended_with, told, errors) = ended(&mut import(from, &node, &folder, more));
-        assert_eq!((ended_with, told.as_str(), errors.lines().count()), (Some(code), "", 1), "{from}: {errors}");
+        let (ended_with, output, errors) = ended(&mut import(from, &node, &folder, more));
+        assert_eq!((ended_with, output.as_str(), errors.lines().count()), (Some(code), "", 1), "{from}: {errors}");
         assert!(errors.starts_with(&line), "{from}: {errors}");
     }
     let other = Node::alone();
@@ -371,8 +371,8 @@ fn every_key_that_can_be_stored_is_imported_exported_and_imported_again() {
     }
 
     let text_only = Node::start(&["--replicas", "1", "--protocol", "ascii"]);
-    let (code, told, errors) = run(&["import", "items"], &text_only);
-    assert_eq!((code, told.as_str()), (Some(1), "28 copied, 0 already there, 0 gone meanwhile, 6 refused\n"));
+    let (code, output, errors) = run(&["import", "items"], &text_only);
+    assert_eq!((code, output.as_str()), (Some(1), "28 copied, 0 already there, 0 gone meanwhile, 6 refused\n"));
     assert!(errors.contains("needs the binary protocol"), "{errors}");
 }
 

@@ -112,7 +112,7 @@ fn what_cannot_be_asked_is_one_line() {
 }
 
 #[test]
-fn a_value_over_the_limit_is_told_with_the_limit() {
+fn a_value_over_the_limit_is_reported_with_the_limit() {
     let mut node = Node::alone();
     let large = ["set", "k", &"v".repeat(20_000), "--server", &node.address];
     for _ in 0..2 {
@@ -123,8 +123,8 @@ fn a_value_over_the_limit_is_told_with_the_limit() {
     }
     node.process.interrupt();
     let log: Vec<String> = node.log.by_ref().map(|line| line.expect("text")).collect();
-    let told = log.iter().filter(|line| line.contains("may have 10240 bytes together (-I, --max-item-size)"));
-    assert_eq!(told.count(), 1, "once, however often: {log:?}");
+    let logged = log.iter().filter(|line| line.contains("may have 10240 bytes together (-I, --max-item-size)"));
+    assert_eq!(logged.count(), 1, "once, however often: {log:?}");
 }
 
 #[test]

@@ -65,7 +65,7 @@ fn a_pattern_selects_keys_and_only_a_terminal_gets_the_header() {
 }
 
 #[test]
-fn a_node_that_is_gone_is_made_up_for_by_its_copies_or_told() {
+fn a_node_that_is_gone_is_made_up_for_by_its_copies_or_reported() {
     let [first, mut second] = Node::pair(["a", "b"]);
     store(&first, &(0..100).map(|number| format!("ms {number} 1\r\nx\r\n")).collect::<String>());
     second.process.0.kill().expect("it ran");

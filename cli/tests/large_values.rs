@@ -116,8 +116,8 @@ fn values_of_megabytes_fill_the_memory_and_stay_within_it() {
 
 #[test]
 fn the_allocator_has_the_options_that_come_with_the_program() {
-    let (_, _, told) = ended(memring(&["--version"]).env("_RJEM_MALLOC_CONF", "stats_print:true"));
+    let (_, _, output) = ended(memring(&["--version"]).env("_RJEM_MALLOC_CONF", "stats_print:true"));
     for option in ["opt.oversize_threshold: 16384", "opt.thp: \"never\""] {
-        assert!(told.contains(option), "{option}: {told}");
+        assert!(output.contains(option), "{option}: {output}");
     }
 }

@@ -62,8 +62,8 @@ fn every_command_logs_in_where_the_server_wants_it() {
         let (code, text, error) = ended(&mut as_bob(words));
         assert_eq!((code, error.as_str()), (Some(0), ""), "{words:?}: {text}");
         if words[0] == "bench" {
-            let told: Value = serde_json::from_str(&text).expect("JSON");
-            assert!(!text.contains("unauthenticated") && told.is_object(), "{text}");
+            let output: Value = serde_json::from_str(&text).expect("JSON");
+            assert!(!text.contains("unauthenticated") && output.is_object(), "{text}");
         }
     }
     assert_eq!(ended(&mut as_bob(&["delete", "k"])).0, Some(1), "it was flushed");
@@ -123,8 +123,8 @@ fn a_failed_member_is_an_exit_code() {
     let status = || ended(&mut memring(&["status", "--server", &first.address]));
     assert_eq!(status().0, Some(0));
     drop(second);
-    let told = eventually("the other one is missed", || Some(status()).filter(|(code, ..)| *code == Some(1)));
-    assert!(told.1.contains("\nn2    failed "), "{told:?}");
+    let output = eventually("the other one is missed", || Some(status()).filter(|(code, ..)| *code == Some(1)));
+    assert!(output.1.contains("\nn2    failed "), "{output:?}");
 }
 
 #[test]

@@ -92,7 +92,7 @@ fn a_chart_starts_a_node_that_takes_its_largest_chunks() {
 }
 
 #[test]
-fn a_node_alone_tells_clients_of_other_hosts_no_address_of_its_own() {
+fn a_node_alone_advertises_no_address_to_clients_of_other_hosts() {
     for (listen, answer) in [
         // Every address, as memcached has it by default.
         (&["-p", "-1"][..], "ERROR\r\n"),
@@ -105,9 +105,9 @@ fn a_node_alone_tells_clients_of_other_hosts_no_address_of_its_own() {
         let mut client = TcpStream::connect(format!("127.0.0.1:{port}")).expect("it answers");
         client.set_read_timeout(Some(Duration::from_secs(30))).expect("a socket");
         write!(client, "config get cluster\r\n").expect("sent");
-        let mut told = vec![0; answer.len()];
-        client.read_exact(&mut told).expect("answered");
-        assert_eq!(String::from_utf8_lossy(&told), answer, "{listen:?}");
+        let mut reply = vec![0; answer.len()];
+        client.read_exact(&mut reply).expect("answered");
+        assert_eq!(String::from_utf8_lossy(&reply), answer, "{listen:?}");
     }
 }
 
@@ -137,8 +137,8 @@ fn in_the_background_it_listens_when_the_command_ends() {
     assert_eq!((code, stdout.as_str()), (Some(0), ""), "{stderr}");
     assert!(stderr.starts_with("memring memcached: ignored options: -C\n"), "{stderr}");
     let client = UnixStream::connect(&socket).expect("it listens");
-    let told = ["cas_enabled", "tcp_backlog", "binding_protocol"].map(|name| setting(&client, name));
-    assert_eq!(told, ["no", "77", "auto-negotiate"], "as they were given");
+    let reply = ["cas_enabled", "tcp_backlog", "binding_protocol"].map(|name| setting(&client, name));
+    assert_eq!(reply, ["no", "77", "auto-negotiate"], "as they were given");
 
     let node: u32 = fs::read_to_string(&pid_file).expect("is there").trim().parse().expect("a process");
     let stat = fs::read_to_string(format!("/proc/{node}/stat")).expect("it runs");

@@ -53,13 +53,13 @@ pub(crate) fn beside(node: &Node, arguments: &[&str]) -> Command {
 }
 
 #[test]
-fn others_are_told_the_address_on_the_way_to_them() {
+fn a_node_advertises_the_address_on_the_route_to_its_peers() {
     if !are_there_namespaces() {
         return;
     }
     let no_way_out = "link d0 10.9.0.1/24";
     let both = "link d0 10.9.0.1/24; link d1 fd00::1/64 nodad";
-    for (network, arguments, told) in [
+    for (network, arguments, advertised) in [
         (TWO_NETWORKS, &["-l", "0.0.0.0", "--join", "10.9.0.2"][..], "10.9.0.1:"),
         (TWO_NETWORKS, &["-l", "::", "--join", "10.9.0.2"], "10.9.0.1:"),
         (TWO_NETWORKS, &["-l", "0.0.0.0", "--join", "localhost,10.8.0.1,10.9.0.2"], "10.9.0.1:"),
@@ -71,7 +71,7 @@ fn others_are_told_the_address_on_the_way_to_them() {
         ("", &["-l", "0.0.0.0"], "127.0.0.1:"),
     ] {
         let node = Node::run(&mut within(network, &serve(arguments)));
-        assert!(node.told.starts_with(told), "{arguments:?} in {network:?}: {}", node.told);
+        assert!(node.advertised.starts_with(advertised), "{arguments:?} in {network:?}: {}", node.advertised);
     }
 }
 
@@ -152,7 +152,11 @@ fn a_node_on_every_address_starts_where_there_is_no_ipv6() {
     for listen in ["::", "0.0.0.0,::", "::,0.0.0.0"] {
         let mut serve = memring(&["serve", "--replicas", "1", "-l", listen]);
         let node = Node::run(&mut within("link d0 10.9.0.1/24", serve.env("LD_PRELOAD", &library)));
-        assert_eq!((node.address.as_str(), node.told.starts_with("10.9.0.1:")), ("0.0.0.0:11211", true), "{listen}");
+        assert_eq!(
+            (node.address.as_str(), node.advertised.starts_with("10.9.0.1:")),
+            ("0.0.0.0:11211", true),
+            "{listen}"
+        );
     }
     std::fs::remove_dir_all(folder).expect("removed");
 }

@@ -22,7 +22,7 @@ pub(crate) fn older_node(name: &str, join: &[&Node], options: &[&str]) -> Node {
     let mut process = Process::start(command.stderr(Stdio::piped()));
     let log = BufReader::new(process.0.stderr.take().expect("piped")).lines();
     eventually("it listens", || TcpStream::connect(&admin).ok());
-    Node { process, address, told: peers.clone(), peers, admin, log }
+    Node { process, address, advertised: peers.clone(), peers, admin, log }
 }
 
 /// n1 and n3 of this tree, and n2 of the earlier release.

@@ -247,11 +247,11 @@ fn a_pod_that_scaling_in_removes_has_left_the_ring_when_the_hook_ends() {
     let two = set(r#""replicas": 2"#);
     let Ended { code, said, .. } =
         prestop(&["--admin", &second.admin], &authority, &authority, vec![Some(two.clone())]);
-    let told = "prestop: StatefulSet memring scales to 2 pods and removes this pod\n";
-    assert!(said.starts_with(told) && said.contains("prestop: drained: "), "{said}");
+    let expected = "prestop: StatefulSet memring scales to 2 pods and removes this pod\n";
+    assert!(said.starts_with(expected) && said.contains("prestop: drained: "), "{said}");
     assert_eq!(code, Some(0));
     let mut log = second.log.by_ref().map(|line| line.expect("text"));
-    assert!(log.any(|line| line.contains(told.trim_end())), "the node logs what its hook says");
+    assert!(log.any(|line| line.contains(expected.trim_end())), "the node logs what its hook says");
     assert!(log.any(|line| line.contains("prestop: drained: ")));
     eventually("the other hears of it", || (first.members() == 1).then_some(()));
     assert!(second.ask("/api/drain").contains(r#""state":"drained""#));
@@ -263,7 +263,7 @@ fn a_pod_that_scaling_in_removes_has_left_the_ring_when_the_hook_ends() {
     // The other is the last one: nobody can take over, and the stop goes on all the same.
     let Ended { code, said, .. } = prestop(&["--admin", &first.admin], &authority, &authority, vec![Some(two)]);
     assert_eq!(code, Some(1));
-    assert!(said.starts_with(&format!("{told}prestop: not drained: this is the last node of its ring")), "{said}");
+    assert!(said.starts_with(&format!("{expected}prestop: not drained: this is the last node of its ring")), "{said}");
 }
 
 #[test]
@@ -284,8 +284,8 @@ fn the_node_s_own_environment_opens_its_admin_port() {
     for asked in [&first, &second] {
         eventually("both are members and hold their share", || {
             let mut status = memring(&["status", "--server", &asked.address, "--ca", &path("ca.crt")]);
-            let told = String::from_utf8(status.output().expect("it runs").stdout).expect("text");
-            (told.lines().filter(|line| line.contains(" alive ") && line.contains(" 100 % ")).count() == 2)
+            let expected = String::from_utf8(status.output().expect("it runs").stdout).expect("text");
+            (expected.lines().filter(|line| line.contains(" alive ") && line.contains(" 100 % ")).count() == 2)
                 .then_some(())
         });
     }

@@ -72,10 +72,10 @@ fn a_profile_shows_what_serves_requests_and_hurts_none() {
     assert!(head.starts_with("http/1.0 200 ") && profile.starts_with(&[0x1f, 0x8b]), "{head}");
 
     load.interrupt();
-    let mut told = String::new();
-    load.0.stdout.take().expect("piped").read_to_string(&mut told).expect("text");
-    let told: Value = serde_json::from_str(&told).expect("JSON");
-    assert_eq!((&told["errors_total"], &told["misses"]), (&0.into(), &0.into()), "{told}");
+    let mut output = String::new();
+    load.0.stdout.take().expect("piped").read_to_string(&mut output).expect("text");
+    let output: Value = serde_json::from_str(&output).expect("JSON");
+    assert_eq!((&output["errors_total"], &output["misses"]), (&0.into(), &0.into()), "{output}");
 }
 
 #[test]

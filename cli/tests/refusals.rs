@@ -26,12 +26,16 @@ const REFUSALS: u64 = 3;
 /// These nodes refuse it again and again, and say so in one line.
 fn assert_refused_once<'a>(nodes: impl IntoIterator<Item = &'a Node>, why: &str) {
     for node in nodes {
-        let told = || -> Vec<String> { node.log().into_iter().filter(|line| line.contains(why)).collect() };
+        let logged = || -> Vec<String> { node.log().into_iter().filter(|line| line.contains(why)).collect() };
         eventually("it is refused again and again", || {
-            (!told().is_empty() && node.tls_stat("refused_peers") > REFUSALS).then_some(())
+            (!logged().is_empty() && node.tls_stat("refused_peers") > REFUSALS).then_some(())
         });
-        let told = told();
-        assert!(told.len() == 1 && told[0].contains("WARN refused a node at 127.0.0.1: "), "{why}: {:#?}", node.log());
+        let logged = logged();
+        assert!(
+            logged.len() == 1 && logged[0].contains("WARN refused a node at 127.0.0.1: "),
+            "{why}: {:#?}",
+            node.log()
+        );
         assert!(node.metric("memring_peers_refused_total") > REFUSALS);
     }
 }
@@ -51,9 +55,9 @@ fn fourth(cluster: &Cluster, serve: &mut Command) -> Node {
 }
 
 /// It says why it is not let in.
-fn assert_tells(node: &Node, why: &str) {
-    let is_told = |line: &String| line.contains("WARN no ring yet: ") && line.contains(why);
-    eventually("its log says why", || node.log().iter().any(is_told).then_some(()));
+fn assert_logs(node: &Node, why: &str) {
+    let is_logged = |line: &String| line.contains("WARN no ring yet: ") && line.contains(why);
+    eventually("its log says why", || node.log().iter().any(is_logged).then_some(()));
 }
 
 /// Files that trust the cluster's CA, and have its gossip key.
@@ -83,8 +87,8 @@ fn a_probe_of_the_port_for_nodes_is_no_refusal() {
         // The same thread refuses this one, and its log line would come behind the probe's.
         TcpStream::connect(node.peers).and_then(|mut other| other.write_all(&[b'x'; 100])).expect("sent");
         let refusals = || -> Vec<String> { node.log().into_iter().filter(|line| line.contains("refused a")).collect() };
-        let told = eventually("the stranger is refused", || Some(refusals()).filter(|told| !told.is_empty()));
-        assert!(told.len() == 1 && !told[0].contains("closed") && !told[0].contains("nothing"), "{told:#?}");
+        let logged = eventually("the stranger is refused", || Some(refusals()).filter(|logged| !logged.is_empty()));
+        assert!(logged.len() == 1 && !logged[0].contains("closed") && !logged[0].contains("nothing"), "{logged:#?}");
     }
 }
 
@@ -106,7 +110,7 @@ fn a_certificate_of_another_ca_is_refused() {
     sign(&files, "n4");
     let n4 = fourth(&cluster, &mut serve(&files, "n4"));
     cluster.assert_refuses_once("its certificate comes from an unknown CA");
-    assert_tells(&n4, "over TLS (the other side does not know the CA of our certificate)");
+    assert_logs(&n4, "over TLS (the other side does not know the CA of our certificate)");
 }
 
 #[test]
@@ -122,7 +126,7 @@ fn a_node_without_tls_is_refused() {
     let cluster = Cluster::start();
     let n4 = fourth(&cluster, &mut serve_plain("n4"));
     cluster.assert_refuses_once("it is not sealed: that node has no --gossip-keys");
-    assert_tells(&n4, "TLS (--gossip-keys)");
+    assert_logs(&n4, "TLS (--gossip-keys)");
 }
 
 #[test]

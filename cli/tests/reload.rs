@@ -238,8 +238,8 @@ fn a_bad_file_changes_nothing() {
     let mut node = Configured::start("memory-limit = 32", &["--replicas", "1"]);
     let client = node.connect();
     let check = |lines: Vec<String>, reason: &str| {
-        let is_told = lines[0].starts_with("ERROR cannot reload the configuration, so nothing changed: ");
-        assert!(is_told && lines[0].contains(reason), "{lines:?}");
+        let is_logged = lines[0].starts_with("ERROR cannot reload the configuration, so nothing changed: ");
+        assert!(is_logged && lines[0].contains(reason), "{lines:?}");
         assert_eq!((client.megabytes("settings", "maxbytes"), &*client.stat("settings", "read_level")), (32, "quorum"));
     };
     for (rest, reason) in [

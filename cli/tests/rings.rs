@@ -139,7 +139,7 @@ fn publish(port: u16, to: u16) {
 }
 
 #[test]
-fn a_node_with_published_ports_joins_and_tells_those_ports() {
+fn a_node_with_published_ports_joins_and_advertises_those_ports() {
     let (inner, published) = (unused_port(), unused_port());
     publish(published, inner);
     let first = Node::start(&["-t", "1", "--name", "n1", "--replicas", "2"]);

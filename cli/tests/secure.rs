@@ -35,8 +35,8 @@ impl Cluster {
             own.nodes.push(node);
         }
         eventually("all hold their share", || {
-            let told = own.run(&["status"], &own.nodes[0].address).1;
-            (told.matches(" 100 % ").count() == 3).then_some(())
+            let output = own.run(&["status"], &own.nodes[0].address).1;
+            (output.matches(" 100 % ").count() == 3).then_some(())
         });
         own
     }
@@ -53,7 +53,7 @@ impl Cluster {
 }
 
 #[test]
-fn plain_words_at_a_secure_node_and_the_reverse_are_told() {
+fn plaintext_at_a_tls_node_and_the_reverse_are_reported() {
     let cluster = Cluster::start(&["--tls-verify", "require"]);
     let address = &cluster.nodes[1].address;
     assert_eq!(cluster.run(&["ping"], address).0, Some(0));
@@ -108,6 +108,6 @@ async fn certificates_and_gossip_keys_change_and_no_operation_fails() {
     stops.store(true, Ordering::Relaxed);
     works.await.expect("nothing failed");
     assert!(done.load(Ordering::Relaxed) > 100 && std::fs::read(cluster.path("n1.crt")).expect("a file") != before);
-    let (code, told, _) = cluster.run(&["status"], &cluster.nodes[2].address);
-    assert!(code == Some(0) && told.contains("3 of 3 nodes alive"), "{told}");
+    let (code, output, _) = cluster.run(&["status"], &cluster.nodes[2].address);
+    assert!(code == Some(0) && output.contains("3 of 3 nodes alive"), "{output}");
 }

@@ -110,7 +110,7 @@ fn a_load_counts_what_it_asks_by_tls_and_connects_again() {
 }
 
 #[test]
-fn who_is_not_trusted_is_told_in_one_line() {
+fn who_is_not_trusted_is_reported_in_one_line() {
     let (authority, other, node) = (Authority::new(), Authority::new(), Node::alone());
     authority.sign("old", &["127.0.0.1"], long_ago());
     authority.sign("ann", &["ann"], certificates::for_days(1));
@@ -173,8 +173,8 @@ fn a_hook_finds_its_own_node_by_the_environment_alone() {
     let admin = before(&node.admin, &authority.server(&["n1.prod.memring"], Verify::Request));
     let [cert, key, ca] = ["server.crt", "server.key", "ca.crt"].map(|name| authority.text(name));
     let environment = [("MEMRING_TLS_CERT", &*cert), ("MEMRING_TLS_KEY", &key), ("MEMRING_TLS_CA", &ca)];
-    let told = "prestop: no StatefulSet is set: assuming a restart";
-    assert_eq!(ended(&mut prestop(&admin, &environment)), (Some(0), format!("{told}\n"), String::new()));
+    let expected = "prestop: no StatefulSet is set: assuming a restart";
+    assert_eq!(ended(&mut prestop(&admin, &environment)), (Some(0), format!("{expected}\n"), String::new()));
     let mut log = node.log.by_ref().map(|line| line.expect("text"));
-    assert!(log.any(|line| line.contains(told)), "the node heard of it");
+    assert!(log.any(|line| line.contains(expected)), "the node heard of it");
 }

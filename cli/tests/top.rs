@@ -76,7 +76,7 @@ fn a_person_watches_sorts_looks_into_a_node_and_leaves() {
 }
 
 #[test]
-fn a_killed_node_shows_at_once_and_the_next_one_tells_of_the_cluster() {
+fn a_killed_node_shows_at_once_and_the_next_one_reports_the_cluster() {
     let [mut first, _second] = Node::pair(["n1", "n2"]);
     let terminal = Terminal::run(&top(&first.address), 80, 24);
     terminal.shows_so("both answer", |text| ["n1", "n2"].iter().all(|node| line(text, node).contains("B/64M")));

@@ -210,10 +210,10 @@ fn a_request_at_quorum_arrives_whole_from_all_nodes() {
     });
     let root = trace.iter().find(|span| span.parent.is_empty()).expect("one");
     assert_eq!((root.node.as_str(), root.name.as_str(), root.kind), ("n1", "mg", 2));
-    let told = |name: &str| root.attributes[name].as_str();
-    assert_eq!((told("memring.level"), told("memring.outcome")), ("quorum", "hit"));
+    let attribute = |name: &str| root.attributes[name].as_str();
+    assert_eq!((attribute("memring.level"), attribute("memring.outcome")), ("quorum", "hit"));
     // SHA-1 of "k" begins so.
-    assert_eq!(told("memring.key.token"), "#13fbd79c3d390e5d");
+    assert_eq!(attribute("memring.key.token"), "#13fbd79c3d390e5d");
     let asked: Vec<_> = trace.iter().filter(|span| span.kind == 3).collect();
     assert!(asked.iter().all(|span| span.name == "read" && span.parent == root.id), "{trace:?}");
     assert!(asked.iter().all(|span| root.times.0 <= span.times.0 && span.times.1 <= root.times.1), "{trace:?}");
@@ -247,8 +247,8 @@ fn a_share_of_the_requests_is_traced_and_a_receiver_that_is_gone_costs_nothing()
     eventually("it stores", || (ask(&node, "set k 0 0 1\r\nx\r\n") == "STORED").then_some(()));
     assert_eq!(ask(&node, "get k\r\nget none\r\nversion\r\ndelete k\r\n").lines().count(), 6);
     let names = || {
-        let told = |span: &Span| format!("{} {}", span.name, span.attributes["memring.outcome"]);
-        receiver.0.lock().iter().map(told).collect::<BTreeSet<_>>()
+        let attribute = |span: &Span| format!("{} {}", span.name, span.attributes["memring.outcome"]);
+        receiver.0.lock().iter().map(attribute).collect::<BTreeSet<_>>()
     };
     let expected = ["delete hit", "get hit", "get miss", "set hit"].map(str::to_owned);
     eventually("all are told", || expected.iter().all(|name| names().contains(name)).then_some(()));

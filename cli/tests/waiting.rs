@@ -11,7 +11,7 @@ use crate::real::{Node, ended, eventually, memring, nobody, unused_port};
 const AT_ONCE: Duration = Duration::from_millis(500);
 
 /// Waits until the startup probe says this.
-fn until_told(node: &Node, text: &str) {
+fn until_logged(node: &Node, text: &str) {
     eventually(text, || {
         let answer = node.ask("/startupz");
         (answer.starts_with("HTTP/1.0 503") && answer.contains(text)).then_some(())
@@ -19,7 +19,7 @@ fn until_told(node: &Node, text: &str) {
 }
 
 #[test]
-fn what_is_wrong_with_a_place_to_join_is_told() {
+fn what_is_wrong_with_a_join_address_is_logged() {
     let other = Node::alone();
     let nobody = nobody();
     // Longer than any label of a name: the resolver asks nobody.
@@ -39,9 +39,9 @@ fn what_is_wrong_with_a_place_to_join_is_told() {
         ),
         (&no_name, "--expect=2", format!("cannot resolve {no_name} (")),
     ];
-    let nodes = cases.map(|(place, more, told)| (Node::start(&["--name", "n1", "--join", place, more]), told));
-    for (node, told) in &nodes {
-        until_told(node, told);
+    let nodes = cases.map(|(place, more, message)| (Node::start(&["--name", "n1", "--join", place, more]), message));
+    for (node, message) in &nodes {
+        until_logged(node, message);
     }
 }
 
@@ -49,18 +49,18 @@ fn what_is_wrong_with_a_place_to_join_is_told() {
 fn a_node_whose_places_are_all_itself_says_so() {
     let port = unused_port().to_string();
     let node = Node::start_at(&port, &["--expect", "2", "--join", &format!("127.0.0.1:{port}")]);
-    until_told(&node, "--join names only this node");
+    until_logged(&node, "--join names only this node");
     // By another address than the one that it tells others.
     let port = unused_port().to_string();
     let node =
         Node::start_at(&port, &["--expect=2", "--peer-listen", "0.0.0.0", "--join", &format!("127.0.0.1:{port}")]);
-    until_told(&node, "--join names only this node");
+    until_logged(&node, "--join names only this node");
 }
 
 #[test]
 fn clients_of_a_node_without_a_ring_get_misses_and_refusals_at_once() {
     let mut node = Node::start(&["--name", "n1", "--expect", "2", "--join", &nobody()]);
-    until_told(&node, "nothing listens");
+    until_logged(&node, "nothing listens");
     let (code, text, _) = ended(&mut memring(&["status", "--server", &node.address]));
     assert!(
         code == Some(1) && text.contains("no ring yet: 1 of 2 ") && text.contains("; nothing listens at "),
@@ -88,6 +88,6 @@ fn clients_of_a_node_without_a_ring_get_misses_and_refusals_at_once() {
         assert_eq!(line.trim_end(), answer, "to {request:?}");
     }
     // The log repeats it.
-    let told = node.log.by_ref().map(|line| line.expect("text")).filter(|line| line.contains("nothing listens at"));
-    assert_eq!(told.take(2).count(), 2);
+    let message = node.log.by_ref().map(|line| line.expect("text")).filter(|line| line.contains("nothing listens at"));
+    assert_eq!(message.take(2).count(), 2);
 }

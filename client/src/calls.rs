@@ -2,7 +2,7 @@
 //!
 //! Must not know how requests are sent and answers received.
 
-use memring_protocol::text::{Direction, StoreVerb, ToldRing, read_ring_text};
+use memring_protocol::text::{Direction, RingDescription, StoreVerb, read_ring_text};
 
 use crate::answer::{Answer, Value};
 use crate::connection::Connection;
@@ -152,7 +152,7 @@ impl Connection {
     }
 
     /// The ring, if this node knows one. memcached, and memring before 0.2, answer ERROR.
-    pub async fn ring(&mut self) -> Result<Option<ToldRing>, Error> {
+    pub async fn ring(&mut self) -> Result<Option<RingDescription>, Error> {
         let add = |requests: &mut Pipeline| {
             requests.config_get("ring");
             Ok(())

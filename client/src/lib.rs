@@ -86,4 +86,4 @@ pub use topology::{Hash, Ring, Server, Topology};
 pub use memring_protocol::key::{Partition, Token};
 pub use memring_protocol::level::Level;
 pub use memring_protocol::ring::{RingMember, Standing};
-pub use memring_protocol::text::{Direction, MemberState, StoreVerb, ToldMember, ToldRing, read_ring_text};
+pub use memring_protocol::text::{Direction, MemberHealth, MemberState, RingDescription, StoreVerb, read_ring_text};

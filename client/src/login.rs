@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_password_is_told_only_to_those_who_want_it() {
+    async fn a_password_is_sent_only_to_servers_that_require_it() {
         let login = "version\r\nset login 0 0 13\r\nbob pass word\r\n";
         let refusal = "the server refused the request: authentication failure";
         for (answers, ended, all) in [

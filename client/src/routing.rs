@@ -82,14 +82,14 @@ mod tests {
     use memring_protocol::text::MemberState;
 
     use super::*;
-    use crate::topology::{Hash, Ring, ring_tests::told};
+    use crate::topology::{Hash, Ring, ring_tests::describe};
 
     /// Five nodes, n0 to n4, in the zones a, b, c, a, b.
-    fn five(adjust: impl FnOnce(&mut memring_protocol::text::ToldRing)) -> Topology {
+    fn five(adjust: impl FnOnce(&mut memring_protocol::text::RingDescription)) -> Topology {
         let zones = ["a", "b", "c", "a", "b"].map(|zone| (zone, Standing::Active));
-        let mut told = told(1, &zones);
-        adjust(&mut told);
-        Topology::of_ring(Ring::of(told, None))
+        let mut ring = describe(1, &zones);
+        adjust(&mut ring);
+        Topology::of_ring(Ring::of(ring, None))
     }
 
     fn way(topology: &Topology, zone: &str, key: &[u8], purpose: Purpose, refused: &[usize]) -> Vec<usize> {
@@ -138,10 +138,10 @@ mod tests {
 
     #[test]
     fn replicas_that_lack_entries_come_after_the_others_and_those_that_are_away_last() {
-        let topology = five(|told| {
-            told.members[0].synced_permille = 999;
-            told.members[1].state = MemberState::Failed;
-            told.members[2].client = None;
+        let topology = five(|ring| {
+            ring.members[0].synced_permille = 999;
+            ring.members[1].state = MemberState::Failed;
+            ring.members[2].client = None;
         });
         for key in keys() {
             // Without an address there is no connection to ask.

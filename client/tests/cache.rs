@@ -34,12 +34,12 @@ async fn ring(count: usize, options: Options) -> (Vec<StandIn>, Client) {
     for _ in 0..count {
         servers.push(StandIn::start(Nature::default()).await);
     }
-    tell_ring(&servers, 1);
+    set_ring(&servers, 1);
     let client = Client::connect_with([servers[0].address.to_string()], options).await.unwrap();
     (servers, client)
 }
 
-fn tell_ring(servers: &[StandIn], epoch: u64) {
+fn set_ring(servers: &[StandIn], epoch: u64) {
     let addresses: Vec<SocketAddr> = servers.iter().map(|server| server.address).collect();
     let text = ring_of(epoch, &addresses);
     servers.iter().for_each(|server| server.change(|nature| nature.ring = Some(text.clone())));
@@ -171,7 +171,7 @@ async fn a_silent_server_is_asked_no_more_until_it_answers_again() {
 async fn a_ring_that_grows_is_noticed_and_keys_go_to_the_new_node() {
     let (mut servers, client) = ring(3, options()).await;
     servers.push(StandIn::start(Nature::default()).await);
-    tell_ring(&servers, 2);
+    set_ring(&servers, 2);
     eventually("the new ring is known", async || client.topology().epoch().0 == 2).await;
     let new = &servers[3];
     for key in keys_of(&client.topology(), new.address, 10) {
@@ -180,7 +180,7 @@ async fn a_ring_that_grows_is_noticed_and_keys_go_to_the_new_node() {
     }
     assert_eq!(servers[0].connections(), 1, "connections to servers that stay are kept");
     // A node that is behind changes nothing.
-    tell_ring(&servers[..3], 1);
+    set_ring(&servers[..3], 1);
     let asked = servers.iter().map(|server| server.lines("config").len()).sum::<usize>();
     eventually("others have told theirs", async || {
         servers.iter().map(|server| server.lines("config").len()).sum::<usize>() > asked + 8
@@ -238,7 +238,7 @@ async fn a_read_whose_connection_ends_is_asked_again_of_the_only_server() {
 }
 
 #[tokio::test]
-async fn nodes_that_do_not_tell_their_ring_are_asked_for_any_key() {
+async fn nodes_that_do_not_report_their_ring_serve_any_key() {
     let mut servers = Vec::new();
     for _ in 0..3 {
         servers.push(StandIn::start(Nature { is_memring: true, ..Nature::default() }).await);
@@ -326,9 +326,9 @@ async fn values_of_a_type_are_json_that_others_read_and_write() {
     assert_eq!(scores.get("others").await.unwrap(), Some(Scores::from([("bob".to_owned(), 8)])));
     assert_eq!((scores.get("scores").await.unwrap(), scores.get("nope").await.unwrap()), (Some(ann), None));
     let error = client.typed::<Vec<u32>>().get("scores").await.unwrap_err();
-    let told = "scores: not a alloc::vec::Vec<u32>: invalid type: map, expected a sequence at line 1 column 0";
+    let message = "scores: not a alloc::vec::Vec<u32>: invalid type: map, expected a sequence at line 1 column 0";
     assert!(matches!(&error, Error::Json { key, .. } if key == "scores") && !error.may_have_been_applied());
-    assert_eq!(error.to_string(), told);
+    assert_eq!(error.to_string(), message);
 }
 
 #[tokio::test]
@@ -382,7 +382,7 @@ async fn a_connection_that_sends_nonsense_is_closed_and_the_next_replica_tried()
 }
 
 #[tokio::test]
-async fn a_full_queue_is_waited_for_and_then_told_to_have_sent_nothing() {
+async fn a_full_queue_is_waited_for_and_then_reports_that_nothing_was_sent() {
     let server = StandIn::start(Nature::default()).await;
     // Nothing but the calls is to be in the queue.
     let refresh = Duration::from_secs(3600);
@@ -399,7 +399,7 @@ async fn a_full_queue_is_waited_for_and_then_told_to_have_sent_nothing() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_said_or_reached_is_told_at_once() {
+async fn invalid_requests_and_unreachable_servers_fail_at_once() {
     let (_servers, client) = ring(1, options()).await;
     assert!(matches!(client.get("two words").await, Err(Error::InvalidKey)));
     assert!(matches!(client.set("", "x", 0, 0).await, Err(Error::InvalidKey)));

@@ -105,7 +105,7 @@ async fn a_ring_is_found_by_the_name_in_its_certificates() {
 }
 
 #[tokio::test]
-async fn who_is_not_trusted_is_told_with_the_address() {
+async fn an_untrusted_server_is_reported_with_its_address() {
     let (folder, other) = (Folder::new(), Folder::new());
     let names = &["127.0.0.1"];
     let server = start(folder.server(names, Verify::None)).await;
@@ -135,7 +135,7 @@ async fn who_is_not_trusted_is_told_with_the_address() {
 }
 
 #[tokio::test]
-async fn who_speaks_tls_to_whom_does_not_is_told_so() {
+async fn a_mismatch_of_tls_and_plaintext_is_reported() {
     let folder = Folder::new();
     let access = Access::default().tls(folder.trust());
     for (answer, why) in [

@@ -27,18 +27,18 @@ pub(crate) fn is_on() -> bool {
 
 /// Traces the inputs and effects of one thread of a node.
 #[derive(Clone, Copy)]
-pub(crate) struct Teller<'a> {
+pub(crate) struct Tracer<'a> {
     settings: &'a Settings,
     /// The number of the worker; `None` is the control thread.
     worker: Option<u16>,
 }
 
-impl<'a> Teller<'a> {
+impl<'a> Tracer<'a> {
     pub(crate) fn new(settings: &'a Settings, worker: Option<u16>) -> Self {
         Self { settings, worker }
     }
 
-    fn tell(self, what: impl Display) {
+    fn log(self, what: impl Display) {
         let node = &self.settings.name;
         match self.worker {
             Some(worker) => tracing::trace!("{node} worker {worker}: {what}"),
@@ -72,27 +72,27 @@ impl<'a> Teller<'a> {
             Command::Explain { key } => one("explain", key.to_key().as_bytes()),
             other => name_of(other),
         };
-        self.tell(format_args!("client {}/{} asks: {what}", ticket.connection, ticket.sequence));
+        self.log(format_args!("client {}/{} asks: {what}", ticket.connection, ticket.sequence));
     }
 
     /// A peer's request.
     pub(crate) fn request(self, link: LinkId, id: RequestId, request: &Request) {
-        self.tell(format_args!("link {} asks ({:x}): {}", link.0, id.0, self.described(request)));
+        self.log(format_args!("link {} asks ({:x}): {}", link.0, id.0, self.described(request)));
     }
 
     /// A peer's request for one or several keys that are still in the link's buffer.
     pub(crate) fn keyed<'k>(self, link: LinkId, id: RequestId, what: &str, keys: impl Iterator<Item = &'k [u8]>) {
-        self.tell(format_args!("link {} asks ({:x}): {what} {}", link.0, id.0, self.keys(keys)));
+        self.log(format_args!("link {} asks ({:x}): {what} {}", link.0, id.0, self.keys(keys)));
     }
 
     /// A peer's answer.
     pub(crate) fn reply(self, from: SocketAddr, id: RequestId, reply: &Reply) {
-        self.tell(format_args!("{from} answers ({:x}): {}", id.0, answer(reply)));
+        self.log(format_args!("{from} answers ({:x}): {}", id.0, answer(reply)));
     }
 
     /// A home's answer to a write.
     pub(crate) fn acknowledgement(self, from: SocketAddr, id: RequestId, said: Acknowledgement) {
-        self.tell(format_args!("{from} answers ({:x}): {}", id.0, acknowledged(said)));
+        self.log(format_args!("{from} answers ({:x}): {}", id.0, acknowledged(said)));
     }
 
     /// The effects of a turn.
@@ -101,24 +101,24 @@ impl<'a> Teller<'a> {
             match effect {
                 Effect::Respond(ticket, response) => {
                     let Ticket { connection, sequence } = ticket;
-                    self.tell(format_args!("answers client {connection}/{sequence}: {}", responded(response)));
+                    self.log(format_args!("answers client {connection}/{sequence}: {}", responded(response)));
                 }
                 Effect::Send(peer, Message::Request(id, request)) => {
-                    self.tell(format_args!("asks {peer} ({:x}): {}", id.0, self.described(request)));
+                    self.log(format_args!("asks {peer} ({:x}): {}", id.0, self.described(request)));
                 }
                 Effect::Answer(link, Message::Reply(id, reply)) => {
-                    self.tell(format_args!("answers link {} ({:x}): {}", link.0, id.0, answer(reply)));
+                    self.log(format_args!("answers link {} ({:x}): {}", link.0, id.0, answer(reply)));
                 }
                 Effect::Acknowledge(link, id, said) => {
-                    self.tell(format_args!("answers link {} ({:x}): {}", link.0, id.0, acknowledged(*said)));
+                    self.log(format_args!("answers link {} ({:x}): {}", link.0, id.0, acknowledged(*said)));
                 }
                 Effect::Replicate(receivers, replicate) => {
                     let key = self.keys([replicate.key.as_bytes()].into_iter());
                     for (peer, id) in receivers {
-                        self.tell(format_args!("asks {peer} ({:x}): replicate {key}", id.0));
+                        self.log(format_args!("asks {peer} ({:x}): replicate {key}", id.0));
                     }
                 }
-                Effect::ReadDisk(read) => self.tell(format_args!("reads {} bytes from disk", read.value_len())),
+                Effect::ReadDisk(read) => self.log(format_args!("reads {} bytes from disk", read.value_len())),
                 Effect::Send(..)
                 | Effect::Answer(..)
                 | Effect::Packet(..)
@@ -256,14 +256,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_told_without_what_they_hold() {
+    fn variant_names_are_logged_without_their_content() {
         assert_eq!(name_of(&Outcome::Stored { token: 1, bytes: 2 }), "stored");
         assert_eq!(name_of(&Response::Text(Bytes::from_static(b"secret"))), "text");
         assert_eq!(name_of(&Outcome::NotFound), "notfound");
     }
 
     #[test]
-    fn keys_are_told_as_tokens_unless_they_are_asked_for() {
+    fn keys_are_logged_as_tokens_by_default() {
         let keys = |shown| Keys { keys: vec![b"a", b"b c\n", b"", b"d", b"e", b"f"], shown }.to_string();
         assert_eq!(keys(false).matches('#').count(), KEYS_MAX);
         assert!(keys(false).ends_with(" and 2 more") && !keys(false).contains("b c"));

@@ -26,16 +26,16 @@ fn story(ops_max: usize) -> impl Strategy<Value = Story> {
 /// So many cases, or `STORIES` of the environment. Making a failed one smaller ends in a time that a test may take.
 #[expect(clippy::disallowed_methods, reason = "a test's own knob")]
 fn config(cases: u32) -> ProptestConfig {
-    let told = std::env::var("STORIES").ok().and_then(|told| told.parse().ok());
+    let from_env = std::env::var("STORIES").ok().and_then(|from_env| from_env.parse().ok());
     let (max_shrink_iters, max_shrink_time) = (20_000, 60_000);
-    let cases = told.unwrap_or(cases);
+    let cases = from_env.unwrap_or(cases);
     ProptestConfig { cases, max_shrink_iters, max_shrink_time, failure_persistence: None, ..ProptestConfig::default() }
 }
 
 proptest! {
     #![proptest_config(config(256))]
     #[test]
-    fn a_tiny_store_answers_as_a_map_that_is_told_what_went(story in story(OPS_MAX)) {
+    fn a_tiny_store_answers_as_a_map_that_follows_its_evictions(story in story(OPS_MAX)) {
         let mut world = World::new(story.setting);
         story.ops.iter().for_each(|op| world.step(op));
         world.check_all();

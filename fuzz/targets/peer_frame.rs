@@ -49,7 +49,7 @@ fn check_fragments(bytes: &[u8]) {
 }
 
 /// How a message was told that is to be told again: exact kinds have this bit.
-fn told(frame: &[u8]) -> Ends {
+fn expiry_format(frame: &[u8]) -> Ends {
     if frame[5] & 0x40 == 0 { Ends::Seconds } else { Ends::Milliseconds }
 }
 
@@ -64,7 +64,7 @@ fn check_stream(bytes: &[u8]) {
         match outcome {
             Ok(Some(message)) => {
                 let mut again = BytesMut::new();
-                encode_whole(&message, told(&before), &mut again).expect("what was decoded can be encoded");
+                encode_whole(&message, expiry_format(&before), &mut again).expect("what was decoded can be encoded");
                 assert!(again.len() <= consumed, "a decoded message grew");
                 assert_eq!(decode(&mut again), Ok(Some(message)));
                 assert!(again.is_empty());

@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_count_of_seconds_tells_an_expiry_never_too_soon() {
+    fn an_expiry_in_seconds_is_never_too_early() {
         for (at, seconds, is_whole) in [
             (Expiry::at(1_800_000_000), Some(1_800_000_000), true),
             (Expiry::at_millis(1_800_000_000_001), Some(1_800_000_001), false),

@@ -23,16 +23,16 @@ fn read(bytes: &[u8]) -> String {
     let step = parse(bytes, &LIMITS, &mut words);
     let BinaryStep::Command { consumed, command } = step else { return format!("{step:?}") };
     assert_eq!(consumed, bytes.len());
-    let told = format!("{command:?}");
-    let flags = |told: &str| match told.split_once("line: [") {
+    let debug = format!("{command:?}");
+    let flags = |debug: &str| match debug.split_once("line: [") {
         Some((before, rest)) => {
             let (line, rest) = rest.split_once(']').expect("a list");
             let line: Vec<u8> = line.split(", ").filter_map(|byte| byte.parse().ok()).collect();
             format!("{before}line: {}{rest}", String::from_utf8_lossy(&line))
         }
-        None => told.to_owned(),
+        None => debug.to_owned(),
     };
-    flags(&told)
+    flags(&debug)
 }
 
 #[test]
@@ -59,8 +59,8 @@ fn requests_become_the_commands_that_text_has_for_them() {
         (request(0x01, 0, &numbers(&[0, 0]), b"k", &[b'v'; 100]), "TooLarge { consumed: 33, swallow: 100,"),
     ];
     for (bytes, expected) in table {
-        let told = read(&bytes);
-        assert!(told.contains(expected), "{told} has no {expected}");
+        let debug = read(&bytes);
+        assert!(debug.contains(expected), "{debug} has no {expected}");
     }
     assert_eq!(read(b"get k\r\n"), "Close");
 }

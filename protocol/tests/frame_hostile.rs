@@ -53,7 +53,7 @@ fn check_hostile(bytes: &[u8]) -> bool {
             let consumed = bytes.len() - buffer.len();
             assert!(consumed >= HEADER_BYTES && bytes.ends_with(&buffer));
             let mut again = BytesMut::new();
-            encode_whole(&message, told(bytes), &mut again).expect("what was decoded can be encoded");
+            encode_whole(&message, expiry_format(bytes), &mut again).expect("what was decoded can be encoded");
             assert!(again.len() <= consumed, "a decoded message grew");
             assert_eq!(decode(&mut again).expect("a frame"), Some(message));
             true
@@ -71,7 +71,7 @@ fn check_hostile(bytes: &[u8]) -> bool {
 }
 
 /// How a message was told that is to be told again: exact kinds have this bit.
-fn told(frame: &[u8]) -> Ends {
+fn expiry_format(frame: &[u8]) -> Ends {
     if frame[5] & 0x40 == 0 { Ends::Seconds } else { Ends::Milliseconds }
 }
 

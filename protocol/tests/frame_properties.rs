@@ -42,7 +42,7 @@ proptest! {
     }
 
     #[test]
-    fn a_peer_of_an_earlier_release_is_told_seconds(message in messages::message()) {
+    fn a_peer_of_an_earlier_release_is_sent_seconds(message in messages::message()) {
         let (mut buffer, mut rounded) = (BytesMut::from("before"), BytesMut::new());
         encode(&message, &mut rounded).expect("within the limits");
         match encode_whole(&message, Ends::OnlySeconds, &mut buffer) {
@@ -53,8 +53,8 @@ proptest! {
             Err(error) => {
                 prop_assert_eq!(error, FrameError::Fraction(rounded.len() - HEADER_BYTES));
                 prop_assert_eq!(&buffer[..], b"before");
-                let told = decode(&mut rounded).expect("a frame").expect("whole");
-                prop_assert!(told != message && encode_whole(&told, Ends::OnlySeconds, &mut buffer).is_ok());
+                let decoded_rounded = decode(&mut rounded).expect("a frame").expect("whole");
+                prop_assert!(decoded_rounded != message && encode_whole(&decoded_rounded, Ends::OnlySeconds, &mut buffer).is_ok());
             }
         }
     }
@@ -246,7 +246,7 @@ fn a_message_that_passes_the_frame_leaves_the_buffer_alone() {
 }
 
 #[test]
-fn a_header_alone_tells_what_ends_the_link() {
+fn a_header_alone_shows_what_closes_the_link() {
     let header = |length: u32, version: u8, kind: u8, flags: u16| {
         let mut bytes = BytesMut::new();
         bytes.put_u32_le(length);

@@ -34,11 +34,11 @@ fn every_line_is_called_wrong_or_read_as_memcached_does() {
 
 /// The errors that a client is told.
 fn errors(feed: &Feed) -> Vec<&str> {
-    let is_told = |line: &&str| {
+    let is_reported = |line: &&str| {
         let word = line.split(' ').next().expect("a line has a word");
         ERRORS.contains(&word) && !line.ends_with(" (quiet)")
     };
-    feed.seen.lines().filter(is_told).collect()
+    feed.seen.lines().filter(is_reported).collect()
 }
 
 /// The bytes of a row's left side.

@@ -325,13 +325,13 @@ fn a_data_block_that_is_waited_for_says_whose_it_is() {
         (b"", None),
     ] {
         let block = awaited_block(buffer);
-        let told = block.as_ref().map(|block| {
+        let described = block.as_ref().map(|block| {
             assert_eq!(block.value_len + 2, block.swallow);
             let key = String::from_utf8(block.key.to_key().as_bytes().to_vec()).expect("text");
             (block.consumed, block.swallow, key, block.removes, block.quiet)
         });
         let expected = expected.map(|(line, rest, key, removes, quiet)| (line, rest, key.to_owned(), removes, quiet));
-        assert_eq!(told, expected, "{}", buffer.escape_ascii());
+        assert_eq!(described, expected, "{}", buffer.escape_ascii());
     }
 }
 

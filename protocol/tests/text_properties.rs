@@ -204,15 +204,20 @@ const RING_WORDS: &[&[u8]] = &[
 ];
 
 #[test]
-fn any_text_of_a_ring_is_survived_and_what_is_read_is_told_alike() {
+fn any_text_of_a_ring_is_survived_and_what_is_parsed_round_trips() {
     for_each_case(|seeded| {
         let mut text = b"1\nring id=1 epoch=1 replicas=3 vnodes=8 cluster=\n".to_vec();
         if seeded.below(4) == 0 {
             text.clear();
         }
         text.extend(seeded.stream(RING_WORDS));
-        if let Ok(told) = read_ring_text(&text) {
-            assert_eq!(read_ring_text(ring_text(told.as_ref()).as_bytes()), Ok(told), "{}", text.escape_ascii());
+        if let Ok(parsed_ring) = read_ring_text(&text) {
+            assert_eq!(
+                read_ring_text(ring_text(parsed_ring.as_ref()).as_bytes()),
+                Ok(parsed_ring),
+                "{}",
+                text.escape_ascii()
+            );
         }
     });
 }

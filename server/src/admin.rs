@@ -206,20 +206,20 @@ async fn not_found(admin: State<Arc<Admin>>, request: Request) -> Response {
 
 async fn livez(State(admin): State<Arc<Admin>>) -> Response {
     let turned = admin.heartbeats.iter().map(|heartbeat| Mono(heartbeat.load(Ordering::Relaxed)));
-    tell(health::live(admin.clock.mono(), turned))
+    probe_response(health::live(admin.clock.mono(), turned))
 }
 
 async fn readyz(State(admin): State<Arc<Admin>>) -> Response {
     let is_stopping = admin.stopping.load(Ordering::Relaxed);
     let ready = || health::ready(is_stopping, admin.shared.drain_view().state, admin.shared.is_ready());
-    tell(health::has_items(admin.reading_back.percent()).and_then(|()| ready()))
+    probe_response(health::has_items(admin.reading_back.percent()).and_then(|()| ready()))
 }
 
 async fn startupz(State(admin): State<Arc<Admin>>) -> Response {
     let waiting = admin.findings.waiting(&admin.shared);
     let has_ring = admin.shared.waiting().is_none_or(|waiting| waiting.knows_ring);
     let started = || health::started(admin.clock.mono(), admin.shared.is_settled(), has_ring, waiting);
-    tell(health::has_items(admin.reading_back.percent()).and_then(|()| started()))
+    probe_response(health::has_items(admin.reading_back.percent()).and_then(|()| started()))
 }
 
 async fn metrics(State(admin): State<Arc<Admin>>, headers: HeaderMap) -> Response {
@@ -245,7 +245,7 @@ struct StatusJson {
 pub(crate) fn status_text(findings: Arc<Findings>, context: Arc<ServerContext>) -> StatusText {
     Arc::new(move |shared, status| {
         let cluster = ClusterView { waiting: findings.waiting(shared), ..status.cluster };
-        context.facts.tell(shared);
+        context.facts.publish_stats(shared);
         let recent = context.recent.growth(&stat_lines(shared, context.facts.clock.now().cluster, ""));
         serde_json::to_string(&StatusJson { status: StatusView { cluster, ..status }, recent }).ok()
     })
@@ -268,7 +268,7 @@ async fn prestop(Json(HookReport { line, failed }): Json<HookReport>) -> StatusC
     StatusCode::NO_CONTENT
 }
 
-fn tell(verdict: Result<(), String>) -> Response {
+fn probe_response(verdict: Result<(), String>) -> Response {
     match verdict {
         Ok(()) => (StatusCode::OK, "ok\n").into_response(),
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),

@@ -18,7 +18,7 @@ use crate::threads;
 const BEAT: Duration = Duration::from_millis(500);
 
 /// How often a long read or write says how far it is, in beats.
-const TOLD_EVERY: u32 = 10;
+const LOG_EVERY: u32 = 10;
 
 /// How much of the items is back, for those who ask whether the node has started.
 #[derive(Debug)]
@@ -62,7 +62,7 @@ impl Attempt {
     }
 
     /// Notes how far it is.
-    pub(crate) fn tell(&self, done: u64, total: u64) {
+    pub(crate) fn set_progress(&self, done: u64, total: u64) {
         self.total.store(total, Ordering::Relaxed);
         self.done.fetch_max(done, Ordering::Relaxed);
     }
@@ -84,12 +84,12 @@ pub(crate) struct Waiting<'a> {
 impl Waiting<'_> {
     /// Waits for items to be saved.
     pub(crate) async fn save(&mut self, work: impl FnOnce(&Attempt) + Send + 'static) {
-        let tell = |percent, is_time: bool| {
+        let report = |percent, is_time: bool| {
             if is_time {
                 tracing::info!("saving items: {percent} %")
             }
         };
-        if let Err(error) = self.attend(work, tell).await {
+        if let Err(error) = self.attend(work, report).await {
             tracing::error!("cannot save items: {error}");
         }
     }
@@ -100,14 +100,14 @@ impl Waiting<'_> {
         progress: &Progress,
         work: impl FnOnce(&Attempt) + Send + 'static,
     ) -> io::Result<bool> {
-        let tell = |percent, is_time: bool| {
+        let report = |percent, is_time: bool| {
             progress.0.store(percent, Ordering::Relaxed);
             if is_time {
                 tracing::info!("restoring items: {percent} %");
             }
         };
-        tell(0, false);
-        let outcome = self.attend(work, tell).await;
+        report(0, false);
+        let outcome = self.attend(work, report).await;
         progress.0.store(Progress::NONE, Ordering::Relaxed);
         outcome
     }
@@ -116,7 +116,7 @@ impl Waiting<'_> {
     async fn attend(
         &mut self,
         work: impl FnOnce(&Attempt) + Send + 'static,
-        tell: impl Fn(u8, bool),
+        report: impl Fn(u8, bool),
     ) -> io::Result<bool> {
         let attempt = Arc::new(Attempt::new(self.clock));
         let (working, mut ended) = mpsc::channel::<()>(1);
@@ -140,7 +140,7 @@ impl Waiting<'_> {
                     let now = self.clock.mono().0;
                     self.heartbeats.iter().for_each(|heartbeat| heartbeat.store(now, Ordering::Relaxed));
                     beats += 1;
-                    tell(attempt.percent(), beats % TOLD_EVERY == 0);
+                    report(attempt.percent(), beats % LOG_EVERY == 0);
                 }
             }
         }

@@ -92,7 +92,7 @@ pub(crate) struct Auth {
 impl Auth {
     fn new(file: &AuthFile) -> Self {
         let auth = Self { path: file.path.clone(), accounts: Mutex::new(Arc::new(file.accounts.clone())) };
-        auth.tell_doubts(&file.accounts);
+        auth.log_warnings(&file.accounts);
         auth
     }
 
@@ -100,7 +100,7 @@ impl Auth {
         Arc::clone(&self.accounts.lock())
     }
 
-    fn tell_doubts(&self, accounts: &Accounts) {
+    fn log_warnings(&self, accounts: &Accounts) {
         for warning in accounts.warnings() {
             tracing::warn!("--auth-file {}: {warning}", self.path);
         }
@@ -110,7 +110,7 @@ impl Auth {
     pub(crate) fn reload(&self) {
         match Accounts::read(&self.path) {
             Ok(accounts) => {
-                self.tell_doubts(&accounts);
+                self.log_warnings(&accounts);
                 *self.accounts.lock() = Arc::new(accounts);
                 tracing::info!("reloaded --auth-file {}", self.path);
             }

@@ -124,8 +124,8 @@ impl<M: Machine, S: Surroundings> EventLoop<M, S> {
     fn follow(self: &Rc<Self>, now: Now, effects: &[Effect]) {
         self.sampler.follow(now.mono, effects);
         let Some(tracer) = self.tracer.as_ref().filter(|tracer| tracer.is_busy()) else { return };
-        let tell = |peer, id, context: &_| self.send(peer, |outbox| outbox.tell_context(id, context));
-        tracer.follow(effects, &*self.machine.borrow(), tell);
+        let send_context = |peer, id, context: &_| self.send(peer, |outbox| outbox.push_trace_context(id, context));
+        tracer.follow(effects, &*self.machine.borrow(), send_context);
     }
 
     /// Performs effects in their order.
@@ -204,7 +204,7 @@ impl<M: Machine, S: Surroundings> EventLoop<M, S> {
     #[cold]
     fn run_timers(self: &Rc<Self>, now: Now) {
         self.heartbeat.store(now.mono.0, Ordering::Relaxed);
-        self.links.tell_queues(now.mono);
+        self.links.report_queues(now.mono);
         self.sampler.on_timer(now.mono);
         // In a statement of its own, so that the borrow is over before the machine is called. One that sends to a lost peer as soon
         // as it hears of the loss is told again in the next turn: it must not starve the others.
@@ -230,9 +230,9 @@ impl<S: Surroundings> EventLoop<Node, S> {
         known: Option<KeyRef<'_>>,
         reply_bytes_max: usize,
         out: &mut BytesMut,
-        told: impl FnMut(&Command<'c>, Answered),
+        on_answered: impl FnMut(&Command<'c>, Answered),
     ) -> usize {
-        self.machine.borrow_mut().answer_together(now, commands, known, reply_bytes_max, out, told)
+        self.machine.borrow_mut().answer_together(now, commands, known, reply_bytes_max, out, on_answered)
     }
 
     /// [`Node::answer_binary`]: has no effects and sets no timers.

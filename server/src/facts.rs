@@ -38,14 +38,14 @@ pub(crate) struct FactSources {
 
 impl FactSources {
     /// Tells the engine how things are now: before `stats` is answered, so that its figures are those of this moment.
-    pub(crate) fn tell(&self, shared: &Shared) {
+    pub(crate) fn publish_stats(&self, shared: &Shared) {
         shared.set_process_facts(self.gather(shared.wall_ahead()));
     }
 
     /// Tells the engine again and again, for ever.
-    pub(crate) async fn keep_telling(&self, shared: &Shared) {
+    pub(crate) async fn publish_stats_periodically(&self, shared: &Shared) {
         loop {
-            self.tell(shared);
+            self.publish_stats(shared);
             tokio::time::sleep(FACTS_EVERY).await;
         }
     }

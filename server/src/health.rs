@@ -105,8 +105,8 @@ mod tests {
         for (seconds, has_ring, expected) in
             [(0, false, "why"), (300, false, "why"), (0, true, "why"), (300, true, "ok")]
         {
-            let told = said(started(Mono(seconds * S), false, has_ring, Some("why".to_owned())));
-            assert_eq!(told, expected, "{seconds} s, {has_ring}");
+            let result = said(started(Mono(seconds * S), false, has_ring, Some("why".to_owned())));
+            assert_eq!(result, expected, "{seconds} s, {has_ring}");
         }
     }
 }

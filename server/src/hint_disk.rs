@@ -40,10 +40,10 @@ impl HintDisk {
     /// hang.
     pub(crate) fn start(dir: &DataDir) -> io::Result<(Self, UnboundedReceiver<DiskAnswer>)> {
         let (calls, asked) = mpsc::channel();
-        let (answers, told) = unbounded_channel();
+        let (answers, responses) = unbounded_channel();
         let files = Files { folder: dir.folder(FOLDER)?, is_listed: false, is_failing: false };
         threads::spawn("hint-disk".to_owned(), move || serve(files, &asked, &answers))?;
-        Ok((Self { calls }, told))
+        Ok((Self { calls }, responses))
     }
 
     pub(crate) fn call(&self, call: DiskCall) {
@@ -62,8 +62,8 @@ fn serve(mut files: Files, asked: &mpsc::Receiver<DiskCall>, answers: &Unbounded
 }
 
 /// Hands answers to the engine for ever.
-pub(crate) async fn receive_answers(thread: Rc<ControlLoop>, mut told: UnboundedReceiver<DiskAnswer>) {
-    while let Some(answer) = told.recv().await {
+pub(crate) async fn receive_answers(thread: Rc<ControlLoop>, mut responses: UnboundedReceiver<DiskAnswer>) {
+    while let Some(answer) = responses.recv().await {
         thread.call(|control, now, fx| control.on_hint_disk(now, answer, fx));
     }
 }
@@ -93,12 +93,12 @@ impl Files {
     fn perform(&mut self, call: DiskCall) -> DiskAnswer {
         match call {
             DiskCall::List => {
-                let segments = told(&self.folder, list(&self.folder));
+                let segments = log_error(&self.folder, list(&self.folder));
                 self.is_listed = segments.is_some();
                 DiskAnswer::Listed(segments.unwrap_or_default())
             }
             DiskCall::Scan(id) => {
-                let bytes = told(&self.path(id), read_all(&self.path(id)));
+                let bytes = log_error(&self.path(id), read_all(&self.path(id)));
                 DiskAnswer::Scanned(id, bytes.ok_or(SegmentError::Unreadable).and_then(|bytes| scan(&bytes)))
             }
             DiskCall::Append(id, bytes) => {
@@ -120,9 +120,11 @@ impl Files {
                 DiskAnswer::Appended(id, written.is_ok())
             }
             DiskCall::Read(id, from, length) => {
-                DiskAnswer::Read(id, told(&self.path(id), read(&self.path(id), from, length)))
+                DiskAnswer::Read(id, log_error(&self.path(id), read(&self.path(id), from, length)))
             }
-            DiskCall::Remove(id) => DiskAnswer::Removed(id, told(&self.path(id), remove(&self.path(id))).is_some()),
+            DiskCall::Remove(id) => {
+                DiskAnswer::Removed(id, log_error(&self.path(id), remove(&self.path(id))).is_some())
+            }
         }
     }
 
@@ -132,7 +134,7 @@ impl Files {
 }
 
 /// What is wrong with a file is said here; the engine is told only that something is.
-fn told<T>(path: &Path, outcome: io::Result<T>) -> Option<T> {
+fn log_error<T>(path: &Path, outcome: io::Result<T>) -> Option<T> {
     outcome.map_err(|error| tracing::warn!("{}: {error}", path.display())).ok()
 }
 

@@ -35,7 +35,7 @@ const IN_COMPANY: Duration = Duration::from_secs(30);
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 
 /// How often it is told what this node waits for.
-const TELL_EVERY: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long one name may take to look up.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,7 +44,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 
 /// The most places of which it is told what is wrong with them, and the most addresses of each that are asked.
-const TOLD_MAX: usize = 8;
+const PROBLEMS_MAX: usize = 8;
 const KNOCKS_MAX: usize = 2;
 
 /// What the network says to this node's waiting: one clause a place.
@@ -74,7 +74,7 @@ pub(crate) struct Joining {
     targets: Vec<JoinTarget>,
     port: u16,
     digest: u64,
-    told_at: Cell<Option<Mono>>,
+    logged_at: Cell<Option<Mono>>,
 }
 
 /// What a name stands for now.
@@ -106,7 +106,7 @@ impl Joining {
                 config.join_port(),
                 &std::fs::read_to_string(RESOLV_CONF).unwrap_or_default(),
             ),
-            told_at: Cell::new(None),
+            logged_at: Cell::new(None),
         })
     }
 
@@ -164,10 +164,10 @@ impl Joining {
     /// Asks the places why nobody there is heard of, and tells it.
     async fn find_out(&self, places: &[Place]) {
         let now = self.thread.clock.now().mono;
-        if self.told_at.get().is_some_and(|told| now.since(told) < TELL_EVERY - ANSWER_TIME) {
+        if self.logged_at.get().is_some_and(|logged| now.since(logged) < LOG_INTERVAL - ANSWER_TIME) {
             return;
         }
-        self.told_at.set(Some(now));
+        self.logged_at.set(Some(now));
         let mut findings = Vec::new();
         let mut are_all_own = true;
         for place in places {
@@ -180,8 +180,8 @@ impl Joining {
         if are_all_own {
             findings.push("--join names only this node".to_owned());
         }
-        let more = findings.len().saturating_sub(TOLD_MAX);
-        findings.truncate(TOLD_MAX);
+        let more = findings.len().saturating_sub(PROBLEMS_MAX);
+        findings.truncate(PROBLEMS_MAX);
         if more > 0 {
             findings.push(format!("and {more} more nodes with problems"));
         }
@@ -284,14 +284,16 @@ enum Finding {
 }
 
 /// Why a node that listens `here` and is known to others as `told` cannot speak with `there`.
-fn unreachable(here: IpAddr, told: IpAddr, there: IpAddr) -> Option<String> {
+fn unreachable(here: IpAddr, advertised: IpAddr, there: IpAddr) -> Option<String> {
     if here.is_loopback() && !there.is_loopback() {
         return Some(format!(
             "cannot be reached from {here}, the peer address of this node (set --peer-listen 0.0.0.0)"
         ));
     }
-    if told.is_loopback() && !there.is_loopback() {
-        return Some(format!("cannot answer to {told}, the address that this node gives to others (--advertise)"));
+    if advertised.is_loopback() && !there.is_loopback() {
+        return Some(format!(
+            "cannot answer to {advertised}, the address that this node gives to others (--advertise)"
+        ));
     }
     let speaks_both = here == Ipv6Addr::UNSPECIFIED;
     (here.is_ipv4() != there.is_ipv4() && !speaks_both)
@@ -323,8 +325,8 @@ mod tests {
             (["127.0.0.1", "127.0.0.1", "127.0.0.1"], None),
         ];
         for (addresses, why) in cases {
-            let [here, told, there] = addresses.map(|address| address.parse().expect("an address"));
-            let said = unreachable(here, told, there);
+            let [here, advertised, there] = addresses.map(|address| address.parse().expect("an address"));
+            let said = unreachable(here, advertised, there);
             match why {
                 Some(why) => {
                     assert!(said.as_ref().is_some_and(|said| said.starts_with(why)), "{addresses:?}: {said:?}")

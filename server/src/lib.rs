@@ -88,5 +88,5 @@ mod worker;
 
 pub use memring_engine::report::{OPERATIONS, VERSION as MEMCACHED_VERSION};
 pub use process::raise_open_files_max;
-pub use run::{check_start, serve, serve_and_tell};
+pub use run::{check_start, serve, serve_and_notify};
 pub use usage::{UsageReport, UsageRow};

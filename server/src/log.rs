@@ -69,7 +69,7 @@ pub(crate) fn start(config: &Config) {
 }
 
 /// Begins new windows, for ever.
-pub(crate) async fn keep_telling() {
+pub(crate) async fn report_suppressed() {
     loop {
         tokio::time::sleep(WINDOW).await;
         for (place, Logged { lines, first_suppressed }) in PLACES.begin_window() {
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_storm_of_one_message_is_bounded_and_told() {
+    fn a_storm_of_one_message_is_bounded_and_reported() {
         static PLACES: Places = Places(Mutex::new(BTreeMap::new()));
         let written = Written::default();
         let writer = written.clone();
@@ -219,10 +219,13 @@ mod tests {
             tracing::warn!("other");
             assert_eq!((count("storm"), count("asked for"), count("other")), (LINES_A_WINDOW, LINES_A_WINDOW + 7, 1));
             assert!(left_out() >= before + 7);
-            let told = PLACES.begin_window();
-            assert_eq!(told.len(), 1);
-            assert!(told[0].0.contains("log.rs:") && told[0].1.lines == LINES_A_WINDOW + 7, "{told:?}");
-            assert_eq!(told[0].1.first_suppressed, "storm peer=1");
+            let suppressed = PLACES.begin_window();
+            assert_eq!(suppressed.len(), 1);
+            assert!(
+                suppressed[0].0.contains("log.rs:") && suppressed[0].1.lines == LINES_A_WINDOW + 7,
+                "{suppressed:?}"
+            );
+            assert_eq!(suppressed[0].1.first_suppressed, "storm peer=1");
             storm(1);
             assert_eq!(count("storm"), LINES_A_WINDOW + 1, "a new window");
             assert!(PLACES.begin_window().is_empty());

@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     #[cfg(target_endian = "little")]
-    fn networks_are_read_as_the_kernel_tells_them() {
+    fn networks_are_parsed_from_the_kernels_tables() {
         let routes = "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT\n\
                       d1\t00000000\tFE00080A\t0003\t0\t0\t0\t00000000\t0\t0\t0\n\
                       d0\t0000090A\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0\n\

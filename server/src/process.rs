@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_in_use_is_told_in_kilobytes() {
+    fn memory_in_use_is_parsed_from_kilobytes() {
         assert_eq!(parse_kilobytes("Name:\tx\nVmRSS:\t   1234 kB\nThreads:\t2\n", "VmRSS:"), Some(1_263_616));
         assert_eq!(parse_kilobytes("Name:\tx\n", "VmRSS:"), None);
     }

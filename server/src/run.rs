@@ -74,11 +74,11 @@ const STOPS_MAX: usize = 4;
 
 /// Runs a node until it is told to stop, on this thread and as many workers as the config says.
 pub fn serve(config: &Config) -> ExitCode {
-    serve_and_tell(config, || {})
+    serve_and_notify(config, || {})
 }
 
 /// The same; calls `listens` as soon as clients can come.
-pub fn serve_and_tell(config: &Config, listens: impl FnOnce()) -> ExitCode {
+pub fn serve_and_notify(config: &Config, listens: impl FnOnce()) -> ExitCode {
     log::start(config);
     let fitted = cgroup::fit(config);
     let config = fitted.as_ref().unwrap_or(config);
@@ -145,9 +145,9 @@ async fn run(
     listens: impl FnOnce(),
     doors: &mut Doors,
 ) -> Result<(), String> {
-    let (stops, told) = mpsc::channel(STOPS_MAX);
-    let mut signals =
-        Signals::new(config.until_stdin_closes, told).map_err(|error| format!("cannot watch signals: {error}"))?;
+    let (stops, stop_requests) = mpsc::channel(STOPS_MAX);
+    let mut signals = Signals::new(config.until_stdin_closes, stop_requests)
+        .map_err(|error| format!("cannot watch signals: {error}"))?;
     let hangups = Hangups::new().map_err(|error| format!("cannot watch for SIGHUP: {error}"))?;
     let (clock, security) = (identity.clock, Arc::clone(&identity.security));
     let sockets = sockets::bind(config).await?;
@@ -156,7 +156,7 @@ async fn run(
     let process = Process::new(config, identity, sockets.at, stops)?;
     let (handle, calls) = control::ControlHandle::new();
     tokio::task::spawn_local(admin::serve(sockets.admin, process.admin(config, handle), Rc::clone(&guard)));
-    tokio::task::spawn_local(log::keep_telling());
+    tokio::task::spawn_local(log::report_suppressed());
     process.keep_files_read(config, hangups);
     if !process.take_items_back(config, dir.as_ref(), &mut signals).await? {
         return Ok(());
@@ -166,13 +166,13 @@ async fn run(
     let traces = Traces::start(config, &process.context, clock);
     let (workers, handles) = start_workers(&process, config.io, traces.as_ref())?;
     let disk = dir.as_ref().map(HintDisk::start).transpose();
-    let (disk, told) = disk.map_err(|error| format!("cannot use the data folder: {error}"))?.unzip();
+    let (disk, hint_answers) = disk.map_err(|error| format!("cannot use the data folder: {error}"))?.unzip();
     let (end, must_end) = oneshot::channel();
     let gossip = Gossip::new(sockets.gossip, Arc::clone(&security), clock, &config.cluster_name);
     let gossip = gossip.map_err(|error| format!("cannot seal gossip: {error}"))?;
     let control = control_loop(&process, Outside::new(Rc::new(gossip), disk, Arc::clone(&process.context), end))?;
-    if let Some(told) = told {
-        tokio::task::spawn_local(hint_disk::receive_answers(Rc::clone(&control), told));
+    if let Some(hint_answers) = hint_answers {
+        tokio::task::spawn_local(hint_disk::receive_answers(Rc::clone(&control), hint_answers));
     }
     tokio::task::spawn_local(control::receive_values(Rc::clone(&control), Arc::clone(&process.context)));
     let dealer = Rc::new(Dealer::new(workers));
@@ -191,9 +191,9 @@ async fn run(
     let outcome = tokio::select! {
         stop = signals.next() => {
             tracing::info!("{stop}");
-            let told = clock.mono();
+            let signalled = clock.mono();
             let is_planned = stop.is_gentle() && process.stop_gently(&control, config.stop_wait, &mut signals).await;
-            keep_until = is_planned.then_some(told.after(config.stop_wait));
+            keep_until = is_planned.then_some(signalled.after(config.stop_wait));
             Ok(())
         }
         () = until_one_ends(&handles) => Err("a worker thread has ended".to_owned()),
@@ -261,7 +261,7 @@ impl Process {
 
     fn keep_facts_current(&self) {
         let context = Arc::clone(&self.context);
-        tokio::task::spawn_local(async move { context.facts.keep_telling(&context.shared).await });
+        tokio::task::spawn_local(async move { context.facts.publish_stats_periodically(&context.shared).await });
     }
 
     fn admin(&self, config: &Config, control: control::ControlHandle) -> Admin {

@@ -53,13 +53,13 @@ pub(crate) struct Signals {
     user1: Signal,
     interrupt: Signal,
     stdin_closed: Arc<Notify>,
-    told: mpsc::Receiver<Stop>,
+    requests: mpsc::Receiver<Stop>,
 }
 
 impl Signals {
     /// Watches from now on; stdin too if asked. Reasons that come from inside come through `told`, whose senders the
     /// caller keeps.
-    pub(crate) fn new(watch_stdin: bool, told: mpsc::Receiver<Stop>) -> io::Result<Self> {
+    pub(crate) fn new(watch_stdin: bool, requests: mpsc::Receiver<Stop>) -> io::Result<Self> {
         let stdin_closed = Arc::new(Notify::new());
         if watch_stdin {
             let closed = Arc::clone(&stdin_closed);
@@ -75,7 +75,7 @@ impl Signals {
             user1: signal(SignalKind::user_defined1())?,
             interrupt: signal(SignalKind::interrupt())?,
             stdin_closed,
-            told,
+            requests,
         })
     }
 
@@ -86,7 +86,7 @@ impl Signals {
             _ = self.user1.recv() => Stop::User1,
             _ = self.interrupt.recv() => Stop::Interrupt,
             () = self.stdin_closed.notified() => Stop::StdinClosed,
-            Some(stop) = self.told.recv() => stop,
+            Some(stop) = self.requests.recv() => stop,
         }
     }
 }

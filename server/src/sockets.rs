@@ -177,7 +177,7 @@ pub(crate) async fn bind(config: &Config) -> Result<Sockets, String> {
     let client_addresses: Vec<SocketAddr> = clients.iter().filter_map(ClientSocket::tcp_address).collect();
     // Nobody is told of the others: whoever is told of a port asks there for whole keys.
     let whole = clients.iter().filter(|client| client.has_whole_keys());
-    let told_addresses: Vec<SocketAddr> = whole.filter_map(ClientSocket::tcp_address).collect();
+    let advertised_addresses: Vec<SocketAddr> = whole.filter_map(ClientSocket::tcp_address).collect();
     let places = [peers.address, admin.address];
     let [peer_port, admin_port] = places.map(|place| place.port());
     let admin = admin.listen(BACKLOG)?;
@@ -185,8 +185,8 @@ pub(crate) async fn bind(config: &Config) -> Result<Sockets, String> {
     let gossip = gossip.map_err(|error| cannot_listen(peers.address, "peer-port, UDP", &error))?;
     let at = Whereabouts {
         peer: SocketAddr::new(advertised, config.advertise.peer.as_ref().and_then(|at| at.port).unwrap_or(peer_port)),
-        client_port: told_addresses.first().map_or(0, SocketAddr::port),
-        told_client_port: port_at(advertised, &told_addresses),
+        client_port: advertised_addresses.first().map_or(0, SocketAddr::port),
+        advertised_client_port: port_at(advertised, &advertised_addresses),
         serves_other_hosts: client_addresses.iter().any(|address| !address.ip().is_loopback()),
         admin_port,
     };
@@ -264,23 +264,25 @@ fn is_not_here(error: &io::Error) -> bool {
 
 /// Takes a path over from a process that is gone, but from no other.
 fn bind_path(path: &str, mode: u32) -> Result<ClientSocket, String> {
-    let told = |error: io::Error| error.to_string();
+    let describe = |error: io::Error| error.to_string();
     match fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(told(error)),
+        Err(error) => return Err(describe(error)),
         Ok(file) if !file.file_type().is_socket() => return Err("the file exists and is not a socket".to_owned()),
         Ok(_) => match knock(path) {
-            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => fs::remove_file(path).map_err(told)?,
+            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                fs::remove_file(path).map_err(describe)?
+            }
             Err(error) => return Err(format!("it may be in use: {error}")),
             Ok(_) => return Err("another process listens there".to_owned()),
         },
     }
-    let socket = Socket::new(Domain::UNIX, Type::STREAM, None).map_err(told)?;
-    socket.set_nonblocking(true).map_err(told)?;
-    socket.bind(&SockAddr::unix(path).map_err(told)?).map_err(told)?;
-    let file = SocketFile::of(path.into()).map_err(told)?;
+    let socket = Socket::new(Domain::UNIX, Type::STREAM, None).map_err(describe)?;
+    socket.set_nonblocking(true).map_err(describe)?;
+    socket.bind(&SockAddr::unix(path).map_err(describe)?).map_err(describe)?;
+    let file = SocketFile::of(path.into()).map_err(describe)?;
     // Before it listens nobody can connect, so there is no moment with other permissions.
-    fs::set_permissions(path, Permissions::from_mode(mode)).map_err(told)?;
+    fs::set_permissions(path, Permissions::from_mode(mode)).map_err(describe)?;
     Ok(ClientSocket::Unix(file, socket))
 }
 
@@ -346,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn others_are_told_a_port_only_where_clients_are_answered_there() {
+    fn a_port_is_advertised_only_where_clients_are_answered() {
         let address = |text: &str| text.parse::<SocketAddr>().expect("an address");
         for (ip, listeners, port) in [
             ("10.0.0.1", &["0.0.0.0:1"][..], 1),

@@ -370,12 +370,12 @@ mod tests {
         Command::Delete { key: b"k", quiet: false }
     }
 
-    fn told(latencies: &Arc<Latencies>) -> Vec<(String, Vec<u64>, u64)> {
-        let tell = |sum: Summed| {
+    fn summaries(latencies: &Arc<Latencies>) -> Vec<(String, Vec<u64>, u64)> {
+        let summarize = |sum: Summed| {
             let name = format!("{} {} {}", sum.command, sum.level, sum.outcome);
             (name, sum.counts.to_vec(), sum.sum_us)
         };
-        Latencies::sums(&[Arc::clone(latencies), Arc::new(Latencies::new())]).into_iter().map(tell).collect()
+        Latencies::sums(&[Arc::clone(latencies), Arc::new(Latencies::new())]).into_iter().map(summarize).collect()
     }
 
     fn counts(of: &[(usize, u64)]) -> Vec<u64> {
@@ -410,7 +410,7 @@ mod tests {
         watch.end_slice(|| Mono(1051));
         let (hits, misses) = (counts(&[(1, 3)]), counts(&[(1, 1)]));
         let expected = [("delete one hit".to_owned(), hits, 153), ("delete one miss".to_owned(), misses, 51)];
-        assert_eq!(told(&latencies), expected);
+        assert_eq!(summaries(&latencies), expected);
         watch.begin_slice(Mono(2000));
         watch.end_slice(|| panic!("nothing was answered: the clock need not be read"));
     }
@@ -425,7 +425,7 @@ mod tests {
         watch.answered(asked, Outcome::Unmet, Mono(1000), Mono(11_001_001));
         watch.end_slice(|| panic!("nothing of this turn was answered"));
         let expected = [("delete none unmet".to_owned(), counts(&[(0, 1), (17, 1)]), 11_000_051)];
-        assert_eq!(told(&latencies), expected);
+        assert_eq!(summaries(&latencies), expected);
     }
 
     #[test]

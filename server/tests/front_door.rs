@@ -253,8 +253,8 @@ fn the_accounts_are_read_again_at_a_hangup() {
         answer == *b"STORED\r\n"
     };
     let hang_up = || {
-        let told = Command::new("kill").args(["-HUP", &std::process::id().to_string()]).status().expect("kill");
-        assert!(told.success());
+        let status = Command::new("kill").args(["-HUP", &std::process::id().to_string()]).status().expect("kill");
+        assert!(status.success());
     };
     let mut stays = node.connect();
     stays.check("set a 0 0 5\r\nbob x\r\n", "STORED\r\n");

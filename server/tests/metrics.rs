@@ -158,7 +158,7 @@ fn what_clients_do_is_counted_and_timed() {
 }
 
 #[test]
-fn without_timing_everything_else_is_told() {
+fn without_timing_everything_else_is_exported() {
     let node = OneNode::start(Config { metrics: false, ..Config::default() });
     let mut client = node.connect();
     client.check(
@@ -207,7 +207,7 @@ fn what_clients_send_makes_no_series() {
 }
 
 #[test]
-fn the_documents_tell_of_every_metric() {
+fn the_documents_describe_every_metric() {
     let (users, addresses) = (Whose::All, Whose::All);
     let limit = Limit { users, addresses, prefix: b"a:".to_vec(), operations: Some(1), bytes: None };
     let share = Namespace { prefix: b"a:".to_vec(), memory_min: Some(Portion::Percent(1)), ..Namespace::default() };
@@ -228,15 +228,15 @@ fn the_documents_tell_of_every_metric() {
     let labels = scrape.labels();
     let found: BTreeMap<_, _> =
         scrape.types.iter().map(|(name, kind)| (name.clone(), (kind.clone(), labels[name].clone()))).collect();
-    for (name, told) in &found {
-        assert_eq!(documented.get(name), Some(told), "{name}");
+    for (name, exported) in &found {
+        assert_eq!(documented.get(name), Some(exported), "{name}");
     }
     let missing: Vec<&String> = documented.keys().filter(|name| !found.contains_key(*name)).collect();
     assert_eq!(missing, [""; 0], "there is no such metric");
 }
 
 #[test]
-fn a_node_without_a_ring_tells_that_too() {
+fn a_node_without_a_ring_reports_that_too() {
     let nobody = JoinTarget { host: "127.0.0.1".to_owned(), port: Some(free_port()) };
     let node = OneNode::start_unready(Config { join: vec![nobody], expect: Some(2), ..Config::default() });
     let scrape = Scrape::text(&node);

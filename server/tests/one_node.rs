@@ -142,7 +142,7 @@ fn a_client_of_another_protocol_is_closed_at_once() {
 }
 
 #[test]
-fn connections_above_the_limit_are_told_and_closed() {
+fn connections_above_the_limit_get_an_error_and_are_closed() {
     let node = OneNode::start(Config { conn_limit: 2, ..Config::default() });
     let mut kept = [node.connect(), node.connect()];
     for client in &mut kept {

@@ -73,8 +73,8 @@ fn a_key_that_is_read_much_is_seen() {
     for _ in 0..10 {
         client.check("get <b>ä\r\n".repeat(1000), &value);
     }
-    let told = client.stats("stats hotkeys\r\n");
-    assert!(told[0].starts_with("1 reads=") && told[0].ends_with(" key=%3Cb%3E%C3%A4"), "{told:?}");
+    let lines = client.stats("stats hotkeys\r\n");
+    assert!(lines[0].starts_with("1 reads=") && lines[0].ends_with(" key=%3Cb%3E%C3%A4"), "{lines:?}");
     assert!(client.stats("stats slow\r\n").is_empty());
     let (_, live) = get(&node, "/api/live", "");
     assert!(live.contains(r#""shows_keys":true"#) && live.contains(r#"{"key":"<b>ä","reads":"#), "{live}");

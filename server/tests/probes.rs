@@ -51,20 +51,20 @@ fn open_probes_answer_default_checks_and_nothing_else() {
 fn a_node_that_finds_no_ring_lives_and_is_not_ready() {
     let nobody = JoinTarget { host: "127.0.0.1".to_owned(), port: Some(free_port()) };
     let node = OneNode::start_unready(Config { join: vec![nobody], expect: Some(1), ..Config::default() });
-    let told = |path| {
+    let probe = |path| {
         let answer = node.http("GET", path);
         let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
         format!("{} {}", &head["HTTP/1.1 ".len()..][..3], body.trim_end())
     };
-    assert_eq!(told("/livez"), "200 ok");
-    assert_eq!(told("/readyz"), "503 no ring yet");
+    assert_eq!(probe("/livez"), "200 ok");
+    assert_eq!(probe("/readyz"), "503 no ring yet");
     assert_eq!(default_checks(&node), ["503"; 5]);
     assert_eq!(status(&node, "OPTIONS /livez HTTP/1.0"), "200");
     assert_eq!(status(&node, "GET / HTTP/1.0\r\nAccept: text/html,*/*"), "200", "the page of a browser");
-    until(|| told("/startupz").starts_with("503 no ring yet: no other node is here; a ring is founded in "));
+    until(|| probe("/startupz").starts_with("503 no ring yet: no other node is here; a ring is founded in "));
     // Ten seconds without news of a ring: it founds one, for it may do so alone.
-    until(|| told("/readyz") == "200 ok");
+    until(|| probe("/readyz") == "200 ok");
     assert_eq!(default_checks(&node), ["200"; 5]);
-    until(|| told("/startupz") == "200 ok");
-    assert_eq!(told("/livez"), "200 ok");
+    until(|| probe("/startupz") == "200 ok");
+    assert_eq!(probe("/livez"), "200 ok");
 }

@@ -102,8 +102,8 @@ fn what_was_flushed_is_not_kept() {
 
 fn items(client: &mut Client<TcpStream>) -> usize {
     let stats = client.stats("stats\r\n");
-    let told = stats.iter().find_map(|line| line.strip_prefix("curr_items ")).expect("it has this figure");
-    told.parse().expect("a number")
+    let count = stats.iter().find_map(|line| line.strip_prefix("curr_items ")).expect("it has this figure");
+    count.parse().expect("a number")
 }
 
 /// Starts on a folder with this snapshot in it, and says how many items are there.

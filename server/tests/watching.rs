@@ -82,7 +82,7 @@ fn check(rows: &[(&str, &str, &[&str])]) {
 }
 
 #[test]
-fn classic_commands_are_told_as_memcached_tells_them() {
+fn classic_commands_are_reported_as_memcached_does() {
     check(&[
         ("get a\r\n", "END\r\n", &["type=item_get key=a status=not_found clsid=0 size=0"]),
         (
@@ -221,7 +221,7 @@ fn classic_commands_are_told_as_memcached_tells_them() {
 }
 
 #[test]
-fn meta_commands_are_told_as_memcached_tells_them() {
+fn meta_commands_are_reported_as_memcached_does() {
     check(&[
         (
             "ms m 2\r\nhi\r\n",
@@ -328,7 +328,7 @@ fn meta_commands_are_told_as_memcached_tells_them() {
 
 /// Where memcached 1.6.45 prints memory that it did not mean to: class and connection of what is too large.
 #[test]
-fn a_value_that_is_too_large_is_told_without_rubbish() {
+fn a_value_that_is_too_large_is_reported_without_rubbish() {
     let set = ["set big 0 0 20000\r\n", &"x".repeat(20_000), "\r\n"].concat();
     let lines: &[&str] = &[
         "type=item_store key=big status=too_large cmd=set ttl=0 clsid=0 size=0",
@@ -356,7 +356,7 @@ fn lines_are_numbered_and_name_the_connection() {
 }
 
 #[test]
-fn connections_are_told_as_they_come_and_go() {
+fn connections_are_reported_as_they_open_and_close() {
     let node = OneNode::start(Config::default());
     let mut watcher = Watcher::start(&node, "watch connevents");
     for (words, reason) in [("quit\r\n", "normal"), ("GET / HTTP/1.1\r\n", "error")] {
@@ -373,7 +373,7 @@ fn connections_are_told_as_they_come_and_go() {
 }
 
 #[test]
-fn a_client_that_was_silent_for_too_long_is_told_as_such() {
+fn an_idle_timeout_is_reported_as_such() {
     let node = OneNode::start(Config { idle_timeout_s: 1, ..Config::default() });
     let mut watcher = Watcher::start(&node, "watch connevents");
     let client = node.connect();
@@ -383,7 +383,7 @@ fn a_client_that_was_silent_for_too_long_is_told_as_such() {
 }
 
 #[test]
-fn evictions_are_told() {
+fn evictions_are_reported() {
     let node = OneNode::start(Config { memory_limit_bytes: 2 << 20, ..Config::default() });
     let mut watcher = Watcher::start(&node, "watch evictions");
     let mut client = node.connect();
@@ -464,7 +464,7 @@ fn a_watcher_that_has_ended_its_side_still_watches() {
 }
 
 #[test]
-fn a_slow_watcher_is_told_how_much_it_missed() {
+fn a_slow_watcher_learns_how_much_it_missed() {
     const KEYS: usize = 100;
     let node = OneNode::start(Config::default());
     let mut watcher = Watcher::start(&node, "watch fetchers");

@@ -13,7 +13,7 @@ fn knob(name: &str, otherwise: &str) -> String {
 
 /// Runs a story of the program, in a folder that goes with it if it ends well.
 #[track_caller]
-fn tell(name: &str, binary: &str, story: impl FnOnce(&str, &Path) -> Result<(), String>) {
+fn run_scenario(name: &str, binary: &str, story: impl FnOnce(&str, &Path) -> Result<(), String>) {
     let logs: PathBuf = std::env::temp_dir().join(format!("memring-client-{name}-{}", std::process::id()));
     if let Err(why) = story(binary, &logs) {
         panic!("{name}: {why}; logs in {}", logs.display());
@@ -28,19 +28,19 @@ fn memring() -> String {
 #[test]
 #[ignore = "real processes: scripts/client.sh"]
 fn gets_at_level_one_go_straight_to_a_replica_before_and_after_a_node_is_added() {
-    tell("straight", &memring(), straight::straight);
+    run_scenario("straight", &memring(), straight::straight);
 }
 
 #[test]
 #[ignore = "real processes: scripts/client.sh"]
 fn a_node_that_is_killed_costs_no_read() {
-    tell("killed", &memring(), straight::killed);
+    run_scenario("killed", &memring(), straight::killed);
 }
 
 #[test]
 #[ignore = "real processes: scripts/client.sh"]
 fn one_client_loads_a_value_for_all_who_miss_it() {
-    tell("loading", &memring(), loading::loading);
+    run_scenario("loading", &memring(), loading::loading);
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn one_process_of_those_that_miss_a_value() {
 #[test]
 #[ignore = "real processes: scripts/client.sh"]
 fn every_call_does_what_it_says_on_a_cluster() {
-    tell("calls", &memring(), straight::every_call);
+    run_scenario("calls", &memring(), straight::every_call);
 }
 
 #[test]
@@ -64,5 +64,5 @@ fn every_call_does_what_it_says_on_memcached_servers() {
         println!("client: memcached left out: there is no {binary}");
         return;
     }
-    tell("memcached", &binary, straight::memcached);
+    run_scenario("memcached", &binary, straight::memcached);
 }

@@ -52,7 +52,7 @@ fn assert_together(cluster: &Cluster, off_ms: u64) {
 /// One of a node's counts.
 fn stat(cluster: &mut Cluster, node: usize, name: &str) -> i64 {
     let Some(Response::Stats(lines)) = cluster.ask(node, "stats") else { panic!("no stats") };
-    let value = lines.iter().find(|(told, _)| told == name).map(|(_, value)| value.as_str());
+    let value = lines.iter().find(|(stat, _)| stat == name).map(|(_, value)| value.as_str());
     value.and_then(|value| value.parse().ok()).expect("a count")
 }
 

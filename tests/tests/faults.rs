@@ -11,7 +11,7 @@ fn knob(name: &str, otherwise: &str) -> String {
 
 /// Runs one scenario with full and with free memory: only the latter shows that nothing is lost.
 #[track_caller]
-fn tell(story: &str) {
+fn run_scenario(story: &str) {
     run(story, &[]);
     run(story, &["--free-memory"]);
 }
@@ -35,13 +35,13 @@ fn the_checkers_see_what_real_nodes_at_level_one_do_not_promise() {
 #[test]
 #[ignore = "real processes: scripts/faults.sh"]
 fn real_nodes_with_two_copies_give_back_what_was_written_through_them() {
-    tell("own");
+    run_scenario("own");
 }
 
 #[test]
 #[ignore = "real processes: scripts/faults.sh"]
 fn real_nodes_that_are_killed_and_stopped_lose_nothing_and_serve_nothing_stale() {
-    tell("kills");
+    run_scenario("kills");
 }
 
 #[test]
@@ -65,25 +65,25 @@ fn real_nodes_change_their_number_of_copies_without_a_loss_of_hits() {
 #[test]
 #[ignore = "real processes: scripts/faults.sh"]
 fn a_cluster_moves_to_tls_and_back_and_changes_its_keys_while_it_serves() {
-    tell("tls");
+    run_scenario("tls");
 }
 
 #[test]
 #[ignore = "real processes in network namespaces, root: scripts/faults.sh"]
 fn a_real_node_that_is_cut_off_answers_nothing_falsely_and_is_equal_within_ten_seconds() {
-    tell("minority");
+    run_scenario("minority");
 }
 
 #[test]
 #[ignore = "real processes in network namespaces, root: scripts/faults.sh"]
 fn real_nodes_keep_their_promises_over_links_that_fail_one_way_in_part_or_now_and_then() {
-    tell("partitions");
+    run_scenario("partitions");
 }
 
 #[test]
 #[ignore = "real processes: scripts/faults.sh"]
 fn real_nodes_keep_their_promises_over_links_that_delay_reorder_and_double() {
-    tell("relay");
+    run_scenario("relay");
 }
 
 #[test]

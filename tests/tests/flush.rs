@@ -149,16 +149,16 @@ fn a_counter_that_was_flushed_is_not_counted_on_by_a_node_whose_link_was_reset()
     for seed in seeds(30) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         let lonely = (seed % 3) as usize;
-        let teller = others(lonely)[0];
+        let sender = others(lonely)[0];
         for key in 0..KEYS {
             assert_eq!(cluster.ask(lonely, &format!("set count-{key} 0 0 1\r\n5")), Some(Response::Stored));
         }
         // What the teller sends it is refused, not only lost; but it is in touch with the third.
-        cluster.network.split(&[teller], &[lonely]);
-        assert!(cluster.request_line(teller, 0, "flush_all"));
+        cluster.network.split(&[sender], &[lonely]);
+        assert!(cluster.request_line(sender, 0, "flush_all"));
         let answers = loop {
             cluster.run_for(Duration::from_millis(2));
-            cluster.reset_links(teller, lonely);
+            cluster.reset_links(sender, lonely);
             match cluster.take_answers() {
                 answers if answers.is_empty() => {}
                 answers => break answers,
@@ -179,11 +179,11 @@ fn a_flush_spreads_from_node_to_node_without_any_client() {
     for seed in seeds(15) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         write_keys(&mut cluster, &ALL, "old");
-        let (teller, missed) = ((seed % 3) as usize, (seed as usize + 1) % 3);
-        let between = 3 - teller - missed;
+        let (sender, missed) = ((seed % 3) as usize, (seed as usize + 1) % 3);
+        let between = 3 - sender - missed;
         // Only the one that is asked to flush cannot reach it.
-        cluster.network.split(&[teller], &[missed]);
-        assert_eq!(cluster.ask(teller, "flush_all"), Some(Response::Ok));
+        cluster.network.split(&[sender], &[missed]);
+        assert_eq!(cluster.ask(sender, "flush_all"), Some(Response::Ok));
         assert!(cluster.run_until(seconds(1), |cluster| agree(cluster, missed, between)), "not told within a second");
         assert_flushed(&mut cluster, &[missed, between], "");
     }

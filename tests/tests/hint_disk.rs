@@ -116,7 +116,7 @@ fn a_holder_that_was_killed_replays_what_was_on_its_disk_and_comparing_finds_the
 
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
-fn without_a_disk_a_restart_loses_the_hints_and_comparing_finds_what_they_told() {
+fn without_a_disk_a_restart_loses_the_hints_and_comparing_finds_what_they_held() {
     for_seeds(|seed| {
         let (owed, replayed) = restart_of_a_holder(seed, |cluster, holder| {
             stop(cluster, holder);

@@ -41,11 +41,11 @@ fn with_one_dead(adjust: fn(&mut Settings), seed: u64) -> Cluster {
     cluster
 }
 
-fn told_misses(settings: &mut Settings) {
+fn with_misses(settings: &mut Settings) {
     settings.unmet = Unmet::Miss;
 }
 
-fn told_levels(settings: &mut Settings) {
+fn with_levels(settings: &mut Settings) {
     let namespace =
         |prefix: &[u8], read, write| Namespace { prefix: prefix.to_vec(), read, write, ..Namespace::default() };
     settings.unmet = Unmet::Miss;
@@ -55,7 +55,7 @@ fn told_levels(settings: &mut Settings) {
     ];
 }
 
-fn told_all(settings: &mut Settings) {
+fn with_all(settings: &mut Settings) {
     (settings.read, settings.write) = (Some(Level::All), Some(Level::All));
 }
 
@@ -92,7 +92,7 @@ fn a_level_above_the_copies_there_can_be_is_a_client_error_and_does_nothing() {
 #[test]
 fn a_level_above_the_live_copies_is_a_server_error_for_writes_and_a_miss_or_an_error_for_reads() {
     for (adjust, unmet_get, unmet_mg) in [
-        (told_misses as fn(&mut Settings), "END", "EN"),
+        (with_misses as fn(&mut Settings), "END", "EN"),
         (|_| {}, "SERVER_ERROR quorum not reached", "SERVER_ERROR quorum not reached"),
     ] {
         let mut cluster = with_one_dead(adjust, 7);
@@ -139,7 +139,7 @@ fn a_ring_with_fewer_nodes_than_copies_cannot_meet_a_number_above_them() {
 
 #[test]
 fn a_request_comes_before_its_keys_namespace_and_that_before_the_node() {
-    let mut cluster = with_one_dead(told_levels, 5);
+    let mut cluster = with_one_dead(with_levels, 5);
     for (line, answer) in [
         ("set plain 0 0 1\r\nv", "STORED"),
         ("set every:a 0 0 1\r\nv", "SERVER_ERROR quorum not reached (some of 3)"),
@@ -155,7 +155,7 @@ fn a_request_comes_before_its_keys_namespace_and_that_before_the_node() {
     ] {
         assert_eq!(ask(&mut cluster, 0, line), answer, "{line:?}");
     }
-    let mut cluster = with_one_dead(told_all, 5);
+    let mut cluster = with_one_dead(with_all, 5);
     for (line, answer) in [
         ("set plain 0 0 1\r\nv", "SERVER_ERROR quorum not reached (some of 3)"),
         ("ms plain 1 Lquorum\r\nw", "HD"),
@@ -208,7 +208,7 @@ fn every_command_whose_level_is_unmet_is_counted_once() {
 
 #[test]
 fn levels_are_shown_by_stats_settings_and_by_the_view_of_the_cluster() {
-    let mut cluster = Cluster::started(ClusterOptions { adjust: told_levels, ..ClusterOptions::default() }, 1);
+    let mut cluster = Cluster::started(ClusterOptions { adjust: with_levels, ..ClusterOptions::default() }, 1);
     for (name, value) in [
         ("read_level", "quorum"),
         ("write_level", "quorum"),
@@ -303,7 +303,7 @@ fn a_change_that_depends_on_the_old_value_needs_a_majority_at_level_one_too() {
 
 #[test]
 fn a_write_in_doubt_may_have_happened() {
-    let mut cluster = with_one_dead(told_misses, 8);
+    let mut cluster = with_one_dead(with_misses, 8);
     let doubt = "SERVER_ERROR quorum not reached (some of 3)";
     assert_eq!(ask(&mut cluster, 0, "ms key 1 Lall\r\nv"), doubt);
     assert_eq!(ask(&mut cluster, 1, "get key"), "VALUE key 0 1|v|END", "two copies of three");

@@ -13,7 +13,7 @@ fn seconds(count: u64) -> Duration {
 }
 
 /// The version and the list that a node tells.
-fn told(cluster: &mut Cluster, node: usize) -> (u32, String) {
+fn node_list(cluster: &mut Cluster, node: usize) -> (u32, String) {
     let answer = cluster.ask(node, "config get cluster");
     let Some(Response::Text(text)) = &answer else { panic!("node {node}: {answer:?}") };
     let text = String::from_utf8(text.to_vec()).expect("text");
@@ -23,10 +23,10 @@ fn told(cluster: &mut Cluster, node: usize) -> (u32, String) {
 }
 
 /// What all of these nodes tell alike.
-fn told_by_all(cluster: &mut Cluster, nodes: &[usize]) -> (u32, String) {
-    let first = told(cluster, nodes[0]);
+fn common_node_list(cluster: &mut Cluster, nodes: &[usize]) -> (u32, String) {
+    let first = node_list(cluster, nodes[0]);
     for node in nodes {
-        assert_eq!(told(cluster, *node), first, "node {node}");
+        assert_eq!(node_list(cluster, *node), first, "node {node}");
     }
     first
 }
@@ -40,9 +40,9 @@ fn a_list_that_changes_gets_a_higher_version_on_all_nodes() {
     for_seeds(20, |seed| {
         let mut cluster = Cluster::started(ClusterOptions { nodes: 4, ..ClusterOptions::default() }, seed);
         let all = [0, 1, 2, 3];
-        let mut before = told_by_all(&mut cluster, &all);
+        let mut before = common_node_list(&mut cluster, &all);
         let mut rises = |cluster: &mut Cluster, nodes: &[usize], members: usize| {
-            let after = told_by_all(cluster, nodes);
+            let after = common_node_list(cluster, nodes);
             assert_eq!(after.1.split(' ').count(), members, "{after:?}");
             assert!(after.0 > before.0 && after.1 != before.1, "{after:?} after {before:?}");
             before = after;
@@ -69,28 +69,28 @@ fn a_list_that_changes_gets_a_higher_version_on_all_nodes() {
         rises(&mut cluster, &[0, 1, 3], 3);
         let unchanged = before.clone();
         cluster.run_for(seconds(30));
-        assert_eq!(told_by_all(&mut cluster, &[0, 1, 3]), unchanged, "and stays until the next change");
+        assert_eq!(common_node_list(&mut cluster, &[0, 1, 3]), unchanged, "and stays until the next change");
     });
 }
 
 #[test]
-fn a_ring_that_is_founded_anew_tells_a_higher_version() {
+fn a_ring_that_is_founded_anew_reports_a_higher_version() {
     for_seeds(20, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
-        let mut before = told_by_all(&mut cluster, &ALL);
+        let mut before = common_node_list(&mut cluster, &ALL);
         for _ in 0..3 {
             cluster.crash(2);
             cluster.run_for(seconds(8));
-            assert!(told_by_all(&mut cluster, &[0, 1]).0 > before.0);
+            assert!(common_node_list(&mut cluster, &[0, 1]).0 > before.0);
             cluster.start(2);
             whole(&mut cluster, &ALL);
-            before = told_by_all(&mut cluster, &ALL);
+            before = common_node_list(&mut cluster, &ALL);
         }
         ALL.iter().for_each(|node| cluster.crash(*node));
         cluster.run_for(seconds(1));
         ALL.iter().for_each(|node| cluster.start(*node));
         whole(&mut cluster, &ALL);
-        let after = told_by_all(&mut cluster, &ALL);
+        let after = common_node_list(&mut cluster, &ALL);
         assert!(after.0 > before.0 && after.1 == before.1, "{after:?} after {before:?}");
     });
 }

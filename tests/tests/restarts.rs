@@ -237,7 +237,7 @@ fn a_stop_waits_until_a_quorum_of_other_replicas_holds_each_partition() {
 }
 
 #[test]
-fn a_stop_waits_no_longer_than_it_is_told() {
+fn a_stop_waits_no_longer_than_its_timeout() {
     for_seeds(|seed| {
         let mut cluster = with_one_behind(seed);
         cluster.terminate(0, millis(400));

@@ -800,7 +800,7 @@ fn no_read_is_stale_where_two_replicas_hear_late_that_a_move_has_ended() {
 
 #[test]
 fn no_write_counts_a_replica_that_has_heard_of_a_move_where_its_leader_has_not() {
-    let mut told = 0;
+    let mut reported = 0;
     for (seed, (key, displaced, [first, behind])) in displaced(0).into_iter().enumerate() {
         let mut cluster = three_of_four(seed as u64);
         assert_eq!(set(&mut cluster, first, &key, "a"), Some(Response::Stored));
@@ -822,7 +822,7 @@ fn no_write_counts_a_replica_that_has_heard_of_a_move_where_its_leader_has_not()
             // It has proposed the move itself.
             continue;
         }
-        told += 1;
+        reported += 1;
         // What the displaced home answers now is faster than the news.
         cluster.network.slow_way(displaced, first, 0);
         cluster.network.cut(first, behind);
@@ -836,5 +836,5 @@ fn no_write_counts_a_replica_that_has_heard_of_a_move_where_its_leader_has_not()
             assert_eq!(get(&mut cluster, 3, &key), holds("b"), "{key}: an acknowledged write is lost");
         }
     }
-    assert!(told > 0, "whoever orders has always heard of the move");
+    assert!(reported > 0, "whoever orders has always heard of the move");
 }

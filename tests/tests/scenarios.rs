@@ -534,7 +534,7 @@ fn meta_get(cluster: &mut Cluster, node: usize, line: &str) -> Option<MetaAnswer
 }
 
 #[test]
-fn a_reader_that_asks_alone_is_never_told_to_wait_for_another() {
+fn a_lone_reader_never_has_to_wait_for_another() {
     for_seeds(40, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         for round in 0..12 {
@@ -555,7 +555,7 @@ fn a_reader_that_asks_alone_is_never_told_to_wait_for_another() {
 }
 
 #[test]
-fn a_gat_takes_no_lease_from_those_who_can_be_told() {
+fn a_gat_takes_no_lease_from_those_who_can_see_it() {
     let mut cluster = Cluster::started(ClusterOptions::default(), 1);
     assert_eq!(cluster.ask(0, "set key 0 0 1\r\nv"), Some(Response::Stored));
     assert!(meta_get(&mut cluster, 1, "md key I").is_some());

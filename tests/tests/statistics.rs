@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use memring_protocol::key::Key;
 use memring_protocol::ring::{MemberState, Placement, Standing};
-use memring_protocol::text::{Response, ToldRing, read_ring_text};
+use memring_protocol::text::{Response, RingDescription, read_ring_text};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 fn sum(cluster: &mut Cluster, node: usize) -> BTreeMap<String, u64> {
@@ -25,15 +25,16 @@ fn the_sum_counts_each_command_once_and_each_copy_and_names_who_answered() {
     cluster.run_for(Duration::from_secs(2));
     for node in 0..3 {
         let sum = sum(&mut cluster, node);
-        let told = ["nodes", "nodes_answered", "cmd_set", "curr_items", "cmd_get", "get_misses"].map(|name| sum[name]);
-        assert_eq!(told, [3, 3, 30, 90, 2, 1], "node {node}");
+        let reported =
+            ["nodes", "nodes_answered", "cmd_set", "curr_items", "cmd_get", "get_misses"].map(|name| sum[name]);
+        assert_eq!(reported, [3, 3, 30, 90, 2, 1], "node {node}");
         assert_eq!(sum["limit_maxbytes"], 3 * (4 << 20));
     }
 
     cluster.crash(2);
     let without = sum(&mut cluster, 0);
-    let told = ["nodes", "nodes_answered", "cmd_set", "curr_items"].map(|name| without[name]);
-    assert_eq!(told, [3, 2, 20, 60], "a member that is gone is not waited for long");
+    let reported = ["nodes", "nodes_answered", "cmd_set", "curr_items"].map(|name| without[name]);
+    assert_eq!(reported, [3, 2, 20, 60], "a member that is gone is not waited for long");
 }
 
 /// The block that `config get` is answered by.
@@ -46,7 +47,7 @@ fn config(cluster: &mut Cluster, node: usize, what: &str) -> String {
     payload.to_owned()
 }
 
-fn told_ring(cluster: &mut Cluster, node: usize) -> ToldRing {
+fn reported_ring(cluster: &mut Cluster, node: usize) -> RingDescription {
     read_ring_text(config(cluster, node, "ring").as_bytes()).expect("a ring").expect("one that is known")
 }
 
@@ -54,20 +55,25 @@ fn told_ring(cluster: &mut Cluster, node: usize) -> ToldRing {
 fn a_client_that_gets_the_ring_finds_the_replicas_that_do_not_forward() {
     let mut cluster = Cluster::started(ClusterOptions { nodes: 5, ..ClusterOptions::default() }, 13);
     cluster.run_for(Duration::from_secs(5));
-    let told = told_ring(&mut cluster, 0);
-    assert_eq!(told, told_ring(&mut cluster, 4), "all tell the same while all are well");
-    assert_eq!(told.config.members.len(), 5);
-    assert!(told.config.members.iter().all(|member| member.standing == Standing::Active));
-    assert!(told.members.iter().all(|told| told.state == MemberState::Alive && told.synced_permille == 1000));
-    assert!(told.members.iter().all(|told| told.client.is_some()));
+    let reported = reported_ring(&mut cluster, 0);
+    assert_eq!(reported, reported_ring(&mut cluster, 4), "all tell the same while all are well");
+    assert_eq!(reported.config.members.len(), 5);
+    assert!(reported.config.members.iter().all(|member| member.standing == Standing::Active));
+    assert!(
+        reported
+            .members
+            .iter()
+            .all(|reported| reported.state == MemberState::Alive && reported.synced_permille == 1000)
+    );
+    assert!(reported.members.iter().all(|reported| reported.client.is_some()));
 
-    let placement = Placement::current(&told.config);
+    let placement = Placement::current(&reported.config);
     let forwarded = |cluster: &mut Cluster| sum(cluster, 0)["reads_forwarded"];
     let mut strangers = 0;
     for number in 0..100 {
         let name = format!("key-{number}");
         let replicas = placement.replicas_of(Key::copy_from(name.as_bytes()).expect("a key").partition());
-        for (node, member) in told.config.members.iter().enumerate() {
+        for (node, member) in reported.config.members.iter().enumerate() {
             let before = forwarded(&mut cluster);
             assert!(matches!(cluster.ask(node, &format!("get {name}")), Some(Response::Values { .. })));
             let is_replica = replicas.contains(&member.slot);
@@ -79,7 +85,8 @@ fn a_client_that_gets_the_ring_finds_the_replicas_that_do_not_forward() {
 
     cluster.crash(1);
     cluster.run_for(Duration::from_secs(30));
-    let failed: Vec<MemberState> = told_ring(&mut cluster, 0).members.iter().map(|told| told.state).collect();
+    let failed: Vec<MemberState> =
+        reported_ring(&mut cluster, 0).members.iter().map(|reported| reported.state).collect();
     assert_eq!(failed.iter().filter(|&&state| state == MemberState::Failed).count(), 1, "{failed:?}");
 }
 

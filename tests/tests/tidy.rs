@@ -584,18 +584,18 @@ fn log_calls(source: &Source) -> Vec<(usize, String)> {
 }
 
 /// What such a call tells: names outside of its texts, and those in the braces within them.
-fn told_in(call: &str) -> Vec<String> {
+fn logged_in(call: &str) -> Vec<String> {
     let is_part = |letter: char| letter.is_ascii_alphanumeric() || letter == '_' || letter == '.';
-    let mut told = Vec::new();
+    let mut logged = Vec::new();
     for (number, part) in call.replace("\\\"", "'").split('"').enumerate() {
         let code: Vec<&str> = if number % 2 == 0 {
             vec![part]
         } else {
             part.split('{').skip(1).filter_map(|inner| inner.split(['}', ':']).next()).collect()
         };
-        told.extend(code.iter().flat_map(|code| code.split(|letter| !is_part(letter))).map(str::to_owned));
+        logged.extend(code.iter().flat_map(|code| code.split(|letter| !is_part(letter))).map(str::to_owned));
     }
-    told
+    logged
 }
 
 #[test]
@@ -609,7 +609,7 @@ fn no_log_line_above_debug_holds_what_clients_store() {
     for source in rust_sources().iter().filter(|source| rooms.iter().any(|room| source.path.starts_with(room))) {
         for (line, call) in log_calls(source) {
             calls += 1;
-            for name in told_in(&call) {
+            for name in logged_in(&call) {
                 // A length tells nothing.
                 let is_length = name.ends_with("_len") || name.ends_with(".len");
                 if name.split('.').any(|part| STORED.contains(&part)) && !is_length {
@@ -623,7 +623,7 @@ fn no_log_line_above_debug_holds_what_clients_store() {
 }
 
 #[test]
-fn what_a_log_call_tells_is_found_in_texts_and_beside_them() {
+fn what_a_log_call_logs_is_found_in_texts_and_beside_them() {
     let source = Source {
         path: "x.rs".to_owned(),
         text: "tracing::warn!(%error, bytes = message.body_len(), \"a {thing} (of {key:?}) \\\" is\", other());\n\
@@ -632,9 +632,9 @@ fn what_a_log_call_tells_is_found_in_texts_and_beside_them() {
     };
     let calls = log_calls(&source);
     assert_eq!(calls.len(), 1);
-    let told = told_in(&calls[0].1);
+    let logged = logged_in(&calls[0].1);
     for name in ["error", "bytes", "message.body_len", "thing", "key", "other"] {
-        assert!(told.iter().any(|told| told == name), "{name}: {told:?}");
+        assert!(logged.iter().any(|logged| logged == name), "{name}: {logged:?}");
     }
 }
 

@@ -21,7 +21,7 @@ pub enum TlsError {
         why: String,
     },
     /// What the other side sent, or who it is.
-    #[error("{}", told(.0))]
+    #[error("{}", describe(.0))]
     Connection(#[from] Error),
     /// The other side speaks something else.
     #[error("the other side does not speak TLS")]
@@ -91,7 +91,7 @@ pub(crate) fn invalid_certificate(why: String) -> Error {
 }
 
 /// rustls's errors in words that say what to do, where its own are for programmers.
-fn told(error: &Error) -> String {
+fn describe(error: &Error) -> String {
     match error {
         // Two CAs may have one name.
         Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {

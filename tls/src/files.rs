@@ -47,7 +47,7 @@ pub fn text_of(path: &Path) -> Result<Vec<u8>, TlsError> {
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let text = text_of(path)?;
     let found = CertificateDer::pem_slice_iter(&text).collect::<Result<Vec<_>, _>>();
-    match found.map_err(|error| TlsError::file(path, told(&error)))? {
+    match found.map_err(|error| TlsError::file(path, describe(&error)))? {
         none if none.is_empty() => Err(TlsError::file(path, expected("CERTIFICATE", &text))),
         found => Ok(found),
     }
@@ -62,7 +62,7 @@ pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsErro
             TlsError::file(path, "the key has a password: save it without one (openssl pkey -in KEY -out NEW)")
         }
         Error::NoItemsFound => TlsError::file(path, expected("PRIVATE KEY", &text)),
-        error => TlsError::file(path, told(&error)),
+        error => TlsError::file(path, describe(&error)),
     })
 }
 
@@ -78,7 +78,7 @@ fn has(text: &[u8], words: &[u8]) -> bool {
     text.windows(words.len()).any(|window| window == words)
 }
 
-fn told(error: &Error) -> String {
+fn describe(error: &Error) -> String {
     match error {
         Error::MissingSectionEnd { .. } => "a PEM block has no end: the file is cut off".to_owned(),
         Error::Base64Decode(_) => "a PEM block is damaged: it is not base64".to_owned(),

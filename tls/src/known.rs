@@ -54,8 +54,8 @@ impl ServerCertVerifier for Known {
         let leaf = self.trusted.verify(certificate, between, Usage::Server, now)?;
         match &self.whose {
             Whose::Named(names) => {
-                let is_told = !names.iter().any(|name| name == asked);
-                if !(is_told && names.iter().any(|name| leaf.verify_name(name).is_ok())) {
+                let is_advertised = !names.iter().any(|name| name == asked);
+                if !(is_advertised && names.iter().any(|name| leaf.verify_name(name).is_ok())) {
                     leaf.verify_name(asked)?;
                 }
             }

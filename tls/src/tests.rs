@@ -73,7 +73,7 @@ impl Pair {
 
     /// Carries bytes until nobody has any; what each end was told.
     fn carry(&mut self) -> Result<[Vec<u8>; 2], TlsError> {
-        let mut told = [Vec::new(), Vec::new()];
+        let mut received = [Vec::new(), Vec::new()];
         loop {
             let mut is_idle = true;
             for (from, to) in [(0, 1), (1, 0)] {
@@ -84,12 +84,12 @@ impl Pair {
                 let mut buffer = [0; 1000];
                 let mut opened = self.ends[to].open(&mut bytes, &mut buffer)?;
                 while opened > 0 {
-                    told[to].extend_from_slice(&buffer[..opened]);
+                    received[to].extend_from_slice(&buffer[..opened]);
                     opened = self.ends[to].take(&mut buffer);
                 }
             }
             if is_idle {
-                return Ok(told);
+                return Ok(received);
             }
         }
     }
@@ -175,22 +175,22 @@ fn a_damaged_record_ends_a_session_with_one_alert() {
         server.seal(b"END", &mut vec![0; SEALED_BYTES_MAX]).expect_err("nothing is sent any more");
         server.end();
         assert_eq!(server.outgoing(), alert);
-        let told = client.open(&mut alert, &mut []).expect_err("an alert").to_string();
-        assert!(told.starts_with("the other side refused"), "{told}");
+        let message = client.open(&mut alert, &mut []).expect_err("an alert").to_string();
+        assert!(message.starts_with("the other side refused"), "{message}");
     }
 }
 
 /// Why a handshake fails, for each end that knows.
 fn failure(client: Session, server: Session) -> String {
     let mut pair = Pair::new(client, server, usize::MAX);
-    let mut told = Vec::new();
+    let mut messages = Vec::new();
     while let Err(error) = pair.carry() {
         // An end that has failed says so at everything that still comes.
-        if !told.contains(&error.to_string()) {
-            told.push(error.to_string());
+        if !messages.contains(&error.to_string()) {
+            messages.push(error.to_string());
         }
     }
-    if told.is_empty() { "established".to_owned() } else { told.join("; ") }
+    if messages.is_empty() { "established".to_owned() } else { messages.join("; ") }
 }
 
 #[test]
@@ -229,7 +229,7 @@ fn a_client_and_a_server_refuse_those_they_do_not_trust() {
 }
 
 #[test]
-fn a_node_that_others_tell_of_may_have_a_name_that_people_gave() {
+fn an_advertised_node_may_have_a_configured_name() {
     let folder = Folder::new();
     let (cert, key) = folder.sign("server", &["cache-2", "10.0.0.2"], year());
     let files = ServerFiles { cert: cert.clone(), key: key.clone(), ca: Some(folder.path("ca.crt")) };
@@ -266,7 +266,7 @@ fn a_node_that_others_tell_of_may_have_a_name_that_people_gave() {
 }
 
 #[test]
-fn a_certificate_tells_its_names_and_its_end() {
+fn a_certificate_has_names_and_an_expiry() {
     let folder = Folder::new();
     let names = ["n1.prod.memring", "prod.memring", "10.0.0.1", "::1"];
     let validity = Validity { now: UNIX_EPOCH + Duration::from_secs(1_800_000_000), lasts: Duration::from_secs(60) };

@@ -64,12 +64,12 @@ fn run() -> Result<(), Failure> {
     }
     let medians: Vec<Rate> = rates.into_iter().map(median).collect();
     println!("single gets of 100 B, {ASKERS} at a time, one core for the client, median of {rounds}");
-    let tell = |who: &str, rate: &Rate| {
+    let print = |who: &str, rate: &Rate| {
         println!("  {who}: {:.0} a second, {:.2} us of processor each", rate.a_second, rate.processor_us);
     };
-    tell(&format!("memring-client, {ASKERS} tasks, 1 connection"), &medians[0]);
+    print(&format!("memring-client, {ASKERS} tasks, 1 connection"), &medians[0]);
     for (size, rate) in pools.iter().zip(&medians[1..]) {
-        tell(&format!("memcache 0.21, {ASKERS} threads, {size} connections"), rate);
+        print(&format!("memcache 0.21, {ASKERS} threads, {size} connections"), rate);
     }
     let best = medians[1..].iter().map(|rate| rate.a_second).fold(0.0, f64::max);
     let cheapest = medians[1..].iter().map(|rate| rate.processor_us).fold(f64::INFINITY, f64::min);

@@ -44,11 +44,11 @@ pub(crate) fn run(contestants: &[Contestant], plan: Plan) -> Result<()> {
     let mut columns: Vec<Column> = contestants.iter().map(|_| Column::default()).collect();
     for load in &loads {
         for (contestant, column) in contestants.iter().zip(&mut columns) {
-            column.aged.push(told(contestant, age(contestant, &plan, load)));
+            column.aged.push(logged(contestant, age(contestant, &plan, load)));
         }
     }
     for (contestant, column) in contestants.iter().zip(&mut columns) {
-        column.flipped = Some(told(contestant, flip(contestant, &plan)));
+        column.flipped = Some(logged(contestant, flip(contestant, &plan)));
     }
     let tables = Tables { contestants, plan, loads: &loads, columns: &columns };
     tables.print();
@@ -56,7 +56,7 @@ pub(crate) fn run(contestants: &[Contestant], plan: Plan) -> Result<()> {
 }
 
 /// A failure is one cell's, and told at once.
-fn told<T>(contestant: &Contestant, outcome: Result<T>) -> Result<T> {
+fn logged<T>(contestant: &Contestant, outcome: Result<T>) -> Result<T> {
     if let Err(error) = &outcome {
         eprintln!("side-by-side: {}: {error}", contestant.name);
     }

@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn points_tell_whether_the_bar_is_reached() {
+    fn points_show_whether_the_bar_is_reached() {
         assert_eq!(points(Some(0.704), Some(0.673), 3.0), "+3.10 (bar +3.0) ok");
         assert_eq!(points(Some(0.69), Some(0.717), -1.5), "-2.70 (bar -1.5) MISSED");
         assert_eq!(points(None, Some(0.7), 3.0), "-");

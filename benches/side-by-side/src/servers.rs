@@ -62,14 +62,14 @@ impl Contestant {
     pub(crate) fn new(kind: Kind, binary: &Path) -> Result<Self> {
         let failed = |error| Error::other(format!("{}: {error}", binary.display()));
         let output = Command::new(binary).arg("--version").output().map_err(failed)?;
-        let told = String::from_utf8_lossy(&output.stdout);
+        let version_text = String::from_utf8_lossy(&output.stdout);
         let name = match kind {
             // `Redis server v=7.0.15 sha=…`, or `Valkey server …`
-            Kind::Redis => told.split_once(" server v=").and_then(|(whose, more)| {
+            Kind::Redis => version_text.split_once(" server v=").and_then(|(whose, more)| {
                 let version = more.split_ascii_whitespace().next()?;
                 Some(format!("{whose} {version}"))
             }),
-            Kind::Memring | Kind::Memcached => told.lines().next().map(|line| line.trim().to_owned()),
+            Kind::Memring | Kind::Memcached => version_text.lines().next().map(|line| line.trim().to_owned()),
         };
         let name = name.unwrap_or_default();
         if !output.status.success() || name.is_empty() {

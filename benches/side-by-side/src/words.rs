@@ -97,7 +97,7 @@ mod tests {
     use super::Words;
 
     #[test]
-    fn redis_is_told_and_asked_in_arrays_of_strings() {
+    fn redis_requests_are_arrays_of_strings() {
         let mut out = Vec::new();
         Words::Redis.put_set(&mut out, 7, 0, b"vv");
         Words::Redis.put_set(&mut out, 8, 90, b"v");

@@ -195,8 +195,8 @@ mod tests {
         let (mut calls, mut timeout) = (Calls::new("some"), CpuWait::new());
         (1..=1000).rev().for_each(|nanos| calls.add(Duration::from_nanos(nanos), &mut timeout, nanos, 1));
         for (per_mille, nanos) in [(1, 1), (500, 500), (990, 990), (1000, 1000)] {
-            let told = calls.per_mille(per_mille).as_nanos() as u64;
-            assert!((nanos..=nanos + nanos / PARTS).contains(&told), "{per_mille}: {told}");
+            let reported = calls.per_mille(per_mille).as_nanos() as u64;
+            assert!((nanos..=nanos + nanos / PARTS).contains(&reported), "{per_mille}: {reported}");
         }
         let slowest: Vec<u64> = calls.slowest.iter().map(|slow| slow.evicted).collect();
         assert_eq!(slowest, (991..=1000).rev().collect::<Vec<_>>());

@@ -97,9 +97,9 @@ pub(crate) fn run(memory_bytes: usize, minutes: usize, bars: &mut Bars) {
     let full = resident_bytes();
     println!("soak: {} MiB, {minutes} minutes of {}, then of {}", memory_bytes >> 20, MIXED.name, SMALL.name);
     for sizes in [&MIXED, &SMALL] {
-        soak.tell(&format!("before values of {}", sizes.name));
+        soak.report(&format!("before values of {}", sizes.name));
         let measured = soak.phase(sizes, phase);
-        soak.tell(&format!("after values of {}", sizes.name));
+        soak.report(&format!("after values of {}", sizes.name));
         for calls in [&measured.sets, &measured.gets, &measured.sweeps, &measured.fits] {
             calls.print();
         }
@@ -211,7 +211,7 @@ impl Soak {
         (gone(&stats) - gone(&before), stats.moves - before.moves)
     }
 
-    fn tell(&self, when: &str) {
+    fn report(&self, when: &str) {
         let stats = self.store.stats();
         let mib = |bytes: u64| bytes as f64 / f64::from(1 << 20);
         println!(

@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_is_complete_when_every_thread_has_told_it() {
+    fn a_second_is_complete_when_every_thread_has_reported_it() {
         let mut collector = Collector::new(2, false);
         assert!(collector.on_interval(0, &sets(1)).is_none());
         assert!(collector.on_interval(1, &sets(10)).is_none());

@@ -52,7 +52,7 @@ pub(super) struct Orders {
 
 /// What a thread tells.
 #[derive(Debug)]
-pub(super) enum Told {
+pub(super) enum DriverEvent {
     /// All of one of its seconds, or of the rest of one.
     Interval(u32, Box<Interval>),
     /// It has ended, and when the last answer that counts had come.
@@ -76,7 +76,7 @@ pub(super) struct Driver {
     /// When a connection was there last.
     connected_at: u64,
     stop: Arc<AtomicBool>,
-    told: mpsc::Sender<Told>,
+    sender: mpsc::Sender<DriverEvent>,
 }
 
 impl Driver {
@@ -86,7 +86,7 @@ impl Driver {
         mix: &Arc<Mix>,
         sockets: Vec<(u64, Socket)>,
         stop: Arc<AtomicBool>,
-        told: mpsc::Sender<Told>,
+        sender: mpsc::Sender<DriverEvent>,
     ) -> io::Result<Self> {
         let poll = Poll::new()?;
         let alarm = Alarm::new(poll.registry(), ALARM)?;
@@ -109,22 +109,22 @@ impl Driver {
             unread: Vec::new(),
             connected_at: 0,
             stop,
-            told,
+            sender,
         })
     }
 
     /// Until the load is over and everything is answered or given up.
     pub(super) fn run(mut self, start: Instant) {
-        let told = match self.drive(start) {
+        let event = match self.drive(start) {
             Ok(()) => {
                 let (second, interval) = self.recorder.take();
-                let _ = self.told.blocking_send(Told::Interval(second, Box::new(interval)));
-                Told::Ended { last_answer: self.recorder.last_answer }
+                let _ = self.sender.blocking_send(DriverEvent::Interval(second, Box::new(interval)));
+                DriverEvent::Ended { last_answer: self.recorder.last_answer }
             }
-            Err(error) => Told::Failed(error),
+            Err(error) => DriverEvent::Failed(error),
         };
         // Whoever listened has gone only if the process is ending.
-        let _ = self.told.blocking_send(told);
+        let _ = self.sender.blocking_send(event);
     }
 
     fn drive(&mut self, start: Instant) -> io::Result<()> {
@@ -258,7 +258,7 @@ impl Driver {
             self.orders.budget = 0;
         }
         while let Some((second, interval)) = self.recorder.next_complete(now) {
-            let _ = self.told.blocking_send(Told::Interval(second, Box::new(interval)));
+            let _ = self.sender.blocking_send(DriverEvent::Interval(second, Box::new(interval)));
         }
     }
 }

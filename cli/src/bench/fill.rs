@@ -30,7 +30,8 @@ pub(super) async fn fill(plan: &Plan, mix: &Mix) -> Result<(), String> {
 
 async fn fill_one(server: &str, plan: &Plan, mix: &Mix) -> Result<(), String> {
     let limits = Limits { deadline: TIMEOUT, request_bytes_max: usize::MAX, ..Limits::default() };
-    let mut connection = Connection::open_by(server, limits, &plan.servers.access()).await.map_err(servers::told)?;
+    let mut connection =
+        Connection::open_by(server, limits, &plan.servers.access()).await.map_err(servers::describe_error)?;
     let (mut requests, mut key, mut bytes) = (Pipeline::new(), Vec::new(), 0);
     let mut progress = Progress::new(server);
     let keys = plan.keys;
@@ -38,10 +39,10 @@ async fn fill_one(server: &str, plan: &Plan, mix: &Mix) -> Result<(), String> {
         let value = mix.value(number);
         key.clear();
         mix.names.put(number, &mut key);
-        requests.store(StoreVerb::Set, &key, value, 0, mix.ttl_s as i32).map_err(servers::told)?;
+        requests.store(StoreVerb::Set, &key, value, 0, mix.ttl_s as i32).map_err(servers::describe_error)?;
         bytes += value.len();
         if requests.len() as u64 == SETS_MAX || bytes >= BYTES_MAX || number + 1 == keys {
-            for answer in connection.run(&requests).await.map_err(servers::told)? {
+            for answer in connection.run(&requests).await.map_err(servers::describe_error)? {
                 match answer {
                     Answer::Stored => {}
                     Answer::Refused(words) | Answer::Failed(words) => return Err(words),

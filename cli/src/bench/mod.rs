@@ -50,7 +50,7 @@ use tokio::time::timeout;
 
 use self::collect::Collector;
 use self::connection::Socket;
-use self::driver::{Driver, Orders, Pace, Told};
+use self::driver::{Driver, DriverEvent, Orders, Pace};
 use self::keys::{Names, Sampler};
 use self::options::{Csv, Length, Loop, Plan};
 use self::output::Output;
@@ -66,7 +66,7 @@ use crate::{say, servers};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What threads have told and nobody has listened to: some seconds of each.
-const TOLD_MAX: usize = 256;
+const EVENT_QUEUE_CAPACITY: usize = 256;
 
 pub(crate) fn command() -> Command {
     options::command()
@@ -138,22 +138,22 @@ async fn load(plan: &Plan, mix: &Arc<Mix>) -> Result<(Report, bool), Failure> {
     let sockets = connect(plan).await?;
     let mut interrupts = signal(SignalKind::interrupt()).map_err(|error| error.to_string())?;
     let stop = Arc::new(AtomicBool::new(false));
-    let (told, mut heard) = mpsc::channel(TOLD_MAX);
-    let (threads, start) = start(plan, mix, sockets, &stop, &told).map_err(|error| error.to_string())?;
-    drop(told);
+    let (sender, mut heard) = mpsc::channel(EVENT_QUEUE_CAPACITY);
+    let (threads, start) = start(plan, mix, sockets, &stop, &sender).map_err(|error| error.to_string())?;
+    drop(sender);
     let is_open = matches!(plan.requests, Loop::Open { .. });
     let (mut collector, mut progress) = (Collector::new(plan.threads, is_open), Progress::new());
     let mut stopped_at = None;
     loop {
         tokio::select! {
-            told = heard.recv() => match told {
-                Some(Told::Interval(second, interval)) => {
+            event = heard.recv() => match event {
+                Some(DriverEvent::Interval(second, interval)) => {
                     if let Some(row) = collector.on_interval(second, &interval) {
                         progress.show(&row.sentence());
                     }
                 }
-                Some(Told::Ended { last_answer }) => collector.on_ended(last_answer),
-                Some(Told::Failed(error)) => {
+                Some(DriverEvent::Ended { last_answer }) => collector.on_ended(last_answer),
+                Some(DriverEvent::Failed(error)) => {
                     stop.store(true, Ordering::Relaxed);
                     return Err(Failure::Failed(error.to_string()));
                 }
@@ -192,7 +192,8 @@ async fn connect(plan: &Plan) -> Result<Vec<Socket>, String> {
     if plan.servers.tls().is_some() {
         // A server that wants another certificate says so at the first request.
         for server in plan.servers.all() {
-            let version = async { plan.servers.connect(server).await?.version().await.map_err(servers::told) };
+            let version =
+                async { plan.servers.connect(server).await?.version().await.map_err(servers::describe_error) };
             version.await.map_err(|why| format!("cannot connect to {server}: {why}"))?;
         }
     }
@@ -212,7 +213,7 @@ async fn connect_one(plan: &Plan, server: &str) -> Result<Socket, String> {
     let mut security = None;
     let login = match plan.servers.tls() {
         Some(tls) => {
-            let session = tls.session(server).map_err(servers::told)?;
+            let session = tls.session(server).map_err(servers::describe_error)?;
             let secured = timeout(CONNECT_TIMEOUT, SecureStream::establish(stream, session)).await;
             let mut secured =
                 secured.map_err(|_elapsed| "no answer to the TLS handshake in time".to_owned())?.map_err(why)?;
@@ -233,7 +234,9 @@ async fn log_in(plan: &Plan, stream: &mut (impl AsyncRead + AsyncWrite + Unpin))
     let log_in = async { if plan.is_binary { own.on_binary(stream).await } else { own.on(stream).await } };
     let wanted = timeout(CONNECT_TIMEOUT, log_in).await;
     let wanted = wanted.map_err(|_elapsed| "no answer to the login in time".to_owned())?;
-    Ok(wanted.map_err(servers::told)?.then(|| if plan.is_binary { own.sasl_request() } else { own.request() }.clone()))
+    Ok(wanted
+        .map_err(servers::describe_error)?
+        .then(|| if plan.is_binary { own.sasl_request() } else { own.request() }.clone()))
 }
 
 /// Starts the threads, each with its share of connections and requests.
@@ -242,7 +245,7 @@ fn start(
     mix: &Arc<Mix>,
     sockets: Vec<Socket>,
     stop: &Arc<AtomicBool>,
-    told: &mpsc::Sender<Told>,
+    sender: &mpsc::Sender<DriverEvent>,
 ) -> io::Result<(Vec<JoinHandle<()>>, Instant)> {
     let length = match plan.length {
         Length::For(length) => Some(length),
@@ -265,7 +268,7 @@ fn start(
         };
         let timeline = Timeline::new(plan.warm_up, length);
         let orders = Orders { pace, timeline, budget, timeout: plan.timeout };
-        drivers.push(Driver::new(orders, mix, share_of_sockets, Arc::clone(stop), told.clone())?);
+        drivers.push(Driver::new(orders, mix, share_of_sockets, Arc::clone(stop), sender.clone())?);
     }
     let start = driver::now();
     let threads = drivers.into_iter().enumerate().map(|(thread, driver)| {

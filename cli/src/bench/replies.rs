@@ -162,15 +162,15 @@ mod tests {
     }
 
     /// Feeds the bytes in pieces of every size: what was said of which request.
-    fn told(requests: &[Request], bytes: &[u8]) -> Result<Vec<String>, OutOfStep> {
+    fn outcomes(requests: &[Request], bytes: &[u8]) -> Result<Vec<String>, OutOfStep> {
         let mut first = None;
         for piece in 1..=bytes.len().max(1) {
-            let (mut replies, mut told, mut received) = (replies(requests), Vec::new(), Vec::new());
+            let (mut replies, mut outcomes, mut received) = (replies(requests), Vec::new(), Vec::new());
             let mut outcome = Ok(());
             for piece in bytes.chunks(piece) {
                 received.extend_from_slice(piece);
                 let taken =
-                    replies.take(&received, |waiting, outcome| told.push(format!("{} {outcome:?}", waiting.due)));
+                    replies.take(&received, |waiting, outcome| outcomes.push(format!("{} {outcome:?}", waiting.due)));
                 match taken {
                     Ok(taken) => drop(received.drain(..taken)),
                     Err(error) => {
@@ -179,8 +179,8 @@ mod tests {
                     }
                 }
             }
-            let told = outcome.map(|()| told);
-            assert_eq!(*first.get_or_insert_with(|| told.clone()), told, "in pieces of {piece}");
+            let outcomes = outcome.map(|()| outcomes);
+            assert_eq!(*first.get_or_insert_with(|| outcomes.clone()), outcomes, "in pieces of {piece}");
         }
         first.expect("a first piece")
     }
@@ -190,9 +190,9 @@ mod tests {
     #[test]
     fn replies_go_to_their_requests_in_order() {
         let bytes = b"VALUE a 0 5\r\nEND\r\n\r\nEND\r\nSTORED\r\nEND\r\nSERVER_ERROR no\r\nCLIENT_ERROR a\r\nERROR\r\n";
-        let told = told(&[GET, Request::Set, GET, Request::Set, GET, Request::Set], bytes).expect("in step");
+        let outcomes = outcomes(&[GET, Request::Set, GET, Request::Set, GET, Request::Set], bytes).expect("in step");
         assert_eq!(
-            told,
+            outcomes,
             [
                 "0 Values { hits: 1 }",
                 "1 Stored",
@@ -213,7 +213,7 @@ mod tests {
             (&[Request::Set], b"HTTP/1.0 400 Bad Request\r\n"),
             (&[GET], b"VALUE a 0 0\r\n\r\nVALUE a 0 0\r\n\r\nVALUE a 0 0\r\n\r\n"),
         ] {
-            assert_eq!(told(requests, bytes), Err(OutOfStep), "{}", bytes.escape_ascii());
+            assert_eq!(outcomes(requests, bytes), Err(OutOfStep), "{}", bytes.escape_ascii());
         }
     }
 

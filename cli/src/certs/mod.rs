@@ -131,7 +131,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
         "gossip-key" => change_keys(matches).map_err(Failure::Failed),
         _ => show(matches).map_err(Failure::Failed),
     };
-    outcome::told(done.map(|()| ExitCode::SUCCESS))
+    outcome::exit_code(done.map(|()| ExitCode::SUCCESS))
 }
 
 fn folder_of(matches: &ArgMatches) -> PathBuf {
@@ -185,7 +185,7 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
     }
     let (authority, is_new) = folder.authority()?;
     let ends = folder.facts(folder::CA)?.expires;
-    tell(&folder, "ca.crt", &format!("{}, ends on {}", if is_new { "new" } else { "kept" }, day(ends)));
+    print_file(&folder, "ca.crt", &format!("{}, ends on {}", if is_new { "new" } else { "kept" }, day(ends)));
     for (file, names) in wanted {
         let shown = format!("{file}.crt");
         if folder.has(&file) {
@@ -199,10 +199,10 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
                 );
                 return Err(Failure::Failed(why));
             }
-            tell(&folder, &shown, &format!("kept, ends on {}", day(facts.expires)));
+            print_file(&folder, &shown, &format!("kept, ends on {}", day(facts.expires)));
         } else {
             let expires = folder.sign(&authority, &file, &names, days_of(matches))?;
-            tell(&folder, &shown, &format!("new, ends on {}", day(expires)));
+            print_file(&folder, &shown, &format!("new, ends on {}", day(expires)));
         }
     }
     let (keys, what) = match folder.path(keys::FILE).exists() {
@@ -212,7 +212,7 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
     if what == "new" {
         keys.write(&folder)?;
     }
-    tell(&folder, keys::FILE, &format!("{what}, {}", keys.names().join(", ")));
+    print_file(&folder, keys::FILE, &format!("{what}, {}", keys.names().join(", ")));
     Ok(())
 }
 
@@ -232,7 +232,7 @@ fn add(names: &mut Vec<String>, more: &[String]) {
     }
 }
 
-fn tell(folder: &Folder, file: &str, what: &str) {
+fn print_file(folder: &Folder, file: &str, what: &str) {
     say(&format!("{}: {what}\n", folder.path(file).display()));
 }
 
@@ -249,7 +249,7 @@ fn client(matches: &ArgMatches) -> Result<(), Failure> {
     }
     let (authority, _) = folder.authority()?;
     let expires = folder.sign(&authority, &name, std::slice::from_ref(&name), days_of(matches))?;
-    tell(&folder, &format!("{name}.crt"), &format!("new, ends on {}", day(expires)));
+    print_file(&folder, &format!("{name}.crt"), &format!("new, ends on {}", day(expires)));
     Ok(())
 }
 
@@ -269,7 +269,7 @@ fn renew_all(folder: &Folder, wanted: &[String], hosts: &[String], days: u32) ->
     for mut known in known.into_iter().filter(|known| wanted.is_empty() || wanted.contains(&known.name)) {
         add(&mut known.facts.names, hosts);
         let expires = folder.sign(&authority, &known.name, &known.facts.names, days)?;
-        tell(folder, &format!("{}.crt", known.name), &format!("renewed, ends on {}", day(expires)));
+        print_file(folder, &format!("{}.crt", known.name), &format!("renewed, ends on {}", day(expires)));
     }
     Ok(())
 }
@@ -288,7 +288,7 @@ fn change_keys(matches: &ArgMatches) -> Result<(), String> {
         _ => drop(keys.remove(wanted)?),
     }
     keys.write(&folder)?;
-    tell(&folder, keys::FILE, &shown(&keys));
+    print_file(&folder, keys::FILE, &shown(&keys));
     Ok(())
 }
 
@@ -311,13 +311,17 @@ fn show(matches: &ArgMatches) -> Result<(), String> {
         say(&format!("{}\n", json!({ "ca_expires": ca.expires, "certificates": certificates, "gossip_keys": keys })));
         return Ok(());
     }
-    tell(&folder, "ca.crt", &format!("ends on {}", day(ca.expires)));
+    print_file(&folder, "ca.crt", &format!("ends on {}", day(ca.expires)));
     for known in known {
         let names = known.facts.names.join(", ");
-        tell(&folder, &format!("{}.crt", known.name), &format!("ends on {}, for {names}", day(known.facts.expires)));
+        print_file(
+            &folder,
+            &format!("{}.crt", known.name),
+            &format!("ends on {}, for {names}", day(known.facts.expires)),
+        );
     }
     if let Some(keys) = keys {
-        tell(&folder, keys::FILE, &shown(&keys));
+        print_file(&folder, keys::FILE, &shown(&keys));
     }
     Ok(())
 }

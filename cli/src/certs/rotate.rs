@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::folder::{self, Folder};
 use super::keys::{self, Keys};
-use super::{days_argument, days_of, folder_argument, folder_of, renew_all, tell, value};
+use super::{days_argument, days_of, folder_argument, folder_of, print_file, renew_all, value};
 use crate::outcome::{self, Failure, INTERRUPTED};
 use crate::servers::{self, Servers};
 use crate::{say, tls};
@@ -70,7 +70,7 @@ struct Rotation {
 
 /// What a node has read, by `stats tls`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Told {
+struct LoadedKeys {
     keys: Vec<String>,
     expires: Option<i64>,
 }
@@ -107,7 +107,7 @@ impl Rotation {
 
     async fn step(&self, keys: &Keys, what: &str) -> Result<(), String> {
         keys.write(&self.folder)?;
-        tell(&self.folder, keys::FILE, what);
+        print_file(&self.folder, keys::FILE, what);
         self.finish_step(keys).await
     }
 
@@ -119,7 +119,7 @@ impl Rotation {
         let (names, end) = (keys.names(), Instant::now() + self.wait);
         let mut shown = String::new();
         loop {
-            let missing = match self.told().await {
+            let missing = match self.poll_nodes().await {
                 Ok(nodes) => self.missing(&nodes, &names),
                 Err(error) => error,
             };
@@ -143,9 +143,9 @@ impl Rotation {
     }
 
     /// Nodes that have read something else, or do not answer.
-    fn missing(&self, nodes: &BTreeMap<String, Result<Told, String>>, keys: &[String]) -> String {
-        let missing = nodes.iter().filter_map(|(name, told)| match told {
-            Ok(told) if told.keys == keys && (!self.by_folder.contains(name) || self.is_own(name, told)) => None,
+    fn missing(&self, nodes: &BTreeMap<String, Result<LoadedKeys, String>>, keys: &[String]) -> String {
+        let missing = nodes.iter().filter_map(|(name, loaded)| match loaded {
+            Ok(loaded) if loaded.keys == keys && (!self.by_folder.contains(name) || self.is_own(name, loaded)) => None,
             Ok(_) => Some(name.clone()),
             Err(error) => Some(format!("{name} ({error})")),
         });
@@ -153,24 +153,25 @@ impl Rotation {
     }
 
     /// Whether a node has its certificate of the folder.
-    fn is_own(&self, node: &str, told: &Told) -> bool {
+    fn is_own(&self, node: &str, loaded: &LoadedKeys) -> bool {
         let files = [node, super::EVERY_NODE_FILE].into_iter().filter(|name| *name != folder::CA);
         let facts = files.filter_map(|name| self.folder.facts(name).ok()).next();
-        facts.is_some_and(|facts| told.expires == Some(facts.expires))
+        facts.is_some_and(|facts| loaded.expires == Some(facts.expires))
     }
 
     /// Nodes that can open nothing of what the folder's keys seal would be lost to the others. Returns those that have their
     /// certificates of the folder.
     async fn check(&self, keys: &[String]) -> Result<BTreeSet<String>, String> {
         let mut by_folder = BTreeSet::new();
-        for (name, told) in self.told().await? {
-            let told = told.map_err(|error| format!("{name}: {error}"))?;
-            let goes_on = told.keys.first().is_some_and(|sends| keys.contains(sends)) && told.keys.contains(&keys[0]);
+        for (name, loaded) in self.poll_nodes().await? {
+            let loaded = loaded.map_err(|error| format!("{name}: {error}"))?;
+            let goes_on =
+                loaded.keys.first().is_some_and(|sends| keys.contains(sends)) && loaded.keys.contains(&keys[0]);
             if !goes_on {
-                let (its, own) = (told.keys.join(", "), keys.join(", "));
+                let (its, own) = (loaded.keys.join(", "), keys.join(", "));
                 return Err(format!("{name} has the gossip keys {its}, and {} has {own}", self.path.display()));
             }
-            if self.is_own(&name, &told) {
+            if self.is_own(&name, &loaded) {
                 by_folder.insert(name);
             }
         }
@@ -178,27 +179,28 @@ impl Rotation {
     }
 
     /// What each node of the cluster has read.
-    async fn told(&self) -> Result<BTreeMap<String, Result<Told, String>>, String> {
-        let ask = async |server: &str| self.servers.connect(server).await?.ring().await.map_err(servers::told);
+    async fn poll_nodes(&self) -> Result<BTreeMap<String, Result<LoadedKeys, String>>, String> {
+        let ask =
+            async |server: &str| self.servers.connect(server).await?.ring().await.map_err(servers::describe_error);
         let ring = self.servers.first(ask).await?.ok_or("the node is in no ring yet")?;
-        let mut told = BTreeMap::new();
+        let mut loaded = BTreeMap::new();
         for (member, health) in Ring::of(ring, None).members() {
             let answer = match health.client {
                 Some(address) => self.ask(&address.to_string()).await,
                 None => Err("its address is not known".to_owned()),
             };
-            told.insert(member.name.to_string(), answer);
+            loaded.insert(member.name.to_string(), answer);
         }
-        Ok(told)
+        Ok(loaded)
     }
 
-    async fn ask(&self, address: &str) -> Result<Told, String> {
+    async fn ask(&self, address: &str) -> Result<LoadedKeys, String> {
         let mut connection: Connection = self.servers.connect(address).await?;
-        let stats = connection.stats("tls").await.map_err(servers::told)?;
+        let stats = connection.stats("tls").await.map_err(servers::describe_error)?;
         let value = |wanted: &str| stats.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str());
         let keys = value("gossip_keys").filter(|keys| !keys.is_empty()).ok_or("it has no --gossip-keys")?;
         let expires = value("cert_expires").and_then(|seconds| seconds.parse().ok());
-        Ok(Told { keys: keys.split(',').map(|key| key.trim().to_owned()).collect(), expires })
+        Ok(LoadedKeys { keys: keys.split(',').map(|key| key.trim().to_owned()).collect(), expires })
     }
 }
 

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 
 use clap::ArgMatches;
 
-use super::{prefix_of, rate_of, tell};
+use super::{prefix_of, rate_of, report};
 use crate::items::cache::Cache;
 use crate::items::copy::{Carried, Peer};
 use crate::items::evictions::Evictions;
@@ -74,7 +74,7 @@ pub(super) async fn import(matches: &ArgMatches, path: &Path) -> Result<ExitCode
         outcome::complain(&format!("{name}: {fault} after {} whole items; only these were imported", items.count));
     }
     evictions.finish().await;
-    Ok(tell(&tally, as_json, fault.is_none() && late_fault.is_none()))
+    Ok(report(&tally, as_json, fault.is_none() && late_fault.is_none()))
 }
 
 fn reader(file: &File) -> Result<ItemReader<BufReader<&File>>, Fault> {

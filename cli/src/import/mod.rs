@@ -93,7 +93,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 }
 
 /// What became of all items.
-fn tell(tally: &Tally, as_json: bool, is_whole: bool) -> ExitCode {
+fn report(tally: &Tally, as_json: bool, is_whole: bool) -> ExitCode {
     if as_json {
         let Tally { copied, already_there, gone, conflicting, refused } = tally;
         let counts = json!({

@@ -10,7 +10,7 @@ use std::time::Duration;
 use clap::ArgMatches;
 use tokio::time::Instant;
 
-use super::{prefix_of, rate_of, tell};
+use super::{prefix_of, rate_of, report};
 use crate::items::cache::Cache;
 use crate::items::copy::Peer;
 use crate::items::duplicates::Duplicates;
@@ -59,7 +59,7 @@ pub(super) async fn import(matches: &ArgMatches, from: Servers) -> Result<ExitCo
         Some(Ok(())) => {
             let reached = place.remove();
             evictions.finish().await;
-            Ok(tell(&reached.tally, as_json, reached.is_whole))
+            Ok(report(&reached.tally, as_json, reached.is_whole))
         }
         Some(Err(why)) => {
             place.save()?;

@@ -26,7 +26,7 @@ const TLS: tls::Flags = tls::Flags {
 
 /// The flag `--from`, and those that begin like it.
 pub(super) fn arguments() -> [Arg; 8] {
-    let told = |name: &'static str, shown: &'static str, help: &'static str| {
+    let option = |name: &'static str, shown: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name(shown).conflicts_with("file").help(help)
     };
     [
@@ -34,17 +34,21 @@ pub(super) fn arguments() -> [Arg; 8] {
             .long(FROM)
             .value_name("HOST[:PORT],…")
             .help("Running servers to copy from: all of a list of memcached servers, or a node of another cluster"),
-        told(USER, "USER", "User name, if the servers of --from require a login"),
-        told(PASSWORD_FILE, "FILE", "File with the password for --from-user, or with user:password lines"),
+        option(USER, "USER", "User name, if the servers of --from require a login"),
+        option(PASSWORD_FILE, "FILE", "File with the password for --from-user, or with user:password lines"),
         Arg::new(TLS.tls)
             .long(TLS.tls)
             .action(ArgAction::SetTrue)
             .conflicts_with("file")
             .help("Use TLS to the servers of --from, and trust the CAs of this system"),
-        told(TLS.ca, "FILE", "Use TLS to the servers of --from, and trust the CAs in this file (PEM)"),
-        told(TLS.cert, "FILE", "Use TLS, and show this certificate (PEM) to the servers of --from"),
-        told(TLS.key, "FILE", "Private key of --from-cert (PEM) [the file of --from-cert]"),
-        told(TLS.server_name, "NAME", "Name in the certificates of the servers of --from, if it is not the one there"),
+        option(TLS.ca, "FILE", "Use TLS to the servers of --from, and trust the CAs in this file (PEM)"),
+        option(TLS.cert, "FILE", "Use TLS, and show this certificate (PEM) to the servers of --from"),
+        option(TLS.key, "FILE", "Private key of --from-cert (PEM) [the file of --from-cert]"),
+        option(
+            TLS.server_name,
+            "NAME",
+            "Name in the certificates of the servers of --from, if it is not the one there",
+        ),
     ]
 }
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use memring_client::{Answer, Connection, Error, MemberState, Pipeline, ToldRing};
+use memring_client::{Answer, Connection, Error, MemberState, Pipeline, RingDescription};
 use serde::Deserialize;
 
 use super::listing::{Group, Listing};
@@ -225,7 +225,7 @@ impl Place {
         let mut connection = servers.open(server).await?;
         let is_binary_only = connection.is_binary();
         let ring = match connection.ring().await {
-            Ok(Some(told)) => Some(Ring::of(&told)),
+            Ok(Some(info)) => Some(Ring::of(&info)),
             // A node also hides its ring if it knows no address that is valid for all clients.
             Ok(None) => match Ring::of_status(&connection.status().await?, server) {
                 Some(ring) => Some(ring),
@@ -270,14 +270,14 @@ async fn knows_meta_commands(connection: &mut Connection) -> Result<bool, Error>
 }
 
 impl Ring {
-    fn of(told: &ToldRing) -> Self {
-        let nodes = told.config.members.iter().zip(&told.members).map(|(member, told)| {
-            let address = told.client.filter(|_| told.state != MemberState::Failed);
+    fn of(info: &RingDescription) -> Self {
+        let nodes = info.config.members.iter().zip(&info.members).map(|(member, health)| {
+            let address = health.client.filter(|_| health.state != MemberState::Failed);
             (member.name.to_string(), address.map(|address| address.to_string()))
         });
         Self {
-            id: told.config.ring_id.to_string(),
-            replicas: usize::from(told.config.replicas),
+            id: info.config.ring_id.to_string(),
+            replicas: usize::from(info.config.replicas),
             nodes: nodes.collect(),
         }
     }

@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn another_file_is_told_by_what_it_is() {
+    fn another_kind_of_file_is_identified() {
         let converted = String::from_utf8_lossy(BEGINNING).replace('\n', "\r\n");
         for (bytes, why) in [
             (&b"# memcached dump\nset a 0 0 1\n"[..], "this is not a file that memring export wrote"),

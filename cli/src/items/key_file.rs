@@ -97,20 +97,20 @@ impl KeyWriter {
             self.deferred = Some(BufWriter::with_capacity(BUFFER_BYTES, temporary_file(&self.path)?));
         }
         let file = self.deferred.as_mut().filter(|_| !is_certain).unwrap_or(&mut self.file);
-        file.write_all(&record).map_err(|error| self.told(&error))
+        file.write_all(&record).map_err(|error| self.with_path(&error))
     }
 
     /// How many keys there are, now that all are in the file.
     pub(crate) fn finish(mut self) -> Result<u64, String> {
         if let Some(mut deferred) = self.deferred.take() {
             let appended = deferred.rewind().and_then(|()| io::copy(deferred.get_mut(), &mut self.file));
-            appended.map_err(|error| self.told(&error))?;
+            appended.map_err(|error| self.with_path(&error))?;
         }
-        self.file.flush().map_err(|error| self.told(&error))?;
+        self.file.flush().map_err(|error| self.with_path(&error))?;
         Ok(self.count)
     }
 
-    fn told(&self, error: &io::Error) -> String {
+    fn with_path(&self, error: &io::Error) -> String {
         format!("{}: {error}", self.path.display())
     }
 }
@@ -160,22 +160,22 @@ impl KeyReader {
     }
 
     fn key(&mut self) -> Result<Option<Key>, String> {
-        let told = |error: io::Error| format!("{}: {error}", self.path.display());
+        let with_path = |error: io::Error| format!("{}: {error}", self.path.display());
         let mut head = [0; HEAD_BYTES];
         match self.file.read_exact(&mut head) {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(None),
-            read => read.map_err(told)?,
+            read => read.map_err(with_path)?,
         }
         let (mut length, mut metadata) = ([head[6]], None);
         if length == [0] {
             let mut numbers = [[0; 8]; 2];
-            self.file.read_exact(numbers.as_flattened_mut()).map_err(told)?;
-            self.file.read_exact(&mut length).map_err(told)?;
+            self.file.read_exact(numbers.as_flattened_mut()).map_err(with_path)?;
+            self.file.read_exact(&mut length).map_err(with_path)?;
             let [cas, expires] = numbers.map(u64::from_le_bytes);
             metadata = Some(Metadata { cas, expires: (expires != u64::MAX).then_some(expires) });
         }
         let mut key = vec![0; usize::from(length[0])];
-        self.file.read_exact(&mut key).map_err(told)?;
+        self.file.read_exact(&mut key).map_err(with_path)?;
         let place = u16::from_le_bytes([head[0], head[1]]).into();
         let bytes = u32::from_le_bytes([head[2], head[3], head[4], head[5]]).into();
         Ok(Some(Key { place, key: key.into(), bytes, metadata }))

@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_tells_what_came_later() {
+    fn a_watermark_detects_what_came_later() {
         let mark = Mark { second: 5, cas: 7 };
         let later = |cas, accessed| mark.is_before(&Listed { cas, accessed, ..listed("a") });
         assert_eq!((later(7, 9), later(8, 1), later(0, 5), later(0, 4)), (false, true, true, false));

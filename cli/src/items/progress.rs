@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_tells_what_is_done_and_what_is_left() {
+    fn a_line_shows_what_is_done_and_what_is_left() {
         let second = Duration::from_secs(1);
         assert_eq!(line(500, Some(2000), 100, second), "25 %, 500 of 2000 items, 100/s, 15 s left");
         assert_eq!(line(0, Some(9000), 1, second), "0 %, 0 of 9000 items, 1/s, 2 h 30 min left");

@@ -44,7 +44,7 @@ impl Trouble {
             }
             _ => None,
         };
-        Self { why: format!("{server}: {}", servers.told(error)), retry_for }
+        Self { why: format!("{server}: {}", servers.describe_error(error)), retry_for }
     }
 }
 

@@ -52,7 +52,7 @@ pub(super) fn start() -> io::Result<ExitCode> {
 
 /// Lets go of the terminal, but for stderr if something is to be read there, and tells the one who waits.
 pub(super) fn listens(keeps_stderr: bool) {
-    let told = || {
+    let redirect = || {
         let nowhere = File::options().read(true).write(true).open("/dev/null")?;
         // Fails only for who leads a group already, and so has no terminal to lose.
         let _ = rustix::process::setsid();
@@ -64,7 +64,7 @@ pub(super) fn listens(keeps_stderr: bool) {
         rustix::stdio::dup2_stdout(&nowhere)?;
         Ok::<_, io::Error>(())
     };
-    if let Err(error) = told() {
+    if let Err(error) = redirect() {
         eprintln!("-d: {error}");
     }
 }

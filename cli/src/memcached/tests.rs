@@ -351,7 +351,7 @@ fn values_of_suboptions_are_checked_as_memcached_checks_them() {
 }
 
 #[test]
-fn what_is_taken_otherwise_than_meant_is_told_once() {
+fn each_warning_is_printed_once() {
     check("-k|-k|-f|1.25|-o|modern|-o|track_sizes,modern", &[], &["ignored options: -k, -f, -o modern, track_sizes"]);
     check(
         "-m|1024MB|-c|16k",
@@ -369,7 +369,7 @@ fn a_unix_socket_takes_the_place_of_tcp() {
 }
 
 #[test]
-fn no_value_is_too_odd_to_be_told_apart() {
+fn no_value_is_too_odd_to_be_handled() {
     let (ignored, refused) = extended::names();
     let suboptions: Vec<&str> = ignored.into_iter().chain(refused).chain(["idle_timeout", "maxconns_fast"]).collect();
     for value in [

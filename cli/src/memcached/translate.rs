@@ -252,7 +252,7 @@ impl Reading {
         let (options, warnings) = self.extended.tls.options()?;
         options.into_iter().for_each(|meant| self.put(meant.option, meant.value, meant.written));
         warnings.into_iter().for_each(|line| self.warn(line));
-        self.tell(udp.as_ref());
+        self.add_warnings(udp.as_ref());
         Ok(self.translation)
     }
 
@@ -324,7 +324,7 @@ impl Reading {
         Ok(())
     }
 
-    fn tell(&mut self, udp: Option<&Number>) {
+    fn add_warnings(&mut self, udp: Option<&Number>) {
         if let Some(udp) = udp {
             self.warn(format!("{}: memring does not support UDP", udp.written));
         }

@@ -4,7 +4,7 @@
 
 use std::fmt::Write as _;
 
-use memring_client::{MemberState, Partition, Ring, RingMember, Standing, ToldMember};
+use memring_client::{MemberHealth, MemberState, Partition, Ring, RingMember, Standing};
 use serde::Serialize;
 
 use super::Paint;
@@ -69,7 +69,7 @@ impl Evenness {
         let owns = |member: &RingMember| member.standing != Standing::Joining;
         let weights: f64 =
             config.members.iter().filter(|member| owns(member)).map(|member| f64::from(member.share.weight)).sum();
-        let share = |(member, told): (&RingMember, &ToldMember)| {
+        let share = |(member, health): (&RingMember, &MemberHealth)| {
             let (copies, first) = (copies[member.slot.index()], first[member.slot.index()]);
             let fair = if owns(member) { f64::from(member.share.weight) / weights } else { 0.0 };
             Share {
@@ -77,10 +77,10 @@ impl Evenness {
                 zone: member.share.zone.clone(),
                 weight: f64::from(member.share.weight) / 100.0,
                 standing: standing(&member.standing),
-                state: told.state.to_string(),
-                known: told.state,
-                synced: f64::from(told.synced_permille) / 1000.0,
-                client: told.client.map(|client| client.to_string()),
+                state: health.state.to_string(),
+                known: health.state,
+                synced: f64::from(health.synced_permille) / 1000.0,
+                client: health.client.map(|client| client.to_string()),
                 copies,
                 first,
                 of_fair_copies: over(copies, all_copies as f64 * fair),

@@ -47,9 +47,9 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 
 async fn ring(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let keys = keys::of(matches)?;
-    let told = servers::first_of(matches, async |connection| connection.ring().await).await?;
-    let Some(told) = told else { return Err(Failure::Failed("the node is in no ring yet".to_owned())) };
-    let ring = Ring::of(told, None);
+    let ring_info = servers::first_of(matches, async |connection| connection.ring().await).await?;
+    let Some(ring_info) = ring_info else { return Err(Failure::Failed("the node is in no ring yet".to_owned())) };
+    let ring = Ring::of(ring_info, None);
     let as_json = json::is_wanted(matches);
     let paint = Paint::of_standard_output();
     say(&match keys.first() {

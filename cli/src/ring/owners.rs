@@ -4,7 +4,7 @@
 
 use std::fmt::Write as _;
 
-use memring_client::{MemberState, Ring, RingMember, Token, ToldMember};
+use memring_client::{MemberHealth, MemberState, Ring, RingMember, Token};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -40,9 +40,9 @@ impl Owners {
         let partition = token.partition();
         let mut replicas: Vec<OwnerRow> = Vec::new();
         for member in ring.replicas(partition) {
-            let told = ring.members().find(|(other, _)| other.slot == member.slot).map(|(_, told)| *told);
+            let health = ring.members().find(|(other, _)| other.slot == member.slot).map(|(_, health)| *health);
             let why = why(member, &replicas);
-            replicas.push(OwnerRow::new(member, told.unwrap_or_default(), why));
+            replicas.push(OwnerRow::new(member, health.unwrap_or_default(), why));
         }
         let name = |slot| ring.config().member(slot).map_or_else(String::new, |member| member.name.to_string());
         let next =
@@ -101,14 +101,14 @@ impl Owners {
 }
 
 impl OwnerRow {
-    fn new(member: &RingMember, told: ToldMember, why: String) -> Self {
+    fn new(member: &RingMember, health: MemberHealth, why: String) -> Self {
         Self {
             name: member.name.to_string(),
             zone: member.share.zone.clone(),
-            state: told.state.to_string(),
-            known: told.state,
-            synced: f64::from(told.synced_permille) / 1000.0,
-            client: told.client.map(|client| client.to_string()),
+            state: health.state.to_string(),
+            known: health.state,
+            synced: f64::from(health.synced_permille) / 1000.0,
+            client: health.client.map(|client| client.to_string()),
             why,
         }
     }
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_move_under_way_is_told() {
+    fn a_move_under_way_is_shown() {
         let ring = ring(1, &["n1 - 100 leaving alive 1000", "n2 - 100 active alive 1000"]);
         let of_n1 = (0..100).map(|key| Owners::of(&ring, format!("k{key}").as_bytes()));
         let owners = of_n1.into_iter().find(|owners| owners.replicas[0].name == "n1").expect("one of a hundred keys");

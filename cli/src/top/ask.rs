@@ -50,7 +50,7 @@ pub(super) type Reply = Result<Stats, String>;
 
 /// An answer.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) enum Told {
+pub(super) enum PollResponse {
     /// JSON; `None` of a server that knows no cluster.
     Cluster(Option<String>),
     /// The groups that were asked for.

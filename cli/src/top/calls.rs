@@ -10,7 +10,7 @@ use std::time::Duration;
 use memring_client::{Answer, Connection, Error, Limits, Pipeline};
 use tokio::task::JoinSet;
 
-use super::ask::{About, Ask, Group, Kind, Told, Trouble};
+use super::ask::{About, Ask, Group, Kind, PollResponse, Trouble};
 use crate::servers::{self, Servers};
 
 /// Of a node itself. It answers at once, or something is wrong.
@@ -21,7 +21,7 @@ const NODE: Limits =
 const CLUSTER: Limits = Limits { deadline: Duration::from_secs(3), answer_bytes_max: 4 * 1024 * 1024, ..NODE };
 
 /// A question with its answer.
-pub(super) type Answered = (Ask, Result<Told, Trouble>);
+pub(super) type Answered = (Ask, Result<PollResponse, Trouble>);
 
 /// See the top of the file.
 pub(super) struct Calls {
@@ -46,11 +46,11 @@ impl Calls {
         let idle = self.idle.remove(&place(&ask)).map(|(connection, _)| connection);
         let servers = Arc::clone(&self.servers);
         self.running.spawn(async move {
-            let (told, connection) = match call(&servers, &ask, idle).await {
-                Ok((told, connection)) => (Ok(told), Some(connection)),
+            let (response, connection) = match call(&servers, &ask, idle).await {
+                Ok((response, connection)) => (Ok(response), Some(connection)),
                 Err(error) => (Err(trouble(error)), None),
             };
-            ((ask, told), connection)
+            ((ask, response), connection)
         });
     }
 
@@ -85,25 +85,25 @@ fn place(ask: &Ask) -> (String, bool) {
 }
 
 /// Asks on the connection of last time, or, if that has ended, on a new one: the server may have started anew.
-async fn call(servers: &Servers, ask: &Ask, idle: Option<Connection>) -> Result<(Told, Connection), Error> {
+async fn call(servers: &Servers, ask: &Ask, idle: Option<Connection>) -> Result<(PollResponse, Connection), Error> {
     if let Some(mut connection) = idle {
         match answer(&mut connection, ask).await {
-            Ok(told) => return Ok((told, connection)),
+            Ok(response) => return Ok((response, connection)),
             Err(Error::Closed | Error::Broken(_)) => {}
             Err(error) => return Err(error),
         }
     }
     let limits = if ask.about == About::Cluster { CLUSTER } else { NODE };
     let mut connection = Connection::open_by(&ask.address, limits, &servers.access()).await?;
-    let told = answer(&mut connection, ask).await?;
-    Ok((told, connection))
+    let response = answer(&mut connection, ask).await?;
+    Ok((response, connection))
 }
 
-async fn answer(connection: &mut Connection, ask: &Ask) -> Result<Told, Error> {
+async fn answer(connection: &mut Connection, ask: &Ask) -> Result<PollResponse, Error> {
     let About::Node(_, groups) = &ask.about else {
         return match connection.status().await {
-            Ok(json) => Ok(Told::Cluster(Some(json))),
-            Err(Error::Refused(words)) if words == "ERROR" => Ok(Told::Cluster(None)),
+            Ok(json) => Ok(PollResponse::Cluster(Some(json))),
+            Err(Error::Refused(words)) if words == "ERROR" => Ok(PollResponse::Cluster(None)),
             Err(error) => Err(error),
         };
     };
@@ -118,7 +118,7 @@ async fn answer(connection: &mut Connection, ask: &Ask) -> Result<Told, Error> {
         Answer::Failed(words) => Err(Error::Failed(words)),
         other => Err(Error::OutOfProtocol(format!("{other:?}"))),
     });
-    stats.collect::<Result<_, _>>().map(Told::Node)
+    stats.collect::<Result<_, _>>().map(PollResponse::Node)
 }
 
 fn trouble(error: Error) -> Trouble {
@@ -129,5 +129,5 @@ fn trouble(error: Error) -> Trouble {
         Error::Connect(_) | Error::Broken(_) | Error::Closed => Kind::Gone,
         _ => Kind::Unwilling,
     };
-    Trouble { kind, why: servers::told(error) }
+    Trouble { kind, why: servers::describe_error(error) }
 }

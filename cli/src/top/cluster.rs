@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::ask::{About, Ask, Group, Told, Trouble};
+use super::ask::{About, Ask, Group, PollResponse, Trouble};
 use super::figures::plain;
 use super::node::{Node, Row};
 use super::sources::Sources;
@@ -159,7 +159,7 @@ impl Cluster {
     }
 
     /// Takes what came of a question.
-    pub(super) fn on_answer(&mut self, now: Duration, ask: &Ask, answer: Result<Told, Trouble>) {
+    pub(super) fn on_answer(&mut self, now: Duration, ask: &Ask, answer: Result<PollResponse, Trouble>) {
         match (&ask.about, answer) {
             (About::Cluster, answer) => {
                 self.is_asked = false;
@@ -170,8 +170,8 @@ impl Cluster {
                 let Some(node) = self.nodes.get_mut(name) else { return };
                 node.is_asked = false;
                 match answer {
-                    Ok(Told::Node(groups)) => node.on_answer(groups, now),
-                    Ok(Told::Cluster(_)) => {}
+                    Ok(PollResponse::Node(groups)) => node.on_answer(groups, now),
+                    Ok(PollResponse::Cluster(_)) => {}
                     Err(trouble) => node.on_trouble(trouble, now),
                 }
             }
@@ -181,9 +181,9 @@ impl Cluster {
         }
     }
 
-    fn on_cluster(&mut self, now: Duration, server: &str, answer: Result<Told, Trouble>) {
+    fn on_cluster(&mut self, now: Duration, server: &str, answer: Result<PollResponse, Trouble>) {
         let view = match answer {
-            Ok(Told::Cluster(Some(json))) => View::of(&json),
+            Ok(PollResponse::Cluster(Some(json))) => View::of(&json),
             Ok(_) if self.view.is_none() => return self.on_servers_alone(now),
             Ok(_) => Err("the server knows no cluster".to_owned()),
             Err(trouble) => Err(trouble.why),
@@ -278,7 +278,7 @@ impl Cluster {
 
     /// Whether the table has all that it can have.
     pub(super) fn is_measured(&self) -> bool {
-        let has_told = self.view.is_some() || !self.nodes.is_empty();
-        has_told && (self.nodes.values().all(Node::is_measured) || self.sources.are_exhausted())
+        let has_data = self.view.is_some() || !self.nodes.is_empty();
+        has_data && (self.nodes.values().all(Node::is_measured) || self.sources.are_exhausted())
     }
 }

@@ -93,7 +93,7 @@ fn interval(text: &str) -> Result<Duration, String> {
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     let servers = match Servers::of(matches).and_then(Servers::with_cluster) {
         Ok(servers) => servers,
-        Err(failure) => return outcome::told(Err(failure)),
+        Err(failure) => return outcome::exit_code(Err(failure)),
     };
     let interval = matches.get_one("interval").copied().unwrap_or(*INTERVALS.start());
     let mut cluster = Cluster::new(servers.all(), interval);
@@ -108,7 +108,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     }
     match events::listen() {
         Ok(happened) => outcome::of(watch(Calls::new(servers), Model::new(cluster), happened)),
-        Err(error) => outcome::told(Err(failed(error))),
+        Err(error) => outcome::exit_code(Err(failed(error))),
     }
 }
 

@@ -67,7 +67,7 @@ pub(super) struct Node {
     way: usize,
     reach: Reach,
     own: Series,
-    told: Series,
+    reported: Series,
     /// Its last answers.
     answers: BTreeMap<Group, Reply>,
     /// When it told its last counts, and those before with how long before.
@@ -102,16 +102,16 @@ impl Node {
     /// Takes what the cluster says.
     pub(super) fn on_member(&mut self, member: Member, now: Duration) {
         match member.load {
-            Some(load) => self.told.push(Sample { at: now, load, evictions: None }),
-            None => self.told = Series::default(),
+            Some(load) => self.reported.push(Sample { at: now, load, evictions: None }),
+            None => self.reported = Series::default(),
         }
         self.member = member;
     }
 
     /// Takes what the node says.
     pub(super) fn on_answer(&mut self, groups: Vec<(Group, Reply)>, now: Duration) {
-        let told = |wanted| groups.iter().find(|(group, _)| *group == wanted)?.1.as_ref().ok();
-        let other = told(Group::Settings).and_then(|stats| {
+        let stats_of = |wanted| groups.iter().find(|(group, _)| *group == wanted)?.1.as_ref().ok();
+        let other = stats_of(Group::Settings).and_then(|stats| {
             let (_, name) = stats.iter().find(|(name, _)| name == "node_name")?;
             (plain(name.as_bytes()) != self.member.name).then_some(name)
         });
@@ -119,7 +119,7 @@ impl Node {
             let why = format!("{other} answers there instead");
             return self.on_trouble(Trouble { kind: Kind::Unwilling, why }, now);
         }
-        let Some(sample) = told(Group::Counts).and_then(|stats| Sample::of(stats, now)) else {
+        let Some(sample) = stats_of(Group::Counts).and_then(|stats| Sample::of(stats, now)) else {
             let why = "its statistics are not those of memcached".to_owned();
             return self.on_trouble(Trouble { kind: Kind::Unwilling, why }, now);
         };
@@ -153,19 +153,19 @@ impl Node {
     /// Its state: what the cluster says, except for what this process knows earlier or better. `seen_at` is when the cluster last
     /// said something; `None` if nobody speaks for it.
     fn state(&self, seen_at: Option<Duration>) -> &str {
-        let told = self.member.state.as_str();
+        let reported = self.member.state.as_str();
         let (kind, since, is_loss) = match &self.reach {
-            Reach::Troubled { trouble, since, is_loss } if ["alive", "suspect", ""].contains(&told) => {
+            Reach::Troubled { trouble, since, is_loss } if ["alive", "suspect", ""].contains(&reported) => {
                 (trouble.kind, *since, *is_loss)
             }
-            Reach::Answers if told.is_empty() => return "alive",
-            _ if told.is_empty() => return "-",
-            _ => return told,
+            Reach::Answers if reported.is_empty() => return "alive",
+            _ if reported.is_empty() => return "-",
+            _ => return reported,
         };
-        let is_seen = !told.is_empty() && seen_at.is_some_and(|seen_at| !is_loss || seen_at >= since + AGREED);
+        let is_seen = !reported.is_empty() && seen_at.is_some_and(|seen_at| !is_loss || seen_at >= since + AGREED);
         match kind {
             Kind::Gone if !is_seen => "failed",
-            _ if told == "suspect" => told,
+            _ if reported == "suspect" => reported,
             Kind::Silent => "silent",
             _ => "unreachable",
         }
@@ -185,7 +185,7 @@ impl Node {
         match &self.reach {
             Reach::Unasked => self.address().is_none(),
             Reach::Answers => self.own.speed.is_some(),
-            Reach::Troubled { .. } => !self.is_due && (self.told.last.is_none() || self.told.speed.is_some()),
+            Reach::Troubled { .. } => !self.is_due && (self.reported.last.is_none() || self.reported.speed.is_some()),
         }
     }
 
@@ -212,7 +212,7 @@ impl Node {
         let state = self.state(seen_at).to_owned();
         // What a process last said of itself is gone with it.
         let runs = self.reach == Reach::Answers || !matches!(state.as_str(), "failed" | "restarting");
-        let series = if self.own.last.is_some() { self.own } else { self.told };
+        let series = if self.own.last.is_some() { self.own } else { self.reported };
         let load = series.last.filter(|_| runs).map(|sample| sample.load);
         let speed = series.speed.filter(|_| runs);
         let disks = load.filter(|load| load.disk_limit_bytes > 0 || load.disks_failing > 0);

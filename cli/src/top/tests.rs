@@ -6,7 +6,7 @@ use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::layout::Rect;
 
-use super::ask::{About, Ask, Group, Kind, Reply, Told, Trouble};
+use super::ask::{About, Ask, Group, Kind, PollResponse, Reply, Trouble};
 use super::cluster::Cluster;
 use super::draw::{HELP_KEYS, PAGE_KEYS, TABLE_KEYS, USAGE_KEYS, draw, overflow};
 use super::model::{Model, Press, Wish};
@@ -56,14 +56,14 @@ impl Story {
                 return;
             }
             for ask in asks {
-                let answer = self.told(&ask);
+                let answer = self.respond(&ask);
                 self.model.cluster.on_answer(self.now, &ask, answer);
                 self.asked.push(ask);
             }
         }
     }
 
-    fn told(&self, ask: &Ask) -> Result<Told, Trouble> {
+    fn respond(&self, ask: &Ask) -> Result<PollResponse, Trouble> {
         let number: usize = ask.address[1..2].parse().expect("n1:1");
         if !self.alive[number - 1] {
             return Err(Trouble { kind: Kind::Gone, why: "connection refused".to_owned() });
@@ -74,12 +74,12 @@ impl Story {
                 format!(r#"{{"name":"n{number}","state":"{state}","zone":"z","client":"n{number}:1"}}"#)
             };
             let members = [1, 2, 3].map(member).join(",");
-            return Ok(Told::Cluster(Some(format!(
+            return Ok(PollResponse::Cluster(Some(format!(
                 r#"{{"cluster":"prod","node":"n{number}","members":[{members}]}}"#
             ))));
         };
         assert_eq!(*name, format!("n{number}"));
-        Ok(Told::Node(groups.iter().map(|group| (*group, self.stats(*group, number as u64))).collect()))
+        Ok(PollResponse::Node(groups.iter().map(|group| (*group, self.stats(*group, number as u64))).collect()))
     }
 
     fn stats(&self, group: Group, number: u64) -> Reply {
@@ -200,7 +200,7 @@ fn when_nobody_answers_all_are_asked_again_each_round() {
 }
 
 #[test]
-fn the_page_of_a_node_has_all_that_it_tells() {
+fn the_page_of_a_node_has_all_that_it_reports() {
     let mut story = Story::new().after(2);
     assert_eq!(story.press(Press::Enter), Wish::Stay);
     let text = story.drawn(80, 24);
@@ -334,11 +334,11 @@ fn servers_without_a_cluster_are_rows_too() {
             }
             for ask in asks {
                 let answer = match &ask.about {
-                    About::Cluster => Ok(Told::Cluster(None)),
+                    About::Cluster => Ok(PollResponse::Cluster(None)),
                     About::Node(..) if ask.address == "b:1" => {
                         Err(Trouble { kind: Kind::Unwilling, why: "a login".to_owned() })
                     }
-                    About::Node(..) => Ok(Told::Node(vec![
+                    About::Node(..) => Ok(PollResponse::Node(vec![
                         (Group::Counts, Ok(stats(second * 10, second, 0))),
                         (Group::Latency, Err("ERROR".to_owned())),
                     ])),

@@ -176,10 +176,10 @@ impl Cluster {
     /// Who the nodes are to each other.
     pub(crate) fn ids(&self) -> [NodeId; 3] {
         [0, 1, 2].map(|index| {
-            let (node, told) = (&self.nodes[index], format!(" n{} is up", index + 1));
+            let (node, message) = (&self.nodes[index], format!(" n{} is up", index + 1));
             let lines = self.nodes[(index + 1) % 3].log();
             let generation = lines.iter().rev().find_map(|line| {
-                line.split_once(&told)?.1.split_once("generation=")?.1.split(' ').next()?.parse().ok()
+                line.split_once(&message)?.1.split_once("generation=")?.1.split(' ').next()?.parse().ok()
             });
             NodeId {
                 name: NodeName::new(&node.name).expect("legal"),

@@ -11,8 +11,9 @@ use std::time::{Duration, Instant};
 pub(crate) fn memring(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_memring"));
     command.args(arguments);
-    let tells = |name: &str| ["MEMRING_", "POD_", "KUBERNETES_", "OTEL_"].iter().any(|prefix| name.starts_with(prefix));
-    for (name, _) in std::env::vars_os().filter(|(name, _)| tells(&name.to_string_lossy())) {
+    let is_config =
+        |name: &str| ["MEMRING_", "POD_", "KUBERNETES_", "OTEL_"].iter().any(|prefix| name.starts_with(prefix));
+    for (name, _) in std::env::vars_os().filter(|(name, _)| is_config(&name.to_string_lossy())) {
         command.env_remove(name);
     }
     command
@@ -106,7 +107,7 @@ pub(crate) struct Node {
     pub(crate) address: String,
     pub(crate) peers: String,
     /// Where others are told to find it.
-    pub(crate) told: String,
+    pub(crate) advertised: String,
     pub(crate) admin: String,
     /// What it says next. Open for as long as the node runs.
     pub(crate) log: Lines<BufReader<ChildStderr>>,
@@ -135,12 +136,12 @@ impl Node {
             let rest = hello.split_once(word).expect("it says so").1;
             rest.split([',', ' ']).next().expect("an address").to_owned()
         };
-        let (peers, admin, told) = (after("peers on "), after("admin on "), after("told to others as "));
+        let (peers, admin, advertised) = (after("peers on "), after("admin on "), after("told to others as "));
         let admin = admin.split_once("://").expect("a scheme").1.to_owned();
         // A Unix socket keeps its word, by which commands know it.
         let clients = after("clients on ");
         let address = clients.trim_start_matches("tcp:").trim_start_matches("tcp6:").to_owned();
-        Self { process, address, peers, told: told.trim_end_matches(')').to_owned(), admin, log }
+        Self { process, address, peers, advertised: advertised.trim_end_matches(')').to_owned(), admin, log }
     }
 
     /// One that is alone.

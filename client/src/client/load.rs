@@ -87,7 +87,7 @@ impl Loads {
 
 impl Leading<'_> {
     /// Gives the others a value. Who comes later asks the cache.
-    fn tell(&self, value: &Bytes, is_current: bool) {
+    fn publish(&self, value: &Bytes, is_current: bool) {
         self.leave();
         self.result.send_replace(Some(Loaded { value: value.clone(), is_current }));
     }
@@ -176,7 +176,7 @@ impl Client {
             match &lease.found {
                 Leased { won: false, value: Some(value), .. } => {
                     if let Some(read) = read(value) {
-                        leading.tell(value, true);
+                        leading.publish(value, true);
                         return Ok(read);
                     }
                     // One of those who find it removes it, and one of them loads a new one.
@@ -190,7 +190,7 @@ impl Client {
         };
         if let Some(lease) = &mut lease {
             if let Some(old) = lease.found.value.as_ref().filter(|old| read(old).is_some()) {
-                leading.tell(old, true);
+                leading.publish(old, true);
             }
             lease.keep_alive();
         }
@@ -198,8 +198,8 @@ impl Client {
         let stored = result.as_ref().ok().and_then(|(_, stored)| stored.clone());
         let ttl = loading.ttl.saturating_add(loading.stale).max(SECOND);
         match (lease, stored) {
-            (Some(lease), Some(stored)) => leading.tell(&stored, lease.store(&stored, ttl).await),
-            (None, Some(stored)) => leading.tell(&stored, true),
+            (Some(lease), Some(stored)) => leading.publish(&stored, lease.store(&stored, ttl).await),
+            (None, Some(stored)) => leading.publish(&stored, true),
             (Some(lease), None) => lease.fail().await,
             (None, None) => {}
         }
@@ -216,9 +216,9 @@ mod tests {
         let (loads, key) = (Loads::default(), Bytes::from_static(b"k"));
         let first = loads.enter(&key).expect("nobody leads");
         assert!(loads.enter(&key).is_err());
-        first.tell(&Bytes::from_static(b"old"), true);
+        first.publish(&Bytes::from_static(b"old"), true);
         let second = loads.enter(&key).expect("the first one has told");
-        first.tell(&Bytes::from_static(b"new"), true);
+        first.publish(&Bytes::from_static(b"new"), true);
         drop(first);
         assert!(loads.enter(&key).is_err(), "the second one leads still");
         drop(second);

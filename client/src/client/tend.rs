@@ -165,14 +165,14 @@ mod tests {
     use memring_protocol::ring::{RingId, Standing};
 
     use super::*;
-    use crate::topology::{Hash, Ring, ring_tests::told};
+    use crate::topology::{Hash, Ring, ring_tests::describe};
 
     #[test]
-    fn what_a_node_tells_that_is_behind_is_not_taken() {
+    fn the_ring_of_a_node_that_lags_is_ignored() {
         let ring = |epoch, id| {
-            let mut told = told(epoch, &[("", Standing::Active)]);
-            told.config.ring_id = RingId(id);
-            Topology::of_ring(Ring::of(told, None))
+            let mut described = describe(epoch, &[("", Standing::Active)]);
+            described.config.ring_id = RingId(id);
+            Topology::of_ring(Ring::of(described, None))
         };
         let list = ["a:1".to_owned()];
         for (old, new, outdated) in [

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_of_another_type_or_version_is_told_with_its_key() {
+    fn a_value_of_another_type_or_version_is_reported_with_its_key() {
         let ann = User { name: "Ann".to_owned(), visits: 3 };
         assert_eq!(value(r#"{"name":"Ann","visits":3,"more":true}"#).json::<User>().unwrap(), ann);
         for (bytes, why) in [
@@ -163,21 +163,21 @@ mod tests {
     #[test]
     fn what_a_reason_quotes_neither_steers_a_terminal_nor_fills_it() {
         let long = format!(r#"{{"name":"\u001b[2J","visits":"\u001b[2J{}"}}"#, "x".repeat(100_000));
-        let told = value(&long).json::<User>().unwrap_err().to_string();
-        assert!(told.len() < 400 && !told.contains('\u{1b}'), "{told}");
+        let message = value(&long).json::<User>().unwrap_err().to_string();
+        assert!(message.len() < 400 && !message.contains('\u{1b}'), "{message}");
         #[derive(Debug, Deserialize)]
         enum Colour {
             Red,
         }
         assert!(matches!(value(r#""Red""#).json(), Ok(Colour::Red)));
-        let told = value(r#""\u001b[2J""#).json::<Colour>().unwrap_err().to_string();
-        assert!(told.contains("unknown variant `\\u{1b}[2J`"), "{told}");
+        let message = value(r#""\u001b[2J""#).json::<Colour>().unwrap_err().to_string();
+        assert!(message.contains("unknown variant `\\u{1b}[2J`"), "{message}");
     }
 
     #[test]
-    fn what_json_cannot_express_is_told() {
+    fn what_json_cannot_express_is_reported() {
         let error = serde_json::to_vec(&BTreeMap::from([((1, 2), 3)])).unwrap_err();
-        let told = wrong(b"map", "cannot be JSON", &error).to_string();
-        assert_eq!(told, "map: cannot be JSON: key must be a string");
+        let message = wrong(b"map", "cannot be JSON", &error).to_string();
+        assert_eq!(message, "map: cannot be JSON: key must be a string");
     }
 }

@@ -149,8 +149,8 @@ mod tests {
         for hit in hits {
             line.on_value(hit.as_bytes(), 0, None, hit.to_uppercase().as_bytes()).expect("it is due");
         }
-        let told = |value: Value| format!("{}={}", value.key.escape_ascii(), value.bytes.escape_ascii());
-        line.finish().map(|values| values.into_iter().map(told).collect()).collect()
+        let describe = |value: Value| format!("{}={}", value.key.escape_ascii(), value.bytes.escape_ascii());
+        line.finish().map(|values| values.into_iter().map(describe).collect()).collect()
     }
 
     #[test]
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn many_keys_are_told_apart() {
+    fn many_keys_are_kept_apart() {
         let mut all = Line::new(true);
         for number in 0..LINE_KEYS_MAX {
             all.add_reader([Bytes::from(format!("{}", number / 2))]);

@@ -199,8 +199,8 @@ mod tests {
         Ok(answered)
     }
 
-    fn told(waiting: Vec<Waiting>) -> Vec<String> {
-        let told = |mut answer: Waiting| match answer.try_recv() {
+    fn outcomes(waiting: Vec<Waiting>) -> Vec<String> {
+        let describe = |mut answer: Waiting| match answer.try_recv() {
             Ok(Ok(Answer::Values(values))) => {
                 values.iter().map(|value| value.bytes.escape_ascii().to_string()).collect()
             }
@@ -208,7 +208,7 @@ mod tests {
             Ok(Err(error)) => error.to_string(),
             Err(_) => "nothing".to_owned(),
         };
-        waiting.into_iter().map(told).collect()
+        waiting.into_iter().map(describe).collect()
     }
 
     #[test]
@@ -218,7 +218,7 @@ mod tests {
         assert_eq!(words, "touch t 1\r\nget a b\r\n");
         assert_eq!(hear(&mut flight, b"TOUCHED\r\nVALUE a 0 1\r\nA\r\nEND\r\n").unwrap(), 4);
         assert!(flight.is_empty());
-        assert_eq!(told(waiting), ["A", "Touched", "", "A"]);
+        assert_eq!(outcomes(waiting), ["A", "Touched", "", "A"]);
     }
 
     #[test]
@@ -228,8 +228,8 @@ mod tests {
         let (_, more) = said(&mut flight, vec![read("a")]);
         drop(waiting.remove(0));
         assert_eq!(hear(&mut flight, b"1\r\n2\r\nVALUE a 0 1\r\n1\r\nEND\r\n").unwrap(), 3);
-        assert_eq!(told(waiting), ["Number(2)"]);
-        assert_eq!(told(more), ["1"]);
+        assert_eq!(outcomes(waiting), ["Number(2)"]);
+        assert_eq!(outcomes(more), ["1"]);
     }
 
     #[test]
@@ -237,7 +237,7 @@ mod tests {
         let mut flight = Flight::default();
         let (_, waiting) = said(&mut flight, vec![read("a"), read("b")]);
         hear(&mut flight, b"SERVER_ERROR out of memory\r\n").unwrap();
-        assert_eq!(told(waiting), ["Failed(\"out of memory\")", "Failed(\"out of memory\")"]);
+        assert_eq!(outcomes(waiting), ["Failed(\"out of memory\")", "Failed(\"out of memory\")"]);
     }
 
     #[test]
@@ -259,6 +259,6 @@ mod tests {
         assert_eq!(words.find("incr b"), Some(10));
         assert_eq!(flight.fail(11, &Error::Closed), 3);
         let unsent = "nothing was sent: the connection ended before it was its turn";
-        assert_eq!(told(waiting), ["the server closed the connection", "the server closed the connection", unsent]);
+        assert_eq!(outcomes(waiting), ["the server closed the connection", "the server closed the connection", unsent]);
     }
 }

@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_caller_waits_for_room_and_is_told_when_the_queue_closes() {
+    async fn a_caller_waits_for_capacity_and_fails_when_the_queue_closes() {
         let queue = Queue::new(LIMITS);
         (0..3).for_each(|_| assert!(has_room(&queue, 1)));
         let free = async {
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_waits_when_no_connection_comes_about_is_told_so() {
+    async fn queued_requests_fail_if_no_connection_is_made() {
         let queue = Queue::new(LIMITS);
         let (waiting, answer) = job(1);
         assert!(matches!(queue.try_put(waiting), Ok(Ok(()))));

@@ -33,9 +33,9 @@ pub(crate) struct Discovered<'a> {
 pub(crate) async fn discover(link: &Link, known: &Discovered<'_>) -> Result<Topology, Error> {
     match ask(link, known, |request| request.config_get("ring")).await? {
         Answer::Config(text) => match read_ring_text(&text) {
-            Ok(Some(told)) => {
+            Ok(Some(description)) => {
                 let before = known.before.and_then(Topology::ring);
-                return Ok(Topology::of_ring(Ring::of(told, before)));
+                return Ok(Topology::of_ring(Ring::of(description, before)));
             }
             Ok(None) => return Ok(Topology::of_any_node(known.seeds)),
             // The format of a later release. The server is memring, and any of its nodes answers.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::ring::{Placement, RingConfig, RingMember};
-use memring_protocol::text::{ToldMember, ToldRing};
+use memring_protocol::text::{MemberHealth, RingDescription};
 use memring_protocol::version::Slot;
 use smallvec::SmallVec;
 
@@ -20,7 +20,7 @@ pub(crate) type ReplicaIndices = SmallVec<[usize; 4]>;
 /// A ring.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Ring {
-    told: ToldRing,
+    description: RingDescription,
     current: Arc<Placement>,
     /// Where the copies will be after the move under way.
     next: Option<Arc<Placement>>,
@@ -30,15 +30,15 @@ pub struct Ring {
 
 impl std::fmt::Debug for Ring {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Ring").field(&self.told).finish()
+        f.debug_tuple("Ring").field(&self.description).finish()
     }
 }
 
 impl Ring {
     /// Places all partitions. This takes some milliseconds, unless `before` has the same config.
-    pub fn of(told: ToldRing, before: Option<&Ring>) -> Self {
-        let config = &told.config;
-        let (current, next) = match before.filter(|before| before.told.config == *config) {
+    pub fn of(description: RingDescription, before: Option<&Ring>) -> Self {
+        let config = &description.config;
+        let (current, next) = match before.filter(|before| before.description.config == *config) {
             Some(before) => (Arc::clone(&before.current), before.next.clone()),
             None => {
                 let next = config.is_in_transition().then(|| Arc::new(Placement::next(config)));
@@ -50,17 +50,17 @@ impl Ring {
         for (place, member) in config.members.iter().enumerate() {
             places[member.slot.index()] = Some(place as u16);
         }
-        Self { told, current, next, places }
+        Self { description, current, next, places }
     }
 
     /// The agreed config: members with weights, zones and slots, N, vnodes, epoch.
     pub fn config(&self) -> &RingConfig {
-        &self.told.config
+        &self.description.config
     }
 
     /// Each member of the config with its health, in the config's order.
-    pub fn members(&self) -> impl Iterator<Item = (&RingMember, &ToldMember)> {
-        self.told.config.members.iter().zip(&self.told.members)
+    pub fn members(&self) -> impl Iterator<Item = (&RingMember, &MemberHealth)> {
+        self.description.config.members.iter().zip(&self.description.members)
     }
 
     /// Where the copies are now.
@@ -79,7 +79,7 @@ impl Ring {
             .replicas_of(partition)
             .iter()
             .filter_map(|slot| self.place(*slot))
-            .map(|at| &self.told.config.members[at])
+            .map(|at| &self.description.config.members[at])
     }
 
     fn place(&self, slot: Slot) -> Option<usize> {
@@ -108,12 +108,12 @@ impl Ring {
 
     /// The members as servers, in the config's order.
     pub(super) fn servers(&self) -> Vec<Server> {
-        let server = |(member, told): (&RingMember, &ToldMember)| Server {
+        let server = |(member, health): (&RingMember, &MemberHealth)| Server {
             name: member.name.to_string(),
-            address: told.client.map(|client| client.to_string()).unwrap_or_default(),
+            address: health.client.map(|client| client.to_string()).unwrap_or_default(),
             zone: member.share.zone.clone(),
-            state: told.state,
-            synced_permille: told.synced_permille,
+            state: health.state,
+            synced_permille: health.synced_permille,
         };
         self.members().map(server).collect()
     }
@@ -128,7 +128,7 @@ pub(crate) mod tests {
     use crate::topology::Topology;
 
     /// A ring of N = 3 of members with these zones and standings, named `n0` …, at `10.0.0.<number>:11211`, all well.
-    pub(crate) fn told(epoch: u64, members: &[(&str, Standing)]) -> ToldRing {
+    pub(crate) fn describe(epoch: u64, members: &[(&str, Standing)]) -> RingDescription {
         let config = RingConfig {
             ring_id: RingId(1),
             epoch: Epoch(epoch),
@@ -147,25 +147,27 @@ pub(crate) mod tests {
                 })
                 .collect(),
         };
-        let health = |number| ToldMember {
+        let health = |number| MemberHealth {
             client: format!("10.0.0.{number}:11211").parse().ok(),
             state: MemberState::Alive,
             synced_permille: 1000,
         };
-        ToldRing { members: (0..members.len()).map(health).collect(), config }
+        RingDescription { members: (0..members.len()).map(health).collect(), config }
     }
 
     #[test]
     fn replicas_are_those_of_the_servers_own_placement() {
-        let told =
-            told(1, &[("", Standing::Active), ("", Standing::Active), ("", Standing::Active), ("", Standing::Active)]);
-        let placement = Placement::current(&told.config);
-        let topology = Topology::of_ring(Ring::of(told.clone(), None));
+        let ring = describe(
+            1,
+            &[("", Standing::Active), ("", Standing::Active), ("", Standing::Active), ("", Standing::Active)],
+        );
+        let placement = Placement::current(&ring.config);
+        let topology = Topology::of_ring(Ring::of(ring.clone(), None));
         for number in 0..1000 {
             let key = format!("key-{number}");
             let slots = placement.replicas_of(Token::of(key.as_bytes()).partition());
             let expected: Vec<String> =
-                slots.iter().map(|slot| told.config.member(*slot).expect("a member").name.to_string()).collect();
+                slots.iter().map(|slot| ring.config.member(*slot).expect("a member").name.to_string()).collect();
             let found: Vec<&str> =
                 topology.replicas(key.as_bytes()).iter().map(|server| server.name.as_str()).collect();
             assert_eq!(found, expected, "{key}");
@@ -180,9 +182,9 @@ pub(crate) mod tests {
     #[test]
     fn while_a_member_joins_replicas_that_stay_come_before_those_that_go() {
         let active = ("", Standing::Active);
-        let told = told(2, &[active.clone(), active.clone(), active, ("", Standing::Joining)]);
-        let next = Placement::next(&told.config);
-        let topology = Topology::of_ring(Ring::of(told.clone(), None));
+        let ring = describe(2, &[active.clone(), active.clone(), active, ("", Standing::Joining)]);
+        let next = Placement::next(&ring.config);
+        let topology = Topology::of_ring(Ring::of(ring.clone(), None));
         let mut moving = 0;
         for number in 0..1000 {
             let key = format!("key-{number}");
@@ -190,7 +192,7 @@ pub(crate) mod tests {
             let stays: Vec<bool> = topology
                 .replica_indices(key.as_bytes())
                 .into_iter()
-                .map(|place| next.replicas_of(partition).contains(&told.config.members[place].slot))
+                .map(|place| next.replicas_of(partition).contains(&ring.config.members[place].slot))
                 .collect();
             assert_eq!(stays.len(), 3);
             assert!(stays.is_sorted_by(|a, b| a >= b), "{stays:?}");
@@ -203,13 +205,13 @@ pub(crate) mod tests {
     fn a_ring_that_differs_in_health_alone_is_not_placed_anew() {
         let active = ("", Standing::Active);
         let members = [active.clone(), active.clone(), active];
-        let before = Ring::of(told(3, &members), None);
-        let mut sick = told(3, &members);
+        let before = Ring::of(describe(3, &members), None);
+        let mut sick = describe(3, &members);
         sick.members[1].state = MemberState::Failed;
         let after = Ring::of(sick, Some(&before));
         assert!(Arc::ptr_eq(&before.current, &after.current));
         assert!(before != after && !after.servers()[1].is_up() && after.servers()[0].is_up());
-        let later = Ring::of(told(4, &members), Some(&after));
+        let later = Ring::of(describe(4, &members), Some(&after));
         assert!(!Arc::ptr_eq(&later.current, &after.current));
     }
 }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::{Buf, BytesMut};
 use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId, RingMember, Share, Standing};
 use memring_protocol::text::{
-    Command, MemberState, MetaCode, MetaFacts, Step, StoreVerb, TextLimits, ToldMember, ToldRing, meta_line, parse,
-    ring_text,
+    Command, MemberHealth, MemberState, MetaCode, MetaFacts, RingDescription, Step, StoreVerb, TextLimits, meta_line,
+    parse, ring_text,
 };
 use memring_protocol::version::Slot;
 use memring_tls::{SecureStream, ServerConfig, Session};
@@ -268,8 +268,8 @@ pub(crate) fn ring_of(epoch: u64, addresses: &[SocketAddr]) -> String {
         members: (0..addresses.len()).map(member).collect(),
     };
     let health =
-        |client: &SocketAddr| ToldMember { client: Some(*client), state: MemberState::Alive, synced_permille: 1000 };
-    ring_text(Some(&ToldRing { config, members: addresses.iter().map(health).collect() }))
+        |client: &SocketAddr| MemberHealth { client: Some(*client), state: MemberState::Alive, synced_permille: 1000 };
+    ring_text(Some(&RingDescription { config, members: addresses.iter().map(health).collect() }))
 }
 
 /// Waits until something holds; fails if that takes far longer than it may.

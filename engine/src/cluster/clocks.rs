@@ -148,7 +148,7 @@ impl Clocks {
         let count = all.len();
         let Some(base) = median(all.clone()) else { return Start::Settle(own) };
         let near = all.iter().filter(|other| other.abs_diff(base) <= APART_MAX_MS).count();
-        if near * 2 > count { Start::Settle(base) } else { Start::Apart(self.told_apart(now, own)) }
+        if near * 2 > count { Start::Settle(base) } else { Start::Apart(self.describe_skew(now, own)) }
     }
 
     /// The base that a node with a settled time should move to; `None`: stay.
@@ -182,7 +182,7 @@ impl Clocks {
         self.readings.values().filter(move |reading| is_fresh(reading, now))
     }
 
-    fn told_apart(&self, now: Mono, own: u64) -> String {
+    fn describe_skew(&self, now: Mono, own: u64) -> String {
         let apart = self.readings.iter().filter(|(_, reading)| is_fresh(reading, now));
         let apart: Vec<String> = apart
             .map(|(name, reading)| {

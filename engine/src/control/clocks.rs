@@ -19,7 +19,7 @@ use crate::effect::Effect;
 use crate::now::{ClusterTime, Mono, Now, OwnClock};
 
 /// How often the log repeats why no ring is founded.
-const TELL_EVERY: Duration = Duration::from_secs(10);
+const SKEW_LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// How long a node that knows of a ring waits for the clock of any of its members.
 const ALONE_FOR: Duration = Duration::from_secs(10);
@@ -51,14 +51,14 @@ impl Control {
         }
         match self.weigh_founding(now, own) {
             // The node that told of the ring has a clock: wait for it.
-            _ if self.is_told_but_hears_nobody(now) => {}
+            _ if self.awaits_ring_clock(now) => {}
             Start::Settle(base) if self.time.clocks.has_settled() || self.time.held.is_some() => {
                 self.settle_time(now, base, effects);
             }
             // The clocks agreed when the ring was founded.
             Start::Apart(_) if self.time.held.is_some() => self.settle_time(now, own, effects),
-            Start::Apart(why) if self.time.told_apart_at.is_none_or(|at| now.mono.since(at) >= TELL_EVERY) => {
-                self.time.told_apart_at = Some(now.mono);
+            Start::Apart(why) if self.time.skew_logged_at.is_none_or(|at| now.mono.since(at) >= SKEW_LOG_EVERY) => {
+                self.time.skew_logged_at = Some(now.mono);
                 tracing::error!("{why}");
             }
             Start::Settle(_) | Start::Apart(_) | Start::Listen => {}
@@ -91,7 +91,7 @@ impl Control {
     }
 
     /// Whether this node knows of a ring of others, but has heard none of their clocks.
-    fn is_told_but_hears_nobody(&self, now: Now) -> bool {
+    fn awaits_ring_clock(&self, now: Now) -> bool {
         self.time.held.as_ref().is_some_and(|(config, since)| {
             config.members.len() > 1 && self.time.clocks.is_silent(now.mono) && now.mono.since(*since) < ALONE_FOR
         })

@@ -40,13 +40,13 @@ impl Watch {
 
     /// Whether a peer knows this news of the node, and the node knows the peer's state.
     pub(super) fn is_up_to_date(&self, peer: SocketAddr, news: u64) -> bool {
-        self.peers.get(&peer).is_some_and(|watched| watched.told >= news && watched.heard)
+        self.peers.get(&peer).is_some_and(|watched| watched.acked_version >= news && watched.heard)
     }
 
     /// A peer has told its state and has received this news.
     pub(super) fn note_exchange(&mut self, peer: SocketAddr, news: u64) {
         let watched = self.peers.entry(peer).or_default();
-        (watched.told, watched.heard) = (news.max(watched.told), true);
+        (watched.acked_version, watched.heard) = (news.max(watched.acked_version), true);
     }
 
     pub(super) fn retain(&mut self, keep: impl Fn(&SocketAddr) -> bool) {

@@ -54,7 +54,7 @@ impl Control {
             self.in_company_at = now.mono;
         } else if ring_before.is_some_and(|before| before != layout.config.ring_id) {
             // A copy made in another ring is worthless in this one.
-            self.synced_told = Epoch(0);
+            self.reported_epoch = Epoch(0);
             Partition::all().for_each(|partition| self.note_ownership(&layout, partition, false));
         }
         for partition in Partition::all() {
@@ -179,8 +179,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn zones_that_are_uneven_or_missing_are_told() {
-        let told = |zones: &[(&str, u32)]| {
+    fn zones_that_are_uneven_or_missing_are_reported() {
+        let warning = |zones: &[(&str, u32)]| {
             let members = zones.iter().enumerate().map(|(number, (zone, weight))| RingMember {
                 name: NodeName::new(&format!("n{number}")).expect("a legal name"),
                 slot: Slot::new(number as u16).expect("few nodes"),
@@ -191,11 +191,11 @@ mod tests {
             let members = members.collect();
             uneven_zones(&RingConfig { ring_id, epoch: Epoch(1), cluster, replicas: 3, vnodes: 256, members })
         };
-        assert_eq!(told(&[("", 100), ("", 50)]), None);
-        assert_eq!(told(&[("a", 100), ("b", 50), ("b", 50)]), None);
-        assert_eq!(told(&[("a", 100), ("a", 50)]), None, "one zone is none");
-        let uneven = told(&[("a", 100), ("b", 100), ("b", 50)]).expect("uneven");
+        assert_eq!(warning(&[("", 100), ("", 50)]), None);
+        assert_eq!(warning(&[("a", 100), ("b", 50), ("b", 50)]), None);
+        assert_eq!(warning(&[("a", 100), ("a", 50)]), None, "one zone is none");
+        let uneven = warning(&[("a", 100), ("b", 100), ("b", 50)]).expect("uneven");
         assert!(uneven.contains("a 1, b 1.5"), "{uneven}");
-        assert!(told(&[("a", 100), ("", 100)]).is_some_and(|text| text.contains("no zone")));
+        assert!(warning(&[("a", 100), ("", 100)]).is_some_and(|text| text.contains("no zone")));
     }
 }

@@ -47,7 +47,7 @@ pub(super) struct Timekeeping {
     pub(super) settled: bool,
     /// A config that arrived before the node knew the time, and when the first such config came.
     pub(super) held: Option<(Arc<RingConfig>, Mono)>,
-    pub(super) told_apart_at: Option<Mono>,
+    pub(super) skew_logged_at: Option<Mono>,
     pub(super) warned: bool,
 }
 
@@ -98,7 +98,7 @@ pub(super) struct Watched {
     /// When the last answered ping was sent.
     pub(super) answered_at: Option<Mono>,
     /// The number of this node's news that the peer has received.
-    pub(super) told: u64,
+    pub(super) acked_version: u64,
     /// Whether the peer has told its state since this node knows it.
     pub(super) heard: bool,
 }
@@ -118,7 +118,7 @@ pub(super) struct Watch {
 pub(super) struct News {
     /// Its number; 0: there is none.
     pub(super) number: u64,
-    pub(super) told: (u16, FlushState, u64),
+    pub(super) advertised: (u16, FlushState, u64),
 }
 
 /// How fast copies are fetched, and in which order.
@@ -248,7 +248,7 @@ pub struct Control {
     pub(super) news: News,
     pub(super) prefix_sync: PrefixSync,
     /// The config for which the keeper knows that everything is copied.
-    pub(super) synced_told: Epoch,
+    pub(super) reported_epoch: Epoch,
     pub(super) members_changed: bool,
     /// This node's own departure, if it was told to go.
     pub(super) departing: Option<Departing>,
@@ -268,8 +268,8 @@ impl Control {
             name: settings.name.clone(),
             generation: settings.generation,
             peer: settings.peer,
-            client_port: settings.told_client_port,
-            admin_port: settings.told_admin_port,
+            client_port: settings.advertised_client_port,
+            admin_port: settings.advertised_admin_port,
         };
         let keeper = new_keeper(settings, saved.is_some());
         let mut membership = Membership::new(id, &settings.cluster, MembershipConfig::default(), settings.seed);
@@ -305,7 +305,7 @@ impl Control {
             rounds: Rounds::default(),
             news: News::default(),
             prefix_sync: PrefixSync::default(),
-            synced_told: Epoch(0),
+            reported_epoch: Epoch(0),
             members_changed: true,
             departing: None,
             copies_asked: CopiesAsked::new(),

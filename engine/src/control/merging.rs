@@ -129,6 +129,6 @@ impl Control {
         self.calls.clear();
         self.absent_since.clear();
         self.judged_standings.clear();
-        (self.synced_told, self.time.held) = (Epoch(0), None);
+        (self.reported_epoch, self.time.held) = (Epoch(0), None);
     }
 }

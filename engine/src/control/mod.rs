@@ -53,7 +53,7 @@ use crate::replica::plausible::{is_plausible_reply, is_plausible_request};
 use crate::report::stats;
 use crate::state::peers::CALL_TIMEOUT;
 use crate::store::{DiskRead, Known, Loaded};
-use crate::trace::{self, Teller};
+use crate::trace::{self, Tracer};
 
 impl Control {
     /// Sets a `--join` that consists of addresses. [`Control::set_join`] also takes names.
@@ -87,7 +87,7 @@ impl Control {
             return;
         }
         if trace::is_on() {
-            self.teller().request(link, id, &request);
+            self.tracer().request(link, id, &request);
         }
         let reply = match request {
             request if !is_plausible_request(now.cluster, &request) => {
@@ -160,7 +160,7 @@ impl Control {
             return;
         }
         if trace::is_on() {
-            self.teller().reply(from, id, &reply);
+            self.tracer().reply(from, id, &reply);
         }
         let Some(call) = self.calls.extract_if(id..=id, |_, call| call.peer == from).next().map(|(_, call)| call)
         else {
@@ -290,11 +290,11 @@ impl Control {
             self.availability.update(now.mono, &self.shared, &self.membership);
         }
         if trace::is_on() {
-            self.teller().effects(effects);
+            self.tracer().effects(effects);
         }
     }
 
-    fn teller(&self) -> Teller<'_> {
-        Teller::new(self.shared.settings(), None)
+    fn tracer(&self) -> Tracer<'_> {
+        Tracer::new(self.shared.settings(), None)
     }
 }

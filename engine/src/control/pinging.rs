@@ -110,9 +110,9 @@ impl Control {
 
     fn note_news(&mut self) {
         let synced_permille = self.shared.synced_permille.load(std::sync::atomic::Ordering::Relaxed);
-        let told = (synced_permille, self.shared.store.flush(), self.shared.store.prefixes().digest());
-        if self.news.number == 0 || self.news.told != told {
-            self.news = News { number: self.news.number + 1, told };
+        let current = (synced_permille, self.shared.store.flush(), self.shared.store.prefixes().digest());
+        if self.news.number == 0 || self.news.advertised != current {
+            self.news = News { number: self.news.number + 1, advertised: current };
         }
     }
 

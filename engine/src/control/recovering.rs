@@ -173,8 +173,8 @@ impl Control {
             }
         }
         self.fetching.log.on_pending(now.mono, self.recovery.len());
-        if self.recovery.is_empty() && self.synced_told < epoch && self.shared.topology().me().is_some() {
-            self.synced_told = epoch;
+        if self.recovery.is_empty() && self.reported_epoch < epoch && self.shared.topology().me().is_some() {
+            self.reported_epoch = epoch;
             let mut out = Vec::new();
             self.keeper.on_synced(now.mono, epoch, &mut out);
             self.take_ring(now, out, effects);

@@ -39,7 +39,7 @@ impl Control {
         self.ticks.last = Some(now.mono);
         self.keep_time(now, effects);
         self.watch_rings(now);
-        self.tell_waiting(now);
+        self.publish_wait_reason(now);
         self.keep_awake(now);
         let watches = self.ping_peers(now, effects);
         self.judge_health(now, since >= BEAT_MISSED);

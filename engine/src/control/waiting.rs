@@ -7,7 +7,7 @@ use crate::now::Now;
 
 impl Control {
     /// Runs at each tick.
-    pub(super) fn tell_waiting(&self, now: Now) {
+    pub(super) fn publish_wait_reason(&self, now: Now) {
         if self.shared.topology().me().is_some() {
             return self.shared.set_waiting(None);
         }

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 
 use memring_protocol::ring::{MemberState, RingMember};
-use memring_protocol::text::{Response, ToldMember, ToldRing, ring_text};
+use memring_protocol::text::{MemberHealth, Response, RingDescription, ring_text};
 
 use crate::state::{Shared, Topology};
 
@@ -37,33 +37,33 @@ fn start_of(shared: &Shared, topology: &Topology, member: &RingMember) -> u64 {
 }
 
 /// `config get ring`: see [`ring_text`].
-pub(crate) fn told_ring(shared: &Shared) -> Response {
+pub(crate) fn advertised_ring(shared: &Shared) -> Response {
     let topology = shared.topology();
-    let told = topology.layout().map(|layout| ToldRing {
+    let ring = topology.layout().map(|layout| RingDescription {
         config: (*layout.config).clone(),
-        members: layout.config.members.iter().map(|member| told_member(shared, &topology, member)).collect(),
+        members: layout.config.members.iter().map(|member| advertised_member(shared, &topology, member)).collect(),
     });
     // A client cannot use a ring without a node that it can reach. It keeps the address that it has.
-    let told = told.filter(|told| told.members.iter().any(|member| member.client.is_some()));
-    config_text("ring", &ring_text(told.as_ref()))
+    let ring = ring.filter(|ring| ring.members.iter().any(|member| member.client.is_some()));
+    config_text("ring", &ring_text(ring.as_ref()))
 }
 
-fn told_member(shared: &Shared, topology: &Topology, member: &RingMember) -> ToldMember {
+fn advertised_member(shared: &Shared, topology: &Topology, member: &RingMember) -> MemberHealth {
     let client = client_address(shared, topology, member);
     if Some(member.slot) == topology.me() {
         let synced_permille = shared.synced_permille.load(Ordering::Relaxed);
-        return ToldMember { client, state: MemberState::Alive, synced_permille };
+        return MemberHealth { client, state: MemberState::Alive, synced_permille };
     }
     let state = topology.peer(member.slot).map(|peer| peer.state).unwrap_or_default();
     let synced_permille = shared.heard.get(member.name.as_str()).map_or(0, |heard| heard.synced_permille);
-    ToldMember { client, state, synced_permille }
+    MemberHealth { client, state, synced_permille }
 }
 
 /// The address at which clients reach a member, if it is known and valid for all of them: on another host a loopback
 /// address means that host.
 fn client_address(shared: &Shared, topology: &Topology, member: &RingMember) -> Option<SocketAddr> {
     let (ip, port) = if Some(member.slot) == topology.me() {
-        (shared.settings().peer.ip(), shared.settings().told_client_port)
+        (shared.settings().peer.ip(), shared.settings().advertised_client_port)
     } else {
         let port = shared.heard.get(member.name.as_str())?.client_port;
         (topology.peer(member.slot)?.address.ip(), port)

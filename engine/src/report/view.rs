@@ -186,8 +186,10 @@ fn row(shared: &Shared, topology: &Topology, member: &memring_protocol::ring::Ri
             generation: settings.generation,
             epoch: topology.epoch(),
             synced_permille,
-            client_port: Some(settings.told_client_port).filter(|port| *port != 0).unwrap_or(settings.client_port),
-            admin_port: settings.told_admin_port,
+            client_port: Some(settings.advertised_client_port)
+                .filter(|port| *port != 0)
+                .unwrap_or(settings.client_port),
+            admin_port: settings.advertised_admin_port,
         }
     } else {
         shared.heard.get(member.name.as_str()).map(|heard| heard.clone()).unwrap_or_default()
@@ -200,7 +202,7 @@ fn row(shared: &Shared, topology: &Topology, member: &memring_protocol::ring::Ri
     };
     MemberRow {
         name: member.name.to_string(),
-        state: told_state(&member.standing, state),
+        state: state_name(&member.standing, state),
         zone: member.share.zone.clone(),
         weight: f64::from(member.share.weight) / 100.0,
         client: at(Some(heard.client_port)),
@@ -212,7 +214,7 @@ fn row(shared: &Shared, topology: &Topology, member: &memring_protocol::ring::Ri
     }
 }
 
-fn told_state(standing: &Standing, state: MemberState) -> &'static str {
+fn state_name(standing: &Standing, state: MemberState) -> &'static str {
     match (state, standing) {
         (MemberState::Failed | MemberState::Unknown, _) => "failed",
         (MemberState::Restarting, _) => "restarting",

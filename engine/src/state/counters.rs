@@ -295,20 +295,20 @@ mod tests {
         second.class(2).get_hits.increment();
         second.takeovers.increment();
         sets.control.partitions_refounded.add(5);
-        let told = || {
+        let reported = || {
             let sums = sets.sums();
             let classes = (sums.class(1).get_hits.value(), sums.class(2).get_hits.value());
             (sums.cmd_get.value(), classes, sums.takeovers.value(), sums.partitions_refounded.value())
         };
-        assert_eq!(told(), (7, (0, 2), 1, 5));
+        assert_eq!(reported(), (7, (0, 2), 1, 5));
         sets.reset();
-        assert_eq!(told(), (0, (0, 0), 1, 5));
+        assert_eq!(reported(), (0, (0, 0), 1, 5));
         first.cmd_get.increment();
         first.class(1).get_hits.increment();
-        assert_eq!(told(), (1, (1, 0), 1, 5));
+        assert_eq!(reported(), (1, (1, 0), 1, 5));
         sets.reset();
         second.cmd_get.add(2);
-        assert_eq!(told(), (2, (0, 0), 1, 5));
+        assert_eq!(reported(), (2, (0, 0), 1, 5));
     }
 
     #[test]

@@ -107,8 +107,8 @@ mod tests {
         details.clear();
         details.note_delete(b":x");
         details.note_store(b"a:b:c");
-        let mut told = Vec::new();
-        details.each(|prefix, tally| told.push((prefix.to_vec(), tally.sets, tally.deletes)));
-        assert_eq!(told, [(b"".to_vec(), 0, 1), (b"a".to_vec(), 1, 0)]);
+        let mut reported = Vec::new();
+        details.each(|prefix, tally| reported.push((prefix.to_vec(), tally.sets, tally.deletes)));
+        assert_eq!(reported, [(b"".to_vec(), 0, 1), (b"a".to_vec(), 1, 0)]);
     }
 }

@@ -11,6 +11,7 @@ mod drain;
 mod explain;
 mod key_reports;
 mod levels;
+pub(crate) mod list_version;
 mod live_levels;
 mod memory_limit;
 mod namespaces;
@@ -24,7 +25,6 @@ mod saved_copies;
 mod settings;
 pub mod snapshot;
 pub(crate) mod standings;
-pub(crate) mod told;
 pub(crate) mod topology;
 mod wall;
 mod wanted;
@@ -50,6 +50,7 @@ use self::details::Details;
 pub use self::drain::{DrainState, DrainView};
 use self::key_reports::{DroppedKeys, FailedWrites};
 pub use self::levels::{LevelsView, NamespaceView};
+use self::list_version::AdvertisedList;
 pub use self::live_levels::Levels;
 use self::live_levels::LiveLevels;
 pub use self::namespaces::NamespaceFigures;
@@ -62,7 +63,6 @@ pub use self::process::ProcessFacts;
 use self::saved_copies::SavedCopies;
 pub use self::settings::{Namespace, Repeated, Settings, TlsSettings, Unmet};
 use self::standings::Standings;
-use self::told::LastTold;
 use self::topology::TopologyView;
 pub use self::topology::{Layout, Topology};
 use self::wanted::Wanted;
@@ -130,7 +130,7 @@ pub struct Shared {
     /// By name.
     pub(crate) heard: SharedMap<String, Heard>,
     /// The last list of nodes that clients were told.
-    pub(crate) last_told: Mutex<LastTold>,
+    pub(crate) advertised_list: Mutex<AdvertisedList>,
     pub(crate) process: ArcSwap<ProcessFacts>,
     /// The facts at the last `stats reset`: their counts start there.
     pub(crate) process_at_reset: ArcSwap<ProcessFacts>,
@@ -160,7 +160,7 @@ pub struct Shared {
     /// Bits of the kinds of events that somebody watches.
     watched: AtomicU8,
     /// Whether the log has said that values can be too large.
-    told_too_large: AtomicBool,
+    logged_too_large: AtomicBool,
     /// Whether the store has items of the process's last run.
     pub(crate) restored: AtomicBool,
     /// What the last run knew of the copies that it saved, until the control thread starts.
@@ -204,7 +204,7 @@ impl Shared {
             awake_until: AtomicU64::new(ALWAYS),
             peers: Peers::default(),
             heard: SharedMap::default(),
-            last_told: Mutex::default(),
+            advertised_list: Mutex::default(),
             process: ArcSwap::default(),
             process_at_reset: ArcSwap::default(),
             details: Details::default(),
@@ -223,7 +223,7 @@ impl Shared {
             waiting: ArcSwapOption::empty(),
             other_rings: Mutex::default(),
             watched: AtomicU8::new(WatchKinds::NONE.bits()),
-            told_too_large: AtomicBool::new(false),
+            logged_too_large: AtomicBool::new(false),
             restored: AtomicBool::new(false),
             saved: Mutex::default(),
             settings,
@@ -282,8 +282,8 @@ impl Shared {
     }
 
     /// Logs the first value that is too large, because memcached's limit is higher.
-    pub(crate) fn tell_too_large(&self) {
-        if !self.told_too_large.swap(true, Ordering::Relaxed) {
+    pub(crate) fn log_too_large(&self) {
+        if !self.logged_too_large.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 "a value was refused as too large: a key and its value may have {} bytes together (-I, --max-item-size); \
                  stats counts further refusals as store_too_large",

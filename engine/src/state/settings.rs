@@ -156,13 +156,13 @@ pub struct Settings {
     /// The TCP port for clients; 0 if there is none.
     pub client_port: u16,
     /// The port for clients that others are told, at the address of `peer`; 0 if clients cannot use it.
-    pub told_client_port: u16,
+    pub advertised_client_port: u16,
     /// Whether clients may come from other hosts. If so, the addresses that they get must work there too.
     pub serves_other_hosts: bool,
     /// The port of its admin HTTP.
     pub admin_port: u16,
     /// The admin port that others are told, at the address of `peer`.
-    pub told_admin_port: u16,
+    pub advertised_admin_port: u16,
     /// The time of its start in unix milliseconds, which rises from run to run.
     pub generation: u64,
     /// The source of all its random choices.
@@ -224,8 +224,8 @@ impl Settings {
             tls: TlsSettings::default(),
             peer: SocketAddr::from(([127, 0, 0, 1], 11212)),
             client_port: 11211,
-            told_client_port: 11211,
-            told_admin_port: 11213,
+            advertised_client_port: 11211,
+            advertised_admin_port: 11213,
             serves_other_hosts: false,
             admin_port: 11213,
             generation: 1,

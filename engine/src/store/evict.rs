@@ -118,7 +118,7 @@ impl Shard {
     #[cold]
     pub(super) fn take_from(&mut self, moment: Moment, work: &mut Work, pool: usize) -> Step {
         let step = self.take_next(moment, work, pool);
-        self.tell_share(pool);
+        self.report_pool_usage(pool);
         step
     }
 

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_every_length_are_told_apart() {
+    fn keys_of_every_length_are_distinguished() {
         let mut hot = HotKeys::new();
         let long = [b'k'; KEY_BYTES_MAX];
         let keys = [&b"k"[..], b"kk", b"kkkkkkk", b"kkkkkkkk", b"kkkkkkkk\0", &long[..249], &long];

@@ -38,17 +38,17 @@ pub(super) struct Namespaces {
     pub(super) shares: Arc<Shares>,
     pub(super) stats: Box<[NamespaceStats]>,
     /// What the shares know of each pool here.
-    pub(super) told: Vec<usize>,
+    pub(super) reported: Vec<usize>,
 }
 
 impl Namespaces {
     pub(super) fn new(shares: &Arc<Shares>) -> Self {
         let stats = vec![NamespaceStats::default(); shares.places()].into();
-        Self { shares: Arc::clone(shares), stats, told: vec![0] }
+        Self { shares: Arc::clone(shares), stats, reported: vec![0] }
     }
 
     pub(super) fn bytes(&self) -> usize {
-        allocation(size_of::<Self>()) + allocation(size_of_val(&*self.stats)) + allocation(size_of_val(&*self.told))
+        allocation(size_of::<Self>()) + allocation(size_of_val(&*self.stats)) + allocation(size_of_val(&*self.reported))
     }
 
     pub(super) fn reset(&mut self) {

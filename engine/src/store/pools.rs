@@ -9,7 +9,7 @@ use super::shard::Shard;
 use super::shares::OTHERS;
 
 /// A pool's account is told of so many bytes at once, so that shards seldom write to the same cache line.
-const TOLD_BYTES: usize = 4 << 10;
+const REPORT_STEP_BYTES: usize = 4 << 10;
 
 impl Shard {
     /// Tells items of these namespaces apart from now on.
@@ -21,9 +21,9 @@ impl Shard {
     /// Has so many pools, if there were fewer.
     pub(super) fn part(&mut self, pools: usize) {
         let Some(namespaces) = &mut self.namespaces else { return };
-        if pools > namespaces.told.len() {
+        if pools > namespaces.reported.len() {
             self.fixed_bytes -= namespaces.bytes() + self.logs.bytes();
-            namespaces.told.resize(pools, 0);
+            namespaces.reported.resize(pools, 0);
             self.logs.part(pools);
             self.fixed_bytes += namespaces.bytes() + self.logs.bytes();
         }
@@ -68,7 +68,7 @@ impl Shard {
     fn giving_among_many(&self) -> usize {
         let Some(namespaces) = &self.namespaces else { return OTHERS };
         let is_there = |pool: &usize| self.pool(*pool).iter().any(|log| log.segments() > 0);
-        let pools = (0..namespaces.told.len()).filter(is_there);
+        let pools = (0..namespaces.reported.len()).filter(is_there);
         pools.max_by_key(|&pool| namespaces.shares.rank(pool)).unwrap_or(OTHERS)
     }
 
@@ -84,25 +84,25 @@ impl Shard {
 
     /// Bytes by which a pool would be above its maximum with so many more.
     pub(super) fn excess_of(&mut self, pool: usize, more: usize) -> usize {
-        self.tell_share(pool);
+        self.report_pool_usage(pool);
         self.namespaces.as_ref().map_or(0, |namespaces| namespaces.shares.excess(pool, more))
     }
 
     /// Tells the shares what a pool holds, if that has changed by much.
-    pub(super) fn tell_share(&mut self, pool: usize) {
+    pub(super) fn report_pool_usage(&mut self, pool: usize) {
         let weight = self.pool_weight(pool);
         if let Some(namespaces) = &mut self.namespaces
-            && weight.abs_diff(namespaces.told[pool]) >= TOLD_BYTES
+            && weight.abs_diff(namespaces.reported[pool]) >= REPORT_STEP_BYTES
         {
-            namespaces.shares.note(pool, namespaces.told[pool], weight);
-            namespaces.told[pool] = weight;
+            namespaces.shares.note(pool, namespaces.reported[pool], weight);
+            namespaces.reported[pool] = weight;
         }
     }
 
     /// Tells the shares what all pools hold.
-    pub(super) fn tell_shares(&mut self) {
+    pub(super) fn report_usage(&mut self) {
         if !self.has_one_pool() {
-            (0..self.logs.pools()).for_each(|pool| self.tell_share(pool));
+            (0..self.logs.pools()).for_each(|pool| self.report_pool_usage(pool));
         }
     }
 

@@ -93,7 +93,7 @@ impl Shard {
         self.cap_tombstones(moment);
         self.clean_dead(moment, CLEANED_BYTES_MAX);
         self.clean_stubs(moment);
-        self.tell_shares();
+        self.report_usage();
         if second_of(moment.now) >= self.hot_age_at_s {
             self.hot_age_at_s = second_of(moment.now) + HOT_LIFE_S;
             self.hot.age();

@@ -15,7 +15,7 @@ fn watched(kinds: &[WatchKinds]) -> Alone {
 }
 
 #[test]
-fn nothing_is_told_where_nobody_watches() {
+fn nothing_is_emitted_while_nobody_watches() {
     let mut alone = Alone::founded();
     for line in ["set a 0 0 1\r\nx\r\n", "get a b\r\n", "mg a v\r\n", "gat 5 a\r\n", "md a\r\n", "delete b\r\n"] {
         assert_eq!(alone.request(line).1, [], "{line:?}");
@@ -23,7 +23,7 @@ fn nothing_is_told_where_nobody_watches() {
 }
 
 #[test]
-fn only_the_kinds_that_are_watched_are_told() {
+fn only_the_kinds_that_are_watched_are_emitted() {
     let count = |events: &[Event], kind| events.iter().filter(|event| event.kind() == kind).count();
     for (kind, expected) in [(WatchKinds::FETCHERS, 7), (WatchKinds::MUTATIONS, 2), (WatchKinds::DELETIONS, 1)] {
         let mut alone = watched(&[kind]);
@@ -73,7 +73,7 @@ fn an_event_names_connection_key_size_and_outcome() {
 }
 
 #[test]
-fn whoever_meets_a_dead_item_is_told_why_it_is_not_there() {
+fn a_lookup_of_a_dead_item_reports_why_it_is_missing() {
     let status = |events: &[Event]| match events {
         [Event::Fetched { found, .. }] => *found,
         other => panic!("{other:?}"),
@@ -94,14 +94,14 @@ fn whoever_meets_a_dead_item_is_told_why_it_is_not_there() {
 }
 
 #[test]
-fn values_that_are_not_received_are_told() {
+fn discarded_values_are_reported() {
     let mut alone = watched(&[WatchKinds::MUTATIONS]);
     for (line, word) in [("set big 0 0 20000\r\n", StoreWord::Set), ("add big 0 0 20000\r\n", StoreWord::Unknown)] {
         let Step::TooLarge { key, removes, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("not too large") };
         let (_, events) = alone.ask(|node, now, ticket, effects| {
             node.on_unkept(now, ticket, Unkept::TooLarge, &key, removes, effects);
         });
-        let told = Event::Stored {
+        let reported = Event::Stored {
             connection: 9,
             key: "big".into(),
             status: StoreStatus::TooLarge,
@@ -110,35 +110,35 @@ fn values_that_are_not_received_are_told() {
             class: 0,
             size: 0,
         };
-        assert_eq!(events, std::slice::from_ref(&told));
+        assert_eq!(events, std::slice::from_ref(&reported));
         let (response, events) = alone.ask(|node, now, ticket, effects| {
             node.on_unkept(now, ticket, Unkept::NoMemory, &key, removes, effects);
         });
         assert_eq!(response, Response::Failed(ErrorReply::OutOfMemoryStoring));
-        let Event::Stored { connection, key, word, ttl_s, class, size, .. } = told else { panic!("it is a store") };
+        let Event::Stored { connection, key, word, ttl_s, class, size, .. } = reported else { panic!("it is a store") };
         let status = StoreStatus::NoMemory;
         assert_eq!(events, [Event::Stored { connection, key, status, word, ttl_s, class, size }]);
     }
 }
 
 #[test]
-fn every_eviction_is_told_or_counted() {
+fn every_eviction_is_reported_or_counted() {
     let mut alone = watched(&[WatchKinds::EVICTIONS]);
-    let (value, mut told) = ("x".repeat(5000), 0);
+    let (value, mut reported) = ("x".repeat(5000), 0);
     for number in 0..500 {
         for event in alone.request(&format!("set key{number} 0 100 5000\r\n{value}\r\n")).1 {
             match event {
                 Event::Evicted { key, fetched: false, ttl_s: 100, idle_s: 0, size: 5000, .. } => {
                     assert!(key.starts_with(b"key"));
-                    told += 1;
+                    reported += 1;
                 }
-                Event::EvictionsMissed(count) => told += count,
+                Event::EvictionsMissed(count) => reported += count,
                 other => panic!("{other:?}"),
             }
         }
     }
-    assert!(told > 100, "{told}");
-    assert_eq!(told, alone.shared.store.stats().evictions);
+    assert!(reported > 100, "{reported}");
+    assert_eq!(reported, alone.shared.store.stats().evictions);
 }
 
 #[test]

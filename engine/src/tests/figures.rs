@@ -30,23 +30,24 @@ impl Alone {
         // Leaked, for commands borrow their lines.
         let lines: Vec<&'static str> = lines.iter().map(|line| &*(*line).to_owned().leak()).collect();
         let commands: Vec<_> = lines.iter().map(command).collect();
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         let mut out = BytesMut::new();
-        let answered =
-            self.node.answer_together(self.now, &commands, None, 1 << 20, &mut out, |_, answered| told.push(answered));
-        (answered, told)
+        let answered = self
+            .node
+            .answer_together(self.now, &commands, None, 1 << 20, &mut out, |_, answered| reported.push(answered));
+        (answered, reported)
     }
 
     fn reads(&self) -> Vec<(Option<String>, u64, u64)> {
-        let tell = |NamespaceFigures { prefix, hits, misses, .. }: NamespaceFigures| {
+        let describe = |NamespaceFigures { prefix, hits, misses, .. }: NamespaceFigures| {
             (prefix.map(|prefix| String::from_utf8(prefix).expect("text")), hits, misses)
         };
-        report::figures(&self.shared, self.now.cluster).namespaces.into_iter().map(tell).collect()
+        report::figures(&self.shared, self.now.cluster).namespaces.into_iter().map(describe).collect()
     }
 }
 
 #[test]
-fn a_node_alone_tells_that_it_has_all() {
+fn a_single_node_reports_that_it_has_all_partitions() {
     let mut alone = Alone::founded();
     alone.request("set a 0 0 1\r\nx\r\n");
     let figures = report::figures(&alone.shared, alone.now.cluster);
@@ -60,14 +61,14 @@ fn a_node_alone_tells_that_it_has_all() {
 }
 
 #[test]
-fn before_there_is_a_ring_there_is_nothing_to_tell() {
+fn before_there_is_a_ring_there_is_nothing_to_report() {
     let figures = report::figures(&Shared::new(settings()), START);
     assert_eq!((figures.epoch, figures.replicas, figures.partitions, figures.partitions_led), (0, 0, (0, 0), 0));
     assert!(!figures.is_ready && figures.members.iter().all(|(_, count)| *count == 0));
 }
 
 #[test]
-fn reads_are_told_by_namespace_however_they_are_answered() {
+fn reads_are_counted_by_namespace_however_they_are_answered() {
     let mut alone = with_namespaces(&[("a:", None), ("a:b", None)]);
     let none = (None, 0, 0);
     assert_eq!(alone.reads(), [none, (Some("a:".into()), 0, 0), (Some("a:b".into()), 0, 0)]);
@@ -87,7 +88,7 @@ fn reads_are_told_by_namespace_however_they_are_answered() {
 }
 
 #[test]
-fn a_prefix_that_is_given_twice_is_told_once() {
+fn a_prefix_that_is_given_twice_is_reported_once() {
     let mut alone = with_namespaces(&[("a:", None), ("a:", None)]);
     alone.request("get a:1\r\n");
     assert_eq!(alone.reads(), [(None, 0, 0), (Some("a:".into()), 0, 1)]);
@@ -102,9 +103,9 @@ fn without_namespaces_all_reads_are_of_one() {
 }
 
 #[test]
-fn what_is_answered_alone_is_told_with_its_level() {
+fn fast_path_commands_are_reported_with_their_level() {
     let mut alone = with_namespaces(&[("one:", Some(Level::One))]);
-    let told = |status, level| Answered { status, level };
+    let reported = |status, level| Answered { status, level };
     let lines = [
         "set a 0 0 1\r\nx\r\n",
         "ms one:a 1\r\nx\r\n",
@@ -117,17 +118,20 @@ fn what_is_answered_alone_is_told_with_its_level() {
     ];
     let (quorum, one) = (Some(Level::Quorum), Some(Level::One));
     let expected = [
-        told(AnswerStatus::Hit, quorum),
-        told(AnswerStatus::Hit, one),
-        told(AnswerStatus::Hit, quorum),
-        told(AnswerStatus::Hit, one),
-        told(AnswerStatus::Miss, quorum),
-        told(AnswerStatus::Hit, one),
-        told(AnswerStatus::Miss, quorum),
-        told(AnswerStatus::Hit, None),
+        reported(AnswerStatus::Hit, quorum),
+        reported(AnswerStatus::Hit, one),
+        reported(AnswerStatus::Hit, quorum),
+        reported(AnswerStatus::Hit, one),
+        reported(AnswerStatus::Miss, quorum),
+        reported(AnswerStatus::Hit, one),
+        reported(AnswerStatus::Miss, quorum),
+        reported(AnswerStatus::Hit, None),
     ];
     assert_eq!(alone.together(&lines), (8, expected.to_vec()));
-    assert_eq!(alone.together(&["get a\r\n", "incr a 1\r\n", "get a\r\n"]), (1, vec![told(AnswerStatus::Hit, quorum)]));
+    assert_eq!(
+        alone.together(&["get a\r\n", "incr a 1\r\n", "get a\r\n"]),
+        (1, vec![reported(AnswerStatus::Hit, quorum)])
+    );
 }
 
 #[test]
@@ -156,7 +160,7 @@ fn a_command_has_the_level_that_its_answer_waits_for() {
 }
 
 #[test]
-fn what_each_namespace_holds_is_told_with_its_share() {
+fn what_each_namespace_holds_is_reported_with_its_share() {
     let mut alone = with_namespaces(&[("a:", None), ("ab:", None)]);
     assert_eq!(alone.request("cache_memlimit 32\r\n").0, Response::Ok);
     for number in 0..20_000 {
@@ -175,16 +179,17 @@ fn what_each_namespace_holds_is_told_with_its_share() {
     };
     alone.shared.reload_shares(&again(["a:", "ab:"]));
     // Of no namespace, then the two.
-    let told = report::figures(&alone.shared, alone.now.cluster).namespaces;
-    let items: Vec<u64> = told.iter().map(|namespace| namespace.held.items).collect();
+    let reported = report::figures(&alone.shared, alone.now.cluster).namespaces;
+    let items: Vec<u64> = reported.iter().map(|namespace| namespace.held.items).collect();
     assert_eq!(items, [4000, 12_000, 4000]);
-    assert!(told[1].held.bytes > told[0].held.bytes * 29 / 10, "{told:?}");
-    let shares =
-        |told: &[NamespaceFigures]| told.iter().map(|told| (told.share.min, told.share.max)).collect::<Vec<_>>();
-    assert_eq!(shares(&told), [(0, usize::MAX), (16 << 20, usize::MAX), (0, 1 << 20)]);
+    assert!(reported[1].held.bytes > reported[0].held.bytes * 29 / 10, "{reported:?}");
+    let shares = |reported: &[NamespaceFigures]| {
+        reported.iter().map(|reported| (reported.share.min, reported.share.max)).collect::<Vec<_>>()
+    };
+    assert_eq!(shares(&reported), [(0, usize::MAX), (16 << 20, usize::MAX), (0, 1 << 20)]);
 
     assert_eq!(alone.request("cache_memlimit 16\r\n").0, Response::Ok);
     alone.shared.reload_shares(&again(["a:", "new:"]));
-    let told = report::figures(&alone.shared, alone.now.cluster).namespaces;
-    assert_eq!(shares(&told), [(0, usize::MAX), (8 << 20, usize::MAX), (0, usize::MAX)]);
+    let reported = report::figures(&alone.shared, alone.now.cluster).namespaces;
+    assert_eq!(shares(&reported), [(0, usize::MAX), (8 << 20, usize::MAX), (0, usize::MAX)]);
 }

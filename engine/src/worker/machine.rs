@@ -183,7 +183,7 @@ impl Machine {
             (Purpose::FlushProbe(op), reply) => commands.on_flush_reply(ctx, op, from, false, reply),
             (Purpose::FlushCommit(op), reply) => commands.on_flush_reply(ctx, op, from, true, reply),
             (Purpose::Sum(op), reply) => commands.on_stats_reply(ctx, op, from, reply),
-            (Purpose::List(op), reply) => commands.on_told(ctx, op, from, reply),
+            (Purpose::List(op), reply) => commands.on_list_version(ctx, op, from, reply),
             (Purpose::Explain(op), reply) => commands.inquiries.on_reply(ctx, op, from, reply),
             (Purpose::Replay(missed, bytes), reply) => replays.on_reply(ctx, *missed, bytes, reply),
         }

@@ -52,7 +52,7 @@ use crate::report::StatusText;
 use crate::state::topology::TopologyView;
 use crate::state::{Counters, NamespaceReads, Shared};
 use crate::store::{DiskRead, Loaded};
-use crate::trace::{self, Teller};
+use crate::trace::{self, Tracer};
 
 /// The machine of one worker.
 pub struct Node {
@@ -118,20 +118,20 @@ impl Node {
         let mut ctx = Context { now, topology, shared, worker, counters, tally, timers, calls, loads, effects, frame };
         step(machine, &mut ctx);
         machine.settle(&mut ctx);
-        ctx.tell_evictions();
+        ctx.emit_evictions();
         if trace::is_on() {
-            self.teller().effects(&effects[before..]);
+            self.tracer().effects(&effects[before..]);
         }
     }
 
-    fn teller(&self) -> Teller<'_> {
-        Teller::new(self.shared.settings(), Some(self.worker))
+    fn tracer(&self) -> Tracer<'_> {
+        Tracer::new(self.shared.settings(), Some(self.worker))
     }
 
     /// A client's command. Gives exactly one [`Effect::Respond`] for the ticket, now or later, and none for quit.
     pub fn on_request(&mut self, now: Now, ticket: Ticket, command: &Command<'_>, effects: &mut Vec<Effect>) {
         if trace::is_on() {
-            self.teller().command(ticket, command);
+            self.tracer().command(ticket, command);
         }
         self.run_step(now, effects, |machine, ctx| machine.commands.start(ctx, ticket, command));
     }
@@ -151,7 +151,7 @@ impl Node {
         effects: &mut Vec<Effect>,
     ) {
         if trace::is_on() {
-            self.teller().command(ticket, command);
+            self.tracer().command(ticket, command);
         }
         self.run_step_with_frame(now, Some(frame), effects, |machine, ctx| {
             machine.commands.start(ctx, ticket, command)
@@ -233,9 +233,9 @@ impl Node {
         known: Option<KeyRef<'_>>,
         reply_bytes_max: usize,
         out: &mut BytesMut,
-        told: impl FnMut(&Command<'c>, Answered),
+        on_answered: impl FnMut(&Command<'c>, Answered),
     ) -> usize {
-        self.alone(now, reply_bytes_max).map_or(0, |alone| alone.answer_all(commands, known, out, told))
+        self.alone(now, reply_bytes_max).map_or(0, |alone| alone.answer_all(commands, known, out, on_answered))
     }
 
     /// The same for one request of the binary protocol, whose answer is appended to `out`; `None` if it was not begun.

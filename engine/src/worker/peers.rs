@@ -16,7 +16,7 @@ use crate::effect::{Effect, LinkId};
 use crate::now::Now;
 use crate::replica::plausible;
 use crate::report::stats;
-use crate::trace::{self, Teller};
+use crate::trace::{self, Tracer};
 
 impl Node {
     /// A peer's request, from a link that the peer dialled.
@@ -29,7 +29,7 @@ impl Node {
         effects: &mut Vec<Effect>,
     ) {
         if trace::is_on() {
-            self.teller().request(link, id, &request);
+            self.tracer().request(link, id, &request);
         }
         if !plausible::is_plausible_request(now.cluster, &request) {
             let refused = Message::Reply(id, Reply::Control(ControlReply::Refused(Refusal::Busy)));
@@ -59,7 +59,7 @@ impl Node {
             return self.on_peer_moved(now, from, id, effects);
         }
         if trace::is_on() {
-            self.teller().reply(from, id, &reply);
+            self.tracer().reply(from, id, &reply);
         }
         self.run_step(now, effects, |machine, ctx| {
             if let Some(call) = ctx.calls.answered(ctx.mono(), from, id) {
@@ -99,7 +99,7 @@ impl Node {
         self.run_step(now, effects, |machine, ctx| {
             for (id, said) in acknowledgements {
                 if trace::is_on() {
-                    Teller::new(ctx.shared.settings(), Some(ctx.worker)).acknowledgement(from, id, said);
+                    Tracer::new(ctx.shared.settings(), Some(ctx.worker)).acknowledgement(from, id, said);
                 }
                 let Some(call) = ctx.calls.answered(ctx.mono(), from, id) else { continue };
                 match (call, plausible::is_plausible_acknowledgement(now.cluster, said)) {

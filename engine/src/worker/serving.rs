@@ -84,7 +84,7 @@ impl Node {
         effects: &mut Vec<Effect>,
     ) {
         if trace::is_on() {
-            self.teller().keyed(link, id, "replicate", [replicate.key.as_bytes()].into_iter());
+            self.tracer().keyed(link, id, "replicate", [replicate.key.as_bytes()].into_iter());
         }
         let before = effects.len();
         let acknowledgement = if is_plausible_replicate(now.cluster, replicate) {
@@ -95,7 +95,7 @@ impl Node {
         };
         effects.push(Effect::Acknowledge(link, id, acknowledgement));
         if trace::is_on() {
-            self.teller().effects(&effects[before..]);
+            self.tracer().effects(&effects[before..]);
         }
         if self.shared.watched().has(WatchKinds::EVICTIONS) {
             self.run_step(now, effects, |_, _| {});
@@ -116,7 +116,7 @@ impl Node {
         let same = holds_the_same(&self.shared, view.load(), now.cluster, asked, holdings);
         effects.push(Effect::Answer(link, Message::Reply(id, Reply::Compare(same))));
         if trace::is_on() {
-            self.teller().effects(&effects[effects.len() - 1..]);
+            self.tracer().effects(&effects[effects.len() - 1..]);
         }
     }
 }

@@ -115,8 +115,8 @@ impl World {
 pub(crate) fn assert_same(listing: &Listing, record: &Record, now: UnixMillis) {
     let Body::Item(item) = &record.entry.body else { panic!("a tombstone is listed: {listing:?}") };
     let key = number_of(&listing.key);
-    let told = (listing.cas, listing.value_bytes, listing.flags, listing.expiry, listing.marks);
-    assert_eq!(told, (item.cas, item.value.len(), item.flags, item.expiry, item.marks), "listing of key {key}");
+    let listed = (listing.cas, listing.value_bytes, listing.flags, listing.expiry, listing.marks);
+    assert_eq!(listed, (item.cas, item.value.len(), item.flags, item.expiry, item.marks), "listing of key {key}");
     assert_eq!(listing.fetched, record.fetched, "whether key {key} was fetched");
     assert_eq!(u64::from(listing.accessed_s), record.accessed_s, "when key {key} was read, at {}", now.seconds());
 }

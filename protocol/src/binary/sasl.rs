@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_before_a_login_are_told_apart() {
+    fn requests_before_a_login_are_classified() {
         let start = |consumed, mechanism| SaslStep::Start { consumed, mechanism, message: b"" };
         for (bytes, expected) in [
             (request(0x21, b"cram-md5", b""), start(32, Some(Mechanism::CramMd5))),

@@ -93,7 +93,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Tells the ends of items in this way.
-    pub(super) fn telling(self, ends: Ends) -> Self {
+    pub(super) fn with_expiry_format(self, ends: Ends) -> Self {
         Self { ends, ..self }
     }
 

@@ -38,7 +38,7 @@ pub fn read_in_place(buffer: &[u8]) -> Result<Option<(InPlace<'_>, usize)>, Fram
     header.check_version_and_flags()?;
     let frame_len = HEADER_BYTES + header.body_len;
     let Some(body) = buffer.get(HEADER_BYTES..frame_len) else { return Ok(None) };
-    let mut reader = Reader::new(body).told_exactly(header.kind == EXACT_REPLICATE_KIND);
+    let mut reader = Reader::new(body).with_millis(header.kind == EXACT_REPLICATE_KIND);
     let read = match header.kind {
         REPLICATE_KIND | EXACT_REPLICATE_KIND => InPlace::Replicate(header.id, replicate::take_view(&mut reader)?),
         COMPARE_KIND => InPlace::Compare(header.id, compare::take_view(&mut reader)?),

@@ -174,8 +174,8 @@ pub fn encode(message: &Message, out: &mut BytesMut) -> Result<(), FrameError> {
 pub fn encode_whole(message: &Message, ends: Ends, out: &mut BytesMut) -> Result<(), FrameError> {
     let (kind, id) = kind_and_id(message);
     let start = out.len();
-    let frame = Header::begin(told(kind, ends), id, out);
-    let mut writer = Writer::new(out).telling(ends);
+    let frame = Header::begin(kind_for(kind, ends), id, out);
+    let mut writer = Writer::new(out).with_expiry_format(ends);
     let body = put_body(message, &mut writer).and_then(|()| writer.finish());
     let ended = body.and_then(|()| frame.end(out));
     if ended.is_err() {
@@ -202,7 +202,7 @@ pub fn encode_in_pieces(message: &Message, ends: Ends, out: &mut BytesMut) -> Re
     encode_body_in_pieces(kind, id, ends, out, |writer| put_body(message, writer))
 }
 
-fn told(kind: Kind, ends: Ends) -> Kind {
+fn kind_for(kind: Kind, ends: Ends) -> Kind {
     if ends == Ends::Milliseconds { kind.exact() } else { kind }
 }
 
@@ -213,10 +213,10 @@ fn encode_body_in_pieces(
     out: &mut BytesMut,
     put: impl FnOnce(&mut Writer<'_>) -> Result<(), FrameError>,
 ) -> Result<Option<LongMessage>, FrameError> {
-    let (kind, start) = (told(kind, ends), out.len());
+    let (kind, start) = (kind_for(kind, ends), out.len());
     let frame = Header::begin(kind, id, out);
     let mut apart = Vec::new();
-    let mut writer = Writer::in_pieces(out, &mut apart).telling(ends);
+    let mut writer = Writer::in_pieces(out, &mut apart).with_expiry_format(ends);
     let body = put(&mut writer).and_then(|()| writer.finish());
     if body.is_ok() && apart.is_empty() && out.len() - start - HEADER_BYTES <= WHOLE_BYTES_MAX {
         return frame.end(out).map(|()| None);
@@ -243,7 +243,7 @@ pub fn decode(buffer: &mut BytesMut) -> Result<Option<Message>, FrameError> {
     }
     let Some(body) = buffer.get(HEADER_BYTES..HEADER_BYTES + header.body_len) else { return Ok(None) };
     let message = kind.and_then(|kind| {
-        let mut reader = Reader::new(body).told_exactly(kind.is_exact());
+        let mut reader = Reader::new(body).with_millis(kind.is_exact());
         let message = take_body(kind, header.id, &mut reader)?;
         reader.finish()?;
         Ok(message)

@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_are_told_from_their_first_bytes() {
+    fn strangers_are_recognised_by_their_first_bytes() {
         let mut wrong_magic = encoded(&preamble());
         wrong_magic[HEADER_BYTES] ^= 1;
         let mut wrong_kind = encoded(&preamble());

@@ -33,7 +33,7 @@ impl<'a> Reader<'a> {
 
     /// Reads a body that tells the ends of items in milliseconds, or not.
     #[inline]
-    pub(super) fn told_exactly(self, is_exact: bool) -> Self {
+    pub(super) fn with_millis(self, is_exact: bool) -> Self {
         Self { is_exact, ..self }
     }
 

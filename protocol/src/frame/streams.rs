@@ -151,7 +151,7 @@ fn take_whole_context(buffer: &mut BytesMut) -> Result<Option<Taken>, FrameError
 }
 
 fn message_of(kind: Kind, id: RequestId, body: &Bytes) -> Result<Message, FrameError> {
-    let mut reader = Reader::of_own(body).told_exactly(kind.is_exact());
+    let mut reader = Reader::of_own(body).with_millis(kind.is_exact());
     let message = take_body(kind, id, &mut reader)?;
     reader.finish()?;
     Ok(message)

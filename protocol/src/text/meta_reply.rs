@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_miss_repeats_what_does_not_tell_of_the_item() {
+    fn a_miss_keeps_the_flags_that_do_not_describe_the_item() {
         for (hit, miss) in [
             ("VA 3\r\n", "EN\r\n"),
             ("VA 3 f5 kkey Oabc t-1 h0 l3 s3 c77\r\n", "EN kkey Oabc\r\n"),

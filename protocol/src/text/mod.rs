@@ -55,7 +55,7 @@ pub use plain::plain_key;
 pub use reply::{REPLY_LINE_BYTES_MAX, ReplyLine, ReplyStep, meta_fact, parse_reply};
 pub use response::{Response, VALUE_OVERHEAD, put_end, put_value_line};
 pub use ring_text::{
-    RING_TEXT_BYTES_MAX, RingTextError, ToldMember, ToldRing, encode_config_get, read_ring_text, ring_text,
+    MemberHealth, RING_TEXT_BYTES_MAX, RingDescription, RingTextError, encode_config_get, read_ring_text, ring_text,
 };
 // Read and written with the ring's text.
 pub use crate::ring::MemberState;

@@ -46,7 +46,7 @@ impl fmt::Display for MemberState {
 
 /// A member's health, as the node that tells it knows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct ToldMember {
+pub struct MemberHealth {
     /// Where clients reach it, if that is known.
     pub client: Option<SocketAddr>,
     /// Whether it can be expected to answer.
@@ -57,11 +57,11 @@ pub struct ToldMember {
 
 /// A ring, and how its members are.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ToldRing {
+pub struct RingDescription {
     /// The ring config. One that was read has passed [`RingConfig::check`].
     pub config: RingConfig,
     /// One for each of its members, in the same order.
-    pub members: Vec<ToldMember>,
+    pub members: Vec<MemberHealth>,
 }
 
 /// Why a text is not a ring.
@@ -86,13 +86,13 @@ pub fn encode_config_get(what: &'static str, out: &mut BytesMut) {
 }
 
 /// The text of a ring, without the lines before and behind it.
-pub fn ring_text(told: Option<&ToldRing>) -> String {
+pub fn ring_text(ring: Option<&RingDescription>) -> String {
     let mut text = format!("{FORM}\n");
-    let Some(ToldRing { config, members }) = told else { return text };
+    let Some(RingDescription { config, members }) = ring else { return text };
     let RingConfig { ring_id, epoch: Epoch(epoch), replicas, vnodes, cluster, .. } = config;
     let cluster = encoded(cluster);
     let _ = writeln!(text, "ring id={ring_id} epoch={epoch} replicas={replicas} vnodes={vnodes} cluster={cluster}");
-    for (RingMember { name, slot, share, standing }, told) in config.members.iter().zip(members) {
+    for (RingMember { name, slot, share, standing }, health) in config.members.iter().zip(members) {
         let (zone, slot) = (encoded(&share.zone), slot.number());
         let _ = write!(text, "member name={name} slot={slot} zone={zone} weight={} standing=", share.weight);
         let _ = match standing {
@@ -105,10 +105,10 @@ pub fn ring_text(told: Option<&ToldRing>) -> String {
                 write!(text, "changing next_zone={} next_weight={}", encoded(&next.zone), next.weight)
             }
         };
-        if let Some(client) = told.client {
+        if let Some(client) = health.client {
             let _ = write!(text, " client={client}");
         }
-        let _ = writeln!(text, " state={} synced={}", told.state, told.synced_permille);
+        let _ = writeln!(text, " state={} synced={}", health.state, health.synced_permille);
     }
     text
 }
@@ -120,7 +120,7 @@ fn encoded(label: &str) -> String {
 }
 
 /// Reads the text of a ring; `None` where the node that tells knows none yet.
-pub fn read_ring_text(text: &[u8]) -> Result<Option<ToldRing>, RingTextError> {
+pub fn read_ring_text(text: &[u8]) -> Result<Option<RingDescription>, RingTextError> {
     if text.len() > RING_TEXT_BYTES_MAX {
         return Err(RingTextError::Malformed("too long"));
     }
@@ -140,16 +140,16 @@ pub fn read_ring_text(text: &[u8]) -> Result<Option<ToldRing>, RingTextError> {
             "member" if members.len() == usize::from(SLOTS_MAX) => return Err(RingTextError::Malformed("members")),
             "member" => {
                 let config = config.as_mut().ok_or(RingTextError::Malformed("a member before its ring"))?;
-                let (member, told) = read_member(Words(words))?;
+                let (member, health) = read_member(Words(words))?;
                 config.members.push(member);
-                members.push(told);
+                members.push(health);
             }
             _ => {}
         }
     }
     let Some(config) = config else { return Ok(None) };
     config.check()?;
-    Ok(Some(ToldRing { config, members }))
+    Ok(Some(RingDescription { config, members }))
 }
 
 fn read_ring(words: Words<'_>) -> Result<RingConfig, RingTextError> {
@@ -164,7 +164,7 @@ fn read_ring(words: Words<'_>) -> Result<RingConfig, RingTextError> {
     })
 }
 
-fn read_member(words: Words<'_>) -> Result<(RingMember, ToldMember), RingTextError> {
+fn read_member(words: Words<'_>) -> Result<(RingMember, MemberHealth), RingTextError> {
     let name = words.find("name").and_then(|name| NodeName::new(name).ok());
     let slot = Slot::new(words.parsed("slot")?).ok_or(RingTextError::Malformed("slot"))?;
     let standing = match words.find("standing") {
@@ -182,12 +182,12 @@ fn read_member(words: Words<'_>) -> Result<(RingMember, ToldMember), RingTextErr
     let share = Share { zone: words.label("zone")?, weight: words.parsed("weight")? };
     // What is new in a later release's health of a member is not known here, and no reason to know no ring.
     let state = words.find("state").and_then(|word| STATES.iter().find(|(_, known)| *known == word));
-    let told = ToldMember {
+    let health = MemberHealth {
         client: words.find("client").and_then(|client| client.parse().ok()),
         state: state.map_or(MemberState::Unknown, |(state, _)| *state),
         synced_permille: words.parsed("synced")?,
     };
-    Ok((RingMember { name: name.ok_or(RingTextError::Malformed("name"))?, slot, share, standing }, told))
+    Ok((RingMember { name: name.ok_or(RingTextError::Malformed("name"))?, slot, share, standing }, health))
 }
 
 /// Words of the form `name=value`.
@@ -218,7 +218,7 @@ mod tests {
         RingMember { name, slot, share: Share { zone: zone.to_owned(), weight: 100 }, standing }
     }
 
-    fn ring() -> ToldRing {
+    fn ring() -> RingDescription {
         let next = Share { zone: "b 2".to_owned(), weight: 250 };
         let config = RingConfig {
             ring_id: RingId(0xab),
@@ -232,18 +232,18 @@ mod tests {
                 member("c", 2, "b", Standing::Active),
             ],
         };
-        let told =
-            |client: &str, state, synced_permille| ToldMember { client: client.parse().ok(), state, synced_permille };
+        let health =
+            |client: &str, state, synced_permille| MemberHealth { client: client.parse().ok(), state, synced_permille };
         let members = vec![
-            told("10.0.0.1:11211", MemberState::Alive, 1000),
-            told("[::1]:11211", MemberState::Suspect, 250),
-            told("", MemberState::Failed, 0),
+            health("10.0.0.1:11211", MemberState::Alive, 1000),
+            health("[::1]:11211", MemberState::Suspect, 250),
+            health("", MemberState::Failed, 0),
         ];
-        ToldRing { config, members }
+        RingDescription { config, members }
     }
 
     #[test]
-    fn a_ring_is_read_as_it_was_told() {
+    fn a_ring_is_parsed_as_it_was_formatted() {
         let text = ring_text(Some(&ring()));
         assert_eq!(
             text,
@@ -261,11 +261,11 @@ mod tests {
             ("leaving", Standing::Leaving),
             ("active next_replicas=2", Standing::ChangingReplicas(2)),
         ] {
-            let mut told = ring();
-            told.config.members[1].standing = standing;
-            let text = ring_text(Some(&told));
+            let mut described = ring();
+            described.config.members[1].standing = standing;
+            let text = ring_text(Some(&described));
             assert!(text.contains(&format!("standing={word} ")), "{text}");
-            assert_eq!(read_ring_text(text.as_bytes()), Ok(Some(told)));
+            assert_eq!(read_ring_text(text.as_bytes()), Ok(Some(described)));
         }
     }
 
@@ -312,16 +312,16 @@ mod tests {
 
     #[test]
     fn the_largest_ring_fits() {
-        let mut told = ring();
-        let health = told.members[0];
+        let mut described = ring();
+        let health = described.members[0];
         let of = |number: u16| {
             let name = format!("{number:0>width$}", width = crate::ring::NODE_NAME_BYTES_MAX);
             let zone = "\u{1}".repeat(crate::ring::LABEL_BYTES_MAX);
             let next = Share { zone: zone.clone(), weight: 100 };
             member(&name, number, &zone, if number == 0 { Standing::Changing(next) } else { Standing::Active })
         };
-        told.config.members = (0..SLOTS_MAX).map(of).collect();
-        told.members = vec![health; SLOTS_MAX.into()];
-        assert_eq!(read_ring_text(ring_text(Some(&told)).as_bytes()), Ok(Some(told)));
+        described.config.members = (0..SLOTS_MAX).map(of).collect();
+        described.members = vec![health; SLOTS_MAX.into()];
+        assert_eq!(read_ring_text(ring_text(Some(&described)).as_bytes()), Ok(Some(described)));
     }
 }

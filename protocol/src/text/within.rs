@@ -262,7 +262,7 @@ mod tests {
                 let (sent, mut longer) = (format!("{start}{key}{end}"), Vec::new());
                 let step = parse(sent.as_bytes(), &LIMITS).within(b"p:", &mut longer);
                 let refused = matches!(
-                    step, Step::Reject { error: ErrorReply::BadLineFormat, quiet: told, .. } if told == quiet
+                    step, Step::Reject { error: ErrorReply::BadLineFormat, quiet: is_quiet, .. } if is_quiet == quiet
                 );
                 assert_eq!(refused, is_refused, "{sent:?}");
             }

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Admin, others};
 use crate::admin_door::Visitor;
-use crate::inspect::{Change, HOT_KEYS_TOLD, MemberSample, SAMPLE_INTERVAL, Step};
+use crate::inspect::{Change, HOT_KEYS_MAX, MemberSample, SAMPLE_INTERVAL, Step};
 use crate::log;
 use crate::readable::readable;
 use crate::stopwatch::BOUNDS_US;
@@ -165,7 +165,7 @@ pub(super) async fn sample_members(admin: Arc<Admin>) {
 
 fn view(admin: &Admin, wish: Wish) -> NodeView {
     let (shared, context, now) = (&admin.shared, &admin.metrics.context, admin.clock.now());
-    context.facts.tell(shared);
+    context.facts.publish_stats(shared);
     let figures = report::figures(shared, now.cluster);
     let namespaces = figures.namespaces.iter().map(|namespace| NamespaceView {
         prefix: namespace.prefix.as_deref().map(readable),
@@ -179,7 +179,7 @@ fn view(admin: &Admin, wish: Wish) -> NodeView {
         evicted_age_s: namespace.held.evicted_age_s,
     });
     let secrets = || Secrets {
-        hot: report::hot_keys(shared, HOT_KEYS_TOLD).iter().map(HotView::of).collect(),
+        hot: report::hot_keys(shared, HOT_KEYS_MAX).iter().map(HotView::of).collect(),
         slow: context.slow.list().iter().map(SlowView::of).collect(),
         log: log::recent(),
     };

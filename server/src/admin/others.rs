@@ -44,14 +44,14 @@ pub(super) async fn ask(
     let Wish { since, keys } = wish;
     let path = format!("/api/node?since={since}&keys={keys}");
     let token = headers.get(header::AUTHORIZATION).filter(|_| keys);
-    let (mut told, mut silent) = (Vec::new(), Vec::new());
+    let (mut views, mut silent) = (Vec::new(), Vec::new());
     for (member, answer) in ask_all(admin, cluster, |member| get(admin, member, &path, token)).await {
         match answer {
-            Ok(view) => told.push(view),
+            Ok(view) => views.push(view),
             Err(why) => silent.push((member.name.clone(), why)),
         }
     }
-    (told, silent)
+    (views, silent)
 }
 
 /// The JSON at a path of each other member, by name. The token in the visitor's `headers` is passed on, if they are given.

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_digest_ignores_order_and_tells_namespaces_apart() {
+    fn the_digest_ignores_order_and_distinguishes_namespaces() {
         let digest = |text, resolv_conf| JoinTarget::digest(&targets(text).expect("legal"), 7, resolv_conf);
         let (prod, test) = ("nameserver 10.0.0.1\nsearch prod.svc svc\n", "search test.svc svc\n");
         assert_eq!(digest("a,b:7", prod), digest("b,a", prod));

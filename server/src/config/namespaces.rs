@@ -103,12 +103,12 @@ mod tests {
     fn shares_are_sizes_or_per_cent() {
         let text = "[[namespace]]\nprefix = 'a'\nmemory_min = '25%'\nmemory_max = '512Mi'\n\
                     [[namespace]]\nprefix = 'b'\nmemory_min = 64\nmemory_max = '50 %'";
-        let told: Vec<_> = read(text).expect("legal").iter().map(|read| (read.memory_min, read.memory_max)).collect();
+        let shares: Vec<_> = read(text).expect("legal").iter().map(|read| (read.memory_min, read.memory_max)).collect();
         let portions = [
             (Some(Portion::Percent(25)), Some(Portion::Bytes(512 << 20))),
             (Some(Portion::Bytes(64 << 20)), Some(Portion::Percent(50))),
         ];
-        assert_eq!(told, portions);
+        assert_eq!(shares, portions);
     }
 
     #[test]

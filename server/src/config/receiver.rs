@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn a_receiver_is_named_as_people_name_it() {
-        for (text, told) in [
+        for (text, expected_url) in [
             ("http://tempo:4318", "http://tempo:4318/v1/traces"),
             ("http://tempo:4318/", "http://tempo:4318/v1/traces"),
             ("https://tempo", "https://tempo:443/v1/traces"),
@@ -102,7 +102,7 @@ mod tests {
             ("http://10.0.0.1:4318/otlp/v1/traces?x=1", "http://10.0.0.1:4318/otlp/v1/traces?x=1"),
             ("http://[::1]:9", "http://[::1]:9/v1/traces"),
         ] {
-            assert_eq!(receiver(text).map(|receiver| receiver.to_string()), Ok(told.to_owned()), "{text}");
+            assert_eq!(receiver(text).map(|receiver| receiver.to_string()), Ok(expected_url.to_owned()), "{text}");
         }
         assert_eq!(receiver("[::1]").expect("an address").host(), "::1");
         for text in ["", "http://", "grpc://tempo:4317", "a:b", "a:0", "a:70000", "u:p@a:1", "a b", "/x"] {

@@ -16,7 +16,7 @@ pub struct Whereabouts {
     /// The client port.
     pub client_port: u16,
     /// See [`Settings::told_client_port`].
-    pub told_client_port: u16,
+    pub advertised_client_port: u16,
     /// See [`Settings::serves_other_hosts`].
     pub serves_other_hosts: bool,
     /// The admin port.
@@ -75,8 +75,8 @@ impl Config {
             tls: self.security.settings(),
             peer: at.peer,
             client_port: at.client_port,
-            told_client_port: self.advertise.client_port.unwrap_or(at.told_client_port),
-            told_admin_port: self.advertise.admin_port.unwrap_or(at.admin_port),
+            advertised_client_port: self.advertise.client_port.unwrap_or(at.advertised_client_port),
+            advertised_admin_port: self.advertise.admin_port.unwrap_or(at.admin_port),
             serves_other_hosts: at.serves_other_hosts,
             admin_port: at.admin_port,
             generation,

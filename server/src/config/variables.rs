@@ -25,7 +25,7 @@ const OTHERS: [&str; 11] = [
 ];
 
 /// The most that are told.
-const TOLD_MAX: usize = 16;
+const WARNINGS_MAX: usize = 16;
 
 /// The longest name that is told whole.
 const NAME_CHARS_MAX: usize = 60;
@@ -46,14 +46,14 @@ fn unknown(variables: impl Iterator<Item = (String, String)>) -> Vec<String> {
         .map(|(name, _)| name)
         .collect();
     names.sort_unstable();
-    names.truncate(TOLD_MAX);
-    let told = |name: &String| {
+    names.truncate(WARNINGS_MAX);
+    let warning = |name: &String| {
         // What they all have in common says nothing.
         let near = nearest(&name[PREFIX.len()..], known.iter().map(|known| &known[PREFIX.len()..]));
         let near = near.map(|near| format!("; did you mean {PREFIX}{near}?")).unwrap_or_default();
         format!("{name:.NAME_CHARS_MAX$} in the environment is not an option{near}")
     };
-    names.iter().map(told).collect()
+    names.iter().map(warning).collect()
 }
 
 /// What Kubernetes tells every container of a service whose name begins with memring.
@@ -72,8 +72,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_means_nothing_is_told() {
-        for (name, value, told) in [
+    fn only_unknown_variables_are_reported() {
+        for (name, value, warning) in [
             ("MEMRING_MEMORY_LIMIT", "1g", None),
             ("MEMRING_CONFIG", "a", None),
             ("MEMRING_SERVER", "a", None),
@@ -90,11 +90,11 @@ mod tests {
             ),
             ("MEMRING_XYZZY_QUUX", "2", Some("MEMRING_XYZZY_QUUX in the environment is not an option")),
         ] {
-            let told_of = unknown([(name.to_owned(), value.to_owned())].into_iter());
-            assert_eq!(told_of.first().map(String::as_str), told, "{name}");
+            let warnings = unknown([(name.to_owned(), value.to_owned())].into_iter());
+            assert_eq!(warnings.first().map(String::as_str), warning, "{name}");
         }
         let many = (0..100).map(|number| (format!("MEMRING_{}{number}", "X".repeat(100)), String::new()));
-        let told = unknown(many);
-        assert_eq!((told.len(), told.iter().all(|line| line.len() < 200)), (TOLD_MAX, true));
+        let warning = unknown(many);
+        assert_eq!((warning.len(), warning.iter().all(|line| line.len() < 200)), (WARNINGS_MAX, true));
     }
 }

@@ -46,7 +46,7 @@ impl Connection {
             }
             BinaryStep::Refused { consumed, swallow, error, closes } => {
                 if !closes {
-                    self.tell_unserved(bytes);
+                    self.log_unsupported(bytes);
                 }
                 self.mailbox.replies.borrow_mut().reject(error);
                 self.ending |= closes;
@@ -63,7 +63,7 @@ impl Connection {
 
     /// Logs what helps a client that asks for what there is not.
     #[cold]
-    fn tell_unserved(&self, request: &[u8]) {
+    fn log_unsupported(&self, request: &[u8]) {
         let (from, number) = (self.entry().from(), request.get(1).copied().unwrap_or_default());
         match Opcode::of_number(number) {
             Some((Opcode::ConfigGet, _)) => {}
@@ -108,7 +108,7 @@ impl Connection {
     fn start_allowed(&mut self, now: Now, command: &Command<'_>) -> Result<(), Stall> {
         if *command == Command::Quit {
             self.ending = true;
-            self.mailbox.replies.borrow_mut().tell(Response::Ok);
+            self.mailbox.replies.borrow_mut().push_ready(Response::Ok);
             return Ok(());
         }
         self.start_command(now, command)

@@ -286,7 +286,7 @@ impl Connection {
         };
         if matches!(ask, Ask::Command(Command::Stats { .. })) {
             let context = &self.thread.surroundings.context;
-            context.facts.tell(&context.shared);
+            context.facts.publish_stats(&context.shared);
         }
         let ask_node = |ticket, node: &mut Node, now, fx: &mut Vec<Effect>| {
             match ask {

@@ -108,16 +108,16 @@ impl Connection {
             }
             Command::Stats { arguments: b"tls" } => self.answer_here(Self::tls_stats),
             Command::Stats { arguments: b"hotkeys" } => {
-                self.answer_here(|own| own.tell(|context| lines::hot_keys(&context.shared)))
+                self.answer_here(|own| own.stats_reply(|context| lines::hot_keys(&context.shared)))
             }
             Command::Stats { arguments: b"slow" } => {
-                self.answer_here(|own| own.tell(|context| lines::slow_requests(&context.slow)))
+                self.answer_here(|own| own.stats_reply(|context| lines::slow_requests(&context.slow)))
             }
             Command::Stats { arguments: b"latency" } => {
-                self.answer_here(|own| own.tell(|context| lines::latency(&context.history)))
+                self.answer_here(|own| own.stats_reply(|context| lines::latency(&context.history)))
             }
             Command::Stats { arguments: b"usage" } => {
-                self.answer_here(|own| own.tell(|context| lines::usage(&context.usage, now.mono)))
+                self.answer_here(|own| own.stats_reply(|context| lines::usage(&context.usage, now.mono)))
             }
             Command::RefreshCerts => self.answer_here(Self::refresh_certificates),
             Command::Shutdown { mode, quiet } => self.shut_down(*mode, *quiet),
@@ -236,7 +236,7 @@ impl Connection {
         Response::Stats(lines.into_iter().map(|(name, value)| (Cow::Owned(name), value)).collect())
     }
 
-    fn tell(&self, lines: impl FnOnce(&ServerContext) -> Vec<(Cow<'static, str>, String)>) -> Response {
+    fn stats_reply(&self, lines: impl FnOnce(&ServerContext) -> Vec<(Cow<'static, str>, String)>) -> Response {
         Response::Stats(lines(&self.thread.surroundings.context))
     }
 

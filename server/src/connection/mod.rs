@@ -208,7 +208,7 @@ impl Connection {
     fn new(thread: Rc<WorkerLoop>, socket: Socket, waker: Rc<LocalWaker>, admission: Admission) -> Self {
         socket.begin();
         let (clients, id) = (&thread.surroundings, admission.entry().number());
-        clients.context.watchers.tell_opened(id, admission.entry().from());
+        clients.context.watchers.publish_opened(id, admission.entry().from());
         Self {
             socket,
             id,
@@ -249,7 +249,7 @@ impl Connection {
 
     fn leave(&self) {
         let clients = &self.thread.surroundings;
-        clients.context.watchers.tell_closed(self.id, self.entry().from(), self.close_reason());
+        clients.context.watchers.publish_closed(self.id, self.entry().from(), self.close_reason());
         clients.leave(self.id);
     }
 

@@ -29,8 +29,8 @@ impl Connection {
         if thread.sampler.observes(commands.len()) {
             return self.answer_observed(now, commands, known, reply_bytes_max, out);
         }
-        let told = |command: &Command<'_>, answered| stopwatch.answered_alone(command, answered);
-        let answered = thread.answer_together(now, commands, known, reply_bytes_max, out, told);
+        let on_answered = |command: &Command<'_>, answered| stopwatch.answered_alone(command, answered);
+        let answered = thread.answer_together(now, commands, known, reply_bytes_max, out, on_answered);
         thread.sampler.pass(answered);
         answered
     }
@@ -52,8 +52,8 @@ impl Connection {
             return 0;
         }
         let start = out.len();
-        let told = |command: &Command<'_>, answered| stopwatch.answered_alone(command, answered);
-        let answered = thread.answer_together(now, commands, known, reply_bytes_max, out, told);
+        let on_answered = |command: &Command<'_>, answered| stopwatch.answered_alone(command, answered);
+        let answered = thread.answer_together(now, commands, known, reply_bytes_max, out, on_answered);
         for command in &commands[..answered] {
             self.count_answered(now, command, |sample| sample.on_text_reply(&out[start..]));
         }

@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_starts_only_if_nobody_can_tell() {
+    fn a_command_starts_only_if_nobody_can_notice() {
         for (in_flight, next, may_start) in [
             ("", "w:1", true),
             ("", "b", true),

@@ -202,11 +202,11 @@ impl Replies {
 
     /// Puts an error of ours in its place.
     pub(super) fn reject(&mut self, error: ErrorReply) {
-        self.tell(Response::Failed(error));
+        self.push_ready(Response::Failed(error));
     }
 
     /// Puts an answer of ours in its place.
-    pub(super) fn tell(&mut self, response: Response) {
+    pub(super) fn push_ready(&mut self, response: Response) {
         self.binary.iter_mut().for_each(|requests| requests.note());
         let bytes = response_bytes(&response);
         let due = Due { part: Part::Whole, asked: None, begun: Mono(0) };
@@ -335,9 +335,9 @@ impl Replies {
             }
             found
         };
-        let Some(told) = with_room(part, response, finds_room) else { return false };
+        let Some(reduced) = with_room(part, response, finds_room) else { return false };
         rooms.reverse();
-        self.put(asked, &told, &mut rooms);
+        self.put(asked, &reduced, &mut rooms);
         true
     }
 }
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_told_nothing_keeps_no_memory_for_it() {
+    fn a_connection_without_replies_keeps_no_buffer() {
         let mut replies = replies(0);
         for answered in [0, 1] {
             let answer = |out: &mut BytesMut| {

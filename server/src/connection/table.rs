@@ -173,7 +173,7 @@ impl Surroundings for Clients {
                 Some(disks) => disks.read(self.worker.into(), read),
                 None => tracing::error!("a value is to be read, and there is no disk"),
             },
-            Effect::Event(event) => self.context.watchers.tell(&event),
+            Effect::Event(event) => self.context.watchers.publish(&event),
             // Not shown: effects can hold values.
             _ => tracing::error!("unexpected effect in a worker"),
         }

@@ -141,12 +141,12 @@ mod tests {
     fn a_step_has_what_was_counted_in_it() {
         let history = History::default();
         let totals = |hits, first| Totals { waits: waits(&[(0, first)]), hits, ..Totals::default() };
-        for (at, told) in [(5, totals(100, 7)), (10, totals(130, 9)), (15, totals(20, 2)), (20, totals(20, 2))] {
-            history.end_step(UnixMillis(at), told, Memory::default());
+        for (at, sample) in [(5, totals(100, 7)), (10, totals(130, 9)), (15, totals(20, 2)), (20, totals(20, 2))] {
+            history.end_step(UnixMillis(at), sample, Memory::default());
         }
         let steps = history.since(0);
-        let told: Vec<_> = steps.iter().map(|step| (step.at_ms, step.hits, step.waits[0])).collect();
-        assert_eq!(told, [(5, 100, 7), (10, 30, 2), (15, 20, 2), (20, 0, 0)]);
+        let sample: Vec<_> = steps.iter().map(|step| (step.at_ms, step.hits, step.waits[0])).collect();
+        assert_eq!(sample, [(5, 100, 7), (10, 30, 2), (15, 20, 2), (20, 0, 0)]);
         for at in 0..2 * STEPS_MAX as u64 {
             history.end_step(UnixMillis(100 + at), totals(0, 0), Memory::default());
         }

@@ -13,13 +13,13 @@ use super::{History, SlowRequests};
 use crate::usage::Usage;
 
 /// Hot keys that are told.
-pub(crate) const HOT_KEYS_TOLD: usize = 32;
+pub(crate) const HOT_KEYS_MAX: usize = 32;
 
 type Lines = Vec<(Cow<'static, str>, String)>;
 
 /// The keys that are read most, the hottest first.
 pub(crate) fn hot_keys(shared: &Shared) -> Lines {
-    let hot = report::hot_keys(shared, HOT_KEYS_TOLD).into_iter();
+    let hot = report::hot_keys(shared, HOT_KEYS_MAX).into_iter();
     numbered(hot.map(|hot| format!("reads={} key={}", hot.reads, encoded(&hot.key))))
 }
 

@@ -9,6 +9,6 @@ mod slow;
 mod timeline;
 
 pub(crate) use self::history::{History, Memory, STEP, Step, Totals};
-pub(crate) use self::lines::HOT_KEYS_TOLD;
+pub(crate) use self::lines::HOT_KEYS_MAX;
 pub(crate) use self::slow::{SlowRequest, SlowRequests, Suspects};
 pub(crate) use self::timeline::{Change, MemberSample, SAMPLE_INTERVAL};

@@ -64,7 +64,7 @@ pub(super) enum LinkEnd {
 
 impl LinkEnd {
     /// Tells it: aloud if the peer has done what no memring node does.
-    pub(super) fn tell(&self, peer: impl std::fmt::Display, what: &str) {
+    pub(super) fn log(&self, peer: impl std::fmt::Display, what: &str) {
         match self {
             Self::Frame(_) | Self::WrongSide | Self::Stalled => tracing::warn!(%peer, end = %self, "{what} link down"),
             // Strangers are told of once, where they are refused.
@@ -173,7 +173,7 @@ impl Exchange {
         }
         let was_full = self.decode(now, links, to)?;
         self.outbox.flush(&mut self.socket)?;
-        self.tell_moved(to)?;
+        self.report_sent(to)?;
         self.unpark(to)?;
         if self.outbox.is_closed() {
             return Err(LinkEnd::GivenUp);
@@ -208,12 +208,12 @@ impl Exchange {
                     if self.arrivals.begin(id, bytes) == Fate::Refused {
                         self.refuse_arrival(id, to)?;
                     } else {
-                        self.tell(id, to)?;
+                        self.report_progress(id, to)?;
                     }
                 }
                 Ok(Some(Taken::Part(id))) => {
                     self.moved = now.mono;
-                    self.tell(id, to)?;
+                    self.report_progress(id, to)?;
                 }
                 Ok(Some(Taken::Leave(id, leave))) => {
                     if let Some(refused) = self.outbox.hear_leave(id, leave)
@@ -290,14 +290,14 @@ impl Exchange {
         }
     }
 
-    fn tell(&self, id: RequestId, to: &mut impl Receiver) -> Result<(), LinkEnd> {
+    fn report_progress(&self, id: RequestId, to: &mut impl Receiver) -> Result<(), LinkEnd> {
         if self.side == Side::Dialled { to.take(Incoming::Moved(id)) } else { Ok(()) }
     }
 
     /// Tells what was sent of requests, and which are not sent at all.
-    fn tell_moved(&self, to: &mut impl Receiver) -> Result<(), LinkEnd> {
+    fn report_sent(&self, to: &mut impl Receiver) -> Result<(), LinkEnd> {
         for id in self.outbox.take_moved() {
-            self.tell(id, to)?;
+            self.report_progress(id, to)?;
         }
         for refused in self.outbox.take_refused() {
             to.take(Incoming::Message(refused))?;

@@ -77,7 +77,7 @@ impl<M: Machine, S: Surroundings> Task for IncomingLink<M, S> {
             deliver(thread, *link, outbox, now, incoming)
         };
         exchange.poll(now, ready, &thread.links, &mut deliver).unwrap_or_else(|end| {
-            end.tell(link.0, "incoming");
+            end.log(link.0, "incoming");
             thread.links.leave(*link);
             Next::End
         })

@@ -89,7 +89,7 @@ const KEPT_ALIVE_AFTER: Duration = Duration::from_secs(60);
 const KERNEL_UNSENT_BYTES_MAX: u32 = 512 * 1024;
 
 /// How often it is told how much waits to be sent.
-const QUEUES_TOLD_EVERY: Duration = Duration::from_millis(500);
+const QUEUE_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What one read may take at most.
 const READ_BYTES: usize = 64 * 1024;
@@ -107,7 +107,7 @@ pub(crate) struct Links {
     incoming: RefCell<BTreeMap<LinkId, Rc<Outbox>>>,
     next_link: Cell<u64>,
     queues: Arc<PeerQueues>,
-    queues_told: Cell<Option<Mono>>,
+    queues_reported: Cell<Option<Mono>>,
     chance: Chance,
 }
 
@@ -127,7 +127,7 @@ impl Links {
             security,
             arriving: RefCell::default(),
             queues: room.add_queues(),
-            queues_told: Cell::new(None),
+            queues_reported: Cell::new(None),
             room,
             outgoing: RefCell::default(),
             pauses: RefCell::default(),
@@ -169,11 +169,11 @@ impl Links {
     }
 
     /// Tells how much waits to be sent to each peer, once in [`QUEUES_TOLD_EVERY`].
-    pub(crate) fn tell_queues(&self, now: Mono) {
-        if self.queues_told.get().is_some_and(|told| now.since(told) < QUEUES_TOLD_EVERY) {
+    pub(crate) fn report_queues(&self, now: Mono) {
+        if self.queues_reported.get().is_some_and(|reported| now.since(reported) < QUEUE_REPORT_INTERVAL) {
             return;
         }
-        self.queues_told.set(Some(now));
+        self.queues_reported.set(Some(now));
         let outgoing = self.outgoing.borrow();
         *self.queues.lock() = outgoing.iter().map(|(peer, outbox)| (*peer, outbox.queued_bytes())).collect();
     }

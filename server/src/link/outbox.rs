@@ -141,7 +141,7 @@ impl Outbox {
     }
 
     /// Says which trace the next request belongs to, if the peer is known to understand that. It goes with the request.
-    pub(crate) fn tell_context(&self, id: RequestId, context: &TraceContext) {
+    pub(crate) fn push_trace_context(&self, id: RequestId, context: &TraceContext) {
         if matches!(self.speech.get(), Speech::Known(features) if features & CONTEXTS != 0) {
             put_context(id, context, &mut self.unsent.borrow_mut());
         }

@@ -40,7 +40,7 @@ pub(crate) fn send<M: Machine, S: Surroundings>(
             }
             Err(error) => {
                 links.dial_failed(peer, thread.clock.mono());
-                LinkEnd::Socket(error).tell(peer, "outgoing");
+                LinkEnd::Socket(error).log(peer, "outgoing");
                 return false;
             }
         },
@@ -110,7 +110,7 @@ impl<M: Machine, S: Surroundings> Task for OutgoingLink<M, S> {
                 State::Dialling { .. } => links.dial_failed(self.peer, now.mono),
                 State::Up { since, .. } => links.link_ended(self.peer, since, now.mono),
             }
-            end.tell(self.peer, "outgoing");
+            end.log(self.peer, "outgoing");
             links.forget(self.peer);
             self.thread.peer_lost(self.peer);
             Next::End

@@ -409,7 +409,7 @@ fn acknowledgements_are_batched_except_for_a_peer_of_an_earlier_release() {
 }
 
 #[test]
-fn a_peer_is_told_in_milliseconds_when_items_end_from_the_first_one_on_if_it_understands_them() {
+fn a_peer_that_supports_milliseconds_gets_them_from_the_first_expiry_on() {
     on_one_thread(async {
         let (exact, whole) = (Expiry::at_millis(1_800_000_000_001), Expiry::at(1_800_000_001));
         for (features, second) in [(None, exact), (Some(FRAGMENTS | ACKNOWLEDGEMENTS), whole)] {

@@ -9,7 +9,7 @@ use super::families::{Families, Kind};
 use super::own::{label, whole};
 
 /// Tells all of them.
-pub(super) fn tell(disks: Option<DiskStats>, families: &mut Families) {
+pub(super) fn collect(disks: Option<DiskStats>, families: &mut Families) {
     let Some(disks) = disks else { return };
     families.add_one(("memring_disk_limit_bytes", Gauge, "Size of the disk files."), whole(disks.capacity_bytes));
     families.add_one(("memring_disk_items", Gauge, "Items whose values are only on disk."), whole(disks.items));

@@ -161,7 +161,7 @@ const SLAB_COMMANDS: &[(&str, &str, &str)] = &[
 type Stats = BTreeMap<String, Value>;
 
 /// Tells all of it, from what `stats` with these arguments answers.
-pub(super) fn tell(stats: impl Fn(&str) -> Lines, families: &mut Families) {
+pub(super) fn collect(stats: impl Fn(&str) -> Lines, families: &mut Families) {
     let lines = stats("");
     let version = lines.iter().find(|(name, _)| name == "version").map(|(_, version)| version.clone());
     families.add_one(("memcached_up", Gauge, "Always 1."), Value::Whole(1));
@@ -266,6 +266,6 @@ fn commands_of(
         labels
     };
     let sets = whole("cmd_set").saturating_sub(cas.iter().map(|name| whole(name)).sum());
-    let told = commands.iter().map(|&(command, status, stat)| (labels(command, status), Value::Whole(whole(stat))));
-    told.chain([(labels("set", "hit"), Value::Whole(sets))]).collect()
+    let series = commands.iter().map(|&(command, status, stat)| (labels(command, status), Value::Whole(whole(stat))));
+    series.chain([(labels("set", "hit"), Value::Whole(sets))]).collect()
 }

@@ -130,17 +130,17 @@ impl Families {
 
 /// Adds them behind the lines of buckets: the library tells only those that it has chosen itself.
 fn with_exemplars(written: &str, exemplars: Vec<Option<Exemplar>>) -> String {
-    let (mut told, mut exemplars) = (String::with_capacity(2 * written.len()), exemplars.into_iter());
+    let (mut output, mut exemplars) = (String::with_capacity(2 * written.len()), exemplars.into_iter());
     for line in written.lines() {
-        told += line;
+        output += line;
         let is_bucket = line.split('{').next().is_some_and(|name| name.ends_with("_bucket"));
         if let Some(Exemplar { trace, us, at_us }) = is_bucket.then(|| exemplars.next().flatten()).flatten() {
             let (trace, value, at) = (u128::from_be_bytes(trace), us as f64 / 1e6, at_us as f64 / 1e6);
-            told += &format!(" # {{trace_id=\"{trace:032x}\"}} {value} {at}");
+            output += &format!(" # {{trace_id=\"{trace:032x}\"}} {value} {at}");
         }
-        told.push('\n');
+        output.push('\n');
     }
-    told
+    output
 }
 
 impl Kind {
@@ -244,7 +244,7 @@ d_seconds_bucket{le="+Inf",of="x"} 7
 "#;
 
     #[test]
-    fn open_metrics_tells_counters_by_the_name_without_their_suffix() {
+    fn open_metrics_names_counters_without_their_suffix() {
         let expected = format!(
             "# HELP a Counted.\n# TYPE a counter\n{SERIES}# HELP b_seconds Bare.\n# TYPE b_seconds unknown\nb_seconds 3\n\
              # HELP c Now.\n# TYPE c gauge\nc -1.5\n# HELP d_seconds Long.\n# TYPE d_seconds histogram\n{HISTOGRAM}# EOF\n"
@@ -254,7 +254,7 @@ d_seconds_bucket{le="+Inf",of="x"} 7
     }
 
     #[test]
-    fn the_text_format_tells_every_type_by_the_samples_name() {
+    fn the_text_format_names_every_type_like_its_samples() {
         let expected = format!(
             "# HELP a_total Counted.\n# TYPE a_total counter\n{SERIES}# HELP b_seconds Bare.\n# TYPE b_seconds counter\n\
              b_seconds 3\n# HELP c Now.\n# TYPE c gauge\nc -1.5\n# HELP d_seconds Long.\n# TYPE d_seconds histogram\n{HISTOGRAM}"

@@ -75,12 +75,12 @@ impl Metrics {
         let accepted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
         let wants_open_metrics =
             accepted.flat_map(|value| value.split(',')).any(|kind| kind.trim().starts_with(OPEN_METRICS));
-        let (told, kind) = if wants_open_metrics {
+        let (encoded, kind) = if wants_open_metrics {
             (families.open_metrics(), OPEN_METRICS_TYPE)
         } else {
             (families.text(), TEXT_TYPE)
         };
-        match told {
+        match encoded {
             Ok(text) => ([(CONTENT_TYPE, kind)], text).into_response(),
             // Writing to a string does not fail.
             Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
@@ -101,7 +101,7 @@ impl Metrics {
 
     fn gather(&self, now: Now) -> Families {
         let shared = &self.context.shared;
-        self.context.facts.tell(shared);
+        self.context.facts.publish_stats(shared);
         let scene = Scene {
             figures: report::figures(shared, now.cluster),
             latencies: Latencies::sums(&self.latencies),
@@ -121,9 +121,9 @@ impl Metrics {
             spans: (self.context.spans.sent.value(), self.context.spans.dropped.value()),
         };
         let mut families = Families::default();
-        exporter::tell(|arguments| report::stat_lines(shared, now.cluster, arguments), &mut families);
-        own::tell(&scene, shared.settings(), &mut families);
-        security::tell(&self.context.security, &mut families);
+        exporter::collect(|arguments| report::stat_lines(shared, now.cluster, arguments), &mut families);
+        own::collect(&scene, shared.settings(), &mut families);
+        security::collect(&self.context.security, &mut families);
         families
     }
 }

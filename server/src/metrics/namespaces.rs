@@ -15,7 +15,7 @@ use super::own::{label, whole};
 const NO_NAMESPACE: &str = "default";
 
 /// Tells all of them.
-pub(super) fn tell(namespaces: &[NamespaceFigures], families: &mut Families) {
+pub(super) fn collect(namespaces: &[NamespaceFigures], families: &mut Families) {
     let gets = namespaces.iter().flat_map(|namespace| {
         let name = prefix(namespace);
         [("hit", namespace.hits), ("miss", namespace.misses)].map(|(outcome, count)| {

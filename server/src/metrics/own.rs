@@ -17,17 +17,17 @@ use crate::spans::{Exemplar, Place};
 use crate::stopwatch::{BOUNDS_US, Summed};
 
 /// Tells all of them.
-pub(super) fn tell(scene: &Scene, settings: &Settings, families: &mut Families) {
-    tell_node(scene, settings, families);
-    tell_requests(scene, families);
-    tell_counters(&scene.figures, families);
-    tell_hints(&scene.figures, families);
-    tell_ring(&scene.figures, families);
-    tell_store(&scene.figures, families);
-    tell_memory(scene, families);
-    disks::tell(scene.figures.disks, families);
-    tell_peers(scene, families);
-    tell_clients(scene, families);
+pub(super) fn collect(scene: &Scene, settings: &Settings, families: &mut Families) {
+    collect_node(scene, settings, families);
+    collect_requests(scene, families);
+    collect_counters(&scene.figures, families);
+    collect_hints(&scene.figures, families);
+    collect_ring(&scene.figures, families);
+    collect_store(&scene.figures, families);
+    collect_memory(scene, families);
+    disks::collect(scene.figures.disks, families);
+    collect_peers(scene, families);
+    collect_clients(scene, families);
 }
 
 pub(super) fn label(name: &'static str, value: impl Into<Cow<'static, str>>) -> Labels {
@@ -47,7 +47,7 @@ fn one_of<'a>(name: &'static str, all: &'a [&'static str], is: &'a str) -> impl 
     all.iter().map(move |state| (label(name, *state), whole(u64::from(*state == is))))
 }
 
-fn tell_node(scene: &Scene, settings: &Settings, families: &mut Families) {
+fn collect_node(scene: &Scene, settings: &Settings, families: &mut Families) {
     let figures = &scene.figures;
     let version = label("version", env!("CARGO_PKG_VERSION"));
     families.add(("memring_build_info", Gauge, "Always 1. The label is the release."), [(version, whole(1u64))]);
@@ -84,7 +84,7 @@ fn tell_node(scene: &Scene, settings: &Settings, families: &mut Families) {
     );
 }
 
-fn tell_requests(scene: &Scene, families: &mut Families) {
+fn collect_requests(scene: &Scene, families: &mut Families) {
     families.add(
         ("memring_request_duration_seconds", Histogram, "Duration of client commands."),
         scene.latencies.iter().map(|sum| histogram(sum, &scene.exemplars)),
@@ -98,7 +98,7 @@ fn tell_requests(scene: &Scene, families: &mut Families) {
         ("memring_requests_in_flight", Gauge, "Client requests that wait for other nodes."),
         whole(scene.in_flight),
     );
-    namespaces::tell(&scene.figures.namespaces, families);
+    namespaces::collect(&scene.figures.namespaces, families);
 }
 
 fn histogram(sum: &Summed, exemplars: &BTreeMap<Place, Exemplar>) -> (Labels, Value) {
@@ -114,7 +114,7 @@ fn histogram(sum: &Summed, exemplars: &BTreeMap<Place, Exemplar>) -> (Labels, Va
     (labels, Value::Histogram { sum: sum.sum_us as f64 / 1e6, buckets, exemplars })
 }
 
-fn tell_counters(figures: &Figures, families: &mut Families) {
+fn collect_counters(figures: &Figures, families: &mut Families) {
     let counters = &figures.counters;
     let hops = [
         ("read", &counters.hops_read),
@@ -179,7 +179,7 @@ fn tell_counters(figures: &Figures, families: &mut Families) {
     );
 }
 
-fn tell_hints(figures: &Figures, families: &mut Families) {
+fn collect_hints(figures: &Figures, families: &mut Families) {
     let hints = &figures.hints;
     let places =
         |(memory, disk): (u64, u64)| [(label("place", "memory"), whole(memory)), (label("place", "disk"), whole(disk))];
@@ -200,7 +200,7 @@ fn tell_hints(figures: &Figures, families: &mut Families) {
     );
 }
 
-fn tell_ring(figures: &Figures, families: &mut Families) {
+fn collect_ring(figures: &Figures, families: &mut Families) {
     families.add_one(("memring_ring_epoch", Gauge, "Ring config version. 0 means no ring."), whole(figures.epoch));
     families.add_one(
         ("memring_other_rings", Gauge, "Other rings that --join leads to. Above 0, the cluster is split."),
@@ -242,7 +242,7 @@ fn tell_ring(figures: &Figures, families: &mut Families) {
     );
 }
 
-fn tell_store(figures: &Figures, families: &mut Families) {
+fn collect_store(figures: &Figures, families: &mut Families) {
     let store = &figures.store;
     let main = store.evictions.saturating_sub(store.evictions_small);
     let evictions = [(label("queue", "small"), whole(store.evictions_small)), (label("queue", "main"), whole(main))];
@@ -262,7 +262,7 @@ fn tell_store(figures: &Figures, families: &mut Families) {
     );
 }
 
-fn tell_memory(scene: &Scene, families: &mut Families) {
+fn collect_memory(scene: &Scene, families: &mut Families) {
     let Figures { store, process, hints, repairs, .. } = &scene.figures;
     let queued: usize = scene.queued.values().sum();
     let parts = [
@@ -292,7 +292,7 @@ fn tell_memory(scene: &Scene, families: &mut Families) {
     );
 }
 
-fn tell_peers(scene: &Scene, families: &mut Families) {
+fn collect_peers(scene: &Scene, families: &mut Families) {
     let peers = &scene.figures.peers;
     let each = |value: fn(&PeerFigures) -> Value| {
         peers.iter().map(move |peer| (label("peer", peer.name.clone()), value(peer)))
@@ -329,7 +329,7 @@ fn tell_peers(scene: &Scene, families: &mut Families) {
     );
 }
 
-fn tell_clients(scene: &Scene, families: &mut Families) {
+fn collect_clients(scene: &Scene, families: &mut Families) {
     let process = &scene.figures.process;
     let spoke = [("ascii", scene.spoke.0), ("binary", scene.spoke.1)];
     families.add(

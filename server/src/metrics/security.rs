@@ -8,7 +8,7 @@ use super::families::{Families, Kind, Value};
 use crate::security::Security;
 
 /// Tells all of it.
-pub(super) fn tell(security: &Security, families: &mut Families) {
+pub(super) fn collect(security: &Security, families: &mut Families) {
     if !security.is_on() {
         return;
     }

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn names_keep_what_tells_them_apart() {
+    fn names_keep_what_distinguishes_them() {
         for (name, shown) in [
             ("memcpy", "memcpy"),
             ("a::b::c::run", "c::run"),

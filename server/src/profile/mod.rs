@@ -72,15 +72,15 @@ impl ProfilePermit {
         make: impl FnOnce(&Profile) -> T + Send + 'static,
     ) -> Result<T, String> {
         let (_waits, left) = std::sync::mpsc::channel();
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let work = move || {
             let made = sampling::sample(Duration::from_secs(seconds.into()), &left).map(|profile| make(&profile));
             // Whoever is told may ask for the next one.
             drop(self);
-            let _ = tell.send(made);
+            let _ = sender.send(made);
         };
         // Not joined: it has told all by then, or nobody listens.
         threads::spawn("profile".to_owned(), work).map_err(|error| format!("cannot start a thread: {error}"))?;
-        told.await.unwrap_or_else(|_| Err("the thread that samples has ended".to_owned()))
+        receiver.await.unwrap_or_else(|_| Err("the thread that samples has ended".to_owned()))
     }
 }

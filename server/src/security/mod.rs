@@ -36,10 +36,10 @@ use crate::gauges::SharedCounter;
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// The same about the same is told again after so long.
-const TOLD_AGAIN_AFTER: Duration = Duration::from_secs(10 * 60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 /// So many things are remembered as told.
-const TOLD_MAX: usize = 1024;
+const WARNINGS_MAX: usize = 1024;
 
 /// A client leaves out a certificate whose key the handshake does not offer, so the server never learns the algorithm.
 const WITHHELD_CERTIFICATES: &str = "; if it has one with an unsupported key (P-521, RSA-PSS, Ed448), use P-256, P-384, \
@@ -53,7 +53,7 @@ pub(crate) struct Security {
     clock: Clock,
     current: Mutex<Arc<Current>>,
     plain_peers: Option<PlainPeers>,
-    told: Mutex<BTreeMap<String, Mono>>,
+    warned: Mutex<BTreeMap<String, Mono>>,
     /// Clients and peers whose handshakes are over.
     pub(crate) handshakes: SharedCounter,
     /// Those that failed.
@@ -94,7 +94,7 @@ impl Security {
             clock,
             current,
             plain_peers,
-            told: Mutex::default(),
+            warned: Mutex::default(),
             handshakes: SharedCounter::default(),
             failed_handshakes: SharedCounter::default(),
             protocol_errors: SharedCounter::default(),
@@ -250,7 +250,7 @@ impl Security {
     pub(crate) fn refuse_peer(&self, from: SocketAddr, why: &dyn std::fmt::Display) {
         self.refused_peers.increment();
         // Its links come from ports that change.
-        self.tell_once(format!("refused a node at {}: {why}", from.ip()));
+        self.warn_once(format!("refused a node at {}: {why}", from.ip()));
     }
 
     /// Warns once if a client's handshake has failed for its certificate. Returns whether that was the cause.
@@ -259,21 +259,21 @@ impl Security {
             return false;
         };
         let hint = if error.is_missing_certificate() { WITHHELD_CERTIFICATES } else { "" };
-        self.tell_once(format!("refused a client at {}: {error}{hint}", from.to_canonical()));
+        self.warn_once(format!("refused a client at {}: {error}{hint}", from.to_canonical()));
         true
     }
 
-    fn tell_once(&self, line: String) {
+    fn warn_once(&self, line: String) {
         let now = self.clock.mono();
-        let mut told = self.told.lock();
-        if told.get(&line).is_some_and(|told| now.since(*told) < TOLD_AGAIN_AFTER) {
+        let mut warned = self.warned.lock();
+        if warned.get(&line).is_some_and(|warned| now.since(*warned) < WARNING_INTERVAL) {
             return;
         }
-        if told.len() >= TOLD_MAX {
-            told.clear();
+        if warned.len() >= WARNINGS_MAX {
+            warned.clear();
         }
         tracing::warn!("{line}");
-        told.insert(line, now);
+        warned.insert(line, now);
     }
 }
 

@@ -186,11 +186,11 @@ mod tests {
             for at in 0..BYTES {
                 let mut changed = bytes;
                 changed[at] ^= 1;
-                let told = Head::parse(&changed);
+                let parsed = Head::parse(&changed);
                 let is_counted = (READINGS_AT as usize..SUMMED.start).contains(&at);
                 // The pages of either version are refused by the reader of the other.
-                let is_other_version = told.as_ref().is_ok_and(Head::is_of_member);
-                assert_eq!(told.is_ok(), is_counted || is_other_version, "byte {at}: {told:?}");
+                let is_other_version = parsed.as_ref().is_ok_and(Head::is_of_member);
+                assert_eq!(parsed.is_ok(), is_counted || is_other_version, "byte {at}: {parsed:?}");
             }
             assert!((0..BYTES).all(|length| Head::parse(&bytes[..length]).is_err()));
         }

@@ -149,18 +149,18 @@ impl<'a> Reading<'a> {
         shared: &'a Shared,
         attempt: &Attempt,
     ) -> Result<(Head, Contents, Option<Loading<'a>>, Vec<Place>), String> {
-        let told = |error: io::Error| error.to_string();
-        let length = file.metadata().map_err(told)?.len();
+        let to_text = |error: io::Error| error.to_string();
+        let length = file.metadata().map_err(to_text)?.len();
         let mut first = vec![0; length.min(head::BYTES as u64) as usize];
-        file.read_exact_at(&mut first, 0).map_err(told)?;
+        file.read_exact_at(&mut first, 0).map_err(to_text)?;
         let settings = shared.settings();
         let check = |head: Head| head.check(settings, attempt.clock.now().cluster).map(|()| head);
         let head = Head::parse(&first).and_then(check).map_err(|why: Aside| why.to_string())?;
         if id.is_some_and(|id| id != head.id()) {
             return Err(Aside::Used.to_string());
         }
-        file.write_all_at(&(head.readings + 1).to_le_bytes(), READINGS_AT).map_err(told)?;
-        let contents = Contents::of(file, length, &head).map_err(told)?;
+        file.write_all_at(&(head.readings + 1).to_le_bytes(), READINGS_AT).map_err(to_text)?;
+        let contents = Contents::of(file, length, &head).map_err(to_text)?;
         let (loading, mut order) = if head.is_of_member() {
             if let Some(why) = contents.short {
                 return Err(why.to_owned());
@@ -199,7 +199,7 @@ impl<'a> Reading<'a> {
                 Err(why) => tally.lost.get_or_insert((0, why)).0 += 1,
             }
             drop(tally);
-            self.attempt.tell(position as u64 + 1, self.order.len() as u64);
+            self.attempt.set_progress(position as u64 + 1, self.order.len() as u64);
         }
     }
 
@@ -223,7 +223,7 @@ impl<'a> Reading<'a> {
 
     /// Reads a page of one item, whose value goes into memory of its own.
     fn read_large(&self, page: &Place) -> Result<Restored, String> {
-        let told = |error: io::Error| error.to_string();
+        let to_text = |error: io::Error| error.to_string();
         let before = if self.loading.is_some() { BEFORE_ITEM_BYTES } else { 0 };
         if page.length as usize > self.shared.settings().item_bytes_max + before + ITEM_HEAD_BYTES_MAX {
             return match self.loading {
@@ -234,10 +234,10 @@ impl<'a> Reading<'a> {
         }
         let _alone = self.large.lock();
         let mut head = [0; BEFORE_ITEM_BYTES + ITEM_HEAD_BYTES_MAX];
-        self.file.read_exact_at(&mut head, page.from).map_err(told)?;
+        self.file.read_exact_at(&mut head, page.from).map_err(to_text)?;
         let head = &head[..before + ITEM_HEAD_BYTES_MAX.min(item_head_len(&head[before..]))];
         let mut value = vec![0; page.length as usize - head.len()];
-        self.file.read_exact_at(&mut value, page.from + head.len() as u64).map_err(told)?;
+        self.file.read_exact_at(&mut value, page.from + head.len() as u64).map_err(to_text)?;
         let mut sum = crc32fast::Hasher::new();
         sum.update(head);
         sum.update(&value);

@@ -110,7 +110,7 @@ fn write_file(
             Ok(bytes) => {
                 written.items += page.items;
                 written.bytes += bytes;
-                attempt.tell(written.items, head.items.unwrap_or(0));
+                attempt.set_progress(written.items, head.items.unwrap_or(0));
             }
             Err(why) => {
                 // Without a half page at its end it is as good as a whole one of fewer items.

@@ -12,7 +12,7 @@ use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::messages::{Teller, encode};
+use super::messages::{ServiceIdentity, encode};
 use super::outcome::Outcome;
 use super::span::Span;
 use super::transport::Transport;
@@ -82,7 +82,7 @@ impl Outlet {
 /// The task that sends spans.
 pub(super) struct Exporter {
     transport: Transport,
-    teller: Teller,
+    service: ServiceIdentity,
     counts: Arc<SpanCounts>,
     clock: Clock,
     chance: Chance,
@@ -95,13 +95,13 @@ pub(super) struct Exporter {
 impl Exporter {
     pub(super) fn new(
         export: TraceExport,
-        teller: Teller,
+        service: ServiceIdentity,
         counts: Arc<SpanCounts>,
         clock: Clock,
         stopping: watch::Receiver<bool>,
     ) -> Self {
         let chance = Chance::new(clock.unix_us());
-        Self { transport: Transport::new(export), teller, counts, clock, chance, stopping, warned: None }
+        Self { transport: Transport::new(export), service, counts, clock, chance, stopping, warned: None }
     }
 
     /// Sends spans until the node stops, and then those that wait, unless the receiver fails.
@@ -126,7 +126,7 @@ impl Exporter {
 
     /// Sends one batch until it counts as sent or dropped. False if the node stops and the receiver takes nothing now.
     async fn deliver(&mut self, batch: &[Span]) -> bool {
-        let (body, spans) = (encode(&self.teller, batch), batch.len() as u64);
+        let (body, spans) = (encode(&self.service, batch), batch.len() as u64);
         let body = Bytes::from(if self.transport.export().gzip { gzip(&body) } else { body });
         for attempt in 1..=ATTEMPTS_MAX {
             let response = self.transport.post(&body).await;

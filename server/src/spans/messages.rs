@@ -8,7 +8,7 @@ use super::span::{Answered, Side, Span};
 
 /// Who tells it.
 #[derive(Clone, Debug)]
-pub(super) struct Teller {
+pub(super) struct ServiceIdentity {
     pub(super) node: String,
     pub(super) cluster: String,
 }
@@ -149,12 +149,12 @@ pub(super) fn decode_status(body: &[u8]) -> Option<String> {
 }
 
 /// The body of one request to the receiver.
-pub(super) fn encode(teller: &Teller, spans: &[Span]) -> Vec<u8> {
+pub(super) fn encode(service: &ServiceIdentity, spans: &[Span]) -> Vec<u8> {
     let resource = Resource {
         attributes: vec![
             text("service.name", "memring"),
-            text("service.namespace", &teller.cluster),
-            text("service.instance.id", &teller.node),
+            text("service.namespace", &service.cluster),
+            text("service.instance.id", &service.node),
             text("service.version", env!("CARGO_PKG_VERSION")),
         ],
     };
@@ -165,7 +165,9 @@ pub(super) fn encode(teller: &Teller, spans: &[Span]) -> Vec<u8> {
 
 fn message(span: &Span) -> SpanMessage {
     let (kind, attributes, has_failed) = match &span.side {
-        Side::Client(answered) => (SpanKind::Server, told_of(answered), ["error", "unmet"].contains(&answered.outcome)),
+        Side::Client(answered) => {
+            (SpanKind::Server, request_attributes(answered), ["error", "unmet"].contains(&answered.outcome))
+        }
         Side::Asked(peer) => {
             let port = KeyValue {
                 key: "server.port".to_owned(),
@@ -188,10 +190,10 @@ fn message(span: &Span) -> SpanMessage {
     }
 }
 
-fn told_of(answered: &Answered) -> Vec<KeyValue> {
+fn request_attributes(answered: &Answered) -> Vec<KeyValue> {
     let token = answered.token.map(|token| text("memring.key.token", &format!("#{token:016x}")));
-    let told = [text("memring.level", answered.level), text("memring.outcome", answered.outcome)];
-    told.into_iter().chain(token).collect()
+    let attributes = [text("memring.level", answered.level), text("memring.outcome", answered.outcome)];
+    attributes.into_iter().chain(token).collect()
 }
 
 fn text(key: &str, value: &str) -> KeyValue {

@@ -148,17 +148,17 @@ impl Tracer {
         &self,
         effects: &[Effect],
         machine: &M,
-        mut tell: impl FnMut(SocketAddr, RequestId, &TraceContext),
+        mut propagate: impl FnMut(SocketAddr, RequestId, &TraceContext),
     ) {
         let (now, open) = (self.clock.mono(), &mut *self.open.borrow_mut());
         for effect in effects {
             match effect {
                 Effect::Send(peer, Message::Request(id, request)) => {
-                    self.ask(open, machine, (*peer, *id), name_of(request), now, &mut tell);
+                    self.ask(open, machine, (*peer, *id), name_of(request), now, &mut propagate);
                 }
                 Effect::Replicate(receivers, _) => {
                     for receiver in receivers {
-                        self.ask(open, machine, *receiver, REPLICATE, now, &mut tell);
+                        self.ask(open, machine, *receiver, REPLICATE, now, &mut propagate);
                     }
                 }
                 Effect::Answer(_, Message::Reply(_, Reply::Control(ControlReply::Working))) => {}
@@ -186,7 +186,7 @@ impl Tracer {
         (peer, id): (SocketAddr, RequestId),
         name: &'static str,
         begun: Mono,
-        tell: &mut impl FnMut(SocketAddr, RequestId, &TraceContext),
+        propagate: &mut impl FnMut(SocketAddr, RequestId, &TraceContext),
     ) {
         let causes = machine.causes(id);
         let traced = |cause: &Cause| open.requests.iter().find(|request| request.cause == *cause);
@@ -202,7 +202,7 @@ impl Tracer {
             return self.outlet.dropped();
         }
         let context = TraceContext { span: self.sampler.span(), ..asking.context };
-        tell(peer, id, &context);
+        propagate(peer, id, &context);
         let (parent, origin) = (asking.context.span, Origin { context, ..asking });
         open.questions.push(Question { id, peer, name, parent, origin, begun });
     }

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::export::{Exporter, Outlet};
-use super::messages::Teller;
+use super::messages::ServiceIdentity;
 use super::sampler::Sampler;
 use super::tracer::Tracer;
 use crate::clock::Clock;
@@ -37,9 +37,9 @@ impl Traces {
         tracing::info!("sending traces to {}", export.to);
         let (outlet, waiting) = Outlet::new(&context.spans);
         let settings = context.shared.settings();
-        let teller = Teller { node: settings.name.to_string(), cluster: settings.cluster.clone() };
+        let service = ServiceIdentity { node: settings.name.to_string(), cluster: settings.cluster.clone() };
         let (stopping, stopped) = watch::channel(false);
-        let exporter = Exporter::new(export, teller, Arc::clone(&context.spans), clock, stopped);
+        let exporter = Exporter::new(export, service, Arc::clone(&context.spans), clock, stopped);
         let exporter = tokio::task::spawn_local(exporter.run(waiting));
         Some(Self { ratio: config.traces_ratio, outlet, context: Arc::clone(context), clock, stopping, exporter })
     }

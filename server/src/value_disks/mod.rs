@@ -27,7 +27,7 @@ use crate::threads;
 const WATCH_EVERY: Duration = Duration::from_millis(100);
 
 /// How often the log tells of a slow disk at most.
-const TELL_EVERY: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Where a thread finds what it wanted.
 #[derive(Default)]
@@ -119,19 +119,19 @@ impl ValueDisks {
         if disk.queue.lock().want(self.clock.mono(), read, thread) {
             disk.has_reads.notify_one();
         } else {
-            disk.tell_late(read, &[thread]);
+            disk.deliver_late(read, &[thread]);
         }
     }
 
     /// For ever answers the reads that have taken too long, and tells of slow disks: their own threads may hang.
     pub(crate) async fn watch(&self) {
-        let mut told = vec![(0, Mono(0)); self.disks.len()];
+        let mut warned = vec![(0, Mono(0)); self.disks.len()];
         loop {
             tokio::time::sleep(WATCH_EVERY).await;
             let now = self.clock.mono();
-            for (disk, (before, next_at)) in self.disks.iter().zip(&mut told) {
+            for (disk, (before, next_at)) in self.disks.iter().zip(&mut warned) {
                 let late = disk.queue.lock().give_up(now);
-                late.iter().for_each(|(read, threads)| disk.tell_late(*read, threads));
+                late.iter().for_each(|(read, threads)| disk.deliver_late(*read, threads));
                 let missed = disk.tier.missed_for_slowness();
                 if missed > *before && now >= *next_at {
                     tracing::warn!(
@@ -139,7 +139,7 @@ impl ValueDisks {
                         disk.file.name(),
                         missed - *before
                     );
-                    (*before, *next_at) = (missed, now.after(TELL_EVERY));
+                    (*before, *next_at) = (missed, now.after(WARNING_INTERVAL));
                 }
             }
         }
@@ -167,7 +167,7 @@ impl Disk {
         while let Some(read) = self.next_read() {
             let loaded = disk::read(&self.tier, &*self.file, read);
             let threads = self.queue.lock().end(read);
-            self.tell(read, &loaded, &threads);
+            self.deliver(read, &loaded, &threads);
         }
     }
 
@@ -182,12 +182,12 @@ impl Disk {
         None
     }
 
-    fn tell_late(&self, read: DiskRead, threads: &[usize]) {
+    fn deliver_late(&self, read: DiskRead, threads: &[usize]) {
         self.tier.count_late();
-        self.tell(read, &Loaded::Late, threads);
+        self.deliver(read, &Loaded::Late, threads);
     }
 
-    fn tell(&self, read: DiskRead, loaded: &Loaded, threads: &[usize]) {
+    fn deliver(&self, read: DiskRead, loaded: &Loaded, threads: &[usize]) {
         for inbox in threads.iter().map(|thread| &self.inboxes[*thread]) {
             inbox.found.lock().push((read, loaded.clone()));
             inbox.call.get().inspect(|call| call());

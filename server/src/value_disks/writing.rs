@@ -73,7 +73,7 @@ impl ValueDisks {
 impl Disk {
     fn open(&self, attempt: &Attempt) {
         let goes_on = |done: u64, total: u64| {
-            attempt.tell(done * 100 / total, 100);
+            attempt.set_progress(done * 100 / total, 100);
             !attempt.is_called_off()
         };
         let found = self.writer.lock().as_mut().and_then(|writer| writer.open(attempt.clock.now(), goes_on));
@@ -104,7 +104,7 @@ impl Disk {
         // Each of the two parts has half of the time and of the progress.
         let goes_on = |from: u64, until: Mono| {
             move |done: u64, total: u64| {
-                attempt.tell(from + done * 50 / total.max(1), 100);
+                attempt.set_progress(from + done * 50 / total.max(1), 100);
                 !attempt.is_called_off() && clock.mono() < until
             }
         };

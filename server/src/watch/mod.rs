@@ -89,21 +89,21 @@ impl Watchers {
     }
 
     /// A client has come.
-    pub(crate) fn tell_opened(&self, connection: u64, from: &Endpoint) {
+    pub(crate) fn publish_opened(&self, connection: u64, from: &Endpoint) {
         if self.shared.watched().has(WatchKinds::CONNEVENTS) {
             self.put_line(WatchKinds::CONNEVENTS, |line| line::put_opened(connection, from, line));
         }
     }
 
     /// A client has gone.
-    pub(crate) fn tell_closed(&self, connection: u64, from: &Endpoint, reason: CloseReason) {
+    pub(crate) fn publish_closed(&self, connection: u64, from: &Endpoint, reason: CloseReason) {
         if self.shared.watched().has(WatchKinds::CONNEVENTS) {
             self.put_line(WatchKinds::CONNEVENTS, |line| line::put_closed(connection, from, reason, line));
         }
     }
 
     /// An event of a node.
-    pub(crate) fn tell(&self, event: &Event) {
+    pub(crate) fn publish(&self, event: &Event) {
         match event {
             Event::EvictionsMissed(count) => {
                 let mut table = self.table.lock();

@@ -17,8 +17,13 @@ use crate::config::{Config, Whereabouts};
 fn watchers() -> (Arc<Shared>, Arc<Watchers>) {
     let name = NodeName::new("n1").expect("legal");
     let address = "127.0.0.1:1".parse().expect("an address");
-    let places =
-        Whereabouts { peer: address, client_port: 2, told_client_port: 2, serves_other_hosts: false, admin_port: 3 };
+    let places = Whereabouts {
+        peer: address,
+        client_port: 2,
+        advertised_client_port: 2,
+        serves_other_hosts: false,
+        admin_port: 3,
+    };
     let shared = Shared::new(Config::default().settings(name, places, 1, 1, 1));
     let watchers = Arc::new(Watchers::new(Arc::clone(&shared), Clock::start()));
     (shared, watchers)
@@ -50,10 +55,10 @@ fn only_what_somebody_watches_is_wanted_and_each_gets_what_it_asked_for() {
         watchers.enter(WatchKinds::EVICTIONS.with(WatchKinds::DELETIONS), Waker::noop().clone()).expect("room");
     let all = WatchKinds::FETCHERS.with(WatchKinds::EVICTIONS).with(WatchKinds::DELETIONS);
     assert_eq!(shared.watched(), all);
-    watchers.tell(&lookup(b"a b"));
-    watchers.tell(&Event::EvictionsMissed(5));
+    watchers.publish(&lookup(b"a b"));
+    watchers.publish(&Event::EvictionsMissed(5));
     let deleted = Event::Deleted { key: Bytes::from_static(b"k"), meta: true, class: 2, size: 3 };
-    watchers.tell(&deleted);
+    watchers.publish(&deleted);
     let lines = drain(&fetchers);
     assert!(lines.starts_with("OK\r\nts="), "{lines}");
     assert!(
@@ -70,17 +75,17 @@ fn only_what_somebody_watches_is_wanted_and_each_gets_what_it_asked_for() {
 }
 
 #[test]
-fn a_watcher_that_does_not_read_costs_its_buffer_and_is_told_what_it_missed() {
+fn a_watcher_that_does_not_read_costs_its_buffer_and_learns_what_it_missed() {
     const EVENTS: usize = 10_000;
     let (_shared, watchers) = watchers();
     let watching = watchers.enter(WatchKinds::FETCHERS, Waker::noop().clone()).expect("room");
     for _ in 0..EVENTS {
-        watchers.tell(&lookup(&[b'k'; 250]));
+        watchers.publish(&lookup(&[b'k'; 250]));
     }
     let lines = drain(&watching);
     assert!(lines.len() <= WATCH_BUFFER_BYTES_MAX, "{} bytes", lines.len());
     let kept = lines.lines().filter(|line| line.starts_with("ts=")).count();
-    watchers.tell(&lookup(b"last"));
+    watchers.publish(&lookup(b"last"));
     let lines = drain(&watching);
     assert!(lines.starts_with(&format!("skipped={}\nts=", EVENTS - kept)), "{lines}");
     assert!(lines.contains("key=last "), "{lines}");

@@ -56,8 +56,8 @@ impl OneNode {
             io: forced_io().unwrap_or(config.io),
             ..config
         };
-        let told = config.clone();
-        let thread = std::thread::Builder::new().spawn(move || memring_server::serve(&told)).expect("a thread");
+        let node_config = config.clone();
+        let thread = std::thread::Builder::new().spawn(move || memring_server::serve(&node_config)).expect("a thread");
         let node = Self { config, thread };
         while TcpStream::connect(node.admin()).is_err() {
             assert!(!node.thread.is_finished(), "the node has ended");

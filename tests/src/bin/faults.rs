@@ -117,9 +117,9 @@ fn run(arguments: &Arguments) -> Result<usize, String> {
     let mut wrong = 0;
     for (story, needs_namespaces) in STORIES.iter().filter(|(story, _)| stories.iter().any(|name| name == story)) {
         let outcome = match (needs_namespaces, inside) {
-            (false, _) => tell(story, options, None),
-            (true, Some(made_by)) => tell(story, options, Some(&Namespaces::made_by(*made_by))),
-            (true, None) => tell_apart(story, options),
+            (false, _) => run_scenario(story, options, None),
+            (true, Some(made_by)) => run_scenario(story, options, Some(&Namespaces::made_by(*made_by))),
+            (true, None) => run_in_namespaces(story, options),
         };
         if let Err(why) = outcome {
             println!("{story}: FAILED: {why}");
@@ -134,7 +134,7 @@ fn run(arguments: &Arguments) -> Result<usize, String> {
     Ok(wrong)
 }
 
-fn tell(story: &str, options: &Options, namespaces: Option<&Namespaces>) -> Result<(), String> {
+fn run_scenario(story: &str, options: &Options, namespaces: Option<&Namespaces>) -> Result<(), String> {
     match (story, namespaces) {
         ("calm", _) => stories::calm(options),
         ("weak", _) => stories::weak(options),
@@ -154,7 +154,7 @@ fn tell(story: &str, options: &Options, namespaces: Option<&Namespaces>) -> Resu
 }
 
 /// In a copy of this program: all its threads, and what it starts, are in the hub.
-fn tell_apart(story: &str, options: &Options) -> Result<(), String> {
+fn run_in_namespaces(story: &str, options: &Options) -> Result<(), String> {
     let made = Owned::make().map_err(|why| format!("needs root, iproute2 and nftables ({why})"))?;
     let own = std::env::current_exe().map_err(|error| error.to_string())?;
     // Caught so that an interrupted run still removes its namespaces; the copy is interrupted by itself.

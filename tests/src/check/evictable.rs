@@ -3,7 +3,7 @@
 //! Any operation may find the key absent. From then on it is absent for all, so a value that returns after a write was answered "not
 //! found" has no explanation. A read that misses promises nothing.
 
-use super::order::{Told, Verdict, judge};
+use super::order::{Linearizable, Verdict, judge};
 
 /// Whether the nodes that answered had the memory for every key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,7 +21,7 @@ struct Evictable<T> {
     evicts: bool,
 }
 
-impl<T: Told> Told for Evictable<T> {
+impl<T: Linearizable> Linearizable for Evictable<T> {
     type State = T::State;
 
     fn begun_us(&self) -> u64 {
@@ -56,7 +56,7 @@ impl<T: Told> Told for Evictable<T> {
 }
 
 /// What the checker must know of an operation on an evictable key.
-pub trait OnEvictableKey: Told {
+pub trait OnEvictableKey: Linearizable {
     /// Whether it is a read that found nothing.
     fn is_read_miss(&self) -> bool;
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use super::checks::Violation;
 use super::evictable::{Memory, OnEvictableKey, judge_in};
-use super::order::{Told, Verdict};
+use super::order::{Linearizable, Verdict};
 
 /// What was asked of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -166,7 +166,7 @@ fn count(held: &Held, step: impl Fn(u64) -> u64) -> (Option<Held>, Outcome) {
     (Some(Held { value, token: None, ..held.clone() }), Outcome::Counted(number, None))
 }
 
-impl Told for Operation {
+impl Linearizable for Operation {
     type State = Option<Held>;
 
     fn begun_us(&self) -> u64 {
@@ -200,15 +200,15 @@ impl Told for Operation {
     }
 
     fn effect(&self, held: &Self::State) -> Option<Self::State> {
-        let (after, told) = self.action.apply(held.as_ref());
-        let explained = match (&self.outcome, &told) {
+        let (after, expected_outcome) = self.action.apply(held.as_ref());
+        let explained = match (&self.outcome, &expected_outcome) {
             (Outcome::InDoubt, _) => return Some(after),
             // One that was tried again says so whatever it met the second time.
             (Outcome::Done(_), Outcome::Missing) => return (self.action == Action::Delete).then_some(None),
             (Outcome::Done(_), Outcome::Done(_)) => !matches!(self.action, Action::Read | Action::ReadAndTouch),
             (Outcome::Counted(number, _), Outcome::Counted(expected, _)) => number == expected,
             (Outcome::Saw(saw), Outcome::Done(_)) => after.as_ref().is_some_and(|held| self.shows(held, saw)),
-            (outcome, told) => outcome == told,
+            (outcome, other) => outcome == other,
         };
         let token = self.outcome.token();
         explained.then(|| after.map(|held| Held { token: token.or(held.token), ..held }))

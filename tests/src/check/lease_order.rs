@@ -14,7 +14,7 @@
 
 use super::checks::Violation;
 use super::evictable::{Memory, OnEvictableKey, judge_in};
-use super::order::{Told, Verdict};
+use super::order::{Linearizable, Verdict};
 
 /// How a key is read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -133,7 +133,7 @@ impl Held {
     }
 }
 
-impl Told for Operation {
+impl Linearizable for Operation {
     type State = Option<Held>;
 
     fn begun_us(&self) -> u64 {

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const STATES_MAX: usize = 3_000;
 
 /// One operation of one client, and what the client was told.
-pub trait Told: Clone {
+pub trait Linearizable: Clone {
     /// What the key holds; absent by default.
     type State: Clone + Ord + Default;
 
@@ -85,28 +85,28 @@ type Reached = (u32, Places);
 
 /// Judges the operations of one key. One repeat of an operation explains nearly all; more are tried where it does not,
 /// since every one makes the search longer.
-pub fn judge<T: Told>(told: &[T]) -> Verdict<T> {
-    match judge_with(told, 1) {
-        Verdict::Unexplained(_) => judge_with(told, usize::MAX),
+pub fn judge<T: Linearizable>(history: &[T]) -> Verdict<T> {
+    match judge_with(history, 1) {
+        Verdict::Unexplained(_) => judge_with(history, usize::MAX),
         verdict => verdict,
     }
 }
 
-fn judge_with<T: Told>(told: &[T], repeats: usize) -> Verdict<T> {
+fn judge_with<T: Linearizable>(history: &[T], repeats: usize) -> Verdict<T> {
     const BEGINS: u8 = 0;
     const ENDS: u8 = 1;
     const RETRY_ENDS: u8 = 2;
     // What is done once more ends with the operation that it is part of.
-    let (again, repeated): (Vec<T>, Vec<u64>) = told
+    let (again, repeated): (Vec<T>, Vec<u64>) = history
         .iter()
         .filter_map(|one| Some(((one.again()?, one.ended_us()), one.repeats_max().min(repeats))))
         .flat_map(|(repeat, count)| std::iter::repeat_n(repeat, count))
         .unzip();
-    let operations: Vec<&T> = told.iter().chain(&again).collect();
+    let operations: Vec<&T> = history.iter().chain(&again).collect();
     let mut events = Vec::new();
     for (index, operation) in operations.iter().enumerate() {
         events.push((operation.begun_us(), BEGINS, index));
-        let (ended_us, how) = match index.checked_sub(told.len()) {
+        let (ended_us, how) = match index.checked_sub(history.len()) {
             None => (operation.ended_us(), ENDS),
             Some(repeat) => (repeated[repeat], RETRY_ENDS),
         };
@@ -139,7 +139,7 @@ fn judge_with<T: Told>(told: &[T], repeats: usize) -> Verdict<T> {
 }
 
 /// The operations of a history, and the states that were met, each with what every operation makes of it.
-struct Search<'a, T: Told> {
+struct Search<'a, T: Linearizable> {
     operations: Vec<&'a T>,
     /// Those that are open, each with its place.
     open: BTreeMap<usize, usize>,
@@ -162,7 +162,7 @@ enum Effect {
     To(u32),
 }
 
-impl<'a, T: Told> Search<'a, T> {
+impl<'a, T: Linearizable> Search<'a, T> {
     fn new(operations: Vec<&'a T>) -> Self {
         let mut search = Self {
             operations,

@@ -63,12 +63,12 @@ type Listing = BTreeMap<String, String>;
 fn listing(node: SocketAddr) -> Result<Listing, String> {
     let lines = Wire::connect(node).and_then(|mut wire| wire.lines("lru_crawler metadump all"));
     let lines = lines.map_err(|error| format!("{node} lru_crawler metadump: {error}"))?;
-    let told = ["exp=", "cas=", "size="];
+    let names = ["exp=", "cas=", "size="];
     let row = |line: &String| {
         let mut words = line.split(' ');
         let key = words.next()?.to_owned();
-        let facts: Vec<&str> = words.filter(|word| told.iter().any(|name| word.starts_with(name))).collect();
-        (facts.len() == told.len()).then(|| (key, facts.join(" ")))
+        let facts: Vec<&str> = words.filter(|word| names.iter().any(|name| word.starts_with(name))).collect();
+        (facts.len() == names.len()).then(|| (key, facts.join(" ")))
     };
     // It begins with OK.
     lines.iter().skip(1).map(|line| row(line).ok_or_else(|| format!("{node} lists {line:?}"))).collect()
@@ -117,15 +117,15 @@ pub fn read_everything(nodes: &[SocketAddr]) -> Result<Seen, String> {
 }
 
 fn read(node: SocketAddr, keys: std::ops::Range<usize>, flags: &str) -> Result<Vec<Reply>, String> {
-    let told = |error: std::io::Error| format!("{node}: {error}");
-    let mut wire = Wire::connect(node).map_err(told)?;
+    let describe = |error: std::io::Error| format!("{node}: {error}");
+    let mut wire = Wire::connect(node).map_err(describe)?;
     let mut replies = Vec::with_capacity(keys.len());
     let keys: Vec<usize> = keys.collect();
     for some in keys.chunks(PIPELINE) {
         let requests: String = some.iter().map(|key| format!("mg {} {flags}\r\n", key_name(*key))).collect();
-        wire.send(requests.as_bytes()).map_err(told)?;
+        wire.send(requests.as_bytes()).map_err(describe)?;
         for _ in some {
-            replies.push(wire.read(Ends::AtOnce).map_err(told)?);
+            replies.push(wire.read(Ends::AtOnce).map_err(describe)?);
         }
     }
     Ok(replies)
@@ -133,10 +133,10 @@ fn read(node: SocketAddr, keys: std::ops::Range<usize>, flags: &str) -> Result<V
 
 /// Creates the counters at 0.
 pub fn create_counters(node: SocketAddr) -> Result<(), String> {
-    let told = |error: std::io::Error| format!("{node}: {error}");
-    let mut wire = Wire::connect(node).map_err(told)?;
+    let describe = |error: std::io::Error| format!("{node}: {error}");
+    let mut wire = Wire::connect(node).map_err(describe)?;
     for key in REGISTERS..counters().end {
-        let reply = wire.ask(&format!("set {} 0 0 1\r\n0", key_name(key)), Ends::AtOnce).map_err(told)?;
+        let reply = wire.ask(&format!("set {} 0 0 1\r\n0", key_name(key)), Ends::AtOnce).map_err(describe)?;
         if reply.line != "STORED" {
             return Err(format!("a calm cluster answered a set: {}", reply.line));
         }

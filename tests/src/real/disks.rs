@@ -35,7 +35,7 @@ pub fn disks(options: &Options) -> Result<(), String> {
     let mut cluster =
         Cluster::new([options.binary.as_str(); NODES], Place::Loopback, &more, &logs, &mut options.random("disks"))?;
     for node in &mut cluster.nodes {
-        node.tell(vec!["--disk".to_owned(), format!("{}.values:512m", logs.join(&node.name).display())]);
+        node.set_overrides(vec!["--disk".to_owned(), format!("{}.values:512m", logs.join(&node.name).display())]);
     }
     let outcome = play(&mut cluster).map_err(|error| format!("{error}; logs: {}", logs.display()));
     cluster.nodes.iter().for_each(|node| drop(std::fs::remove_file(logs.join(&node.name).with_extension("values"))));
@@ -80,7 +80,7 @@ fn play(cluster: &mut Cluster) -> Result<(), Box<dyn std::error::Error>> {
     let found = Findings::of(vec![client.seen], &[], 0, (Unmet::Miss, Memory::Free), u64::MAX);
     let hits = 100.0 - found.misses as f64 * 100.0 / found.reads as f64;
     println!("disks: hits {hits:.2} %; {found}");
-    if hits < 99.0 || found.violations() > 0 { Err(found.told().into()) } else { Ok(()) }
+    if hits < 99.0 || found.violations() > 0 { Err(found.first_details().into()) } else { Ok(()) }
 }
 
 struct Client {

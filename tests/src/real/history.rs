@@ -92,7 +92,7 @@ impl Findings {
     }
 
     /// The first of them.
-    pub fn told(&self) -> String {
+    pub fn first_details(&self) -> String {
         self.details.iter().take(DETAILS_MAX).map(|detail| format!("  {detail}\n")).collect()
     }
 

@@ -11,7 +11,7 @@ use super::cluster::{Cluster, NODES, Place};
 use super::copies::create_counters;
 use super::gauges::Gauges;
 use super::scene::Unmet;
-use super::stories::{Options, between, conclude, play, tell_speed};
+use super::stories::{Options, between, conclude, play, print_speed};
 
 /// A loop of kills has so many at least, …
 const KILLS_MIN: u64 = 5;
@@ -100,7 +100,7 @@ pub fn kills(options: &Options) -> Result<(), String> {
         }
         Ok(())
     })?;
-    tell_speed("kills", &scene, seconds_since(begin_us));
+    print_speed("kills", &scene, seconds_since(begin_us));
     let Strikes { kills, freezes, longest_return_s, .. } = strikes;
     println!(
         "kills: {kills} kills, {} of them of a node that was coming back, {} with another one frozen; {freezes} nodes frozen alone",

@@ -17,7 +17,7 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::straight::{runtime, started, told};
+use super::straight::{error_text, runtime, started};
 
 const CLIENTS: usize = 4;
 const TASKS_OF_EACH: usize = 250;
@@ -42,7 +42,7 @@ pub fn loading(binary: &str, logs: &Path) -> Result<(), String> {
     let runtime = runtime()?;
     let mut clients = Vec::new();
     for _ in 0..CLIENTS {
-        clients.push(runtime.block_on(Client::connect(seeds.clone())).map_err(told)?);
+        clients.push(runtime.block_on(Client::connect(seeds.clone())).map_err(error_text)?);
     }
     let minute = Loading::keep_for(Duration::from_secs(60));
     let (loads, values) = runtime.block_on(ask_all(&clients, "all-at-once", minute, "new"));
@@ -101,8 +101,8 @@ fn processes_load(
     meanwhile()?;
     let mut loads = 0;
     for (lines, process) in answers.iter_mut().zip(&mut processes) {
-        let told_loads = lines.find_map(|line| line.strip_prefix(LOADS)?.parse::<usize>().ok());
-        loads += told_loads.ok_or("a process does not say how often it loaded")?;
+        let reported = lines.find_map(|line| line.strip_prefix(LOADS)?.parse::<usize>().ok());
+        loads += reported.ok_or("a process does not say how often it loaded")?;
         process.wait().map_err(in_words)?;
     }
     println!("client: {key}: {} asked in {CLIENTS} processes, {loads} loads", CLIENTS * TASKS_OF_EACH);
@@ -115,7 +115,7 @@ pub fn one_process(seeds: &str, key: &str) -> Result<(), String> {
         return Ok(());
     }
     let runtime = runtime()?;
-    let client = runtime.block_on(Client::connect(seeds.split(','))).map_err(told)?;
+    let client = runtime.block_on(Client::connect(seeds.split(','))).map_err(error_text)?;
     println!("{READY}");
     io::stdin().read_line(&mut String::new()).map_err(in_words)?;
     let key: &'static str = key.to_owned().leak();
@@ -145,7 +145,7 @@ const LOADS: &str = "loads: ";
 
 /// Values of a type are loaded once too, also where an earlier version of the program has left something else.
 fn typed(runtime: &Runtime, clients: &[Client], loading: Loading) -> Result<(), String> {
-    runtime.block_on(clients[0].set("of-another-version", r#"{"four":2}"#, 0, 60)).map_err(told)?;
+    runtime.block_on(clients[0].set("of-another-version", r#"{"four":2}"#, 0, 60)).map_err(error_text)?;
     for (key, expected) in [("typed", 1), ("of-another-version", 1), ("typed", 0), ("of-another-version", 0)] {
         let (loads, values) = runtime.block_on(ask_all_typed(clients, key, loading));
         println!("client: {key}: {} asked, {loads} loads", values.len());

@@ -89,7 +89,7 @@ const COMMANDS: &[Asked] = &[
 ];
 
 /// Tells both sides' answers, and how soon all copies are equal after the heal.
-pub fn tell(cluster: &mut Cluster, namespaces: &Namespaces, memory: Memory) -> Result<(), String> {
+pub fn run(cluster: &mut Cluster, namespaces: &Namespaces, memory: Memory) -> Result<(), String> {
     let nodes = cluster.clients();
     fill(nodes[0], "before", 0)?;
     let tokens = prepare(nodes[0])?;
@@ -138,20 +138,20 @@ fn use_majority(majority: &[SocketAddr], cut_us: u64) -> Result<Vec<String>, Str
     ask_majority(majority, cut_us)
 }
 
-fn told(error: io::Error) -> String {
+fn error_text(error: io::Error) -> String {
     error.to_string()
 }
 
 /// Stores items; with `deleted` also deletes so many of those that were there.
 fn fill(node: SocketAddr, what: &str, deleted: usize) -> Result<(), String> {
-    let mut wire = Wire::connect(node).map_err(told)?;
+    let mut wire = Wire::connect(node).map_err(error_text)?;
     let mut requests: Vec<(String, &str)> = (0..deleted).map(|item| (format!("md item-{item}"), "HD")).collect();
     requests.extend((deleted..ITEMS).map(|item| (format!("ms item-{item} {} T0\r\n{what}", what.len()), "HD")));
     for some in requests.chunks(100) {
         let bytes: String = some.iter().map(|(request, _)| format!("{request}\r\n")).collect();
-        wire.send(bytes.as_bytes()).map_err(told)?;
+        wire.send(bytes.as_bytes()).map_err(error_text)?;
         for (request, expected) in some {
-            let reply = wire.read(AtOnce).map_err(told)?;
+            let reply = wire.read(AtOnce).map_err(error_text)?;
             if !reply.line.starts_with(expected) {
                 return Err(format!("{request:?} was answered {}", reply.line));
             }
@@ -169,7 +169,7 @@ fn case_key(command: usize, case: &str) -> String {
 
 /// Stores what is there before the cut; the cas tokens by command and case.
 fn prepare(node: SocketAddr) -> Result<Vec<Vec<u64>>, String> {
-    let mut wire = Wire::connect(node).map_err(told)?;
+    let mut wire = Wire::connect(node).map_err(error_text)?;
     let mut tokens = Vec::new();
     for command in 0..COMMANDS.len() {
         let mut of_command = Vec::new();
@@ -183,7 +183,7 @@ fn prepare(node: SocketAddr) -> Result<Vec<Vec<u64>>, String> {
 
 /// Stores 1; its cas token.
 fn store_one(wire: &mut Wire, key: &str) -> Result<u64, String> {
-    let reply = wire.ask(&format!("ms {key} 1 c\r\n1"), AtOnce).map_err(told)?;
+    let reply = wire.ask(&format!("ms {key} 1 c\r\n1"), AtOnce).map_err(error_text)?;
     let token = reply.line.strip_prefix("HD c").and_then(|token| token.parse().ok());
     token.ok_or_else(|| format!("a set of {key} was answered {}", reply.line))
 }
@@ -212,8 +212,8 @@ fn served(
 ) -> Result<usize, String> {
     let mut refused = 0;
     loop {
-        let mut wire = Wire::connect(node).map_err(told)?;
-        match attempt(&mut wire).map_err(told)? {
+        let mut wire = Wire::connect(node).map_err(error_text)?;
+        match attempt(&mut wire).map_err(error_text)? {
             Ok(()) => return Ok(refused),
             Err(why) if seconds_since(cut_us) > SERVED_WITHIN.as_secs_f64() => {
                 return Err(format!("the majority does not serve {why}"));
@@ -238,7 +238,7 @@ fn ask_lone(node: SocketAddr, tokens: &[Vec<u64>], answers: &mut [BTreeSet<Strin
     std::thread::scope(|scope| {
         let asking: Vec<_> = (0..COMMANDS.len()).map(|command| scope.spawn(move || ask(command))).collect();
         for (answers, asked) in answers.iter_mut().zip(asking) {
-            answers.extend(asked.join().expect("a client does not panic").map_err(told)?);
+            answers.extend(asked.join().expect("a client does not panic").map_err(error_text)?);
         }
         Ok(())
     })
@@ -253,9 +253,9 @@ fn judge(answers: &[BTreeSet<String>]) -> Vec<String> {
             Miss => line.starts_with("SERVER_ERROR ") || *line == "END" || *line == "EN",
             Own => true,
         };
-        let told: Vec<&str> = said.iter().map(String::as_str).take(4).collect();
+        let samples: Vec<&str> = said.iter().map(String::as_str).take(4).collect();
         let shown = request.replace("\r\n", " ");
-        println!("minority: alone {shown:<24} {}", told.join(" | "));
+        println!("minority: alone {shown:<24} {}", samples.join(" | "));
         wrong.extend(said.iter().filter(|line| !is_honest(line)).map(|line| format!("alone {shown}: {line}")));
     }
     wrong
@@ -306,7 +306,7 @@ fn flush(cluster: &mut Cluster, namespaces: &Namespaces) -> Result<Vec<String>, 
         ("flush_all 60", 1, "OK"),
     ] {
         let begin_us = now_us();
-        let line = Wire::connect(nodes[node]).and_then(|mut wire| wire.ask(request, AtOnce)).map_err(told)?.line;
+        let line = Wire::connect(nodes[node]).and_then(|mut wire| wire.ask(request, AtOnce)).map_err(error_text)?.line;
         let side = if node == LONE { "alone" } else { "majority" };
         println!("minority: {side} {request:<18} {line} ({:.1} s)", seconds_since(begin_us));
         if !line.starts_with(honest) {

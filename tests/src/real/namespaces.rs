@@ -107,15 +107,15 @@ impl Namespaces {
 
     /// What nft says to some commands.
     fn nft(&self, node: usize, commands: &str) -> Result<String, String> {
-        let told = |error: std::io::Error| format!("nft: {error}");
+        let describe = |error: std::io::Error| format!("nft: {error}");
         let words = self.inside(node);
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).args(["nft", "-f", "-"]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut process = command.spawn().map_err(told)?;
+        let mut process = command.spawn().map_err(describe)?;
         // Dropped at once: nft waits for the end.
-        process.stdin.take().map_or(Ok(()), |mut stdin| stdin.write_all(commands.as_bytes())).map_err(told)?;
-        let done = process.wait_with_output().map_err(told)?;
+        process.stdin.take().map_or(Ok(()), |mut stdin| stdin.write_all(commands.as_bytes())).map_err(describe)?;
+        let done = process.wait_with_output().map_err(describe)?;
         if done.status.success() {
             return Ok(String::from_utf8_lossy(&done.stdout).into_owned());
         }

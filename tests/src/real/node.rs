@@ -42,8 +42,8 @@ impl Node {
 
     /// Starts it. It ends with the thread that calls this, at the latest.
     pub fn start(&mut self) -> Result<(), String> {
-        let told = |error: std::io::Error| format!("{}: {error}", self.command.join(" "));
-        let log = OpenOptions::new().create(true).append(true).open(&self.log).map_err(told)?;
+        let describe = |error: std::io::Error| format!("{}: {error}", self.command.join(" "));
+        let log = OpenOptions::new().create(true).append(true).open(&self.log).map_err(describe)?;
         let mut command = Command::new(&self.command[0]);
         let mut words = self.command[1..].iter();
         while let Some(word) = words.next() {
@@ -54,8 +54,8 @@ impl Node {
             }
         }
         command.args(&self.more).stdin(Stdio::null());
-        command.stdout(log.try_clone().map_err(told)?).stderr(log);
-        self.process = Some(command.spawn().map_err(told)?);
+        command.stdout(log.try_clone().map_err(describe)?).stderr(log);
+        self.process = Some(command.spawn().map_err(describe)?);
         Ok(())
     }
 
@@ -90,7 +90,7 @@ impl Node {
     }
 
     /// From its next start on it has these options besides, or instead of the same ones.
-    pub fn tell(&mut self, more: Vec<String>) {
+    pub fn set_overrides(&mut self, more: Vec<String>) {
         self.more = more;
     }
 
@@ -100,7 +100,7 @@ impl Node {
     }
 
     /// SIGTERM: it stops when it may.
-    pub fn tell_to_stop(&self) -> Result<(), String> {
+    pub fn terminate(&self) -> Result<(), String> {
         self.signal("TERM")
     }
 
@@ -141,13 +141,13 @@ impl Node {
 
     /// What it answers to a GET: status and body.
     pub fn admin(&self, path: &str) -> Result<(u16, String), String> {
-        let told = |error: std::io::Error| format!("{} {path}: {error}", self.name);
-        let mut stream = TcpStream::connect_timeout(&self.admin, ADMIN_TIMEOUT).map_err(told)?;
-        stream.set_read_timeout(Some(ADMIN_TIMEOUT)).map_err(told)?;
+        let describe = |error: std::io::Error| format!("{} {path}: {error}", self.name);
+        let mut stream = TcpStream::connect_timeout(&self.admin, ADMIN_TIMEOUT).map_err(describe)?;
+        stream.set_read_timeout(Some(ADMIN_TIMEOUT)).map_err(describe)?;
         let request = format!("GET {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n", self.admin);
-        stream.write_all(request.as_bytes()).map_err(told)?;
+        stream.write_all(request.as_bytes()).map_err(describe)?;
         let mut answer = String::new();
-        stream.read_to_string(&mut answer).map_err(told)?;
+        stream.read_to_string(&mut answer).map_err(describe)?;
         let (head, body) = answer.split_once("\r\n\r\n").ok_or_else(|| format!("{} {path}: no answer", self.name))?;
         let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
         Ok((status.ok_or_else(|| format!("{} {path}: {head}", self.name))?, body.to_owned()))
@@ -155,8 +155,8 @@ impl Node {
 
     /// The numbers of its `stats`.
     pub fn stats(&self) -> Result<BTreeMap<String, u64>, String> {
-        let told = |error: std::io::Error| format!("{} stats: {error}", self.name);
-        let lines = Wire::connect(self.client).and_then(|mut wire| wire.lines("stats")).map_err(told)?;
+        let describe = |error: std::io::Error| format!("{} stats: {error}", self.name);
+        let lines = Wire::connect(self.client).and_then(|mut wire| wire.lines("stats")).map_err(describe)?;
         let number = |line: &String| {
             let (name, value) = line.strip_prefix("STAT ")?.split_once(' ')?;
             Some((name.to_owned(), value.parse().ok()?))

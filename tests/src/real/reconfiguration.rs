@@ -82,7 +82,7 @@ pub fn copies(options: &Options) -> Result<(), String> {
         for replicas in [3, 2] {
             for node in &mut cluster.nodes {
                 load.stop(node)?;
-                node.tell(vec!["--replicas".to_owned(), replicas.to_string()]);
+                node.set_overrides(vec!["--replicas".to_owned(), replicas.to_string()]);
                 load.start(node)?;
             }
             let has_changed = |node: &Node| match node.admin("/api/cluster")? {

@@ -75,12 +75,12 @@ fn second_signal(cluster: &mut Cluster) -> Result<(), String> {
     cluster.nodes[1].freeze()?;
     cluster.nodes[2].freeze()?;
     let node = &mut cluster.nodes[0];
-    node.tell_to_stop()?;
+    node.terminate()?;
     pause(WAITS);
     if node.has_died() {
         return Err(format!("{} did not wait for its share to be lent", node.name));
     }
-    node.tell_to_stop()?;
+    node.terminate()?;
     let ended = || if node.has_died() { Ok(()) } else { Err("it goes on".to_owned()) };
     wait_for(AT_ONCE, ended).map_err(|why| format!("{} was told twice to stop: {why}", node.name))
 }

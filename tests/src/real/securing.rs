@@ -78,19 +78,22 @@ pub fn securing(options: &Options) -> Result<(), String> {
     runtime.block_on(fill(cluster.nodes[0].client)).map_err(|error| format!("filling: {error}"))?;
     work.nodes.iter().for_each(|node| node.store(OPEN, Ordering::Relaxed));
     let nodes = cluster.clients();
-    let told = std::thread::scope(|scope| {
+    let summary = std::thread::scope(|scope| {
         let clients = scope.spawn(|| runtime.block_on(work.go_on(&nodes, &tls)));
         let links = [Links::Plain; NODES];
         let mut moves = Moves { options, plain, folder: &folder, cluster: &mut cluster, links, work: &work };
-        let told = moves.there_and_back();
+        let summary = moves.there_and_back();
         work.is_over.store(true, Ordering::Relaxed);
         clients.join().expect("no client panics");
-        told
+        summary
     })?;
     let [hits, misses, writes] = [&work.hits, &work.misses, &work.writes].map(|count| count.load(Ordering::Relaxed));
     let (reads, failures) = (hits + misses, work.failures.into_inner());
     let rate = hits as f64 * 100.0 / reads as f64;
-    println!("tls: {told}; {reads} reads, hit rate {rate:.2} %, {writes} writes, {} failed elsewhere", failures.len());
+    println!(
+        "tls: {summary}; {reads} reads, hit rate {rate:.2} %, {writes} writes, {} failed elsewhere",
+        failures.len()
+    );
     if !failures.is_empty() {
         return Err(format!(
             "requests failed at nodes that did not restart, as {}; logs: {}",
@@ -149,7 +152,7 @@ impl Moves<'_> {
         if !node.runs(to) {
             node.run_program(from, to);
         }
-        node.tell(words);
+        node.set_overrides(words);
         node.start()?;
         self.links[number] = links;
         wait_for(WHOLE_WITHIN, || {

@@ -149,7 +149,7 @@ pub(super) fn conclude(
     );
     let mut broken = Vec::new();
     if found.violations() > 0 {
-        broken.push(format!("{} promises broken:\n{}", found.violations(), found.told()));
+        broken.push(format!("{} promises broken:\n{}", found.violations(), found.first_details()));
     }
     if found.misses > unmet {
         broken.push(format!("{} reads missed what was acknowledged, and only {unmet} were unmet", found.misses));
@@ -192,7 +192,7 @@ pub fn calm(options: &Options) -> Result<(), String> {
         gauges.watch(&cluster, options.fault * 2);
         Ok(seconds_since(begin_us))
     })?;
-    tell_speed("calm", &scene, seconds);
+    print_speed("calm", &scene, seconds);
     conclude("calm", &mut cluster, &scene, tale, gauges)
 }
 
@@ -220,7 +220,7 @@ pub fn weak(options: &Options) -> Result<(), String> {
     })
 }
 
-pub(super) fn tell_speed(name: &str, scene: &Scene, seconds: f64) {
+pub(super) fn print_speed(name: &str, scene: &Scene, seconds: f64) {
     let acknowledged = scene.acknowledged.load(Ordering::Relaxed);
     let doubts = scene.in_doubt.load(Ordering::Relaxed);
     let rate = acknowledged as f64 / seconds;
@@ -231,7 +231,7 @@ pub(super) fn tell_speed(name: &str, scene: &Scene, seconds: f64) {
 pub fn minority(options: &Options, namespaces: &Namespaces) -> Result<(), String> {
     let mut cluster = options.cluster("minority", Place::Apart(namespaces), Unmet::Miss)?;
     let logs = cluster.logs.clone();
-    minority::tell(&mut cluster, namespaces, options.memory).map_err(|why| format!("{why}; logs: {}", logs.display()))
+    minority::run(&mut cluster, namespaces, options.memory).map_err(|why| format!("{why}; logs: {}", logs.display()))
 }
 
 /// Links that fail in part: one way, between two of three, and for one packet in ten.
@@ -333,7 +333,7 @@ fn live_with_relay(
         gauges.watch(cluster, options.fault / 2);
         Ok(())
     })?;
-    tell_speed("relay", &scene, seconds_since(begin_us));
+    print_speed("relay", &scene, seconds_since(begin_us));
     let [bytes, datagrams, doubled, held_back] = [&switch.bytes, &switch.datagrams, &switch.doubled, &switch.held_back]
         .map(|count| count.load(Ordering::Relaxed));
     println!(

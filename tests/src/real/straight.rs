@@ -98,7 +98,7 @@ pub fn killed(binary: &str, logs: &Path) -> Result<(), String> {
         move || -> Result<Reads, String> {
             let runtime = runtime()?;
             runtime.block_on(async move {
-                let client = Client::connect(seeds).await.map_err(told)?;
+                let client = Client::connect(seeds).await.map_err(error_text)?;
                 fill(&client).await?;
                 let _ = ready.send(());
                 Ok(read_until(&client, &is_over).await)
@@ -164,7 +164,7 @@ async fn read_until(client: &Client, is_over: &Arc<AtomicBool>) -> Reads {
                     Ok(None) => seen.missed += 1,
                     Err(error) => {
                         seen.failed += 1;
-                        seen.first_failure.get_or_insert_with(|| told(error));
+                        seen.first_failure.get_or_insert_with(|| error_text(error));
                     }
                 }
             }
@@ -200,14 +200,15 @@ pub fn memcached(binary: &str, logs: &Path) -> Result<(), String> {
     for hash in [Hash::Ketama, Hash::Jump] {
         let seeds = servers.iter().map(|server| server.client.to_string());
         runtime.block_on(async {
-            let client = Client::connect_with(seeds, Options { hash, ..Options::default() }).await.map_err(told)?;
+            let client =
+                Client::connect_with(seeds, Options { hash, ..Options::default() }).await.map_err(error_text)?;
             if client.topology().is_one_cache() {
                 return Err("three memcached servers were taken for one cache".to_owned());
             }
-            client.flush_all(None).await.map_err(told)?;
+            client.flush_all(None).await.map_err(error_text)?;
             fill(&client).await?;
             read_all(&client).await?;
-            say_everything(&client).await.map_err(told)?.map_err(str::to_owned)
+            say_everything(&client).await.map_err(error_text)?.map_err(str::to_owned)
         })?;
     }
     for server in &servers {
@@ -271,10 +272,10 @@ pub fn every_call(binary: &str, logs: &Path) -> Result<(), String> {
     let runtime = runtime()?;
     let client = connect(&runtime, &cluster)?;
     runtime.block_on(async {
-        say_everything(&client).await.map_err(told)?.map_err(str::to_owned)?;
+        say_everything(&client).await.map_err(error_text)?.map_err(str::to_owned)?;
         fill(&client).await?;
-        client.flush_all(None).await.map_err(told)?;
-        match client.get(key(1)).await.map_err(told)? {
+        client.flush_all(None).await.map_err(error_text)?;
+        match client.get(key(1)).await.map_err(error_text)? {
             None => Ok(()),
             Some(_) => Err("flush_all left something".to_owned()),
         }
@@ -294,10 +295,10 @@ pub(super) fn runtime() -> Result<Runtime, String> {
 
 fn connect(runtime: &Runtime, cluster: &Cluster) -> Result<Client, String> {
     // One node is enough to find the others.
-    runtime.block_on(Client::connect([cluster.nodes[0].client.to_string()])).map_err(told)
+    runtime.block_on(Client::connect([cluster.nodes[0].client.to_string()])).map_err(error_text)
 }
 
-pub(super) fn told(error: Error) -> String {
+pub(super) fn error_text(error: Error) -> String {
     error.to_string()
 }
 
@@ -307,7 +308,7 @@ fn key(number: usize) -> String {
 
 async fn fill(client: &Client) -> Result<(), String> {
     for number in 0..KEYS {
-        client.set(key(number), format!("value of {number}"), 0, 0).await.map_err(told)?;
+        client.set(key(number), format!("value of {number}"), 0, 0).await.map_err(error_text)?;
     }
     Ok(())
 }
@@ -319,7 +320,7 @@ async fn read_all(client: &Client) -> Result<(), String> {
         let client = client.clone();
         tasks.spawn(async move {
             for number in (0..KEYS * GETS_A_KEY).skip(task).step_by(TASKS) {
-                let (number, value) = (number % KEYS, client.get(key(number % KEYS)).await.map_err(told)?);
+                let (number, value) = (number % KEYS, client.get(key(number % KEYS)).await.map_err(error_text)?);
                 if value.is_none_or(|value| value.bytes != format!("value of {number}")) {
                     return Err(format!("{} is not what was set", key(number)));
                 }

@@ -9,7 +9,7 @@ use super::cluster::{NODES, Place};
 use super::copies::create_counters;
 use super::gauges::Gauges;
 use super::scene::Unmet;
-use super::stories::{Options, conclude, play, tell_speed};
+use super::stories::{Options, conclude, play, print_speed};
 
 /// Writes a second, so that the history can be searched.
 const WRITES_PER_S: u64 = 10_000;
@@ -51,12 +51,12 @@ fn replace(options: &Options, name: &str, (from, to): (&str, &str), order: &[usi
         gauges.watch(&cluster, MIXED_FOR);
         Ok(())
     })?;
-    tell_speed(name, &scene, seconds_since(begin_us));
+    print_speed(name, &scene, seconds_since(begin_us));
     conclude(name, &mut cluster, &scene, tale, gauges)
 }
 
 fn version(program: &str) -> Result<String, String> {
-    let told = |error: std::io::Error| format!("{program}: {error}");
-    let output = Command::new(program).arg("--version").output().map_err(told)?;
+    let describe = |error: std::io::Error| format!("{program}: {error}");
+    let output = Command::new(program).arg("--version").output().map_err(describe)?;
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

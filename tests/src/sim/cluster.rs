@@ -1081,12 +1081,12 @@ impl Cluster {
             match effect {
                 Effect::Respond(ticket, _) if ticket.connection == pressure::UNANSWERED => {}
                 Effect::Respond(ticket, response) => {
-                    let response = as_told(response);
+                    let response = as_received(response);
                     self.answers.push(Answered { node, operation: ticket.connection, response });
                 }
                 Effect::Send(peer, message) => self.send(from, peer, &message),
                 Effect::Answer(link, message) => {
-                    let ends = self.ends.get(&link).map_or(Ends::Seconds, |to| self.tells(node, to.node));
+                    let ends = self.ends.get(&link).map_or(Ends::Seconds, |to| self.expiry_precision(node, to.node));
                     self.answer(node, link, &encode(&message, ends));
                 }
                 Effect::Replicate(receivers, replicate) => {
@@ -1173,7 +1173,7 @@ impl Cluster {
                 }
                 for delay in delays {
                     self.network.note_arrival(from.node, to, self.now_us + delay);
-                    let bytes = encode(message, self.tells(from.node, to));
+                    let bytes = encode(message, self.expiry_precision(from.node, to));
                     self.sent_bytes += bytes.len() as u64;
                     self.sent_frames += 1;
                     self.push(delay, Event::Frame { link, from, ring, to, to_life, bytes });
@@ -1185,7 +1185,7 @@ impl Cluster {
     }
 
     /// How one node tells another when items end.
-    fn tells(&self, from: usize, to: usize) -> Ends {
+    fn expiry_precision(&self, from: usize, to: usize) -> Ends {
         if self.in_seconds[from] || self.in_seconds[to] { Ends::Seconds } else { Ends::Milliseconds }
     }
 
@@ -1220,7 +1220,7 @@ impl Cluster {
 }
 
 /// What a client is told: no tokens but by `gets`, and of blocks the values, so that checkers need not read them.
-fn as_told(response: Response) -> Response {
+fn as_received(response: Response) -> Response {
     match response {
         Response::Blocks(blocks) => values_of(blocks),
         Response::Values { with_cas: false, mut values } => {

@@ -361,13 +361,13 @@ impl Scene {
         }
     }
 
-    pub(super) fn told(&mut self, what: &str, node: usize) {
+    pub(super) fn log_step(&mut self, what: &str, node: usize) {
         self.past.push((self.cluster.now_us() / 1000, format!("{what} {node}")));
     }
 
     fn kill(&mut self) {
         let node = self.victim();
-        self.told("kill", node);
+        self.log_step("kill", node);
         self.cluster.crash(node);
         let away = self.random.random_range(300..9_000);
         self.pass(Duration::from_millis(away));
@@ -375,7 +375,7 @@ impl Scene {
     }
 
     pub(super) fn start(&mut self, node: usize) {
-        self.told("start", node);
+        self.log_step("start", node);
         self.cluster.start(node);
         self.pass(Duration::from_millis(200));
     }
@@ -383,7 +383,7 @@ impl Scene {
     fn pause(&mut self) {
         let node = self.victim();
         let away = self.random.random_range(1_000..30_000);
-        self.told("pause", node);
+        self.log_step("pause", node);
         self.cluster.pause(node);
         self.pass(Duration::from_millis(away));
         self.cluster.resume(node);
@@ -395,7 +395,7 @@ impl Scene {
             if self.is_troubled(node) && self.in_trouble {
                 self.end_trouble();
             }
-            self.told("stop", node);
+            self.log_step("stop", node);
             self.cluster.terminate(node, STOP_WAIT);
             while self.cluster.is_running(node) {
                 self.pass(GOODBYE);
@@ -424,7 +424,7 @@ impl Scene {
                 return;
             }
             let node = self.victim();
-            self.told("drain", node);
+            self.log_step("drain", node);
             self.members.remove(&node);
             self.cluster.drain(node);
             // It goes on answering until it is out.
@@ -437,7 +437,7 @@ impl Scene {
         let node = self.victim();
         let away =
             OUTAGE.iter().find(|(nodes, _)| *nodes == self.cluster.size()).map_or(WHOLE_WITHIN, |(_, away)| *away);
-        self.told("outage", node);
+        self.log_step("outage", node);
         self.cluster.freeze(node);
         let until = self.cluster.now_us() + away.as_micros() as u64;
         // All of what else goes wrong falls into it.
@@ -446,7 +446,7 @@ impl Scene {
             self.pass(Duration::from_secs(1));
             self.cluster.run_for(Duration::from_secs(1) * OUTAGE_IDLE_PARTS);
         }
-        self.told("outage ends", node);
+        self.log_step("outage ends", node);
         self.cluster.thaw(node);
     }
 
@@ -455,7 +455,7 @@ impl Scene {
             return;
         }
         let node = self.victim();
-        self.told("lose", node);
+        self.log_step("lose", node);
         self.cluster.crash(node);
         self.members.remove(&node);
     }

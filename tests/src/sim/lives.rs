@@ -282,7 +282,7 @@ pub(super) fn conclude(seed: u64, cluster: &mut Cluster, ending: &Ending, client
     }
     let unanswered = contest.history[contest_before..].iter().filter(|asked| asked.outcome == KeyOutcome::InDoubt);
     violations.extend(unanswered.map(|asked| Violation(format!("a calm cluster did not answer: {asked:?}"))));
-    tell(seed, &violations, ending);
+    print_violations(seed, &violations, ending);
     let doubtful = |outcome: Outcome| matches!(outcome, Outcome::InDoubt | Outcome::Unread);
     let failed = workload.history.iter().filter(|operation| doubtful(operation.outcome)).count()
         + contest.history.iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt).count();
@@ -308,7 +308,7 @@ fn conclude_leases(seed: u64, cluster: &mut Cluster, ending: &Ending, leases: &m
     for operation in leases.history[before..].iter().filter(doubtful) {
         violations.push(Violation(format!("a calm cluster did not answer: {operation:?}")));
     }
-    tell(seed, &violations, ending);
+    print_violations(seed, &violations, ending);
     let failed = leases.history.iter().filter(doubtful).count();
     let (done, searched, met) = (leases.history.len() - failed, leases.keys(), met(cluster, ending));
     Report { violations, done, failed, searched, unjudged, met }
@@ -361,7 +361,7 @@ pub(super) fn check_bounds(cluster: &mut Cluster, members: &[usize]) -> Vec<Viol
     violations
 }
 
-pub(super) fn tell(seed: u64, violations: &[Violation], ending: &Ending) {
+pub(super) fn print_violations(seed: u64, violations: &[Violation], ending: &Ending) {
     if !violations.is_empty() {
         eprintln!("seed {seed} met {}", ending.past);
     }

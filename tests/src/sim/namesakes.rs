@@ -80,7 +80,7 @@ pub fn one_name_twice(seed: u64) -> Report {
     if trouble == 0 {
         scene.cluster.network.weather = Weather::foul();
     }
-    scene.tell(story);
+    scene.start_duplicate(story);
     scene.cluster.network.heal();
     scene.cluster.network.weather = Weather::fair();
     let mut violations = scene.settle();
@@ -118,7 +118,7 @@ impl Scene {
         self.pass(ms);
     }
 
-    fn tell(&mut self, story: Story) {
+    fn start_duplicate(&mut self, story: Story) {
         let (first, second) = (self.first, self.second);
         match story {
             Story::Beside => {

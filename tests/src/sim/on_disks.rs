@@ -6,7 +6,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
-use super::lives::{Clients, Ending, Report, begin, check_bounds, conclude, live, tell};
+use super::lives::{Clients, Ending, Report, begin, check_bounds, conclude, live, print_violations};
 use super::network::Met;
 use super::pressure::{Pressure, memory_of};
 use super::value_disk::DiskFault;
@@ -48,7 +48,7 @@ pub fn live_on_bad_disks(seed: u64) -> Report {
     let mut violations = check_registers(&workload.history, workload.registers());
     violations.extend(check_monotonic(&workload.history, workload.read_by_quorum()));
     violations.extend(check_bounds(&mut cluster, &ending.members));
-    tell(seed, &violations, &ending);
+    print_violations(seed, &violations, &ending);
     for (kind, name) in KINDS[FAULTS.len()..].iter().zip(["extstore_compact_rescues", "disk_restored_bytes"]) {
         met.insert(kind, ending.members.iter().filter_map(|node| cluster.stat(*node, name)).sum());
     }

@@ -10,7 +10,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
 use super::faults::Troubles;
-use super::lives::{Ending, Report, check_bounds, tell};
+use super::lives::{Ending, Report, check_bounds, print_violations};
 use super::pressure::Pressure;
 use crate::check::checks::Violation;
 use crate::check::evictable::Memory;
@@ -63,7 +63,7 @@ pub fn flush_prefixes_through_faults(seed: u64) -> Report {
 
     let checked = check_flushes(&clients.history);
     violations.extend(checked.violations);
-    tell(seed, &violations, &ending);
+    print_violations(seed, &violations, &ending);
     let succeeded = || clients.history.iter().filter(|operation| operation.succeeded.is_some());
     let flushes = succeeded().filter(|operation| operation.kind == Kind::Flush);
     // Only a flush that misses a member takes more than a second.

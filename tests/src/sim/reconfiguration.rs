@@ -92,7 +92,7 @@ fn stop(scene: &mut Scene, nodes: &[usize]) {
         scene.end_trouble();
     }
     for node in nodes {
-        scene.told("stop", *node);
+        scene.log_step("stop", *node);
         scene.members.remove(node);
         scene.cluster.terminate(*node, STOP_WAIT);
     }

@@ -17,7 +17,7 @@ pub fn number(name: &str) -> Option<u64> {
 }
 
 /// A long run says how far it is after so many.
-const TOLD_EVERY: u64 = 500;
+const PROGRESS_EVERY: u64 = 500;
 
 /// Lives through so many seeds on all cores; with `SIM_SEED` through that one. Prints one line, which begins with `name`,
 /// and gives back what the seeds met.
@@ -33,10 +33,10 @@ pub fn live(name: &str, count: u64, story: fn(u64) -> Report) -> Met {
             if seed >= first + count || broken.load(Ordering::Relaxed) != u64::MAX {
                 return (sums, met);
             }
-            if seed > first && (seed - first).is_multiple_of(TOLD_EVERY) {
+            if seed > first && (seed - first).is_multiple_of(PROGRESS_EVERY) {
                 eprintln!("{name}: {} of {count} seeds begun", seed - first);
             }
-            match std::panic::catch_unwind(|| trace::told(|| story(seed))) {
+            match std::panic::catch_unwind(|| trace::traced(|| story(seed))) {
                 Ok(report) if report.violations.is_empty() => {
                     let more = [report.done, report.failed, report.searched, report.unjudged];
                     sums.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
@@ -74,8 +74,8 @@ fn add(met: &mut Met, more: Met) {
 
 /// Prints what seeds have met, and asserts that `all` of it is there, if they are `enough` for that.
 pub fn must_have_met(name: &str, met: &Met, all: &[&str], enough: bool) {
-    let told: Vec<String> = met.iter().map(|(what, count)| format!("{what} {count}")).collect();
-    println!("{name} met: {}", told.join("; "));
+    let counts: Vec<String> = met.iter().map(|(what, count)| format!("{what} {count}")).collect();
+    println!("{name} met: {}", counts.join("; "));
     let unmet: Vec<&&str> = all.iter().filter(|kind| met.get(**kind).is_none_or(|count| *count == 0)).collect();
     assert!(!enough || number("SIM_SEED").is_some() || unmet.is_empty(), "no seed has met {unmet:?}");
 }

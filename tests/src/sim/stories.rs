@@ -21,7 +21,7 @@ pub fn seeds(count: u64) -> u64 {
 pub fn for_seeds<T: Send>(count: u64, story: impl Fn(u64) -> T + Sync) -> Vec<T> {
     let count = seeds(count);
     let next = AtomicU64::new(0);
-    let (told, failed) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
+    let (results, failed) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
             scope.spawn(|| {
@@ -31,7 +31,7 @@ pub fn for_seeds<T: Send>(count: u64, story: impl Fn(u64) -> T + Sync) -> Vec<T>
                         return;
                     }
                     match catch_unwind(AssertUnwindSafe(|| story(seed))) {
-                        Ok(result) => told.lock().push((seed, result)),
+                        Ok(result) => results.lock().push((seed, result)),
                         Err(_) => failed.lock().push(seed),
                     }
                 }
@@ -40,9 +40,9 @@ pub fn for_seeds<T: Send>(count: u64, story: impl Fn(u64) -> T + Sync) -> Vec<T>
     });
     let failed = failed.into_inner();
     assert!(failed.is_empty(), "seeds {failed:?} of {count} failed");
-    let mut told = told.into_inner();
-    told.sort_by_key(|(seed, _)| *seed);
-    told.into_iter().map(|(_, result)| result).collect()
+    let mut results = results.into_inner();
+    results.sort_by_key(|(seed, _)| *seed);
+    results.into_iter().map(|(_, result)| result).collect()
 }
 
 /// Median, 99th percentile and longest of some times, none of which is an empty list.

@@ -40,7 +40,7 @@ impl FormatTime for SimulatedTime {
 struct Lines(Option<String>);
 
 impl Lines {
-    fn tells(&self, line: &str) -> bool {
+    fn accepts(&self, line: &str) -> bool {
         let Some(key) = &self.0 else { return true };
         let question = question_of(line);
         ASKED.with_borrow_mut(|asked| {
@@ -72,7 +72,7 @@ impl Write for Lines {
     /// The lines come one by one, each whole.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(line);
-        if self.tells(&text) {
+        if self.accepts(&text) {
             print!("{text}");
         }
         Ok(line.len())
@@ -85,7 +85,7 @@ impl Write for Lines {
 
 /// Lives through a story, and tells it if that is wanted.
 #[expect(clippy::disallowed_methods, reason = "a test's own knob")]
-pub(super) fn told<R>(story: impl FnOnce() -> R) -> R {
+pub(super) fn traced<R>(story: impl FnOnce() -> R) -> R {
     let Ok(wanted) = std::env::var("SIM_TRACE") else { return story() };
     let key = (wanted != "all").then(|| format!("#{:016x}", Token::of(wanted.as_bytes()).0));
     let lines = tracing_subscriber::fmt().with_max_level(LevelFilter::TRACE).with_timer(SimulatedTime);

@@ -44,14 +44,14 @@ pub(crate) fn measured(plan: &Plan, targets: &[Target], rows: &[Row]) -> Result<
         let pairs: Vec<_> = targets.iter().zip(&loads).collect();
         let columns = interleaved(plan, &pairs)?;
         let seen = Seen { name: row.name.clone(), generator: OWN_GENERATOR, bar: row.bar, columns };
-        tell(&seen);
+        log_row(&seen);
         Ok(seen)
     };
     rows.iter().map(measure).collect()
 }
 
 /// On standard error, with what an operation cost the generator.
-pub(crate) fn tell(seen: &Seen) {
+pub(crate) fn log_row(seen: &Seen) {
     let load = median(seen.columns.iter().flatten().map(Sample::generator_micros_each));
     eprintln!("side-by-side: {}  (generator: {load:.2} us/op)", seen.cells(seen.columns.len()).join("  "));
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::clock::{Stopwatch, pause};
 use crate::report::Table;
-use crate::speed::compared::{Row, Seen, tell};
+use crate::speed::compared::{Row, Seen, log_row};
 use crate::speed::processes::{bytes_read, cpu_seconds};
 use crate::speed::rounds::{Plan, Sample, Samples, median, ratio};
 use crate::speed::targets::Target;
@@ -43,7 +43,7 @@ pub(crate) fn measured(plan: &Plan, binary: &Path, targets: &[Target], rows: &[R
             }
         }
         let seen = Seen { name: row.name.clone(), generator: "mc-crusher", bar: row.bar, columns };
-        tell(&seen);
+        log_row(&seen);
         all.push(seen);
     }
     Ok(all)

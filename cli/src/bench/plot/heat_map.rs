@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn colours_tell_parts_and_neighbours_of_one_colour_are_one() {
+    fn colours_show_shares_and_neighbours_of_one_colour_are_merged() {
         let columns = vec![vec![5, 5], vec![900, 600], vec![], vec![0, 1], vec![1, 99]];
         let map = HeatMap { column_ms: 1000, rows_us: vec![0, 1, 2], columns };
         assert_eq!(

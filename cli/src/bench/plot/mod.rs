@@ -123,5 +123,5 @@ pub(super) fn run(matches: &ArgMatches) -> ExitCode {
         Plots::open(&plots)?.draw(&runs)?;
         Ok(ExitCode::SUCCESS)
     };
-    outcome::told(drawn())
+    outcome::exit_code(drawn())
 }

@@ -76,9 +76,9 @@ impl Claim {
     }
 
     /// Adds what others must know of this node itself.
-    pub(super) fn remarks(&self, now: Mono, of_others: Remarks, was_told_of_others: bool) -> Remarks {
+    pub(super) fn remarks(&self, now: Mono, of_others: Remarks, joins_others: bool) -> Remarks {
         let is_new = self.held_since.is_none_or(|since| now.since(since) < NEW_FOR);
-        of_others.and(Remarks::NEW_HERE, is_new).and(Remarks::ASKING, !self.is_held() && was_told_of_others)
+        of_others.and(Remarks::NEW_HERE, is_new).and(Remarks::ASKING, !self.is_held() && joins_others)
     }
 
     fn remember(&mut self, host: NodeId) {
@@ -260,7 +260,7 @@ impl Membership {
 
     /// Whether the sender's name belongs to a later process. If so, the sender is told, and its packet is ignored.
     pub(super) fn refuse_replaced(&self, now: Mono, sender: &NodeId, out: &mut Vec<MembershipEffect>) -> bool {
-        let (known, remarks) = self.roster.lock().tell_of(now, &sender.name);
+        let (known, remarks) = self.roster.lock().describe_holder(now, &sender.name);
         let Some(later) = known.filter(|known| known.is_rival_of(sender) && known.win_addr_conflict(sender)) else {
             return false;
         };

@@ -99,7 +99,7 @@ impl Membership {
         } else {
             let mut roster = self.roster.lock();
             roster.note_heard(now, asker);
-            roster.tell_of(now, &asker.name)
+            roster.describe_holder(now, &asker.name)
         };
         if let Some(holder) = yours.as_ref().filter(|holder| holder.is_rival_of(asker)) {
             // So the asker gets newer information at its next question.

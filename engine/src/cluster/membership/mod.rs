@@ -195,7 +195,7 @@ impl Membership {
                 Slot::Claim => self.on_claim_due(now, out),
                 Slot::Forget => self.forget_old(now, out),
                 Slot::Verdict(_) => self.on_verdict_due(now, due, out),
-                _ => self.tell_foca(now, due, out),
+                _ => self.fire_foca_timer(now, due, out),
             }
         }
     }
@@ -260,7 +260,7 @@ impl Membership {
         self.renewed_at.is_some_and(|at| now.since(at) < RENEWAL_PAUSE)
     }
 
-    fn tell_foca(&mut self, now: Mono, due: Due, out: &mut Vec<MembershipEffect>) {
+    fn fire_foca_timer(&mut self, now: Mono, due: Due, out: &mut Vec<MembershipEffect>) {
         if let Some(timer) = due.timer {
             let mut wishes = Wishes::default();
             // The only possible error is a probe that was cut short, and foca recovers from it.

@@ -44,7 +44,7 @@ struct Known {
     /// Since when it is down.
     down_since: Mono,
     /// The last state that was reported.
-    told: MemberState,
+    reported: MemberState,
     reports: Reports,
     /// The life that has said goodbye.
     farewell: Option<u64>,
@@ -106,7 +106,7 @@ impl Roster {
                 incarnation,
                 liveness,
                 down_since: now,
-                told: MemberState::Alive,
+                reported: MemberState::Alive,
                 reports: Reports::default(),
                 farewell: None,
                 stopping: None,
@@ -124,10 +124,10 @@ impl Roster {
             known.id = id.clone();
         }
         let state = known.state();
-        if !is_new && !is_new_life && known.told == state {
+        if !is_new && !is_new_life && known.reported == state {
             return None;
         }
-        known.told = state;
+        known.reported = state;
         Some((id.clone(), state))
     }
 
@@ -224,7 +224,7 @@ impl Roster {
     }
 
     /// The known life with this name, and what a process that wants the name must know of it.
-    pub(super) fn tell_of(&self, now: Mono, name: &NodeName) -> (Option<NodeId>, Remarks) {
+    pub(super) fn describe_holder(&self, now: Mono, name: &NodeName) -> (Option<NodeId>, Remarks) {
         let Some(known) = self.members.get(name) else { return (None, Remarks::default()) };
         let is_heard = known.heard_at.is_some_and(|at| now.since(at) < HEARD_WITHIN);
         let said_goodbye = known.state() == MemberState::Restarting;

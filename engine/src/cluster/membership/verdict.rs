@@ -75,7 +75,7 @@ impl Membership {
             // This node slept. The suspect's refutation may wait in the socket: read first, then judge.
             self.timers.arm(due.slot, now.after(self.config.probe_period), due.timer);
         } else if is_confirmed {
-            self.tell_foca(now, due, out);
+            self.fire_foca_timer(now, due, out);
         } else {
             self.timers.arm(due.slot, now.after(self.config.recheck_after), due.timer);
         }

@@ -204,7 +204,7 @@ fn the_first_to_fetch_a_stale_soon_gone_or_absent_item_wins_and_nobody_after_it(
 }
 
 #[test]
-fn a_gat_leaves_the_win_to_readers_that_can_be_told() {
+fn a_gat_leaves_the_win_to_readers_that_can_be_notified() {
     let touch = Mutation::GetAndTouch(Expiry::at(1_999_999_999));
     for marks in [Marks::NONE, Marks::STALE, Marks::STALE.with(Marks::WON)] {
         let (outcome, change) = apply(&touch, Some(&marked(marks)));

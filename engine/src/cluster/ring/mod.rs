@@ -273,7 +273,7 @@ impl RingKeeper {
         let Some(ring) = &mut self.ring else { return };
         if ring.config.epoch == epoch && ring.config.member_named(&self.own.name).is_some() {
             ring.synced.insert(self.own.name.clone());
-            self.tell_collectors(out);
+            self.notify_collectors(out);
             self.consider(now, out);
         }
     }

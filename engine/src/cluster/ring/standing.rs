@@ -279,11 +279,11 @@ impl RingKeeper {
         for name in self.pick(others, GOSSIP_FANOUT) {
             self.confirm(&name, out);
         }
-        self.tell_collectors(out);
+        self.notify_collectors(out);
     }
 
     /// While a member moves, a node with complete copies says so to the collectors.
-    pub(super) fn tell_collectors(&self, out: &mut Vec<RingEffect>) {
+    pub(super) fn notify_collectors(&self, out: &mut Vec<RingEffect>) {
         let Some(ring) = &self.ring else { return };
         if ring.config.is_in_transition() && ring.synced.contains(&self.own.name) {
             let others = self.collectors().into_iter().filter(|name| *name != self.own.name);

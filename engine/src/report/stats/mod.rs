@@ -24,7 +24,7 @@ use memring_protocol::text::{ErrorReply, Response};
 
 pub use self::namespaces::NamespaceRow;
 use crate::state::Shared;
-use crate::state::told::{self, Told};
+use crate::state::list_version::{self, ListVersion};
 
 /// The answer to `version`: the memcached whose protocol this is. Clients decide by it what they may send: libmemcached
 /// takes a server below 1.6 for one with very old errors. `memring --version` and the log's first line have memring's
@@ -83,9 +83,9 @@ pub(crate) fn summable(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
 /// What this node gives another node that adds counts up, or that asks for the version of its list of nodes.
 pub(crate) fn counts(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
     let mut counts = summable(shared, now);
-    let Told { version, digest } = shared.last_told.lock().told;
+    let ListVersion { version, digest } = shared.advertised_list.lock().list;
     // Earlier releases read only the first 127 counts, so those of namespaces come last.
-    counts.extend([(told::VERSION.to_owned(), version.into()), (told::DIGEST.to_owned(), digest)]);
+    counts.extend([(list_version::VERSION.to_owned(), version.into()), (list_version::DIGEST.to_owned(), digest)]);
     counts.extend(namespaces::counts(shared));
     counts
 }

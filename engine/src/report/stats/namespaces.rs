@@ -54,8 +54,8 @@ fn counts_of(namespace: &NamespaceFigures) -> impl Iterator<Item = (&'static str
 
 /// `stats namespaces`: numbered from 0, the keys without a namespace, on, as `stats items` numbers its classes.
 pub(super) fn lines(shared: &Shared) -> Lines {
-    let told = figures(shared);
-    let lines = told.iter().enumerate().flat_map(|(number, namespace)| {
+    let stats = figures(shared);
+    let lines = stats.iter().enumerate().flat_map(|(number, namespace)| {
         let prefix = Some(prefix_of(namespace)).filter(|prefix| !prefix.is_empty());
         let name = move |what: &str| Cow::Owned(format!("{number}:{what}"));
         let prefix = prefix.map(|prefix| (name("prefix"), prefix));
@@ -69,8 +69,8 @@ pub(crate) fn counts(shared: &Shared) -> Vec<(String, u64)> {
     if shared.settings().namespaces.is_empty() {
         return Vec::new();
     }
-    let told = figures(shared);
-    let named = told.iter().flat_map(|namespace| {
+    let stats = figures(shared);
+    let named = stats.iter().flat_map(|namespace| {
         let prefix = prefix_of(namespace);
         counts_of(namespace).map(move |(what, count)| (format!("{MARK}{what}:{prefix}"), count))
     });

@@ -92,7 +92,7 @@ fn promises_only_rise() {
 }
 
 #[test]
-fn a_promise_tells_the_digest_of_that_moment() {
+fn a_promise_returns_the_digest_of_that_moment() {
     let store = store_of(1 << 20);
     let name = key("a");
     store.apply(at(0), &name, None, &item(at(0), b"v"));
@@ -243,17 +243,17 @@ fn a_later_flush_at_once_replaces_a_pending_one() {
 
 #[test]
 fn a_node_that_missed_a_replacement_does_not_bring_the_flush_it_replaced_back() {
-    let (told, missed) = (store_of(1 << 20), store_of(1 << 20));
+    let (informed, missed) = (store_of(1 << 20), store_of(1 << 20));
     let delayed = FlushState { pending: Some((version_at(at(1)).stamp, at(10))), ..FlushState::default() };
     let floor = version_at(at(2)).stamp;
-    told.merge_flush(delayed);
+    informed.merge_flush(delayed);
     missed.merge_flush(delayed);
-    told.merge_flush(FlushState { floor, pending: Some((floor, UnixMillis(0))), paced: None });
+    informed.merge_flush(FlushState { floor, pending: Some((floor, UnixMillis(0))), paced: None });
     // The replacement happens where it was heard of, and is told on only afterwards.
-    told.apply(at(3), &key("a"), None, &item(at(3), b"v"));
-    missed.merge_flush(told.flush());
+    informed.apply(at(3), &key("a"), None, &item(at(3), b"v"));
+    missed.merge_flush(informed.flush());
     missed.apply(at(3), &key("a"), None, &item(at(3), b"v"));
-    for store in [told, missed] {
+    for store in [informed, missed] {
         assert!(store.get(at(20), &key("a")).is_some());
     }
 }

@@ -91,7 +91,7 @@ fn the_pages_of_all_heats_and_the_digests_of_all_buckets_are_the_partition() {
 }
 
 #[test]
-fn the_hottest_keys_are_told() {
+fn the_hottest_keys_are_reported() {
     let store = store_of(64 << 20);
     let hot = ["a", "b"].map(key);
     for name in &hot {
@@ -100,7 +100,7 @@ fn the_hottest_keys_are_told() {
     for n in 0..20_000 {
         store.get(at(0), &hot[usize::from(n % 4 == 0)]);
     }
-    let told = store.hot_keys(2);
-    assert_eq!(told.iter().map(|hot| &hot.key[..]).collect::<Vec<_>>(), [b"a", b"b"]);
-    assert!((13_000..=17_000).contains(&told[0].reads) && told[0].error <= told[0].reads, "{told:?}");
+    let hottest = store.hot_keys(2);
+    assert_eq!(hottest.iter().map(|hot| &hot.key[..]).collect::<Vec<_>>(), [b"a", b"b"]);
+    assert!((13_000..=17_000).contains(&hottest[0].reads) && hottest[0].error <= hottest[0].reads, "{hottest:?}");
 }

@@ -208,7 +208,7 @@ fn a_limit_that_is_lowered_while_others_write_is_kept_to() {
 }
 
 #[test]
-fn every_eviction_is_told_once_while_others_evict() {
+fn every_eviction_is_reported_once_while_others_evict() {
     check(|| {
         let store = small_store();
         fill(&store, "first", 12);
@@ -221,18 +221,18 @@ fn every_eviction_is_told_once_while_others_evict() {
         let taker = Arc::clone(&store);
         let mut threads = [writer("x"), writer("y")].map(Some);
         let taker = thread::spawn(move || (0..3).flat_map(|_| taker.take_evictions().items).collect::<Vec<_>>());
-        let mut told = store.take_evictions().items;
+        let mut reported = store.take_evictions().items;
         threads.iter_mut().filter_map(Option::take).for_each(|thread| thread.join().expect("ends"));
-        told.extend(taker.join().expect("ends"));
+        reported.extend(taker.join().expect("ends"));
         let last = store.take_evictions();
-        told.extend(last.items);
+        reported.extend(last.items);
         let stats = store.stats();
-        assert_eq!((told.len() as u64, last.missed), (stats.evictions - before, 0), "none is lost: {stats:?}");
-        assert!(told.len() >= 5, "the store was full: {}", told.len());
-        let mut keys: Vec<_> = told.iter().map(|listing| listing.key.clone()).collect();
+        assert_eq!((reported.len() as u64, last.missed), (stats.evictions - before, 0), "none is lost: {stats:?}");
+        assert!(reported.len() >= 5, "the store was full: {}", reported.len());
+        let mut keys: Vec<_> = reported.iter().map(|listing| listing.key.clone()).collect();
         keys.sort();
         keys.dedup();
-        assert_eq!(keys.len(), told.len(), "none is told twice");
+        assert_eq!(keys.len(), reported.len(), "none is told twice");
         assert_eq!(stats.curr_items + stats.evictions, stats.total_items, "{stats:?}");
     });
 }

@@ -96,7 +96,7 @@ fn shares_of_the_memory_are_shares_of_the_disk() {
 }
 
 #[test]
-fn bytes_on_disk_are_told_by_namespace() {
+fn bytes_on_disk_are_reported_by_namespace() {
     for (prefixes, parts) in [(&["a", "b"][..], &[0, 0, 1][..]), (&[], &[1])] {
         let namespace = |prefix: &&str| Namespace { prefix: (*prefix).into(), ..Namespace::default() };
         let settings = Settings { namespaces: prefixes.iter().map(namespace).collect(), ..settings() };
@@ -105,8 +105,8 @@ fn bytes_on_disk_are_told_by_namespace() {
         (0..2).for_each(|_| run.fill("b", 0..500));
         let (figures, all) = (run.alone.shared.namespace_figures((0, 0)), run.stats().live_bytes);
         assert!((200..500).contains(&(all as usize / VALUE_BYTES)), "{all}");
-        let told: Vec<_> = figures.iter().map(|namespace| namespace.held.disk_bytes).collect();
-        assert_eq!(told, parts.iter().map(|part| part * all).collect::<Vec<_>>());
+        let reported: Vec<_> = figures.iter().map(|namespace| namespace.held.disk_bytes).collect();
+        assert_eq!(reported, parts.iter().map(|part| part * all).collect::<Vec<_>>());
     }
 }
 

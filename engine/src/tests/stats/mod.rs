@@ -260,8 +260,8 @@ fn a_crawl_removes_what_has_expired_in_steps() {
         alone.sleep(1);
     }
     let counts = alone.counts();
-    let told = ["lru_crawler_running", "curr_items", "crawler_reclaimed", "reclaimed"].map(|name| counts[name]);
-    assert_eq!(told, [0, 0, 10_000, 0]);
+    let reported = ["lru_crawler_running", "curr_items", "crawler_reclaimed", "reclaimed"].map(|name| counts[name]);
+    assert_eq!(reported, [0, 0, 10_000, 0]);
     assert!(counts["lru_crawler_starts"] > 0);
 }
 

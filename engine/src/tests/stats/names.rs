@@ -45,17 +45,17 @@ const SLABS: &str = "\
 /// Names in the order of the list come first; then come only plain ones, and every value is one word.
 fn check(lines: &[(String, String)], expected: &str, prefix: &str) {
     let expected: Vec<String> = expected.split_whitespace().map(|name| format!("{prefix}{name}")).collect();
-    let told: Vec<&str> = lines.iter().map(|(name, _)| &**name).collect();
-    assert!(told.len() >= expected.len(), "{told:?}");
-    for (told, expected) in told.iter().zip(&expected) {
-        assert_eq!(told, expected);
+    let reported: Vec<&str> = lines.iter().map(|(name, _)| &**name).collect();
+    assert!(reported.len() >= expected.len(), "{reported:?}");
+    for (reported, expected) in reported.iter().zip(&expected) {
+        assert_eq!(reported, expected);
     }
     for (name, value) in lines {
         assert!(!value.is_empty() && !value.contains(char::is_whitespace), "{name} is {value:?}");
     }
-    for name in &told[expected.len()..] {
+    for name in &reported[expected.len()..] {
         assert!(!prefix.is_empty() || !name.contains(':'), "an exporter takes {name} for a slab");
-        assert_eq!(told.iter().filter(|other| other == &name).count(), 1, "{name} is told once");
+        assert_eq!(reported.iter().filter(|other| other == &name).count(), 1, "{name} is told once");
     }
 }
 
@@ -83,7 +83,7 @@ fn every_name_of_memcached_is_there_in_its_order_and_form() {
 }
 
 #[test]
-fn an_empty_node_tells_of_no_class() {
+fn an_empty_node_reports_no_class() {
     let mut alone = Alone::new();
     assert_eq!(alone.lines("stats items"), []);
     let slabs: Vec<String> = alone.lines("stats slabs").into_iter().map(|(name, _)| name).collect();
@@ -91,7 +91,7 @@ fn an_empty_node_tells_of_no_class() {
 }
 
 #[test]
-fn settings_tell_what_the_node_was_told() {
+fn settings_report_the_configuration() {
     let mut alone = Alone::with(|settings| (settings.evict, settings.idle_timeout_s) = (false, 30));
     let settings: BTreeMap<_, _> = alone.lines("stats settings").into_iter().collect();
     for (name, value) in [

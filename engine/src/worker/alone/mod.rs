@@ -96,21 +96,21 @@ impl Alone<'_> {
         commands: &[Command<'c>],
         known: Option<KeyRef<'_>>,
         out: &mut BytesMut,
-        mut told: impl FnMut(&Command<'c>, Answered),
+        mut on_answered: impl FnMut(&Command<'c>, Answered),
     ) -> usize {
         if let [command] = commands {
             let hashed = |bytes: &'c [u8]| match known {
                 Some(key) if std::ptr::eq(key.as_bytes(), bytes) => key,
                 _ => key_of(bytes),
             };
-            return usize::from(self.answer_next(command, only_key(command).map(hashed), out, &mut told));
+            return usize::from(self.answer_next(command, only_key(command).map(hashed), out, &mut on_answered));
         }
         let keys: SmallVec<[KeyRef<'_>; WARMED_MAX]> = KeyRef::each_of(commands.iter().filter_map(only_key));
         self.shared.store.warm(&keys);
         let (mut keys, mut answered) = (keys.into_iter(), 0);
         for command in commands {
             let key = only_key(command).and_then(|_| keys.next());
-            if !self.answer_next(command, key, out, &mut told) {
+            if !self.answer_next(command, key, out, &mut on_answered) {
                 break;
             }
             answered += 1;
@@ -125,14 +125,14 @@ impl Alone<'_> {
         command: &Command<'c>,
         key: Option<KeyRef<'_>>,
         out: &mut BytesMut,
-        told: &mut impl FnMut(&Command<'c>, Answered),
+        on_answered: &mut impl FnMut(&Command<'c>, Answered),
     ) -> bool {
         let start = out.len();
         if start > self.reply_bytes_max {
             return false;
         }
         let Some(answer) = self.answer_one(command, key, out) else { return false };
-        told(command, answer);
+        on_answered(command, answer);
         if command.is_quiet() {
             out.truncate(start);
         }

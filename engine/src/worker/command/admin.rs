@@ -8,9 +8,9 @@ use std::time::Duration;
 use memring_protocol::text::{Command, Crawler, ErrorReply, Response};
 
 use super::Commands;
-use super::sum::Told;
+use super::sum::SumFormat;
 use crate::effect::{Effect, Ticket};
-use crate::report::discovery::told_ring;
+use crate::report::discovery::advertised_ring;
 use crate::report::stats;
 use crate::state::DrainState;
 use crate::worker::runtime::context::Context;
@@ -35,14 +35,14 @@ impl Commands {
     /// Answers at once, unless other nodes must be asked.
     pub(crate) fn administer(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
         let response = match command {
-            Command::Stats { arguments: b"cluster" } => return self.start_sum(ctx, ticket, Told::Sum),
-            Command::ConfigGetStatus => return self.start_sum(ctx, ticket, Told::Status),
+            Command::Stats { arguments: b"cluster" } => return self.start_sum(ctx, ticket, SumFormat::Sum),
+            Command::ConfigGetStatus => return self.start_sum(ctx, ticket, SumFormat::Status),
             Command::ConfigDrain => want_drain(ctx),
             Command::Stats { arguments } => stats::respond(ctx.shared, ctx.cluster(), arguments),
             Command::MemoryLimit { megabytes, .. } => self.set_memory_limit(ctx, *megabytes),
             Command::Crawler(what) => self.crawl(ctx, *what),
             Command::ConfigGetCluster => return self.start_listing(ctx, ticket),
-            Command::ConfigGetRing => told_ring(ctx.shared),
+            Command::ConfigGetRing => advertised_ring(ctx.shared),
             _ => Response::Failed(ErrorReply::Unknown),
         };
         ctx.effects.push(Effect::Respond(ticket, response));

@@ -15,60 +15,60 @@ use crate::worker::runtime::watching::{Before, class};
 use crate::worker::write::{Write, WriteEnd};
 
 /// Tells how a client's write ended. Nothing is told of a write in doubt.
-pub(crate) fn tell_write(ctx: &mut Context<'_>, write: &Write<Parent>, end: &WriteEnd) {
+pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &Write<Parent>, end: &WriteEnd) {
     if ctx.shared.watched() == WatchKinds::NONE {
         return;
     }
     let (Some(ticket), WriteEnd::Done(outcome)) = (write.parent.who.ticket(), end) else { return };
     let (key, before) = (&write.key, &write.parent.before);
     if let Who::Refused(_, why) = write.parent.who {
-        tell_unkept(ctx, ticket, key.clone(), why, StoreWord::Set);
-        ctx.tell_lookup(ticket, key, before);
+        emit_rejected(ctx, ticket, key.clone(), why, StoreWord::Set);
+        ctx.emit_lookup(ticket, key, before);
         return;
     }
     match (&write.mutation, outcome) {
         (Mutation::Store(store), _) => {
-            ctx.tell_lookup(ticket, key, before);
+            ctx.emit_lookup(ticket, key, before);
             if let Some((status, size)) = stored_size(store, outcome) {
                 let ttl_s = ttl_s(stored_expiry(store, outcome, before), ctx.cluster());
-                ctx.tell_store(ticket, key, (status, word_of(&write.mutation, store.mode)), (size, ttl_s));
+                ctx.emit_store(ticket, key, (status, word_of(&write.mutation, store.mode)), (size, ttl_s));
             }
         }
         (Mutation::Count(_), Outcome::Stored { bytes, .. }) => {
             // memcached looks the key up again before it adds, and sets the expiry afterwards.
-            ctx.tell_lookup(ticket, key, before);
+            ctx.emit_lookup(ticket, key, before);
             if matches!(before, Before::Missing(_)) {
-                ctx.tell_lookup(ticket, key, &Before::Missing(Missing::Absent));
+                ctx.emit_lookup(ticket, key, &Before::Missing(Missing::Absent));
             }
-            ctx.tell_store(ticket, key, (StoreStatus::Stored, StoreWord::Add), (*bytes as usize, 0));
+            ctx.emit_store(ticket, key, (StoreStatus::Stored, StoreWord::Add), (*bytes as usize, 0));
         }
-        (Mutation::Remove(remove), Outcome::Deleted) => tell_removal(ctx, ticket, write, remove),
+        (Mutation::Remove(remove), Outcome::Deleted) => emit_removal(ctx, ticket, write, remove),
         (Mutation::Fetch(fetch), Outcome::Item(fetched)) => {
             let size = fetched.item.value.len();
             let created = fetch.create.is_some() && fetched.won && size == 0 && !before.is_held();
-            ctx.tell_fetch(ticket, key, if created { Err(before.missing()) } else { Ok(size) });
+            ctx.emit_fetch(ticket, key, if created { Err(before.missing()) } else { Ok(size) });
         }
         (Mutation::GetAndTouch(_), Outcome::Item(fetched)) => {
-            ctx.tell_fetch(ticket, key, Ok(fetched.item.value.len()));
+            ctx.emit_fetch(ticket, key, Ok(fetched.item.value.len()));
         }
         (Mutation::Fetch(_) | Mutation::GetAndTouch(_), _) => {
-            ctx.tell_fetch(ticket, key, Err(before.missing()));
+            ctx.emit_fetch(ticket, key, Err(before.missing()));
         }
         (Mutation::Count(_) | Mutation::Touch(_) | Mutation::Remove(_) | Mutation::Confirm, _) => {
-            ctx.tell_lookup(ticket, key, before);
+            ctx.emit_lookup(ticket, key, before);
         }
     }
 }
 
-fn tell_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &Write<Parent>, remove: &Remove) {
+fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &Write<Parent>, remove: &Remove) {
     let (key, before) = (&write.key, &write.parent.before);
-    ctx.tell_lookup(ticket, key, before);
+    ctx.emit_lookup(ticket, key, before);
     let instead = remove.instead.unwrap_or_default();
     let empties = instead.empty.is_some();
     if empties {
-        ctx.tell_lookup(ticket, key, before);
+        ctx.emit_lookup(ticket, key, before);
         let ttl_s = ttl_s(instead.expiry.unwrap_or(Expiry::NEVER), ctx.cluster());
-        ctx.tell_store(ticket, key, (StoreStatus::Stored, StoreWord::Set), (0, ttl_s));
+        ctx.emit_store(ticket, key, (StoreStatus::Stored, StoreWord::Set), (0, ttl_s));
     }
     if !instead.stale && ctx.shared.watched().has(WatchKinds::DELETIONS) {
         let size = if empties { Some(0) } else { before.size() };
@@ -83,7 +83,7 @@ fn tell_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &Write<Parent>, re
 }
 
 /// Tells of a value that was not received.
-pub(crate) fn tell_unkept(ctx: &mut Context<'_>, ticket: Ticket, key: Key, why: Unkept, word: StoreWord) {
+pub(crate) fn emit_rejected(ctx: &mut Context<'_>, ticket: Ticket, key: Key, why: Unkept, word: StoreWord) {
     if ctx.shared.watched().has(WatchKinds::MUTATIONS) {
         let stored = Event::Stored {
             connection: ticket.connection,

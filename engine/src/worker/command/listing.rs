@@ -18,7 +18,7 @@ use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::now::Mono;
 use crate::report::discovery::{config_text, node_list};
-use crate::state::told::{LastTold, Told};
+use crate::state::list_version::{AdvertisedList, ListVersion};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
@@ -36,7 +36,7 @@ pub(crate) struct Listing {
     list: String,
     /// The lowest version to give.
     least: u32,
-    others: Vec<Told>,
+    others: Vec<ListVersion>,
     waiting: Slots,
 }
 
@@ -47,9 +47,9 @@ impl Commands {
             ctx.effects.push(Effect::Respond(ticket, Response::Failed(ErrorReply::Unknown)));
             return;
         };
-        let LastTold { told, asked } = *ctx.shared.last_told.lock();
-        if told.version > 0 && told.digest == digest_of(&list) && ctx.mono().since(asked) < ASK_EVERY {
-            ctx.effects.push(Effect::Respond(ticket, listed(told.version, &list)));
+        let AdvertisedList { list: advertised, asked } = *ctx.shared.advertised_list.lock();
+        if advertised.version > 0 && advertised.digest == digest_of(&list) && ctx.mono().since(asked) < ASK_EVERY {
+            ctx.effects.push(Effect::Respond(ticket, listed(advertised.version, &list)));
             return;
         }
         let members = ctx.topology.layout().map_or(&[][..], |layout| &layout.config.members[..]);
@@ -61,18 +61,18 @@ impl Commands {
         self.lists.set_timer(ctx.mono().after(QUERY_TIMEOUT), id, ctx);
         for slot in waiting {
             if !ctx.call(slot, Purpose::List(id), Request::Control(ControlRequest::Stats)) {
-                self.on_told(ctx, id, slot, None);
+                self.on_list_version(ctx, id, slot, None);
             }
         }
         self.judge_listing(ctx, id);
     }
 
     /// The version that another node has told; `None` if its answer is lost.
-    pub(crate) fn on_told(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
+    pub(crate) fn on_list_version(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
         let Some(listing) = self.lists.get_mut(id) else { return };
         listing.waiting.retain(|slot| *slot != from);
         if let Some(Reply::Control(ControlReply::Stats(counts))) = reply {
-            listing.others.extend(Told::among(&counts));
+            listing.others.extend(ListVersion::among(&counts));
         }
         self.judge_listing(ctx, id);
     }
@@ -86,22 +86,22 @@ impl Commands {
     /// Answers with the versions that have arrived.
     pub(crate) fn finish_listing(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(Listing { ticket, list, least, others, waiting }) = self.lists.close(id, ctx) else { return };
-        let mut last = ctx.shared.last_told.lock();
-        let told = next_told(digest_of(&list), least, last.told, &others);
+        let mut last = ctx.shared.advertised_list.lock();
+        let advertised = next_version(digest_of(&list), least, last.list, &others);
         // If an answer is missing, ask again next time.
         let asked = if waiting.is_empty() { ctx.mono() } else { Mono(0) };
-        *last = LastTold { told, asked };
+        *last = AdvertisedList { list: advertised, asked };
         drop(last);
-        ctx.effects.push(Effect::Respond(ticket, listed(told.version, &list)));
+        ctx.effects.push(Effect::Respond(ticket, listed(advertised.version, &list)));
     }
 }
 
 /// The highest version that any node has told, if it belongs to this list alone. Otherwise the next one.
-fn next_told(digest: u64, least: u32, own: Told, others: &[Told]) -> Told {
+fn next_version(digest: u64, least: u32, own: ListVersion, others: &[ListVersion]) -> ListVersion {
     let all = || others.iter().copied().chain([own]);
-    let highest = all().map(|told| told.version).max().unwrap_or_default();
-    let is_of_this = highest > 0 && all().all(|told| told.version < highest || told.digest == digest);
-    Told { version: if is_of_this { highest } else { (highest + 1).max(least) }, digest }
+    let highest = all().map(|advertised| advertised.version).max().unwrap_or_default();
+    let is_of_this = highest > 0 && all().all(|advertised| advertised.version < highest || advertised.digest == digest);
+    ListVersion { version: if is_of_this { highest } else { (highest + 1).max(least) }, digest }
 }
 
 /// Whole seconds since 2025, which fit until 2093. A ring that is founded anew has forgotten its versions. Its next
@@ -123,30 +123,30 @@ fn listed(version: u32, list: &str) -> Response {
 mod tests {
     use super::*;
 
-    fn told(version: u32, digest: u64) -> Told {
-        Told { version, digest }
+    fn advertised(version: u32, digest: u64) -> ListVersion {
+        ListVersion { version, digest }
     }
 
     #[test]
     fn a_list_has_one_version_and_the_next_list_a_higher_one() {
-        let none = Told::default();
+        let none = ListVersion::default();
         for (own, others, version) in [
             // The first of a ring, and nodes that are asked at the same moment.
             (none, &[][..], 900),
             (none, &[none, none], 900),
             // Somebody has told it.
-            (none, &[told(950, 1)], 950),
-            (told(950, 1), &[told(950, 1), none], 950),
-            (told(940, 7), &[told(950, 1)], 950),
+            (none, &[advertised(950, 1)], 950),
+            (advertised(950, 1), &[advertised(950, 1), none], 950),
+            (advertised(940, 7), &[advertised(950, 1)], 950),
             // It is another one.
-            (told(950, 7), &[told(950, 7)], 951),
-            (told(10, 7), &[], 900),
+            (advertised(950, 7), &[advertised(950, 7)], 951),
+            (advertised(10, 7), &[], 900),
             // It was told before another one, and is told again.
-            (told(950, 1), &[told(951, 7)], 952),
+            (advertised(950, 1), &[advertised(951, 7)], 952),
             // Two lists have met under one number.
-            (told(950, 1), &[told(950, 7)], 951),
+            (advertised(950, 1), &[advertised(950, 7)], 951),
         ] {
-            assert_eq!(next_told(1, 900, own, others), told(version, 1), "{own:?} {others:?}");
+            assert_eq!(next_version(1, 900, own, others), advertised(version, 1), "{own:?} {others:?}");
         }
     }
 
@@ -154,6 +154,6 @@ mod tests {
     fn versions_are_seconds_at_least_and_fit_31_bits() {
         assert_eq!(seconds_of(STAMP_EPOCH_UNIX_MS + 61_999), 61);
         assert_eq!(seconds_of(0), 1, "clients take 0 for none");
-        assert!(next_told(1, seconds_of(u64::MAX), Told::default(), &[]).version <= i32::MAX as u32);
+        assert!(next_version(1, seconds_of(u64::MAX), ListVersion::default(), &[]).version <= i32::MAX as u32);
     }
 }

@@ -98,7 +98,7 @@ impl Commands {
             }
             Ok(found) => {
                 let size = found.as_ref().map(|(item, _)| item.value.len());
-                ctx.tell_fetch(call.ticket, &key, size.ok_or(call.missing));
+                ctx.emit_fetch(call.ticket, &key, size.ok_or(call.missing));
                 let fetched = found.map(|(item, seen)| {
                     let before = item.expiry;
                     Fetched { item, seen, before, won: false, created: false }

@@ -22,7 +22,7 @@ use memring_protocol::text::{Command, Direction, ErrorReply, Keys, MetaKey, Resp
 
 use self::admin::Chore;
 use self::call::MetaCall;
-use self::events::{tell_unkept, tell_write};
+use self::events::{emit_rejected, emit_write};
 use self::explain::Inquiries;
 use self::flush::{Flush, When};
 use self::listing::Listing;
@@ -123,7 +123,7 @@ impl Commands {
         } else if let (Who::Client(_) | Who::Meta(_), Mutation::Store(_)) = (&write.parent.who, &write.mutation) {
             ctx.shared.failed_writes.note_unmet(&write.key, ctx.cluster());
         }
-        tell_write(ctx, &write, &end);
+        emit_write(ctx, &write, &end);
         let Write { key, mutation, parent, .. } = write;
         match parent.who {
             Who::Client(ticket) => answer_write(ctx, ticket, &mutation, end),
@@ -289,7 +289,7 @@ impl Commands {
         match why {
             Unkept::TooLarge => {
                 ctx.counters.store_too_large.increment();
-                ctx.shared.tell_too_large();
+                ctx.shared.log_too_large();
                 ctx.shared.failed_writes.note_too_large(&key.to_key(), ctx.cluster());
             }
             Unkept::NoMemory => ctx.counters.store_no_memory.increment(),
@@ -300,7 +300,7 @@ impl Commands {
             let mutation = Mutation::Remove(Remove::default());
             self.start_write(ctx, Target::of(key), mutation, Who::Refused(ticket, why), None);
         } else {
-            tell_unkept(ctx, ticket, key, why, StoreWord::Unknown);
+            emit_rejected(ctx, ticket, key, why, StoreWord::Unknown);
             answer_unkept(ctx, ticket, why);
         }
     }

@@ -24,7 +24,7 @@ const SUM_TIMEOUT: Duration = Duration::from_millis(1000);
 
 /// The kind of answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Told {
+pub(crate) enum SumFormat {
     /// The sum of all counts.
     Sum,
     /// The state of the cluster, with the load of each member.
@@ -35,7 +35,7 @@ pub(crate) enum Told {
 #[derive(Debug)]
 pub(crate) struct Sum {
     ticket: Ticket,
-    told: Told,
+    format: SumFormat,
     loads: Vec<(Slot, MemberLoad)>,
     /// Names in the order of this node's own `stats`.
     names: Vec<String>,
@@ -47,7 +47,7 @@ pub(crate) struct Sum {
 }
 
 impl Commands {
-    pub(crate) fn start_sum(&mut self, ctx: &mut Context<'_>, ticket: Ticket, told: Told) {
+    pub(crate) fn start_sum(&mut self, ctx: &mut Context<'_>, ticket: Ticket, format: SumFormat) {
         let mine = stats::summable(ctx.shared, ctx.cluster());
         let me = ctx.topology.me();
         let members: Slots = ctx
@@ -58,7 +58,7 @@ impl Commands {
         let waiting: Slots = others.collect();
         let sum = Sum {
             ticket,
-            told,
+            format,
             loads: me.map(|me| (me, MemberLoad::of(&mine))).into_iter().collect(),
             names: mine.iter().map(|(name, _)| name.clone()).collect(),
             counts: mine.into_iter().chain(stats::namespaces::counts(ctx.shared)).collect(),
@@ -106,7 +106,7 @@ impl Commands {
     /// Answers with the counts that have arrived.
     pub(crate) fn finish_sum(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(sum) = self.sums.close(id, ctx) else { return };
-        if sum.told == Told::Status {
+        if sum.format == SumFormat::Status {
             let status = self.status(ctx, &sum);
             ctx.effects.push(Effect::Respond(sum.ticket, status));
             return;

@@ -205,8 +205,8 @@ impl<M> Reads<M> {
         noticed: bool,
     ) -> Gather<M> {
         let watched = ctx.shared.watched().has(WatchKinds::FETCHERS);
-        let told = if watched { &reads[..] } else { &[] };
-        let missing = told.iter().map(|read| ctx.missing_before(&read.key)).collect();
+        let watched_reads = if watched { &reads[..] } else { &[] };
+        let missing = watched_reads.iter().map(|read| ctx.missing_before(&read.key)).collect();
         let (waiting, deadline) = (reads.len(), ctx.mono().after(READ_TIMEOUT));
         Gather { shape, level, noticed, reads, missing, waiting, unmet: false, begun: None, deadline }
     }
@@ -343,7 +343,7 @@ impl<M> Reads<M> {
             Shape::Values { ticket, with_cas, touching } => {
                 for (read, why) in reads.iter().zip(&missing) {
                     let size = read.found().map(|(item, _)| item.value.len());
-                    ctx.tell_fetch(ticket, &read.key, size.ok_or(*why));
+                    ctx.emit_fetch(ticket, &read.key, size.ok_or(*why));
                 }
                 let response = if unmet && ctx.shared.levels.unmet() == Unmet::Error {
                     Response::Unmet(ctx.shared.unmet_text(ctx.topology, None))

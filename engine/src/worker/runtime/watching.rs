@@ -31,7 +31,7 @@ impl Before {
 
 impl Context<'_> {
     /// Tells of a client's lookup of a key.
-    pub(crate) fn tell_fetch(&mut self, ticket: Ticket, key: &Key, found: Result<usize, Missing>) {
+    pub(crate) fn emit_fetch(&mut self, ticket: Ticket, key: &Key, found: Result<usize, Missing>) {
         if self.shared.watched().has(WatchKinds::FETCHERS) {
             let class = found.map_or(0, |size| class(key, size));
             let (connection, key) = (ticket.connection, key.to_bytes());
@@ -66,7 +66,7 @@ impl Context<'_> {
     }
 
     /// Tells of evictions since the last turn of any thread.
-    pub(crate) fn tell_evictions(&mut self) {
+    pub(crate) fn emit_evictions(&mut self) {
         if !self.shared.watched().has(WatchKinds::EVICTIONS) {
             return;
         }
@@ -88,13 +88,13 @@ impl Context<'_> {
     }
 
     /// Tells of the lookup that a write begins with, if this node made one.
-    pub(crate) fn tell_lookup(&mut self, ticket: Ticket, key: &Key, before: &Before) {
+    pub(crate) fn emit_lookup(&mut self, ticket: Ticket, key: &Key, before: &Before) {
         if !matches!(before, Before::Unknown) {
-            self.tell_fetch(ticket, key, before.size().ok_or(before.missing()));
+            self.emit_fetch(ticket, key, before.size().ok_or(before.missing()));
         }
     }
 
-    pub(crate) fn tell_store(
+    pub(crate) fn emit_store(
         &mut self,
         ticket: Ticket,
         key: &Key,

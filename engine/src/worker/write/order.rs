@@ -49,7 +49,7 @@ const LOOK_GRACE: Duration = Duration::from_millis(100);
 const WRITE_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 
 /// How often a coordinator hears that its large write goes on.
-const TELL_EVERY: Duration = Duration::from_millis(1000);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(1000);
 
 /// Who asked for the order.
 #[derive(Clone, Copy, Debug)]
@@ -88,7 +88,7 @@ pub(crate) struct Order {
     /// When a part of a large value last moved for this order.
     pub(crate) moved_at: Option<Mono>,
     /// When its coordinator last heard that it goes on.
-    pub(crate) told_at: Mono,
+    pub(crate) notified_at: Mono,
 }
 
 /// The writes that a thread orders, and the takeovers that they wait for.
@@ -145,8 +145,8 @@ impl Orders {
             self.go_on_in_touch(ctx);
         }
         let unordered = is_unordered(&request);
-        let (stage, told_at) = (Stage::Lead, ctx.mono());
-        let order = Order { origin, request, stage, looked: None, deadline, moved_at: None, told_at };
+        let (stage, notified_at) = (Stage::Lead, ctx.mono());
+        let order = Order { origin, request, stage, looked: None, deadline, moved_at: None, notified_at };
         let id = self.orders.insert(order);
         if unordered {
             self.order_at_one(ctx, id)
@@ -375,15 +375,15 @@ impl Orders {
         let now = ctx.mono();
         order.moved_at = Some(now);
         order.deadline = order.deadline.max(now.after(WRITE_TIMEOUT));
-        let tells = now.since(order.told_at) >= TELL_EVERY;
-        if tells {
-            order.told_at = now;
+        let must_notify = now.since(order.notified_at) >= PROGRESS_INTERVAL;
+        if must_notify {
+            order.notified_at = now;
         }
         let (origin, deadline) = (order.origin, order.deadline);
         if matches!(order.stage, Stage::Look(_)) {
             self.orders.set_timer(deadline, id, ctx);
         }
-        Some((origin, tells))
+        Some((origin, must_notify))
     }
 }
 

@@ -107,7 +107,7 @@ fn a_bad_value_is_one_line_that_names_it() {
 }
 
 #[test]
-fn the_front_door_is_as_it_is_told() {
+fn client_options_are_applied() {
     let config = check(
         &[("listen", "*,[::1]:7"), ("socket", "/run/m.sock"), ("socket-mode", "770"), ("peer-listen", "[::1]")],
         &[("MEMRING_ENABLE_SHUTDOWN", "1"), ("MEMRING_IDLE_TIMEOUT", "60")],

@@ -82,8 +82,8 @@ async fn counters(s: &mut Script, writer: &mut Client, reader: &mut Client) -> R
     s.same("decrement_no_reply", writer.decrement(&name, 1).await?, 4);
     s.same("increment of nothing", status(writer.increment(&missing, 1).await), "protocol: not found".to_owned());
     writer.set(&name, "word", None, None).await?;
-    let told = "cannot increment or decrement non-numeric value".to_owned();
-    s.same("increment of a word", status(writer.increment(&name, 1).await), told);
+    let describe = "cannot increment or decrement non-numeric value".to_owned();
+    s.same("increment of a word", status(writer.increment(&name, 1).await), describe);
     Ok(())
 }
 
@@ -133,12 +133,12 @@ async fn meta_values(s: &mut Script, writer: &mut Client, reader: &mut Client) -
     let (old, new) = (format!("C{}", token - 1), format!("C{token}"));
     s.same(
         "meta_set with a wrong token",
-        told(writer.meta_set(&name, "x", false, None, Some(&[&old])).await),
+        describe(writer.meta_set(&name, "x", false, None, Some(&[&old])).await),
         "exists".to_owned(),
     );
     s.same(
         "meta_set with the token",
-        told(writer.meta_set(&name, "y", false, None, Some(&[&new])).await),
+        describe(writer.meta_set(&name, "y", false, None, Some(&[&new])).await),
         "done".to_owned(),
     );
     for (mode, wanted) in [("MA", "yz"), ("MP", "zyz"), ("MR", "z")] {
@@ -146,16 +146,28 @@ async fn meta_values(s: &mut Script, writer: &mut Client, reader: &mut Client) -
         let found = reader.meta_get(&name, false, None, Some(&["v"])).await?;
         s.same(&format!("meta_set {mode}"), found.map(|one| to_text(one.data)), Some(wanted.to_owned()));
     }
-    s.same("meta_set ME", told(reader.meta_set(&name, "e", false, None, Some(&["ME"])).await), "not stored".to_owned());
-    s.same("meta_set quietly", told(writer.meta_set(&name, "q", true, None, None).await), "done".to_owned());
-    s.same("meta_delete", told(reader.meta_delete(&name, false, None, None).await), "done".to_owned());
-    s.same("meta_delete of nothing", told(writer.meta_delete(&name, false, None, None).await), "not found".to_owned());
-    s.same("meta_delete quietly", told(writer.meta_delete(&missing, true, None, None).await), "not found".to_owned());
+    s.same(
+        "meta_set ME",
+        describe(reader.meta_set(&name, "e", false, None, Some(&["ME"])).await),
+        "not stored".to_owned(),
+    );
+    s.same("meta_set quietly", describe(writer.meta_set(&name, "q", true, None, None).await), "done".to_owned());
+    s.same("meta_delete", describe(reader.meta_delete(&name, false, None, None).await), "done".to_owned());
+    s.same(
+        "meta_delete of nothing",
+        describe(writer.meta_delete(&name, false, None, None).await),
+        "not found".to_owned(),
+    );
+    s.same(
+        "meta_delete quietly",
+        describe(writer.meta_delete(&missing, true, None, None).await),
+        "not found".to_owned(),
+    );
     Ok(())
 }
 
 /// `done`, the refusal, or what was told.
-fn told<T: std::fmt::Debug>(answer: Result<Option<T>, Error>) -> String {
+fn describe<T: std::fmt::Debug>(answer: Result<Option<T>, Error>) -> String {
     match answer {
         Ok(None) => "done".to_owned(),
         Err(Error::Protocol(status)) => status.to_string(),
@@ -180,7 +192,7 @@ async fn meta_stale(s: &mut Script, writer: &mut Client, reader: &mut Client) ->
     let token = format!("C{}", first.cas.unwrap_or_default());
     s.same(
         "meta_set of the winner",
-        told(reader.meta_set(&name, "new", false, None, Some(&[&token])).await),
+        describe(reader.meta_set(&name, "new", false, None, Some(&[&token])).await),
         "done".to_owned(),
     );
     let third = writer.meta_get(&name, false, None, Some(&["v"])).await?.ok_or("the new value is gone")?;
@@ -204,13 +216,13 @@ async fn meta_counters(s: &mut Script, writer: &mut Client, reader: &mut Client)
     s.same("meta_decrement", rest.map(|one| to_text(one.data)), Some("9".to_owned()));
     s.same(
         "meta_decrement quietly",
-        told(writer.meta_decrement(&name, true, None, Some(100), None).await),
+        describe(writer.meta_decrement(&name, true, None, Some(100), None).await),
         "done".to_owned(),
     );
     s.same("meta_increment is seen", reader.increment(&name, 1).await?, 1);
     s.same(
         "meta_increment of nothing",
-        told(writer.meta_increment(&missing, false, None, None, None).await),
+        describe(writer.meta_increment(&missing, false, None, None, None).await),
         "not found".to_owned(),
     );
     Ok(())

@@ -79,9 +79,9 @@ fn counters(s: &mut Script, writer: &Client, reader: &Client) -> Result<(), Brok
     s.holds("increment of nothing", is_missing, || format!("{refused:?}"));
     writer.set(&name, "word", 0)?;
     let refused = writer.increment(&name, 1);
-    let is_told =
+    let is_reported =
         matches!(&refused, Err(MemcacheError::ClientError(error)) if error.to_string().contains("non-numeric"));
-    s.holds("increment of a word", is_told, || format!("{refused:?}"));
+    s.holds("increment of a word", is_reported, || format!("{refused:?}"));
     Ok(())
 }
 

@@ -15,10 +15,10 @@ fn main() -> ExitCode {
     let addresses: Vec<String> = words.collect();
     let mut script = Script::new(addresses);
     match (library.as_str(), mode.as_str()) {
-        ("async-memcached", "calls") => script.tell_twice(asynchronous::calls, asynchronous::expired),
-        ("async-memcached", "flush") => script.tell(asynchronous::flush),
-        ("memcache", "calls") => script.tell_twice(blocking::calls, blocking::expired),
-        ("memcache", "flush") => script.tell(blocking::flush),
+        ("async-memcached", "calls") => script.run_and_recheck(asynchronous::calls, asynchronous::expired),
+        ("async-memcached", "flush") => script.run(asynchronous::flush),
+        ("memcache", "calls") => script.run_and_recheck(blocking::calls, blocking::expired),
+        ("memcache", "flush") => script.run(blocking::flush),
         _ => {
             eprintln!("usage: memring-e2e async-memcached|memcache calls|flush ADDRESS…");
             return ExitCode::from(2);

@@ -30,7 +30,7 @@ impl Script {
     }
 
     /// Tells the story through every node: one that ends early does not hide the others.
-    pub(crate) fn tell(&mut self, story: impl Fn(&mut Self) -> Result<(), Broken>) {
+    pub(crate) fn run(&mut self, story: impl Fn(&mut Self) -> Result<(), Broken>) {
         for at in 0..self.addresses.len() {
             self.at = at;
             if let Err(error) = story(self) {
@@ -41,14 +41,14 @@ impl Script {
 
     /// A story, and what there is to see when the time of what lives a second is over.
     #[expect(clippy::disallowed_methods, reason = "a client that waits, in a program of its own")]
-    pub(crate) fn tell_twice(
+    pub(crate) fn run_and_recheck(
         &mut self,
         story: impl Fn(&mut Self) -> Result<(), Broken>,
         later: impl Fn(&mut Self) -> Result<(), Broken>,
     ) {
-        self.tell(story);
+        self.run(story);
         sleep(SECOND_OVER);
-        self.tell(later);
+        self.run(later);
     }
 
     /// The addresses of the node written through and of the one read through.

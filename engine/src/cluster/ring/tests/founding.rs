@@ -40,17 +40,17 @@ fn all_who_are_expected_found_at_once_and_more_than_half_after_ten_seconds() {
     ] {
         for seed in 0..20 {
             let mut world = started(seed, &ALL[..here], expect);
-            let told = format!("{here} of {expect:?}, seed {seed}");
+            let case = format!("{here} of {expect:?}, seed {seed}");
             match after {
                 None => world.run(300 * SECOND),
                 Some(after) => {
                     world.run((after * SECOND).saturating_sub(100 * MS));
-                    assert_eq!(rings(&world), 0, "{told}: too early");
-                    world.run_until(6 * SECOND, &told, |world| world.is_one_ring(&ALL[..here]));
+                    assert_eq!(rings(&world), 0, "{case}: too early");
+                    world.run_until(6 * SECOND, &case, |world| world.is_one_ring(&ALL[..here]));
                     world.run(20 * SECOND);
                 }
             }
-            assert_eq!(rings(&world), usize::from(after.is_some()), "{told}");
+            assert_eq!(rings(&world), usize::from(after.is_some()), "{case}");
         }
     }
 }
@@ -157,7 +157,7 @@ fn a_founder_that_is_started_anew_returns_to_its_ring() {
 
 #[test]
 fn a_node_without_a_ring_says_what_it_waits_for() {
-    let told = |expect, sees: &[&str], at: u64| {
+    let start = |expect, sees: &[&str], at: u64| {
         let mut keeper = RingKeeper::new(KeeperConfig { expect, ..config("n1", true) }, Mono(0), 1);
         keeper.on_members(Mono(0), &super::rules::visible(sees), &mut Vec::new());
         keeper.waiting(Mono(at)).map(|waiting| waiting.to_string())
@@ -180,7 +180,7 @@ fn a_node_without_a_ring_says_what_it_waits_for() {
             "9 of 40 expected nodes are here: n1, n2, n3, n4, n5, n6, n7, n8 and 1 more; it takes 21 to found a ring",
         ),
     ] {
-        assert_eq!(told(expect, sees, at).as_deref(), Some(expected));
+        assert_eq!(start(expect, sees, at).as_deref(), Some(expected));
     }
     let alone = RingKeeper::new(config("n1", false), Mono(0), 1);
     assert_eq!(alone.waiting(Mono(0)), None, "it has a ring");

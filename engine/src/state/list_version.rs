@@ -8,7 +8,7 @@ pub(crate) const DIGEST: &str = "cluster_list_digest";
 
 /// A list with its version. Version 0 means none. Clients read versions as signed numbers of at least 32 bits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct ListVersion {
     pub(crate) version: u32,
     /// The digest of its text.
     pub(crate) digest: u64,
@@ -16,13 +16,13 @@ pub(crate) struct Told {
 
 /// The last list.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct LastTold {
-    pub(crate) told: Told,
+pub(crate) struct AdvertisedList {
+    pub(crate) list: ListVersion,
     /// When all other nodes had been asked about it.
     pub(crate) asked: Mono,
 }
 
-impl Told {
+impl ListVersion {
     /// What another node's counts say of its list. Nothing if it has given none, or is of an earlier release.
     pub(crate) fn among(counts: &[(String, u64)]) -> Option<Self> {
         let count = |wanted: &str| counts.iter().find(|(name, _)| name == wanted).map(|(_, count)| *count);
@@ -38,10 +38,10 @@ mod tests {
     #[test]
     fn what_no_client_could_read_is_no_version() {
         let count = |version| [(VERSION.to_owned(), version), (DIGEST.to_owned(), 5)];
-        assert_eq!(Told::among(&count(7)), Some(Told { version: 7, digest: 5 }));
+        assert_eq!(ListVersion::among(&count(7)), Some(ListVersion { version: 7, digest: 5 }));
         for version in [0, i32::MAX as u64, u64::MAX] {
-            assert_eq!(Told::among(&count(version)), None, "{version}");
+            assert_eq!(ListVersion::among(&count(version)), None, "{version}");
         }
-        assert_eq!(Told::among(&[("uptime".to_owned(), 3)]), None);
+        assert_eq!(ListVersion::among(&[("uptime".to_owned(), 3)]), None);
     }
 }
