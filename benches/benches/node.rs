@@ -103,14 +103,14 @@ impl Alone {
         &self.output
     }
 
-    fn request(&mut self, ask: impl FnOnce(&mut Node, Now, Ticket, &mut Vec<Effect>)) -> Response {
+    fn request(&mut self, send: impl FnOnce(&mut Node, Now, Ticket, &mut Vec<Effect>)) -> Response {
         self.requests += 1;
         let mono = Mono(self.requests);
         let now = Now { mono, cluster: UnixMillis(NOW.0 + mono.0 / 1000) };
         if self.node.next_deadline().is_some_and(|at| at <= mono) {
             self.node.on_timer(now, &mut self.effects);
         }
-        ask(&mut self.node, now, Ticket { connection: 1, sequence: self.requests }, &mut self.effects);
+        send(&mut self.node, now, Ticket { connection: 1, sequence: self.requests }, &mut self.effects);
         match self.effects.pop() {
             Some(Effect::Respond(_, response)) if self.effects.is_empty() => response,
             other => panic!("a node alone answers at once: {other:?}"),

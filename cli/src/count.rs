@@ -46,7 +46,7 @@ async fn count(direction: Direction, matches: &ArgMatches) -> Result<ExitCode, F
     let key = keys.first().copied().unwrap_or_default();
     let (by, level) = (matches.get_one("by").copied().unwrap_or(1), level::of(matches)?);
     let answers = servers::first_of(matches, async |connection| {
-        level::ask(connection, level, |requests| requests.arithmetic(direction, key, by)).await
+        level::request(connection, level, |requests| requests.arithmetic(direction, key, by)).await
     });
     let number = match answers.await?.as_slice() {
         [Answer::Number(number)] => *number,

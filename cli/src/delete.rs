@@ -32,7 +32,7 @@ async fn delete(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let keys = keys::of(matches)?;
     let level = level::of(matches)?;
     let answers = servers::first_of(matches, async |connection| {
-        level::ask(connection, level, |requests| keys.iter().try_for_each(|key| requests.delete(key))).await
+        level::request(connection, level, |requests| keys.iter().try_for_each(|key| requests.delete(key))).await
     });
     let deleted: Vec<bool> = answers.await?.iter().map(|answer| *answer == Answer::Deleted).collect();
     if json::is_wanted(matches) {

@@ -242,7 +242,7 @@ pub(crate) async fn admin_of(servers: &Servers, server: &str, token: Option<Stri
 
 /// The ring as a node sees it.
 pub(crate) async fn cluster(admin: &Admin) -> Result<doctor::Status, String> {
-    serde_json::from_str(&status::ask_admin(admin).await?).map_err(|error| not_understood(&error))
+    serde_json::from_str(&status::fetch_admin_status(admin).await?).map_err(|error| not_understood(&error))
 }
 
 /// Tells a node that will stop in any case to leave first; the error says why it cannot.

@@ -37,7 +37,7 @@ async fn get(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let values = servers::first_of(matches, async |connection| {
         // One key a request: with a level they are meta commands.
         let answers =
-            level::ask(connection, level, |requests| keys.iter().try_for_each(|key| requests.get(&[key], false)));
+            level::request(connection, level, |requests| keys.iter().try_for_each(|key| requests.get(&[key], false)));
         let values = answers.await?.into_iter().filter_map(|answer| match answer {
             Answer::Values(values) => Some(values),
             _ => None,

@@ -42,7 +42,7 @@ impl Admin {
 
     /// The body of `path`, if the answer is 200.
     pub(crate) async fn get(&self, path: &str) -> io::Result<Vec<u8>> {
-        match self.ask("GET", path, "").await? {
+        match self.request("GET", path, "").await? {
             (200, body) => Ok(body),
             (status, body) => Err(io::Error::other(refusal(status, &body))),
         }
@@ -50,16 +50,16 @@ impl Admin {
 
     /// Posts nothing to `path`: status and body of the answer.
     pub(crate) async fn post(&self, path: &str) -> io::Result<(u16, Vec<u8>)> {
-        self.ask("POST", path, "").await
+        self.request("POST", path, "").await
     }
 
     /// Posts a JSON text to `path`: status and body of the answer.
     pub(crate) async fn post_json(&self, path: &str, json: &str) -> io::Result<(u16, Vec<u8>)> {
-        self.ask("POST", path, json).await
+        self.request("POST", path, json).await
     }
 
     /// Any request: status and body of the answer.
-    pub(crate) async fn ask(&self, method: &str, path: &str, json: &str) -> io::Result<(u16, Vec<u8>)> {
+    pub(crate) async fn request(&self, method: &str, path: &str, json: &str) -> io::Result<(u16, Vec<u8>)> {
         let (address, length) = (&self.address, json.len());
         let kind = if json.is_empty() { "" } else { "Content-Type: application/json\r\n" };
         let token = self.token.as_ref().map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();

@@ -24,13 +24,13 @@ pub(crate) fn of(matches: &ArgMatches) -> Result<Option<Level>, Failure> {
 }
 
 /// The answers to requests of this level, in their order; the first that was refused or failed is the error.
-pub(crate) async fn ask(
+pub(crate) async fn request(
     connection: &mut Connection,
     level: Option<Level>,
     add: impl FnOnce(&mut Pipeline) -> Result<(), Error>,
 ) -> Result<Vec<Answer>, Error> {
     let mut requests = Pipeline::new();
-    requests.ask_level(level);
+    requests.set_level(level);
     add(&mut requests)?;
     let answers = connection.run(&requests).await?.into_iter().map(|answer| match answer {
         Answer::Refused(words) => Err(Error::Refused(words)),

@@ -31,7 +31,7 @@ async fn ping(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let servers = servers::Servers::of(matches)?;
     let (mut results, mut code) = (Vec::new(), ExitCode::SUCCESS);
     for server in servers.all() {
-        let answer = ask(&servers, server).await;
+        let answer = ping_server(&servers, server).await;
         if let Err(error) = &answer {
             code = ExitCode::from(FAILED);
             if !json::is_wanted(matches) {
@@ -58,11 +58,11 @@ fn as_json(server: &str, answer: Result<(String, f64), String>) -> Value {
 }
 
 /// The version, and how many milliseconds the answer took.
-async fn ask(servers: &servers::Servers, server: &str) -> Result<(String, f64), String> {
+async fn ping_server(servers: &servers::Servers, server: &str) -> Result<(String, f64), String> {
     let mut connection = servers.connect(server).await?;
-    let asked = now();
+    let start = now();
     let version = connection.version().await.map_err(servers::describe_error)?;
-    Ok((version, asked.elapsed().as_secs_f64() * 1000.0))
+    Ok((version, start.elapsed().as_secs_f64() * 1000.0))
 }
 
 #[expect(clippy::disallowed_methods, reason = "a person is told how long it took")]

@@ -29,7 +29,7 @@ use crate::{drain, outcome, say};
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// What a busy API server asks for is a second or more (`Retry-After`).
-const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// How long the node may take to log a line.
 const REPORT_MAX: Duration = Duration::from_secs(1);
@@ -238,8 +238,8 @@ impl Hook {
         if verdict == Verdict::RestartDuringScaleIn {
             self.report("the pod will restart: waiting until the scale-in has ended", false).await;
         }
-        while verdict == Verdict::RestartDuringScaleIn && Instant::now() + ASK_AGAIN_AFTER < end {
-            tokio::time::sleep(ASK_AGAIN_AFTER).await;
+        while verdict == Verdict::RestartDuringScaleIn && Instant::now() + RETRY_DELAY < end {
+            tokio::time::sleep(RETRY_DELAY).await;
             verdict = self.verdict(pod, end).await?;
         }
         Ok(verdict)
@@ -254,8 +254,8 @@ impl Hook {
         loop {
             match api.stateful_set(&pod.namespace, &pod.stateful_set).await {
                 Ok(set) => return Ok(Verdict::of(pod.ordinal, set.as_ref())),
-                Err(Unanswered { may_pass: true, .. }) if Instant::now() + ASK_AGAIN_AFTER < end => {
-                    tokio::time::sleep(ASK_AGAIN_AFTER).await;
+                Err(Unanswered { may_pass: true, .. }) if Instant::now() + RETRY_DELAY < end => {
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
                 Err(Unanswered { is_refusal: true, .. }) if self.refusal_means_deleted => return Ok(Verdict::Deleted),
                 Err(Unanswered { why, .. }) => return Err(why),

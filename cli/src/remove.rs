@@ -141,7 +141,7 @@ impl Removal {
     }
 
     async fn plan(&self, names: &[String]) -> Result<Plan, String> {
-        self.read(self.admin.ask("GET", &path(names), "").await)
+        self.read(self.admin.request("GET", &path(names), "").await)
     }
 
     fn read(&self, answer: io::Result<(u16, Vec<u8>)>) -> Result<Plan, String> {

@@ -165,10 +165,10 @@ impl Servers {
     }
 
     /// What the first server says to `ask`; if none does, why each did not.
-    pub(crate) async fn first<T>(&self, ask: impl AsyncFn(&str) -> Result<T, String>) -> Result<T, String> {
+    pub(crate) async fn first<T>(&self, request: impl AsyncFn(&str) -> Result<T, String>) -> Result<T, String> {
         let mut failures = Vec::new();
         for server in &self.all {
-            match ask(server).await {
+            match request(server).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => failures.push(format!("{server}: {error}")),
             }
@@ -212,10 +212,10 @@ fn at_port(servers: &[&str], port: u16, are_flags: bool) -> Result<Vec<String>, 
 /// What the first of the servers that answers says to `ask`. A request that is refused, or that failed, is answered.
 pub(crate) async fn first_of<T>(
     matches: &ArgMatches,
-    ask: impl AsyncFn(&mut Connection) -> Result<T, Error>,
+    request: impl AsyncFn(&mut Connection) -> Result<T, Error>,
 ) -> Result<T, Failure> {
     let servers = Servers::of(matches)?;
-    let answer = servers.first(async |server| match ask(&mut servers.connect(server).await?).await {
+    let answer = servers.first(async |server| match request(&mut servers.connect(server).await?).await {
         Err(error @ (Error::Refused(_) | Error::Failed(_) | Error::InvalidRequest(_))) => {
             Ok(Err(format!("{server}: {}", describe_error(error))))
         }

@@ -64,8 +64,9 @@ async fn set(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         _ => standard_input()?,
     };
     let stored = servers::first_of(matches, async |connection| {
-        let ask = level::ask(connection, level, |requests| requests.store(StoreVerb::Set, key, &value, flags, ttl));
-        match ask.await {
+        let request =
+            level::request(connection, level, |requests| requests.store(StoreVerb::Set, key, &value, flags, ttl));
+        match request.await {
             Err(Error::Failed(words)) if words.contains(TOO_LARGE) => Ok(Err(item_bytes_max(connection).await)),
             answered => answered.map(Ok),
         }

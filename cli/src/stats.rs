@@ -66,10 +66,10 @@ async fn group(matches: &ArgMatches, name: &str) -> Result<Vec<(String, String)>
 /// A list whose lines have the form `ITEM key …` or `PREFIX prefix …`.
 async fn dump(matches: &ArgMatches, arguments: &str, wants_json: bool) -> Result<String, Failure> {
     let servers = Servers::of(matches)?;
-    let ask = async |server: &str| {
+    let request = async |server: &str| {
         servers.connect(server).await?.stats_lines(arguments).await.map_err(servers::describe_error)
     };
-    let lines: Vec<String> = servers.first(ask).await?.iter().map(|line| keys::escaped(line)).collect();
+    let lines: Vec<String> = servers.first(request).await?.iter().map(|line| keys::escaped(line)).collect();
     if !wants_json {
         return Ok(lines.into_iter().map(|line| line + "\n").collect());
     }

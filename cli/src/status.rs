@@ -36,9 +36,9 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
         let body = match matches.get_one::<String>("admin") {
             Some(address) => {
                 let admin = servers.admin(memring_client::with_port_or(address, ADMIN_PORT), None);
-                ask_admin(&admin).await.map_err(Failure::Failed)?
+                fetch_admin_status(&admin).await.map_err(Failure::Failed)?
             }
-            None => servers.first(async |server| ask(&servers, server).await).await?,
+            None => servers.first(async |server| fetch_status(&servers, server).await).await?,
         };
         let state: ClusterState = serde_json::from_str(&body)
             .map_err(|error| Failure::Failed(format!("cannot parse the answer: {error}")))?;
@@ -48,19 +48,19 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 }
 
 /// How the cluster is, by the clients' port alone: it may be the only one that can be reached.
-pub(crate) async fn ask(servers: &Servers, server: &str) -> Result<String, String> {
+pub(crate) async fn fetch_status(servers: &Servers, server: &str) -> Result<String, String> {
     let mut connection = servers.connect(server).await?;
     match connection.status().await {
         // A node of an earlier release tells it on its admin port.
         Err(Error::Refused(words)) if words == "ERROR" => {
-            ask_admin(&servers.admin(admin_address(&mut connection, server).await?, None)).await
+            fetch_admin_status(&servers.admin(admin_address(&mut connection, server).await?, None)).await
         }
         result => result.map_err(servers::describe_error),
     }
 }
 
 /// The JSON of `/api/cluster`.
-pub(crate) async fn ask_admin(admin: &Admin) -> Result<String, String> {
+pub(crate) async fn fetch_admin_status(admin: &Admin) -> Result<String, String> {
     let body = admin.get("/api/cluster").await;
     let body = body.map_err(|error| format!("admin port at {}: {error}", admin.address()))?;
     Ok(String::from_utf8_lossy(&body).into_owned())

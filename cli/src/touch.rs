@@ -32,7 +32,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 async fn touch(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let (keys, ttl, level) = (keys::of(matches)?, ttl::of(matches)?, level::of(matches)?);
     let answers = servers::first_of(matches, async |connection| {
-        level::ask(connection, level, |requests| keys.iter().try_for_each(|key| requests.touch(key, ttl))).await
+        level::request(connection, level, |requests| keys.iter().try_for_each(|key| requests.touch(key, ttl))).await
     });
     let touched: Vec<bool> = answers.await?.iter().map(|answer| *answer == Answer::Touched).collect();
     let results = || keys.iter().zip(&touched);

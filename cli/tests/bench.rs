@@ -26,7 +26,7 @@ fn counter(node: &Node, name: &str) -> u64 {
 }
 
 /// Until the node has been asked for more keys than these.
-fn until_asked(node: &Node, keys: u64) {
+fn until_requested(node: &Node, keys: u64) {
     eventually("the load runs", || (counter(node, "cmd_get") > keys).then_some(()));
 }
 
@@ -101,7 +101,7 @@ fn ctrl_c_ends_a_load_and_reports_what_was_measured() {
     let (node, folder) = (Node::alone(), tempfile::tempdir().expect("a folder"));
     let picture = folder.path().join("run.svg");
     let mut load = Process::start(bench(&node, "--duration 60s --plot").arg(&picture).stdout(Stdio::piped()));
-    until_asked(&node, 100);
+    until_requested(&node, 100);
     load.interrupt();
     let (code, json) = outcome(&mut load);
     assert!(texts(&picture).contains(&"Latency over time".to_owned()));
@@ -204,7 +204,7 @@ fn what_cannot_be_written_is_said_before_the_load() {
 fn a_server_that_dies_is_counted_and_not_timed() {
     let mut node = Node::alone();
     let mut load = Process::start(bench(&node, "--rate 500 --duration 3s --timeout 500ms").stdout(Stdio::piped()));
-    until_asked(&node, 10);
+    until_requested(&node, 10);
     node.process.0.kill().and_then(|()| node.process.0.wait()).expect("it ends");
     let (code, json) = outcome(&mut load);
     assert_eq!(code, Some(0));

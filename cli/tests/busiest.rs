@@ -10,7 +10,7 @@ use crate::terminal::Terminal;
 use crate::text_client::{TextClient, admin_json, ring};
 
 fn usage(client: &mut TextClient) -> UsageReport {
-    let answer = client.ask("stats usage\r\n");
+    let answer = client.request("stats usage\r\n");
     let stats = answer.lines().filter_map(|line| line.strip_prefix("STAT ")?.split_once(' '));
     UsageReport::from_stats(&stats.map(|(name, value)| (name.to_owned(), value.to_owned())).collect::<Vec<_>>())
 }
@@ -27,9 +27,9 @@ fn a_cluster_sums_what_the_clients_of_its_nodes_do() {
     let [mut first, mut second] = [0, 1].map(|index| TextClient::connect(&nodes[index].address));
     first.set("user:1", 0, "ten bytes.");
     // So few requests are all sampled.
-    first.ask(&"get user:1 user:2 user:1 loki/a\r\n".repeat(4));
-    second.ask(&"mg user:1 v\r\nmg user:2 v\r\nmg loki/a v\r\n".repeat(2));
-    second.ask("delete plain\r\n");
+    first.request(&"get user:1 user:2 user:1 loki/a\r\n".repeat(4));
+    second.request(&"mg user:1 v\r\nmg user:2 v\r\nmg loki/a v\r\n".repeat(2));
+    second.request("delete plain\r\n");
     let json = eventually("all nodes answer", || {
         Some(admin_json(&nodes[2], "/api/usage")).filter(|json| json["missing"] == serde_json::json!([]))
     });
@@ -54,7 +54,7 @@ fn a_cluster_sums_what_the_clients_of_its_nodes_do() {
     terminal.press("u");
     terminal.shows_so("the usage", |text| {
         // This keeps the prefix in the window however long the test takes.
-        TextClient::connect(&nodes[0].address).ask("get user:1\r\n");
+        TextClient::connect(&nodes[0].address).request("get user:1\r\n");
         ["Usage in the last", "127.0.0.1", "user:"].iter().all(|words| text.contains(words))
     });
     terminal.press("u");
@@ -67,7 +67,7 @@ fn a_sample_of_many_requests_estimates_their_number() {
     let mut client = TextClient::connect(&node.address);
     client.set("hit:1", 0, "0123456789");
     for _ in 0..300 {
-        let answer = client.ask(&"get hit:1\r\nget hit:1 hit:1 hit:1 hit:1\r\nget miss:1\r\n".repeat(33));
+        let answer = client.request(&"get hit:1\r\nget hit:1 hit:1 hit:1 hit:1\r\nget miss:1\r\n".repeat(33));
         assert_eq!((answer.matches("VALUE hit:1").count(), answer.matches("END").count()), (165, 99));
     }
     let report = usage(&mut client);
@@ -107,15 +107,15 @@ fn users_are_listed_for_administrators_only() {
     let node = &ring(1, &["--replicas", "1", "--auth-file", &users])[0];
     let [mut ops, mut web, mut shop] =
         ["ops", "web", "shop"].map(|user| TextClient::log_in(&node.address, user, "secret"));
-    web.ask(&"get page:1\r\n".repeat(10));
-    shop.ask(&"delete shop:1\r\n".repeat(5));
+    web.request(&"get page:1\r\n".repeat(10));
+    shop.request(&"delete shop:1\r\n".repeat(5));
     let report = usage(&mut ops);
     let users: Vec<_> = ratios(&report.users).into_iter().map(|(name, hit_rate, _)| (name, hit_rate)).collect();
     assert_eq!(users, [("web", Some(0.0)), ("shop", None)]);
     for client in [&mut web, &mut shop] {
-        assert_eq!(client.ask("stats usage\r\n"), "CLIENT_ERROR command not allowed for this user\r\n");
+        assert_eq!(client.request("stats usage\r\n"), "CLIENT_ERROR command not allowed for this user\r\n");
     }
-    assert!(["/api/usage", "/api/node/usage"].iter().all(|path| node.ask(path).starts_with("HTTP/1.0 403")));
+    assert!(["/api/usage", "/api/node/usage"].iter().all(|path| node.get(path).starts_with("HTTP/1.0 403")));
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn stats_detail_counts_exactly_in_a_cluster() {
     let nodes = ring(3, &[]);
     let mut client = TextClient::connect(&nodes[0].address);
     client.set("a:1", 0, "x");
-    client.ask("stats detail on\r\nget a:1 a:2 b:1\r\nget a:1\r\nset b:1 0 0 1\r\nx\r\ndelete a:1\r\n");
+    client.request("stats detail on\r\nget a:1 a:2 b:1\r\nget a:1\r\nset b:1 0 0 1\r\nx\r\ndelete a:1\r\n");
     let dump = "PREFIX a get 3 hit 2 set 0 del 1\r\nPREFIX b get 1 hit 0 set 1 del 0\r\nEND\r\n";
-    assert_eq!(client.ask("stats detail dump\r\n"), dump);
+    assert_eq!(client.request("stats detail dump\r\n"), dump);
 }

@@ -23,8 +23,8 @@ fn bash_completes_with_it() {
     let (_, script, _) = ended(&mut memring(&["completions", "bash"]));
     let mut bash = Command::new("bash");
     let mut bash = bash.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("bash is there");
-    let ask = "\nCOMP_WORDS=(memring sta) COMP_CWORD=1; _memring memring sta memring; echo \"${COMPREPLY[*]}\"\n";
-    bash.stdin.take().expect("piped").write_all((script + ask).as_bytes()).expect("written");
+    let query = "\nCOMP_WORDS=(memring sta) COMP_CWORD=1; _memring memring sta memring; echo \"${COMPREPLY[*]}\"\n";
+    bash.stdin.take().expect("piped").write_all((script + query).as_bytes()).expect("written");
     let output = bash.wait_with_output().expect("it ends");
     assert_eq!(String::from_utf8_lossy(&output.stdout), "status stats\n");
 }

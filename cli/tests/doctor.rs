@@ -81,7 +81,7 @@ fn the_admin_port_has_the_same_findings() {
     let first = Node::start(&["--replicas", "2", "--name", "n1"]);
     let second = Node::start(&["--replicas", "2", "--name", "n2", "--join", &first.peers, "--max-item-size", "1k"]);
     let served = |path: &str| {
-        let answer = first.ask(path);
+        let answer = first.get(path);
         serde_json::from_str::<Value>(answer.split_once("\r\n\r\n").expect("a body").1).expect("JSON")
     };
     let agree_on = |texts: &[&str]| {

@@ -41,7 +41,7 @@ fn fill(client: &mut TextClient, numbers: std::ops::Range<usize>) {
 
 fn await_miss(address: &str, key: &str) {
     eventually("a read misses", || {
-        (TextClient::connect(address).ask(&format!("get {key}\r\n")) == "END\r\n").then_some(())
+        (TextClient::connect(address).request(&format!("get {key}\r\n")) == "END\r\n").then_some(())
     });
 }
 
@@ -49,18 +49,18 @@ fn await_miss(address: &str, key: &str) {
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_full_cluster_names_each_reason_for_a_miss() {
     let mut nodes = ring(3, &["--memory-limit", "8m", "--max-item-size", "64k", "--threads", "1"]);
-    let (writer, asked) = (&nodes[0], &nodes[1]);
+    let (writer, queried) = (&nodes[0], &nodes[1]);
     let mut client = TextClient::connect(&writer.address);
-    assert_reason(asked, "never", "unknown", "never written");
+    assert_reason(queried, "never", "unknown", "never written");
 
     client.set("evicted", 0, "value");
     fill(&mut client, 0..1000);
-    assert_reason(asked, "evicted", "probably_evicted", "evicted to make room on n");
-    assert_reason(asked, "never", "probably_evicted", "if it was written");
+    assert_reason(queried, "evicted", "probably_evicted", "evicted to make room on n");
+    assert_reason(queried, "never", "probably_evicted", "if it was written");
 
     client.set("kept", 3600, "hello");
     let kept = eventually("all replicas have it", || {
-        Some(explain(&asked.address, "kept")).filter(|kept| column(kept, "holds") == ["item"; 3])
+        Some(explain(&queried.address, "kept")).filter(|kept| column(kept, "holds") == ["item"; 3])
     });
     assert_eq!((&kept["found"], &kept["reason"]), (&json!(true), &Value::Null));
     assert!(column(&kept, "bytes") == [5; 3] && column(&kept, "location") == ["memory"; 3], "{kept}");
@@ -72,24 +72,24 @@ fn a_full_cluster_names_each_reason_for_a_miss() {
     // The read that misses also reclaims the item.
     client.set("expired", 1, "value");
     await_miss(&writer.address, "expired");
-    assert_reason(asked, "expired", "expired", "expired");
+    assert_reason(queried, "expired", "expired", "expired");
 
     client.set("deleted", 0, "value");
-    assert_eq!(client.ask("delete deleted\r\n"), "DELETED\r\n");
-    assert_reason(asked, "deleted", "deleted", "deleted");
-    assert!(column(&explanations(asked, "deleted")[0], "holds").contains(&&json!("tombstone")));
+    assert_eq!(client.request("delete deleted\r\n"), "DELETED\r\n");
+    assert_reason(queried, "deleted", "deleted", "deleted");
+    assert!(column(&explanations(queried, "deleted")[0], "holds").contains(&&json!("tombstone")));
 
     // The refusal deletes the old value, and only the node that the client talks to knows why.
     client.set("large", 0, "value");
-    let refusal = client.ask(&format!("set large 0 0 70000\r\n{}\r\n", "x".repeat(70_000)));
+    let refusal = client.request(&format!("set large 0 0 70000\r\n{}\r\n", "x".repeat(70_000)));
     assert_eq!(refusal, "SERVER_ERROR object too large for cache\r\n");
-    assert_reason(asked, "large", "too_large", "n1 refused a value");
+    assert_reason(queried, "large", "too_large", "n1 refused a value");
 
     client.set("flushed", 0, "value");
-    assert_eq!(client.ask("flush_all\r\n"), "OK\r\n");
+    assert_eq!(client.request("flush_all\r\n"), "OK\r\n");
     await_miss(&writer.address, "flushed");
-    assert_reason(asked, "flushed", "flushed", "flushed");
-    let (code, text, _) = ended(&mut memring(&["explain", "flushed", "--server", &asked.address]));
+    assert_reason(queried, "flushed", "flushed", "flushed");
+    let (code, text, _) = ended(&mut memring(&["explain", "flushed", "--server", &queried.address]));
     assert!(code == Some(1) && text.starts_with("flushed: missing (flushed)\n") && text.contains("\nn3  "), "{text}");
 
     client.set("stranded", 0, "value");
@@ -105,13 +105,13 @@ fn a_full_cluster_names_each_reason_for_a_miss() {
 fn a_read_of_a_key_that_most_replicas_have_evicted_is_no_delete() {
     let nodes = ring(3, &["--memory-limit", "8m", "--max-item-size", "64k", "--threads", "1"]);
     let mut client = TextClient::connect(&nodes[0].address);
-    assert_eq!(client.ask("cache_memlimit 64\r\n"), "OK\r\n");
+    assert_eq!(client.request("cache_memlimit 64\r\n"), "OK\r\n");
     let keys: Vec<String> = (0..20).map(|number| format!("k{number}")).collect();
     keys.iter().for_each(|key| client.set(key, 0, "value"));
     fill(&mut client, 0..1000);
     let mut other = TextClient::connect(&nodes[1].address);
     for key in &keys {
-        let is_hit = other.ask(&format!("get {key}\r\ntouch {key} 0\r\n")).contains("TOUCHED");
+        let is_hit = other.request(&format!("get {key}\r\ntouch {key} 0\r\n")).contains("TOUCHED");
         let explanation = &explanations(&nodes[2], key)[0];
         assert_eq!(
             explanation["reason"],
@@ -127,7 +127,7 @@ fn a_member_that_is_no_replica_reports_the_value_that_it_has_refused() {
     let is_on_n2 = |key: &String| explain(&nodes[1].address, key)["replicas"][0]["node"] == "n2";
     let key = (0..100).map(|number| format!("k{number}")).find(is_on_n2).expect("one of a hundred keys");
     let refusal =
-        TextClient::connect(&nodes[0].address).ask(&format!("add {key} 0 0 2000\r\n{}\r\n", "x".repeat(2000)));
+        TextClient::connect(&nodes[0].address).request(&format!("add {key} 0 0 2000\r\n{}\r\n", "x".repeat(2000)));
     assert!(refusal.contains("too large"), "{refusal}");
     eventually("n1 answers in time", || (explain(&nodes[1].address, &key)["reason"] == "too_large").then_some(()));
 }
@@ -140,11 +140,11 @@ fn explaining_changes_neither_counts_nor_popularity() {
     client.set("read", 0, "value");
     // Reads right after a write do not count for eviction.
     fill(&mut client, 0..100);
-    assert_eq!(client.ask(&"stats explain explained\r\n".repeat(200)).matches("STAT found yes").count(), 200);
-    assert!(client.ask("me explained\r\n").contains("fetch=no"));
-    let stats = client.ask("stats\r\nstats hotkeys\r\n");
+    assert_eq!(client.request(&"stats explain explained\r\n".repeat(200)).matches("STAT found yes").count(), 200);
+    assert!(client.request("me explained\r\n").contains("fetch=no"));
+    let stats = client.request("stats\r\nstats hotkeys\r\n");
     assert!(stats.contains("STAT cmd_get 0\r\n") && stats.contains("STAT get_hits 0\r\n") && !stats.contains("key="));
-    client.ask(&"get read\r\n".repeat(3));
+    client.request(&"get read\r\n".repeat(3));
     fill(&mut client, 100..1000);
     assert_eq!(explain(&node.address, "read")["found"], true);
     for _ in 0..2 {
@@ -160,12 +160,12 @@ fn a_value_on_disk_stays_there() {
     let mut client = TextClient::connect(&node.address);
     fill(&mut client, 0..2000);
     // A disk that falls behind does not get every value.
-    let is_on_disk = |key: &String| client.ask(&format!("stats explain {key}\r\n")).contains("location=disk");
+    let is_on_disk = |key: &String| client.request(&format!("stats explain {key}\r\n")).contains("location=disk");
     let key = (0..2000).map(|number| format!("filler:{number}")).find(is_on_disk).expect("a value on disk");
     for explanation in explanations(node, &key) {
         assert!(column(&explanation, "location") == ["disk"] && column(&explanation, "bytes") == [10_000]);
     }
-    assert!(client.ask("stats\r\n").contains("STAT get_extstore 0\r\n"));
+    assert!(client.request("stats\r\n").contains("STAT get_extstore 0\r\n"));
 }
 
 #[test]
@@ -181,18 +181,18 @@ fn logins_and_the_prefixes_of_users_and_ports_apply() {
 
     let (code, text, complaint) = ended(&mut memring(&["explain", "private", "--server", &node.address]));
     assert!(code == Some(1) && text.is_empty() && complaint.contains("--user"), "{complaint}");
-    assert!(node.ask("/api/explain?key=private").starts_with("HTTP/1.0 403"));
-    assert!(node.ask("/api/node/key?key=private").starts_with("HTTP/1.0 403"));
+    assert!(node.get("/api/explain?key=private").starts_with("HTTP/1.0 403"));
+    assert!(node.get("/api/node/key?key=private").starts_with("HTTP/1.0 403"));
 
     let mut shop = TextClient::log_in(&node.address, "shop", "secret");
-    assert!(shop.ask("stats explain shop:cart\r\n").starts_with("STAT found yes\r\n"));
+    assert!(shop.request("stats explain shop:cart\r\n").starts_with("STAT found yes\r\n"));
     for request in ["stats explain private\r\n", "stats  explain cHJpdmF0ZQ== b\r\n"] {
-        assert_eq!(shop.ask(request), "CLIENT_ERROR key not allowed for this user\r\n");
+        assert_eq!(shop.request(request), "CLIENT_ERROR key not allowed for this user\r\n");
     }
 
     let mut at_port = TextClient::log_in(&port, "ops", "secret");
     for (key, found) in [("cart", "yes"), ("Y2FydA== b", "yes"), ("private", "no"), ("shop:cart", "no")] {
-        let answer = at_port.ask(&format!("stats explain {key}\r\n"));
+        let answer = at_port.request(&format!("stats explain {key}\r\n"));
         assert!(answer.starts_with(&format!("STAT found {found}\r\n")) && !answer.contains("shop:"), "{answer}");
     }
 }
@@ -201,16 +201,16 @@ fn logins_and_the_prefixes_of_users_and_ports_apply() {
 fn any_key_can_be_explained_and_what_is_no_key_is_refused() {
     let node = &ring(1, &["--replicas", "1"])[0];
     let mut client = TextClient::connect(&node.address);
-    assert_eq!(client.ask("ms /yA8Yj4= 1 b\r\nx\r\n"), "HD\r\n");
-    assert!(client.ask("stats explain /yA8Yj4= b\r\n").starts_with("STAT found yes\r\n"));
+    assert_eq!(client.request("ms /yA8Yj4= 1 b\r\nx\r\n"), "HD\r\n");
+    assert!(client.request("stats explain /yA8Yj4= b\r\n").starts_with("STAT found yes\r\n"));
     let explanation = admin_json(node, "/api/explain?key=%FF%20%3Cb%3E");
     assert_eq!((&explanation["key"], &explanation["found"]), (&json!("\\xff <b>"), &json!(true)));
     let too_long = "k".repeat(251);
     for arguments in ["", "a c", "! b", "a b c", &too_long, &format!("{} b", "a2tr".repeat(84))] {
-        let refusal = client.ask(&format!("stats explain {arguments}\r\n"));
+        let refusal = client.request(&format!("stats explain {arguments}\r\n"));
         assert_eq!(refusal, "CLIENT_ERROR bad command line format\r\n", "{arguments}");
     }
     for query in ["", "?key=", &format!("?key={too_long}")] {
-        assert!(node.ask(&format!("/api/explain{query}")).starts_with("HTTP/1.0 400"), "{query}");
+        assert!(node.get(&format!("/api/explain{query}")).starts_with("HTTP/1.0 400"), "{query}");
     }
 }

@@ -16,7 +16,7 @@ fn folder(name: &str) -> PathBuf {
 }
 
 /// The lines that answer these requests, and values in between.
-fn ask(node: &Node, requests: &[u8]) -> Vec<u8> {
+fn exchange(node: &Node, requests: &[u8]) -> Vec<u8> {
     let mut stream = BufReader::new(TcpStream::connect(&node.address).expect("it listens"));
     stream.get_mut().write_all(requests).expect("sent");
     stream.get_mut().write_all(b"mn\r\n").expect("sent");
@@ -35,7 +35,7 @@ fn a_file_brings_all_items_to_another_cluster() {
     let mut requests: Vec<u8> =
         (0..1000).flat_map(|number| format!("ms item-{number} 3 q F{number} T600\r\nabc\r\n").into_bytes()).collect();
     requests.extend_from_slice(b"ms YSBiAA== 1 b q\r\nx\r\n");
-    assert_eq!(ask(&pair[0], &requests), b"");
+    assert_eq!(exchange(&pair[0], &requests), b"");
     let run = |command: &str, node: &Node, more: &[&str]| {
         ended(memring(&[command, "items.memring", "--server", &node.address]).args(more).current_dir(&folder))
     };
@@ -44,29 +44,32 @@ fn a_file_brings_all_items_to_another_cluster() {
     assert_eq!(std::fs::read_dir(&folder).expect("a folder").count(), 1, "nothing is left beside the file");
     let counted = "1001 copied, 0 already there, 0 gone meanwhile, 0 refused\n";
     assert_eq!(run("import", &other, &[]), done(counted));
-    assert_eq!(ask(&other, b"mg item-7 v f\r\nmg YSBiAA== b v k\r\n"), b"VA 3 f7\r\nabc\r\nVA 1 kYSBiAA== b\r\nx\r\n");
-    let ttl = String::from_utf8(ask(&other, b"mg item-7 t\r\n")).expect("text");
+    assert_eq!(
+        exchange(&other, b"mg item-7 v f\r\nmg YSBiAA== b v k\r\n"),
+        b"VA 3 f7\r\nabc\r\nVA 1 kYSBiAA== b\r\nx\r\n"
+    );
+    let ttl = String::from_utf8(exchange(&other, b"mg item-7 t\r\n")).expect("text");
     let ttl: u32 = ttl.trim_start_matches("HD t").trim().parse().expect("a number");
     assert!((590..=601).contains(&ttl), "{ttl}");
 
     // A value of 1 MB, by its prefix, in place of the old file.
-    ask(&other, &[&b"ms large 1048576\r\n"[..], &vec![b'v'; 1 << 20], b"\r\n"].concat());
+    exchange(&other, &[&b"ms large 1048576\r\n"[..], &vec![b'v'; 1 << 20], b"\r\n"].concat());
     assert_eq!(run("export", &other, &["--prefix", "lar"]), done("1 exported, 0 gone meanwhile\n"));
-    ask(&other, b"md large\r\n");
+    exchange(&other, b"md large\r\n");
     let counted = "1 copied, 0 already there, 0 gone meanwhile, 0 refused\n";
     assert_eq!(run("import", &other, &[]), done(counted));
-    assert_eq!(ask(&other, b"mg large s\r\n"), b"HD s1048576\r\n");
+    assert_eq!(exchange(&other, b"mg large s\r\n"), b"HD s1048576\r\n");
 }
 
 #[test]
 fn a_cut_file_changes_nothing_unless_its_whole_items_are_wanted() {
     let (node, folder) = (Node::alone(), folder("cut"));
     let requests: String = (0..50).map(|number| format!("ms {number} 20 q\r\n{number:020}\r\n")).collect();
-    ask(&node, requests.as_bytes());
+    exchange(&node, requests.as_bytes());
     let run = |words: &[&str]| ended(memring(words).args(["--server", &node.address]).current_dir(&folder));
     let items = || run(&["keys"]).1.lines().count();
     assert_eq!((run(&["export", "whole"]).0, items()), (Some(0), 50));
-    ask(&node, b"flush_all\r\n");
+    exchange(&node, b"flush_all\r\n");
     let mut whole = Vec::new();
     std::fs::File::open(folder.join("whole")).expect("a file").read_to_end(&mut whole).expect("read");
     for end in (17..whole.len()).step_by(whole.len() / 10).chain([whole.len() - 1]) {
@@ -78,7 +81,7 @@ fn a_cut_file_changes_nothing_unless_its_whole_items_are_wanted() {
         let (code, output, _) = run(&["import", "cut", "--partial"]);
         assert!(code == Some(1) && output.starts_with(&format!("{count} copied, ")), "cut at {end}: {output}");
         assert_eq!(items(), count);
-        ask(&node, b"flush_all\r\n");
+        exchange(&node, b"flush_all\r\n");
     }
     std::fs::write(folder.join("notes"), "set a 0 0 1\r\nx\r\n").expect("written");
     let missing = "No such file or directory (os error 2)";
@@ -100,7 +103,7 @@ fn values_on_disk_are_exported_without_evicting_small_items() {
     let disk = format!("{}:256m", folder.join("values").display());
     let node = Node::start(&["--replicas", "1", "-t", "1", "-m", "16", "-I", "1m", "--disk", &disk]);
     let stat = |name: &str| {
-        let stats = String::from_utf8(ask(&node, b"stats\r\n")).expect("text");
+        let stats = String::from_utf8(exchange(&node, b"stats\r\n")).expect("text");
         stats
             .lines()
             .find_map(|line| line.strip_prefix(&format!("STAT {name} "))?.parse::<u64>().ok())
@@ -110,7 +113,7 @@ fn values_on_disk_are_exported_without_evicting_small_items() {
         let value = "x".repeat(bytes);
         let requests: String =
             (0..count).map(|number| format!("ms {prefix}-{number} {bytes} q\r\n{value}\r\n")).collect();
-        assert_eq!(ask(&node, requests.as_bytes()), b"");
+        assert_eq!(exchange(&node, requests.as_bytes()), b"");
     }
     eventually("all values are written", || (stat("extstore_io_queue") == 0).then_some(()));
     assert_eq!(stat("curr_items"), 3000);
@@ -125,7 +128,7 @@ fn values_on_disk_are_exported_without_evicting_small_items() {
 fn a_dash_is_standard_output_and_standard_input() {
     let (source, target, folder) = (Node::alone(), Node::alone(), folder("piped"));
     let requests: String = (0..100).map(|number| format!("ms {number} 20 q\r\n{number:020}\r\n")).collect();
-    ask(&source, requests.as_bytes());
+    exchange(&source, requests.as_bytes());
     let export = || {
         let mut export = memring(&["export", "-", "--server", &source.address]);
         export.current_dir(&folder).env("TMPDIR", &folder);
@@ -172,16 +175,16 @@ fn keys_and_export_agree_with_get_when_nodes_have_evicted_different_keys() {
         Node::start(&[&options[..], &["--name", name, "-m", memory, "--join", &first.peers]].concat())
     });
     let nodes = [&first, &second, &third];
-    let is_ready = |node: &&Node| node.members() == 3 && node.ask("/startupz").starts_with("HTTP/1.0 200");
+    let is_ready = |node: &&Node| node.members() == 3 && node.get("/startupz").starts_with("HTTP/1.0 200");
     eventually("all hold their share", || nodes.iter().all(is_ready).then_some(()));
     let value = "x".repeat(8000);
     for number in 0..1500 {
         let request = format!("ms item-{number:04} 8000 Lall\r\n{value}\r\n");
-        eventually("it is stored", || (ask(&first, request.as_bytes()) == b"HD\r\n").then_some(()));
+        eventually("it is stored", || (exchange(&first, request.as_bytes()) == b"HD\r\n").then_some(()));
     }
     // Reads copy items to replicas that lack them. With room for that, one read does not change the result of the next.
     let held = nodes.map(|node| {
-        assert_eq!(ask(node, b"cache_memlimit 64\r\n"), b"OK\r\n");
+        assert_eq!(exchange(node, b"cache_memlimit 64\r\n"), b"OK\r\n");
         let mut stream = BufReader::new(TcpStream::connect(&node.address).expect("it listens"));
         stream.get_mut().write_all(b"lru_crawler metadump all\r\n").expect("sent");
         let lines = stream.lines().map(|line| line.expect("a line")).take_while(|line| line != "END");
@@ -195,7 +198,7 @@ fn keys_and_export_agree_with_get_when_nodes_have_evicted_different_keys() {
     let (listed, exported) = (output(&["keys"]), output(&["export", "-", "--rate", "0"]));
     let gets: String = (0..1500).map(|number| format!("get item-{number:04}\r\n")).collect();
     // Twice, because a replica that is silent for a moment turns a read at `all` into a miss.
-    let hits = numbers_after("VALUE item-", &[(); 2].map(|()| ask(&first, gets.as_bytes())).concat());
+    let hits = numbers_after("VALUE item-", &[(); 2].map(|()| exchange(&first, gets.as_bytes())).concat());
 
     let copies = |number: &u32| held.iter().filter(|held| held.contains(number)).count();
     assert!((0..=3).all(|count| (0..1500).any(|number| copies(&number) == count)), "the nodes differ in every way");

@@ -10,7 +10,7 @@ use crate::real::{self, Node, Process, memring, nobody};
 const KEYS: usize = 300;
 
 /// Sends a command and reads until the answer ends so.
-fn ask(node: &Node, command: &str, end: &str) -> String {
+fn request(node: &Node, command: &str, end: &str) -> String {
     let mut client = TcpStream::connect(&node.address).expect("it answers");
     client.set_read_timeout(Some(Duration::from_secs(30))).expect("a socket");
     client.write_all(command.as_bytes()).expect("sent");
@@ -25,12 +25,12 @@ fn ask(node: &Node, command: &str, end: &str) -> String {
 
 fn fill(node: &Node) {
     let sets: String = (0..KEYS).map(|key| format!("set key-{key} 0 0 1 noreply\r\nv\r\n")).collect();
-    assert_eq!(ask(node, &format!("{sets}mn\r\n"), "MN\r\n"), "MN\r\n");
+    assert_eq!(request(node, &format!("{sets}mn\r\n"), "MN\r\n"), "MN\r\n");
 }
 
 fn found(node: &Node) -> usize {
     let keys: String = (0..KEYS).map(|key| format!(" key-{key}")).collect();
-    ask(node, &format!("get{keys}\r\n"), "END\r\n").matches("VALUE ").count()
+    request(node, &format!("get{keys}\r\n"), "END\r\n").matches("VALUE ").count()
 }
 
 fn text(bytes: &[u8]) -> &str {
@@ -81,13 +81,13 @@ fn a_paced_flush_that_is_stopped_says_what_was_flushed_and_goes_on() {
     assert!(rest.starts_with("the nodes flush the rest within "), "{output}");
 
     let held = found(&node);
-    assert!(held > KEYS / 2 && ask(&node, "stats\r\n", "END\r\n").contains("STAT flush_over_left 1"), "{held}");
+    assert!(held > KEYS / 2 && request(&node, "stats\r\n", "END\r\n").contains("STAT flush_over_left 1"), "{held}");
     let second = memring(&arguments).output().expect("it runs");
     assert_eq!(second.status.code(), Some(1));
     assert!(text(&second.stderr).ends_with("the server failed: a paced flush goes on already\n"));
     let at_once = memring(&["flush", "--server", &node.address]).output().expect("it runs");
     assert_eq!((at_once.status.code(), found(&node)), (Some(0), 0));
-    assert!(ask(&node, "stats\r\n", "END\r\n").contains("STAT flush_over_left 0"));
+    assert!(request(&node, "stats\r\n", "END\r\n").contains("STAT flush_over_left 0"));
 }
 
 #[test]
@@ -148,7 +148,7 @@ async fn the_client_library_flushes_a_prefix() {
 fn a_prefix_flush_is_off_where_flush_all_is() {
     let node = Node::start(&["--replicas", "1", "--disable-flush-all"]);
     fill(&node);
-    assert_eq!(ask(&node, "flush_prefix key\r\n", "\r\n"), "CLIENT_ERROR flush_all not allowed\r\n");
+    assert_eq!(request(&node, "flush_prefix key\r\n", "\r\n"), "CLIENT_ERROR flush_all not allowed\r\n");
     assert_eq!(found(&node), KEYS);
 }
 
@@ -165,17 +165,17 @@ fn a_prefix_flush_of_a_million_items_leaves_the_other_million() {
     for batch in 0..batches {
         let sets =
             keys("gone:", batch).chain(keys("kept:", batch)).map(|key| format!("set {key} 0 0 1 noreply\r\nv\r\n"));
-        assert_eq!(ask(&node, &(sets.collect::<String>() + "mn\r\n"), "MN\r\n"), "MN\r\n");
+        assert_eq!(request(&node, &(sets.collect::<String>() + "mn\r\n"), "MN\r\n"), "MN\r\n");
     }
-    let holds = |count: usize| ask(&node, "stats\r\n", "END\r\n").contains(&format!("STAT curr_items {count}\r\n"));
+    let holds = |count: usize| request(&node, "stats\r\n", "END\r\n").contains(&format!("STAT curr_items {count}\r\n"));
     let hits = |prefix, batch| {
         let line: String = keys(prefix, batch).map(|key| format!(" {key}")).collect();
-        ask(&node, &format!("get{line}\r\n"), "END\r\n").matches("VALUE ").count()
+        request(&node, &format!("get{line}\r\n"), "END\r\n").matches("VALUE ").count()
     };
     assert!(holds(items));
 
     let began = Instant::now();
-    assert_eq!(ask(&node, "flush_prefix gone:\r\n", "\r\n"), "OK\r\n");
+    assert_eq!(request(&node, "flush_prefix gone:\r\n", "\r\n"), "OK\r\n");
     let answered = began.elapsed();
     assert_eq!(hits("gone:", 0) + hits("gone:", batches - 1), 0);
     real::eventually("the memory is reclaimed", || holds(items / 2).then_some(()));

@@ -293,23 +293,23 @@ fn a_memcached_that_is_too_old_is_reported_before_anything_is_listed() {
     let source = old.local_addr().expect("an address").to_string();
     let answer = || {
         let mut stream = BufReader::new(old.accept().expect("a client").0);
-        let mut asked = Vec::new();
+        let mut requests = Vec::new();
         loop {
             let mut line = String::new();
             if stream.read_line(&mut line).expect("a line") == 0 {
-                return asked;
+                return requests;
             }
-            asked.push(line);
+            requests.push(line);
             stream.get_mut().write_all(b"ERROR\r\n").expect("answered");
         }
     };
-    let (ended, asked) = std::thread::scope(|scope| {
-        let asked = scope.spawn(answer);
-        (ended(&mut import(&source, &node, &folder, &[])), asked.join().expect("it has answered"))
+    let (ended, requests) = std::thread::scope(|scope| {
+        let requests = scope.spawn(answer);
+        (ended(&mut import(&source, &node, &folder, &[])), requests.join().expect("it has answered"))
     });
     let why = "it does not know the command mg: memcached 1.6 or newer is needed";
     assert_eq!(ended, (Some(1), String::new(), format!("memring: {source}: {why}\n")));
-    assert_eq!(asked, ["version memring-text-protocol\r\n", "config get ring\r\n", "mg memring v f t k u\r\n"]);
+    assert_eq!(requests, ["version memring-text-protocol\r\n", "config get ring\r\n", "mg memring v f t k u\r\n"]);
 }
 
 #[test]

@@ -83,7 +83,7 @@ fn statistics_of_every_kind_are_shown() {
 }
 
 #[test]
-fn what_cannot_be_asked_is_one_line() {
+fn what_cannot_be_requested_is_one_line() {
     let long = "k".repeat(251);
     let no_key = "expected 1 to 250 bytes without spaces or control characters\n";
     let nobody = nobody();

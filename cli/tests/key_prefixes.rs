@@ -25,7 +25,7 @@ fn cluster() -> Vec<(Node, String)> {
         nodes.push((node, address));
     }
     eventually("all hold their share", || {
-        let is_ready = |node: &Node| node.members() == 3 && node.ask("/startupz").starts_with("HTTP/1.0 200");
+        let is_ready = |node: &Node| node.members() == 3 && node.get("/startupz").starts_with("HTTP/1.0 200");
         nodes.iter().all(|(node, _)| is_ready(node)).then_some(())
     });
     nodes
@@ -191,7 +191,7 @@ fn serves_clients_that_look_for_a_ring(whole: &str, prefixed: &str) {
 fn a_flush_on_a_port_with_a_prefix_removes_only_its_keys() {
     let prefixed = &format!("127.0.0.1:{}", unused_port());
     let node = Node::start(&["--replicas", "1", "--listen", &format!("127.0.0.1,{prefixed}/{PREFIX}")]);
-    eventually("the node has a ring", || node.ask("/startupz").starts_with("HTTP/1.0 200").then_some(()));
+    eventually("the node has a ring", || node.get("/startupz").starts_with("HTTP/1.0 200").then_some(()));
     let whole = &node.address;
     let binary = |opcode: u8| [&[0x80, opcode][..], &[0; 22]].concat();
     let stored = |keys: &[&str]| {

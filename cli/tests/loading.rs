@@ -112,7 +112,7 @@ async fn a_delete_or_a_write_during_the_load_wins() {
 }
 
 #[tokio::test]
-async fn a_task_that_asks_after_a_delete_does_not_get_the_outdated_load() {
+async fn a_task_that_reads_after_a_delete_does_not_get_the_outdated_load() {
     on_both_servers(async |first, second| {
         let (deleted, is_deleted) = oneshot::channel();
         let loader = async || {

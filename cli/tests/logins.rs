@@ -132,7 +132,7 @@ fn a_node_may_take_a_drain_from_operators_alone() {
     let first = Node::start(&["--replicas", "2", "--name", "n1"]);
     let second = Node::start(&["--replicas", "2", "--name", "n2", "--join", &first.peers, "--disable-drain"]);
     eventually("both hold their share", || {
-        (second.ask("/startupz").starts_with("HTTP/1.0 200") && first.members() == 2).then_some(())
+        (second.get("/startupz").starts_with("HTTP/1.0 200") && first.members() == 2).then_some(())
     });
     // The command goes to the admin port then, where it can.
     let (code, text, error) = ended(&mut memring(&["drain", "--server", &second.address]));

@@ -21,7 +21,7 @@ fn cluster() -> [Node; 3] {
     let (second, third) = (join("n2"), join("n3"));
     let nodes = [first, second, third];
     eventually("a whole ring", || {
-        let is_whole = |node: &Node| node.members() == 3 && node.ask("/startupz").starts_with("HTTP/1.0 200");
+        let is_whole = |node: &Node| node.members() == 3 && node.get("/startupz").starts_with("HTTP/1.0 200");
         nodes.iter().all(is_whole).then_some(())
     });
     nodes
@@ -76,7 +76,7 @@ fn a_supervisor_that_starts_a_second_process_again_and_again_changes_nothing_for
         stops.store(true, Ordering::Relaxed);
         assert!(clients.map(|client| client.join().expect("nothing failed")).iter().all(|done| *done > 100));
     });
-    assert!(nodes[0].ask("/api/cluster").contains(&nodes[1].peers));
+    assert!(nodes[0].get("/api/cluster").contains(&nodes[1].peers));
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn who_was_replaced_in_its_sleep_ends_when_it_wakes() {
     signal("-STOP", &second.process);
     let mut later = Process::start(&mut twin(&first));
     eventually("the others know the later one", || {
-        [&first, &third].iter().all(|node| !node.ask("/api/cluster").contains(&second.peers)).then_some(())
+        [&first, &third].iter().all(|node| !node.get("/api/cluster").contains(&second.peers)).then_some(())
     });
     signal("-CONT", &second.process);
     let ended = second.process.0.wait().expect("it ends");

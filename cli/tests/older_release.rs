@@ -48,7 +48,7 @@ fn doctor_and_remove_work_beside_it() {
     for node in [&first, &older] {
         eventually("nothing is wrong", || problems(node).is_empty().then_some(()));
     }
-    assert!(first.ask("/api/findings").contains("an earlier one on n2"));
+    assert!(first.get("/api/findings").contains("an earlier one on n2"));
     drop(third);
     for node in [&first, &older] {
         eventually("n3 is down", || (problems(node) == ["n3 is down"]).then_some(()));

@@ -32,7 +32,7 @@ pub(crate) fn three(options: &[&str]) -> [Node; 3] {
 
 /// The JSON of `/api/cluster`.
 pub(crate) fn cluster(node: &Node) -> Value {
-    let answer = node.ask("/api/cluster");
+    let answer = node.get("/api/cluster");
     serde_json::from_str(answer.split_once("\r\n\r\n").expect("a body").1).expect("JSON")
 }
 

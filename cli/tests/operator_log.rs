@@ -23,9 +23,9 @@ fn the_log_says_who_emptied_the_cache_and_that_the_node_stopped() {
     let client = format!("{} (user ann) asked to ", send(&node, requests));
     signal("TERM", node.process.0.id());
     let log: Vec<String> = node.log.by_ref().map(|line| line.expect("text")).collect();
-    let asked: Vec<&str> = log.iter().filter_map(|line| Some(line.split_once(&client)?.1)).collect();
+    let requests: Vec<&str> = log.iter().filter_map(|line| Some(line.split_once(&client)?.1)).collect();
     assert_eq!(
-        asked,
+        requests,
         ["flush all items", "flush all items gradually over 600 s", "set the memory limit to 16 MB (cache_memlimit)"]
     );
     assert!(log.last().is_some_and(|line| line.ends_with("INFO stopped")), "{log:?}");

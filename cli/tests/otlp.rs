@@ -128,7 +128,7 @@ fn get(node: &Node, count: usize) {
 fn wait_for_counts(node: &Node, sent: usize, dropped: usize) {
     let lines = [("sent", sent), ("dropped", dropped)]
         .map(|(outcome, count)| format!("memring_trace_spans_total{{outcome=\"{outcome}\"}} {count}\n"));
-    eventually(&lines.concat(), || lines.iter().all(|line| node.ask("/metrics").contains(line)).then_some(()));
+    eventually(&lines.concat(), || lines.iter().all(|line| node.get("/metrics").contains(line)).then_some(()));
 }
 
 /// Stops it as planned, and returns its warnings about traces.
@@ -208,7 +208,7 @@ fn rejected_spans_count_as_dropped_with_the_reason_in_the_log() {
 }
 
 #[test]
-fn a_busy_receiver_is_asked_again_no_sooner_than_it_wants() {
+fn a_busy_receiver_is_retried_no_sooner_than_it_wants() {
     let responses: &[Response] = &[("429 Too Many\r\nretry-after: 2", b""), OK, ("503 Busy\r\nretry-after: 300", b"")];
     let receiver = Receiver::start(None, responses);
     let node = receiver.node("http", &[]);

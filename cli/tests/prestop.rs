@@ -33,10 +33,10 @@ fn serve_once(listener: &TcpListener, config: Arc<ServerConfig>, answer: Option<
         let session = Session::server(config).expect("a server");
         // The client may not like the certificate.
         let Ok(mut stream) = SecureStream::establish(stream, session).await else { return String::new() };
-        let mut asked = Vec::new();
-        while !asked.ends_with(b"\r\n\r\n") {
+        let mut requests = Vec::new();
+        while !requests.ends_with(b"\r\n\r\n") {
             match stream.read_u8().await {
-                Ok(byte) => asked.push(byte),
+                Ok(byte) => requests.push(byte),
                 Err(_) => return String::new(),
             }
         }
@@ -52,7 +52,7 @@ fn serve_once(listener: &TcpListener, config: Arc<ServerConfig>, answer: Option<
             // Until the client gives up.
             None => while stream.read_u8().await.is_ok() {},
         }
-        String::from_utf8(asked).expect("text")
+        String::from_utf8(requests).expect("text")
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(serve)
@@ -69,7 +69,7 @@ struct Ended {
     code: Option<i32>,
     said: String,
     /// What it asked the API server last.
-    asked: String,
+    requests: String,
 }
 
 /// Runs the hook of pod `memring-2` with an API server that gives these answers, one after the other.
@@ -90,7 +90,7 @@ fn prestop_with(
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = listener.local_addr().expect("bound").port().to_string();
     let config = authority.server(&["127.0.0.1"], Verify::None);
-    let answer_next = move |_asked, answer| serve_once(&listener, Arc::clone(&config), answer);
+    let answer_next = move |_request, answer| serve_once(&listener, Arc::clone(&config), answer);
     let serve = move || answers.into_iter().fold(String::new(), answer_next);
     let server = std::thread::Builder::new().spawn(serve).expect("a thread");
     let credentials = folder.path().to_string_lossy();
@@ -106,8 +106,8 @@ fn prestop_with(
         .expect("it runs");
     let Output { status, stdout, stderr } = output;
     assert_eq!(text(&stderr), "");
-    let asked = server.join().expect("served");
-    Ended { code: status.code(), said: text(&stdout).to_owned(), asked }
+    let requests = server.join().expect("served");
+    Ended { code: status.code(), said: text(&stdout).to_owned(), requests }
 }
 
 fn text(bytes: &[u8]) -> &str {
@@ -134,11 +134,14 @@ fn a_pod_that_comes_back_and_a_set_that_goes_drain_nothing() {
     ] {
         // Nobody listens there: a drain that is begun is told.
         let ended = prestop(&["--admin", &nobody()], &authority, &authority, vec![Some(answer.clone())]);
-        let Ended { said, asked, .. } = &ended;
+        let Ended { said, requests, .. } = &ended;
         assert!(said.starts_with(&format!("prestop: {line}")) && said.lines().count() == 1, "{answer}: {said}");
         assert_eq!(ended.code, Some(code), "{answer}");
-        assert!(asked.starts_with("GET /apis/apps/v1/namespaces/cache/statefulsets/memring HTTP/1.0\r\n"), "{asked}");
-        assert!(asked.contains(&format!("\r\nAuthorization: Bearer {TOKEN}\r\n")), "{asked}");
+        assert!(
+            requests.starts_with("GET /apis/apps/v1/namespaces/cache/statefulsets/memring HTTP/1.0\r\n"),
+            "{requests}"
+        );
+        assert!(requests.contains(&format!("\r\nAuthorization: Bearer {TOKEN}\r\n")), "{requests}");
     }
 }
 
@@ -172,7 +175,7 @@ fn a_pod_that_restarts_waits_for_the_pods_that_a_scale_in_removes() {
 }
 
 #[test]
-fn an_api_server_that_is_busy_is_asked_again() {
+fn an_api_server_that_is_busy_is_retried() {
     let authority = Authority::new();
     let answers = ["HTTP/1.0 429 Too Many Requests\r\n\r\n{}", "HTTP/1.0 503 Service Unavailable\r\n\r\n{}"];
     let answers = answers.iter().map(|answer| Some((*answer).to_owned())).chain([Some(set(r#""replicas": 3"#))]);
@@ -194,9 +197,9 @@ fn an_api_server_that_says_nothing_or_is_not_the_clusters_counts_as_a_restart() 
     let Ended { code, said, .. } = prestop(&arguments, &authority, &authority, vec![None]);
     assert_eq!((code, said), (Some(1), format!("prestop: {UNREACHABLE}no answer within 200ms\n")));
     let answers = vec![Some(set(r#""replicas": 1"#))];
-    let Ended { code, said, asked } = prestop(&arguments[..2], &authority, &other, answers);
+    let Ended { code, said, requests } = prestop(&arguments[..2], &authority, &other, answers);
     assert!(said.starts_with(&format!("prestop: {UNREACHABLE}its certificate comes from an unknown CA")), "{said}");
-    assert_eq!((code, asked.as_str()), (Some(1), ""), "the token is for the cluster's own server");
+    assert_eq!((code, requests.as_str()), (Some(1), ""), "the token is for the cluster's own server");
 }
 
 #[test]
@@ -254,7 +257,7 @@ fn a_pod_that_scaling_in_removes_has_left_the_ring_when_the_hook_ends() {
     assert!(log.any(|line| line.contains(expected.trim_end())), "the node logs what its hook says");
     assert!(log.any(|line| line.contains("prestop: drained: ")));
     eventually("the other hears of it", || (first.members() == 1).then_some(()));
-    assert!(second.ask("/api/drain").contains(r#""state":"drained""#));
+    assert!(second.get("/api/drain").contains(r#""state":"drained""#));
     client.write_all(b"get key\r\n").expect("sent");
     let mut found = [0; 23];
     client.read_exact(&mut found).expect("answered");
@@ -281,9 +284,9 @@ fn the_node_s_own_environment_opens_its_admin_port() {
     };
     let first = node("memring-0", "");
     let second = node("memring-2", &first.peers);
-    for asked in [&first, &second] {
+    for requests in [&first, &second] {
         eventually("both are members and hold their share", || {
-            let mut status = memring(&["status", "--server", &asked.address, "--ca", &path("ca.crt")]);
+            let mut status = memring(&["status", "--server", &requests.address, "--ca", &path("ca.crt")]);
             let expected = String::from_utf8(status.output().expect("it runs").stdout).expect("text");
             (expected.lines().filter(|line| line.contains(" alive ") && line.contains(" 100 % ")).count() == 2)
                 .then_some(())

@@ -55,7 +55,7 @@ fn a_profile_shows_what_serves_requests_and_hurts_none() {
     let node = Node::start(&["--replicas", "1", "--profiling"]);
     let mut load = memring(&["bench", "--json", "--fill", "--keys", "1k", "--duration", "10m", "--warm-up", "0s"]);
     let mut load = Process::start(load.args(["--server", &node.address]).stdout(Stdio::piped()));
-    eventually("the load runs", || (!node.ask("/api/node").contains(r#""items":0,"#)).then_some(()));
+    eventually("the load runs", || (!node.get("/api/node").contains(r#""items":0,"#)).then_some(()));
 
     let first = begin(&node, &format!("{GRAPH}?seconds=2"), "");
     let second = eventually("the first has begun", || Some(refused(&node, PPROF)).filter(|(status, _)| *status != 200));
@@ -91,7 +91,7 @@ fn whoever_goes_away_ends_the_profile() {
 }
 
 #[test]
-fn profiles_are_off_until_asked_for() {
+fn profiles_are_off_until_enabled() {
     let off = Node::alone();
     let on = Node::start(&["--replicas", "1", "--profiling"]);
     for path in [GRAPH, PPROF] {

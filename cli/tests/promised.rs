@@ -54,7 +54,7 @@ fn every_variable_and_configuration_key_counts() {
 
 #[test]
 fn every_metric_is_exported() {
-    let text = Node::alone().ask("/metrics");
+    let text = Node::alone().get("/metrics");
     for name in promised("metrics.txt") {
         assert!(text.contains(&format!("# TYPE {name} ")), "{name}");
     }

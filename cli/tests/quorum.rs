@@ -13,8 +13,8 @@ fn ring() -> [Node; 3] {
     let [second, third] = ["n2", "n3"].map(|name| Node::start(&["--name", name, "-t", "1", "--join", &first.peers]));
     eventually("a whole ring", || {
         let is_whole = |node: &&Node| {
-            node.ask("/api/cluster").matches(r#""state":"alive""#).count() == 3
-                && node.ask("/api/cluster").contains(r#""stop_blocker":null"#)
+            node.get("/api/cluster").matches(r#""state":"alive""#).count() == 3
+                && node.get("/api/cluster").contains(r#""stop_blocker":null"#)
         };
         [&first, &second, &third].iter().all(is_whole).then_some(())
     });
@@ -45,7 +45,7 @@ fn log_line(node: &mut Node, text: &str) -> String {
 fn a_stop_waits_while_another_node_is_down_and_a_lost_quorum_is_reported() {
     let [mut first, mut second, third] = ring();
     assert!(status(&first).1.contains("\nsafe to stop: any one node\n"));
-    assert!(first.ask("/api/safe-to-stop").starts_with("HTTP/1.0 200"));
+    assert!(first.get("/api/safe-to-stop").starts_with("HTTP/1.0 200"));
 
     drop(third);
     let degraded = "n3 is down; 2 of 3 nodes are up; writes stop if one more fails";
@@ -54,7 +54,7 @@ fn a_stop_waits_while_another_node_is_down_and_a_lost_quorum_is_reported() {
         eventually("the failure is confirmed", || Some(status(&first)).filter(|(code, _)| *code == Some(1)));
     assert_eq!(output.lines().next(), Some(degraded));
     assert!(output.contains("\nsafe to stop: no node (n3 is down"), "{output}");
-    let answer = first.ask("/api/safe-to-stop");
+    let answer = first.get("/api/safe-to-stop");
     assert!(answer.starts_with("HTTP/1.0 503") && answer.contains(r#""safe":false,"reason":"n3 is down"#), "{answer}");
 
     signal("TERM", second.process.0.id());
@@ -63,7 +63,7 @@ fn a_stop_waits_while_another_node_is_down_and_a_lost_quorum_is_reported() {
     signal("TERM", second.process.0.id());
     assert!(log_line(&mut first, "1 of 3 nodes is up; quorum lost: writes fail").contains("WARN"));
     assert!(status(&first).1.lines().next().is_some_and(|line| line.contains("quorum lost")));
-    let metrics = first.ask("/metrics");
+    let metrics = first.get("/metrics");
     assert!(
         metrics.contains("\nmemring_majority_lost 1\n")
             && metrics.contains("\nmemring_partitions_without_quorum 16384\n")

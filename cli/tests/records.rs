@@ -97,7 +97,7 @@ fn a_lone_node_answers_record_by_record() {
         client.assert_records(&["mn\r\nmn\r\nmn\r\n", "mn\r\nmn\r\n"], &["MN\r\nMN\r\nMN\r\n", "MN\r\nMN\r\n"]);
         // A record that nobody has sealed.
         client.stream.write_all(&[&[23, 3, 3, 0, 32][..], &[0; 32]].concat()).expect("sent");
-        eventually("it counts", || node.ask("stats").contains(&"STAT ssl_proto_errors 1".to_owned()).then_some(()));
+        eventually("it counts", || node.request("stats").contains(&"STAT ssl_proto_errors 1".to_owned()).then_some(()));
     }
 }
 

@@ -63,13 +63,14 @@ impl Client {
     }
 
     /// The first line of the answer.
-    fn ask(&self, request: &str) -> String {
+    fn request(&self, request: &str) -> String {
         self.0.borrow_mut().get_mut().write_all(format!("{request}\r\n").as_bytes()).expect("sent");
         self.line()
     }
 
     fn stat(&self, group: &str, name: &str) -> String {
-        let lines = std::iter::once(self.ask(&format!("stats {group}"))).chain(std::iter::repeat_with(|| self.line()));
+        let lines =
+            std::iter::once(self.request(&format!("stats {group}"))).chain(std::iter::repeat_with(|| self.line()));
         let lines: Vec<String> = lines.take_while(|line| line != "END").collect();
         lines.iter().find_map(|line| line.strip_prefix(&format!("STAT {name} "))).expect(name).to_owned()
     }
@@ -81,13 +82,13 @@ impl Client {
     fn fill(&self, prefix: &str, megabytes: usize) {
         let value = "x".repeat(8192);
         for number in 0..megabytes * 128 {
-            assert_eq!(self.ask(&format!("set {prefix}{number} 0 0 8192\r\n{value}")), "STORED");
+            assert_eq!(self.request(&format!("set {prefix}{number} 0 0 8192\r\n{value}")), "STORED");
         }
     }
 
     /// How many of 20 pipelined gets are refused.
     fn refusals(&self, key: &str) -> usize {
-        let first = self.ask(&vec![format!("get {key}"); 20].join("\r\n"));
+        let first = self.request(&vec![format!("get {key}"); 20].join("\r\n"));
         let answers = std::iter::once(first).chain((1..20).map(|_| self.line()));
         answers.filter(|answer| answer == RATE_EXCEEDED).count()
     }
@@ -108,7 +109,7 @@ fn a_full_cache_grows_and_shrinks_with_the_memory_limit() {
     eventually("items are evicted without further writes", || (client.megabytes("", "bytes") < 4).then_some(()));
     assert_ne!(client.stat("", "curr_items"), "0");
 
-    assert_eq!(client.ask("cache_memlimit 32"), "OK");
+    assert_eq!(client.request("cache_memlimit 32"), "OK");
     assert_eq!(node.hang_up(), ["INFO reloaded --config FILE: 0 applied, 0 not applied"]);
     assert_eq!(client.megabytes("settings", "maxbytes"), 32);
 }
@@ -133,11 +134,11 @@ fn levels_decide_the_next_request() {
     let mut node = Configured::start("", &["--replicas", "2", "--name", "n1"]);
     let second = Node::start(&["--replicas", "2", "--name", "n2", "--join", &node.node.peers]);
     eventually("both hold their share", || {
-        (second.ask("/startupz").starts_with("HTTP/1.0 200") && node.node.members() == 2).then_some(())
+        (second.get("/startupz").starts_with("HTTP/1.0 200") && node.node.members() == 2).then_some(())
     });
     drop(second);
     let client = node.connect();
-    let set = |key: &str| client.ask(&format!("set {key} 0 0 1\r\nx"));
+    let set = |key: &str| client.request(&format!("set {key} 0 0 1\r\nx"));
     eventually("one copy is enough", || (set("key") == "STORED").then_some(()));
 
     assert_eq!(
@@ -149,7 +150,7 @@ fn levels_decide_the_next_request() {
             "INFO reloaded --config FILE: 3 applied, 0 not applied",
         ]
     );
-    assert!(client.ask("get key").starts_with("SERVER_ERROR"));
+    assert!(client.request("get key").starts_with("SERVER_ERROR"));
     assert!(set("lock:1").starts_with("SERVER_ERROR"));
     assert_eq!(client.stat("settings", "namespace_1"), "prefix=lock:,read=all,write=all");
 
@@ -157,7 +158,7 @@ fn levels_decide_the_next_request() {
     assert!(set("key").starts_with("SERVER_ERROR"));
     assert_eq!(node.reload("write = 'all'\nsloppy = true")[0], "INFO changed sloppy from false to true");
     eventually("a hint counts as a copy", || (set("key") == "STORED").then_some(()));
-    assert_eq!(client.ask("mg key"), "HD");
+    assert_eq!(client.request("mg key"), "HD");
 }
 
 #[test]
@@ -206,12 +207,12 @@ fn a_user_gets_new_limits_and_keeps_the_same_rights() {
     std::fs::write(users.path(), "ann:x:role=read-only\nbob:y\n").expect("written");
     let mut node = Configured::start("", &["--replicas", "1", "--auth-file", users.path().to_str().expect("text")]);
     let [ann, bob, stranger] = [(); 3].map(|()| node.connect());
-    assert_eq!([ann.ask("set a 0 0 5\r\nann x"), bob.ask("set a 0 0 5\r\nbob y")], ["STORED"; 2]);
+    assert_eq!([ann.request("set a 0 0 5\r\nann x"), bob.request("set a 0 0 5\r\nbob y")], ["STORED"; 2]);
     node.reload("[[limit]]\nuser = 'ann'\noperations = 1");
     eventually("the user's limit applies", || (ann.refusals("key") > 0).then_some(()));
     assert_eq!(bob.refusals("key"), 0);
-    assert!(ann.ask("delete key").starts_with("CLIENT_ERROR"));
-    assert_eq!(stranger.ask("get key"), "CLIENT_ERROR unauthenticated");
+    assert!(ann.request("delete key").starts_with("CLIENT_ERROR"));
+    assert_eq!(stranger.request("get key"), "CLIENT_ERROR unauthenticated");
 }
 
 #[test]

@@ -48,7 +48,7 @@ fn members_that_fall_silent_together_can_be_removed_by_force() {
     finds(&first, "k", "v");
     [&second, &third].iter().for_each(|node| signal("STOP", node.process.0.id()));
     eventually("the quorum is lost", || {
-        first.ask("/api/findings").contains("memring remove --force n2 n3").then_some(())
+        first.get("/api/findings").contains("memring remove --force n2 n3").then_some(())
     });
     eventually("both are removed", || (run(&first, &["remove", "--force", "n2", "n3"]).0 == Some(0)).then_some(()));
     stores(&first, "other", "v");

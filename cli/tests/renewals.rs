@@ -15,7 +15,7 @@ fn renew(files: &Authority, validity: Validity) {
 
 /// The answer to `refresh_certs`.
 fn refresh(node: &Node) -> String {
-    node.ask("refresh_certs\r\nget nothing").concat()
+    node.request("refresh_certs\r\nget nothing").concat()
 }
 
 fn has_warned(node: &Node, why: &str) -> bool {
@@ -29,7 +29,7 @@ fn uses_its_file(node: &Node, files: &Authority) -> bool {
 fn stats(node: &Node, command: &str) -> BTreeMap<String, String> {
     let pair =
         |line: &String| line.strip_prefix("STAT ")?.split_once(' ').map(|(name, value)| (name.into(), value.into()));
-    node.ask(command).iter().filter_map(pair).collect()
+    node.request(command).iter().filter_map(pair).collect()
 }
 
 #[test]

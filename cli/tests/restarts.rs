@@ -74,24 +74,24 @@ impl Cluster {
     /// Sets the keys with these numbers.
     fn set(&self, keys: Range<usize>, value_bytes: usize) {
         let value = "x".repeat(value_bytes);
-        self.ask_all(keys, |key| format!("set k{key} 0 0 {value_bytes}\r\n{value}\r\n"), |line| line == "STORED");
+        self.request_all(keys, |key| format!("set k{key} 0 0 {value_bytes}\r\n{value}\r\n"), |line| line == "STORED");
     }
 
     /// How many of these keys a client finds.
     fn hits(&self, keys: Range<usize>) -> usize {
-        let answers = self.ask_all(keys, |key| format!("mg k{key} u\r\n"), |line| line == "HD" || line == "EN");
+        let answers = self.request_all(keys, |key| format!("mg k{key} u\r\n"), |line| line == "HD" || line == "EN");
         answers.iter().filter(|line| *line == "HD").count()
     }
 
     /// The one-line answer for each key. A busy machine may make a request fail, so it is repeated.
-    fn ask_all(
+    fn request_all(
         &self,
         keys: Range<usize>,
         request: impl Fn(usize) -> String,
         is_good: impl Fn(&str) -> bool,
     ) -> Vec<String> {
         let stream = TcpStream::connect(&self.nodes[0].address).expect("it listens");
-        let ask = |batch: &[usize]| {
+        let send_batch = |batch: &[usize]| {
             let requests: String = batch.iter().map(|key| request(*key)).collect();
             (&stream).write_all(requests.as_bytes()).expect("sent");
             let lines = BufReader::new(&stream).lines().take(batch.len());
@@ -99,12 +99,12 @@ impl Cluster {
             answers.iter().all(|line| is_good(line)).then_some(answers)
         };
         let keys: Vec<usize> = keys.collect();
-        keys.chunks(BATCH).flat_map(|batch| eventually("the cluster answers", || ask(batch))).collect()
+        keys.chunks(BATCH).flat_map(|batch| eventually("the cluster answers", || send_batch(batch))).collect()
     }
 }
 
 fn until_synced(node: &Node) {
-    eventually("it holds its share", || node.ask("/startupz").starts_with("HTTP/1.0 200").then_some(()));
+    eventually("it holds its share", || node.get("/startupz").starts_with("HTTP/1.0 200").then_some(()));
 }
 
 fn stat(node: &Node, name: &str) -> u64 {

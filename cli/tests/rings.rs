@@ -9,17 +9,17 @@ use serde_json::Value;
 use crate::real::{Node, ended, eventually, memring, nobody, unused_port};
 
 fn view(node: &Node) -> Value {
-    let answer = node.ask("/api/cluster");
+    let answer = node.get("/api/cluster");
     serde_json::from_str(answer.split_once("\r\n\r\n").expect("a body").1).expect("JSON")
 }
 
 fn metric(node: &Node, name: &str) -> u64 {
-    let text = node.ask("/metrics");
+    let text = node.get("/metrics");
     text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).expect("a metric")
 }
 
 /// The first line of the answer.
-fn ask(node: &Node, request: &str) -> String {
+fn request(node: &Node, request: &str) -> String {
     let (mut client, mut line) =
         (BufReader::new(TcpStream::connect(&node.address).expect("a connection")), String::new());
     client.get_mut().write_all(request.as_bytes()).expect("sent");
@@ -28,7 +28,7 @@ fn ask(node: &Node, request: &str) -> String {
 }
 
 fn store(node: &Node, key: &str) {
-    eventually("a write", || (ask(node, &format!("set {key} 0 0 1 \r\nv\r\n")) == "STORED").then_some(()));
+    eventually("a write", || (request(node, &format!("set {key} 0 0 1 \r\nv\r\n")) == "STORED").then_some(()));
 }
 
 fn until_whole(nodes: &[&Node]) {
@@ -65,8 +65,8 @@ fn a_node_at_an_address_of_another_cluster_with_the_same_names_disturbs_neither(
     assert_eq!(view(&moved)["ring_id"], view(&test)["ring_id"]);
     eventually("the other ring misses its member", || (view(&prod)["members"][1]["state"] == "failed").then_some(()));
     for (node, own, other) in [(&prod, "prod", "test"), (&test, "test", "prod"), (&moved, "test", "prod")] {
-        assert_eq!(ask(node, &format!("get {own}\r\n")), format!("VALUE {own} 0 1"));
-        assert_eq!(ask(node, &format!("get {other}\r\n")), "END");
+        assert_eq!(request(node, &format!("get {own}\r\n")), format!("VALUE {own} 0 1"));
+        assert_eq!(request(node, &format!("get {other}\r\n")), "END");
     }
 }
 
@@ -76,13 +76,13 @@ fn a_node_without_join_returns_to_the_ring_that_lists_it_and_keeps_the_cache() {
     let first = Node::start_at(&port, &options);
     let second = Node::start(&["-t", "1", "--name", "n2", "--join", &first.peers]);
     until_whole(&[&first, &second]);
-    assert_eq!(ask(&second, "ms kept 1 Lall\r\nv\r\n"), "HD");
+    assert_eq!(request(&second, "ms kept 1 Lall\r\nv\r\n"), "HD");
     drop(first);
     let first = Node::start_at(&port, &options);
     store(&first, "meanwhile");
     until_whole(&[&first, &second]);
     assert_eq!(view(&first)["ring_id"], view(&second)["ring_id"]);
-    assert_eq!(ask(&first, "get kept\r\n"), "VALUE kept 0 1");
+    assert_eq!(request(&first, "get kept\r\n"), "VALUE kept 0 1");
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn a_node_founds_a_ring_alone_only_if_its_join_names_nobody_else() {
     let by_alias = Node::start_at(&by_alias, &["-t", "1", "--advertise", &nobody(), "--join", "127.0.0.1"]);
     store(&by_name, "k");
     store(&by_alias, "k");
-    assert!(ask(&waits, "set k 0 0 1\r\nv\r\n").starts_with("SERVER_ERROR no ring yet"));
+    assert!(request(&waits, "set k 0 0 1\r\nv\r\n").starts_with("SERVER_ERROR no ring yet"));
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn a_node_with_published_ports_joins_and_advertises_those_ports() {
         &[&ports[..], &["-t", "1", "--name", "n2", "--join", &first.peers]].concat(),
     );
     until_whole(&[&first, &second]);
-    assert_eq!(ask(&first, "ms k 1 Lall\r\nv\r\n"), "HD");
+    assert_eq!(request(&first, "ms k 1 Lall\r\nv\r\n"), "HD");
     for node in [&first, &second] {
         let row = &view(node)["members"][1];
         assert_eq!(

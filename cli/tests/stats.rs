@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use crate::real::{Node, ended, eventually, memring};
 
-fn ask(node: &Node, command: &str) -> String {
+fn request(node: &Node, command: &str) -> String {
     let mut stream = TcpStream::connect(&node.address).expect("a connection");
     stream.write_all(format!("{command}\r\nquit\r\n").as_bytes()).expect("sent");
     let mut answer = String::new();
@@ -28,8 +28,8 @@ fn nodes_with_a_disk_and_the_most_shares_are_all_in_the_sums() {
     let _second = start("n2", &["--join", &first.peers]);
     let set = format!("set {}key 0 0 1\r\nx", prefix(255));
     eventually("both nodes are in the sum", || {
-        ask(&first, &set);
-        let sum = ask(&first, "stats cluster");
+        request(&first, &set);
+        let sum = request(&first, "stats cluster");
         (sum.contains("STAT nodes_answered 2\r\n") && sum.contains("STAT curr_items 2\r\n")).then_some(())
     });
     eventually("the last namespace has the items of both", || {
@@ -44,7 +44,7 @@ fn nodes_with_a_disk_and_the_most_shares_are_all_in_the_sums() {
 fn ext_item_size_is_the_smallest_value_for_disks() {
     for (arguments, bytes) in [(&[][..], 512), (&["--disk-min-value", "2k"], 2048)] {
         let node = Node::start(&[&["--replicas", "1"], arguments].concat());
-        let settings = ask(&node, "stats settings");
+        let settings = request(&node, "stats settings");
         assert!(settings.contains(&format!("STAT ext_item_size {bytes}\r\n")), "{settings}");
     }
 }

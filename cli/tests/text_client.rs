@@ -25,7 +25,7 @@ impl TextClient {
     }
 
     /// Sends requests whose replies fit the socket's buffers, and returns all replies.
-    pub(crate) fn ask(&mut self, requests: &str) -> String {
+    pub(crate) fn request(&mut self, requests: &str) -> String {
         self.0.get_mut().write_all(format!("{requests}mn\r\n").as_bytes()).expect("sent");
         std::iter::repeat_with(|| self.line()).take_while(|line| line != "MN\r\n").collect()
     }
@@ -33,7 +33,7 @@ impl TextClient {
     /// Stores a value. Right after a ring is founded, a write can miss its level.
     pub(crate) fn set(&mut self, key: &str, exptime: i32, value: &str) {
         let request = format!("set {key} 0 {exptime} {}\r\n{value}\r\n", value.len());
-        assert!((0..20).any(|_| self.ask(&request) == "STORED\r\n"), "{key} is stored");
+        assert!((0..20).any(|_| self.request(&request) == "STORED\r\n"), "{key} is stored");
     }
 
     fn line(&mut self) -> String {
@@ -60,8 +60,8 @@ pub(crate) fn ring(size: usize, arguments: &[&str]) -> Vec<Node> {
     let nodes: Vec<Node> = (1..=size).map(start).collect();
     eventually("all nodes see a settled ring", || {
         let is_settled = |node: &Node| {
-            node.ask("/startupz").starts_with("HTTP/1.0 200")
-                && node.ask("/api/cluster").matches(r#""state":"alive""#).count() == size
+            node.get("/startupz").starts_with("HTTP/1.0 200")
+                && node.get("/api/cluster").matches(r#""state":"alive""#).count() == size
         };
         nodes.iter().all(is_settled).then_some(())
     });
@@ -70,7 +70,7 @@ pub(crate) fn ring(size: usize, arguments: &[&str]) -> Vec<Node> {
 
 /// The JSON at a path of the admin port.
 pub(crate) fn admin_json(node: &Node, path: &str) -> Value {
-    let answer = node.ask(path);
+    let answer = node.get(path);
     let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);
     serde_json::from_str(body).unwrap_or_else(|error| panic!("{error}: {answer}"))
 }

@@ -50,7 +50,7 @@ fn run(words: &[&str], server: &str, flags: &[&str]) -> (Option<i32>, String, St
 }
 
 #[test]
-fn every_command_that_asks_a_server_speaks_tls() {
+fn every_client_command_speaks_tls() {
     let (authority, node) = (Authority::new(), Node::alone());
     let server = before(&node.address, &authority.server(&["127.0.0.1"], Verify::None));
     let trusting = ["--ca", &authority.text("ca.crt")];
@@ -84,7 +84,7 @@ fn every_command_that_asks_a_server_speaks_tls() {
 }
 
 #[test]
-fn a_load_counts_what_it_asks_by_tls_and_connects_again() {
+fn a_load_counts_what_it_sends_by_tls_and_connects_again() {
     let (authority, node) = (Authority::new(), Node::alone());
     let server = before(&node.address, &authority.server(&["127.0.0.1"], Verify::None));
     let words = "bench --json --keys 50 --operations 3k --warm-up 0s --pipeline 8 --connections 4 --threads 2 --fill";

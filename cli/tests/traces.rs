@@ -148,7 +148,7 @@ impl Receiver {
     }
 }
 
-fn ask(node: &Node, request: &str) -> String {
+fn request(node: &Node, request: &str) -> String {
     let mut stream = TcpStream::connect(&node.address).expect("it listens");
     stream.write_all(format!("{request}mn\r\n").as_bytes()).expect("sent");
     let mut lines = BufReader::new(stream).lines().map(|line| line.expect("text"));
@@ -159,8 +159,9 @@ fn ask(node: &Node, request: &str) -> String {
 fn is_whole(trace: &[Span]) -> bool {
     let ids: BTreeSet<_> = trace.iter().map(|span| &span.id).collect();
     let roots = trace.iter().filter(|span| span.parent.is_empty()).count();
-    let answered =
-        |asked: &Span| trace.iter().any(|span| span.parent == asked.id && span.kind == 2 && span.node != asked.node);
+    let answered = |client_span: &Span| {
+        trace.iter().any(|span| span.parent == client_span.id && span.kind == 2 && span.node != client_span.node)
+    };
     roots == 1
         && ids.len() == trace.len()
         && trace.iter().all(|span| span.parent.is_empty() || ids.contains(&span.parent))
@@ -198,15 +199,15 @@ fn a_request_at_quorum_arrives_whole_from_all_nodes() {
     let first = Node::start(&[&options[..], &["--name", "n1"]].concat());
     let joins = |name| Node::start(&[&options[..], &["--name", name, "--join", &first.peers]].concat());
     let others = [joins("n2"), joins("n3")];
-    let has_copies = |node: &Node| node.ask("/startupz").starts_with("HTTP/1.0 200") && node.members() == 3;
+    let has_copies = |node: &Node| node.get("/startupz").starts_with("HTTP/1.0 200") && node.members() == 3;
     eventually("all have copies", || others.iter().all(has_copies).then_some(()));
     // Nodes know from their first words what others understand.
     for key in 0..100 {
-        assert_eq!(ask(&first, &format!("ms k{key} 1\r\nx\r\nget k{key}\r\n")).lines().count(), 4);
+        assert_eq!(request(&first, &format!("ms k{key} 1\r\nx\r\nget k{key}\r\n")).lines().count(), 4);
     }
-    assert_eq!(ask(&first, "ms k 1\r\nx\r\n"), "HD");
+    assert_eq!(request(&first, "ms k 1\r\nx\r\n"), "HD");
     let (read, trace) = traced(&receiver, 0, |opaque| {
-        assert_eq!(ask(&first, &format!("mg k v {opaque}\r\n")), format!("VA 1 {opaque}\nx"));
+        assert_eq!(request(&first, &format!("mg k v {opaque}\r\n")), format!("VA 1 {opaque}\nx"));
     });
     let root = trace.iter().find(|span| span.parent.is_empty()).expect("one");
     assert_eq!((root.node.as_str(), root.name.as_str(), root.kind), ("n1", "mg", 2));
@@ -214,11 +215,11 @@ fn a_request_at_quorum_arrives_whole_from_all_nodes() {
     assert_eq!((attribute("memring.level"), attribute("memring.outcome")), ("quorum", "hit"));
     // SHA-1 of "k" begins so.
     assert_eq!(attribute("memring.key.token"), "#13fbd79c3d390e5d");
-    let asked: Vec<_> = trace.iter().filter(|span| span.kind == 3).collect();
-    assert!(asked.iter().all(|span| span.name == "read" && span.parent == root.id), "{trace:?}");
-    assert!(asked.iter().all(|span| root.times.0 <= span.times.0 && span.times.1 <= root.times.1), "{trace:?}");
+    let client_span: Vec<_> = trace.iter().filter(|span| span.kind == 3).collect();
+    assert!(client_span.iter().all(|span| span.name == "read" && span.parent == root.id), "{trace:?}");
+    assert!(client_span.iter().all(|span| root.times.0 <= span.times.0 && span.times.1 <= root.times.1), "{trace:?}");
     let (_, trace) = traced(&receiver, 2, |opaque| {
-        assert_eq!(ask(&first, &format!("ms k 1 {opaque}\r\ny\r\n")), format!("HD {opaque}"));
+        assert_eq!(request(&first, &format!("ms k 1 {opaque}\r\ny\r\n")), format!("HD {opaque}"));
     });
     let nodes: BTreeSet<_> = trace.iter().map(|span| span.node.as_str()).collect();
     assert_eq!(nodes, BTreeSet::from(["n1", "n2", "n3"]));
@@ -235,7 +236,7 @@ fn a_request_at_quorum_arrives_whole_from_all_nodes() {
     );
     let marked = |span: &Span| span.trace.starts_with(&"7".repeat(24));
     assert!(receiver.0.lock().iter().all(marked), "nothing else is traced");
-    let has_counted = || !first.ask("/metrics").contains("memring_trace_spans_total{outcome=\"sent\"} 0");
+    let has_counted = || !first.get("/metrics").contains("memring_trace_spans_total{outcome=\"sent\"} 0");
     eventually("spans count as sent, though the receiver closes behind its answer", || has_counted().then_some(()));
 }
 
@@ -244,8 +245,8 @@ fn a_share_of_the_requests_is_traced_and_a_receiver_that_is_gone_costs_nothing()
     let (receiver, url) = Receiver::start();
     let alone = ["--expect", "1", "--replicas", "1", "--traces-ratio", "1"];
     let node = Node::start(&[&alone[..], &["--traces-to", &url]].concat());
-    eventually("it stores", || (ask(&node, "set k 0 0 1\r\nx\r\n") == "STORED").then_some(()));
-    assert_eq!(ask(&node, "get k\r\nget none\r\nversion\r\ndelete k\r\n").lines().count(), 6);
+    eventually("it stores", || (request(&node, "set k 0 0 1\r\nx\r\n") == "STORED").then_some(()));
+    assert_eq!(request(&node, "get k\r\nget none\r\nversion\r\ndelete k\r\n").lines().count(), 6);
     let names = || {
         let attribute = |span: &Span| format!("{} {}", span.name, span.attributes["memring.outcome"]);
         receiver.0.lock().iter().map(attribute).collect::<BTreeSet<_>>()
@@ -253,10 +254,10 @@ fn a_share_of_the_requests_is_traced_and_a_receiver_that_is_gone_costs_nothing()
     let expected = ["delete hit", "get hit", "get miss", "set hit"].map(str::to_owned);
     eventually("all are told", || expected.iter().all(|name| names().contains(name)).then_some(()));
     let lost = Node::start(&[&alone[..], &["--traces-to", &real::nobody()]].concat());
-    eventually("it stores", || (ask(&lost, "set k 0 0 1\r\nx\r\n") == "STORED").then_some(()));
+    eventually("it stores", || (request(&lost, "set k 0 0 1\r\nx\r\n") == "STORED").then_some(()));
     // More than wait to be sent.
-    let many = ask(&lost, &"set k 0 0 1\r\nx\r\n".repeat(20_000));
+    let many = request(&lost, &"set k 0 0 1\r\nx\r\n".repeat(20_000));
     assert_eq!(many.lines().filter(|line| *line == "STORED").count(), 20_000);
-    let dropped = || lost.ask("/metrics").contains("memring_trace_spans_total{outcome=\"dropped\"} 0");
+    let dropped = || lost.get("/metrics").contains("memring_trace_spans_total{outcome=\"dropped\"} 0");
     assert!(!dropped(), "they are counted");
 }

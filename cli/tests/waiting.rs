@@ -13,7 +13,7 @@ const AT_ONCE: Duration = Duration::from_millis(500);
 /// Waits until the startup probe says this.
 fn until_logged(node: &Node, text: &str) {
     eventually(text, || {
-        let answer = node.ask("/startupz");
+        let answer = node.get("/startupz");
         (answer.starts_with("HTTP/1.0 503") && answer.contains(text)).then_some(())
     });
 }

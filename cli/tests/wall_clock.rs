@@ -55,7 +55,7 @@ impl Client {
     }
 
     /// The reply's lines up to one that begins so.
-    fn ask(&mut self, request: &str, last: &str) -> Vec<String> {
+    fn request(&mut self, request: &str, last: &str) -> Vec<String> {
         self.0.get_mut().write_all(request.as_bytes()).expect("sent");
         let mut lines = Vec::new();
         while lines.last().is_none_or(|line: &String| !line.starts_with(last)) {
@@ -67,17 +67,17 @@ impl Client {
     }
 
     fn stat(&mut self, name: &str) -> i64 {
-        let lines = self.ask("stats\r\n", "END");
+        let lines = self.request("stats\r\n", "END");
         let value = lines.iter().find_map(|line| line.strip_prefix(&format!("STAT {name} ")));
         value.expect("it is told").trim().parse().expect("a number")
     }
 
     fn set(&mut self, key: &str, exptime: i64) {
-        assert_eq!(self.ask(&format!("set {key} 0 {exptime} 1\r\nv\r\n"), "STORED").len(), 1);
+        assert_eq!(self.request(&format!("set {key} 0 {exptime} 1\r\nv\r\n"), "STORED").len(), 1);
     }
 
     fn has(&mut self, key: &str) -> bool {
-        self.ask(&format!("get {key}\r\n"), "END").len() > 1
+        self.request(&format!("get {key}\r\n"), "END").len() > 1
     }
 }
 
@@ -102,10 +102,10 @@ fn dates_follow_a_wall_clock_that_is_corrected_and_counted_seconds_do_not() {
     client.set("soon", unix_s() + 60);
     client.set("past", unix_s() - 60);
     assert!(client.has("soon") && !client.has("past"));
-    let ttl = client.ask("mg soon t\r\n", "HD t");
+    let ttl = client.request("mg soon t\r\n", "HD t");
     assert!(["HD t58\r\n", "HD t59\r\n", "HD t60\r\n"].contains(&ttl[0].as_str()), "{ttl:?}");
     // And is shown by it.
-    let dumped = client.ask("lru_crawler metadump all\r\n", "END");
+    let dumped = client.request("lru_crawler metadump all\r\n", "END");
     let soon = dumped.iter().find(|line| line.starts_with("key=soon ")).expect("it is there");
     let ends = soon.split(' ').find_map(|word| word.strip_prefix("exp=")).expect("it ends");
     assert!(ends.parse::<i64>().expect("a number").abs_diff(unix_s() + 60) <= 3, "{soon}");
@@ -119,7 +119,7 @@ fn dates_follow_a_wall_clock_that_is_corrected_and_counted_seconds_do_not() {
     let node = Node::start(&["--replicas", "1", "--data-dir", data.to_str().expect("UTF-8")]);
     let mut client = Client::of(&node);
     assert!(client.has("counted") && client.has("soon") && !client.has("past"));
-    let ttl = client.ask("mg counted t\r\n", "HD t")[0].trim().trim_start_matches("HD t").parse::<i64>();
+    let ttl = client.request("mg counted t\r\n", "HD t")[0].trim().trim_start_matches("HD t").parse::<i64>();
     assert!((200..=300).contains(&ttl.expect("a number")), "it was given 300 s a moment ago");
 }
 

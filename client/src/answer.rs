@@ -120,10 +120,12 @@ impl Partial {
                 return Ok(None);
             }
             (Expected::Config, ReplyLine::End) => Answer::Config(std::mem::take(&mut self.config)),
-            (Expected::Meta(asked), ReplyLine::Meta { code, flags, value }) => match asked.answer(code, flags, value) {
-                Some(answer) => answer,
-                None => return Err(Error::OutOfProtocol(format!("{line:?} does not answer {asked:?}"))),
-            },
+            (Expected::Meta(command), ReplyLine::Meta { code, flags, value }) => {
+                match command.answer(code, flags, value) {
+                    Some(answer) => answer,
+                    None => return Err(Error::OutOfProtocol(format!("{line:?} does not answer {command:?}"))),
+                }
+            }
             (expected, line) => return Err(Error::OutOfProtocol(format!("{line:?} where {expected:?} was due"))),
         };
         Ok(Some(answer))
@@ -142,7 +144,7 @@ pub(crate) fn refusal(line: ReplyLine<'_>) -> Option<Answer> {
 
 /// The meta command that was sent for a request. Its answer looks like that of the classic command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum MetaAsked {
+pub(crate) enum MetaCommand {
     /// `mg` for a value; answers as get.
     Get,
     /// `mg` for all that makes an item.
@@ -161,7 +163,7 @@ pub(crate) enum MetaAsked {
     Arithmetic,
 }
 
-impl MetaAsked {
+impl MetaCommand {
     fn answer(self, code: MetaCode, flags: &[u8], value: &[u8]) -> Option<Answer> {
         Some(match (self, code) {
             (Self::Get, MetaCode::Value(_)) => Answer::Values(vec![meta_value(flags, value)?]),

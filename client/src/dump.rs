@@ -62,7 +62,7 @@ impl Connection {
         let mut dump = Dump { stream, server, received: BytesMut::new(), first: None, limits, has_ended: false };
         let mut refused = String::new();
         for request in REQUESTS {
-            dump.ask(request).await.map_err(|error| Error::Broken(error).of_server(&dump.server))?;
+            dump.send(request).await.map_err(|error| Error::Broken(error).of_server(&dump.server))?;
             let line = dump.line().await?;
             // Older versions of memcached, such as 1.6.18, begin their list at once.
             let is_listed = &line[..] == b"END" || line.starts_with(b"key=");
@@ -94,7 +94,7 @@ impl Connection {
         request.stats(arguments)?;
         let (stream, server, limits) = self.into_stream().ok_or(Error::OutOfStep)?;
         let mut dump = Dump { stream, server, received: BytesMut::new(), first: None, limits, has_ended: false };
-        dump.ask(&request.into_only().0).await.map_err(|error| Error::Broken(error).of_server(&dump.server))?;
+        dump.send(&request.into_only().0).await.map_err(|error| Error::Broken(error).of_server(&dump.server))?;
         let (mut lines, mut bytes) = (Vec::new(), 0);
         while bytes <= limits.answer_bytes_max {
             let line = dump.line().await?;
@@ -137,7 +137,7 @@ impl Dump {
         listed.map(Some).ok_or_else(|| Error::OutOfProtocol(line[..line.len().min(60)].escape_ascii().to_string()))
     }
 
-    async fn ask(&mut self, request: &[u8]) -> io::Result<()> {
+    async fn send(&mut self, request: &[u8]) -> io::Result<()> {
         self.stream.write_all(request).await?;
         self.stream.flush().await
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use memring_protocol::key::KEY_BYTES_MAX;
 use memring_protocol::text::{meta_fact, put_key_as_sent};
 
-use crate::answer::{MetaAsked, parsed};
+use crate::answer::{MetaCommand, parsed};
 use crate::error::Error;
 use crate::pipeline::{Expected, Pipeline};
 
@@ -47,7 +47,7 @@ impl Pipeline {
         // `k` reveals whether the item was stored with `b`. If it was not, memcached returns the raw key, and its spaces and
         // line ends would break the answer.
         line.extend_from_slice(if is_binary { b" b v f t u\r\n" } else { b" v f t k u\r\n" });
-        self.push(&[&line], Expected::Meta(MetaAsked::Item));
+        self.push(&[&line], Expected::Meta(MetaCommand::Item));
         Ok(())
     }
 
@@ -61,7 +61,7 @@ impl Pipeline {
         let mut line = b"mg ".to_vec();
         let is_binary = put_key(key, false, &mut line)?;
         line.extend_from_slice(if is_binary { b" b u\r\n" } else { b" u\r\n" });
-        self.push(&[&line], Expected::Meta(MetaAsked::Exists));
+        self.push(&[&line], Expected::Meta(MetaCommand::Exists));
         Ok(())
     }
 
@@ -77,7 +77,7 @@ impl Pipeline {
         let binary = if is_binary { " b" } else { "" };
         let (bytes, flags) = (item.bytes.len(), item.flags);
         write!(line, " {bytes}{binary} F{flags} T{exptime} ME\r\n").expect("memory grows");
-        self.push(&[&line, &item.bytes, b"\r\n"], Expected::Meta(MetaAsked::Store));
+        self.push(&[&line, &item.bytes, b"\r\n"], Expected::Meta(MetaCommand::Store));
         Ok(())
     }
 }

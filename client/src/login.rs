@@ -72,7 +72,7 @@ impl Login {
     pub async fn on(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Result<bool, Error> {
         let mut version = BytesMut::new();
         encode_version(&mut version);
-        let answer = ask(stream, &version).await?;
+        let answer = text_round_trip(stream, &version).await?;
         self.after_version(&answer, stream).await
     }
 
@@ -112,7 +112,7 @@ impl Login {
             // This server would store the password as a value.
             return Ok(false);
         }
-        match ask(stream, &self.request).await? {
+        match text_round_trip(stream, &self.request).await? {
             Answer::Refused(words) => Err(Error::Refused(words)),
             Answer::Failed(words) => Err(Error::Failed(words)),
             _ => Ok(true),
@@ -121,7 +121,10 @@ impl Login {
 }
 
 /// Sends one request and reads its one line.
-pub(crate) async fn ask(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), request: &[u8]) -> Result<Answer, Error> {
+pub(crate) async fn text_round_trip(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    request: &[u8],
+) -> Result<Answer, Error> {
     stream.write_all(request).await.map_err(Error::Broken)?;
     stream.flush().await.map_err(Error::Broken)?;
     let mut received = BytesMut::new();
@@ -144,20 +147,20 @@ mod tests {
     use super::*;
 
     /// What a server that answers so is asked.
-    async fn asked(answers: &[&str]) -> (Result<bool, String>, Vec<u8>) {
+    async fn log_in(answers: &[&str]) -> (Result<bool, String>, Vec<u8>) {
         let (mut client, mut server) = tokio::io::duplex(1024);
         let login = Login::new("bob", "pass word").expect("legal");
         let serve = async {
-            let (mut asked, mut buffer) = (Vec::new(), [0; 1024]);
+            let (mut requests, mut buffer) = (Vec::new(), [0; 1024]);
             for answer in answers {
                 let count = server.read(&mut buffer).await.expect("asked");
-                asked.extend_from_slice(&buffer[..count]);
+                requests.extend_from_slice(&buffer[..count]);
                 server.write_all(answer.as_bytes()).await.expect("answered");
             }
-            asked
+            requests
         };
-        let (ended, asked) = tokio::join!(login.on(&mut client), serve);
-        (ended.map_err(|error| error.to_string()), asked)
+        let (ended, requests) = tokio::join!(login.on(&mut client), serve);
+        (ended.map_err(|error| error.to_string()), requests)
     }
 
     #[tokio::test]
@@ -170,7 +173,7 @@ mod tests {
             (&["CLIENT_ERROR unauthenticated\r\n", "STORED\r\n"], Ok(true), login),
             (&["CLIENT_ERROR unauthenticated\r\n", "CLIENT_ERROR authentication failure\r\n"], Err(refusal), login),
         ] {
-            assert_eq!(asked(answers).await, (ended.map_err(str::to_owned), all.as_bytes().to_vec()));
+            assert_eq!(log_in(answers).await, (ended.map_err(str::to_owned), all.as_bytes().to_vec()));
         }
     }
 

@@ -12,7 +12,7 @@ use crate::access::Access;
 use crate::answer::Answer;
 use crate::binary::round_trip;
 use crate::error::Error;
-use crate::login::ask;
+use crate::login::text_round_trip;
 use crate::stream::Stream;
 
 /// What a server at its connection limit says before it closes the connection, whatever the protocol.
@@ -56,12 +56,13 @@ pub(crate) async fn open_either(
     access: &Access,
     deadline: Duration,
 ) -> Result<(Stream, Protocol), Error> {
-    let greeted =
-        open(server, access, deadline, async |stream| match (ask(stream, TEXT_GREETING).await?, &access.login) {
+    let greeted = open(server, access, deadline, async |stream| {
+        match (text_round_trip(stream, TEXT_GREETING).await?, &access.login) {
             (Answer::Refused(words), _) if words == TOO_MANY_CONNECTIONS => Err(Error::Refused(words)),
             (answer, Some(login)) => login.after_version(&answer, stream).await.map(drop),
             (_, None) => Ok(()),
-        });
+        }
+    });
     match greeted.await {
         Err(Error::Closed | Error::Broken(_)) => {}
         result => return result.map(|stream| (stream, Protocol::Text)),

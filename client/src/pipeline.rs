@@ -12,7 +12,7 @@ use memring_protocol::text::{
     is_sendable_line,
 };
 
-use crate::answer::MetaAsked;
+use crate::answer::MetaCommand;
 use crate::error::Error;
 
 /// How an answer ends.
@@ -27,7 +27,7 @@ pub(crate) enum Expected {
     /// `CONFIG` with a block, and `END`.
     Config,
     /// One line of a meta command, with its block.
-    Meta(MetaAsked),
+    Meta(MetaCommand),
 }
 
 /// How a lease ends.
@@ -74,7 +74,7 @@ impl Pipeline {
     /// Sets the level of the requests for keys that are added from here on; `None` for none of their own. With a level
     /// they are sent as meta commands with one key each, and their answers look like those of the classic ones.
     /// memcached ignores the level.
-    pub fn ask_level(&mut self, level: Option<Level>) {
+    pub fn set_level(&mut self, level: Option<Level>) {
         self.level = level;
     }
 
@@ -106,7 +106,7 @@ impl Pipeline {
         check_key(key)?;
         if self.level.is_some() {
             encode_meta_store(verb, key, flags, exptime.into(), value, self.level, &mut self.bytes);
-            self.expected.push(Expected::Meta(MetaAsked::Store));
+            self.expected.push(Expected::Meta(MetaCommand::Store));
         } else {
             encode_store(verb, key, flags, exptime.into(), value, false, &mut self.bytes);
             self.expected.push(Expected::Line);
@@ -119,7 +119,7 @@ impl Pipeline {
         check_key(key)?;
         if self.level.is_some() {
             encode_meta_arithmetic(direction, key, delta, self.level, &mut self.bytes);
-            self.expected.push(Expected::Meta(MetaAsked::Arithmetic));
+            self.expected.push(Expected::Meta(MetaCommand::Arithmetic));
         } else {
             encode_arithmetic(direction, key, delta, false, &mut self.bytes);
             self.expected.push(Expected::Line);
@@ -132,7 +132,7 @@ impl Pipeline {
         check_key(key)?;
         if self.level.is_some() {
             encode_meta_touch(key, exptime.into(), self.level, &mut self.bytes);
-            self.expected.push(Expected::Meta(MetaAsked::Touch));
+            self.expected.push(Expected::Meta(MetaCommand::Touch));
         } else {
             encode_touch(key, exptime.into(), false, &mut self.bytes);
             self.expected.push(Expected::Line);
@@ -144,7 +144,7 @@ impl Pipeline {
     pub(crate) fn lease(&mut self, key: &[u8], lease: i32, renew: Option<i32>) -> Result<(), Error> {
         check_key(key)?;
         encode_meta_lease(key, lease, renew, self.level, &mut self.bytes);
-        self.expected.push(Expected::Meta(MetaAsked::Lease));
+        self.expected.push(Expected::Meta(MetaCommand::Lease));
         Ok(())
     }
 
@@ -155,7 +155,7 @@ impl Pipeline {
             Release::Delete => encode_meta_release(key, cas, self.level, &mut self.bytes),
             Release::MarkStale => encode_meta_invalidate(key, cas, self.level, &mut self.bytes),
         }
-        self.expected.push(Expected::Meta(MetaAsked::Delete));
+        self.expected.push(Expected::Meta(MetaCommand::Delete));
         Ok(())
     }
 
@@ -164,7 +164,7 @@ impl Pipeline {
         check_key(key)?;
         if self.level.is_some() {
             encode_meta_delete(key, self.level, &mut self.bytes);
-            self.expected.push(Expected::Meta(MetaAsked::Delete));
+            self.expected.push(Expected::Meta(MetaCommand::Delete));
         } else {
             encode_delete(key, false, &mut self.bytes);
             self.expected.push(Expected::Line);
@@ -225,7 +225,7 @@ impl Pipeline {
     fn meta_get<K: AsRef<[u8]>>(&mut self, keys: &[K], read: MetaRead) -> Result<(), Error> {
         let [key] = keys else { return Err(Error::InvalidRequest("a read of several keys at a level of its own")) };
         encode_meta_get(key.as_ref(), read, self.level, &mut self.bytes);
-        self.expected.push(Expected::Meta(MetaAsked::Get));
+        self.expected.push(Expected::Meta(MetaCommand::Get));
         Ok(())
     }
 

@@ -48,25 +48,25 @@ impl Route {
     }
 
     /// The next server that may be asked: homes that are up, then other nodes that are up, then the rest.
-    pub(crate) fn next(&mut self, topology: &Topology, may_ask: impl Fn(usize) -> bool) -> Option<usize> {
+    pub(crate) fn next(&mut self, topology: &Topology, is_available: impl Fn(usize) -> bool) -> Option<usize> {
         let (replicas, servers) = (self.replicas.len(), topology.servers());
         loop {
             let at = self.at;
             self.at += 1;
             if let Some(&replica) = self.replicas.get(at) {
-                if (servers[replica].is_up() || !topology.is_one_cache()) && may_ask(replica) {
+                if (servers[replica].is_up() || !topology.is_one_cache()) && is_available(replica) {
                     return Some(replica);
                 }
             } else if !topology.is_one_cache() {
                 return None;
             } else if at - replicas < servers.len() {
                 let other = (self.rotation + at - replicas) % servers.len();
-                if !self.replicas.contains(&other) && servers[other].is_up() && may_ask(other) {
+                if !self.replicas.contains(&other) && servers[other].is_up() && is_available(other) {
                     return Some(other);
                 }
             } else if at - replicas < 2 * servers.len() {
                 let left = (self.rotation + at - replicas) % servers.len();
-                if !servers[left].is_up() && may_ask(left) {
+                if !servers[left].is_up() && is_available(left) {
                     return Some(left);
                 }
             } else {
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_asks_its_own_zone_first_and_a_writer_who_orders() {
+    fn a_read_tries_its_own_zone_first_and_a_write_the_leader() {
         let topology = five(|_| {});
         for key in keys() {
             let replicas: Vec<usize> = topology.replica_indices(&key).to_vec();

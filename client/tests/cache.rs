@@ -145,7 +145,7 @@ async fn a_server_that_dies_costs_no_read_and_its_writes_go_elsewhere() {
 }
 
 #[tokio::test]
-async fn a_silent_server_is_asked_no_more_until_it_answers_again() {
+async fn a_silent_server_is_avoided_until_it_answers_again() {
     let (servers, client) = ring(3, short_timeouts()).await;
     let silent = &servers[2];
     let keys = keys_of(&client.topology(), silent.address, 20);
@@ -154,15 +154,15 @@ async fn a_silent_server_is_asked_no_more_until_it_answers_again() {
     for key in keys.iter().cycle().take(30) {
         assert_eq!(bytes(client.get(key).await.unwrap()), Some("kept".to_owned()), "the next home answers");
     }
-    let asked = silent.lines("get").len();
-    assert!(asked < 10, "it was asked {asked} times");
+    let request_count = silent.lines("get").len();
+    assert!(request_count < 10, "it was asked {request_count} times");
     let (calls, repeats) = client.calls_and_repeats();
     assert!(calls >= 30 && (1..10).contains(&repeats), "{repeats} of {calls} calls were repeated");
 
     silent.change(|nature| nature.is_silent = false);
     eventually("it is asked again", async || {
         let _ = client.get(&keys[0]).await;
-        silent.lines("get").len() > asked
+        silent.lines("get").len() > request_count
     })
     .await;
 }
@@ -181,9 +181,9 @@ async fn a_ring_that_grows_is_noticed_and_keys_go_to_the_new_node() {
     assert_eq!(servers[0].connections(), 1, "connections to servers that stay are kept");
     // A node that is behind changes nothing.
     set_ring(&servers[..3], 1);
-    let asked = servers.iter().map(|server| server.lines("config").len()).sum::<usize>();
+    let request_count = servers.iter().map(|server| server.lines("config").len()).sum::<usize>();
     eventually("others have told theirs", async || {
-        servers.iter().map(|server| server.lines("config").len()).sum::<usize>() > asked + 8
+        servers.iter().map(|server| server.lines("config").len()).sum::<usize>() > request_count + 8
     })
     .await;
     assert_eq!(client.topology().epoch().0, 2);
@@ -225,7 +225,7 @@ async fn plain_memcached_servers_have_keys_of_their_own() {
 }
 
 #[tokio::test]
-async fn a_read_whose_connection_ends_is_asked_again_of_the_only_server() {
+async fn a_read_whose_connection_closes_is_retried_at_the_only_server() {
     let server = StandIn::start(Nature::default()).await;
     let client = Client::connect_with([server.address.to_string()], options()).await.unwrap();
     server.keep("k", "kept");
@@ -261,7 +261,7 @@ async fn nodes_that_do_not_report_their_ring_serve_any_key() {
 }
 
 #[tokio::test]
-async fn a_write_is_asked_again_only_if_it_may_be_applied_twice() {
+async fn a_write_is_retried_only_if_it_may_be_applied_twice() {
     let (servers, client) = ring(3, options()).await;
     let key = &keys_of(&client.topology(), servers[0].address, 1)[0];
     client.set(key, "1", 0, 0).await.unwrap();
@@ -276,7 +276,7 @@ async fn a_write_is_asked_again_only_if_it_may_be_applied_twice() {
 }
 
 #[tokio::test]
-async fn without_a_budget_nothing_is_asked_again() {
+async fn without_a_budget_nothing_is_retried() {
     let retries = RetryBudget { percent: 0, floor_per_second: 0, saved_max: 0 };
     let (servers, client) = ring(3, Options { retries, ..short_timeouts() }).await;
     let key = &keys_of(&client.topology(), servers[0].address, 1)[0];

@@ -162,11 +162,12 @@ async fn a_list_of_items_begins_with_ok_or_at_once() {
         let connection = Connection::connect(listener.local_addr().unwrap()).await.unwrap();
         let server = async {
             let (mut stream, _) = listener.accept().await.unwrap();
-            for (answer, asked) in answers.iter().zip(["lru_crawler metadump hash\r\n", "lru_crawler metadump all\r\n"])
+            for (answer, request) in
+                answers.iter().zip(["lru_crawler metadump hash\r\n", "lru_crawler metadump all\r\n"])
             {
-                let mut received = vec![0; asked.len()];
+                let mut received = vec![0; request.len()];
                 stream.read_exact(&mut received).await.unwrap();
-                assert_eq!(String::from_utf8(received).unwrap(), asked);
+                assert_eq!(String::from_utf8(received).unwrap(), request);
                 stream.write_all(answer.as_bytes()).await.unwrap();
             }
             stream

@@ -178,13 +178,13 @@ async fn files_that_have_changed_count_for_the_next_connection() {
     let [cert, key] = other.sign("own", &["eve"]);
     let access = Access::default().tls(folder.trust().with_certificate(&cert, &key).unwrap());
     let address = server.address.to_string();
-    let ask = async || Connection::open_by(&address, Limits::default(), &access).await?.version().await;
-    assert!(ask().await.is_err());
+    let query_version = async || Connection::open_by(&address, Limits::default(), &access).await?.version().await;
+    assert!(query_version().await.is_err());
     let renewed = folder.sign("own", &["somebody with a longer name"]);
     for (from, to) in renewed.iter().zip([&cert, &key]) {
         fs::write(to, "").unwrap();
-        assert!(ask().await.is_err(), "half of it is there: what was read before counts");
+        assert!(query_version().await.is_err(), "half of it is there: what was read before counts");
         fs::copy(from, to).unwrap();
     }
-    assert_eq!(ask().await.unwrap(), "1.6.45");
+    assert_eq!(query_version().await.unwrap(), "1.6.45");
 }

@@ -143,7 +143,7 @@ pub enum VoteStep {
     /// Answer to [`VoteStep::Recover`].
     Memory {
         /// The life that asked.
-        asked: u64,
+        generation: u64,
         /// Whether the sender may vote; if not, the rest says nothing.
         may_vote: bool,
         /// The highest proposal it promised.

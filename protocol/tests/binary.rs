@@ -2,7 +2,7 @@
 //! memcached itself are in `tests/e2e/binary.py`.
 
 use bytes::{Bytes, BytesMut};
-use memring_protocol::binary::{Asked, BinaryStep, Words, parse, plain};
+use memring_protocol::binary::{BinaryResponder, BinaryStep, Words, parse, plain};
 use memring_protocol::entry::{Expiry, Item, Marks};
 use memring_protocol::text::{ErrorReply, Response, TextLimits};
 
@@ -122,9 +122,9 @@ fn answers_have_these_bytes() {
         ),
     ];
     for (opcode, response, expected) in table {
-        let asked = Asked::of(&request(opcode, 0, b"", key, b"")).expect("a request");
+        let responder = BinaryResponder::of(&request(opcode, 0, b"", key, b"")).expect("a request");
         let mut out = BytesMut::new();
-        asked.encode_around(&response, &mut out, usize::MAX, |_, _| panic!("nothing is long"));
+        responder.encode_around(&response, &mut out, usize::MAX, |_, _| panic!("nothing is long"));
         let number = [opcode].escape_ascii().to_string();
         let expected = if expected.is_empty() { String::new() } else { head(&number, expected) };
         assert_eq!(out.escape_ascii().to_string(), expected, "opcode {opcode:#x}");
@@ -147,7 +147,7 @@ fn the_short_way_answers_as_the_long_one() {
             short.extend_from_slice(&item.value);
         }
         let response = Response::Values { with_cas: true, values };
-        Asked::of(&get).expect("a request").encode_around(&response, &mut long, usize::MAX, |_, _| {});
+        BinaryResponder::of(&get).expect("a request").encode_around(&response, &mut long, usize::MAX, |_, _| {});
         assert_eq!(short, long);
     }
     assert!(plain(&[&get[..], b"more"].concat()).is_none() && plain(&get[..get.len() - 1]).is_none());

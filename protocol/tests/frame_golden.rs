@@ -248,7 +248,7 @@ fn replies_have_these_bytes() {
 #[test]
 fn surveys_have_these_bytes() {
     let sender = Slot::new(3).expect("legal");
-    let ask = |what| Request::Survey(SurveyRequest { epoch: Epoch(9), sender, latest: Stamp(6), what });
+    let request_for = |what| Request::Survey(SurveyRequest { epoch: Epoch(9), sender, latest: Stamp(6), what });
     let list = List {
         partition: partition(),
         buckets: 1,
@@ -261,10 +261,13 @@ fn surveys_have_these_bytes() {
         entries: vec![(7, version())],
     };
     let agreed = Agreed { partition: partition(), upto: Stamp(5) };
-    check_request(ask(Survey::Digests(vec![agreed])), "09000000010a0000 0903060001fb341205");
-    check_request(ask(Survey::Buckets(vec![partition()])), "08000000010a0000 0903060101fb3412");
-    check_request(ask(Survey::Lists(vec![list])), "17000000010a0000 0903060201fb3412010203040805010107fb0001fb0302");
-    check_request(ask(Survey::Start(vec![partition()])), "08000000010a0000 0903060301fb3412");
+    check_request(request_for(Survey::Digests(vec![agreed])), "09000000010a0000 0903060001fb341205");
+    check_request(request_for(Survey::Buckets(vec![partition()])), "08000000010a0000 0903060101fb3412");
+    check_request(
+        request_for(Survey::Lists(vec![list])),
+        "17000000010a0000 0903060201fb3412010203040805010107fb0001fb0302",
+    );
+    check_request(request_for(Survey::Start(vec![partition()])), "08000000010a0000 0903060301fb3412");
     let say = |found| Reply::Survey(SurveyReply { latest: Stamp(6), found });
     let digests = vec![Ok(CopyDigest { digest: 5, copy: 7 }), Err(Refusal::Busy)];
     check_reply(say(Surveyed::Digests(digests)), "08000000018a0000 0600020005070103");

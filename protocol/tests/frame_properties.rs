@@ -164,7 +164,7 @@ fn lists_of_partitions_stop_at_their_limit_in_both_directions() {
 #[test]
 fn lists_of_surveys_stop_at_their_limit_in_both_directions() {
     let (partition, sender) = (Partition::new(1).expect("legal"), Slot::new(1).expect("legal"));
-    let ask = |what| SurveyRequest { epoch: Epoch(1), sender, latest: Stamp(1), what };
+    let request_for = |what| SurveyRequest { epoch: Epoch(1), sender, latest: Stamp(1), what };
     let list = |entries| List {
         partition,
         buckets: 1,
@@ -176,18 +176,18 @@ fn lists_of_surveys_stop_at_their_limit_in_both_directions() {
         all: false,
         entries: vec![(1, Version::default()); entries],
     };
-    type Ask<'a> = &'a dyn Fn(usize) -> Survey;
+    type MakeQuery<'a> = &'a dyn Fn(usize) -> Survey;
     let agreed = Agreed { partition, upto: Stamp(1) };
-    let asks: [(Ask<'_>, usize); 5] = [
+    let queries: [(MakeQuery<'_>, usize); 5] = [
         (&|count| Survey::Digests(vec![agreed; count]), SURVEYED_PARTITIONS_MAX),
         (&|count| Survey::Buckets(vec![partition; count]), SURVEYED_BUCKETS_MAX),
         (&|count| Survey::Start(vec![partition; count]), SURVEYED_PARTITIONS_MAX),
         (&|count| Survey::Lists(vec![list(1); count]), LISTED_PARTITIONS_MAX),
         (&|count| Survey::Lists(vec![list(count - 1), list(1)]), LISTED_ENTRIES_MAX),
     ];
-    for (what, max) in asks {
-        let message = |count| request(Request::Survey(ask(what(count))));
-        check_list(&message, max, (0x0a, coded(&ask(what(max + 1)))));
+    for (what, max) in queries {
+        let message = |count| request(Request::Survey(request_for(what(count))));
+        check_list(&message, max, (0x0a, coded(&request_for(what(max + 1)))));
     }
     let say = |found| SurveyReply { latest: Stamp(1), found };
     type Say<'a> = &'a dyn Fn(usize) -> Surveyed;

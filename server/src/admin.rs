@@ -154,10 +154,10 @@ async fn admit(
     }
     let is_read = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
     if !is_read && security.guards_admin() && !visitor.has_certificate && !shows_token(&security, request.headers()) {
-        let asks = [(header::WWW_AUTHENTICATE, "Bearer")];
+        let challenge = [(header::WWW_AUTHENTICATE, "Bearer")];
         return (
             StatusCode::UNAUTHORIZED,
-            asks,
+            challenge,
             "this needs the token of --admin-token-file or a client certificate\n",
         )
             .into_response();

@@ -246,13 +246,13 @@ impl<S: Surroundings> EventLoop<Node, S> {
     }
 
     /// What commands ask of peers until [`Self::release_asks`] goes out together: to be called in one stretch of work.
-    pub(crate) fn hold_asks(&self) {
-        self.machine.borrow_mut().hold_asks();
+    pub(crate) fn start_batch(&self) {
+        self.machine.borrow_mut().hold_queries();
     }
 
     /// See [`Self::hold_asks`].
-    pub(crate) fn release_asks(self: &Rc<Self>, now: Now) {
-        self.call_at(now, |node, now, fx| node.release_asks(now, fx), |_effects| {});
+    pub(crate) fn flush_batch(self: &Rc<Self>, now: Now) {
+        self.call_at(now, |node, now, fx| node.release_queries(now, fx), |_effects| {});
     }
 
     /// [`Node::answers_alone`].

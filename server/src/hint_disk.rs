@@ -39,10 +39,10 @@ impl HintDisk {
     /// Starts the thread, which ends when this is dropped and everything asked for is done. Nobody waits for that: a disk may
     /// hang.
     pub(crate) fn start(dir: &DataDir) -> io::Result<(Self, UnboundedReceiver<DiskAnswer>)> {
-        let (calls, asked) = mpsc::channel();
+        let (calls, requests) = mpsc::channel();
         let (answers, responses) = unbounded_channel();
         let files = Files { folder: dir.folder(FOLDER)?, is_listed: false, is_failing: false };
-        threads::spawn("hint-disk".to_owned(), move || serve(files, &asked, &answers))?;
+        threads::spawn("hint-disk".to_owned(), move || serve(files, &requests, &answers))?;
         Ok((Self { calls }, responses))
     }
 
@@ -53,8 +53,8 @@ impl HintDisk {
     }
 }
 
-fn serve(mut files: Files, asked: &mpsc::Receiver<DiskCall>, answers: &UnboundedSender<DiskAnswer>) {
-    while let Ok(call) = asked.recv() {
+fn serve(mut files: Files, requests: &mpsc::Receiver<DiskCall>, answers: &UnboundedSender<DiskAnswer>) {
+    while let Ok(call) = requests.recv() {
         if answers.send(files.perform(call)).is_err() {
             return;
         }
@@ -199,22 +199,22 @@ mod tests {
         std::fs::write(top.path().join("something else"), "text").expect("can be written");
         let early = files.perform(DiskCall::Append(id, Bytes::from_static(b"x")));
         assert_eq!(early, DiskAnswer::Appended(id, false), "nobody knows yet whether there is one of this number");
-        let mut ask = |call| files.perform(call);
-        assert_eq!(ask(DiskCall::List), DiskAnswer::Listed(Vec::new()));
-        assert_eq!(ask(DiskCall::Append(id, header[..10].to_vec().into())), DiskAnswer::Appended(id, true));
-        assert_eq!(ask(DiskCall::Scan(id)), DiskAnswer::Scanned(id, Err(SegmentError::Cut)));
-        assert_eq!(ask(DiskCall::Append(id, header[10..].to_vec().into())), DiskAnswer::Appended(id, true));
-        assert_eq!(ask(DiskCall::List), DiskAnswer::Listed(vec![(id, header.len() as u64)]));
-        let DiskAnswer::Scanned(_, Ok(found)) = ask(DiskCall::Scan(id)) else { panic!("a whole one") };
+        let mut perform = |call| files.perform(call);
+        assert_eq!(perform(DiskCall::List), DiskAnswer::Listed(Vec::new()));
+        assert_eq!(perform(DiskCall::Append(id, header[..10].to_vec().into())), DiskAnswer::Appended(id, true));
+        assert_eq!(perform(DiskCall::Scan(id)), DiskAnswer::Scanned(id, Err(SegmentError::Cut)));
+        assert_eq!(perform(DiskCall::Append(id, header[10..].to_vec().into())), DiskAnswer::Appended(id, true));
+        assert_eq!(perform(DiskCall::List), DiskAnswer::Listed(vec![(id, header.len() as u64)]));
+        let DiskAnswer::Scanned(_, Ok(found)) = perform(DiskCall::Scan(id)) else { panic!("a whole one") };
         assert_eq!((found.hints, found.file_bytes), (0, header.len() as u64));
         let part = Bytes::copy_from_slice(&header[3..9]);
-        assert_eq!(ask(DiskCall::Read(id, 3, 6)), DiskAnswer::Read(id, Some(part)));
-        assert_eq!(ask(DiskCall::Read(none, 0, 6)), DiskAnswer::Read(none, None));
-        assert_eq!(ask(DiskCall::Scan(none)), DiskAnswer::Scanned(none, Err(SegmentError::Unreadable)));
+        assert_eq!(perform(DiskCall::Read(id, 3, 6)), DiskAnswer::Read(id, Some(part)));
+        assert_eq!(perform(DiskCall::Read(none, 0, 6)), DiskAnswer::Read(none, None));
+        assert_eq!(perform(DiskCall::Scan(none)), DiskAnswer::Scanned(none, Err(SegmentError::Unreadable)));
         for id in [id, none] {
-            assert_eq!(ask(DiskCall::Remove(id)), DiskAnswer::Removed(id, true));
+            assert_eq!(perform(DiskCall::Remove(id)), DiskAnswer::Removed(id, true));
         }
-        assert_eq!(ask(DiskCall::List), DiskAnswer::Listed(Vec::new()));
+        assert_eq!(perform(DiskCall::List), DiskAnswer::Listed(Vec::new()));
         std::fs::remove_dir_all(top.path()).expect("can be removed");
         assert_eq!(files.perform(DiskCall::Append(id, Bytes::from_static(b"x"))), DiskAnswer::Appended(id, false));
     }

@@ -58,15 +58,15 @@ pub(crate) async fn knock(at: SocketAddr, hello: &[u8], cluster: &str, session: 
         Ok(stream) => stream,
         Err(error) => return Resident::Unreachable(error),
     };
-    let Some(session) = session else { return ask(stream, hello, cluster).await };
+    let Some(session) = session else { return identify(stream, hello, cluster).await };
     match tokio::time::timeout(HANDSHAKE_TIMEOUT, SecureStream::establish(stream, session)).await {
-        Ok(Ok(stream)) => ask(stream, hello, cluster).await,
+        Ok(Ok(stream)) => identify(stream, hello, cluster).await,
         Ok(Err(error)) => Resident::Unsafe(error),
         Err(elapsed) => Resident::Unsafe(timed_out(elapsed)),
     }
 }
 
-async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin, hello: &[u8], cluster: &str) -> Resident {
+async fn identify(mut stream: impl AsyncRead + AsyncWrite + Unpin, hello: &[u8], cluster: &str) -> Resident {
     let mut words = BytesMut::with_capacity(WORDS_BYTES_MAX);
     // Who speaks text waits for the end of a line; a node passes over what is no whole frame.
     for said in [hello, b"\r\n"] {

@@ -162,7 +162,7 @@ struct Bounded(&'static Places);
 
 impl<S: Subscriber> Layer<S> for Bounded {
     fn event_enabled(&self, event: &Event<'_>, _context: Context<'_, S>) -> bool {
-        let passes = is_asked_for(event.metadata()) || self.0.admit(event);
+        let passes = is_unlimited(event.metadata()) || self.0.admit(event);
         if !passes {
             LEFT_OUT.fetch_add(1, Ordering::Relaxed);
         }
@@ -170,7 +170,7 @@ impl<S: Subscriber> Layer<S> for Bounded {
     }
 }
 
-fn is_asked_for(metadata: &Metadata<'_>) -> bool {
+fn is_unlimited(metadata: &Metadata<'_>) -> bool {
     *metadata.level() > Level::INFO || metadata.target() == UNLIMITED
 }
 

@@ -25,8 +25,8 @@ const BACKLOG: i32 = 1024;
 /// When a client that is silent is first asked whether it is still there, how often then, and how many questions in a row it may
 /// leave unanswered. One whose machine or line is gone holds a connection for two minutes so, where the system would give it
 /// more than two hours; and no router on the way forgets a connection that is used once a minute.
-const SILENT_BEFORE_ASKED: Duration = Duration::from_secs(60);
-const ASKED_EVERY: Duration = Duration::from_secs(15);
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const QUESTIONS: u32 = 4;
 
 /// All of a node's sockets.
@@ -71,7 +71,7 @@ impl BoundTcp {
         }
         // What accepted sockets inherit: set here, it costs nothing for each of them.
         socket.set_tcp_nodelay(true)?;
-        let keepalive = TcpKeepalive::new().with_time(SILENT_BEFORE_ASKED).with_interval(ASKED_EVERY);
+        let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL);
         socket.set_tcp_keepalive(&keepalive.with_retries(QUESTIONS))?;
         socket.bind(&address.into())?;
         let address = socket.local_addr()?.as_socket().unwrap_or(address);
@@ -376,7 +376,7 @@ mod tests {
             let (accepted, _from) = listener.accept().await.expect("a client");
             let socket = socket2::SockRef::from(&accepted);
             assert!(socket.keepalive().expect("told") && socket.tcp_nodelay().expect("told"));
-            assert_eq!(socket.tcp_keepalive_time().expect("told"), SILENT_BEFORE_ASKED);
+            assert_eq!(socket.tcp_keepalive_time().expect("told"), KEEPALIVE_IDLE);
         });
     }
 

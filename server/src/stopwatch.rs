@@ -60,9 +60,9 @@ const NO_SLICE: Mono = Mono(u64::MAX);
 
 /// A command and its level, of those that are timed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Asked(u16);
+pub(crate) struct CommandLabel(u16);
 
-impl Asked {
+impl CommandLabel {
     /// `None` for a command that is not timed: what is about the server itself.
     pub(crate) fn of(command: &Command<'_>, level: Option<Level>) -> Option<Self> {
         let command = match command {
@@ -324,16 +324,16 @@ impl Stopwatch {
     #[inline]
     pub(crate) fn answered_alone(&self, command: &Command<'_>, answered: Answered) {
         if self.is_on()
-            && let Some(asked) = Asked::of(command, answered.level)
+            && let Some(label) = CommandLabel::of(command, answered.level)
         {
-            self.note(asked.kind(answered.status.into()));
+            self.note(label.kind(answered.status.into()));
         }
     }
 
     /// A command that was begun at `begun` is answered now.
-    pub(crate) fn answered(&self, asked: Option<Asked>, outcome: Outcome, begun: Mono, now: Mono) {
-        let (Some(latencies), Some(asked)) = (&self.latencies, asked) else { return };
-        let kind = asked.kind(outcome);
+    pub(crate) fn answered(&self, label: Option<CommandLabel>, outcome: Outcome, begun: Mono, now: Mono) {
+        let (Some(latencies), Some(label)) = (&self.latencies, label) else { return };
+        let kind = label.kind(outcome);
         if self.slice_start.get() == begun {
             self.note(kind);
         } else {
@@ -404,8 +404,8 @@ mod tests {
         for status in [AnswerStatus::Hit, AnswerStatus::Miss, AnswerStatus::Hit] {
             watch.answered_alone(&command(), Answered { status, level: Some(Level::One) });
         }
-        let asked = Asked::of(&command(), Some(Level::One));
-        watch.answered(asked, Outcome::Hit, Mono(1000), Mono(1000));
+        let label = CommandLabel::of(&command(), Some(Level::One));
+        watch.answered(label, Outcome::Hit, Mono(1000), Mono(1000));
         watch.answered_alone(&Command::MetaNoop, Answered { status: AnswerStatus::Hit, level: None });
         watch.end_slice(|| Mono(1051));
         let (hits, misses) = (counts(&[(1, 3)]), counts(&[(1, 1)]));
@@ -419,10 +419,10 @@ mod tests {
     fn what_waits_for_others_has_its_own_time() {
         let latencies = Arc::new(Latencies::new());
         let watch = Stopwatch::new(Some(Arc::clone(&latencies)));
-        let asked = Asked::of(&command(), None);
-        watch.answered(asked, Outcome::Unmet, Mono(1000), Mono(1050));
+        let label = CommandLabel::of(&command(), None);
+        watch.answered(label, Outcome::Unmet, Mono(1000), Mono(1050));
         watch.begin_slice(Mono(11_001_001));
-        watch.answered(asked, Outcome::Unmet, Mono(1000), Mono(11_001_001));
+        watch.answered(label, Outcome::Unmet, Mono(1000), Mono(11_001_001));
         watch.end_slice(|| panic!("nothing of this turn was answered"));
         let expected = [("delete none unmet".to_owned(), counts(&[(0, 1), (17, 1)]), 11_000_051)];
         assert_eq!(summaries(&latencies), expected);
@@ -433,7 +433,7 @@ mod tests {
         let watch = Stopwatch::new(None);
         watch.begin_slice(Mono(0));
         watch.answered_alone(&command(), Answered { status: AnswerStatus::Hit, level: None });
-        watch.answered(Asked::of(&command(), None), Outcome::Hit, Mono(0), Mono(0));
+        watch.answered(CommandLabel::of(&command(), None), Outcome::Hit, Mono(0), Mono(0));
         watch.end_slice(|| panic!("the clock need not be read"));
         assert!(!watch.is_on());
     }
@@ -443,9 +443,9 @@ mod tests {
         let mut places: Vec<u16> = Vec::new();
         let (flush, level) = (Command::FlushAll { exptime: None, quiet: false }, None);
         for (command, level) in [(command(), Some(Level::One)), (flush, level)] {
-            let asked = Asked::of(&command, level).expect("it is timed");
+            let label = CommandLabel::of(&command, level).expect("it is timed");
             for outcome in [Outcome::Hit, Outcome::Miss, Outcome::Error, Outcome::Refused, Outcome::Unmet] {
-                places.push(asked.kind(outcome).0);
+                places.push(label.kind(outcome).0);
             }
         }
         places.sort_unstable();

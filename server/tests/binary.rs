@@ -31,7 +31,7 @@ fn node(users: &str, config: Config) -> OneNode {
 }
 
 /// Sends a request, and returns the status and the body of its reply.
-fn ask(client: &mut Client<TcpStream>, opcode: u8, key: &str, value: &str) -> (u16, String) {
+fn request(client: &mut Client<TcpStream>, opcode: u8, key: &str, value: &str) -> (u16, String) {
     let body_len = ((key.len() + value.len()) as u32).to_be_bytes();
     let start = [0x80, opcode, 0, key.len() as u8, 0, 0, 0, 0];
     client.send(&[&start[..], &body_len, &[0; 12], key.as_bytes(), value.as_bytes()].concat());
@@ -44,7 +44,7 @@ fn ask(client: &mut Client<TcpStream>, opcode: u8, key: &str, value: &str) -> (u
 
 /// Starts a CRAM-MD5 login, and returns the response to its challenge.
 fn cram_md5(client: &mut Client<TcpStream>, user: &str, password: &str) -> String {
-    let (status, challenge) = ask(client, START, "CRAM-MD5", "");
+    let (status, challenge) = request(client, START, "CRAM-MD5", "");
     assert_eq!(status, CONTINUE);
     let mac = Hmac::<Md5>::new_from_slice(password.as_bytes()).expect("any length").chain_update(challenge);
     format!("{user} {:032x}", u128::from_be_bytes(mac.finalize().into_bytes().into()))
@@ -54,13 +54,13 @@ fn cram_md5(client: &mut Client<TcpStream>, user: &str, password: &str) -> Strin
 fn cram_md5_gives_the_rights_of_the_user() {
     let node = node("reader:pass word:role=read-only", Config::default());
     let mut client = node.connect();
-    assert_eq!(ask(&mut client, LIST, "", ""), (OK, "PLAIN CRAM-MD5".to_owned()));
+    assert_eq!(request(&mut client, LIST, "", ""), (OK, "PLAIN CRAM-MD5".to_owned()));
     let wrong = cram_md5(&mut client, "reader", "other");
-    assert_eq!(ask(&mut client, STEP, "CRAM-MD5", &wrong), (REFUSED, "Auth failure.".to_owned()));
+    assert_eq!(request(&mut client, STEP, "CRAM-MD5", &wrong), (REFUSED, "Auth failure.".to_owned()));
     let right = cram_md5(&mut client, "reader", "pass word");
-    assert_eq!(ask(&mut client, STEP, "CRAM-MD5", &right), (OK, "Authenticated".to_owned()));
-    assert_eq!(ask(&mut client, GET, "k", "").0, NOT_FOUND);
-    assert_eq!(ask(&mut client, FLUSH, "", "").0, REFUSED);
+    assert_eq!(request(&mut client, STEP, "CRAM-MD5", &right), (OK, "Authenticated".to_owned()));
+    assert_eq!(request(&mut client, GET, "k", "").0, NOT_FOUND);
+    assert_eq!(request(&mut client, FLUSH, "", "").0, REFUSED);
 }
 
 #[test]
@@ -68,10 +68,10 @@ fn a_challenge_is_good_for_one_response() {
     let node = node("u:p", Config::default());
     let mut client = node.connect();
     let first = cram_md5(&mut client, "u", "p");
-    assert_eq!(ask(&mut client, STEP, "CRAM-MD5", "u 0").0, REFUSED);
-    assert_eq!(ask(&mut client, STEP, "CRAM-MD5", &first).0, REFUSED);
+    assert_eq!(request(&mut client, STEP, "CRAM-MD5", "u 0").0, REFUSED);
+    assert_eq!(request(&mut client, STEP, "CRAM-MD5", &first).0, REFUSED);
     assert_ne!(cram_md5(&mut client, "u", "p"), first);
-    assert_eq!(ask(&mut client, STEP, "CRAM-MD5", &first).0, REFUSED);
+    assert_eq!(request(&mut client, STEP, "CRAM-MD5", &first).0, REFUSED);
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn logins_out_of_order_get_the_status_codes_of_memcached() {
     ] {
         let mut client = node.connect();
         for &(opcode, key, value, status) in requests {
-            assert_eq!(ask(&mut client, opcode, key, value).0, status, "{opcode:#x} {key} in {requests:?}");
+            assert_eq!(request(&mut client, opcode, key, value).0, status, "{opcode:#x} {key} in {requests:?}");
         }
     }
 }
@@ -103,9 +103,9 @@ fn the_host_name_is_the_default_realm() {
     let node = node(&format!("app@{host}:p\nweb:p\nfar@other.example:p"), Config::default());
     for (user, status) in [("app", OK), (&format!("web@{host}"), OK), ("far", REFUSED), ("far@other.example", OK)] {
         let mut client = node.connect();
-        assert_eq!(ask(&mut client, START, "PLAIN", &format!("\0{user}\0p")).0, status, "{user}");
+        assert_eq!(request(&mut client, START, "PLAIN", &format!("\0{user}\0p")).0, status, "{user}");
         let response = cram_md5(&mut client, user, "p");
-        assert_eq!(ask(&mut client, STEP, "CRAM-MD5", &response).0, status, "{user}");
+        assert_eq!(request(&mut client, STEP, "CRAM-MD5", &response).0, status, "{user}");
     }
 }
 
@@ -116,19 +116,19 @@ fn logins_are_answered_at_a_port_with_a_key_prefix() {
     let node = node("u:p", Config { listen, ..Config::default() });
     node.connect().check("set auth 0 0 3\r\nu p\r\nset a:k 0 0 1\r\nv\r\n", "STORED\r\nSTORED\r\n");
     let mut client = Client::over_tcp("127.0.0.1", port);
-    assert_eq!(ask(&mut client, START, "PLAIN", "\0u\0p").0, OK);
-    assert_eq!(ask(&mut client, LIST, "", "").0, OK);
+    assert_eq!(request(&mut client, START, "PLAIN", "\0u\0p").0, OK);
+    assert_eq!(request(&mut client, LIST, "", "").0, OK);
     // With its key, which must come without the prefix.
-    assert_eq!(ask(&mut client, 0x0c, "k", ""), (OK, "\0\0\0\0kv".to_owned()));
-    assert_eq!(ask(&mut client, CONFIG_GET, "cluster", "").0, UNKNOWN);
+    assert_eq!(request(&mut client, 0x0c, "k", ""), (OK, "\0\0\0\0kv".to_owned()));
+    assert_eq!(request(&mut client, CONFIG_GET, "cluster", "").0, UNKNOWN);
 }
 
 #[test]
 fn the_list_of_nodes_is_that_of_the_text_protocol() {
     let node = OneNode::start(Config::default());
     let mut client = node.connect();
-    assert_eq!(ask(&mut client, CONFIG_GET, "other", "").0, UNKNOWN);
-    let (status, body) = ask(&mut client, CONFIG_GET, "cluster", "");
+    assert_eq!(request(&mut client, CONFIG_GET, "other", "").0, UNKNOWN);
+    let (status, body) = request(&mut client, CONFIG_GET, "cluster", "");
     let list = body.strip_prefix("\0\0\0\0").expect("flags");
     assert!(status == OK && list.ends_with(&format!("\n127.0.0.1|127.0.0.1|{}\n", node.config.port)), "{list}");
     node.connect().check("config get cluster\r\n", format!("CONFIG cluster 0 {}\r\n{list}\r\nEND\r\n", list.len()));

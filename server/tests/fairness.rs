@@ -38,7 +38,7 @@ fn one_worker() -> OneNode {
 }
 
 /// Asks for the value so many times, one get after the other.
-fn ask_singly(node: &OneNode, times: usize) {
+fn get_one_by_one(node: &OneNode, times: usize) {
     let mut client = node.connect();
     let reply = format!("VALUE key 0 {VALUE_BYTES}\r\n{}\r\nEND\r\n", "v".repeat(VALUE_BYTES));
     for _ in 0..times {
@@ -49,8 +49,8 @@ fn ask_singly(node: &OneNode, times: usize) {
 #[test]
 fn a_deep_pipeline_does_not_starve_others() {
     let node = one_worker();
-    let (mut asking, answered) = (node.connect(), AtomicUsize::new(0));
-    let mut reading = asking.0.try_clone().expect("a second handle");
+    let (mut sender, answered) = (node.connect(), AtomicUsize::new(0));
+    let mut reading = sender.0.try_clone().expect("a second handle");
     std::thread::scope(|scope| {
         scope.spawn(|| {
             let mut buffer = vec![0; 64 * 1024];
@@ -59,11 +59,11 @@ fn a_deep_pipeline_does_not_starve_others() {
                 answered.fetch_add(count, Ordering::Relaxed);
             }
         });
-        scope.spawn(|| asking.0.write_all(GET.repeat(GREEDY_GETS).as_bytes()).expect("sent"));
+        scope.spawn(|| sender.0.write_all(GET.repeat(GREEDY_GETS).as_bytes()).expect("sent"));
         while answered.load(Ordering::Relaxed) == 0 {
             std::thread::yield_now();
         }
-        ask_singly(&node, SINGLE_GETS);
+        get_one_by_one(&node, SINGLE_GETS);
         let meanwhile = answered.load(Ordering::Relaxed) / REPLY_BYTES;
         assert!(meanwhile < GREEDY_GETS, "{SINGLE_GETS} single gets waited for all of a pipeline");
     });
@@ -78,7 +78,7 @@ fn a_client_that_never_reads_holds_nobody_up() {
     let mut unread = lazy.0.try_clone().expect("a second handle");
     unread.set_write_timeout(Some(Duration::from_millis(200))).expect("a timeout");
     let sent = unread.write_all(GET.repeat(GREEDY_GETS).as_bytes());
-    ask_singly(&node, SINGLE_GETS);
+    get_one_by_one(&node, SINGLE_GETS);
     let mut first = [0; 9];
     lazy.0.read_exact(&mut first).expect("its replies wait for it");
     assert_eq!(&first, b"VALUE key", "{sent:?}");

@@ -98,7 +98,7 @@ fn connections_are_listed() {
     half.0.write_all(b"set a 0 0 9\r\nx").expect("sent");
     let mut idle = node.connect();
     idle.check("bogus\r\n", "ERROR\r\n");
-    let mut asking = node.connect();
+    let mut observer = node.connect();
     let listener = format!("tcp:127.0.0.1:{}", node.config.port);
     let expected = |clients: &[(u64, &TcpStream, &str)]| {
         let mut lines = vec![format!("1:addr {listener}"), "1:state conn_listening".to_owned()];
@@ -112,7 +112,7 @@ fn connections_are_listed() {
     };
     let mut listed = |request: &str| {
         let (silent, lines): (Vec<_>, Vec<_>) =
-            asking.stats(request).into_iter().partition(|line| line.contains(":secs_since_last_cmd "));
+            observer.stats(request).into_iter().partition(|line| line.contains(":secs_since_last_cmd "));
         assert_eq!(silent.len(), lines.iter().filter(|line| line.contains(":state ")).count());
         lines
     };

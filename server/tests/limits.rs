@@ -26,7 +26,7 @@ fn with_users(users: &str, config: Config) -> OneNode {
 }
 
 /// Sends this and an `mn` in one piece; returns the lines of the answers.
-fn ask(client: &mut Client<TcpStream>, requests: &str) -> Vec<String> {
+fn exchange(client: &mut Client<TcpStream>, requests: &str) -> Vec<String> {
     client.send(format!("{requests}mn\r\n").as_bytes());
     let mut answer = Vec::new();
     while !answer.ends_with(b"MN\r\n") {
@@ -116,12 +116,12 @@ fn requests_above_a_rate_are_refused_and_the_connection_stays() {
     let requests = "set p:a 0 0 1\r\nx\r\n".repeat(20)
         + "get p:a\r\nset p:a 0 0 1\r\ny\r\nset p:a 0 0 1 noreply\r\ny\r\nset a 0 0 1\r\nx\r\nget a\r\nversion\r\n"
         + "get p:a p:b p:c p:d p:e p:f\r\nget p:a\r\ngat 0 p:a\r\nmg p:a v q\r\n";
-    let lines = ask(&mut client, &requests);
+    let lines = exchange(&mut client, &requests);
     let sets = [&["STORED"; 5][..], &[LIMITED; 15]].concat();
     let others = ["VALUE p:a 0 1", "x", "END", LIMITED, "STORED", "VALUE a 0 1", "x", "END", "VERSION 1.6.45"];
     let many = ["VALUE p:a 0 1", "x", "END", LIMITED, LIMITED, LIMITED, "MN"];
     assert_eq!(lines, [&sets[..], &others, &many].concat());
-    until(|| ask(&mut client, "get p:a\r\n").len() == 4);
+    until(|| exchange(&mut client, "get p:a\r\n").len() == 4);
     let stats = client.stats("stats\r\n");
     assert!(!stats.contains(&"requests_limited 0".to_owned()), "{stats:?}");
     let metrics = node.http("GET", "/metrics");
@@ -135,13 +135,13 @@ fn bytes_are_counted_both_ways() {
     let node = OneNode::start(config);
     let mut client = node.connect();
     let value = "x".repeat(9000);
-    let sets = ask(&mut client, &format!("set a 0 0 9000\r\n{value}\r\n").repeat(10));
+    let sets = exchange(&mut client, &format!("set a 0 0 9000\r\n{value}\r\n").repeat(10));
     assert!(count(&sets, "STORED") > 0 && count(&sets, LIMITED) > 0);
     // A large value is refused before it comes.
     let requests = "get a\r\n".repeat(30) + "set b 0 0 200000\r\n" + &"x".repeat(200_000) + "\r\n";
     until(|| {
         pause();
-        let lines = ask(&mut client, &requests);
+        let lines = exchange(&mut client, &requests);
         let (hits, limited) = (count(&lines, &value), count(&lines, LIMITED));
         assert!(hits + limited == 31 && hits <= 2, "{hits} hits, {limited} refused");
         hits > 0
@@ -162,10 +162,10 @@ fn users_and_addresses_have_limits_of_their_own() {
     };
     let gets = "get k\r\n".repeat(10);
     for (user, served) in [("a", 4), ("b", 1), ("c", 4)] {
-        assert_eq!(count(&ask(&mut enter(node.connect(), user), &gets), "END"), served, "{user}");
+        assert_eq!(count(&exchange(&mut enter(node.connect(), user), &gets), "END"), served, "{user}");
     }
     // By two users, an address has one budget.
     let gets = "get only:k\r\n".repeat(10);
-    let served = ["d", "e"].map(|user| count(&ask(&mut enter(from_elsewhere(&node), user), &gets), "END"));
+    let served = ["d", "e"].map(|user| count(&exchange(&mut enter(from_elsewhere(&node), user), &gets), "END"));
     assert!(served[0] == 2 && served[1] <= 2, "{served:?}");
 }

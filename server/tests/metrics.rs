@@ -83,7 +83,7 @@ impl Scrape {
 }
 
 #[test]
-fn the_format_is_the_one_that_is_asked_for() {
+fn the_format_is_the_one_that_is_requested() {
     let node = OneNode::start(Config::default());
     let text = Scrape::text(&node);
     assert_eq!(text.content_type, "text/plain; version=0.0.4; charset=utf-8");

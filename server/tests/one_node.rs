@@ -25,21 +25,21 @@ fn commands_are_answered_in_order_however_they_arrive() {
 }
 
 #[test]
-fn clients_that_ask_at_once_each_get_their_own() {
+fn concurrent_clients_each_get_their_own_value() {
     for io in [Io::Auto, Io::Epoll] {
         let node = OneNode::start(Config { io, threads: Some(1), ..Config::default() });
         let mut clients: Vec<_> = (0..40).map(|_| node.connect()).collect();
         for round in 0..50 {
             // All of them before the node has looked at all: then it looks for their keys together.
-            let asked = |number: usize| format!("key-{}-{number}", round / 2 % 5);
+            let key_of = |number: usize| format!("key-{}-{number}", round / 2 % 5);
             for (number, client) in clients.iter_mut().enumerate() {
-                let (key, value) = (asked(number), format!("{number:03}"));
+                let (key, value) = (key_of(number), format!("{number:03}"));
                 let request =
                     if round % 2 == 0 { format!("set {key} 0 0 3\r\n{value}\r\n") } else { format!("get {key}\r\n") };
                 client.send(request.as_bytes());
             }
             for (number, client) in clients.iter_mut().enumerate() {
-                let (key, value) = (asked(number), format!("{number:03}"));
+                let (key, value) = (key_of(number), format!("{number:03}"));
                 let hit = format!("VALUE {key} 0 3\r\n{value}\r\nEND\r\n");
                 client.check("", if round % 2 == 0 { "STORED\r\n" } else { &hit });
             }

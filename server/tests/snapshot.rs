@@ -36,7 +36,7 @@ fn fill(client: &mut Client<TcpStream>) {
 }
 
 /// What a get or gets of one key is answered: the words of its first line, and the value; `None` is a miss.
-fn ask(client: &mut Client<TcpStream>, request: &str) -> Option<(Vec<String>, String)> {
+fn exchange(client: &mut Client<TcpStream>, request: &str) -> Option<(Vec<String>, String)> {
     client.0.write_all(format!("{request}\r\n").as_bytes()).expect("sent");
     let mut answer = Vec::new();
     while !answer.ends_with(b"END\r\n") {
@@ -53,7 +53,7 @@ fn ask(client: &mut Client<TcpStream>, request: &str) -> Option<(Vec<String>, St
 /// How many of them a node has, each whole.
 fn held(client: &mut Client<TcpStream>) -> usize {
     let has = |number: &usize| {
-        let found = ask(client, &format!("get k{number}"));
+        let found = exchange(client, &format!("get k{number}"));
         if let Some((words, value)) = &found {
             assert_eq!((words[2].as_str(), value), ("7", &number.to_string()), "k{number}");
         }
@@ -73,7 +73,7 @@ fn a_lone_node_has_its_items_back_after_a_planned_stop() {
         "STORED\r\nSTORED\r\nDELETED\r\n",
     );
     client.check("set count 0 0 2\r\n41\r\nincr count 1\r\n", "STORED\r\n42\r\n");
-    let token = ask(&mut client, "gets k5").expect("a hit").0.pop().expect("a token");
+    let token = exchange(&mut client, "gets k5").expect("a hit").0.pop().expect("a token");
     stop(node);
     assert!(snapshot(dir.path()).is_file());
     // Until the short one's time is over.
@@ -165,7 +165,7 @@ fn a_snapshot_of_version_1_opens_whole() {
     let node = start(dir.path(), Config { remove_after: Duration::ZERO, ..Config::default() });
     let mut client = node.connect();
     for number in 0..20 {
-        let (words, value) = ask(&mut client, &format!("get k{number}")).expect("a hit");
+        let (words, value) = exchange(&mut client, &format!("get k{number}")).expect("a hit");
         assert_eq!((words[2].clone(), value), (number.to_string(), (number * number).to_string()));
     }
     client.check("get ends over gone read\r\n", "VALUE ends 0 4\r\nlate\r\nVALUE read 3 5\r\noften\r\nEND\r\n");

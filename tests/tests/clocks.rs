@@ -51,14 +51,14 @@ fn assert_together(cluster: &Cluster, off_ms: u64) {
 
 /// One of a node's counts.
 fn stat(cluster: &mut Cluster, node: usize, name: &str) -> i64 {
-    let Some(Response::Stats(lines)) = cluster.ask(node, "stats") else { panic!("no stats") };
+    let Some(Response::Stats(lines)) = cluster.call(node, "stats") else { panic!("no stats") };
     let value = lines.iter().find(|(stat, _)| stat == name).map(|(_, value)| value.as_str());
     value.and_then(|value| value.parse().ok()).expect("a count")
 }
 
 /// Whether a node's own copy of a key is there.
 fn is_held(cluster: &mut Cluster, node: usize, key: &str) -> bool {
-    match cluster.ask(node, &format!("mg {key} v Lone")) {
+    match cluster.call(node, &format!("mg {key} v Lone")) {
         Some(Response::Meta(line, _)) => line.starts_with(b"VA "),
         answer => panic!("{key} through node {node}: {answer:?}"),
     }
@@ -71,8 +71,8 @@ fn a_node_whose_clock_is_an_hour_off_goes_by_the_others_time() {
         assert_together(&cluster, TOGETHER_MS);
         // What it stamps is of the cluster's time from the first write on.
         for node in ALL {
-            assert_eq!(cluster.ask(node, &format!("set key-{node} 0 0 1\r\nv")), Some(Response::Stored));
-            let Some(Response::Values { values, .. }) = cluster.ask(node, &format!("gets key-{node}")) else {
+            assert_eq!(cluster.call(node, &format!("set key-{node} 0 0 1\r\nv")), Some(Response::Stored));
+            let Some(Response::Values { values, .. }) = cluster.call(node, &format!("gets key-{node}")) else {
                 panic!("no values")
             };
             let stamped = Stamp(values[0].1.cas).unix_ms();
@@ -110,9 +110,9 @@ fn a_node_that_hears_of_a_ring_before_it_hears_a_clock_waits_for_one() {
 }
 
 /// Asks, and says between which moments of true time it was carried out.
-fn ask_between(cluster: &mut Cluster, node: usize, line: &str) -> (Response, u64, u64) {
+fn timed_request(cluster: &mut Cluster, node: usize, line: &str) -> (Response, u64, u64) {
     let before = cluster.true_time().0;
-    let answer = cluster.ask(node, line).unwrap_or_else(|| panic!("{line} through node {node}: no answer"));
+    let answer = cluster.call(node, line).unwrap_or_else(|| panic!("{line} through node {node}: no answer"));
     (answer, before, cluster.true_time().0)
 }
 
@@ -139,10 +139,10 @@ fn n_seconds_are_n_seconds_on_every_copy_whichever_command_gives_them() {
             for prefix in ["", "fast:", "all:"] {
                 let (key, node) = (format!("{prefix}{number}"), (number + seed as usize) % 3);
                 if !makes.is_empty() {
-                    assert_eq!(cluster.ask(node, &makes.replace("KEY", &key)), Some(Response::Stored));
+                    assert_eq!(cluster.call(node, &makes.replace("KEY", &key)), Some(Response::Stored));
                     cluster.run_for(Duration::from_millis(200));
                 }
-                let (answer, before, after) = ask_between(&mut cluster, node, &gives.replace("KEY", &key));
+                let (answer, before, after) = timed_request(&mut cluster, node, &gives.replace("KEY", &key));
                 cluster.run_for(Duration::from_millis(200));
                 for copy in ALL {
                     let ends = cluster.ends(copy, &key).and_then(Expiry::unix_millis);
@@ -167,7 +167,7 @@ fn beside_nodes_that_know_whole_seconds_an_item_ends_no_sooner_and_a_second_late
         make_whole(&mut cluster);
         for (number, node) in (0..12).zip(ALL.into_iter().cycle()) {
             let key = format!("key-{number}");
-            let (answer, before, after) = ask_between(&mut cluster, node, &format!("set {key} 0 5 1\r\nv"));
+            let (answer, before, after) = timed_request(&mut cluster, node, &format!("set {key} 0 5 1\r\nv"));
             assert_eq!(answer, Response::Stored);
             cluster.run_for(Duration::from_millis(317));
             for copy in ALL {
@@ -176,7 +176,7 @@ fn beside_nodes_that_know_whole_seconds_an_item_ends_no_sooner_and_a_second_late
                 assert!((first..=last).contains(&ends), "through {node}, on {copy}: {} ms", ends - before);
             }
             assert!(
-                matches!(cluster.ask(old, &format!("get {key}")), Some(Response::Values { values, .. }) if values.len() == 1)
+                matches!(cluster.call(old, &format!("get {key}")), Some(Response::Values { values, .. }) if values.len() == 1)
             );
         }
     }
@@ -190,7 +190,7 @@ fn dates_follow_wall_clocks_that_are_corrected_one_after_the_other_and_nothing_e
         cluster.skew_ms = vec![off; 3];
         ALL.iter().for_each(|node| cluster.start(*node));
         make_whole(&mut cluster);
-        assert_eq!(cluster.ask(0, "set counted 0 60 1\r\nv"), Some(Response::Stored));
+        assert_eq!(cluster.call(0, "set counted 0 60 1\r\nv"), Some(Response::Stored));
         let (counted_until, mut shown) = (cluster.true_time().0 + 60_000, [0; 3]);
         for corrected in ALL {
             cluster.skew_ms[(corrected + seed as usize) % 3] = 0;
@@ -203,7 +203,7 @@ fn dates_follow_wall_clocks_that_are_corrected_one_after_the_other_and_nothing_e
         }
         let until = cluster.true_time().0 / 1000 + 20;
         for node in ALL {
-            assert_eq!(cluster.ask(node, &format!("set dated-{node} 0 {until} 1\r\nv")), Some(Response::Stored));
+            assert_eq!(cluster.call(node, &format!("set dated-{node} 0 {until} 1\r\nv")), Some(Response::Stored));
             let offset = stat(&mut cluster, node, "clock_offset_ms");
             assert!(offset.abs() <= 2 * TOGETHER_MS as i64, "node {node} tells {offset}");
         }
@@ -228,7 +228,7 @@ fn one_wrong_wall_clock_changes_no_date() {
         cluster.skew_ms[wrong] = hour_either_way(seed);
         cluster.run_for(seconds(15));
         let until = cluster.true_time().0 / 1000 + 10;
-        assert_eq!(cluster.ask(wrong, &format!("set key 0 {until} 1\r\nv")), Some(Response::Stored));
+        assert_eq!(cluster.call(wrong, &format!("set key 0 {until} 1\r\nv")), Some(Response::Stored));
         let ends = cluster.ends(wrong, "key").and_then(Expiry::unix_millis).expect("it is held");
         assert!(ends.abs_diff(until * 1000) <= 2 * TOGETHER_MS, "off by {} ms", ends as i64 - until as i64 * 1000);
         let offset = stat(&mut cluster, wrong, "clock_offset_ms");
@@ -248,9 +248,9 @@ fn an_expiry_comes_on_every_copy_at_its_moment_whatever_the_clocks_show() {
                 let node = number as usize % 3;
                 // Half of them get their expiry later, through another node.
                 let exptime = if number.is_multiple_of(2) { ttl } else { 0 };
-                assert_eq!(cluster.ask(node, &format!("set {key} 0 {exptime} 1\r\nv")), Some(Response::Stored));
+                assert_eq!(cluster.call(node, &format!("set {key} 0 {exptime} 1\r\nv")), Some(Response::Stored));
                 if exptime == 0 {
-                    assert_eq!(cluster.ask((node + 1) % 3, &format!("touch {key} {ttl}")), Some(Response::Touched));
+                    assert_eq!(cluster.call((node + 1) % 3, &format!("touch {key} {ttl}")), Some(Response::Touched));
                 }
                 (key, cluster.true_time().0 + ttl * 1000)
             })
@@ -281,8 +281,8 @@ fn an_expiry_comes_on_every_copy_at_its_moment_whatever_the_clocks_show() {
 fn a_delayed_flush_comes_at_its_moment_though_a_node_starts_with_a_clock_an_hour_ahead() {
     for seed in seeds(10) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
-        assert_eq!(cluster.ask(0, "set key 0 0 1\r\nv"), Some(Response::Stored));
-        assert_eq!(cluster.ask(0, "flush_all 60"), Some(Response::Ok));
+        assert_eq!(cluster.call(0, "set key 0 0 1\r\nv"), Some(Response::Stored));
+        assert_eq!(cluster.call(0, "flush_all 60"), Some(Response::Ok));
         let due = cluster.true_time().0 + 60_000;
         let victim = (seed % 3) as usize;
         cluster.crash(victim);
@@ -316,7 +316,7 @@ fn two_nodes_with_clocks_an_hour_apart_found_no_ring_until_one_is_set() {
         cluster.run_for(seconds(30));
         for node in [0, 1] {
             assert_eq!(cluster.view(node).map(|view| view.epoch), Some(0), "node {node} is in a ring");
-            let answer = cluster.ask(node, "set key 0 0 1\r\nv");
+            let answer = cluster.call(node, "set key 0 0 1\r\nv");
             assert!(
                 matches!(answer, Some(Response::ServerError(_) | Response::Unmet(_))),
                 "{answer:?} through node {node}"
@@ -327,7 +327,7 @@ fn two_nodes_with_clocks_an_hour_apart_found_no_ring_until_one_is_set() {
         cluster.skew_ms[off] = 500;
         cluster.start(off);
         assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&[0, 1])), "no ring with good clocks");
-        assert_eq!(cluster.ask(off, "set key 0 0 1\r\nv"), Some(Response::Stored));
+        assert_eq!(cluster.call(off, "set key 0 0 1\r\nv"), Some(Response::Stored));
     }
 }
 
@@ -361,7 +361,7 @@ fn a_nodes_time_never_runs_backwards_and_stays_with_the_others_while_clocks_drif
 fn nodes_that_restart_one_after_the_other_with_wrong_clocks_keep_the_clusters_time() {
     for seed in seeds(15) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
-        assert_eq!(cluster.ask(0, "set count 0 0 1\r\n0"), Some(Response::Stored));
+        assert_eq!(cluster.call(0, "set count 0 0 1\r\n0"), Some(Response::Stored));
         for round in 1..=6 {
             let victim = (seed as usize + round) % 3;
             cluster.crash(victim);
@@ -370,7 +370,7 @@ fn nodes_that_restart_one_after_the_other_with_wrong_clocks_keep_the_clusters_ti
             cluster.start(victim);
             make_whole(&mut cluster);
             assert_together(&cluster, TOGETHER_MS);
-            let answer = cluster.ask(victim, "incr count 1");
+            let answer = cluster.call(victim, "incr count 1");
             assert_eq!(answer, Some(Response::Number(round as u64)), "through the one that came back");
         }
     }

@@ -11,7 +11,7 @@ const KEYS: [&str; 5] = ["a", "b", "c", "d", "e"];
 
 /// Keys and values of the answer to a get, in its order.
 fn get(cluster: &mut Cluster, node: usize, verb: &str, keys: &[&str]) -> Vec<(String, String)> {
-    match cluster.ask(node, &format!("{verb} {}", keys.join(" "))) {
+    match cluster.call(node, &format!("{verb} {}", keys.join(" "))) {
         Some(Response::Values { values, .. }) => {
             let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
             values.iter().map(|(key, item)| (text(key), text(&item.value))).collect()
@@ -22,7 +22,7 @@ fn get(cluster: &mut Cluster, node: usize, verb: &str, keys: &[&str]) -> Vec<(St
 
 fn set(cluster: &mut Cluster, node: usize, key: &str, value: &str) {
     let line = format!("set {key} 0 0 {}\r\n{value}", value.len());
-    assert_eq!(cluster.ask(node, &line), Some(Response::Stored), "{key} through node {node}");
+    assert_eq!(cluster.call(node, &line), Some(Response::Stored), "{key} through node {node}");
 }
 
 fn filled(seed: u64) -> Cluster {
@@ -41,7 +41,7 @@ fn of_first(keys: &[&str]) -> Vec<(String, String)> {
 #[test]
 fn one_message_confirms_all_keys_where_the_copies_agree() {
     let mut cluster = filled(1);
-    assert_eq!(cluster.ask(1, "delete c"), Some(Response::Deleted));
+    assert_eq!(cluster.call(1, "delete c"), Some(Response::Deleted));
     cluster.run_for(Duration::from_secs(1));
     let (reads, comparisons) = (cluster.read_messages(), cluster.comparisons());
     for node in 0..3 {
@@ -64,7 +64,7 @@ fn a_replica_that_missed_a_write_answers_with_it_all_the_same() {
         cluster.network.split(&[2], &[0, 1]);
         cluster.run_for(Duration::from_millis(200));
         set(&mut cluster, 0, "b", "b2");
-        assert_eq!(cluster.ask(1, "delete d"), Some(Response::Deleted));
+        assert_eq!(cluster.call(1, "delete d"), Some(Response::Deleted));
         cluster.network.heal();
         // It has heard a word of the others, and nothing has told it yet what it missed.
         cluster.run_for(Duration::from_millis(150));
@@ -99,7 +99,7 @@ fn a_replica_that_dies_or_is_slow_delays_an_answer_and_changes_nothing() {
         cluster.network.weather = Weather::foul();
         for node in 0..3 {
             let line = format!("get {}", KEYS.join(" "));
-            match cluster.ask(node, &line) {
+            match cluster.call(node, &line) {
                 Some(Response::Values { values, .. }) => assert_eq!(values.len(), KEYS.len(), "seed {seed}"),
                 // Nobody could be asked in time.
                 Some(Response::ServerError(_) | Response::Unmet(_)) => {}
@@ -129,7 +129,10 @@ fn values_that_no_reply_can_carry_at_once_come_in_several() {
         let before = cluster.read_messages();
         let found = get(&mut cluster, node, "get", &keys);
         assert_eq!(found.len(), keys.len(), "through node {node}");
-        assert!(found.iter().zip(&keys).all(|((key, found), asked)| key == asked && *found == value), "node {node}");
+        assert!(
+            found.iter().zip(&keys).all(|((key, found), requested)| key == requested && *found == value),
+            "node {node}"
+        );
         let messages = cluster.read_messages() - before;
         assert!((8..=40).contains(&messages), "{messages} messages for 700 keys on 4 peers");
     }

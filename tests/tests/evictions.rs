@@ -33,12 +33,12 @@ fn ring(seed: u64) -> Cluster {
 
 /// Stores a value, and waits until all replicas that can be reached have it.
 fn set(cluster: &mut Cluster, node: usize, key: &str, value: &str) {
-    assert_eq!(cluster.ask(node, &format!("set {key} 0 0 {}\r\n{value}", value.len())), Some(Response::Stored));
+    assert_eq!(cluster.call(node, &format!("set {key} 0 0 {}\r\n{value}", value.len())), Some(Response::Stored));
     cluster.run_for(Duration::from_millis(20));
 }
 
 fn get(cluster: &mut Cluster, node: usize, key: &str, level: &str) -> Option<String> {
-    let answer = cluster.ask(node, &format!("mg {key} v L{level}")).expect("an answer");
+    let answer = cluster.call(node, &format!("mg {key} v L{level}")).expect("an answer");
     let value = MetaAnswer::read(&answer).expect("no error").value?;
     Some(String::from_utf8_lossy(&value).into_owned())
 }
@@ -81,7 +81,7 @@ fn restart(cluster: &mut Cluster, node: usize) {
 fn stream_cold_values(cluster: &mut Cluster, node: usize) {
     let value = "x".repeat(8000);
     for number in 0..1000 {
-        assert_eq!(cluster.ask(node, &format!("set cold-{number} 0 0 8000\r\n{value}")), Some(Response::Stored));
+        assert_eq!(cluster.call(node, &format!("set cold-{number} 0 0 8000\r\n{value}")), Some(Response::Stored));
     }
     assert!(cluster.stat(node, "evictions") > Some(400));
 }
@@ -134,7 +134,7 @@ fn a_write_finds_what_a_majority_holds_and_what_it_does_not_find_stays_gone() {
                 evict(&cluster, node, &key);
                 evict_a_neighbour(&mut cluster, node, &key);
             }
-            let answer = cluster.ask(number % 3, &command.replace("KEY", &key)).expect("an answer");
+            let answer = cluster.call(number % 3, &command.replace("KEY", &key)).expect("an answer");
             if says_absent(&answer) {
                 assert!(evicting.count_ones() > 1, "{key}: a majority holds it, and {command} says {answer:?}");
                 cluster.run_for(Duration::from_millis(20));
@@ -149,17 +149,17 @@ fn a_write_finds_what_a_majority_holds_and_what_it_does_not_find_stays_gone() {
 }
 
 #[test]
-fn a_quorum_read_finds_what_a_majority_holds_whichever_node_leads_and_is_asked() {
+fn a_quorum_read_finds_what_a_majority_holds_whichever_node_leads_and_coordinates() {
     let mut cluster = ring(1);
-    for (evicting, asked) in ALL.into_iter().flat_map(|evicting| ALL.map(|asked| (evicting, asked))) {
-        let key = format!("key-{evicting}-{asked}");
+    for (evicting, coordinator) in ALL.into_iter().flat_map(|evicting| ALL.map(|coordinator| (evicting, coordinator))) {
+        let key = format!("key-{evicting}-{coordinator}");
         set(&mut cluster, 0, &key, "value");
         let evicting = cluster.replicas_of(0, &key)[evicting];
         evict(&cluster, evicting, &key);
         evict_a_neighbour(&mut cluster, evicting, &key);
-        assert_eq!(get(&mut cluster, asked, &key, "quorum").as_deref(), Some("value"), "{key}");
+        assert_eq!(get(&mut cluster, coordinator, &key, "quorum").as_deref(), Some("value"), "{key}");
         cluster.run_for(Duration::from_millis(20));
-        assert!(asked != evicting || holds(&cluster, evicting, &key), "{key}: the read restores the copy");
+        assert!(coordinator != evicting || holds(&cluster, evicting, &key), "{key}: the read restores the copy");
     }
 }
 
@@ -167,11 +167,14 @@ fn a_quorum_read_finds_what_a_majority_holds_whichever_node_leads_and_is_asked()
 fn a_quorum_read_finds_the_last_copy_on_the_leader_through_every_node() {
     let mut cluster = ring(1);
     (0..30).for_each(|number| set(&mut cluster, 0, &format!("key-{number}"), "value"));
-    for (number, asked) in (0..30).zip(ALL.into_iter().cycle()) {
+    for (number, coordinator) in (0..30).zip(ALL.into_iter().cycle()) {
         let key = format!("key-{number}");
         cluster.replicas_of(0, &key)[1..].iter().for_each(|node| evict(&cluster, *node, &key));
         let command = if number % 2 == 0 { format!("get {key}") } else { format!("get other {key}") };
-        assert!(!says_absent(&cluster.ask(asked, &command).expect("an answer")), "{command} through {asked}");
+        assert!(
+            !says_absent(&cluster.call(coordinator, &command).expect("an answer")),
+            "{command} through {coordinator}"
+        );
     }
 }
 
@@ -192,10 +195,10 @@ fn a_read_of_an_export_restores_no_evicted_copy() {
 #[test]
 fn a_node_with_less_memory_costs_no_hit() {
     let mut cluster = Cluster::started(ClusterOptions { memory_limit_bytes: 32 << 20, ..ClusterOptions::default() }, 1);
-    assert_eq!(cluster.ask(0, "cache_memlimit 8"), Some(Response::Ok));
+    assert_eq!(cluster.call(0, "cache_memlimit 8"), Some(Response::Ok));
     let value = "x".repeat(6000);
     for key in 0..2000 {
-        assert_eq!(cluster.ask(key % 3, &format!("set k{key} 0 0 6000\r\n{value}")), Some(Response::Stored));
+        assert_eq!(cluster.call(key % 3, &format!("set k{key} 0 0 6000\r\n{value}")), Some(Response::Stored));
     }
     assert!(cluster.stat(0, "evictions") > Some(400));
     assert_eq!((0..2000).filter(|key| get(&mut cluster, key % 3, &format!("k{key}"), "quorum").is_none()).count(), 0);
@@ -206,7 +209,7 @@ fn commands_on_keys_that_were_never_stored_leave_no_tombstones() {
     let mut cluster = ring(1);
     for (number, command) in DEPENDENT.iter().enumerate() {
         ALL.into_iter().for_each(|node| evict_a_neighbour(&mut cluster, node, &format!("key-{number}")));
-        let answer = cluster.ask(number % 3, &command.replace("KEY", &format!("key-{number}"))).expect("an answer");
+        let answer = cluster.call(number % 3, &command.replace("KEY", &format!("key-{number}"))).expect("an answer");
         assert!(says_absent(&answer), "{command}: {answer:?}");
     }
     assert_eq!(ALL.map(|node| cluster.stat(node, "tombstones")), [Some(0); 3]);
@@ -220,7 +223,7 @@ fn what_a_write_did_not_find_does_not_return_with_a_replica_that_was_away() {
     evict(&cluster, leader, "key");
     evict(&cluster, second, "key");
     cluster.freeze(away);
-    assert_eq!(cluster.ask(leader, "touch key -1"), Some(Response::NotFound));
+    assert_eq!(cluster.call(leader, "touch key -1"), Some(Response::NotFound));
     cluster.thaw(away);
     cluster.run_for(Duration::from_secs(10));
     assert_eq!(ALL.map(|node| get(&mut cluster, node, "key", "one")), [None, None, None]);
@@ -230,7 +233,7 @@ fn what_a_write_did_not_find_does_not_return_with_a_replica_that_was_away() {
 fn a_leader_does_not_use_the_single_copy_of_a_replica_that_missed_a_write() {
     for command in ["append key 0 0 1\r\n!", "gat 100 key"] {
         let (mut cluster, [leader, _, outdated]) = ring_with_an_outdated_copy(1);
-        assert!(says_absent(&cluster.ask(leader, command).expect("an answer")), "{command}");
+        assert!(says_absent(&cluster.call(leader, command).expect("an answer")), "{command}");
         cluster.run_for(Duration::from_secs(5));
         assert!(!holds(&cluster, outdated, "key"), "{command}");
     }
@@ -250,9 +253,9 @@ fn a_new_leader_does_not_use_an_outdated_copy() {
         let (mut cluster, [leader, second, outdated]) = ring_with_an_outdated_copy(seed);
         cluster.crash(leader);
         cluster.run_for(Duration::from_secs(5));
-        let asked = [second, outdated][seed as usize / 2 % 2];
-        assert_eq!(get(&mut cluster, asked, "key", "quorum"), None);
-        assert_eq!(cluster.ask(asked, "append key 0 0 1\r\n!"), Some(Response::NotStored));
+        let coordinator = [second, outdated][seed as usize / 2 % 2];
+        assert_eq!(get(&mut cluster, coordinator, "key", "quorum"), None);
+        assert_eq!(cluster.call(coordinator, "append key 0 0 1\r\n!"), Some(Response::NotStored));
     });
 }
 
@@ -266,7 +269,7 @@ fn a_new_leader_that_missed_a_key_does_not_take_it_for_never_stored() {
     cluster.freeze(leader);
     cluster.thaw(next);
     cluster.run_for(Duration::from_secs(5));
-    assert_eq!(cluster.ask(next, "touch key -1"), Some(Response::NotFound));
+    assert_eq!(cluster.call(next, "touch key -1"), Some(Response::NotFound));
     cluster.thaw(leader);
     cluster.run_for(Duration::from_secs(10));
     assert_eq!(ALL.map(|node| get(&mut cluster, node, "key", "one")), [None, None, None]);
@@ -298,10 +301,10 @@ fn a_late_write_does_not_replace_a_newer_one_that_was_evicted() {
     let [leader, second, third] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
     set(&mut cluster, leader, "key", "first");
     cluster.network.slow_way(leader, second, 50_000);
-    assert_eq!(cluster.ask(leader, "set key 0 0 3\r\nold"), Some(Response::Stored));
+    assert_eq!(cluster.call(leader, "set key 0 0 3\r\nold"), Some(Response::Stored));
     cluster.network.heal();
     cluster.network.cut(leader, third);
-    assert_eq!(cluster.ask(leader, "set key 0 0 3\r\nnew"), Some(Response::Stored));
+    assert_eq!(cluster.call(leader, "set key 0 0 3\r\nnew"), Some(Response::Stored));
     evict(&cluster, second, "key");
     cluster.run_for(Duration::from_millis(100));
     assert!(!holds(&cluster, second, "key"));
@@ -313,10 +316,10 @@ fn a_deleted_item_does_not_return_when_its_tombstones_have_found_no_room() {
     set(&mut cluster, 0, "key", "old");
     let [leader, second, away] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
     cluster.freeze(away);
-    assert_eq!(cluster.ask(leader, "delete key"), Some(Response::Deleted));
+    assert_eq!(cluster.call(leader, "delete key"), Some(Response::Deleted));
     for number in 0..600 {
-        assert_eq!(cluster.ask(leader, &format!("set {number:0240} 0 0 1\r\nx")), Some(Response::Stored));
-        assert_eq!(cluster.ask(leader, &format!("delete {number:0240}")), Some(Response::Deleted));
+        assert_eq!(cluster.call(leader, &format!("set {number:0240} 0 0 1\r\nx")), Some(Response::Stored));
+        assert_eq!(cluster.call(leader, &format!("delete {number:0240}")), Some(Response::Deleted));
     }
     assert!([leader, second].into_iter().all(|node| cluster.stat(node, "tombstones_dropped") > Some(0)));
     cluster.thaw(away);
@@ -328,12 +331,12 @@ fn a_deleted_item_does_not_return_when_its_tombstones_have_found_no_room() {
 #[test]
 fn a_delete_at_level_one_finds_the_last_copy() {
     let mut cluster = ring(1);
-    for (holder, asked) in ALL.into_iter().flat_map(|holder| ALL.map(|asked| (holder, asked))) {
-        let key = format!("fast:{holder}-{asked}");
+    for (holder, coordinator) in ALL.into_iter().flat_map(|holder| ALL.map(|coordinator| (holder, coordinator))) {
+        let key = format!("fast:{holder}-{coordinator}");
         set(&mut cluster, 0, &key, "value");
         let holder = cluster.replicas_of(0, &key)[holder];
         ALL.into_iter().filter(|node| *node != holder).for_each(|node| evict(&cluster, node, &key));
-        assert_eq!(cluster.ask(asked, &format!("delete {key}")), Some(Response::Deleted), "{key}");
+        assert_eq!(cluster.call(coordinator, &format!("delete {key}")), Some(Response::Deleted), "{key}");
         assert!(!holds(&cluster, holder, &key), "{key}");
     }
 }
@@ -353,7 +356,7 @@ fn a_hot_set_that_is_read_through_one_node_survives_that_node() {
     };
     let (mut cluster, value) = (ring_with_a_hot_set(), "x".repeat(8000));
     for number in 0..1500 {
-        assert_eq!(cluster.ask(0, &format!("set cold-{number} 0 0 8000\r\n{value}")), Some(Response::Stored));
+        assert_eq!(cluster.call(0, &format!("set cold-{number} 0 0 8000\r\n{value}")), Some(Response::Stored));
         if number % 100 == 0 {
             hits(&mut cluster, 0);
         }

@@ -25,14 +25,14 @@ fn others(node: usize) -> [usize; 2] {
 fn write_keys(cluster: &mut Cluster, nodes: &[usize], prefix: &str) {
     for key in 0..KEYS {
         let line = format!("set {prefix}-{key} 0 0 1\r\nv");
-        assert_eq!(cluster.ask(nodes[key % nodes.len()], &line), Some(Response::Stored), "{prefix}-{key}");
+        assert_eq!(cluster.call(nodes[key % nodes.len()], &line), Some(Response::Stored), "{prefix}-{key}");
     }
 }
 
 /// How many of the keys a node answers with a value; what it cannot answer is none.
 fn found(cluster: &mut Cluster, node: usize, prefix: &str) -> usize {
     let is_found = |cluster: &mut Cluster, key: usize| {
-        let answer = cluster.ask(node, &format!("get {prefix}-{key}"));
+        let answer = cluster.call(node, &format!("get {prefix}-{key}"));
         matches!(answer, Some(Response::Values { values, .. }) if !values.is_empty())
     };
     (0..KEYS).filter(|key| is_found(cluster, *key)).count()
@@ -66,7 +66,7 @@ fn agree(cluster: &Cluster, one: usize, other: usize) -> bool {
 }
 
 fn stat(cluster: &mut Cluster, node: usize, name: &str) -> u64 {
-    let Some(Response::Stats(lines)) = cluster.ask(node, "stats") else { panic!("no stats") };
+    let Some(Response::Stats(lines)) = cluster.call(node, "stats") else { panic!("no stats") };
     lines.iter().find(|(known, _)| known == name).and_then(|(_, value)| value.parse().ok()).expect("a count")
 }
 
@@ -79,7 +79,7 @@ fn a_flush_reaches_a_dead_node_when_it_returns() {
         let alive = others(victim);
         cluster.crash(victim);
         cluster.run_for(Duration::from_millis(seed * 613 % 9000));
-        assert_eq!(cluster.ask(alive[0], "flush_all"), Some(Response::Ok));
+        assert_eq!(cluster.call(alive[0], "flush_all"), Some(Response::Ok));
         write_keys(&mut cluster, &alive, "new");
         cluster.start(victim);
         // While it recovers, too.
@@ -103,14 +103,14 @@ fn a_flush_reaches_a_node_that_was_cut_off_before_it_answers_anything() {
         let alive = others(lonely);
         cluster.network.split(&[lonely], &alive);
         cluster.run_for(Duration::from_millis(600 + seed * 977 % 9000));
-        assert_eq!(cluster.ask(alive[1], "flush_all"), Some(Response::Ok));
+        assert_eq!(cluster.call(alive[1], "flush_all"), Some(Response::Ok));
         write_keys(&mut cluster, &alive, "new");
         cluster.run_for(Duration::from_millis(seed * 331 % 2000));
         cluster.network.heal();
         // At once: nobody has had the time to tell it anything.
         for step in 0..60 {
             let key = format!("old-{}", step % KEYS);
-            match cluster.ask(step % 3, &format!("get {key}")) {
+            match cluster.call(step % 3, &format!("get {key}")) {
                 Some(Response::Values { values, .. }) => assert!(values.is_empty(), "{key} through node {}", step % 3),
                 Some(Response::ServerError(_) | Response::Unmet(_)) => {}
                 answer => panic!("{answer:?}"),
@@ -129,14 +129,14 @@ fn a_counter_that_was_flushed_is_not_counted_on_by_a_node_that_was_cut_off() {
         let lonely = (seed % 3) as usize;
         // Led by the node that will not hear of the flush, for it writes first.
         for key in 0..KEYS {
-            assert_eq!(cluster.ask(lonely, &format!("set count-{key} 0 0 1\r\n5")), Some(Response::Stored));
+            assert_eq!(cluster.call(lonely, &format!("set count-{key} 0 0 1\r\n5")), Some(Response::Stored));
         }
         cluster.network.split(&[lonely], &others(lonely));
         cluster.run_for(seconds(1));
-        assert_eq!(cluster.ask(others(lonely)[0], "flush_all"), Some(Response::Ok));
+        assert_eq!(cluster.call(others(lonely)[0], "flush_all"), Some(Response::Ok));
         cluster.network.heal();
         for key in 0..KEYS {
-            match cluster.ask(key % 3, &format!("incr count-{key} 1")) {
+            match cluster.call(key % 3, &format!("incr count-{key} 1")) {
                 Some(Response::NotFound | Response::ServerError(_) | Response::Unmet(_)) => {}
                 answer => panic!("count-{key} through node {}: {answer:?}", key % 3),
             }
@@ -151,7 +151,7 @@ fn a_counter_that_was_flushed_is_not_counted_on_by_a_node_whose_link_was_reset()
         let lonely = (seed % 3) as usize;
         let sender = others(lonely)[0];
         for key in 0..KEYS {
-            assert_eq!(cluster.ask(lonely, &format!("set count-{key} 0 0 1\r\n5")), Some(Response::Stored));
+            assert_eq!(cluster.call(lonely, &format!("set count-{key} 0 0 1\r\n5")), Some(Response::Stored));
         }
         // What the teller sends it is refused, not only lost; but it is in touch with the third.
         cluster.network.split(&[sender], &[lonely]);
@@ -166,7 +166,7 @@ fn a_counter_that_was_flushed_is_not_counted_on_by_a_node_whose_link_was_reset()
         };
         assert_eq!(answers[0].response, Response::Ok);
         for key in 0..KEYS {
-            match cluster.ask(lonely, &format!("incr count-{key} 1")) {
+            match cluster.call(lonely, &format!("incr count-{key} 1")) {
                 Some(Response::NotFound | Response::ServerError(_) | Response::Unmet(_)) => {}
                 answer => panic!("count-{key} through node {lonely}: {answer:?}"),
             }
@@ -183,7 +183,7 @@ fn a_flush_spreads_from_node_to_node_without_any_client() {
         let between = 3 - sender - missed;
         // Only the one that is asked to flush cannot reach it.
         cluster.network.split(&[sender], &[missed]);
-        assert_eq!(cluster.ask(sender, "flush_all"), Some(Response::Ok));
+        assert_eq!(cluster.call(sender, "flush_all"), Some(Response::Ok));
         assert!(cluster.run_until(seconds(1), |cluster| agree(cluster, missed, between)), "not told within a second");
         assert_flushed(&mut cluster, &[missed, between], "");
     }
@@ -201,7 +201,7 @@ fn a_flush_reaches_a_node_that_joins_later() {
             cluster.start(3);
             cluster.run_for(Duration::from_millis(seed * 211 % 1500));
         }
-        assert_eq!(cluster.ask(0, "flush_all"), Some(Response::Ok));
+        assert_eq!(cluster.call(0, "flush_all"), Some(Response::Ok));
         write_keys(&mut cluster, &ALL, "new");
         if seed % 2 == 1 {
             cluster.start(3);
@@ -220,9 +220,9 @@ fn hints_from_before_a_flush_bring_nothing_back() {
         cluster.network.split(&[lonely], &others(lonely));
         cluster.run_for(seconds(1));
         write_keys(&mut cluster, &others(lonely), "old");
-        assert_eq!(cluster.ask(lonely, "set fast:old 0 0 1\r\nv"), Some(Response::Stored), "at level one");
+        assert_eq!(cluster.call(lonely, "set fast:old 0 0 1\r\nv"), Some(Response::Stored), "at level one");
         cluster.run_for(seconds(8));
-        assert_eq!(cluster.ask(others(lonely)[0], "flush_all"), Some(Response::Ok));
+        assert_eq!(cluster.call(others(lonely)[0], "flush_all"), Some(Response::Ok));
         cluster.network.heal();
         make_whole(&mut cluster, &ALL);
         cluster.run_for(seconds(10));
@@ -231,11 +231,11 @@ fn hints_from_before_a_flush_bring_nothing_back() {
 }
 
 #[test]
-fn a_delayed_flush_happens_on_nodes_that_were_away_when_it_was_asked_for_or_when_it_was_due() {
+fn a_delayed_flush_happens_on_nodes_that_were_away_when_it_was_requested_or_when_it_was_due() {
     for seed in seeds(24) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         let away = (seed % 3) as usize;
-        let (cut, away_when_asked) = (seed.is_multiple_of(2), (seed / 2).is_multiple_of(2));
+        let (cut, down_when_requested) = (seed.is_multiple_of(2), (seed / 2).is_multiple_of(2));
         let leave = |cluster: &mut Cluster| {
             if cut {
                 cluster.network.split(&[away], &others(away))
@@ -246,11 +246,11 @@ fn a_delayed_flush_happens_on_nodes_that_were_away_when_it_was_asked_for_or_when
         };
         let come_back = |cluster: &mut Cluster| if cut { cluster.network.heal() } else { cluster.start(away) };
         write_keys(&mut cluster, &ALL, "old");
-        if away_when_asked {
+        if down_when_requested {
             leave(&mut cluster);
         }
-        assert_eq!(cluster.ask(others(away)[0], "flush_all 20"), Some(Response::Ok));
-        if away_when_asked {
+        assert_eq!(cluster.call(others(away)[0], "flush_all 20"), Some(Response::Ok));
+        if down_when_requested {
             come_back(&mut cluster);
             make_whole(&mut cluster, &ALL);
             assert_eq!(found(&mut cluster, others(away)[1], "old"), KEYS, "flushed before its time");
@@ -259,7 +259,7 @@ fn a_delayed_flush_happens_on_nodes_that_were_away_when_it_was_asked_for_or_when
         }
         cluster.run_for(seconds(22));
         write_keys(&mut cluster, &others(away), "new");
-        if !away_when_asked {
+        if !down_when_requested {
             come_back(&mut cluster);
         }
         assert_flushed(&mut cluster, &others(away), "");
@@ -273,12 +273,12 @@ fn a_delayed_flush_that_was_replaced_while_a_node_was_away_never_happens() {
     for seed in seeds(10) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         let away = (seed % 3) as usize;
-        assert_eq!(cluster.ask(0, "flush_all 30"), Some(Response::Ok));
+        assert_eq!(cluster.call(0, "flush_all 30"), Some(Response::Ok));
         cluster.run_for(seconds(1));
         cluster.network.split(&[away], &others(away));
         cluster.run_for(seconds(1));
         let replacement = if seed.is_multiple_of(2) { "flush_all" } else { "flush_all 5" };
-        assert_eq!(cluster.ask(others(away)[1], replacement), Some(Response::Ok));
+        assert_eq!(cluster.call(others(away)[1], replacement), Some(Response::Ok));
         cluster.run_for(seconds(6));
         write_keys(&mut cluster, &others(away), "new");
         cluster.network.heal();
@@ -302,15 +302,15 @@ fn a_flush_that_misses_a_majority_of_some_replicas_says_so_and_reaches_them_late
             Some(Response::ServerError(text) | Response::Unmet(text)) => assert!(text.starts_with(start), "{text}"),
             answer => panic!("{answer:?}"),
         };
-        refused(cluster.ask(0, "flush_all"), "quorum not reached (2 of 3)");
+        refused(cluster.call(0, "flush_all"), "quorum not reached (2 of 3)");
         let flushed_nothing = found(&mut cluster, 3, "old");
         assert!(flushed_nothing > 0, "a minority has flushed");
-        refused(cluster.ask(3, "flush_all"), "flushed on 3 of 5 nodes");
+        refused(cluster.call(3, "flush_all"), "flushed on 3 of 5 nodes");
         cluster.network.heal();
         make_whole(&mut cluster, &[0, 1, 2, 3, 4]);
         cluster.run_for(seconds(1));
         assert_flushed(&mut cluster, &[0, 1, 2, 3, 4], "");
-        assert_eq!(cluster.ask(1, "flush_all"), Some(Response::Ok));
+        assert_eq!(cluster.call(1, "flush_all"), Some(Response::Ok));
     }
 }
 
@@ -319,10 +319,10 @@ fn a_paced_flush_takes_its_time_and_survives_restarts_of_every_node() {
     for seed in seeds(10) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         write_keys(&mut cluster, &ALL, "old");
-        assert_eq!(cluster.ask((seed % 3) as usize, "flush_over 120"), Some(Response::Ok));
+        assert_eq!(cluster.call((seed % 3) as usize, "flush_over 120"), Some(Response::Ok));
         write_keys(&mut cluster, &ALL, "new");
         let refusal = Response::ServerError("a paced flush goes on already".to_owned());
-        assert_eq!(cluster.ask((seed as usize + 1) % 3, "flush_over 10"), Some(refusal));
+        assert_eq!(cluster.call((seed as usize + 1) % 3, "flush_over 10"), Some(refusal));
         let (mut left, began) = (KEYS, cluster.now_us());
         for victim in ALL {
             cluster.crash(victim);
@@ -351,7 +351,7 @@ fn a_paced_flush_takes_its_time_and_survives_restarts_of_every_node() {
             (stat(&mut cluster, 0, "flush_over_partitions"), stat(&mut cluster, 0, "flush_over_left")),
             (16_384, 0)
         );
-        assert_eq!(cluster.ask(1, "flush_over 10"), Some(Response::Ok), "the next one may begin");
+        assert_eq!(cluster.call(1, "flush_over 10"), Some(Response::Ok), "the next one may begin");
     }
 }
 
@@ -361,12 +361,12 @@ fn flush_all_takes_the_place_of_a_paced_flush() {
     for seed in seeds(10) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         write_keys(&mut cluster, &ALL, "old");
-        assert_eq!(cluster.ask(0, "flush_over 600"), Some(Response::Ok));
+        assert_eq!(cluster.call(0, "flush_over 600"), Some(Response::Ok));
         cluster.run_for(seconds(60));
         let away = (seed % 3) as usize;
         cluster.network.split(&[away], &others(away));
         cluster.run_for(seconds(1));
-        assert_eq!(cluster.ask(others(away)[0], "flush_all"), Some(Response::Ok));
+        assert_eq!(cluster.call(others(away)[0], "flush_all"), Some(Response::Ok));
         assert_eq!(stat(&mut cluster, others(away)[0], "flush_over_left"), 0);
         write_keys(&mut cluster, &others(away), "new");
         cluster.network.heal();
@@ -386,8 +386,8 @@ fn a_paced_flush_needs_a_majority_and_goes_on_where_it_was_not_heard_of() {
         cluster.network.split(&[lonely], &others(lonely));
         cluster.run_for(Duration::from_millis(600 + seed * 977 % 9000));
         let refusal = Response::Unmet("quorum not reached (1 of 2)".to_owned());
-        assert_eq!(cluster.ask(lonely, "flush_over 10"), Some(refusal));
-        assert_eq!(cluster.ask(others(lonely)[0], "flush_over 20"), Some(Response::Ok));
+        assert_eq!(cluster.call(lonely, "flush_over 10"), Some(refusal));
+        assert_eq!(cluster.call(others(lonely)[0], "flush_over 20"), Some(Response::Ok));
         cluster.run_for(seconds(8));
         let before = found(&mut cluster, others(lonely)[0], "old");
         assert!(before > 0 && before < KEYS, "{before} are left");

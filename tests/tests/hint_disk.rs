@@ -31,7 +31,7 @@ fn write_without(cluster: &mut Cluster, away: usize) {
     cluster.run_for(seconds(1));
     for key in 0..KEYS {
         let line = format!("set key-{key} 0 0 3\r\n{key:03}");
-        assert_eq!(cluster.ask(others[key % 2], &line), Some(Response::Stored), "key {key}");
+        assert_eq!(cluster.call(others[key % 2], &line), Some(Response::Stored), "key {key}");
     }
     cluster.run_for(seconds(2));
 }
@@ -157,10 +157,10 @@ fn a_hint_of_a_write_that_was_never_made_takes_nothing_away() {
     for_seeds(|seed| {
         let mut cluster = with_disks(FEW_BYTES, seed);
         let [first, second, third] = cluster.replicas_of(0, "key")[..] else { panic!("three homes") };
-        assert_eq!(cluster.ask(first, "set key 0 0 3\r\nold"), Some(Response::Stored));
+        assert_eq!(cluster.call(first, "set key 0 0 3\r\nold"), Some(Response::Stored));
         cluster.run_for(seconds(1));
         cluster.network.split(&[first], &[second, third]);
-        let lost = cluster.ask(first, "set key 0 0 3\r\nnew");
+        let lost = cluster.call(first, "set key 0 0 3\r\nnew");
         assert_ne!(lost, Some(Response::Stored));
         cluster.run_for(seconds(2));
         stop(&mut cluster, first);
@@ -170,7 +170,7 @@ fn a_hint_of_a_write_that_was_never_made_takes_nothing_away() {
         cluster.run_for(seconds(5));
         assert_eq!(sum(&mut cluster, &ALL, "hints_on_disk"), 0, "seed {seed}: not delivered");
         for node in ALL {
-            let Some(Response::Values { values, .. }) = cluster.ask(node, "get key") else { panic!("no answer") };
+            let Some(Response::Values { values, .. }) = cluster.call(node, "get key") else { panic!("no answer") };
             let held: Vec<&[u8]> = values.iter().map(|(_, item)| &item.value[..]).collect();
             assert_eq!(held, [b"old"], "seed {seed}: node {node}");
         }

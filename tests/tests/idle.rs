@@ -42,13 +42,13 @@ fn the_first_write_after_a_pause_queries_the_replicas_and_goes_on() {
         let nodes = 3 + seed as usize % 4;
         let mut cluster = Cluster::started(options(nodes), seed);
         for key in 0..nodes {
-            assert_eq!(cluster.ask(key, &format!("set k{key} 0 0 1\r\n1")), Some(Response::Stored));
+            assert_eq!(cluster.call(key, &format!("set k{key} 0 0 1\r\n1")), Some(Response::Stored));
         }
         for round in 0..3 {
             cluster.run_for(Duration::from_millis(7_000 + seed * 131));
-            let (key, asked) = (seed as usize % nodes, (seed as usize + round) % nodes);
+            let (key, coordinator) = (seed as usize % nodes, (seed as usize + round) % nodes);
             let began_us = cluster.now_us();
-            let answer = cluster.ask(asked, &format!("incr k{key} 1"));
+            let answer = cluster.call(coordinator, &format!("incr k{key} 1"));
             let took_us = cluster.now_us() - began_us;
             assert!(matches!(answer, Some(Response::Number(_))), "{answer:?}");
             // There and back to the leader, from it to the homes for what they know of flushes, and with the write.
@@ -58,15 +58,15 @@ fn the_first_write_after_a_pause_queries_the_replicas_and_goes_on() {
 }
 
 #[test]
-fn an_idle_node_that_falls_silent_is_avoided_as_soon_as_it_is_asked() {
+fn an_idle_node_that_falls_silent_is_avoided_as_soon_as_it_is_queried() {
     for_seeds(40, |seed| {
         let mut cluster = Cluster::started(options(5), seed);
         let replicas = cluster.replicas_of(0, "k");
-        assert_eq!(cluster.ask(replicas[0], "set k 0 0 1\r\n1"), Some(Response::Stored));
+        assert_eq!(cluster.call(replicas[0], "set k 0 0 1\r\n1"), Some(Response::Stored));
         cluster.run_for(Duration::from_millis(9_000 + seed * 77));
         cluster.pause(replicas[0]);
         let began_us = cluster.now_us();
-        assert_eq!(cluster.ask(replicas[1], "set k 0 0 1\r\n2"), Some(Response::Stored));
+        assert_eq!(cluster.call(replicas[1], "set k 0 0 1\r\n2"), Some(Response::Stored));
         let took = Duration::from_micros(cluster.now_us() - began_us);
         assert!(took <= Duration::from_millis(600), "seed {seed}: {took:?}");
     });

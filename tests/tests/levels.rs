@@ -20,8 +20,8 @@ fn text(response: Option<Response>) -> String {
     text.replace("(1 of 3)", "(some of 3)").replace("(2 of 3)", "(some of 3)")
 }
 
-fn ask(cluster: &mut Cluster, node: usize, line: &str) -> String {
-    text(cluster.ask(node, line))
+fn request(cluster: &mut Cluster, node: usize, line: &str) -> String {
+    text(cluster.call(node, line))
 }
 
 fn count(cluster: &mut Cluster, node: usize, name: &str) -> u64 {
@@ -29,7 +29,7 @@ fn count(cluster: &mut Cluster, node: usize, name: &str) -> u64 {
 }
 
 fn stat(cluster: &mut Cluster, node: usize, command: &str, name: &str) -> String {
-    let Some(Response::Stats(lines)) = cluster.ask(node, command) else { panic!("no stats") };
+    let Some(Response::Stats(lines)) = cluster.call(node, command) else { panic!("no stats") };
     lines.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone()).unwrap_or_else(|| panic!("no {name}"))
 }
 
@@ -80,7 +80,7 @@ fn a_level_above_the_copies_there_can_be_is_a_client_error_and_does_nothing() {
             ("mg key v L256", "VA 1|v"),
         ] {
             for node in ALL {
-                assert_eq!(ask(&mut cluster, node, line), answer, "{line:?} through node {node}");
+                assert_eq!(request(&mut cluster, node, line), answer, "{line:?} through node {node}");
             }
         }
         for node in ALL {
@@ -109,15 +109,15 @@ fn a_level_above_the_live_copies_is_a_server_error_for_writes_and_a_miss_or_an_e
                 ("md other Lall", "SERVER_ERROR quorum not reached (some of 3)"),
                 ("ma other Lall N0", "SERVER_ERROR quorum not reached (some of 3)"),
             ] {
-                assert_eq!(ask(&mut cluster, node, line), answer, "{line:?} through node {node}");
+                assert_eq!(request(&mut cluster, node, line), answer, "{line:?} through node {node}");
             }
         }
         // Alone, a node has no quorum either.
         cluster.crash(1);
         cluster.run_for(Duration::from_secs(2));
-        assert_eq!(ask(&mut cluster, 0, "get key"), unmet_get);
-        assert_eq!(ask(&mut cluster, 0, "set key 0 0 1\r\nw"), "SERVER_ERROR quorum not reached (0 of 2)");
-        assert_eq!(ask(&mut cluster, 0, "mg key v Lone"), "VA 1|v");
+        assert_eq!(request(&mut cluster, 0, "get key"), unmet_get);
+        assert_eq!(request(&mut cluster, 0, "set key 0 0 1\r\nw"), "SERVER_ERROR quorum not reached (0 of 2)");
+        assert_eq!(request(&mut cluster, 0, "mg key v Lone"), "VA 1|v");
     }
 }
 
@@ -133,7 +133,7 @@ fn a_ring_with_fewer_nodes_than_copies_cannot_meet_a_number_above_them() {
         ("ms key 1 Lall\r\nv", "HD"),
         ("mg key v", "VA 1|v"),
     ] {
-        assert_eq!(ask(&mut cluster, 0, line), answer, "{line:?}");
+        assert_eq!(request(&mut cluster, 0, line), answer, "{line:?}");
     }
 }
 
@@ -153,7 +153,7 @@ fn a_request_comes_before_its_keys_namespace_and_that_before_the_node() {
         // One answer for all keys of a request: what can be told is told.
         ("get every:a plain every:but:a", "VALUE plain 0 1|v|VALUE every:but:a 0 1|v|END"),
     ] {
-        assert_eq!(ask(&mut cluster, 0, line), answer, "{line:?}");
+        assert_eq!(request(&mut cluster, 0, line), answer, "{line:?}");
     }
     let mut cluster = with_one_dead(with_all, 5);
     for (line, answer) in [
@@ -164,7 +164,7 @@ fn a_request_comes_before_its_keys_namespace_and_that_before_the_node() {
         ("set fast:a 0 0 1\r\nv", "STORED"),
         ("get fast:a", "VALUE fast:a 0 1|v|END"),
     ] {
-        assert_eq!(ask(&mut cluster, 1, line), answer, "{line:?}");
+        assert_eq!(request(&mut cluster, 1, line), answer, "{line:?}");
     }
 }
 
@@ -198,7 +198,7 @@ fn every_command_whose_level_is_unmet_is_counted_once() {
         ("set fast:key 0 0 1\r\nv", 0, 0),
     ] {
         let before = (count(&mut cluster, 0, "reads_unmet"), count(&mut cluster, 0, "writes_unmet"));
-        let answer = ask(&mut cluster, 0, line);
+        let answer = request(&mut cluster, 0, line);
         let unmet = answer.starts_with("SERVER_ERROR quorum not reached");
         assert_eq!(unmet, reads + writes > 0, "{line:?}: {answer}");
         let after = (count(&mut cluster, 0, "reads_unmet"), count(&mut cluster, 0, "writes_unmet"));
@@ -232,26 +232,30 @@ fn levels_are_shown_by_stats_settings_and_by_the_view_of_the_cluster() {
 }
 
 #[test]
-fn hints_count_for_sets_and_deletes_where_that_is_asked_for() {
+fn hints_count_for_sets_and_deletes_where_that_is_configured() {
     let adjust = |settings: &mut Settings| settings.sloppy = true;
     let mut cluster = Cluster::started(ClusterOptions { adjust, ..ClusterOptions::default() }, 7);
-    assert_eq!(ask(&mut cluster, 1, "set old 0 0 1\r\no"), "STORED");
+    assert_eq!(request(&mut cluster, 1, "set old 0 0 1\r\no"), "STORED");
     cluster.run_for(Duration::from_secs(1));
     cluster.network.split(&[0], &[1, 2]);
     cluster.run_for(Duration::from_secs(2));
-    assert_eq!(ask(&mut cluster, 0, "set key 0 0 1\r\nv"), "STORED");
-    assert_eq!(ask(&mut cluster, 0, "ms all 1 Lall\r\nv"), "HD");
-    assert_eq!(ask(&mut cluster, 0, "delete old"), "DELETED");
+    assert_eq!(request(&mut cluster, 0, "set key 0 0 1\r\nv"), "STORED");
+    assert_eq!(request(&mut cluster, 0, "ms all 1 Lall\r\nv"), "HD");
+    assert_eq!(request(&mut cluster, 0, "delete old"), "DELETED");
     assert!(count(&mut cluster, 0, "hints") >= 6, "two for each");
     for line in ["incr old 1", "add new 0 0 1\r\nv", "touch key 0"] {
-        let answer = ask(&mut cluster, 0, line);
+        let answer = request(&mut cluster, 0, line);
         assert!(answer.starts_with("SERVER_ERROR"), "{line:?}: {answer}");
     }
-    assert_eq!(ask(&mut cluster, 0, "get key"), "SERVER_ERROR quorum not reached", "reads are not sloppy");
+    assert_eq!(request(&mut cluster, 0, "get key"), "SERVER_ERROR quorum not reached", "reads are not sloppy");
     cluster.network.heal();
     cluster.run_for(Duration::from_secs(5));
     for node in 0..3 {
-        assert_eq!(ask(&mut cluster, node, "get key all old"), "VALUE key 0 1|v|VALUE all 0 1|v|END", "through {node}");
+        assert_eq!(
+            request(&mut cluster, node, "get key all old"),
+            "VALUE key 0 1|v|VALUE all 0 1|v|END",
+            "through {node}"
+        );
     }
 }
 
@@ -263,14 +267,14 @@ fn with_two_copies_the_default_is_one() {
     assert_eq!(stat(&mut cluster, 0, "stats settings", "write_level"), "one");
     cluster.crash(1);
     cluster.run_for(Duration::from_secs(8));
-    assert_eq!(ask(&mut cluster, 0, "set key 0 0 1\r\nv"), "STORED");
-    assert_eq!(ask(&mut cluster, 0, "get key"), "VALUE key 0 1|v|END");
+    assert_eq!(request(&mut cluster, 0, "set key 0 0 1\r\nv"), "STORED");
+    assert_eq!(request(&mut cluster, 0, "get key"), "VALUE key 0 1|v|END");
 }
 
 #[test]
 fn a_change_that_depends_on_the_old_value_needs_a_majority_at_level_one_too() {
     let mut cluster = Cluster::started(ClusterOptions::default(), 6);
-    assert_eq!(ask(&mut cluster, 0, "set fast:key 0 0 1\r\n1"), "STORED");
+    assert_eq!(request(&mut cluster, 0, "set fast:key 0 0 1\r\n1"), "STORED");
     cluster.run_for(Duration::from_secs(1));
     cluster.network.split(&[0], &[1, 2]);
     cluster.run_for(Duration::from_secs(2));
@@ -287,7 +291,7 @@ fn a_change_that_depends_on_the_old_value_needs_a_majority_at_level_one_too() {
         "ma fast:key",
         "mg fast:key v N0",
     ] {
-        let answer = ask(&mut cluster, 0, line);
+        let answer = request(&mut cluster, 0, line);
         assert!(answer.starts_with("SERVER_ERROR quorum not reached"), "{line:?}: {answer}");
     }
     for (line, answer) in [
@@ -297,7 +301,7 @@ fn a_change_that_depends_on_the_old_value_needs_a_majority_at_level_one_too() {
         ("delete fast:key", "DELETED"),
         ("get fast:key", "END"),
     ] {
-        assert_eq!(ask(&mut cluster, 0, line), answer, "{line:?}");
+        assert_eq!(request(&mut cluster, 0, line), answer, "{line:?}");
     }
 }
 
@@ -305,12 +309,12 @@ fn a_change_that_depends_on_the_old_value_needs_a_majority_at_level_one_too() {
 fn a_write_in_doubt_may_have_happened() {
     let mut cluster = with_one_dead(with_misses, 8);
     let doubt = "SERVER_ERROR quorum not reached (some of 3)";
-    assert_eq!(ask(&mut cluster, 0, "ms key 1 Lall\r\nv"), doubt);
-    assert_eq!(ask(&mut cluster, 1, "get key"), "VALUE key 0 1|v|END", "two copies of three");
-    assert_eq!(ask(&mut cluster, 0, "ma count Lall N0 J5"), doubt);
-    assert_eq!(ask(&mut cluster, 1, "incr count 1"), "6");
-    assert_eq!(ask(&mut cluster, 0, "md key Lall"), doubt);
-    assert_eq!(ask(&mut cluster, 1, "get key"), "END");
+    assert_eq!(request(&mut cluster, 0, "ms key 1 Lall\r\nv"), doubt);
+    assert_eq!(request(&mut cluster, 1, "get key"), "VALUE key 0 1|v|END", "two copies of three");
+    assert_eq!(request(&mut cluster, 0, "ma count Lall N0 J5"), doubt);
+    assert_eq!(request(&mut cluster, 1, "incr count 1"), "6");
+    assert_eq!(request(&mut cluster, 0, "md key Lall"), doubt);
+    assert_eq!(request(&mut cluster, 1, "get key"), "END");
 }
 
 #[test]
@@ -318,10 +322,10 @@ fn what_every_copy_has_taken_is_read_from_any_one_of_them() {
     for seed in 0..5 {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         for number in 0..20 {
-            assert_eq!(ask(&mut cluster, number % 3, &format!("ms key-{number} 1 Lall\r\nv")), "HD");
+            assert_eq!(request(&mut cluster, number % 3, &format!("ms key-{number} 1 Lall\r\nv")), "HD");
             // At once, and from nodes that hear nobody else.
             for node in ALL {
-                assert_eq!(ask(&mut cluster, node, &format!("mg key-{number} v Lone")), "VA 1|v", "node {node}");
+                assert_eq!(request(&mut cluster, node, &format!("mg key-{number} v Lone")), "VA 1|v", "node {node}");
             }
         }
     }
@@ -333,7 +337,7 @@ fn a_read_is_answered_within_two_seconds_and_a_write_within_four() {
     cluster.network.split(&[0], &[1, 2]);
     for (line, most_ms) in [("get key", 2000), ("mg key v", 2000), ("set key 0 0 1\r\nv", 4000), ("incr key 1", 4000)] {
         let began = cluster.now_us();
-        let answer = ask(&mut cluster, 0, line);
+        let answer = request(&mut cluster, 0, line);
         assert!(answer.starts_with("SERVER_ERROR quorum not reached"), "{line:?}: {answer}");
         let took_ms = (cluster.now_us() - began) / 1000;
         assert!(took_ms <= most_ms, "{line:?} took {took_ms} ms");
@@ -344,7 +348,7 @@ fn a_read_is_answered_within_two_seconds_and_a_write_within_four() {
 fn sets_go_on_while_a_node_dies_and_no_increment_is_done_twice() {
     for seed in 0..12 {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
-        assert_eq!(ask(&mut cluster, 2, "set count 0 0 1\r\n0"), "STORED");
+        assert_eq!(request(&mut cluster, 2, "set count 0 0 1\r\n0"), "STORED");
         for operation in 0..40 {
             let node = (operation % 2) as usize;
             if operation == 20 {
@@ -368,7 +372,7 @@ fn sets_go_on_while_a_node_dies_and_no_increment_is_done_twice() {
             }
         }
         assert_eq!(counted + in_doubt, 40, "every command is answered");
-        let count: u64 = match ask(&mut cluster, 0, "incr count 0").parse() {
+        let count: u64 = match request(&mut cluster, 0, "incr count 0").parse() {
             Ok(count) => count,
             Err(error) => panic!("{error}"),
         };
@@ -381,18 +385,18 @@ fn what_is_evicted_is_a_miss_and_never_an_older_value() {
     let mut cluster = Cluster::started(ClusterOptions::default(), 4);
     for round in 1..=2 {
         for number in 0..100 {
-            assert_eq!(ask(&mut cluster, number % 3, &format!("set key-{number} 0 0 1\r\n{round}")), "STORED");
+            assert_eq!(request(&mut cluster, number % 3, &format!("set key-{number} 0 0 1\r\n{round}")), "STORED");
         }
     }
     let value = "x".repeat(9000);
     for number in 0..900 {
-        assert_eq!(ask(&mut cluster, number % 3, &format!("set big-{number} 0 0 9000\r\n{value}")), "STORED");
+        assert_eq!(request(&mut cluster, number % 3, &format!("set big-{number} 0 0 9000\r\n{value}")), "STORED");
     }
     assert!(ALL.iter().all(|node| count(&mut cluster, *node, "evictions") > 0), "nothing was evicted");
     let mut missing = 0;
     for number in 0..100 {
         for node in ALL {
-            match ask(&mut cluster, node, &format!("get key-{number}")) {
+            match request(&mut cluster, node, &format!("get key-{number}")) {
                 answer if answer == "END" => missing += 1,
                 answer => assert_eq!(answer, format!("VALUE key-{number} 0 1|2|END")),
             }

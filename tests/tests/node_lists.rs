@@ -14,7 +14,7 @@ fn seconds(count: u64) -> Duration {
 
 /// The version and the list that a node tells.
 fn node_list(cluster: &mut Cluster, node: usize) -> (u32, String) {
-    let answer = cluster.ask(node, "config get cluster");
+    let answer = cluster.call(node, "config get cluster");
     let Some(Response::Text(text)) = &answer else { panic!("node {node}: {answer:?}") };
     let text = String::from_utf8(text.to_vec()).expect("text");
     let mut lines = text.lines().skip(1);

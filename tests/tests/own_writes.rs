@@ -69,7 +69,7 @@ impl Client {
             10 => (format!("gat 2000 {key}"), held),
             _ => (format!("get {key}"), held),
         };
-        let answer = cluster.ask(self.node, &line);
+        let answer = cluster.call(self.node, &line);
         match then {
             Some(value) if !matches!(answer, None | Some(Response::ServerError(_) | Response::Unmet(_))) => {
                 self.known.insert(key.clone(), value);
@@ -85,7 +85,7 @@ impl Client {
     fn read(&mut self, cluster: &mut Cluster, key: String, after: &str) {
         let node = self.node;
         if self.random.random_bool(0.3) {
-            let answer = cluster.ask(node, &format!("mg {key} v"));
+            let answer = cluster.call(node, &format!("mg {key} v"));
             let found = match &answer {
                 Some(Response::Meta(_, value)) => value.as_ref().map(|value| text_of(value)),
                 _ => panic!("mg {key} after {after:?} through node {node}: {answer:?}"),
@@ -96,7 +96,7 @@ impl Client {
         for _ in 0..self.random.random_range(0..4) {
             keys.push(self.key());
         }
-        let answer = cluster.ask(node, &format!("get {}", keys.join(" ")));
+        let answer = cluster.call(node, &format!("get {}", keys.join(" ")));
         let Some(Response::Values { values, .. }) = &answer else {
             panic!("get after {after:?} through node {node}: {answer:?}")
         };
@@ -183,26 +183,26 @@ fn a_client_reads_what_it_wrote_while_a_replica_dies_and_returns() {
 }
 
 #[test]
-fn a_miss_is_asked_of_one_more_copy_and_of_no_third() {
+fn a_miss_queries_one_more_copy_and_no_third() {
     let mut cluster = three_copies(1);
     for number in 0..30 {
         let key = format!("key-{number}");
         let replicas = cluster.replicas_of(0, &key);
-        for asked in 0..NODES {
+        for coordinator in 0..NODES {
             let before = cluster.read_messages();
             assert!(
-                matches!(cluster.ask(asked, &format!("get {key}")), Some(Response::Values { values, .. }) if values.is_empty())
+                matches!(cluster.call(coordinator, &format!("get {key}")), Some(Response::Values { values, .. }) if values.is_empty())
             );
-            let expected = if replicas.contains(&asked) { 1 } else { 2 };
-            assert_eq!(cluster.read_messages() - before, expected, "{key} through node {asked}");
+            let expected = if replicas.contains(&coordinator) { 1 } else { 2 };
+            assert_eq!(cluster.read_messages() - before, expected, "{key} through node {coordinator}");
         }
         // What only one copy has is found through any node that asks it first or next.
-        assert_eq!(cluster.ask(replicas[0], &format!("set {key} 0 0 1\r\nv")), Some(Response::Stored));
+        assert_eq!(cluster.call(replicas[0], &format!("set {key} 0 0 1\r\nv")), Some(Response::Stored));
         cluster.run_for(ms(10));
         let before = cluster.read_messages();
-        for asked in replicas {
+        for coordinator in replicas {
             assert!(
-                matches!(cluster.ask(asked, &format!("get {key}")), Some(Response::Values { values, .. }) if values.len() == 1)
+                matches!(cluster.call(coordinator, &format!("get {key}")), Some(Response::Values { values, .. }) if values.len() == 1)
             );
         }
         assert_eq!(cluster.read_messages(), before, "an item that is here is asked of nobody");
@@ -218,9 +218,9 @@ fn a_miss_waits_a_tenth_of_a_second_at_most_for_a_copy_that_is_silent() {
         for number in 0..60 {
             let key = format!("key-{number}");
             let replicas = cluster.replicas_of((silent + 1) % NODES, &key);
-            let asked = replicas.iter().copied().find(|replica| *replica != silent).expect("there are two");
+            let coordinator = replicas.iter().copied().find(|replica| *replica != silent).expect("there are two");
             let begun_us = cluster.now_us();
-            let answer = cluster.ask(asked, &format!("get {key}"));
+            let answer = cluster.call(coordinator, &format!("get {key}"));
             assert!(matches!(&answer, Some(Response::Values { values, .. }) if values.is_empty()), "{answer:?}");
             assert!(cluster.now_us() - begun_us <= 102_000, "{key}: {} us", cluster.now_us() - begun_us);
         }
@@ -237,18 +237,18 @@ fn what_the_first_replica_lacks_is_read_and_deleted_at_the_other() {
         let rest: Vec<usize> = (0..NODES).filter(|node| *node != replicas[0]).collect();
         cluster.network.split(&[replicas[0]], &rest);
         cluster.run_for(ms(700));
-        assert_eq!(cluster.ask(others[0], &format!("set {key} 0 0 1\r\nv")), Some(Response::Stored), "seed {seed}");
+        assert_eq!(cluster.call(others[0], &format!("set {key} 0 0 1\r\nv")), Some(Response::Stored), "seed {seed}");
         cluster.network.heal();
         // It is heard again, and nothing has told it yet what it missed.
         cluster.run_for(ms(150));
-        let found = |cluster: &mut Cluster, node: usize| match cluster.ask(node, &format!("get {key}")) {
+        let found = |cluster: &mut Cluster, node: usize| match cluster.call(node, &format!("get {key}")) {
             Some(Response::Values { values, .. }) => values.len(),
             answer => panic!("seed {seed}: {answer:?}"),
         };
         for node in [others[1], replicas[0]] {
             assert_eq!(found(&mut cluster, node), 1, "seed {seed}, node {node}");
         }
-        assert_eq!(cluster.ask(others[1], &format!("delete {key}")), Some(Response::Deleted), "seed {seed}");
+        assert_eq!(cluster.call(others[1], &format!("delete {key}")), Some(Response::Deleted), "seed {seed}");
         assert_eq!(found(&mut cluster, others[1]), 0, "seed {seed}");
         cluster.run_for(ms(2_000));
         for node in 0..NODES {

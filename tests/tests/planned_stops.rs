@@ -31,11 +31,11 @@ fn filled(options: ClusterOptions) -> Cluster {
 
 fn set(cluster: &mut Cluster, node: usize, key: &str, word: &str) {
     let line = format!("set {key} 0 0 {VALUE_BYTES}\r\n{word:VALUE_BYTES$}");
-    assert_eq!(cluster.ask(node, &line), Some(Response::Stored));
+    assert_eq!(cluster.call(node, &line), Some(Response::Stored));
 }
 
 fn get(cluster: &mut Cluster, node: usize, key: &str) -> Option<String> {
-    let Some(Response::Values { values, .. }) = cluster.ask(node, &format!("get {key}")) else { panic!("{key}") };
+    let Some(Response::Values { values, .. }) = cluster.call(node, &format!("get {key}")) else { panic!("{key}") };
     values.first().map(|(_, item)| String::from_utf8_lossy(&item.value).trim().to_owned())
 }
 
@@ -73,10 +73,10 @@ fn copied(cluster: &mut Cluster, node: usize) -> u64 {
 #[test]
 fn a_member_keeps_its_items_and_fetches_only_what_has_changed_whatever_its_clock_and_address() {
     let mut cluster = filled(options(3));
-    assert_eq!(cluster.ask(0, "set minutes 0 600 1\r\nx"), Some(Response::Stored));
+    assert_eq!(cluster.call(0, "set minutes 0 600 1\r\nx"), Some(Response::Stored));
     stop(&mut cluster, &[2]);
     set(&mut cluster, 0, "k0", "new");
-    assert_eq!(cluster.ask(0, "delete k1"), Some(Response::Deleted));
+    assert_eq!(cluster.call(0, "delete k1"), Some(Response::Deleted));
     set(&mut cluster, 0, "k2", "new");
     [0, 1].into_iter().for_each(|node| evict(&cluster, node, "k2"));
     // Without the hints, only recovery can tell the member.
@@ -110,7 +110,7 @@ fn a_whole_cluster_returns_warm_with_any_number_of_copies() {
 fn a_prefix_flush_outlasts_a_stop_of_the_whole_cluster() {
     let mut cluster = filled(options(3));
     stop(&mut cluster, &[2]);
-    assert_eq!(cluster.ask(0, "flush_prefix k1"), Some(Response::Ok));
+    assert_eq!(cluster.call(0, "flush_prefix k1"), Some(Response::Ok));
     stop(&mut cluster, &[0, 1]);
     start(&mut cluster, &ALL);
     let flushed = (0..KEYS).filter(|key| key.to_string().starts_with('1')).count();
@@ -166,7 +166,7 @@ fn a_saved_copy_is_dropped_if_the_other_replica_has_lost_its_tombstones() {
     let mut cluster = filled(options(2));
     let [saves, crashes] = cluster.replicas_of(0, "k0")[..] else { panic!("two replicas") };
     stop(&mut cluster, &[saves]);
-    assert_eq!(cluster.ask(crashes, "delete k0"), Some(Response::Deleted));
+    assert_eq!(cluster.call(crashes, "delete k0"), Some(Response::Deleted));
     cluster.crash(crashes);
     cluster.start(crashes);
     assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.shared(crashes).unwrap().is_synced()));

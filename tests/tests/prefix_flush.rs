@@ -18,17 +18,17 @@ fn options() -> ClusterOptions {
 
 fn write_keys(cluster: &mut Cluster, node: usize, prefix: &str) {
     for key in 0..KEYS {
-        assert_eq!(cluster.ask(node, &format!("set {prefix}{key} 0 0 1\r\n5")), Some(Response::Stored));
+        assert_eq!(cluster.call(node, &format!("set {prefix}{key} 0 0 1\r\n5")), Some(Response::Stored));
     }
 }
 
 fn found(cluster: &mut Cluster, node: usize, prefix: &str) -> usize {
     let is_hit = |answer| matches!(answer, Some(Response::Values { values, .. }) if !values.is_empty());
-    (0..KEYS).filter(|key| is_hit(cluster.ask(node, &format!("get {prefix}{key}")))).count()
+    (0..KEYS).filter(|key| is_hit(cluster.call(node, &format!("get {prefix}{key}")))).count()
 }
 
 fn flush(cluster: &mut Cluster, node: usize, prefix: &str) -> Result<(), String> {
-    match cluster.ask(node, &format!("flush_prefix {prefix}")) {
+    match cluster.call(node, &format!("flush_prefix {prefix}")) {
         Some(Response::Ok) => Ok(()),
         Some(Response::ServerError(reason) | Response::Unmet(reason)) => Err(reason),
         answer => panic!("{answer:?}"),
@@ -73,7 +73,7 @@ fn a_leader_that_was_cut_off_does_not_count_on_from_a_flushed_number() {
         cluster.network.heal();
         cluster.run_for(Duration::from_millis(pause_ms));
         for key in 0..KEYS {
-            let answer = cluster.ask(0, &format!("incr count:{key} 1"));
+            let answer = cluster.call(0, &format!("incr count:{key} 1"));
             assert!(matches!(answer, Some(Response::NotFound | Response::Unmet(_))), "seed {seed}: {answer:?}");
         }
     }
@@ -95,7 +95,7 @@ fn a_prefix_flush_ends_only_after_a_node_that_was_away_has_it() {
     write_keys(&mut cluster, 0, "old:");
     cluster.network.split(&[2], &[0, 1]);
     write_keys(&mut cluster, 0, "old:hinted:");
-    assert_eq!(cluster.ask(2, "set fast:0 0 0 1\r\nv"), Some(Response::Stored));
+    assert_eq!(cluster.call(2, "set fast:0 0 0 1\r\nv"), Some(Response::Stored));
     cluster.run_for(Duration::from_millis(500));
     assert_eq!((flush(&mut cluster, 0, "old:"), flush(&mut cluster, 1, "fast:")), (Ok(()), Ok(())));
     cluster.run_for(3 * RETENTION);
@@ -200,7 +200,7 @@ fn a_full_table_refuses_new_prefixes_until_a_wider_flush_makes_space() {
     assert_eq!(flush(&mut cluster, 2, "0:0:"), Ok(()), "a pending prefix needs no further row");
     assert_eq!(flush(&mut cluster, 2, "0:"), Ok(()));
     assert_eq!(stats(&mut cluster, "flush_prefixes"), [PREFIXES_MAX as u64 / 2 + 1; 3]);
-    assert_eq!(cluster.ask(0, "flush_all"), Some(Response::Ok));
+    assert_eq!(cluster.call(0, "flush_all"), Some(Response::Ok));
     assert_eq!(stats(&mut cluster, "flush_prefixes"), [0; 3]);
 }
 

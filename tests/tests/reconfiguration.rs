@@ -33,13 +33,13 @@ fn options(nodes: usize, replicas: u8) -> ClusterOptions {
 
 fn set_all(cluster: &mut Cluster, node: usize, value: char) {
     for key in 0..KEYS {
-        assert_eq!(cluster.ask(node, &format!("set key-{key} 0 0 1\r\n{value}")), Some(Response::Stored));
+        assert_eq!(cluster.call(node, &format!("set key-{key} 0 0 1\r\n{value}")), Some(Response::Stored));
     }
 }
 
 fn count(cluster: &mut Cluster, node: usize, value: char) -> usize {
     let has = |key: &usize| {
-        let answer = cluster.ask(node, &format!("get key-{key}"));
+        let answer = cluster.call(node, &format!("get key-{key}"));
         matches!(answer, Some(Response::Values { values, .. }) if values.iter().any(|(_, item)| item.value[..] == [value as u8]))
     };
     (0..KEYS).filter(has).count()

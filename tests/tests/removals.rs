@@ -19,11 +19,11 @@ fn filled(nodes: usize, replicas: u8) -> Cluster {
 }
 
 fn stores(cluster: &mut Cluster, node: usize, key: &str) -> bool {
-    cluster.ask(node, &format!("set {key} 0 0 1\r\nx")) == Some(Response::Stored)
+    cluster.call(node, &format!("set {key} 0 0 1\r\nx")) == Some(Response::Stored)
 }
 
 fn finds(cluster: &mut Cluster, node: usize, key: &str) -> bool {
-    matches!(cluster.ask(node, &format!("get {key}")), Some(Response::Values { values, .. }) if !values.is_empty())
+    matches!(cluster.call(node, &format!("get {key}")), Some(Response::Values { values, .. }) if !values.is_empty())
 }
 
 fn hits(cluster: &mut Cluster, node: usize) -> usize {

@@ -36,11 +36,11 @@ fn sum(cluster: &mut Cluster, name: &str) -> u64 {
 
 fn set(cluster: &mut Cluster, node: usize, key: &str, value: &str) {
     let line = format!("set {key} 0 0 {}\r\n{value}", value.len());
-    assert_eq!(cluster.ask(node, &line), Some(Response::Stored), "{key}");
+    assert_eq!(cluster.call(node, &line), Some(Response::Stored), "{key}");
 }
 
 fn value(cluster: &mut Cluster, node: usize, key: &str) -> Option<String> {
-    match cluster.ask(node, &format!("get {key}")) {
+    match cluster.call(node, &format!("get {key}")) {
         Some(Response::Values { values, .. }) => {
             values.first().map(|(_, item)| String::from_utf8_lossy(&item.value).into_owned())
         }
@@ -61,7 +61,7 @@ fn miss_writes(cluster: &mut Cluster, lonely: usize) {
         let (through, key) = (others[key % 2], format!("key-{key}"));
         match key.len() % 2 {
             0 => set(cluster, through, &key, "new"),
-            _ => assert_eq!(cluster.ask(through, &format!("delete {key}")), Some(Response::Deleted), "{key}"),
+            _ => assert_eq!(cluster.call(through, &format!("delete {key}")), Some(Response::Deleted), "{key}"),
         }
         set(cluster, through, &format!("more-{key}"), "new");
     }
@@ -193,7 +193,7 @@ fn frames_that_vanish_leave_no_difference_behind() {
         for key in 0..300 {
             let line = format!("set key-{} 0 0 3\r\n{key:03}", key % 100);
             // In doubt is an answer, too.
-            cluster.ask(key % 3, &line);
+            cluster.call(key % 3, &line);
         }
         cluster.network.weather = Weather::fair();
         assert!(
@@ -218,7 +218,7 @@ fn a_deleted_key_does_not_return_from_a_replica_that_missed_the_delete() {
         cluster.network.split(&[lonely], &others);
         cluster.run_for(seconds(2));
         for key in 0..40 {
-            assert_eq!(cluster.ask(others[key % 2], &format!("delete key-{key}")), Some(Response::Deleted));
+            assert_eq!(cluster.call(others[key % 2], &format!("delete key-{key}")), Some(Response::Deleted));
         }
         cluster.network.heal();
         cluster.run_for(seconds(10));
@@ -248,8 +248,8 @@ fn while_copies_evict_nothing_travels_twice_and_comparing_settles() {
             for key in 0..300 {
                 set(&mut cluster, key % 3, &format!("fast:{round}-{key}"), &long);
                 // What is read stays longer: at level one, so here only.
-                cluster.ask(key % 3, &format!("get fast:{round}-{}", key / 2));
-                cluster.ask(key % 3, &format!("get fast:{round}-{}", key / 2));
+                cluster.call(key % 3, &format!("get fast:{round}-{}", key / 2));
+                cluster.call(key % 3, &format!("get fast:{round}-{}", key / 2));
             }
             cluster.network.split(&[lonely], &others);
             cluster.run_for(seconds(2));

@@ -50,11 +50,11 @@ fn whole(cluster: &mut Cluster, nodes: &[usize]) {
 
 fn set(cluster: &mut Cluster, node: usize, key: &str, value: usize) -> Option<Response> {
     let value = value.to_string();
-    cluster.ask(node, &format!("set {key} 0 0 {}\r\n{value}", value.len()))
+    cluster.call(node, &format!("set {key} 0 0 {}\r\n{value}", value.len()))
 }
 
 fn get(cluster: &mut Cluster, node: usize, key: &str) -> Option<usize> {
-    match cluster.ask(node, &format!("get {key}")) {
+    match cluster.call(node, &format!("get {key}")) {
         Some(Response::Values { values, .. }) => {
             let (_, item) = values.first()?;
             std::str::from_utf8(&item.value).ok()?.parse().ok()
@@ -91,12 +91,12 @@ struct Load {
     values: Vec<usize>,
     reads_missed: usize,
     writes_failed: usize,
-    asked: usize,
+    requests: usize,
 }
 
 impl Load {
     fn new() -> Self {
-        Self { next: 0, values: (0..KEYS).collect(), reads_missed: 0, writes_failed: 0, asked: 0 }
+        Self { next: 0, values: (0..KEYS).collect(), reads_missed: 0, writes_failed: 0, requests: 0 }
     }
 
     fn run(&mut self, cluster: &mut Cluster, through: &[usize], until: impl Fn(&Cluster) -> bool, within: Duration) {
@@ -105,7 +105,7 @@ impl Load {
             assert!(cluster.now_us() < end, "still not after {within:?}");
             let (key, node) = (self.next * 7919 % KEYS, through[self.next % through.len()]);
             self.next += 1;
-            self.asked += 1;
+            self.requests += 1;
             let name = name_of(key);
             if self.next.is_multiple_of(3) {
                 let value = KEYS + self.next;
@@ -156,8 +156,8 @@ fn rolling_restart_keeps_all(replicas: u8) {
             let settled = |cluster: &Cluster| cluster.shared(node).is_some_and(|shared| shared.is_settled());
             load.run(&mut cluster, &others, settled, seconds(60));
         }
-        let Load { asked, reads_missed, writes_failed, .. } = load;
-        assert_eq!((reads_missed, writes_failed), (0, 0), "of {asked}");
+        let Load { requests: coordinator, reads_missed, writes_failed, .. } = load;
+        assert_eq!((reads_missed, writes_failed), (0, 0), "of {coordinator}");
         whole(&mut cluster, &ALL);
         load.check(&mut cluster, &ALL);
     });

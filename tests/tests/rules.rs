@@ -51,7 +51,7 @@ fn in_touch(cluster: &mut Cluster) {
 }
 
 fn set(cluster: &mut Cluster, node: usize, key: &str, value: &str) -> Option<Response> {
-    cluster.ask(node, &format!("set {key} 0 0 {}\r\n{value}", value.len()))
+    cluster.call(node, &format!("set {key} 0 0 {}\r\n{value}", value.len()))
 }
 
 /// What a read shows.
@@ -64,7 +64,7 @@ enum Seen {
 }
 
 fn get(cluster: &mut Cluster, node: usize, key: &str) -> Seen {
-    match cluster.ask(node, &format!("get {key}")) {
+    match cluster.call(node, &format!("get {key}")) {
         Some(Response::Values { values, .. }) => values
             .first()
             .map_or(Seen::Nothing, |(_, item)| Seen::Value(String::from_utf8_lossy(&item.value).into_owned())),
@@ -107,7 +107,7 @@ fn a_new_leader_sees_what_one_other_replica_holds() {
         cluster.crash(first);
         cluster.run_for(seconds(1));
         // The second home orders from now on, and only the third has the value.
-        assert_eq!(cluster.ask(second, &format!("append {key} 0 0 1\r\nb")), Some(Response::Stored));
+        assert_eq!(cluster.call(second, &format!("append {key} 0 0 1\r\nb")), Some(Response::Stored));
         assert_eq!(get(cluster, third, key), holds("ab"));
         cluster.start(first);
     });
@@ -116,14 +116,14 @@ fn a_new_leader_sees_what_one_other_replica_holds() {
 #[test]
 fn a_deposed_leader_denies_nothing_that_is_there() {
     for_keys(&without_hints(), |cluster, key, [first, second, third]| {
-        assert_eq!(cluster.ask(first, &format!("touch {key} 0")), Some(Response::NotFound));
+        assert_eq!(cluster.call(first, &format!("touch {key} 0")), Some(Response::NotFound));
         cluster.network.split(&[first], &[second, third]);
         cluster.run_for(seconds(1));
         assert_eq!(set(cluster, second, key, "a"), Some(Response::Stored));
         cluster.network.heal();
         in_touch(cluster);
         // It does not know yet that its term is over.
-        let answer = cluster.ask(first, &format!("touch {key} 0"));
+        let answer = cluster.call(first, &format!("touch {key} 0"));
         assert!(answer == Some(Response::Touched) || is_in_doubt(&answer), "{answer:?}");
     });
 }
@@ -136,22 +136,22 @@ fn neighbour_of(key: &str) -> String {
 }
 
 #[test]
-fn a_deposed_leader_that_has_to_look_asks_its_successor() {
+fn a_deposed_leader_that_has_to_look_queries_its_successor() {
     for_keys(&without_hints(), |cluster, key, [first, second, third]| {
         // The copies of the partition differ, so who takes it over has to look at each key.
         cluster.network.split(&[third], &[first, second]);
         let alone = format!("ms {} 1 Lone\r\nn", neighbour_of(key));
-        assert!(cluster.ask(third, &alone).and_then(|answer| MetaAnswer::read(&answer)).is_some());
+        assert!(cluster.call(third, &alone).and_then(|answer| MetaAnswer::read(&answer)).is_some());
         cluster.network.heal();
         in_touch(cluster);
-        assert_eq!(cluster.ask(first, &format!("touch {key} 0")), Some(Response::NotFound));
+        assert_eq!(cluster.call(first, &format!("touch {key} 0")), Some(Response::NotFound));
         cluster.network.split(&[first], &[second, third]);
         cluster.run_for(seconds(1));
         assert_eq!(set(cluster, second, key, "a"), Some(Response::Stored));
         cluster.network.heal();
         in_touch(cluster);
         let begun_us = cluster.now_us();
-        assert_eq!(cluster.ask(first, &format!("append {key} 0 0 1\r\nb")), Some(Response::Stored));
+        assert_eq!(cluster.call(first, &format!("append {key} 0 0 1\r\nb")), Some(Response::Stored));
         let took_ms = (cluster.now_us() - begun_us) / 1000;
         assert!(took_ms < 30, "it took {took_ms} ms to hear of a term that both other homes know");
     });
@@ -160,7 +160,7 @@ fn a_deposed_leader_that_has_to_look_asks_its_successor() {
 #[test]
 fn a_replica_that_is_looked_at_takes_nothing_of_earlier_terms() {
     for_keys(&without_hints(), |cluster, key, [first, second, third]| {
-        assert_eq!(cluster.ask(first, &format!("touch {key} 0")), Some(Response::NotFound));
+        assert_eq!(cluster.call(first, &format!("touch {key} 0")), Some(Response::NotFound));
         // The first home orders an add that is still on its way to the third when the second home takes over. The third
         // hears of that only by being looked at, and answers before it has got the add; the answer takes longer than it.
         cluster.take_answers();
@@ -210,7 +210,7 @@ fn a_write_that_is_tried_again_is_ordered_above_its_first_attempt() {
 /// Leaves the first home with memories of a term that is over, the third alone knowing the newer value and the term that
 /// it was written in, and the second home empty. The first and the second hear each other, and nobody hears the third.
 fn forget_a_term(cluster: &mut Cluster, key: &str, [first, second, third]: [usize; 3]) {
-    assert_eq!(cluster.ask(first, &format!("touch {key} 0")), Some(Response::NotFound));
+    assert_eq!(cluster.call(first, &format!("touch {key} 0")), Some(Response::NotFound));
     leave_to_the_third(cluster, key, [first, second, third]);
 }
 
@@ -243,7 +243,7 @@ fn a_recovering_replica_acknowledges_nothing() {
     for_keys(&without_hints(), |cluster, key, replicas| {
         forget_a_term(cluster, key, replicas);
         for line in [format!("touch {key} 0"), format!("set {key} 0 0 1\r\nb")] {
-            let answer = cluster.ask(replicas[0], &line);
+            let answer = cluster.call(replicas[0], &line);
             assert!(is_in_doubt(&answer), "{line} was answered {answer:?} by a leader whose term is over");
         }
     });
@@ -254,11 +254,11 @@ fn a_recovering_replica_promises_nothing() {
     for_keys(&without_hints(), |cluster, key, [first, second, third]| {
         leave_to_the_third(cluster, key, [first, second, third]);
         // Neither the first home nor the empty one has the key: together they would agree that nobody has.
-        let answer = cluster.ask(first, &format!("touch {key} 0"));
+        let answer = cluster.call(first, &format!("touch {key} 0"));
         assert!(is_in_doubt(&answer), "{answer:?}");
         cluster.network.heal();
         whole(cluster, &ALL);
-        assert_eq!(cluster.ask(first, &format!("add {key} 0 0 1\r\nb")), Some(Response::NotStored));
+        assert_eq!(cluster.call(first, &format!("add {key} 0 0 1\r\nb")), Some(Response::NotStored));
         assert_eq!(get(cluster, second, key), holds("a"));
     });
 }
@@ -272,7 +272,7 @@ fn a_recovering_replica_orders_nothing() {
         };
         assert_eq!(set(cluster, second, &key, "a"), Some(Response::Stored));
         // In a term, as whatever depends on the old value.
-        assert_eq!(cluster.ask(second, &format!("append {key} 0 0 1\r\na")), Some(Response::Stored));
+        assert_eq!(cluster.call(second, &format!("append {key} 0 0 1\r\na")), Some(Response::Stored));
         cluster.crash(first);
         cluster.run_for(seconds(1));
         // It has one source of the two that it needs, and has forgotten the term.
@@ -292,7 +292,7 @@ fn a_recovering_replica_orders_nothing() {
 #[test]
 fn recovery_brings_back_what_was_promised() {
     for_keys(&without_hints(), |cluster, key, [first, second, third]| {
-        assert_eq!(cluster.ask(first, &format!("touch {key} 0")), Some(Response::NotFound));
+        assert_eq!(cluster.call(first, &format!("touch {key} 0")), Some(Response::NotFound));
         cluster.network.split(&[first], &[second, third]);
         cluster.run_for(seconds(1));
         assert_eq!(set(cluster, third, key, "a"), Some(Response::Stored));
@@ -390,7 +390,7 @@ fn all_replicas_are_those_of_the_new_set_too() {
         let keys: Vec<String> = (0..KEYS).map(|number| format!("key-{number}")).collect();
         let set_all = |cluster: &mut Cluster, key: &str, value: &str| {
             cluster
-                .ask(0, &format!("ms {key} 1 Lall\r\n{value}"))
+                .call(0, &format!("ms {key} 1 Lall\r\n{value}"))
                 .and_then(|answer| MetaAnswer::read(&answer))
                 .is_some()
         };
@@ -408,7 +408,7 @@ fn all_replicas_are_those_of_the_new_set_too() {
             cluster.run_for(millis(5));
             for key in &acknowledged {
                 let seen =
-                    cluster.ask(joiner, &format!("mg {key} v Lone")).and_then(|answer| MetaAnswer::read(&answer));
+                    cluster.call(joiner, &format!("mg {key} v Lone")).and_then(|answer| MetaAnswer::read(&answer));
                 let value = seen.and_then(|seen| seen.value);
                 assert_ne!(value.as_deref(), Some(&b"a"[..]), "{key}, seed {seed}: what all have taken is not there");
             }
@@ -422,12 +422,12 @@ fn an_item_ends_on_every_copy_at_one_time_however_late_the_copy_came() {
         let [first, _, third] = replicas;
         cluster.freeze(third);
         cluster.run_for(seconds(1));
-        assert_eq!(cluster.ask(first, &format!("set {key} 0 6 1\r\na")), Some(Response::Stored));
+        assert_eq!(cluster.call(first, &format!("set {key} 0 6 1\r\na")), Some(Response::Stored));
         cluster.run_for(millis(2500));
         cluster.thaw(third);
         in_touch(cluster);
         let alone = |cluster: &mut Cluster, node: usize| {
-            let answer = cluster.ask(node, &format!("mg {key} v Lone")).and_then(|answer| MetaAnswer::read(&answer));
+            let answer = cluster.call(node, &format!("mg {key} v Lone")).and_then(|answer| MetaAnswer::read(&answer));
             answer.expect("a home answers by itself").value.is_some()
         };
         assert_eq!(replicas.map(|node| alone(cluster, node)), [true; 3], "after 4 s of 6");
@@ -442,7 +442,7 @@ fn what_has_expired_holds_back_what_it_replaced() {
         assert_eq!(set(cluster, first, key, "a"), Some(Response::Stored));
         cluster.network.split(&[third], &[first, second]);
         cluster.run_for(seconds(1));
-        assert_eq!(cluster.ask(first, &format!("set {key} 0 2 1\r\nb")), Some(Response::Stored));
+        assert_eq!(cluster.call(first, &format!("set {key} 0 2 1\r\nb")), Some(Response::Stored));
         cluster.run_for(seconds(6));
         assert_eq!(get(cluster, second, key), Seen::Nothing, "it has expired");
         // Who has made it is gone before the third can be told.
@@ -501,7 +501,7 @@ fn delete_while_asleep(cluster: &mut Cluster, asleep: usize, through: usize, key
     cluster.freeze(asleep);
     cluster.run_for(seconds(1));
     for key in 0..keys {
-        assert_eq!(cluster.ask(through, &format!("delete key-{key}")), Some(Response::Deleted), "key-{key}");
+        assert_eq!(cluster.call(through, &format!("delete key-{key}")), Some(Response::Deleted), "key-{key}");
     }
     cluster.run_for(sleep);
     cluster.thaw(asleep);
@@ -519,7 +519,7 @@ fn what_was_deleted_does_not_come_back_from_a_replica_that_missed_it() {
         assert_eq!(set(cluster, first, key, "a"), Some(Response::Stored));
         cluster.network.split(&[third], &[first, second]);
         cluster.run_for(seconds(1));
-        assert_eq!(cluster.ask(first, &format!("delete {key}")), Some(Response::Deleted));
+        assert_eq!(cluster.call(first, &format!("delete {key}")), Some(Response::Deleted));
         cluster.crash(first);
         cluster.network.heal();
         cluster.start(first);
@@ -542,7 +542,7 @@ fn writes_of_one_millisecond_have_an_order_that_all_copies_know() {
             cluster.run_for(seconds(1));
             let done = cluster.take_answers();
             assert!(done.len() == sets.len() && done.iter().all(|answer| answer.response == Response::Stored));
-            let copies = replicas.map(|replica| cluster.ask(replica, &format!("mg {key} v Lone")));
+            let copies = replicas.map(|replica| cluster.call(replica, &format!("mg {key} v Lone")));
             let seen = copies.map(|copy| copy.and_then(|answer| MetaAnswer::read(&answer)));
             let last =
                 |copy: &Option<MetaAnswer>| copy.as_ref().is_some_and(|copy| copy.value.as_deref() == Some(b"c"));
@@ -591,7 +591,7 @@ fn what_was_flushed_does_not_come_back_from_a_member_that_missed_it() {
         }
         cluster.freeze(behind);
         cluster.run_for(seconds(8));
-        assert_eq!(cluster.ask(others[0], "flush_all"), Some(Response::Ok));
+        assert_eq!(cluster.call(others[0], "flush_all"), Some(Response::Ok));
         cluster.thaw(behind);
         whole(&mut cluster, &ALL);
         cluster.run_for(seconds(2));
@@ -607,9 +607,9 @@ fn what_was_flushed_does_not_come_back_from_a_member_that_missed_it() {
 fn of_many_readers_of_a_stale_item_one_wins_whoever_orders() {
     for_keys(&ClusterOptions::default(), |cluster, key, [first, second, third]| {
         assert_eq!(set(cluster, first, key, "a"), Some(Response::Stored));
-        assert!(cluster.ask(second, &format!("md {key} I")).is_some());
+        assert!(cluster.call(second, &format!("md {key} I")).is_some());
         let read = |cluster: &mut Cluster, node: usize| {
-            let answer = cluster.ask(node, &format!("mg {key} v")).and_then(|answer| MetaAnswer::read(&answer));
+            let answer = cluster.call(node, &format!("mg {key} v")).and_then(|answer| MetaAnswer::read(&answer));
             answer.is_some_and(|answer| answer.won)
         };
         let mut won = 0;

@@ -30,13 +30,13 @@ fn state_of(cluster: &Cluster, viewer: usize, member: usize) -> &'static str {
 fn write_keys(cluster: &mut Cluster, count: usize) {
     for key in 0..count {
         let line = format!("set key-{key} 0 0 3\r\n{:03}", key % 1000);
-        assert_eq!(cluster.ask(key % 3, &line), Some(Response::Stored), "key {key}");
+        assert_eq!(cluster.call(key % 3, &line), Some(Response::Stored), "key {key}");
     }
     cluster.run_for(seconds(2));
 }
 
 fn count_keys(cluster: &mut Cluster, node: usize, count: usize) -> usize {
-    let found = |cluster: &mut Cluster, key: usize| match cluster.ask(node, &format!("get key-{key}")) {
+    let found = |cluster: &mut Cluster, key: usize| match cluster.call(node, &format!("get key-{key}")) {
         Some(Response::Values { values, .. }) => {
             values.first().is_some_and(|(_, item)| item.value == format!("{:03}", key % 1000).as_bytes())
         }
@@ -49,9 +49,9 @@ fn count_keys(cluster: &mut Cluster, node: usize, count: usize) -> usize {
 fn assert_serves(cluster: &mut Cluster, nodes: &[usize]) {
     for writer in nodes {
         let line = format!("set proof-{writer} 0 0 1\r\n{writer}");
-        assert_eq!(cluster.ask(*writer, &line), Some(Response::Stored), "write through node {writer}");
+        assert_eq!(cluster.call(*writer, &line), Some(Response::Stored), "write through node {writer}");
         for reader in nodes {
-            match cluster.ask(*reader, &format!("get proof-{writer}")) {
+            match cluster.call(*reader, &format!("get proof-{writer}")) {
                 Some(Response::Values { values, .. }) if values.len() == 1 => {}
                 answer => panic!("node {reader} does not see what was written through {writer}: {answer:?}"),
             }
@@ -244,10 +244,10 @@ fn hints_over_their_limit_are_dropped_and_counted_and_no_write_fails() {
         cluster.run_for(seconds(7));
         for key in 0..60 {
             let line = format!("set key-{key} 0 0 3\r\n{key:03}");
-            assert_eq!(cluster.ask(key % 2, &line), Some(Response::Stored), "key {key}");
+            assert_eq!(cluster.call(key % 2, &line), Some(Response::Stored), "key {key}");
         }
         cluster.run_for(seconds(2));
-        let stat = |cluster: &mut Cluster, name: &str| match cluster.ask(0, "stats") {
+        let stat = |cluster: &mut Cluster, name: &str| match cluster.call(0, "stats") {
             Some(Response::Stats(lines)) => {
                 lines.iter().find(|(line, _)| line == name).map_or(0, |(_, value)| value.parse::<u64>().unwrap_or(0))
             }
@@ -339,12 +339,12 @@ fn flush_all_through_any_node_empties_all_and_what_comes_after_lives() {
     for_seeds(10, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         write_keys(&mut cluster, 30);
-        assert_eq!(cluster.ask((seed % 3) as usize, "flush_all"), Some(Response::Ok));
+        assert_eq!(cluster.call((seed % 3) as usize, "flush_all"), Some(Response::Ok));
         let line = "set after 0 0 1\r\nx";
-        assert_eq!(cluster.ask((seed as usize + 1) % 3, line), Some(Response::Stored));
+        assert_eq!(cluster.call((seed as usize + 1) % 3, line), Some(Response::Stored));
         for node in ALL {
             assert_eq!(count_keys(&mut cluster, node, 30), 0);
-            match cluster.ask(node, "get after") {
+            match cluster.call(node, "get after") {
                 Some(Response::Values { values, .. }) => assert_eq!(values.len(), 1),
                 answer => panic!("{answer:?}"),
             }
@@ -364,18 +364,18 @@ fn levels_by_key_prefix_decide_what_a_lone_node_can_still_do() {
             Some(Response::Unmet(text)) => text.starts_with("quorum not reached"),
             _ => false,
         };
-        assert!(unmet(cluster.ask(lonely, "set strict 0 0 1\r\nx")), "a quorum of one");
-        assert!(unmet(cluster.ask(lonely, "delete strict")), "a false NOT_FOUND");
-        assert!(unmet(cluster.ask(lonely, "get strict")), "a read without a quorum");
+        assert!(unmet(cluster.call(lonely, "set strict 0 0 1\r\nx")), "a quorum of one");
+        assert!(unmet(cluster.call(lonely, "delete strict")), "a false NOT_FOUND");
+        assert!(unmet(cluster.call(lonely, "get strict")), "a read without a quorum");
         let line = "set fast:key 0 0 1\r\nx";
-        assert_eq!(cluster.ask(lonely, line), Some(Response::Stored), "one replica is enough at level one");
+        assert_eq!(cluster.call(lonely, line), Some(Response::Stored), "one replica is enough at level one");
         assert!(
-            matches!(cluster.ask(lonely, "get fast:key"), Some(Response::Values { values, .. }) if values.len() == 1)
+            matches!(cluster.call(lonely, "get fast:key"), Some(Response::Values { values, .. }) if values.len() == 1)
         );
         cluster.network.heal();
         assert!(cluster.run_until(seconds(30), |cluster| cluster.is_whole(&ALL)), "not whole after the heal");
         cluster.run_for(seconds(2));
-        let seen = cluster.ask(others[0], "get fast:key");
+        let seen = cluster.call(others[0], "get fast:key");
         assert!(
             matches!(seen, Some(Response::Values { values, .. }) if values.len() == 1),
             "the hint has been replayed"
@@ -390,7 +390,7 @@ fn a_set_that_was_passed_over_and_arrives_late_does_not_come_back() {
         // Who leads the key is not known here: all ways of telling the parts are played.
         let (client, leader) = ((seed % 3) as usize, ((seed + 1 + seed / 3 % 2) % 3) as usize);
         let other = 3 - client - leader;
-        assert_eq!(cluster.ask(leader, "set key 0 0 1\r\n0"), Some(Response::Stored));
+        assert_eq!(cluster.call(leader, "set key 0 0 1\r\n0"), Some(Response::Stored));
         cluster.network.weather.delay_min_us = 2_500_000;
         cluster.network.weather.delay_max_us = 2_500_000;
         let late = store(b"1");
@@ -401,15 +401,15 @@ fn a_set_that_was_passed_over_and_arrives_late_does_not_come_back() {
         cluster.network.heal();
         cluster.run_for(Duration::from_millis(200));
         let acknowledged = cluster.take_answers().iter().any(|answer| answer.response == Response::Stored);
-        assert_eq!(cluster.ask(client, "set key 0 0 1\r\n2"), Some(Response::Stored));
+        assert_eq!(cluster.call(client, "set key 0 0 1\r\n2"), Some(Response::Stored));
         if !acknowledged {
             return;
         }
         cluster.crash(other);
         cluster.run_for(Duration::from_millis(300));
-        cluster.ask(leader, "touch key 0");
+        cluster.call(leader, "touch key 0");
         cluster.run_for(seconds(2));
-        match cluster.ask(client, "get key") {
+        match cluster.call(client, "get key") {
             Some(Response::Values { values, .. }) => assert_eq!(values[0].1.value, "2", "an overwritten set is back"),
             answer => panic!("{answer:?}"),
         }
@@ -426,13 +426,13 @@ fn hints_alone_bring_a_replica_what_it_missed() {
         cluster.run_for(seconds(1));
         for key in 0..40 {
             let line = format!("set key-{key} 0 0 3\r\n{key:03}");
-            assert_eq!(cluster.ask(others[key % 2], &line), Some(Response::Stored), "key {key}");
+            assert_eq!(cluster.call(others[key % 2], &line), Some(Response::Stored), "key {key}");
         }
         cluster.run_for(seconds(2));
         cluster.network.heal();
         cluster.run_for(seconds(15));
         // Nobody has read anything: what it holds came by itself.
-        let items = |cluster: &mut Cluster, node: usize| match cluster.ask(node, "stats") {
+        let items = |cluster: &mut Cluster, node: usize| match cluster.call(node, "stats") {
             Some(Response::Stats(lines)) => {
                 lines.iter().find(|(name, _)| name == "curr_items").map(|(_, value)| value.clone()).unwrap_or_default()
             }
@@ -456,7 +456,7 @@ fn a_hint_whose_value_has_gone_hides_no_copy() {
         cluster.run_for(seconds(1));
         for key in 0..60 {
             let line = format!("set key-{key} 0 0 3\r\n{key:03}");
-            assert_eq!(cluster.ask((behind + 1 + key % 4) % 5, &line), Some(Response::Stored), "key {key}");
+            assert_eq!(cluster.call((behind + 1 + key % 4) % 5, &line), Some(Response::Stored), "key {key}");
         }
         // Who leaves reaches the one that is behind only when it is out, and has hints for it, and no values any more.
         cluster.network.heal();
@@ -481,7 +481,7 @@ fn what_a_leaver_held_outlives_a_crash_after_it_left() {
         cluster.run_for(seconds(1));
         for key in 0..60 {
             let line = format!("set key-{key} 0 0 3\r\n{key:03}");
-            assert_eq!(cluster.ask([leaver, steady][key % 2], &line), Some(Response::Stored), "key {key}");
+            assert_eq!(cluster.call([leaver, steady][key % 2], &line), Some(Response::Stored), "key {key}");
         }
         cluster.network.heal();
         assert!(cluster.run_until(seconds(30), |cluster| cluster.is_whole(&ALL)), "not whole after the heal");
@@ -530,7 +530,7 @@ fn store(value: &'static [u8]) -> Command<'static> {
 
 /// Sends one reader's `mg` and returns what it was told.
 fn meta_get(cluster: &mut Cluster, node: usize, line: &str) -> Option<MetaAnswer> {
-    cluster.ask(node, line).and_then(|response| MetaAnswer::read(&response))
+    cluster.call(node, line).and_then(|response| MetaAnswer::read(&response))
 }
 
 #[test]
@@ -540,7 +540,7 @@ fn a_lone_reader_never_has_to_wait_for_another() {
         for round in 0..12 {
             let (reader, deaf_to) = (round % 3, (round + 1 + round / 3 % 2) % 3);
             let key = format!("key-{round}");
-            assert_eq!(cluster.ask(reader, &format!("set {key} 0 0 1\r\nv")), Some(Response::Stored));
+            assert_eq!(cluster.call(reader, &format!("set {key} 0 0 1\r\nv")), Some(Response::Stored));
             let stale = meta_get(&mut cluster, reader, &format!("md {key} I"));
             assert_eq!(stale.map(|answer| answer.code).as_deref(), Some("HD"));
             // Where that node is leader, the lease is given and spread, and only the answer is lost.
@@ -557,9 +557,9 @@ fn a_lone_reader_never_has_to_wait_for_another() {
 #[test]
 fn a_gat_takes_no_lease_from_those_who_can_see_it() {
     let mut cluster = Cluster::started(ClusterOptions::default(), 1);
-    assert_eq!(cluster.ask(0, "set key 0 0 1\r\nv"), Some(Response::Stored));
+    assert_eq!(cluster.call(0, "set key 0 0 1\r\nv"), Some(Response::Stored));
     assert!(meta_get(&mut cluster, 1, "md key I").is_some());
-    assert!(matches!(cluster.ask(2, "gat 100 key"), Some(Response::Values { values, .. }) if values.len() == 1));
+    assert!(matches!(cluster.call(2, "gat 100 key"), Some(Response::Values { values, .. }) if values.len() == 1));
     for (node, won) in [(0, true), (1, false), (2, false)] {
         let answer = meta_get(&mut cluster, node, "mg key v t").expect("an answer");
         assert_eq!((answer.won, answer.lost, answer.stale), (won, !won, true), "node {node}");
@@ -574,7 +574,7 @@ fn sent(response: Option<Response>) -> BytesMut {
 }
 
 #[test]
-fn commands_that_come_together_ask_each_peer_once_and_are_answered_as_if_they_came_alone() {
+fn commands_that_come_together_query_each_peer_once_and_are_answered_as_if_they_came_alone() {
     for_seeds(20, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         write_keys(&mut cluster, 40);
@@ -589,7 +589,7 @@ fn commands_that_come_together_ask_each_peer_once_and_are_answered_as_if_they_ca
         answers.sort_by_key(|answer| answer.operation);
         assert_eq!(answers.len(), lines.len());
         for (answer, line) in answers.into_iter().zip(&lines) {
-            assert_eq!(sent(Some(answer.response)), sent(cluster.ask(0, line)), "{line}");
+            assert_eq!(sent(Some(answer.response)), sent(cluster.call(0, line)), "{line}");
         }
         // One of the peers dies with all questions: each goes to the other.
         cluster.crash(1 + (seed % 2) as usize);
@@ -599,7 +599,7 @@ fn commands_that_come_together_ask_each_peer_once_and_are_answered_as_if_they_ca
         answers.sort_by_key(|answer| answer.operation);
         assert_eq!(answers.len(), lines.len());
         for (answer, line) in answers.into_iter().zip(&lines) {
-            assert_eq!(sent(Some(answer.response)), sent(cluster.ask(0, line)), "{line} with a home less");
+            assert_eq!(sent(Some(answer.response)), sent(cluster.call(0, line)), "{line} with a home less");
         }
     });
 }
@@ -613,16 +613,18 @@ fn the_first_read_of_an_item_says_so_though_a_replica_has_missed_it() {
             for other in (0..3).filter(|node| *node != behind) {
                 cluster.network.cut(other, behind);
             }
-            assert_eq!(cluster.ask((behind + 1) % 3, &format!("set {key} 0 0 1\r\nx")), Some(Response::Stored));
+            assert_eq!(cluster.call((behind + 1) % 3, &format!("set {key} 0 0 1\r\nx")), Some(Response::Stored));
             cluster.network.heal();
             // The home that is behind has heard a word of the others; what it missed is kept for when it is trusted.
             cluster.run_for(Duration::from_millis(150));
-            let Some(Response::Meta(line, None)) = cluster.ask(reader, &format!("mg {key} h")) else { panic!("a hit") };
+            let Some(Response::Meta(line, None)) = cluster.call(reader, &format!("mg {key} h")) else {
+                panic!("a hit")
+            };
             assert_eq!(&line[..], b"HD h0\r\n", "{behind} is behind, {reader} reads");
             cluster.run_for(seconds(5));
         }
         let repaired = |line: &(Cow<'static, str>, String)| line.0 == "read_repairs" && line.1 != "0";
-        let differed = ALL.iter().any(|node| match cluster.ask(*node, "stats") {
+        let differed = ALL.iter().any(|node| match cluster.call(*node, "stats") {
             Some(Response::Stats(lines)) => lines.iter().any(repaired),
             _ => false,
         });

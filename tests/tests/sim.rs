@@ -70,7 +70,7 @@ fn contested_keys_have_one_order_in_stable_clusters_on_the_majoritys_side_and_wi
 }
 
 #[test]
-fn each_lease_is_won_once_whichever_nodes_are_asked_under_faults() {
+fn each_lease_is_won_once_through_any_nodes_under_faults() {
     live("sim leases", number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(6).max(2), lease_through_faults);
 }
 

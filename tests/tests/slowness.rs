@@ -32,13 +32,13 @@ fn stat(cluster: &mut Cluster, node: usize, name: &str) -> u64 {
 }
 
 fn set(cluster: &mut Cluster, node: usize, key: &str) {
-    assert_eq!(cluster.ask(node, &format!("set {key} 0 0 1\r\n1")), Some(Response::Stored), "{key}");
+    assert_eq!(cluster.call(node, &format!("set {key} 0 0 1\r\n1")), Some(Response::Stored), "{key}");
 }
 
 /// Asks one thing, and says how long the answer took.
 fn timed(cluster: &mut Cluster, node: usize, line: &str) -> (Option<Response>, Duration) {
     let begun_us = cluster.now_us();
-    let answer = cluster.ask(node, line);
+    let answer = cluster.call(node, line);
     (answer, Duration::from_micros(cluster.now_us() - begun_us))
 }
 
@@ -187,7 +187,7 @@ fn a_silent_peer_is_avoided_within_half_a_second_and_what_waited_for_it_goes_els
     let slowest = for_seeds(50, |seed| {
         let mut cluster = Cluster::started(options(3), seed);
         let sleeper = seed as usize % 3;
-        let asked = (sleeper + 1) % 3;
+        let coordinator = (sleeper + 1) % 3;
         for key in 0..30 {
             // The one that will be silent orders their writes.
             set(&mut cluster, sleeper, &format!("key-{key}"));
@@ -196,12 +196,15 @@ fn a_silent_peer_is_avoided_within_half_a_second_and_what_waited_for_it_goes_els
         cluster.pause(sleeper);
         let mut slowest = Duration::ZERO;
         for key in 0..30 {
-            let (answer, took) = timed(&mut cluster, asked, &format!("set key-{key} 0 0 1\r\n2"));
+            let (answer, took) = timed(&mut cluster, coordinator, &format!("set key-{key} 0 0 1\r\n2"));
             assert_eq!(answer, Some(Response::Stored));
             slowest = slowest.max(took);
         }
-        assert_eq!(stat(&mut cluster, asked, "peers_avoided"), 1);
-        assert!(cluster.view(asked).expect("it runs").members.iter().all(|row| row.state != "failed"), "not gossip");
+        assert_eq!(stat(&mut cluster, coordinator, "peers_avoided"), 1);
+        assert!(
+            cluster.view(coordinator).expect("it runs").members.iter().all(|row| row.state != "failed"),
+            "not gossip"
+        );
         slowest
     });
     println!("sim: slowest write that waited for a silent peer: {:?}", slowest.iter().max());
@@ -213,29 +216,29 @@ fn a_key_whose_only_replica_is_silent_is_missed_at_once() {
     for_seeds(20, |seed| {
         let mut cluster = Cluster::started(ClusterOptions { replicas: 1, ..options(3) }, seed);
         let sleeper = seed as usize % 3;
-        let asked = (sleeper + 1) % 3;
+        let coordinator = (sleeper + 1) % 3;
         let keys = (0..).map(|number| format!("key-{number}"));
-        let keys: Vec<String> = keys.filter(|key| cluster.replicas_of(asked, key) == [sleeper]).take(8).collect();
-        keys.iter().for_each(|key| set(&mut cluster, asked, key));
+        let keys: Vec<String> = keys.filter(|key| cluster.replicas_of(coordinator, key) == [sleeper]).take(8).collect();
+        keys.iter().for_each(|key| set(&mut cluster, coordinator, key));
         cluster.pause(sleeper);
         let lines = |key: &str| [format!("get {key}"), format!("set {key} 0 0 1\r\n2"), format!("incr {key} 1")];
         // Now it is found out, then it is known to this node, then to all.
         for (wait, limit) in [(ms(0), ms(600)), (ms(200), ms(5)), (seconds(8), ms(5))] {
             cluster.run_for(wait);
             for line in keys.iter().flat_map(|key| lines(key)) {
-                let (answer, took) = timed(&mut cluster, asked, &line);
+                let (answer, took) = timed(&mut cluster, coordinator, &line);
                 assert!(matches!(answer, Some(Response::ServerError(_) | Response::Unmet(_))), "{line}: {answer:?}");
                 assert!(took <= limit, "{line}: {took:?}");
             }
         }
         cluster.resume(sleeper);
         cluster.run_for(seconds(3));
-        keys.iter().for_each(|key| set(&mut cluster, asked, key));
+        keys.iter().for_each(|key| set(&mut cluster, coordinator, key));
     });
 }
 
 #[test]
-fn a_node_ten_times_slower_than_the_others_is_asked_last_and_counts_as_alive() {
+fn a_node_ten_times_slower_than_the_others_is_queried_last_and_counts_as_alive() {
     let figures = for_seeds(20, |seed| {
         let mut cluster = Cluster::started(options(5), seed);
         let slow = seed as usize % 5;
@@ -270,23 +273,23 @@ fn a_node_ten_times_slower_than_the_others_is_asked_last_and_counts_as_alive() {
 fn hedged_reads_cut_the_tail_and_stay_below_a_twentieth() {
     for_seeds(10, |seed| {
         let mut cluster = Cluster::started(ClusterOptions { workers: 1, ..options(5) }, seed);
-        let asked = seed as usize % 5;
-        let mut load = Load::new(&mut cluster, &[asked]);
+        let coordinator = seed as usize % 5;
+        let mut load = Load::new(&mut cluster, &[coordinator]);
         let get = |number: u64| format!("get key-{}", number * 7919 % KEYS);
         cluster.network.weather = Weather { straggler: 0.01, ..Weather::fair() };
         load.run(&mut cluster, seconds(10), get);
-        let (asked_before, hedged_before) = (load.next, stat(&mut cluster, asked, "hedged_reads"));
+        let (sent_before, hedged_before) = (load.next, stat(&mut cluster, coordinator, "hedged_reads"));
         load.run(&mut cluster, seconds(10), get);
-        let hedged = stat(&mut cluster, asked, "hedged_reads") - hedged_before;
+        let hedged = stat(&mut cluster, coordinator, "hedged_reads") - hedged_before;
         assert!(hedged > 20, "{hedged}");
         // Every other read is slow: hedging them all would help nobody.
         cluster.network.weather.straggler = 0.4;
         load.run(&mut cluster, seconds(10), get);
-        let hedged = stat(&mut cluster, asked, "hedged_reads") - hedged_before;
-        let reads = load.next - asked_before;
+        let hedged = stat(&mut cluster, coordinator, "hedged_reads") - hedged_before;
+        let reads = load.next - sent_before;
         // As many as a thread saves up in quiet times come to that.
         assert!(hedged <= reads / 20 + 100, "{hedged} of {reads}");
-        assert!(stat(&mut cluster, asked, "hedges_refused") > 0);
+        assert!(stat(&mut cluster, coordinator, "hedges_refused") > 0);
         cluster.network.weather = Weather::fair();
         let ended = load.end(&mut cluster);
         let (slow, ended) = (slowest(&ended), ended.len());

@@ -11,7 +11,7 @@ use memring_protocol::text::{Response, RingDescription, read_ring_text};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 fn sum(cluster: &mut Cluster, node: usize) -> BTreeMap<String, u64> {
-    let Some(Response::Stats(lines)) = cluster.ask(node, "stats cluster") else { panic!("no sum from node {node}") };
+    let Some(Response::Stats(lines)) = cluster.call(node, "stats cluster") else { panic!("no sum from node {node}") };
     lines.into_iter().map(|(name, value)| (name.into_owned(), value.parse().expect("a number"))).collect()
 }
 
@@ -19,9 +19,9 @@ fn sum(cluster: &mut Cluster, node: usize) -> BTreeMap<String, u64> {
 fn the_sum_counts_each_command_once_and_each_copy_and_names_who_answered() {
     let mut cluster = Cluster::started(ClusterOptions::default(), 11);
     for key in 0..30 {
-        assert_eq!(cluster.ask(key % 3, &format!("set key-{key} 0 0 3\r\nabc")), Some(Response::Stored));
+        assert_eq!(cluster.call(key % 3, &format!("set key-{key} 0 0 3\r\nabc")), Some(Response::Stored));
     }
-    assert!(matches!(cluster.ask(2, "get key-1 nope"), Some(Response::Values { .. })));
+    assert!(matches!(cluster.call(2, "get key-1 nope"), Some(Response::Values { .. })));
     cluster.run_for(Duration::from_secs(2));
     for node in 0..3 {
         let sum = sum(&mut cluster, node);
@@ -39,7 +39,7 @@ fn the_sum_counts_each_command_once_and_each_copy_and_names_who_answered() {
 
 /// The block that `config get` is answered by.
 fn config(cluster: &mut Cluster, node: usize, what: &str) -> String {
-    let Some(Response::Text(text)) = cluster.ask(node, &format!("config get {what}")) else { panic!("no answer") };
+    let Some(Response::Text(text)) = cluster.call(node, &format!("config get {what}")) else { panic!("no answer") };
     let text = String::from_utf8(text.to_vec()).expect("text");
     let (head, rest) = text.split_once("\r\n").expect("a first line");
     let payload = rest.strip_suffix("\r\nEND\r\n").expect("an end");
@@ -75,7 +75,7 @@ fn a_client_that_gets_the_ring_finds_the_replicas_that_do_not_forward() {
         let replicas = placement.replicas_of(Key::copy_from(name.as_bytes()).expect("a key").partition());
         for (node, member) in reported.config.members.iter().enumerate() {
             let before = forwarded(&mut cluster);
-            assert!(matches!(cluster.ask(node, &format!("get {name}")), Some(Response::Values { .. })));
+            assert!(matches!(cluster.call(node, &format!("get {name}")), Some(Response::Values { .. })));
             let is_replica = replicas.contains(&member.slot);
             assert_eq!(forwarded(&mut cluster) - before, u64::from(!is_replica), "{name} asked of {}", member.name);
             strangers += u64::from(!is_replica);

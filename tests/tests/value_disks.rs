@@ -20,11 +20,11 @@ fn ring(replicas: u8, seed: u64) -> Cluster {
 }
 
 fn set(cluster: &mut Cluster, node: usize, key: &str, word: &str) {
-    assert_eq!(cluster.ask(node, &format!("set {key} 0 0 1200\r\n{word:1200}")), Some(Response::Stored));
+    assert_eq!(cluster.call(node, &format!("set {key} 0 0 1200\r\n{word:1200}")), Some(Response::Stored));
 }
 
 fn get(cluster: &mut Cluster, node: usize, key: &str) -> Option<String> {
-    let Some(Response::Values { values, .. }) = cluster.ask(node, &format!("get {key}")) else { panic!("{key}") };
+    let Some(Response::Values { values, .. }) = cluster.call(node, &format!("get {key}")) else { panic!("{key}") };
     values.first().map(|(_, item)| String::from_utf8_lossy(&item.value).trim().to_owned())
 }
 
@@ -56,7 +56,7 @@ fn a_node_that_returns_fetches_only_what_has_changed() {
         cluster.run_for(AWAY);
         for key in 0..10 {
             set(&mut cluster, 0, &format!("k{key}"), "new");
-            assert_eq!(cluster.ask(0, &format!("delete k1{key}")), Some(Response::Deleted));
+            assert_eq!(cluster.call(0, &format!("delete k1{key}")), Some(Response::Deleted));
         }
         cluster.start(2);
         until_whole(&mut cluster);
@@ -111,7 +111,7 @@ fn what_was_flushed_while_a_node_was_away_does_not_come_back_from_its_disk() {
     put_away(&mut cluster);
     cluster.terminate(2, AWAY);
     cluster.run_for(AWAY);
-    assert_eq!(cluster.ask(0, "flush_all"), Some(Response::Ok));
+    assert_eq!(cluster.call(0, "flush_all"), Some(Response::Ok));
     cluster.start(2);
     until_whole(&mut cluster);
     assert_eq!(get(&mut cluster, 2, "fast:key"), None);
@@ -122,7 +122,7 @@ fn a_touch_reaches_all_copies_and_no_disk() {
     let mut cluster = ring(3, 1);
     set(&mut cluster, 0, "all:key", "value");
     put_away(&mut cluster);
-    assert_eq!(cluster.ask(1, "touch all:key 5"), Some(Response::Touched));
+    assert_eq!(cluster.call(1, "touch all:key 5"), Some(Response::Touched));
     assert_eq!(ALL.map(|node| stat(&mut cluster, node, "extstore_objects_read")), [0; 3]);
     assert_eq!(get(&mut cluster, 0, "all:key").as_deref(), Some("value"));
     cluster.run_for(Duration::from_secs(6));
@@ -136,7 +136,7 @@ fn a_delete_reaches_all_copies_whichever_replica_has_evicted_its_own() {
         set(&mut cluster, 0, "all:key", "value");
         cluster.value_files[evicts].suffer(Some(DiskFault::Lost));
         put_away(&mut cluster);
-        assert!(matches!(cluster.ask(0, "delete all:key"), Some(Response::Deleted | Response::NotFound)));
+        assert!(matches!(cluster.call(0, "delete all:key"), Some(Response::Deleted | Response::NotFound)));
         assert_eq!(ALL.map(|node| get(&mut cluster, node, "all:key")), [None, None, None]);
     }
 }
@@ -148,7 +148,7 @@ fn a_read_that_does_not_count_leaves_the_value_on_disk() {
         set(&mut cluster, 0, "key", "value");
         put_away(&mut cluster);
         for node in ALL {
-            let answer = cluster.ask(node, &format!("mg key v u L{level}")).expect("an answer");
+            let answer = cluster.call(node, &format!("mg key v u L{level}")).expect("an answer");
             let value = MetaAnswer::read(&answer).and_then(|answer| answer.value).expect("a hit");
             assert!(value.starts_with(b"value "));
         }
@@ -169,10 +169,10 @@ fn a_rolling_restart_onto_empty_disks_keeps_the_small_items() {
     let mut cluster = Cluster::started(options, 1);
     let large = "x".repeat(4000);
     for key in 0..2000 {
-        assert_eq!(cluster.ask(0, &format!("set large-{key} 0 0 4000\r\n{large}")), Some(Response::Stored));
+        assert_eq!(cluster.call(0, &format!("set large-{key} 0 0 4000\r\n{large}")), Some(Response::Stored));
     }
     for key in 0..200 {
-        assert_eq!(cluster.ask(0, &format!("set small-{key} 0 0 1\r\nx")), Some(Response::Stored));
+        assert_eq!(cluster.call(0, &format!("set small-{key} 0 0 1\r\nx")), Some(Response::Stored));
     }
     for node in ALL {
         cluster.crash(node);
@@ -189,13 +189,13 @@ fn replayed_hints_go_to_the_disk_and_evict_no_small_items() {
     let options = ClusterOptions { value_segments: Some(2048), ..ClusterOptions::default() };
     let mut cluster = Cluster::started(options, 1);
     for key in 0..200 {
-        assert_eq!(cluster.ask(0, &format!("set small-{key} 0 0 1\r\nx")), Some(Response::Stored));
+        assert_eq!(cluster.call(0, &format!("set small-{key} 0 0 1\r\nx")), Some(Response::Stored));
     }
     cluster.run_for(Duration::from_millis(100));
     cluster.freeze(2);
     let large = "x".repeat(4000);
     for key in 0..900 {
-        assert_eq!(cluster.ask(0, &format!("set large-{key} 0 0 4000\r\n{large}")), Some(Response::Stored));
+        assert_eq!(cluster.call(0, &format!("set large-{key} 0 0 4000\r\n{large}")), Some(Response::Stored));
     }
     cluster.thaw(2);
     cluster.run_for(Duration::from_secs(15));

@@ -40,10 +40,10 @@ fn each_zone_has_one_copy_and_a_read_of_one_comes_from_the_readers() {
             let mut zones: Vec<usize> = replicas.iter().map(|replica| zone_of(*replica)).collect();
             zones.sort_unstable();
             assert_eq!(zones, [0, 1, 2], "{key} lies on {replicas:?}");
-            assert!(cluster.ask(replicas[0], &format!("ms {key} 1 Lall\r\na")).is_some());
+            assert!(cluster.call(replicas[0], &format!("ms {key} 1 Lall\r\na")).is_some());
             let reader = (0..NODES).find(|node| !replicas.contains(node)).expect("half of them are no homes");
             let begun_us = cluster.now_us();
-            let answer = cluster.ask(reader, &format!("mg {key} v Lone"));
+            let answer = cluster.call(reader, &format!("mg {key} v Lone"));
             let took_us = cluster.now_us() - begun_us;
             assert!(matches!(&answer, Some(Response::Meta(_, Some(value))) if &value[..] == b"a"), "{answer:?}");
             assert!(took_us < 3_000, "{key}: {took_us} us: from another zone");
@@ -55,14 +55,14 @@ fn each_zone_has_one_copy_and_a_read_of_one_comes_from_the_readers() {
 fn a_zone_that_is_away_is_read_past() {
     let mut cluster = cluster(1);
     for number in 0..20 {
-        assert_eq!(cluster.ask(0, &format!("set key-{number} 0 0 1\r\na")), Some(Response::Stored));
+        assert_eq!(cluster.call(0, &format!("set key-{number} 0 0 1\r\na")), Some(Response::Stored));
     }
     let (away, here): (Vec<usize>, Vec<usize>) = (0..NODES).partition(|node| zone_of(*node) == 1);
     cluster.network.split(&away, &here);
     cluster.run_for(Duration::from_secs(10));
     for number in 0..20 {
         for reader in &here {
-            let answer = cluster.ask(*reader, &format!("get key-{number}"));
+            let answer = cluster.call(*reader, &format!("get key-{number}"));
             assert!(matches!(&answer, Some(Response::Values { values, .. }) if values.len() == 1), "{answer:?}");
         }
     }

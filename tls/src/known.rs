@@ -44,7 +44,7 @@ impl ServerCertVerifier for Known {
         &self,
         certificate: &CertificateDer<'_>,
         between: &[CertificateDer<'_>],
-        asked: &ServerName<'_>,
+        server_name: &ServerName<'_>,
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
@@ -54,12 +54,12 @@ impl ServerCertVerifier for Known {
         let leaf = self.trusted.verify(certificate, between, Usage::Server, now)?;
         match &self.whose {
             Whose::Named(names) => {
-                let is_advertised = !names.iter().any(|name| name == asked);
+                let is_advertised = !names.iter().any(|name| name == server_name);
                 if !(is_advertised && names.iter().any(|name| leaf.verify_name(name).is_ok())) {
-                    leaf.verify_name(asked)?;
+                    leaf.verify_name(server_name)?;
                 }
             }
-            Whose::Peer => Leaf::as_issued(certificate)?.verify_name(asked)?,
+            Whose::Peer => Leaf::as_issued(certificate)?.verify_name(server_name)?,
             Whose::Itself(_) => {}
         }
         Ok(ServerCertVerified::assertion())

@@ -112,8 +112,8 @@ impl Ring {
         let end = std::mem::replace(&mut self.ends[index], next);
         end.piece.into_iter().for_each(|piece| self.buffers.give_back(piece));
         let is_receiving = matches!(end.receive, Receive::Armed | Receive::Retried);
-        let asked = [is_receiving, end.write.is_some(), end.awaits_readable, end.awaits_writable];
-        names.into_iter().zip(asked).filter(|(_, asked)| *asked).for_each(|(name, _)| self.cancel(name));
+        let in_flight = [is_receiving, end.write.is_some(), end.awaits_readable, end.awaits_writable];
+        names.into_iter().zip(in_flight).filter(|(_, in_flight)| *in_flight).for_each(|(name, _)| self.cancel(name));
         if let Some(place) = end.write {
             self.left.insert(names[1], place);
         }

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// Tasks, or threads, that ask.
-const ASKERS: usize = 64;
+const TASKS: usize = 64;
 
 /// Keys that are asked for, one after the other.
 const KEYS: usize = 10_000;
@@ -122,11 +122,11 @@ async fn rate_of_ours(client: &memring_client::Client) -> Result<Rate, Failure> 
     let counts = Arc::new(AtomicBool::new(false));
     let is_over = Arc::new(AtomicBool::new(false));
     let mut tasks = JoinSet::new();
-    for asker in 0..ASKERS {
+    for task in 0..TASKS {
         let (client, counts, is_over) = (client.clone(), Arc::clone(&counts), Arc::clone(&is_over));
         tasks.spawn(async move {
             let mut count = 0u64;
-            let mut number = asker * (KEYS / ASKERS);
+            let mut number = task * (KEYS / TASKS);
             while !is_over.load(Ordering::Relaxed) {
                 number = (number + 1) % KEYS;
                 let value = client.get(key(number)).await?.ok_or("a get missed")?;
@@ -154,9 +154,9 @@ async fn rate_of_ours(client: &memring_client::Client) -> Result<Rate, Failure> 
 fn rate_of_theirs(client: &memcache::Client) -> Result<Rate, Failure> {
     let counts = AtomicBool::new(false);
     let is_over = AtomicBool::new(false);
-    let ask = |asker: usize| {
+    let get = |task: usize| {
         let mut count = 0u64;
-        let mut number = asker * (KEYS / ASKERS);
+        let mut number = task * (KEYS / TASKS);
         while !is_over.load(Ordering::Relaxed) {
             number = (number + 1) % KEYS;
             let value: Vec<u8> = client.get(&key(number)).map_err(|error| error.to_string())?.ok_or("a get missed")?;
@@ -168,7 +168,7 @@ fn rate_of_theirs(client: &memcache::Client) -> Result<Rate, Failure> {
         Ok(count)
     };
     let (sum, took, spent) = std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..ASKERS).map(|asker| scope.spawn(move || ask(asker))).collect();
+        let threads: Vec<_> = (0..TASKS).map(|task| scope.spawn(move || get(task))).collect();
         std::thread::sleep(WARM);
         counts.store(true, Ordering::Relaxed);
         let (began, processor_before) = (Instant::now(), processor());

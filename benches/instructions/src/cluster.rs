@@ -122,13 +122,13 @@ impl Ring {
 
     /// Begins commands as the coordinator takes them from one read of a socket: what they ask goes out together.
     pub(crate) fn begin_together(&mut self, commands: &[Command<'_>]) {
-        self.machines[COORDINATOR].node.hold_asks();
+        self.machines[COORDINATOR].node.hold_queries();
         for command in commands {
             self.pass(STEP);
             let (now, ticket) = (self.now, self.ticket());
             self.machines[COORDINATOR].node.on_request(now, ticket, command, &mut self.effects);
         }
-        self.machines[COORDINATOR].node.release_asks(self.now, &mut self.effects);
+        self.machines[COORDINATOR].node.release_queries(self.now, &mut self.effects);
         self.send();
     }
 
@@ -166,8 +166,8 @@ impl Ring {
         loop {
             let (node, frames) = (&mut self.machines[peer].node, &mut self.there[peer]);
             if let Ok(Some((InPlace::Compare(id, compare), frame_len))) = read_in_place(frames) {
-                let asked = (compare.epoch, compare.noticed);
-                node.on_peer_compare(self.now, link, id, asked, compare.holdings(), &mut self.answers);
+                let header = (compare.epoch, compare.noticed);
+                node.on_peer_compare(self.now, link, id, header, compare.holdings(), &mut self.answers);
                 frames.advance(frame_len);
             } else if let Some(Message::Request(id, request)) = decode(frames) {
                 node.on_peer_request(self.now, link, id, request, &mut self.answers);

@@ -73,12 +73,12 @@ fn answer(ring: &mut Ring, gets: &[Command<'_>], times: usize) {
     let mut questions: Vec<Vec<(usize, Bytes)>> = Vec::new();
     for get in gets {
         ring.begin(get);
-        let asked = peers.clone().map(|peer| (peer, Bytes::copy_from_slice(ring.waiting_for(peer))));
-        questions.push(asked.filter(|(_, frames)| !frames.is_empty()).collect());
+        let requests = peers.clone().map(|peer| (peer, Bytes::copy_from_slice(ring.waiting_for(peer))));
+        questions.push(requests.filter(|(_, frames)| !frames.is_empty()).collect());
         assert_eq!(ring.carry().count(), 1, "all are answered");
     }
-    for asked in questions.iter().cycle().take(times) {
-        for (peer, frames) in asked {
+    for requests in questions.iter().cycle().take(times) {
+        for (peer, frames) in requests {
             assert!(!ring.answer(*peer, frames).is_empty());
         }
     }

@@ -55,7 +55,7 @@ pub(crate) struct Ring {
     requests: [[Way; NODES]; NODES],
     replies: [[Way; NODES]; NODES],
     effects: Vec<Effect>,
-    asked: u64,
+    requested: u64,
     /// Clients that were told STORED so far.
     pub(crate) answered: u64,
 }
@@ -101,7 +101,7 @@ impl Ring {
             requests: ways(),
             replies: ways(),
             effects: Vec::new(),
-            asked: 0,
+            requested: 0,
             answered: 0,
         };
         ring.found();
@@ -156,8 +156,8 @@ impl Ring {
 
     /// A client's command to a node's worker.
     pub(crate) fn request(&mut self, node: usize, command: &Command<'_>) {
-        self.asked += 1;
-        let ticket = Ticket { connection: 1, sequence: self.asked };
+        self.requested += 1;
+        let ticket = Ticket { connection: 1, sequence: self.requested };
         self.places[node].worker.on_request(self.now, ticket, command, &mut self.effects);
         self.perform(node);
     }

@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn belady_lets_go_what_is_asked_for_last() {
+    fn belady_evicts_what_is_requested_last() {
         let requests = [1, 2, 3, 1, 2, 1, 3];
         let mut belady = Belady::new(4, 2, &requests);
         let read = |key: &u32| {

@@ -184,7 +184,7 @@ impl Server {
 
     /// Whether a set is done: a node that has no ring yet answers otherwise.
     fn is_ready(&self) -> bool {
-        let ask = || -> Result<bool> {
+        let probe = || -> Result<bool> {
             let mut stream = self.connect()?;
             stream.set_read_timeout(Some(Duration::from_secs(1)))?;
             if self.is_redis {
@@ -199,7 +199,7 @@ impl Server {
             stream.write_all(b"delete ready noreply\r\n")?;
             Ok(answer == *b"STORED\r\n")
         };
-        ask().unwrap_or(false)
+        probe().unwrap_or(false)
     }
 }
 

@@ -169,11 +169,11 @@ impl Client {
             stored.writes += 1;
             stored.refused += u64::from(self.replies.line(&mut self.stream)? != b"STORED");
         }
-        let (mut hits, mut asked) = (0, keys.iter());
+        let (mut hits, mut requested) = (0, keys.iter());
         while let Some((found, bytes)) = self.replies.value(&mut self.stream)? {
             // Values come in the order of the keys: those passed over are not held.
             loop {
-                match asked.next() {
+                match requested.next() {
                     Some(key) if u64::from(*key) == found => break,
                     Some(key) => miss(*key, missed),
                     None => return Err(Error::other(format!("key {found} was not asked for, or not there"))),
@@ -184,7 +184,7 @@ impl Client {
             }
             hits += 1;
         }
-        asked.for_each(|key| miss(*key, missed));
+        requested.for_each(|key| miss(*key, missed));
         Ok((hits, stored))
     }
 
@@ -311,7 +311,7 @@ mod tests {
     }
 
     /// A client of a server that takes `request` and answers `answer`.
-    fn against<T>(request: &str, answer: &str, ask: impl FnOnce(&mut Client) -> T) -> T {
+    fn against<T>(request: &str, answer: &str, call: impl FnOnce(&mut Client) -> T) -> T {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let address = listener.local_addr().expect("it is bound");
         std::thread::scope(|scope| {
@@ -323,7 +323,7 @@ mod tests {
                 stream.write_all(answer.as_bytes()).expect("the client listens");
             });
             let stream = std::net::TcpStream::connect(address).expect("the server listens");
-            ask(&mut Client::new(stream, Words::Memcached, 100).expect("a socket's options"))
+            call(&mut Client::new(stream, Words::Memcached, 100).expect("a socket's options"))
         })
     }
 

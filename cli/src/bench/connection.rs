@@ -103,7 +103,7 @@ impl Connection {
     }
 
     /// Puts the next request, which was due at a time, behind the others: [`flush`](Self::flush) sends them.
-    pub(super) fn ask(&mut self, due: u64, now: u64) {
+    pub(super) fn enqueue(&mut self, due: u64, now: u64) {
         let request = self.workload.put_next(&mut self.unsent);
         self.replies.expect(request, due, now);
     }

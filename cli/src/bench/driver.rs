@@ -212,7 +212,7 @@ impl Driver {
             match places.clone().find(|&at| self.connections[at].has_room()) {
                 _ if is_too_late => self.recorder.failed(ErrorKind::Unsent, due),
                 Some(at) => {
-                    self.connections[at].ask(due, now);
+                    self.connections[at].enqueue(due, now);
                     self.next_connection = (at + 1) % count;
                 }
                 None if places.clone().any(|at| self.connections[at].is_up()) => break,
@@ -230,7 +230,7 @@ impl Driver {
     /// Sends until the pipeline is full.
     fn fill(&mut self, at: usize, pipeline: usize, now: u64) {
         while self.orders.budget > 0 && self.connections[at].waiting() < pipeline && self.connections[at].has_room() {
-            self.connections[at].ask(now, now);
+            self.connections[at].enqueue(now, now);
             self.spend(now);
         }
         self.connections[at].flush(now, &mut self.recorder);

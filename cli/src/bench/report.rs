@@ -24,7 +24,8 @@ const POINTS_PER_HALF: u32 = 5;
 /// What was asked and what came of it. Other releases read it, too: fields stay as they are.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Report {
-    pub(super) asked: Asked,
+    #[serde(rename = "asked")]
+    pub(super) parameters: Parameters,
     interrupted: bool,
     pub(super) seconds: f64,
     pub(super) operations: u64,
@@ -49,7 +50,7 @@ pub(super) struct Report {
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(super) struct Asked {
+pub(super) struct Parameters {
     pub(super) servers: Vec<String>,
     #[serde(rename = "loop")]
     requests: String,
@@ -111,7 +112,7 @@ impl Report {
         let tally = &total.tally;
         let operations = tally.operations();
         Self {
-            asked: Asked::new(plan),
+            parameters: Parameters::new(plan),
             interrupted,
             seconds: rounded(seconds),
             operations,
@@ -164,14 +165,14 @@ impl Report {
     }
 
     fn write(&self, out: &mut String) -> std::fmt::Result {
-        writeln!(out, "{}\n", self.asked.sentence())?;
+        writeln!(out, "{}\n", self.parameters.sentence())?;
         let ended = if self.interrupted { ", interrupted" } else { "" };
         let (operations, rate) = (self.operations, self.operations_per_second);
         writeln!(out, "{operations} requests in {:.2} s{ended}: {rate:.0} per second", self.seconds)?;
-        let asked_for = self.hits + self.misses;
-        if asked_for > 0 {
-            let percent = self.hits as f64 * 100.0 / asked_for as f64;
-            writeln!(out, "{} gets of {asked_for} keys, hit rate {percent:.2} %; {} sets", self.gets, self.sets)?;
+        let keys_requested = self.hits + self.misses;
+        if keys_requested > 0 {
+            let percent = self.hits as f64 * 100.0 / keys_requested as f64;
+            writeln!(out, "{} gets of {keys_requested} keys, hit rate {percent:.2} %; {} sets", self.gets, self.sets)?;
         } else {
             writeln!(out, "{} sets", self.sets)?;
         }
@@ -203,7 +204,7 @@ impl Report {
     }
 }
 
-impl Asked {
+impl Parameters {
     fn new(plan: &Plan) -> Self {
         let (requests, rate, pipeline) = match plan.requests {
             Loop::Closed { pipeline } => ("closed", None, Some(pipeline)),
@@ -312,10 +313,10 @@ impl Row {
     /// A line of the table.
     fn line(&self) -> String {
         let Self { second, operations, errors, p50_us, p99_us, max_us, .. } = self;
-        let asked_for = self.hits + self.misses;
-        let found = match asked_for {
+        let keys_requested = self.hits + self.misses;
+        let found = match keys_requested {
             0 => "-".to_owned(),
-            _ => format!("{:.1}", self.hits as f64 * 100.0 / asked_for as f64),
+            _ => format!("{:.1}", self.hits as f64 * 100.0 / keys_requested as f64),
         };
         format!("{second:>6}{operations:>11}{found:>9}{errors:>9}{p50_us:>10.1}{p99_us:>10.1}{max_us:>10.1}")
     }

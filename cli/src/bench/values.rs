@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_is_as_long_as_asked_and_hardly_repeats() {
+    fn a_block_has_the_requested_length_and_hardly_repeats() {
         let bytes = block(1001, 1);
         assert_eq!((bytes.len(), block(1001, 1) == bytes, block(0, 1).len()), (1001, true, 0));
         assert!(bytes.iter().collect::<std::collections::BTreeSet<_>>().len() > 200);

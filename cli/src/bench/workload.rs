@@ -129,15 +129,15 @@ mod tests {
 
     #[test]
     fn the_ratio_is_kept() {
-        let (asked, _) = requests(&mix(9, 1, 1), 0, 10_000);
-        let sets = asked.iter().filter(|request| **request == Request::Set).count();
+        let (sent, _) = requests(&mix(9, 1, 1), 0, 10_000);
+        let sets = sent.iter().filter(|request| **request == Request::Set).count();
         assert!((880..1_120).contains(&sets), "{sets}");
         assert!(requests(&mix(1, 0, 1), 0, 100).0.iter().all(|request| *request == Request::Get { keys: 1 }));
         assert!(requests(&mix(0, 1, 1), 0, 100).0.iter().all(|request| *request == Request::Set));
     }
 
     #[test]
-    fn a_connection_always_asks_the_same() {
+    fn a_connection_always_sends_the_same() {
         let mix = mix(1, 1, 3);
         assert_eq!(requests(&mix, 5, 100), requests(&mix, 5, 100));
         assert_ne!(requests(&mix, 5, 100).1, requests(&mix, 6, 100).1);
@@ -145,8 +145,8 @@ mod tests {
 
     #[test]
     fn requests_are_the_protocol_s() {
-        let (asked, out) = requests(&mix(1, 0, 2), 0, 1);
-        assert_eq!(asked, [Request::Get { keys: 2 }]);
+        let (sent, out) = requests(&mix(1, 0, 2), 0, 1);
+        assert_eq!(sent, [Request::Get { keys: 2 }]);
         let line = String::from_utf8_lossy(&out).into_owned();
         let words: Vec<&str> = line.trim_end().split(' ').collect();
         assert_eq!((words.len(), words[0], words[1].len(), &words[1][..9]), (3, "get", 11, "k00000000"), "{line}");

@@ -180,13 +180,13 @@ impl Rotation {
 
     /// What each node of the cluster has read.
     async fn poll_nodes(&self) -> Result<BTreeMap<String, Result<LoadedKeys, String>>, String> {
-        let ask =
+        let fetch_ring =
             async |server: &str| self.servers.connect(server).await?.ring().await.map_err(servers::describe_error);
-        let ring = self.servers.first(ask).await?.ok_or("the node is in no ring yet")?;
+        let ring = self.servers.first(fetch_ring).await?.ok_or("the node is in no ring yet")?;
         let mut loaded = BTreeMap::new();
         for (member, health) in Ring::of(ring, None).members() {
             let answer = match health.client {
-                Some(address) => self.ask(&address.to_string()).await,
+                Some(address) => self.poll_node(&address.to_string()).await,
                 None => Err("its address is not known".to_owned()),
             };
             loaded.insert(member.name.to_string(), answer);
@@ -194,7 +194,7 @@ impl Rotation {
         Ok(loaded)
     }
 
-    async fn ask(&self, address: &str) -> Result<LoadedKeys, String> {
+    async fn poll_node(&self, address: &str) -> Result<LoadedKeys, String> {
         let mut connection: Connection = self.servers.connect(address).await?;
         let stats = connection.stats("tls").await.map_err(servers::describe_error)?;
         let value = |wanted: &str| stats.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str());

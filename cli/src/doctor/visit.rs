@@ -22,15 +22,15 @@ const NODES_MAX: usize = 1000;
 pub(super) async fn all(servers: &Servers) -> Vec<Visit> {
     let mut visits = Vec::new();
     for server in servers.all() {
-        visits.push(Visit { server: server.clone(), report: ask(servers, server).await });
+        visits.push(Visit { server: server.clone(), report: fetch_report(servers, server).await });
     }
     let statuses = || visits.iter().filter_map(|visit| Some(&visit.report.as_ref().ok()?.status));
-    let asked: BTreeSet<&String> = statuses().map(|status| &status.node).collect();
-    let is_new = |member: &&Member| !asked.contains(&member.name) && !member.client.is_empty();
+    let queried: BTreeSet<&String> = statuses().map(|status| &status.node).collect();
+    let is_new = |member: &&Member| !queried.contains(&member.name) && !member.client.is_empty();
     let others = statuses().flat_map(|status| &status.members).filter(is_new);
     let others: BTreeMap<String, bool> = others.map(|member| (member.client.clone(), member.is_down())).collect();
     for (server, is_down) in others.into_iter().take(NODES_MAX) {
-        let report = ask(servers, &server).await;
+        let report = fetch_report(servers, &server).await;
         // A member that is down has its own finding.
         if report.is_ok() || !is_down {
             visits.push(Visit { server, report });
@@ -39,8 +39,8 @@ pub(super) async fn all(servers: &Servers) -> Vec<Visit> {
     visits
 }
 
-async fn ask(servers: &Servers, server: &str) -> Result<Report, String> {
-    let status = status::ask(servers, server).await?;
+async fn fetch_report(servers: &Servers, server: &str) -> Result<Report, String> {
+    let status = status::fetch_status(servers, server).await?;
     let status: Status = serde_json::from_str(&status).map_err(|error| format!("cannot parse the answer: {error}"))?;
     let mut connection = servers.connect(server).await?;
     let settings = connection.stats("settings").await.map_err(servers::describe_error)?.into_iter().collect();

@@ -89,8 +89,8 @@ impl<'a> Peer<'a> {
         if !long.is_empty() && self.clock_ahead_s.is_none() {
             self.clock_ahead_s = Some(self.cache.time(self.place).await? as i64 - (now_ms() / 1000) as i64);
         }
-        let mut long = self.ask(Protocol::Binary, &long, get).await?.into_iter();
-        let mut short = self.ask(Protocol::Any, &short, peek).await?.into_iter();
+        let mut long = self.run_batch(Protocol::Binary, &long, get).await?.into_iter();
+        let mut short = self.run_batch(Protocol::Any, &short, peek).await?.into_iter();
         let answers = keys.iter().filter_map(|key| {
             let answer = if needs_binary_protocol(&key.key) { long.next() } else { short.next() };
             Some(self.found(key, answer?))
@@ -128,7 +128,7 @@ impl<'a> Peer<'a> {
             keys.iter().try_for_each(|key| requests.exists(key))?;
             connection.run(&requests).await
         };
-        let answers = self.ask(Protocol::Any, keys, exists).await?;
+        let answers = self.run_batch(Protocol::Any, keys, exists).await?;
         Ok(answers.iter().map(|answer| *answer != Answer::NotFound).collect())
     }
 
@@ -147,8 +147,8 @@ impl<'a> Peer<'a> {
             items.iter().try_for_each(|carried| requests.add_item(&carried.key, &carried.item, exptime(carried)))?;
             connection.run_binary(&requests).await
         };
-        let mut answers = self.ask(Protocol::Any, &short, add).await?;
-        answers.extend(self.ask(Protocol::Binary, &long, add_binary).await?);
+        let mut answers = self.run_batch(Protocol::Any, &short, add).await?;
+        answers.extend(self.run_batch(Protocol::Binary, &long, add_binary).await?);
         for (carried, answer) in short.iter().chain(&long).zip(answers) {
             match answer {
                 Answer::Stored if carried.exptime(now_ms()).is_none() => tally.gone += 1,
@@ -162,7 +162,7 @@ impl<'a> Peer<'a> {
     }
 
     /// One answer for each request. Requests that fail for a temporary reason are sent again.
-    async fn ask<T>(
+    async fn run_batch<T>(
         &mut self,
         protocol: Protocol,
         requests: &[T],

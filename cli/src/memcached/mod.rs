@@ -28,7 +28,7 @@ use std::process::ExitCode;
 use clap::Command;
 use memring_server::config::{self, Config, SystemUser};
 
-use self::translate::{Asked, Translation, translate};
+use self::translate::{Invocation, Translation, translate};
 use crate::serve;
 
 /// The name under which the binary behaves as memcached.
@@ -73,10 +73,10 @@ pub(crate) fn run(program: &str, arguments: Vec<OsString>) -> ExitCode {
 
 fn start(program: &str, arguments: Vec<OsString>) -> Result<ExitCode, UsageError> {
     let translation = match translate(&readable(arguments)?)? {
-        Asked::Help => return Ok(say(&help::help())),
-        Asked::License => return Ok(say(help::LICENSE)),
-        Asked::Version => return Ok(say(&help::version())),
-        Asked::Serve(translation) => translation,
+        Invocation::Help => return Ok(say(&help::help())),
+        Invocation::License => return Ok(say(help::LICENSE)),
+        Invocation::Version => return Ok(say(&help::version())),
+        Invocation::Serve(translation) => translation,
     };
     let Translation { mut meant, warnings, user, pid_file, repeated, daemon, sasl } = translation;
     if sasl && !meant.iter().any(|meant| meant.option == "auth-file") {

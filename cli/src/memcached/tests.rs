@@ -3,7 +3,7 @@
 
 use memring_server::config::Repeated;
 
-use super::translate::{Asked, Translation, translate};
+use super::translate::{Invocation, Translation, translate};
 use super::*;
 
 /// The options as memcached hands them to getopt_long, a colon behind those with a value.
@@ -16,7 +16,7 @@ fn words(line: &str) -> Vec<String> {
 /// Words are separated by bars, since spaces belong to them.
 fn serve(line: &str) -> Result<Translation, UsageError> {
     match translate(&words(line))? {
-        Asked::Serve(translation) => Ok(translation),
+        Invocation::Serve(translation) => Ok(translation),
         other => panic!("{line}: {other:?}"),
     }
 }
@@ -124,9 +124,9 @@ fn each_option_alone() {
         let translation = serve(line).expect("legal");
         assert_eq!((translation.daemon, translation.repeated), (daemon, Repeated { cas_enabled, backlog, protocol }));
     }
-    for (line, asked) in [("-h", "Help"), ("--help|-q", "Help"), ("-V", "Version"), ("-vi", "License")] {
+    for (line, expected) in [("-h", "Help"), ("--help|-q", "Help"), ("-V", "Version"), ("-vi", "License")] {
         let got = translate(&words(line)).expect("legal");
-        assert_eq!(format!("{got:?}"), asked, "{line}");
+        assert_eq!(format!("{got:?}"), expected, "{line}");
     }
 }
 

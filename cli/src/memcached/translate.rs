@@ -15,7 +15,7 @@ use super::table::Fate;
 
 /// What the arguments ask for.
 #[derive(Debug)]
-pub(super) enum Asked {
+pub(super) enum Invocation {
     Help,
     License,
     Version,
@@ -47,18 +47,18 @@ const THREADS_USUAL_MAX: i64 = 64;
 /// The most workers of `memring serve`.
 const THREADS_MAX: i64 = config::THREADS_MAX as i64;
 
-pub(super) fn translate(arguments: &[String]) -> Result<Asked, UsageError> {
+pub(super) fn translate(arguments: &[String]) -> Result<Invocation, UsageError> {
     let mut reading = Reading::default();
     for found in Options::new(arguments) {
         let found = found?;
         match found.row.letter {
-            'h' => return Ok(Asked::Help),
-            'i' => return Ok(Asked::License),
-            'V' => return Ok(Asked::Version),
+            'h' => return Ok(Invocation::Help),
+            'i' => return Ok(Invocation::License),
+            'V' => return Ok(Invocation::Version),
             _ => reading.read(&found)?,
         }
     }
-    reading.finish().map(Asked::Serve)
+    reading.finish().map(Invocation::Serve)
 }
 
 /// What was read so far.

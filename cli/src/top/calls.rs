@@ -10,7 +10,7 @@ use std::time::Duration;
 use memring_client::{Answer, Connection, Error, Limits, Pipeline};
 use tokio::task::JoinSet;
 
-use super::ask::{About, Ask, Group, Kind, PollResponse, Trouble};
+use super::query::{About, Group, Kind, PollQuery, PollResponse, Trouble};
 use crate::servers::{self, Servers};
 
 /// Of a node itself. It answers at once, or something is wrong.
@@ -21,7 +21,7 @@ const NODE: Limits =
 const CLUSTER: Limits = Limits { deadline: Duration::from_secs(3), answer_bytes_max: 4 * 1024 * 1024, ..NODE };
 
 /// A question with its answer.
-pub(super) type Answered = (Ask, Result<PollResponse, Trouble>);
+pub(super) type Answered = (PollQuery, Result<PollResponse, Trouble>);
 
 /// See the top of the file.
 pub(super) struct Calls {
@@ -38,19 +38,19 @@ impl Calls {
     }
 
     /// Begins to ask.
-    pub(super) fn start(&mut self, ask: Ask) {
-        if ask.about == About::Cluster {
+    pub(super) fn start(&mut self, query: PollQuery) {
+        if query.about == About::Cluster {
             // A round begins. What the last one had no use for leads to nodes that have left.
             self.idle.retain(|_, (_, was_used)| std::mem::take(was_used));
         }
-        let idle = self.idle.remove(&place(&ask)).map(|(connection, _)| connection);
+        let idle = self.idle.remove(&place(&query)).map(|(connection, _)| connection);
         let servers = Arc::clone(&self.servers);
         self.running.spawn(async move {
-            let (response, connection) = match call(&servers, &ask, idle).await {
+            let (response, connection) = match call(&servers, &query, idle).await {
                 Ok((response, connection)) => (Ok(response), Some(connection)),
                 Err(error) => (Err(trouble(error)), None),
             };
-            ((ask, response), connection)
+            ((query, response), connection)
         });
     }
 
@@ -80,27 +80,31 @@ impl Calls {
     }
 }
 
-fn place(ask: &Ask) -> (String, bool) {
-    (ask.address.clone(), ask.about == About::Cluster)
+fn place(query: &PollQuery) -> (String, bool) {
+    (query.address.clone(), query.about == About::Cluster)
 }
 
 /// Asks on the connection of last time, or, if that has ended, on a new one: the server may have started anew.
-async fn call(servers: &Servers, ask: &Ask, idle: Option<Connection>) -> Result<(PollResponse, Connection), Error> {
+async fn call(
+    servers: &Servers,
+    query: &PollQuery,
+    idle: Option<Connection>,
+) -> Result<(PollResponse, Connection), Error> {
     if let Some(mut connection) = idle {
-        match answer(&mut connection, ask).await {
+        match answer(&mut connection, query).await {
             Ok(response) => return Ok((response, connection)),
             Err(Error::Closed | Error::Broken(_)) => {}
             Err(error) => return Err(error),
         }
     }
-    let limits = if ask.about == About::Cluster { CLUSTER } else { NODE };
-    let mut connection = Connection::open_by(&ask.address, limits, &servers.access()).await?;
-    let response = answer(&mut connection, ask).await?;
+    let limits = if query.about == About::Cluster { CLUSTER } else { NODE };
+    let mut connection = Connection::open_by(&query.address, limits, &servers.access()).await?;
+    let response = answer(&mut connection, query).await?;
     Ok((response, connection))
 }
 
-async fn answer(connection: &mut Connection, ask: &Ask) -> Result<PollResponse, Error> {
-    let About::Node(_, groups) = &ask.about else {
+async fn answer(connection: &mut Connection, query: &PollQuery) -> Result<PollResponse, Error> {
+    let About::Node(_, groups) = &query.about else {
         return match connection.status().await {
             Ok(json) => Ok(PollResponse::Cluster(Some(json))),
             Err(Error::Refused(words)) if words == "ERROR" => Ok(PollResponse::Cluster(None)),

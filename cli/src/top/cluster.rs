@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::ask::{About, Ask, Group, PollResponse, Trouble};
 use super::figures::plain;
 use super::node::{Node, Row};
+use super::query::{About, Group, PollQuery, PollResponse, Trouble};
 use super::sources::Sources;
 use super::view::{Member, View};
 
@@ -71,7 +71,7 @@ pub(super) struct Cluster {
     seen_at: Duration,
     nodes: BTreeMap<String, Node>,
     is_due: bool,
-    is_asked: bool,
+    is_pending: bool,
     next_round: Duration,
     /// Totals of this round are not remembered yet.
     is_round_open: bool,
@@ -79,7 +79,7 @@ pub(super) struct Cluster {
     /// The node that is looked into.
     within: Option<String>,
     /// Whether all nodes are asked who uses them.
-    asks_usage: bool,
+    polls_usage: bool,
 }
 
 impl Cluster {
@@ -92,12 +92,12 @@ impl Cluster {
             seen_at: Duration::ZERO,
             nodes: BTreeMap::new(),
             is_due: false,
-            is_asked: false,
+            is_pending: false,
             next_round: Duration::ZERO,
             is_round_open: false,
             history: VecDeque::new(),
             within: None,
-            asks_usage: false,
+            polls_usage: false,
         }
     }
 
@@ -127,48 +127,48 @@ impl Cluster {
     }
 
     /// Asks all nodes who uses them from now on, or no longer.
-    pub(super) fn ask_usage(&mut self, is_wanted: bool) {
-        let begins = is_wanted && !self.asks_usage;
-        self.asks_usage = is_wanted;
+    pub(super) fn set_polls_usage(&mut self, is_wanted: bool) {
+        let begins = is_wanted && !self.polls_usage;
+        self.polls_usage = is_wanted;
         self.nodes.values_mut().for_each(|node| node.is_due |= begins);
     }
 
     /// Whether the nodes are asked who uses them.
-    pub(super) fn asks_usage(&self) -> bool {
-        self.asks_usage
+    pub(super) fn polls_usage(&self) -> bool {
+        self.polls_usage
     }
 
     /// What to ask now: of each server one question at a time.
-    pub(super) fn next_asks(&mut self) -> Vec<Ask> {
-        let mut asks = Vec::new();
-        if self.is_due && !self.is_asked {
-            (self.is_due, self.is_asked) = (false, true);
-            asks.push(Ask { about: About::Cluster, address: self.sources.current().to_owned() });
+    pub(super) fn next_queries(&mut self) -> Vec<PollQuery> {
+        let mut queries = Vec::new();
+        if self.is_due && !self.is_pending {
+            (self.is_due, self.is_pending) = (false, true);
+            queries.push(PollQuery { about: About::Cluster, address: self.sources.current().to_owned() });
         }
-        for (name, node) in self.nodes.iter_mut().filter(|(_, node)| node.is_due && !node.is_asked) {
+        for (name, node) in self.nodes.iter_mut().filter(|(_, node)| node.is_due && !node.is_pending) {
             node.is_due = false;
             let Some((address, is_door)) = node.address() else { continue };
             let within = WITHIN.into_iter().filter(|_| self.within.as_ref() == Some(name));
             let groups = ALWAYS.into_iter().chain(within).chain(BEHIND_DOOR.into_iter().filter(|_| is_door));
-            let groups = groups.chain(self.asks_usage.then_some(Group::Usage));
+            let groups = groups.chain(self.polls_usage.then_some(Group::Usage));
             let about = About::Node(name.clone(), groups.filter(|group| !node.refuses(*group)).collect());
-            asks.push(Ask { about, address: address.to_owned() });
-            node.is_asked = true;
+            queries.push(PollQuery { about, address: address.to_owned() });
+            node.is_pending = true;
         }
-        asks
+        queries
     }
 
     /// Takes what came of a question.
-    pub(super) fn on_answer(&mut self, now: Duration, ask: &Ask, answer: Result<PollResponse, Trouble>) {
-        match (&ask.about, answer) {
+    pub(super) fn on_answer(&mut self, now: Duration, query: &PollQuery, answer: Result<PollResponse, Trouble>) {
+        match (&query.about, answer) {
             (About::Cluster, answer) => {
-                self.is_asked = false;
-                self.on_cluster(now, &ask.address, answer);
+                self.is_pending = false;
+                self.on_cluster(now, &query.address, answer);
             }
             (About::Node(name, _), answer) => {
                 // A member that has left meanwhile is gone.
                 let Some(node) = self.nodes.get_mut(name) else { return };
-                node.is_asked = false;
+                node.is_pending = false;
                 match answer {
                     Ok(PollResponse::Node(groups)) => node.on_answer(groups, now),
                     Ok(PollResponse::Cluster(_)) => {}
@@ -176,7 +176,7 @@ impl Cluster {
                 }
             }
         }
-        if !self.is_asked && !self.is_due && self.nodes.values().all(|node| !node.is_asked && !node.is_due) {
+        if !self.is_pending && !self.is_due && self.nodes.values().all(|node| !node.is_pending && !node.is_due) {
             self.close_round();
         }
     }

@@ -130,7 +130,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, model: &Model, has_colours: bool) {
             HELP.lines().for_each(|line| paper.line(line, Style::new()));
             HELP_KEYS
         }
-        _ if model.cluster.asks_usage() => {
+        _ if model.cluster.polls_usage() => {
             draw_usage(&mut paper, model);
             USAGE_KEYS
         }

@@ -9,7 +9,6 @@
 //!
 //! Must not know what servers answer.
 
-mod ask;
 mod calls;
 mod cluster;
 mod columns;
@@ -19,6 +18,7 @@ mod figures;
 mod model;
 mod node;
 mod page;
+mod query;
 mod sample;
 mod screen;
 mod sources;
@@ -97,7 +97,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     };
     let interval = matches.get_one("interval").copied().unwrap_or(*INTERVALS.start());
     let mut cluster = Cluster::new(servers.all(), interval);
-    cluster.ask_usage(matches.get_flag("usage"));
+    cluster.set_polls_usage(matches.get_flag("usage"));
     let as_json = json::is_wanted(matches);
     if as_json || matches.get_flag("once") || !has_screen() {
         return outcome::of(async {
@@ -129,9 +129,9 @@ async fn measured(mut calls: Calls, mut cluster: Cluster) -> Result<Cluster, Fai
             return Err(Failure::Failed(cluster.trouble().unwrap_or_default()));
         }
         cluster.on_time(begun.elapsed());
-        cluster.next_asks().into_iter().for_each(|ask| calls.start(ask));
+        cluster.next_queries().into_iter().for_each(|query| calls.start(query));
         tokio::select! {
-            (ask, answer) = calls.next() => cluster.on_answer(begun.elapsed(), &ask, answer),
+            (query, answer) = calls.next() => cluster.on_answer(begun.elapsed(), &query, answer),
             () = until(begun, cluster.next_round()) => {}
         }
     }
@@ -145,7 +145,7 @@ async fn watch(mut calls: Calls, mut model: Model, mut happened: Receiver<Happen
     let mut screen = Screen::open().map_err(failed)?;
     loop {
         model.cluster.on_time(begun.elapsed());
-        model.cluster.next_asks().into_iter().for_each(|ask| calls.start(ask));
+        model.cluster.next_queries().into_iter().for_each(|query| calls.start(query));
         if screen.draw(|frame| draw::draw(frame, &model, !unwanted)).is_err() {
             // The terminal is gone, and nobody is there to be told.
             return Ok(ExitCode::from(outcome::FAILED));
@@ -159,8 +159,8 @@ async fn watch(mut calls: Calls, mut model: Model, mut happened: Receiver<Happen
             Next::Answered(first) => {
                 // Nodes answer together: they are drawn together.
                 let mut answered = Some(first);
-                while let Some((ask, answer)) = answered {
-                    model.cluster.on_answer(begun.elapsed(), &ask, answer);
+                while let Some((query, answer)) = answered {
+                    model.cluster.on_answer(begun.elapsed(), &query, answer);
                     answered = calls.next_ready();
                 }
             }

@@ -91,8 +91,8 @@ impl Model {
             Press::Suspend => return Wish::Suspend,
             Press::Help => self.has_help = !self.has_help,
             _ if self.has_help => self.has_help = false,
-            Press::Usage => self.cluster.ask_usage(!self.cluster.asks_usage()),
-            _ if self.cluster.asks_usage() => self.cluster.ask_usage(press != Press::Back),
+            Press::Usage => self.cluster.set_polls_usage(!self.cluster.polls_usage()),
+            _ if self.cluster.polls_usage() => self.cluster.set_polls_usage(press != Press::Back),
             press => match self.page.take() {
                 Some(page) => self.page = self.on_page(page, press, overflow),
                 None => self.on_table(press),

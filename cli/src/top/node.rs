@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::ask::{Group, Kind, Reply, Trouble};
 use super::figures::plain;
+use super::query::{Group, Kind, Reply, Trouble};
 use super::sample::{Sample, Series, Speed, Stats, figure};
 use super::view::Member;
 
@@ -63,7 +63,7 @@ pub(super) struct Node {
     pub(super) door: Option<String>,
     /// It is to be asked, as soon as it has answered the last question.
     pub(super) is_due: bool,
-    pub(super) is_asked: bool,
+    pub(super) is_pending: bool,
     way: usize,
     reach: Reach,
     own: Series,

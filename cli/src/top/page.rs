@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
 
-use super::ask::Group;
 use super::columns::Column;
 use super::figures::{age, count, micros, plain, spaced_micros};
 use super::model::Part;
 use super::node::{Node, Row};
+use super::query::Group;
 use super::sample::{Stats, figure};
 
 /// Before there is an answer.

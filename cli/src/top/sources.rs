@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_one_that_is_known_is_asked() {
+    fn the_next_known_server_is_queried() {
         let mut sources = Sources::new(&["a:1".to_owned(), "b:1".to_owned()]);
         assert!(sources.on_trouble("refused") && sources.current() == "b:1");
         assert!(!sources.on_trouble("no answer") && sources.current() == "a:1");

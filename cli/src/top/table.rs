@@ -27,7 +27,7 @@ pub(super) fn text(cluster: &Cluster) -> String {
         lines.extend(rows.iter().map(|row| fit.line(|column| column.cell(row))));
     }
     lines.extend(rows.iter().filter_map(|row| Some(format!("{}: {}", row.name, row.trouble.as_ref()?))));
-    if cluster.asks_usage() {
+    if cluster.polls_usage() {
         let usage = ClusterUsage::of(cluster);
         lines.extend([String::new(), usage.title()]);
         lines.extend(usage.notes.iter().cloned());
@@ -40,6 +40,6 @@ pub(super) fn text(cluster: &Cluster) -> String {
 
 /// The same with exact figures.
 pub(super) fn json(cluster: &Cluster) -> String {
-    let usage = cluster.asks_usage().then(|| ClusterUsage::of(cluster).report);
+    let usage = cluster.polls_usage().then(|| ClusterUsage::of(cluster).report);
     format!("{}\n", json!({ "cluster": cluster.name(), "nodes": rows(cluster), "usage": usage }))
 }

@@ -6,17 +6,17 @@ use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::layout::Rect;
 
-use super::ask::{About, Ask, Group, Kind, PollResponse, Reply, Trouble};
 use super::cluster::Cluster;
 use super::draw::{HELP_KEYS, PAGE_KEYS, TABLE_KEYS, USAGE_KEYS, draw, overflow};
 use super::model::{Model, Press, Wish};
+use super::query::{About, Group, Kind, PollQuery, PollResponse, Reply, Trouble};
 use super::sample::tests::stats;
 
 /// A cluster of three as it answers, and the time.
 struct Story {
     model: Model,
     now: Duration,
-    asked: Vec<Ask>,
+    sent: Vec<PollQuery>,
     /// Nodes that are there, by their number.
     alive: [bool; 3],
     /// What all think of them.
@@ -31,7 +31,7 @@ impl Story {
         Self {
             model: Model::new(cluster),
             now: Duration::ZERO,
-            asked: Vec::new(),
+            sent: Vec::new(),
             alive: [true; 3],
             states: ["alive"; 3],
             hot_key: "foo%20bar",
@@ -51,24 +51,24 @@ impl Story {
 
     fn answer(&mut self) {
         loop {
-            let asks = self.model.cluster.next_asks();
-            if asks.is_empty() {
+            let queries = self.model.cluster.next_queries();
+            if queries.is_empty() {
                 return;
             }
-            for ask in asks {
-                let answer = self.respond(&ask);
-                self.model.cluster.on_answer(self.now, &ask, answer);
-                self.asked.push(ask);
+            for query in queries {
+                let answer = self.respond(&query);
+                self.model.cluster.on_answer(self.now, &query, answer);
+                self.sent.push(query);
             }
         }
     }
 
-    fn respond(&self, ask: &Ask) -> Result<PollResponse, Trouble> {
-        let number: usize = ask.address[1..2].parse().expect("n1:1");
+    fn respond(&self, query: &PollQuery) -> Result<PollResponse, Trouble> {
+        let number: usize = query.address[1..2].parse().expect("n1:1");
         if !self.alive[number - 1] {
             return Err(Trouble { kind: Kind::Gone, why: "connection refused".to_owned() });
         }
-        let About::Node(name, groups) = &ask.about else {
+        let About::Node(name, groups) = &query.about else {
             let member = |number: usize| {
                 let state = self.states[number - 1];
                 format!(r#"{{"name":"n{number}","state":"{state}","zone":"z","client":"n{number}:1"}}"#)
@@ -152,8 +152,8 @@ fn a_node_that_dies_has_failed_before_the_others_know() {
         text.contains("prod: 2 of 3 nodes alive; n1 is down\n") && text.contains("n1: connection refused"),
         "{text}"
     );
-    let next = Ask { about: About::Cluster, address: "n2:1".to_owned() };
-    assert_eq!(story.asked.last(), Some(&next));
+    let next = PollQuery { about: About::Cluster, address: "n2:1".to_owned() };
+    assert_eq!(story.sent.last(), Some(&next));
     story.states[0] = "suspect";
     story = story.after(1);
     assert_eq!(state(&story), "failed");
@@ -183,13 +183,13 @@ fn a_node_that_only_its_peers_reach_is_alive() {
 }
 
 #[test]
-fn when_nobody_answers_all_are_asked_again_each_round() {
+fn when_nobody_answers_all_are_queried_again_each_round() {
     let mut story = Story::new().after(1);
     story.alive = [false; 3];
-    story.asked.clear();
+    story.sent.clear();
     let mut story = story.after(2);
-    let asked = story.asked.iter().filter(|ask| ask.about == About::Cluster).count();
-    assert_eq!(asked, 2 * 3);
+    let sent = story.sent.iter().filter(|query| query.about == About::Cluster).count();
+    assert_eq!(sent, 2 * 3);
     let text = story.drawn(80, 24);
     assert!(text.contains("prod: 0 of 3 nodes alive\nn1:1: connection refused; n2:1: connection refused;"), "{text}");
     let smallest = "0 of 3 nodes alive\nn1:1: connection\nNAME▲ STATE  OPS/S\nn1    failed     -\nq quit  ? help\n";
@@ -228,9 +228,10 @@ fn the_page_of_a_node_has_all_that_it_reports() {
 
 #[test]
 fn the_usage_of_all_nodes_is_summed_while_it_is_shown() {
-    let asks_usage = |ask: &Ask| matches!(&ask.about, About::Node(_, groups) if groups.contains(&Group::Usage));
+    let polls_usage =
+        |query: &PollQuery| matches!(&query.about, About::Node(_, groups) if groups.contains(&Group::Usage));
     let mut story = Story::new().after(2);
-    assert!(!story.asked.iter().any(asks_usage));
+    assert!(!story.sent.iter().any(polls_usage));
     story.press(Press::Usage);
     let lines = [
         "Usage in the last 30 s, sampled",
@@ -246,9 +247,9 @@ fn the_usage_of_all_nodes_is_summed_while_it_is_shown() {
     ];
     assert_eq!(story.drawn(80, 10).lines().collect::<Vec<_>>(), lines);
     story.press(Press::Back);
-    story.asked.clear();
+    story.sent.clear();
     let story = story.after(1);
-    assert!(story.drawn(80, 10).contains("NAME▲") && !story.asked.iter().any(asks_usage));
+    assert!(story.drawn(80, 10).contains("NAME▲") && !story.sent.iter().any(polls_usage));
 }
 
 #[test]
@@ -328,14 +329,14 @@ fn servers_without_a_cluster_are_rows_too() {
         let now = Duration::from_secs(second);
         cluster.on_time(now);
         loop {
-            let asks = cluster.next_asks();
-            if asks.is_empty() {
+            let queries = cluster.next_queries();
+            if queries.is_empty() {
                 break;
             }
-            for ask in asks {
-                let answer = match &ask.about {
+            for query in queries {
+                let answer = match &query.about {
                     About::Cluster => Ok(PollResponse::Cluster(None)),
-                    About::Node(..) if ask.address == "b:1" => {
+                    About::Node(..) if query.address == "b:1" => {
                         Err(Trouble { kind: Kind::Unwilling, why: "a login".to_owned() })
                     }
                     About::Node(..) => Ok(PollResponse::Node(vec![
@@ -343,7 +344,7 @@ fn servers_without_a_cluster_are_rows_too() {
                         (Group::Latency, Err("ERROR".to_owned())),
                     ])),
                 };
-                cluster.on_answer(now, &ask, answer);
+                cluster.on_answer(now, &query, answer);
             }
         }
     }

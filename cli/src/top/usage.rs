@@ -2,10 +2,10 @@
 
 use memring_server::{UsageReport, UsageRow};
 
-use super::ask::Group;
 use super::cluster::Cluster;
 use super::figures::{bytes, count, percent, plain};
 use super::page::refused;
+use super::query::Group;
 
 /// The sum over the nodes that report their usage.
 pub(super) struct ClusterUsage {

@@ -95,7 +95,7 @@ impl Node {
     }
 
     /// The lines of an answer that ends with END.
-    pub(crate) fn ask(&self, command: &str) -> Vec<String> {
+    pub(crate) fn request(&self, command: &str) -> Vec<String> {
         let mut stream = TcpStream::connect(self.open).expect("it listens");
         stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
         stream.write_all(format!("{command}\r\n").as_bytes()).expect("sent");
@@ -105,7 +105,7 @@ impl Node {
 
     /// A number of `stats tls`.
     pub(crate) fn tls_stat(&self, name: &str) -> u64 {
-        let lines = self.ask("stats tls");
+        let lines = self.request("stats tls");
         let value = lines.iter().find_map(|line| line.strip_prefix("STAT ")?.strip_prefix(name)?.strip_prefix(' '));
         value.unwrap_or_else(|| panic!("{name} in {lines:?}")).parse().expect("a number")
     }
@@ -123,7 +123,7 @@ impl Node {
 
     /// The ring's members that it sees alive and whole.
     pub(crate) fn whole_members(&self) -> Vec<String> {
-        let lines = self.ask("config get status");
+        let lines = self.request("config get status");
         let status = lines.iter().find(|line| line.starts_with('{')).expect("JSON");
         let status: serde_json::Value = serde_json::from_str(status).expect("JSON");
         let members = status["members"].as_array().expect("members");

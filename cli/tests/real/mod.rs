@@ -34,10 +34,10 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Asks until there is an answer.
 #[expect(clippy::disallowed_methods, reason = "a real process is polled, for so long and no longer")]
-pub(crate) fn eventually<T>(what: &str, ask: impl Fn() -> Option<T>) -> T {
+pub(crate) fn eventually<T>(what: &str, poll: impl Fn() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
-        if let Some(answer) = ask() {
+        if let Some(answer) = poll() {
             return answer;
         }
         assert!(began.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
@@ -154,13 +154,13 @@ impl Node {
         let first = Self::start(&["--replicas", "2", "--name", names[0]]);
         let second = Self::start(&["--replicas", "2", "--name", names[1], "--join", &first.peers]);
         eventually("both hold their share", || {
-            (second.ask("/startupz").starts_with("HTTP/1.0 200") && first.members() == 2).then_some(())
+            (second.get("/startupz").starts_with("HTTP/1.0 200") && first.members() == 2).then_some(())
         });
         [first, second]
     }
 
     /// What its admin port says.
-    pub(crate) fn ask(&self, path: &str) -> String {
+    pub(crate) fn get(&self, path: &str) -> String {
         let mut stream = TcpStream::connect(&self.admin).expect("it answers");
         stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
         stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).expect("sent");
@@ -170,6 +170,6 @@ impl Node {
     }
 
     pub(crate) fn members(&self) -> usize {
-        self.ask("/api/cluster").matches(r#""name":"#).count()
+        self.get("/api/cluster").matches(r#""name":"#).count()
     }
 }

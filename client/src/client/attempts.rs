@@ -13,7 +13,7 @@ use super::view::View;
 use super::{Client, Shared};
 use crate::answer::Answer;
 use crate::error::Error;
-use crate::link::Asking;
+use crate::link::LinkRequest;
 use crate::routing::{Purpose, Route};
 
 /// The error if no server can be asked.
@@ -22,11 +22,11 @@ pub(super) const NOBODY: &str = "no server may be asked now";
 impl Client {
     /// Sends a request for a key. `read` turns the answer into the result, and accepts all answers that fit the
     /// request.
-    pub(super) async fn ask<T>(
+    pub(super) async fn send<T>(
         &self,
         key: &[u8],
         purpose: Purpose,
-        asking: impl Fn() -> Asking,
+        request: impl Fn() -> LinkRequest,
         read: impl FnOnce(Answer) -> Option<T>,
     ) -> Result<T, Error> {
         let shared = &*self.shared;
@@ -35,20 +35,20 @@ impl Client {
         let call = self.begin_call(&view, purpose);
         let mut route = Route::of(&view.topology, &shared.options.zone, key, purpose);
         let mut is_second_round = false;
-        let (mut failure, mut asked) = (Error::NotSent(NOBODY), None);
+        let (mut failure, mut last_server) = (Error::NotSent(NOBODY), None);
         loop {
-            let Some(server) = route.next(&view.topology, |server| view.may_ask(server)) else {
+            let Some(server) = route.next(&view.topology, |server| view.is_available(server)) else {
                 if is_second_round || !allows_second_round(&failure) {
-                    return Err(self.named_of(&view, key, asked, failure));
+                    return Err(self.named_of(&view, key, last_server, failure));
                 }
                 is_second_round = true;
                 route = Route::of(&view.topology, &shared.options.zone, key, purpose);
                 continue;
             };
             let link = view.link(server).expect("a server that may be asked has a link");
-            match link.call(asking(), call.attempt_until(), call.within).await {
+            match link.call(request(), call.attempt_until(), call.within).await {
                 Ok(answer) => return understood(answer, read).map_err(|error| self.named(link.address(), error)),
-                Err(error) if call.goes_on_after(shared, &error) => (failure, asked) = (error, Some(server)),
+                Err(error) if call.goes_on_after(shared, &error) => (failure, last_server) = (error, Some(server)),
                 Err(error) => return Err(self.named(link.address(), error)),
             }
         }
@@ -60,7 +60,7 @@ impl Client {
     }
 
     /// The last error of a call for this key, which `asked` a server, if any.
-    pub(super) fn named_of(&self, view: &View, key: &[u8], asked: Option<usize>, error: Error) -> Error {
+    pub(super) fn named_of(&self, view: &View, key: &[u8], last_server: Option<usize>, error: Error) -> Error {
         if !self.terms.names_servers {
             return error;
         }
@@ -71,7 +71,7 @@ impl Client {
             // This call has sent nothing.
             why.filter(|why| !why.may_have_been_applied())
         };
-        match (asked.and_then(|server| view.link(server)), error) {
+        match (last_server.and_then(|server| view.link(server)), error) {
             (None, Error::NotSent(NOBODY)) => unreachable().unwrap_or(Error::NotSent(NOBODY)),
             (Some(link), error) => error.at(link.address()),
             (None, error) => error,

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_floor_that_is_asked_for_often_still_fills() {
+    fn a_floor_that_is_polled_often_still_fills() {
         let mut budget = Budget::new(TERMS);
         granted(&mut budget, 100, 0, 0);
         let all: usize = (0..2000).map(|at_ms| granted(&mut budget, 1, at_ms, 0)).sum();

@@ -15,7 +15,7 @@ use crate::answer::{Answer, Value};
 use crate::calls::CasOutcome;
 use crate::error::Error;
 use crate::exptime::exptime;
-use crate::link::{Asking, Fits};
+use crate::link::{Fits, LinkRequest};
 use crate::pipeline::Pipeline;
 use crate::routing::Purpose;
 
@@ -34,19 +34,23 @@ impl Client {
     }
 
     async fn read(&self, key: &[u8], with_cas: bool) -> Result<Option<Value>, Error> {
-        let asking = self.reading(key, with_cas)?;
-        self.ask(key, Purpose::Read, asking, only_value).await
+        let request = self.reading(key, with_cas)?;
+        self.send(key, Purpose::Read, request, only_value).await
     }
 
     /// The request for one key.
-    pub(super) fn reading<'a>(&self, key: &'a [u8], with_cas: bool) -> Result<impl Fn() -> Asking + use<'a>, Error> {
+    pub(super) fn reading<'a>(
+        &self,
+        key: &'a [u8],
+        with_cas: bool,
+    ) -> Result<impl Fn() -> LinkRequest + use<'a>, Error> {
         if !is_sendable_key(key) {
             return Err(Error::InvalidKey);
         }
         let said = match self.terms.level {
             Some(level) => {
                 let mut request = Pipeline::new();
-                request.ask_level(Some(level));
+                request.set_level(Some(level));
                 request.get(&[key], with_cas)?;
                 Some(request.into_only())
             }
@@ -55,9 +59,9 @@ impl Client {
         Ok(move || match &said {
             Some((bytes, expected)) => {
                 let fits = Fits::ValueOf(Bytes::copy_from_slice(key));
-                Asking::Say { bytes: bytes.clone(), expected: *expected, fits }
+                LinkRequest::Say { bytes: bytes.clone(), expected: *expected, fits }
             }
-            None => Asking::Read { keys: [Bytes::copy_from_slice(key)].into(), with_cas },
+            None => LinkRequest::Read { keys: [Bytes::copy_from_slice(key)].into(), with_cas },
         })
     }
 
@@ -201,15 +205,15 @@ impl Client {
         read: impl FnOnce(Answer) -> Option<T>,
     ) -> Result<T, Error> {
         let mut request = Pipeline::new();
-        request.ask_level(self.terms.level);
+        request.set_level(self.terms.level);
         add(&mut request)?;
         let (bytes, expected) = request.into_only();
         if bytes.len() > self.shared.options.request_bytes_max {
             let bytes_max = self.shared.options.request_bytes_max;
             return Err(Error::RequestTooLarge { bytes: bytes.len(), bytes_max });
         }
-        let asking = || Asking::Say { bytes: bytes.clone(), expected, fits: Fits::If(fits) };
-        self.ask(key, Purpose::Write, asking, read).await
+        let request = || LinkRequest::Say { bytes: bytes.clone(), expected, fits: Fits::If(fits) };
+        self.send(key, Purpose::Write, request, read).await
     }
 
     /// Removes everything, now or at an exptime. One node does it for a whole memring cluster; memcached servers are
@@ -240,11 +244,11 @@ impl Client {
     async fn flush(&self, request: Pipeline) -> Result<(), Error> {
         let (bytes, expected) = request.into_only();
         let fits = |answer: &Answer| *answer == Answer::Ok;
-        let asking = || Asking::Say { bytes: bytes.clone(), expected, fits: Fits::If(fits) };
+        let request = || LinkRequest::Say { bytes: bytes.clone(), expected, fits: Fits::If(fits) };
         if self.shared.view.load().topology.is_one_cache() {
-            return self.ask(b"", Purpose::Write, asking, |_| Some(())).await;
+            return self.send(b"", Purpose::Write, request, |_| Some(())).await;
         }
-        for (server, flushed) in self.ask_all(asking, |_| Some(())).await {
+        for (server, flushed) in self.broadcast(request, |_| Some(())).await {
             flushed.map_err(|error| self.named(&server, error))?;
         }
         Ok(())
@@ -261,25 +265,25 @@ impl Client {
         request.stats(arguments)?;
         let (bytes, expected) = request.into_only();
         let fits = |answer: &Answer| matches!(answer, Answer::Stats(_) | Answer::Reset | Answer::Ok);
-        let asking = || Asking::Say { bytes: bytes.clone(), expected, fits: Fits::If(fits) };
+        let request = || LinkRequest::Say { bytes: bytes.clone(), expected, fits: Fits::If(fits) };
         let stats = |answer| match answer {
             Answer::Stats(stats) => Some(stats),
             _ => Some(Vec::new()),
         };
-        Ok(self.ask_all(asking, stats).await)
+        Ok(self.broadcast(request, stats).await)
     }
 
     /// Asks every server with a known address, all at once.
-    async fn ask_all<T>(
+    async fn broadcast<T>(
         &self,
-        asking: impl Fn() -> Asking,
+        request: impl Fn() -> LinkRequest,
         read: impl Fn(Answer) -> Option<T>,
     ) -> Vec<(String, Result<T, Error>)> {
         let (view, within) = (self.shared.view.load_full(), self.terms.deadline);
         let deadline = Instant::now() + within;
         let mut begun = Vec::new();
         for link in view.links() {
-            begun.push((link.address().to_owned(), link.begin(asking(), deadline).await));
+            begun.push((link.address().to_owned(), link.begin(request(), deadline).await));
         }
         let mut answers = Vec::with_capacity(begun.len());
         for (address, begun) in begun {

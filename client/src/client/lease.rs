@@ -18,7 +18,7 @@ use crate::answer::{Answer, Leased};
 use crate::calls::CasOutcome;
 use crate::error::Error;
 use crate::exptime::exptime;
-use crate::link::{Asking, Fits};
+use crate::link::{Fits, LinkRequest};
 use crate::pipeline::{Pipeline, Release};
 use crate::routing::Purpose;
 
@@ -149,25 +149,25 @@ impl Drop for Acquiring {
 impl Client {
     async fn read_with_lease(&self, key: &[u8], ttl_s: i32, renew_s: Option<i32>) -> Result<Leased, Error> {
         let mut request = Pipeline::new();
-        request.ask_level(self.terms.level);
+        request.set_level(self.terms.level);
         request.lease(key, ttl_s, renew_s)?;
         let (bytes, expected) = request.into_only();
         let fits = |answer: &Answer| matches!(answer, Answer::Leased(_));
-        let asking = || Asking::Say { bytes: bytes.clone(), expected, fits: Fits::If(fits) };
+        let request = || LinkRequest::Say { bytes: bytes.clone(), expected, fits: Fits::If(fits) };
         let leased = |answer| match answer {
             Answer::Leased(lease) => Some(lease),
             _ => None,
         };
-        self.ask(key, Purpose::Write, asking, leased).await
+        self.send(key, Purpose::Write, request, leased).await
     }
 
     async fn release(&self, key: &[u8], cas: u64, how: Release) -> Result<(), Error> {
         let mut request = Pipeline::new();
-        request.ask_level(self.terms.level);
+        request.set_level(self.terms.level);
         request.release(key, cas, how)?;
         let (bytes, expected) = request.into_only();
         let fits = |answer: &Answer| matches!(answer, Answer::Deleted | Answer::NotFound | Answer::Exists);
-        let asking = || Asking::Say { bytes: bytes.clone(), expected, fits: Fits::If(fits) };
-        self.ask(key, Purpose::Write, asking, |_| Some(())).await
+        let request = || LinkRequest::Say { bytes: bytes.clone(), expected, fits: Fits::If(fits) };
+        self.send(key, Purpose::Write, request, |_| Some(())).await
     }
 }

@@ -13,7 +13,7 @@ use super::attempts::{Call, NOBODY, allows_second_round, understood};
 use super::view::View;
 use crate::answer::{Answer, Value};
 use crate::error::Error;
-use crate::link::{Asking, LINE_KEYS_MAX};
+use crate::link::{LINE_KEYS_MAX, LinkRequest};
 use crate::routing::{Purpose, Route};
 
 /// Some keys could not be read. The values of the others are here.
@@ -60,7 +60,7 @@ impl Client {
         };
         let mut left: Group = (0..keys.len()).map(way).collect();
         let mut unread = Vec::new();
-        let (mut failure, mut asked) = (Error::NotSent(NOBODY), None);
+        let (mut failure, mut last_server) = (Error::NotSent(NOBODY), None);
         let mut is_second_round = false;
         while !left.is_empty() {
             let (groups, lost) = by_server(&view, left);
@@ -71,12 +71,12 @@ impl Client {
             } else {
                 unread.extend(lost);
             }
-            for (server, group, outcome) in self.ask_groups(&view, &call, keys, with_cas, groups).await {
+            for (server, group, outcome) in self.send_groups(&view, &call, keys, with_cas, groups).await {
                 match outcome {
                     Ok(found) => give_out(keys, &group, found, &mut values),
                     Err(error) => {
                         let goes_on = call.goes_on_after(shared, &error);
-                        (failure, asked) = (error, Some(server));
+                        (failure, last_server) = (error, Some(server));
                         if goes_on { left.extend(group) } else { unread.extend(group.iter().map(|(place, _)| *place)) }
                     }
                 }
@@ -86,12 +86,12 @@ impl Client {
             return Ok(values);
         }
         unread.sort_unstable();
-        let source = self.named_of(&view, keys[unread[0]].as_ref(), asked, failure);
+        let source = self.named_of(&view, keys[unread[0]].as_ref(), last_server, failure);
         Err(ManyError { values, unread, source })
     }
 
     /// Asks for all groups at once.
-    async fn ask_groups<K: AsRef<[u8]>>(
+    async fn send_groups<K: AsRef<[u8]>>(
         &self,
         view: &View,
         call: &Call,
@@ -108,9 +108,9 @@ impl Client {
             let mut group = group.into_iter().peekable();
             while group.peek().is_some() {
                 let part: Group = group.by_ref().take(size).collect();
-                let asking = self.asking(keys, with_cas, &part);
-                let started = match asking {
-                    Ok(asking) => link.begin(asking, until).await,
+                let request = self.group_request(keys, with_cas, &part);
+                let started = match request {
+                    Ok(request) => link.begin(request, until).await,
                     Err(error) => Err(error),
                 };
                 begun.push((server, part, started));
@@ -127,12 +127,12 @@ impl Client {
         outcomes
     }
 
-    fn asking<K: AsRef<[u8]>>(&self, keys: &[K], with_cas: bool, group: &Group) -> Result<Asking, Error> {
+    fn group_request<K: AsRef<[u8]>>(&self, keys: &[K], with_cas: bool, group: &Group) -> Result<LinkRequest, Error> {
         if let ([(place, _)], true) = (&group[..], self.terms.level.is_some()) {
             return Ok(self.reading(keys[*place].as_ref(), with_cas)?());
         }
         let keys = group.iter().map(|(place, _)| Bytes::copy_from_slice(keys[*place].as_ref()));
-        Ok(Asking::Read { keys: keys.collect(), with_cas })
+        Ok(LinkRequest::Read { keys: keys.collect(), with_cas })
     }
 }
 
@@ -141,7 +141,7 @@ fn by_server(view: &View, keys: Group) -> (Vec<(usize, Group)>, Vec<usize>) {
     let mut groups: BTreeMap<usize, Group> = BTreeMap::new();
     let mut lost = Vec::new();
     for (place, mut route) in keys {
-        match route.next(&view.topology, |server| view.may_ask(server)) {
+        match route.next(&view.topology, |server| view.is_available(server)) {
             Some(server) => groups.entry(server).or_default().push((place, route)),
             None => lost.push(place),
         }

@@ -15,7 +15,7 @@ use super::options::Options;
 use super::view::View;
 use crate::chance::chance;
 use crate::error::Error;
-use crate::link::{Asking, Fits, Link, LinkTerms};
+use crate::link::{Fits, Link, LinkRequest, LinkTerms};
 use crate::pipeline::Pipeline;
 use crate::topology::{Discovered, Topology, discover};
 
@@ -109,7 +109,11 @@ fn try_servers(shared: &Shared, now: Instant) {
                 let (bytes, expected) = request.into_only();
                 // The link notes the result.
                 let _ = link
-                    .call(Asking::Say { bytes, expected, fits: Fits::If(|_| true) }, Instant::now() + within, within)
+                    .call(
+                        LinkRequest::Say { bytes, expected, fits: Fits::If(|_| true) },
+                        Instant::now() + within,
+                        within,
+                    )
                     .await;
                 link.end_trial();
             });

@@ -35,7 +35,7 @@ impl View {
     }
 
     /// Whether callers may ask a server.
-    pub(super) fn may_ask(&self, server: usize) -> bool {
+    pub(super) fn is_available(&self, server: usize) -> bool {
         self.link(server).is_some_and(|link| link.is_open_to_calls())
     }
 

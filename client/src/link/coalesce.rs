@@ -18,24 +18,24 @@ const _: () = assert!(PLACES >= 2 * LINE_KEYS_MAX && LINE_KEYS_MAX < 255);
 
 /// A reader, and the key's place among its keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Asker {
+struct Waiter {
     reader: u32,
     position: u32,
 }
 
 /// A key of a line.
 #[derive(Debug)]
-struct Asked {
+struct BatchKey {
     key: Bytes,
     /// Nearly always there is one.
-    askers: SmallVec<[Asker; 1]>,
+    waiters: SmallVec<[Waiter; 1]>,
 }
 
 /// One `get` or `gets`: its keys, each once, and the values that its readers have so far.
 #[derive(Debug)]
 pub(crate) struct Line {
     with_cas: bool,
-    asked: Vec<Asked>,
+    entries: Vec<BatchKey>,
     /// The values so far, by reader and by the key's place.
     readers: Vec<Vec<Option<Value>>>,
     /// The key whose value or miss comes next.
@@ -51,12 +51,12 @@ pub(crate) struct NotDue;
 impl Line {
     /// A line without keys.
     pub(crate) fn new(with_cas: bool) -> Self {
-        Self { with_cas, asked: Vec::new(), readers: Vec::new(), next: 0, places: [0; PLACES] }
+        Self { with_cas, entries: Vec::new(), readers: Vec::new(), next: 0, places: [0; PLACES] }
     }
 
     /// Whether a reader's keys fit in: they need the same command and enough room. An empty line takes any.
     pub(crate) fn has_room(&self, with_cas: bool, keys: usize) -> bool {
-        self.with_cas == with_cas && (self.asked.len() + keys <= LINE_KEYS_MAX || self.asked.is_empty())
+        self.with_cas == with_cas && (self.entries.len() + keys <= LINE_KEYS_MAX || self.entries.is_empty())
     }
 
     /// Whether cas tokens are asked for.
@@ -66,7 +66,7 @@ impl Line {
 
     /// The keys, each once.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &[u8]> {
-        self.asked.iter().map(|asked| &asked.key[..])
+        self.entries.iter().map(|entry| &entry.key[..])
     }
 
     /// Adds a reader. Readers are numbered from 0.
@@ -74,11 +74,11 @@ impl Line {
         let reader = self.readers.len() as u32;
         let mut slots = Vec::with_capacity(1);
         for key in keys {
-            let asker = Asker { reader, position: slots.len() as u32 };
+            let waiter = Waiter { reader, position: slots.len() as u32 };
             slots.push(None);
             match self.find(&key) {
-                Some(known) => self.asked[known].askers.push(asker),
-                None => self.asked.push(Asked { key, askers: SmallVec::from_buf([asker]) }),
+                Some(known) => self.entries[known].waiters.push(waiter),
+                None => self.entries.push(BatchKey { key, waiters: SmallVec::from_buf([waiter]) }),
             }
         }
         self.readers.push(slots);
@@ -87,17 +87,17 @@ impl Line {
     /// Finds a key in the line, or notes it as the next one to add. Beyond [`LINE_KEYS_MAX`] keys, which one reader may
     /// bring, it finds none.
     fn find(&mut self, key: &[u8]) -> Option<usize> {
-        if self.asked.len() >= LINE_KEYS_MAX {
+        if self.entries.len() >= LINE_KEYS_MAX {
             return None;
         }
         let mut place = hash(key) as usize % PLACES;
         loop {
             match self.places[place] {
                 0 => {
-                    self.places[place] = self.asked.len() as u8 + 1;
+                    self.places[place] = self.entries.len() as u8 + 1;
                     return None;
                 }
-                known if self.asked[usize::from(known) - 1].key == key => return Some(usize::from(known) - 1),
+                known if self.entries[usize::from(known) - 1].key == key => return Some(usize::from(known) - 1),
                 _ => place = (place + 1) % PLACES,
             }
         }
@@ -105,16 +105,16 @@ impl Line {
 
     /// Takes the next value of the answer. The keys before its own are misses.
     pub(crate) fn on_value(&mut self, key: &[u8], flags: u32, cas: Option<u64>, value: &[u8]) -> Result<(), NotDue> {
-        let behind = self.asked[self.next..].iter().position(|asked| asked.key == key).ok_or(NotDue)?;
-        let asked = &mut self.asked[self.next + behind];
+        let behind = self.entries[self.next..].iter().position(|entry| entry.key == key).ok_or(NotDue)?;
+        let entry = &mut self.entries[self.next + behind];
         self.next += behind + 1;
         let bytes = Bytes::copy_from_slice(value);
-        let (last, others) = asked.askers.split_last().expect("a key has been asked for by someone");
-        for asker in others {
-            let value = Value { key: asked.key.clone(), bytes: bytes.clone(), flags, cas };
-            self.readers[asker.reader as usize][asker.position as usize] = Some(value);
+        let (last, others) = entry.waiters.split_last().expect("a key has been asked for by someone");
+        for waiter in others {
+            let value = Value { key: entry.key.clone(), bytes: bytes.clone(), flags, cas };
+            self.readers[waiter.reader as usize][waiter.position as usize] = Some(value);
         }
-        let value = Value { key: std::mem::take(&mut asked.key), bytes, flags, cas };
+        let value = Value { key: std::mem::take(&mut entry.key), bytes, flags, cas };
         self.readers[last.reader as usize][last.position as usize] = Some(value);
         Ok(())
     }
@@ -140,7 +140,7 @@ mod tests {
         line
     }
 
-    fn asked(line: &Line) -> Vec<String> {
+    fn requested(line: &Line) -> Vec<String> {
         line.keys().map(|key| String::from_utf8_lossy(key).into_owned()).collect()
     }
 
@@ -154,9 +154,9 @@ mod tests {
     }
 
     #[test]
-    fn each_key_is_asked_once_and_given_to_all_who_asked() {
+    fn each_key_is_requested_once_and_given_to_all_its_readers() {
         let readers: &[&[&str]] = &[&["a"], &["b"], &["a"], &["c", "a", "c"]];
-        assert_eq!(asked(&line(readers)), ["a", "b", "c"]);
+        assert_eq!(requested(&line(readers)), ["a", "b", "c"]);
         assert_eq!(given(line(readers), &["a", "c"]), [&["a=A"][..], &[], &["a=A"], &["c=C", "a=A", "c=C"]]);
         assert_eq!(given(line(readers), &[]), [&[][..] as &[&str]; 4]);
     }
@@ -193,6 +193,6 @@ mod tests {
         for number in 0..LINE_KEYS_MAX {
             all.add_reader([Bytes::from(format!("{}", number / 2))]);
         }
-        assert_eq!(asked(&all), (0..LINE_KEYS_MAX / 2).map(|number| number.to_string()).collect::<Vec<_>>());
+        assert_eq!(requested(&all), (0..LINE_KEYS_MAX / 2).map(|number| number.to_string()).collect::<Vec<_>>());
     }
 }

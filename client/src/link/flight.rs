@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use memring_protocol::text::{ReplyLine, encode_get};
 
 use super::coalesce::Line;
-use super::queue::{Answered, Asking, Fits, Job};
+use super::queue::{Answered, Fits, Job, LinkRequest};
 use crate::answer::{Answer, Partial, refusal};
 use crate::error::Error;
 
@@ -62,9 +62,9 @@ impl Flight {
     /// last, joined to lines of several keys.
     pub(crate) fn say(&mut self, jobs: impl IntoIterator<Item = Job>, out: &mut BytesMut) {
         let mut lines: Vec<(Box<Line>, Vec<Answered>)> = Vec::new();
-        for Job { asking, answered } in jobs {
-            match asking {
-                Asking::Read { keys, with_cas } => {
+        for Job { request, answered } in jobs {
+            match request {
+                LinkRequest::Read { keys, with_cas } => {
                     let last = lines.iter_mut().rev().find(|(line, _)| line.with_cas() == with_cas);
                     match last.filter(|(line, _)| line.has_room(with_cas, keys.len())) {
                         Some((line, waiting)) => {
@@ -78,7 +78,7 @@ impl Flight {
                         }
                     }
                 }
-                Asking::Say { bytes, expected, fits } => {
+                LinkRequest::Say { bytes, expected, fits } => {
                     out.extend_from_slice(&bytes);
                     self.push(bytes.len(), What::Said { partial: Partial::new(expected), fits, answered });
                 }
@@ -171,7 +171,10 @@ mod tests {
     fn read(key: &'static str) -> (Job, Waiting) {
         let (answered, answer) = oneshot::channel();
         (
-            Job { asking: Asking::Read { keys: [Bytes::from(key)].into_iter().collect(), with_cas: false }, answered },
+            Job {
+                request: LinkRequest::Read { keys: [Bytes::from(key)].into_iter().collect(), with_cas: false },
+                answered,
+            },
             answer,
         )
     }
@@ -179,7 +182,10 @@ mod tests {
     fn say(words: &'static str) -> (Job, Waiting) {
         let (answered, answer) = oneshot::channel();
         let fits = Fits::If(|answer| matches!(answer, Answer::Touched | Answer::Number(_)));
-        (Job { asking: Asking::Say { bytes: Bytes::from(words), expected: Expected::Line, fits }, answered }, answer)
+        (
+            Job { request: LinkRequest::Say { bytes: Bytes::from(words), expected: Expected::Line, fits }, answered },
+            answer,
+        )
     }
 
     /// What is said for jobs, and their receivers.
@@ -241,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_request_asked_for_is_out_of_protocol() {
+    fn an_answer_without_a_request_is_out_of_protocol() {
         for (key, replies) in [("a", &b"VALUE b 0 1\r\nB\r\n"[..]), ("a", b"STORED\r\n"), ("a", b"END\r\nEND\r\n")] {
             let mut flight = Flight::default();
             let (_, _waiting) = said(&mut flight, vec![read(key)]);

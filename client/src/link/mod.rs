@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout_at};
 
 use self::breaker::{Breaker, Failure};
 use self::driver::Terms;
-pub(crate) use self::queue::{Asking, Fits};
+pub(crate) use self::queue::{Fits, LinkRequest};
 use self::queue::{Job, Queue, QueueLimits};
 use crate::access::Access;
 use crate::answer::Answer;
@@ -177,15 +177,20 @@ impl Link {
     }
 
     /// Sends a request and waits for its answer until `deadline`, which is `within` after the start of the call.
-    pub(crate) async fn call(&self, asking: Asking, deadline: Instant, within: Duration) -> Result<Answer, Error> {
-        self.begin(asking, deadline).await?.answer(deadline, within).await
+    pub(crate) async fn call(
+        &self,
+        request: LinkRequest,
+        deadline: Instant,
+        within: Duration,
+    ) -> Result<Answer, Error> {
+        self.begin(request, deadline).await?.answer(deadline, within).await
     }
 
     /// Sends a request once there is room before `deadline`. The caller waits for the answer later.
-    pub(crate) async fn begin(&self, asking: Asking, deadline: Instant) -> Result<Begun<'_>, Error> {
+    pub(crate) async fn begin(&self, request: LinkRequest, deadline: Instant) -> Result<Begun<'_>, Error> {
         let (answered, answer) = oneshot::channel();
         let queue = &self.queues[lane(self.queues.len())];
-        match timeout_at(deadline, queue.put(Job { asking, answered })).await {
+        match timeout_at(deadline, queue.put(Job { request, answered })).await {
             Ok(put) => put?,
             Err(_) => return Err(Error::NotSent("there was no room in the whole time of the call")),
         }

@@ -28,7 +28,7 @@ pub(crate) type Answered = oneshot::Sender<Result<Answer, Error>>;
 
 /// A request.
 #[derive(Debug)]
-pub(crate) enum Asking {
+pub(crate) enum LinkRequest {
     /// A read, which joins other readers' keys in a line. Its answer is [`Answer::Values`] with the hits in order.
     Read {
         /// Valid keys, at least one.
@@ -70,7 +70,7 @@ impl Fits {
     }
 }
 
-impl Asking {
+impl LinkRequest {
     /// About the number of bytes to send.
     fn bytes(&self) -> usize {
         match self {
@@ -83,7 +83,7 @@ impl Asking {
 /// A request, and who waits for its answer.
 #[derive(Debug)]
 pub(crate) struct Job {
-    pub(crate) asking: Asking,
+    pub(crate) request: LinkRequest,
     pub(crate) answered: Answered,
 }
 
@@ -130,7 +130,7 @@ impl Queue {
 
     /// Adds a request if there is room, and gives it back if not.
     fn try_put(&self, job: Job) -> Result<Result<(), Job>, Error> {
-        let bytes = job.asking.bytes();
+        let bytes = job.request.bytes();
         let mut state = self.state.lock();
         if state.closed {
             return Err(Error::NotSent("the server is no longer part of the cluster"));
@@ -158,7 +158,7 @@ impl Queue {
         let mut left_out = false;
         while taken < bytes_max {
             let Some(job) = state.jobs.pop_front() else { break };
-            let bytes = job.asking.bytes();
+            let bytes = job.request.bytes();
             state.bytes -= bytes;
             if job.answered.is_closed() {
                 left_out = true;
@@ -228,7 +228,7 @@ mod tests {
     fn job(bytes: usize) -> (Job, oneshot::Receiver<Result<Answer, Error>>) {
         let (answered, answer) = oneshot::channel();
         let (bytes, fits) = (Bytes::from(vec![b'x'; bytes]), Fits::If(|_| true));
-        (Job { asking: Asking::Say { bytes, expected: Expected::Line, fits }, answered }, answer)
+        (Job { request: LinkRequest::Say { bytes, expected: Expected::Line, fits }, answered }, answer)
     }
 
     fn has_room(queue: &Queue, bytes: usize) -> bool {
@@ -262,7 +262,7 @@ mod tests {
         assert!(has_room(&queue, 2));
         let mut taken = Vec::new();
         queue.take(100, &mut taken);
-        assert!(matches!(&taken[..], [Job { asking: Asking::Say { bytes, .. }, .. }] if bytes.len() == 2));
+        assert!(matches!(&taken[..], [Job { request: LinkRequest::Say { bytes, .. }, .. }] if bytes.len() == 2));
     }
 
     #[tokio::test]

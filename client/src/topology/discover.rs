@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::{Hash, Ring, Topology};
 use crate::answer::Answer;
 use crate::error::Error;
-use crate::link::{Asking, Fits, Link};
+use crate::link::{Fits, Link, LinkRequest};
 use crate::login::UNAUTHENTICATED;
 use crate::pipeline::Pipeline;
 
@@ -31,7 +31,7 @@ pub(crate) struct Discovered<'a> {
 
 /// Asks for the ring. Nodes before 0.2 and memcached do not know it: ask them for their list of nodes.
 pub(crate) async fn discover(link: &Link, known: &Discovered<'_>) -> Result<Topology, Error> {
-    match ask(link, known, |request| request.config_get("ring")).await? {
+    match query(link, known, |request| request.config_get("ring")).await? {
         Answer::Config(text) => match read_ring_text(&text) {
             Ok(Some(description)) => {
                 let before = known.before.and_then(Topology::ring);
@@ -57,13 +57,13 @@ pub(crate) async fn discover(link: &Link, known: &Discovered<'_>) -> Result<Topo
 
 /// memring gives memcached's version as its own, but has more statistics.
 async fn is_memring(link: &Link, known: &Discovered<'_>) -> Result<bool, Error> {
-    let stats = ask(link, known, |request| request.stats("").expect("no words are a line")).await?;
+    let stats = query(link, known, |request| request.stats("").expect("no words are a line")).await?;
     Ok(matches!(stats, Answer::Stats(stats) if stats.iter().any(|(name, _)| name == MEMRINGS_OWN)))
 }
 
 /// `config get cluster`, which hosted memcached knows too; `None` if the server does not know it or lists nobody.
 async fn cluster(link: &Link, known: &Discovered<'_>) -> Result<Option<Vec<String>>, Error> {
-    match ask(link, known, |request| request.config_get("cluster")).await? {
+    match query(link, known, |request| request.config_get("cluster")).await? {
         Answer::Config(text) => Ok(Some(listed(&text)).filter(|list| !list.is_empty())),
         Answer::Refused(_) => Ok(None),
         other => Err(unexpected(&other)),
@@ -83,12 +83,16 @@ fn listed(text: &[u8]) -> Vec<String> {
     nodes.filter_map(address).collect()
 }
 
-async fn ask(link: &Link, known: &Discovered<'_>, add: impl FnOnce(&mut Pipeline)) -> Result<Answer, Error> {
+async fn query(link: &Link, known: &Discovered<'_>, add: impl FnOnce(&mut Pipeline)) -> Result<Answer, Error> {
     let mut request = Pipeline::new();
     add(&mut request);
     let (bytes, expected) = request.into_only();
-    link.call(Asking::Say { bytes, expected, fits: Fits::If(|_| true) }, Instant::now() + known.within, known.within)
-        .await
+    link.call(
+        LinkRequest::Say { bytes, expected, fits: Fits::If(|_| true) },
+        Instant::now() + known.within,
+        known.within,
+    )
+    .await
 }
 
 fn unexpected(answer: &Answer) -> Error {

@@ -18,7 +18,7 @@ use super::quorum::Slots;
 use crate::now::Mono;
 
 /// How long to wait before asking a home again about missing copies.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
+const RETRY_AFTER: Duration = Duration::from_millis(200);
 
 /// How long to wait for an answer.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -61,7 +61,7 @@ struct Held {
     all: bool,
     /// Where to continue asking.
     next: Option<Partition>,
-    ask_at: Mono,
+    request_at: Mono,
 }
 
 /// The copies of other homes, as they have reported them for one ring config.
@@ -113,17 +113,17 @@ impl OtherCopies {
         let mut questions = Vec::new();
         for (slot, partitions) in open {
             let held = self.held.entry(slot).or_default();
-            if held.ask_at > now {
+            if held.request_at > now {
                 continue;
             }
             let from = held.next;
             let is_next = |partition: &Partition| from.is_none_or(|from| *partition >= from);
             let batch: Vec<Partition> = partitions.into_iter().filter(is_next).take(LISTED_PARTITIONS_MAX).collect();
             if batch.is_empty() {
-                (held.next, held.ask_at) = (None, now.after(ASK_AGAIN_AFTER));
+                (held.next, held.request_at) = (None, now.after(RETRY_AFTER));
                 continue;
             }
-            held.ask_at = now.after(REPLY_TIMEOUT);
+            held.request_at = now.after(REPLY_TIMEOUT);
             questions.push((slot, batch));
         }
         questions
@@ -134,13 +134,13 @@ impl OtherCopies {
         let Some(held) = self.held.get_mut(&slot).filter(|_| epoch == self.epoch) else { return };
         held.partitions.extend(answers.iter().filter(|(_, holds)| *holds).map(|(partition, _)| *partition));
         held.next = answers.last().and_then(|(last, _)| Partition::new(last.number() + 1));
-        held.ask_at = if held.next.is_some() { now } else { now.after(ASK_AGAIN_AFTER) };
+        held.request_at = if held.next.is_some() { now } else { now.after(RETRY_AFTER) };
     }
 
     /// A question was lost or not understood.
     pub fn on_lost(&mut self, now: Mono, slot: Slot) {
         if let Some(held) = self.held.get_mut(&slot) {
-            held.ask_at = now.after(ASK_AGAIN_AFTER);
+            held.request_at = now.after(RETRY_AFTER);
         }
     }
 }
@@ -165,13 +165,13 @@ mod tests {
     }
 
     #[test]
-    fn each_partition_counts_by_itself_and_what_is_held_is_not_asked_again() {
+    fn each_partition_counts_by_itself_and_what_is_held_is_not_queried_again() {
         let claims = [1, 2].map(|number| Claim::of_stop(partition(number), 3, slots(&[1, 2])));
         let mut copies = OtherCopies::default();
         copies.go_by(Epoch(4));
         let both = vec![partition(1), partition(2)];
-        let asked = copies.questions(Mono(0), &claims);
-        assert_eq!(asked.iter().map(|(_, partitions)| partitions).collect::<Vec<_>>(), [&both, &both]);
+        let queries = copies.questions(Mono(0), &claims);
+        assert_eq!(queries.iter().map(|(_, partitions)| partitions).collect::<Vec<_>>(), [&both, &both]);
         assert_eq!(copies.questions(Mono(0), &claims), [], "one question at a time");
         let [one, two] = [1, 2].map(|number| Slot::new(number).unwrap());
         copies.on_answer(Mono(1), Epoch(4), one, &[(partition(1), true), (partition(2), false)]);
@@ -179,9 +179,9 @@ mod tests {
         assert_eq!(copies.unmet(&claims), 2, "an answer about another config counts for nothing");
         copies.on_answer(Mono(1), Epoch(4), two, &[(partition(1), true), (partition(2), true)]);
         assert_eq!(copies.unmet(&claims), 1);
-        let later = Mono(2).after(ASK_AGAIN_AFTER);
-        let asked: Vec<_> = [Mono(2), later].into_iter().flat_map(|now| copies.questions(now, &claims)).collect();
-        assert_eq!(asked, [(one, vec![partition(2)])]);
+        let later = Mono(2).after(RETRY_AFTER);
+        let queries: Vec<_> = [Mono(2), later].into_iter().flat_map(|now| copies.questions(now, &claims)).collect();
+        assert_eq!(queries, [(one, vec![partition(2)])]);
         copies.note_all(one, true);
         assert_eq!(copies.unmet(&claims), 0);
         copies.go_by(Epoch(5));
@@ -193,14 +193,14 @@ mod tests {
         let many = LISTED_PARTITIONS_MAX as u16 + 10;
         let claims: Vec<Claim> = (0..many).map(|number| Claim::of_leave(partition(number), slots(&[1]))).collect();
         let mut copies = OtherCopies::default();
-        let (one, mut asked) = (Slot::new(1).unwrap(), 0);
+        let (one, mut queries) = (Slot::new(1).unwrap(), 0);
         for round in 0..3 {
             for (_, partitions) in copies.questions(Mono(round), &claims) {
-                asked += partitions.len();
+                queries += partitions.len();
                 let answers: Vec<_> = partitions.into_iter().map(|partition| (partition, false)).collect();
                 copies.on_answer(Mono(round), Epoch(0), one, &answers);
             }
         }
-        assert_eq!(asked, usize::from(many), "and then not at once again");
+        assert_eq!(queries, usize::from(many), "and then not at once again");
     }
 }

@@ -115,10 +115,10 @@ impl PeerHealth {
     /// Judges the peer. `asked_since`: since when a question that it could answer at once has had no answer, with no
     /// other answer after it. `awake_since`: since when this node itself was never late, because a node that sleeps
     /// hears no answers.
-    pub fn judge(&mut self, now: Mono, asked_since: Option<Mono>, awake_since: Mono) -> Trust {
+    pub fn judge(&mut self, now: Mono, unanswered_since: Option<Mono>, awake_since: Mono) -> Trust {
         // A question from before the breaker opened says nothing new.
         let is_news = |since: &Mono| self.open.is_none_or(|open| *since > open.since);
-        let mut waits = [self.waiting_since, asked_since].into_iter().flatten().filter(is_news);
+        let mut waits = [self.waiting_since, unanswered_since].into_iter().flatten().filter(is_news);
         if waits.any(|since| now.since(since.max(awake_since)) >= SILENCE_MAX) {
             self.trip(now, true);
             // Pings in flight count from now on.

@@ -18,7 +18,7 @@ use super::quorum::{REPLICAS_MAX, Slots};
 #[derive(Clone, PartialEq, Debug)]
 pub enum ReadStep {
     /// Ask this home.
-    Ask(Slot, Want),
+    Query(Slot, Want),
     /// The level is reached. This is the newest entry, and how its copy had been read; a tombstone or no entry is a
     /// miss.
     Answer(Option<(Entry, Seen)>),
@@ -61,7 +61,7 @@ enum SecondLook {
 #[derive(Clone, Debug)]
 pub struct ReadOp {
     candidates: Slots,
-    asked: usize,
+    queried: usize,
     needed: u32,
     /// The homes that have not answered, and those of them that were asked for the value.
     waiting: u64,
@@ -95,7 +95,7 @@ impl ReadOp {
         assert!(candidates.len() <= REPLICAS_MAX, "a preference list of {} homes", candidates.len());
         Self {
             candidates,
-            asked: 0,
+            queried: 0,
             needed: needed.clamp(1, REPLICAS_MAX + 1) as u32,
             waiting: 0,
             waiting_for_value: 0,
@@ -136,7 +136,7 @@ impl ReadOp {
 
     /// Asks this home next, if it has not been asked, the level needs several answers, and no member moves.
     pub fn prefer(&mut self, slot: Slot) {
-        let unasked = &mut self.candidates[self.asked..];
+        let unasked = &mut self.candidates[self.queried..];
         if self.second_look == SecondLook::Never
             && self.stay == 0
             && let Some(place) = unasked.iter().position(|candidate| *candidate == slot)
@@ -166,7 +166,7 @@ impl ReadOp {
         };
         let value_is_coming =
             !self.has_missed() && (self.waiting_for_value != 0 || !matches!(self.newest, Newest::Unknown));
-        Some(self.ask(place, if value_is_coming { Want::Digest } else { Want::Value }))
+        Some(self.query(place, if value_is_coming { Want::Digest } else { Want::Value }))
     }
 
     /// A home answered, or refused.
@@ -216,7 +216,7 @@ impl ReadOp {
 
     /// The home that [`ReadOp::on_slow`] would ask.
     pub fn spare(&self) -> Option<Slot> {
-        self.candidates.get(self.asked).copied().filter(|_| !self.finished)
+        self.candidates.get(self.queried).copied().filter(|_| !self.finished)
     }
 
     /// The homes that were asked are slow: asks one more (a hedged read), if one is left.
@@ -225,7 +225,7 @@ impl ReadOp {
             return None;
         }
         let place = self.next_candidate()?;
-        Some(self.ask(place, Want::Value))
+        Some(self.query(place, Want::Value))
     }
 
     /// Whether one copy had no item, and the read waits for a second answer.
@@ -263,8 +263,8 @@ impl ReadOp {
     }
 
     fn next_candidate(&mut self) -> Option<usize> {
-        let place = self.asked;
-        self.asked += usize::from(place < self.candidates.len());
+        let place = self.queried;
+        self.queried += usize::from(place < self.candidates.len());
         (place < self.candidates.len()).then_some(place)
     }
 
@@ -275,13 +275,13 @@ impl ReadOp {
         self.next_candidate()
     }
 
-    fn ask(&mut self, place: usize, want: Want) -> ReadStep {
+    fn query(&mut self, place: usize, want: Want) -> ReadStep {
         self.waiting |= 1 << place;
         self.pending += 1;
         if want == Want::Value {
             self.waiting_for_value |= 1 << place;
         }
-        ReadStep::Ask(self.candidates[place], want)
+        ReadStep::Query(self.candidates[place], want)
     }
 
     fn conclude(&mut self) -> Option<ReadStep> {
@@ -308,7 +308,7 @@ impl ReadOp {
         let place = self.answered.trailing_zeros() as usize;
         self.answered &= !(1 << place);
         self.answers -= 1;
-        Some(self.ask(place, Want::Value))
+        Some(self.query(place, Want::Value))
     }
 
     fn finish(&mut self, step: ReadStep) -> ReadStep {
@@ -364,7 +364,7 @@ mod tests {
     #[test]
     fn a_quorum_that_agrees_answers_with_one_value_and_one_digest() {
         let (mut op, first) = read(2);
-        assert_eq!(first, [ReadStep::Ask(slot(0), Want::Value), ReadStep::Ask(slot(1), Want::Digest)]);
+        assert_eq!(first, [ReadStep::Query(slot(0), Want::Value), ReadStep::Query(slot(1), Want::Digest)]);
         assert_eq!(answer(&mut op, 1, ReadResult::Digest(entry(5).version)), []);
         assert_eq!(answer(&mut op, 0, found(5)), [ReadStep::Answer(Some((entry(5), Seen::default())))]);
         assert_eq!(answer(&mut op, 0, found(5)), [], "a duplicate changes nothing");
@@ -383,7 +383,7 @@ mod tests {
     fn a_refusal_goes_to_the_next_replica_until_there_is_none() {
         let (mut op, _) = read(2);
         let refused = || ReadResult::Refused(Refusal::Recovering);
-        assert_eq!(answer(&mut op, 0, refused()), [ReadStep::Ask(slot(2), Want::Value)]);
+        assert_eq!(answer(&mut op, 0, refused()), [ReadStep::Query(slot(2), Want::Value)]);
         assert_eq!(answer(&mut op, 1, refused()), [ReadStep::Unmet]);
     }
 
@@ -407,9 +407,9 @@ mod tests {
         ] {
             let op = ReadOp::new([slot(0)].into_iter().collect(), 1).through_move(&[slot(1)]);
             let mut op = op.with_heirs(&[slot(1)]);
-            assert_eq!(steps(&mut op), [ReadStep::Ask(slot(0), Want::Value)]);
+            assert_eq!(steps(&mut op), [ReadStep::Query(slot(0), Want::Value)]);
             op.on_lost(slot(0));
-            assert_eq!(steps(&mut op), [ReadStep::Ask(slot(1), Want::Value)]);
+            assert_eq!(steps(&mut op), [ReadStep::Query(slot(1), Want::Value)]);
             assert_eq!(answer(&mut op, 1, heir), [expected]);
         }
         let op = ReadOp::new([slot(0)].into_iter().collect(), 1).through_move(&[slot(1)]);
@@ -421,12 +421,12 @@ mod tests {
     #[test]
     fn one_answer_is_enough_at_level_one() {
         let (mut op, first) = read(1);
-        assert_eq!(first, [ReadStep::Ask(slot(0), Want::Value)]);
+        assert_eq!(first, [ReadStep::Query(slot(0), Want::Value)]);
         assert_eq!(answer(&mut op, 0, item(5)), [ReadStep::Answer(Some((item_entry(5), Seen::default())))]);
     }
 
     #[test]
-    fn one_copy_without_an_item_is_no_miss_before_one_more_was_asked() {
+    fn one_copy_without_an_item_is_no_miss_before_one_more_was_queried() {
         let newest = |entry| ReadStep::Answer(Some((entry, Seen::default())));
         for (first, second, answered) in [
             (ReadResult::Absent, ReadResult::Absent, ReadStep::Answer(None)),
@@ -437,7 +437,7 @@ mod tests {
             (found(6), ReadResult::Absent, newest(entry(6))),
         ] {
             let (mut op, _) = read(1);
-            assert_eq!(answer(&mut op, 0, first), [ReadStep::Ask(slot(1), Want::Value)]);
+            assert_eq!(answer(&mut op, 0, first), [ReadStep::Query(slot(1), Want::Value)]);
             assert!(op.has_missed());
             assert_eq!(answer(&mut op, 1, second), [answered], "a third is not asked");
         }
@@ -454,8 +454,8 @@ mod tests {
     fn the_leader_decides_a_miss_beside_a_replica_with_another_placement() {
         for (refusal, step) in [(Refusal::NotReplica, ReadStep::Confirm), (Refusal::Busy, ReadStep::Answer(None))] {
             let (mut op, _) = read(1);
-            assert_eq!(answer(&mut op, 0, ReadResult::Absent), [ReadStep::Ask(slot(1), Want::Value)]);
-            assert_eq!(answer(&mut op, 1, ReadResult::Refused(refusal)), [ReadStep::Ask(slot(2), Want::Value)]);
+            assert_eq!(answer(&mut op, 0, ReadResult::Absent), [ReadStep::Query(slot(1), Want::Value)]);
+            assert_eq!(answer(&mut op, 1, ReadResult::Refused(refusal)), [ReadStep::Query(slot(2), Want::Value)]);
             assert_eq!(answer(&mut op, 2, ReadResult::Refused(Refusal::Busy)), [step]);
         }
     }
@@ -463,7 +463,7 @@ mod tests {
     #[test]
     fn a_hedge_that_finds_nothing_waits_for_the_first_replica() {
         let (mut op, _) = read(1);
-        assert_eq!(op.on_slow(), Some(ReadStep::Ask(slot(1), Want::Value)));
+        assert_eq!(op.on_slow(), Some(ReadStep::Query(slot(1), Want::Value)));
         assert_eq!(answer(&mut op, 1, ReadResult::Absent), []);
         assert_eq!(answer(&mut op, 0, item(5)), [ReadStep::Answer(Some((item_entry(5), Seen::default())))]);
     }
@@ -473,26 +473,26 @@ mod tests {
         let (mut op, _) = read(2);
         answer(&mut op, 1, ReadResult::Digest(entry(5).version));
         assert_eq!(op.spare(), Some(slot(2)));
-        assert_eq!(op.on_slow(), Some(ReadStep::Ask(slot(2), Want::Value)));
+        assert_eq!(op.on_slow(), Some(ReadStep::Query(slot(2), Want::Value)));
         assert_eq!((op.spare(), op.on_slow()), (None, None), "there is no other home");
         assert_eq!(answer(&mut op, 2, found(5)), [ReadStep::Answer(Some((entry(5), Seen::default())))]);
     }
 
     #[test]
-    fn a_value_that_was_lost_is_asked_for_again_where_all_agree() {
+    fn a_value_that_was_lost_is_requested_again_where_all_agree() {
         let (mut op, _) = read(2);
-        assert_eq!(answer(&mut op, 0, ReadResult::Refused(Refusal::Busy)), [ReadStep::Ask(slot(2), Want::Value)]);
+        assert_eq!(answer(&mut op, 0, ReadResult::Refused(Refusal::Busy)), [ReadStep::Query(slot(2), Want::Value)]);
         answer(&mut op, 1, ReadResult::Digest(entry(5).version));
         // A home that answers the question for its value with the version alone does not know better.
         assert_eq!(
             answer(&mut op, 2, ReadResult::Digest(entry(5).version)),
-            [ReadStep::Ask(slot(1), Want::Value)],
+            [ReadStep::Query(slot(1), Want::Value)],
             "it is one of those that have it"
         );
         assert_eq!(answer(&mut op, 1, found(5)), [ReadStep::Answer(Some((entry(5), Seen::default())))]);
         let (mut op, _) = read(1);
         let again = answer(&mut op, 0, ReadResult::Digest(entry(5).version));
-        assert_eq!(again, [ReadStep::Ask(slot(0), Want::Value)]);
+        assert_eq!(again, [ReadStep::Query(slot(0), Want::Value)]);
         assert_eq!(answer(&mut op, 0, item(6)), [ReadStep::Answer(Some((item_entry(6), Seen::default())))]);
     }
 }

@@ -68,7 +68,7 @@ pub struct Recovery {
     order_is_old: bool,
     busy_until: BTreeMap<Slot, Mono>,
     /// For each home, where in that order the last search began.
-    asked_from: BTreeMap<Slot, usize>,
+    search_from: BTreeMap<Slot, usize>,
     /// The tokens that were collected, as of the last [`Recovery::settle`] and the pages since.
     tokens: usize,
     /// The partitions of the open request to each home.
@@ -179,7 +179,7 @@ impl Recovery {
         self.order.extend(self.pending.iter().map(|(partition, _)| partition));
         self.order.sort_by_cached_key(|partition| (std::cmp::Reverse(wanted(partition)), *partition));
         self.order_is_old = false;
-        self.asked_from.clear();
+        self.search_from.clear();
     }
 
     /// What to fetch now from these homes, which can be asked: at most one request at a time for each home.
@@ -201,7 +201,7 @@ impl Recovery {
             if self.is_empty() {
                 break;
             }
-            let first = self.asked_from.get(&slot).copied().filter(|first| *first < self.order.len()).unwrap_or(0);
+            let first = self.search_from.get(&slot).copied().filter(|first| *first < self.order.len()).unwrap_or(0);
             let round = (first..self.order.len()).chain(0..first);
             let missing = round.filter_map(|place| {
                 let partition = self.order[place];
@@ -209,14 +209,14 @@ impl Recovery {
                 let source = progress.sources.iter().find(|source| source.slot == slot)?;
                 let cursor = source.wanted_from()?;
                 let is_claimed = progress.claimed_by.is_some_and(|other| self.is_busy(now, other));
-                (source.ask_at <= now && !is_claimed).then_some((place, (partition, cursor)))
+                (source.request_at <= now && !is_claimed).then_some((place, (partition, cursor)))
             });
             let (places, batch): (Vec<usize>, Vec<_>) = missing.take(FETCH_PARTITIONS_MAX).unzip();
             // A search without a result must not repeat at once.
             let wait = if batch.is_empty() { LOOK_AGAIN_AFTER } else { FETCH_TIMEOUT };
             self.busy_until.insert(slot, now.after(wait));
             if let Some(first) = places.first() {
-                self.asked_from.insert(slot, *first);
+                self.search_from.insert(slot, *first);
             }
             if !batch.is_empty() {
                 self.claim(slot, batch.iter().map(|(partition, _)| *partition).collect());
@@ -271,7 +271,7 @@ impl Recovery {
                     if refusal == Refusal::Recovering {
                         (source.given, source.differing) = (Given::Nothing, None);
                     }
-                    source.ask_at = now.after(RETRY_AFTER);
+                    source.request_at = now.after(RETRY_AFTER);
                 }
             }
         }
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wanted_most_is_asked_for_first() {
+    fn partitions_in_most_demand_are_fetched_first() {
         let mut recovery = Recovery::default();
         let partitions: Vec<Partition> = (0..5).filter_map(Partition::new).collect();
         partitions.iter().for_each(|partition| recovery.begin(*partition, &[slot(1)], 1, false));
@@ -456,12 +456,12 @@ mod tests {
     }
 
     #[test]
-    fn what_was_passed_over_is_asked_for_in_the_next_round() {
+    fn what_was_passed_over_is_fetched_in_the_next_round() {
         let mut recovery = Recovery::default();
         let partitions = |range: std::ops::Range<u16>| range.filter_map(Partition::new);
         let all = 0..FETCH_PARTITIONS_MAX as u16 + 2;
         partitions(all.clone()).for_each(|partition| recovery.begin(partition, &[slot(1)], 1, false));
-        let asked = |recovery: &mut Recovery, now| {
+        let fetched = |recovery: &mut Recovery, now| {
             let fetches = recovery.fetches(now, [slot(1)]);
             fetches.into_iter().flat_map(|(_, wants)| wants).map(|(partition, _)| partition).collect::<Vec<_>>()
         };
@@ -475,14 +475,14 @@ mod tests {
             dropped: Stamp::ZERO,
             eviction_mark: EvictionMark::NONE,
         });
-        let first = asked(&mut recovery, Mono(0));
+        let first = fetched(&mut recovery, Mono(0));
         assert_eq!(first, partitions(0..FETCH_PARTITIONS_MAX as u16).collect::<Vec<_>>());
         give(&mut recovery, Mono(1), &first[..1], Err(Refusal::Busy));
         give(&mut recovery, Mono(1), &first[1..], given);
-        let rest = asked(&mut recovery, Mono(2));
+        let rest = fetched(&mut recovery, Mono(2));
         assert_eq!(rest, partitions(all.end - 2..all.end).collect::<Vec<_>>(), "the first is refused still");
         give(&mut recovery, Mono(3), &rest, given);
-        assert_eq!(asked(&mut recovery, Mono(4).after(RETRY_AFTER)), first[..1]);
+        assert_eq!(fetched(&mut recovery, Mono(4).after(RETRY_AFTER)), first[..1]);
     }
 
     #[test]

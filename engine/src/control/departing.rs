@@ -22,7 +22,7 @@ use memring_protocol::message::{List, Refusal, Request, Survey, SurveyReply, Sur
 use memring_protocol::ring::{MemberState, RingMember, Standing};
 use memring_protocol::version::{Slot, Stamp};
 
-use super::machine::{Asked, Control, Departing};
+use super::machine::{CallKind, Control, Departing};
 use crate::cluster::departure::{Claim, needed_to_stop};
 use crate::cluster::quorum::Slots;
 use crate::effect::Effect;
@@ -60,7 +60,7 @@ impl Control {
     /// next start.
     pub fn depart(&mut self, now: Now, wait: Duration, effects: &mut Vec<Effect>) {
         let departing = self.departing.get_or_insert_default();
-        (departing.asked_at, departing.give_up_at) = (now.mono, Some(now.mono.after(wait)));
+        (departing.requested_at, departing.give_up_at) = (now.mono, Some(now.mono.after(wait)));
         self.keeper.want_replicas(None);
         self.go_on_departing(now, effects);
         self.settle(now, effects);
@@ -106,7 +106,7 @@ impl Control {
     }
 
     fn weigh_departure(&mut self, now: Now, departing: &mut Departing, effects: &mut Vec<Effect>) {
-        let is_announcing = now.mono.since(departing.asked_at) < ANNOUNCE_FOR;
+        let is_announcing = now.mono.since(departing.requested_at) < ANNOUNCE_FOR;
         if departing.give_up_at.is_some() && departing.say_at <= now.mono {
             departing.say_at = now.mono.after(if is_announcing { ANNOUNCE_FOR / 6 } else { SAY_EVERY });
             let mut out = Vec::new();
@@ -149,13 +149,13 @@ impl Control {
         let is_safe = others.is_shutdown || (has_successors && !is_announcing && layout.replicas() > 1);
         let is_joiner = layout.config.voters().all(|voter| voter.slot != me);
         self.decide_stop(now, departing, is_safe || is_joiner, layout, &others);
-        self.ask_for_copies(now, departing, &topology, &claims, effects);
+        self.query_copies(now, departing, &topology, &claims, effects);
     }
 
     /// Lets a stopping node end if that is safe or its time is over. Until then it has absent members removed where that helps.
     fn decide_stop(&mut self, now: Now, departing: &mut Departing, is_safe: bool, layout: &Layout, others: &Others) {
         let Some(give_up_at) = departing.give_up_at else { return };
-        let (waited, time_left) = (now.mono.since(departing.asked_at), give_up_at.since(now.mono));
+        let (waited, time_left) = (now.mono.since(departing.requested_at), give_up_at.since(now.mono));
         let Departing { left, total, .. } = *departing;
         let lack = || match left {
             0 => "the other nodes are not enough for a majority of the ring".to_owned(),
@@ -236,7 +236,7 @@ impl Control {
         Partition::all().filter_map(claim).collect()
     }
 
-    fn ask_for_copies(
+    fn query_copies(
         &mut self,
         now: Now,
         departing: &mut Departing,
@@ -253,14 +253,14 @@ impl Control {
             let (epoch, latest) = (topology.epoch(), self.shared.clock.latest());
             let what = Survey::Lists(partitions.iter().map(|partition| list_of_nothing(*partition)).collect());
             let request = SurveyRequest { epoch, sender: me, latest, what };
-            self.copies_asked.insert(slot, (epoch, partitions));
-            self.call(now, peer.address, Asked::Copies(slot), Request::Survey(request), effects);
+            self.copy_queries.insert(slot, (epoch, partitions));
+            self.call(now, peer.address, CallKind::Copies(slot), Request::Survey(request), effects);
         }
     }
 
     /// The answer of a home; `None` if it is lost or of the wrong kind.
     pub(super) fn on_copies(&mut self, now: Now, from: Slot, reply: Option<SurveyReply>, effects: &mut Vec<Effect>) {
-        let Some((epoch, partitions)) = self.copies_asked.remove(&from) else { return };
+        let Some((epoch, partitions)) = self.copy_queries.remove(&from) else { return };
         let Some(departing) = &mut self.departing else { return };
         let Some(SurveyReply { latest, found: Surveyed::Lists(found) }) = reply else {
             return departing.copies.on_lost(now.mono, from);

@@ -87,8 +87,8 @@ impl Control {
         self.take_lost();
         let (slots, awake_since) = (self.slots(), self.watch.awake_since);
         for peer in self.watch.peers.keys().copied().collect::<Vec<_>>() {
-            let asked_since = slots.get(&peer).and_then(|slot| self.shared.peers.asked_since(*slot));
-            self.change(peer, |watched| watched.health.judge(now.mono, asked_since, awake_since));
+            let unanswered_since = slots.get(&peer).and_then(|slot| self.shared.peers.waiting_since(*slot));
+            self.change(peer, |watched| watched.health.judge(now.mono, unanswered_since, awake_since));
         }
         if now.mono >= self.watch.window_ends {
             self.watch.window_ends = now.mono.after(WINDOW);

@@ -7,7 +7,7 @@ use memring_protocol::key::Partition;
 use memring_protocol::message::{RecoveryRequest, Request};
 use memring_protocol::ring::{Epoch, RingConfig, Standing};
 
-use super::machine::{Asked, Control};
+use super::machine::{CallKind, Control};
 use super::ring_log;
 use crate::cluster::quorum::Slots;
 use crate::cluster::ring::inherits_copies;
@@ -84,7 +84,7 @@ impl Control {
         for name in self.returning.next_questions(now.mono) {
             if let Some(peer) = self.address_of(&name) {
                 let request = Request::Recovery(Box::new(RecoveryRequest::LastStop));
-                self.call(now, peer, Asked::LastStop(name), request, effects);
+                self.call(now, peer, CallKind::LastStop(name), request, effects);
             }
         }
     }

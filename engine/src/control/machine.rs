@@ -68,7 +68,7 @@ pub(super) struct Departing {
     pub(super) copies: OtherCopies,
     pub(super) say_at: Mono,
     /// When it was asked to stop.
-    pub(super) asked_at: Mono,
+    pub(super) requested_at: Mono,
     /// The members that have been up at some time since the departure began.
     pub(super) seen_up: BTreeSet<Slot>,
     /// When it next checks all partitions without a reason.
@@ -85,7 +85,7 @@ pub(super) struct Departing {
 }
 
 /// What each home was asked about its copies, and in which ring config.
-pub(super) type CopiesAsked = BTreeMap<Slot, (Epoch, Vec<Partition>)>;
+pub(super) type CopyQueries = BTreeMap<Slot, (Epoch, Vec<Partition>)>;
 
 /// What the control thread has seen of one peer.
 #[derive(Debug, Default)]
@@ -171,7 +171,7 @@ const CALLS_MAX: usize = 4096;
 
 /// What a fetch has told its source.
 #[derive(Debug, Default)]
-pub(super) struct AskedFetch {
+pub(super) struct PendingFetch {
     /// The attempt that each partition was asked for.
     pub(super) attempts: Vec<(Partition, Option<u64>)>,
     /// Of a delta request: the tokens that each want stands for.
@@ -183,7 +183,7 @@ pub(super) struct AskedFetch {
 
 /// The subject of an open request.
 #[derive(Debug)]
-pub(super) enum Asked {
+pub(super) enum CallKind {
     /// With the number of this node's news that it carried.
     Ping {
         sent: Mono,
@@ -193,7 +193,7 @@ pub(super) enum Asked {
     Prefixes {
         sent: Mono,
     },
-    Fetch(Slot, AskedFetch),
+    Fetch(Slot, PendingFetch),
     LastStop(NodeName),
     Survey(Slot),
     Copies(Slot),
@@ -205,7 +205,7 @@ pub(super) enum Asked {
 #[derive(Debug)]
 pub(super) struct ControlCall {
     pub(super) peer: SocketAddr,
-    pub(super) asked: Asked,
+    pub(super) kind: CallKind,
     pub(super) expires: Mono,
 }
 
@@ -252,7 +252,7 @@ pub struct Control {
     pub(super) members_changed: bool,
     /// This node's own departure, if it was told to go.
     pub(super) departing: Option<Departing>,
-    pub(super) copies_asked: CopiesAsked,
+    pub(super) copy_queries: CopyQueries,
     pub(super) availability: AvailabilityTracker,
     pub(super) started: bool,
     /// Whether all hints must go to the disk because this node stops.
@@ -308,7 +308,7 @@ impl Control {
             reported_epoch: Epoch(0),
             members_changed: true,
             departing: None,
-            copies_asked: CopiesAsked::new(),
+            copy_queries: CopyQueries::new(),
             availability: AvailabilityTracker::default(),
             started: false,
             saves_hints: false,
@@ -324,7 +324,7 @@ impl Control {
         &mut self,
         now: Now,
         peer: SocketAddr,
-        asked: Asked,
+        kind: CallKind,
         request: Request,
         effects: &mut Vec<Effect>,
     ) {
@@ -333,7 +333,7 @@ impl Control {
         }
         self.next_call += 1;
         let id = RequestId(self.next_call);
-        self.calls.insert(id, ControlCall { peer, asked, expires: now.mono.after(CALL_TIMEOUT) });
+        self.calls.insert(id, ControlCall { peer, kind, expires: now.mono.after(CALL_TIMEOUT) });
         effects.push(Effect::Send(peer, Message::Request(id, request)));
     }
 }

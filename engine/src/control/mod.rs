@@ -43,7 +43,7 @@ use memring_protocol::message::{
 };
 
 pub use self::machine::Control;
-use self::machine::{Asked, ControlCall};
+use self::machine::{CallKind, ControlCall};
 pub use self::operator::{RemovalError, RemovalPlan};
 use crate::cluster::membership::{JoinKind, JoinList};
 use crate::effect::{Effect, LinkId};
@@ -167,25 +167,32 @@ impl Control {
             return;
         };
         let reply = Some(reply).filter(|reply| is_plausible_reply(self.judges_by(now, reply), reply));
-        match (call.asked, reply) {
-            (Asked::Ping { sent, news }, Some(Reply::Control(ControlReply::Pong(status)))) => {
+        match (call.kind, reply) {
+            (CallKind::Ping { sent, news }, Some(Reply::Control(ControlReply::Pong(status)))) => {
                 self.watch.note_exchange(from, news);
                 self.on_pong(now, from, sent, &status);
                 self.compare_prefixes(now, (from, sent), &status, effects);
             }
-            (Asked::Prefixes { sent }, Some(Reply::Prefixes(reply))) => self.on_prefixes(from, sent, &reply),
-            (Asked::Fetch(slot, asked), Some(Reply::Fetch(page))) => self.on_page(now, slot, page, &asked, effects),
-            (Asked::Fetch(slot, asked), _) => self.on_fetch_refused(now, slot, &asked),
-            (Asked::LastStop(name), Some(Reply::Control(ControlReply::LastStop(stop)))) => {
+            (CallKind::Prefixes { sent }, Some(Reply::Prefixes(reply))) => self.on_prefixes(from, sent, &reply),
+            (CallKind::Fetch(slot, call), Some(Reply::Fetch(page))) => self.on_page(now, slot, page, &call, effects),
+            (CallKind::Fetch(slot, call), _) => self.on_fetch_refused(now, slot, &call),
+            (CallKind::LastStop(name), Some(Reply::Control(ControlReply::LastStop(stop)))) => {
                 self.returning.on_last_stop(name, *stop);
             }
-            (Asked::LastStop(name), _) => self.returning.on_last_stop(name, LastStop::Unknown),
-            (Asked::Copies(slot), Some(Reply::Survey(reply))) => self.on_copies(now, slot, Some(reply), effects),
-            (Asked::Copies(slot), _) => self.on_copies(now, slot, None, effects),
-            (Asked::Survey(slot), Some(Reply::Survey(reply))) => self.on_surveyed(now, slot, Some(reply), effects),
-            (Asked::Survey(slot), Some(_)) => self.on_surveyed(now, slot, None, effects),
-            (Asked::Survey(slot), None) => self.on_survey_lost(now, slot),
-            (Asked::Ping { .. } | Asked::Prefixes { .. } | Asked::Ring | Asked::Start | Asked::Popular, _) => {}
+            (CallKind::LastStop(name), _) => self.returning.on_last_stop(name, LastStop::Unknown),
+            (CallKind::Copies(slot), Some(Reply::Survey(reply))) => self.on_copies(now, slot, Some(reply), effects),
+            (CallKind::Copies(slot), _) => self.on_copies(now, slot, None, effects),
+            (CallKind::Survey(slot), Some(Reply::Survey(reply))) => self.on_surveyed(now, slot, Some(reply), effects),
+            (CallKind::Survey(slot), Some(_)) => self.on_surveyed(now, slot, None, effects),
+            (CallKind::Survey(slot), None) => self.on_survey_lost(now, slot),
+            (
+                CallKind::Ping { .. }
+                | CallKind::Prefixes { .. }
+                | CallKind::Ring
+                | CallKind::Start
+                | CallKind::Popular,
+                _,
+            ) => {}
         }
         self.settle(now, effects);
     }
@@ -194,7 +201,7 @@ impl Control {
     pub fn on_peer_moved(&mut self, now: Now, from: SocketAddr, id: RequestId, _effects: &mut Vec<Effect>) {
         let Some(call) = self.calls.get_mut(&id).filter(|call| call.peer == from) else { return };
         call.expires = now.mono.after(CALL_TIMEOUT);
-        if let Asked::Fetch(slot, _) = call.asked {
+        if let CallKind::Fetch(slot, _) = call.kind {
             self.recovery.on_moved(now.mono, slot);
         }
     }
@@ -204,16 +211,16 @@ impl Control {
         let lost: Vec<ControlCall> =
             self.calls.extract_if(.., |_, call| call.peer == peer).map(|(_, call)| call).collect();
         for call in lost {
-            match call.asked {
-                Asked::Fetch(slot, _) => self.recovery.on_lost(now.mono, slot),
-                Asked::Survey(slot) => self.on_survey_lost(now, slot),
-                Asked::Copies(slot) => self.on_copies(now, slot, None, effects),
-                Asked::Ping { .. }
-                | Asked::Prefixes { .. }
-                | Asked::Start
-                | Asked::Ring
-                | Asked::Popular
-                | Asked::LastStop(_) => {}
+            match call.kind {
+                CallKind::Fetch(slot, _) => self.recovery.on_lost(now.mono, slot),
+                CallKind::Survey(slot) => self.on_survey_lost(now, slot),
+                CallKind::Copies(slot) => self.on_copies(now, slot, None, effects),
+                CallKind::Ping { .. }
+                | CallKind::Prefixes { .. }
+                | CallKind::Start
+                | CallKind::Ring
+                | CallKind::Popular
+                | CallKind::LastStop(_) => {}
             }
         }
         if self.watch.answers(peer) {

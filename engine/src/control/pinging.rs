@@ -11,7 +11,7 @@ use std::time::Duration;
 use memring_protocol::message::{ControlRequest, NodeStatus, Request};
 use memring_protocol::ring::{MemberState, NodeName};
 
-use super::machine::{Asked, Control, News};
+use super::machine::{CallKind, Control, News};
 use crate::cluster::health::{PING_EVERY, Trust};
 use crate::cluster::rounds::Pinged;
 use crate::effect::Effect;
@@ -44,7 +44,7 @@ impl Control {
         for peer in due {
             self.watch.on_ping(now.mono, peer);
             let request = Request::Control(ControlRequest::Ping(status.clone()));
-            self.call(now, peer, Asked::Ping { sent: now.mono, news }, request, effects);
+            self.call(now, peer, CallKind::Ping { sent: now.mono, news }, request, effects);
         }
         watches
     }

@@ -7,7 +7,7 @@ use memring_protocol::message::Request;
 use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::version::Slot;
 
-use super::machine::{Asked, Control};
+use super::machine::{CallKind, Control};
 use crate::effect::Effect;
 use crate::now::Now;
 
@@ -35,7 +35,7 @@ impl Control {
         }
         for (slot, items) in reports {
             if let Some(peer) = topology.peer(slot).filter(|_| self.shared.is_usable(&topology, slot)) {
-                self.call(now, peer.address, Asked::Popular, Request::Popular(items), effects);
+                self.call(now, peer.address, CallKind::Popular, Request::Popular(items), effects);
             }
         }
         true

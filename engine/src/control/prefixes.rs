@@ -10,7 +10,7 @@ use memring_protocol::message::{NodeStatus, PrefixReply};
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::ring::NodeName;
 
-use super::machine::{Asked, Control};
+use super::machine::{CallKind, Control};
 use crate::cluster::prefix_retention::PrefixRetention;
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
@@ -75,7 +75,7 @@ impl Control {
             Some(digest) if digest == own.digest() => self.prefix_sync.on_compared(&self.shared, peer, sent),
             Some(_) => {
                 let request = self.shared.prefix_request((**own.table()).clone());
-                self.call(now, peer, Asked::Prefixes { sent: now.mono }, request, effects);
+                self.call(now, peer, CallKind::Prefixes { sent: now.mono }, request, effects);
             }
             // A node of an earlier release has no prefix flushes to tell.
             None => topology.slot_at(peer).into_iter().for_each(|slot| self.shared.contact.note(slot, sent)),

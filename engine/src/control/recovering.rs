@@ -13,7 +13,7 @@ use memring_protocol::message::{FetchReply, FetchWant, FetchedPartition, Refusal
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{EvictionMark, Slot, Stamp};
 
-use super::machine::{Asked, AskedFetch, Control, Fetching};
+use super::machine::{CallKind, Control, Fetching, PendingFetch};
 use crate::cluster::recovery::{Recovered, SourceStanding};
 use crate::effect::Effect;
 use crate::now::Now;
@@ -57,8 +57,8 @@ impl Control {
         let fetches = self.recovery.fetches(now.mono, reachable);
         for (slot, wants) in fetches {
             let Some(peer) = topology.peer(slot) else { continue };
-            let (request, asked) = self.request_for(now, slot, wants);
-            self.call(now, peer.address, Asked::Fetch(slot, asked), request, effects);
+            let (request, fetch) = self.request_for(now, slot, wants);
+            self.call(now, peer.address, CallKind::Fetch(slot, fetch), request, effects);
         }
     }
 
@@ -68,7 +68,7 @@ impl Control {
         now: Now,
         from: Slot,
         mut page: FetchReply,
-        asked: &AskedFetch,
+        fetch: &PendingFetch,
         effects: &mut Vec<Effect>,
     ) {
         self.shared.merge_flushes_of(&page);
@@ -76,11 +76,11 @@ impl Control {
         self.fetching.room -= bytes as i64;
         self.shared.counters.control.recovery_bytes.add(bytes as u64);
         self.fetching.log.on_page(page.entries.len(), bytes);
-        self.void_outdated(&mut page, asked);
-        let mut tokens = self.tokens_shown(now, &mut page, &asked.wants);
-        tokens.extend(self.take_findings(from, &page, &asked.listed));
+        self.void_outdated(&mut page, fetch);
+        let mut tokens = self.tokens_shown(now, &mut page, &fetch.wants);
+        tokens.extend(self.take_findings(from, &page, &fetch.listed));
         tokens.sort_unstable();
-        self.take_known(now, &mut page, &asked.known);
+        self.take_known(now, &mut page, &fetch.known);
         page.popular.sort_unstable_by_key(|(token, _)| *token);
         for (key, entry) in page.entries.iter().filter(|(key, _)| self.owned[key.partition().index()]) {
             self.shared.clock.observe(entry.version.stamp);
@@ -126,9 +126,9 @@ impl Control {
 
     /// Makes a page count as refused for the partitions that have started again since it was asked for. It leaves out what this node
     /// held then, and may come from a saved copy that nothing proves any more.
-    fn void_outdated(&self, page: &mut FetchReply, asked: &AskedFetch) {
+    fn void_outdated(&self, page: &mut FetchReply, fetch: &PendingFetch) {
         for (place, fetched) in page.partitions.iter_mut().enumerate() {
-            if asked.attempts.get(place) != Some(&(fetched.partition, self.recovery.attempt(fetched.partition))) {
+            if fetch.attempts.get(place) != Some(&(fetched.partition, self.recovery.attempt(fetched.partition))) {
                 fetched.state = Err(Refusal::Busy);
                 page.entries.retain(|(key, _)| key.partition() != fetched.partition);
             }

@@ -15,7 +15,7 @@ use memring_protocol::message::{
 };
 use memring_protocol::version::{Slot, Version};
 
-use super::machine::{AskedFetch, Control};
+use super::machine::{Control, PendingFetch};
 use crate::effect::{Effect, LinkId};
 use crate::now::Now;
 use crate::replica::delta::{self, Position};
@@ -28,7 +28,7 @@ const DROPPED_A_TICK: usize = 50_000;
 
 impl Control {
     /// The request for some of these partitions, each from its cursor on. It includes the first.
-    pub(super) fn request_for(&self, now: Now, to: Slot, mut wants: Vec<(Partition, u64)>) -> (Request, AskedFetch) {
+    pub(super) fn request_for(&self, now: Now, to: Slot, mut wants: Vec<(Partition, u64)>) -> (Request, PendingFetch) {
         let (store, epoch) = (&self.shared.store, self.shared.topology().epoch());
         let is_saved = wants.first().is_some_and(|(partition, _)| self.returning.cover(*partition).is_some());
         wants.retain(|(partition, _)| self.returning.cover(*partition).is_some() == is_saved);
@@ -39,14 +39,14 @@ impl Control {
             let want = |(partition, cursor)| FetchWant { partition, digest: store.digest(partition), cursor };
             let wants: Vec<FetchWant> = wants.into_iter().map(want).collect();
             let (request, known) = self.naming_known(now, to, FetchRequest { epoch, wants: wants.clone() });
-            return (request, AskedFetch { attempts, wants, known, ..AskedFetch::default() });
+            return (request, PendingFetch { attempts, wants, known, ..PendingFetch::default() });
         }
         let position =
             |(partition, cursor)| Position { partition, cursor, differing: self.recovery.differing(partition, to) };
         let (wants, listed) = delta::wants(store, now.cluster, wants.into_iter().map(position));
         let request = DeltaRequest { epoch, saved: self.returning.provenance().filter(|_| is_saved), wants };
-        let asked = AskedFetch { attempts, listed, ..AskedFetch::default() };
-        (Request::Recovery(Box::new(RecoveryRequest::Delta(request))), asked)
+        let fetch = PendingFetch { attempts, listed, ..PendingFetch::default() };
+        (Request::Recovery(Box::new(RecoveryRequest::Delta(request))), fetch)
     }
 
     /// Takes in what the answer to a delta request says beside its entries. Returns the tokens that it shows its source to hold.
@@ -160,10 +160,10 @@ impl Control {
     }
 
     /// A home has answered with something else than a page.
-    pub(super) fn on_fetch_refused(&mut self, now: Now, from: Slot, asked: &AskedFetch) {
-        if !asked.listed.is_empty() {
+    pub(super) fn on_fetch_refused(&mut self, now: Now, from: Slot, fetch: &PendingFetch) {
+        if !fetch.listed.is_empty() {
             self.fetching.no_deltas_until.insert(from, now.mono.after(PLAIN_FOR));
-        } else if !asked.known.is_empty() {
+        } else if !fetch.known.is_empty() {
             self.fetching.plain_until.insert(from, now.mono.after(PLAIN_FOR));
         }
         self.recovery.on_lost(now.mono, from);

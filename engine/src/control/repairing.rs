@@ -13,7 +13,7 @@ use memring_protocol::limits::{BUCKETS, SURVEYED_PARTITIONS_MAX};
 use memring_protocol::message::{Request, Survey, SurveyReply, SurveyRequest, Surveyed};
 use memring_protocol::version::Slot;
 
-use super::machine::{Asked, Control, Surveying};
+use super::machine::{CallKind, Control, Surveying};
 use crate::cluster::repair::{Pair, Question};
 use crate::effect::Effect;
 use crate::now::Now;
@@ -74,19 +74,21 @@ impl Control {
             }
             Question::Buckets(partitions) => (Survey::Buckets(partitions.clone()), Surveying::Buckets(partitions)),
             Question::Lists(wanted) => {
-                let (lists, asked) = lists(&shared, now.cluster, &wanted);
+                let (lists, listed) = lists(&shared, now.cluster, &wanted);
                 pair.listed(now.mono, lists.iter().map(|list| list.entries.len()).sum());
-                (Survey::Lists(lists), Surveying::Lists(asked))
+                (Survey::Lists(lists), Surveying::Lists(listed))
             }
         };
         self.comparing.surveys.insert(slot, surveying);
         let request = SurveyRequest { epoch: topology.epoch(), sender: me, latest: shared.clock.latest(), what };
-        self.call(now, peer.address, Asked::Survey(slot), Request::Survey(request), effects);
+        self.call(now, peer.address, CallKind::Survey(slot), Request::Survey(request), effects);
     }
 
     /// The answer of a home; `None` if the home does not know the question.
     pub(super) fn on_surveyed(&mut self, now: Now, from: Slot, reply: Option<SurveyReply>, effects: &mut Vec<Effect>) {
-        let (Some(pair), Some(asked)) = (self.repair.pair(from), self.comparing.surveys.remove(&from)) else { return };
+        let (Some(pair), Some(pending)) = (self.repair.pair(from), self.comparing.surveys.remove(&from)) else {
+            return;
+        };
         let Some(SurveyReply { latest, found }) = reply else { return pair.on_refused(now.mono) };
         self.shared.clock.observe(latest);
         pair.on_answer(now.mono, latest);
@@ -95,7 +97,7 @@ impl Control {
         let agree = |pair: &Pair, partition| {
             self.shared.agree(partition, from, pair.agreed(partition).unwrap_or_default());
         };
-        match (asked, found) {
+        match (pending, found) {
             (Surveying::Digests(partitions), Surveyed::Digests(digests)) => {
                 counters.partitions_compared.add(digests.iter().flatten().count() as u64);
                 for (partition, theirs) in partitions.into_iter().zip(digests) {
@@ -112,9 +114,9 @@ impl Control {
                     agree(pair, partition);
                 }
             }
-            (Surveying::Lists(asked), Surveyed::Lists(differences)) => {
+            (Surveying::Lists(listed), Surveyed::Lists(differences)) => {
                 let topology = self.shared.topology();
-                for (Listed { partition, next, all }, difference) in asked.into_iter().zip(differences) {
+                for (Listed { partition, next, all }, difference) in listed.into_iter().zip(differences) {
                     let lacks = difference.as_ref().map_or(&[][..], |difference| &difference.lacks);
                     let owed = owe(&self.shared, &topology, from, partition, lacks, all);
                     pair.on_difference(now.mono, partition, next, difference, owed);
@@ -163,7 +165,7 @@ impl Control {
                 let (epoch, latest) = (topology.epoch(), self.shared.clock.latest());
                 let what = Survey::Start(partitions.to_vec());
                 let request = Request::Survey(SurveyRequest { epoch, sender: me, latest, what });
-                self.call(now, peer.address, Asked::Start, request, effects);
+                self.call(now, peer.address, CallKind::Start, request, effects);
             }
         }
     }

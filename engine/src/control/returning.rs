@@ -25,7 +25,7 @@ use crate::state::saved::SavedCopies;
 const INQUIRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How soon a founder that has not answered is asked again.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
+const RETRY_AFTER: Duration = Duration::from_millis(200);
 
 /// A new ring starts at the wall clock's time. If that is further behind the old ring's, saved items would expire too late.
 const WALL_BEHIND_MAX_MS: i64 = 1000;
@@ -34,7 +34,7 @@ const WALL_BEHIND_MAX_MS: i64 = 1000;
 struct Inquiry {
     founders: Vec<NodeName>,
     stops: BTreeMap<NodeName, LastStop>,
-    ask_at: Mono,
+    request_at: Mono,
     give_up_at: Mono,
 }
 
@@ -115,7 +115,7 @@ impl Returning {
         self.inquiry = Some(Inquiry {
             founders: config.members.iter().map(|member| member.name.clone()).collect(),
             stops: BTreeMap::from([(me.clone(), self.last_stop.clone())]),
-            ask_at: now,
+            request_at: now,
             give_up_at: now.after(INQUIRY_TIMEOUT),
         });
         None
@@ -128,8 +128,10 @@ impl Returning {
 
     /// The founders to ask now how they last stopped.
     pub(super) fn next_questions(&mut self, now: Mono) -> Vec<NodeName> {
-        let Some(inquiry) = self.inquiry.as_mut().filter(|inquiry| inquiry.ask_at <= now) else { return Vec::new() };
-        inquiry.ask_at = now.after(ASK_AGAIN_AFTER);
+        let Some(inquiry) = self.inquiry.as_mut().filter(|inquiry| inquiry.request_at <= now) else {
+            return Vec::new();
+        };
+        inquiry.request_at = now.after(RETRY_AFTER);
         inquiry.founders.iter().filter(|name| !inquiry.stops.contains_key(*name)).cloned().collect()
     }
 
@@ -205,19 +207,24 @@ impl Returning {
     }
 
     /// Whether this node may give its copy to a replica whose own is empty, or was saved with this provenance.
-    pub(super) fn offer(&self, partition: Partition, is_synced: bool, asker: Option<Provenance>) -> Result<(), Denial> {
+    pub(super) fn offer(
+        &self,
+        partition: Partition,
+        is_synced: bool,
+        requester: Option<Provenance>,
+    ) -> Result<(), Denial> {
         if is_synced {
-            let is_remade = asker.is_some_and(|asker| self.complete_since(partition) > asker.counted_until);
+            let is_remade = requester.is_some_and(|requester| self.complete_since(partition) > requester.counted_until);
             return if is_remade { Err(Denial::Remade) } else { Ok(()) };
         }
         if !self.may_keep(partition) {
             return Err(Denial::Refused(Refusal::Recovering));
         }
-        match (self.provenance, asker) {
-            (Some(own), Some(asker)) if !self.is_inquiring() => {
-                if own.ring != asker.ring || own.complete_since > asker.counted_until {
+        match (self.provenance, requester) {
+            (Some(own), Some(requester)) if !self.is_inquiring() => {
+                if own.ring != requester.ring || own.complete_since > requester.counted_until {
                     Err(Denial::Remade)
-                } else if asker.complete_since > own.counted_until {
+                } else if requester.complete_since > own.counted_until {
                     // This copy is the outdated one, as this node will hear when it asks in turn.
                     Err(Denial::Refused(Refusal::Recovering))
                 } else {

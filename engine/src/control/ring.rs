@@ -2,7 +2,7 @@
 
 use memring_protocol::message::{ControlRequest, Request};
 
-use super::machine::{Asked, Control};
+use super::machine::{CallKind, Control};
 use crate::cluster::ring::RingEffect;
 use crate::effect::Effect;
 use crate::now::Now;
@@ -15,7 +15,7 @@ impl Control {
                     let from = self.shared.settings().name.clone();
                     if let Some(peer) = self.address_of(&to) {
                         let request = Request::Control(ControlRequest::Ring { from, message });
-                        self.call(now, peer, Asked::Ring, request, effects);
+                        self.call(now, peer, CallKind::Ring, request, effects);
                     }
                 }
                 RingEffect::Adopted(config) => self.adopt_in_time(now, config),

@@ -23,7 +23,7 @@ const LIST_ENTRIES_MIN: usize = 64;
 
 /// Who asks, and in which ring config.
 #[derive(Clone, Copy)]
-struct Asker {
+struct Sender {
     slot: Slot,
     epoch: Epoch,
 }
@@ -31,21 +31,21 @@ struct Asker {
 /// This home's answer to another home that compares.
 pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: SurveyRequest) -> SurveyReply {
     shared.clock.observe(request.latest);
-    let asker = Asker { slot: request.sender, epoch: request.epoch };
+    let sender = Sender { slot: request.sender, epoch: request.epoch };
     let found = match request.what {
-        Survey::Digests(asked) => {
-            Surveyed::Digests(asked.iter().map(|agreed| digest(shared, topology, asker, agreed)).collect())
+        Survey::Digests(agreements) => {
+            Surveyed::Digests(agreements.iter().map(|agreed| digest(shared, topology, sender, agreed)).collect())
         }
         Survey::Buckets(partitions) => {
-            Surveyed::Buckets(partitions.iter().map(|of| buckets(shared, topology, now, asker, *of)).collect())
+            Surveyed::Buckets(partitions.iter().map(|of| buckets(shared, topology, now, sender, *of)).collect())
         }
         Survey::Lists(lists) => {
-            Surveyed::Lists(lists.iter().map(|list| survey_list(shared, topology, now, asker, list)).collect())
+            Surveyed::Lists(lists.iter().map(|list| survey_list(shared, topology, now, sender, list)).collect())
         }
         Survey::Start(partitions) => {
             let mut suspects = shared.suspects.lock();
-            let shared_partitions = partitions.into_iter().filter(|of| stands(shared, topology, asker, *of).is_ok());
-            suspects.extend(shared_partitions.map(|partition| (asker.slot, partition)));
+            let shared_partitions = partitions.into_iter().filter(|of| stands(shared, topology, sender, *of).is_ok());
+            suspects.extend(shared_partitions.map(|partition| (sender.slot, partition)));
             Surveyed::Noted
         }
     };
@@ -54,19 +54,19 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
 }
 
 /// Whether both nodes are homes of the partition, and this one's copy is complete.
-fn stands(shared: &Shared, topology: &Topology, asker: Asker, partition: Partition) -> Result<(), Refusal> {
-    admit(topology, asker.epoch, partition)?;
-    if !topology.layout().is_some_and(|layout| layout.replicas(partition).contains(&asker.slot)) {
+fn stands(shared: &Shared, topology: &Topology, sender: Sender, partition: Partition) -> Result<(), Refusal> {
+    admit(topology, sender.epoch, partition)?;
+    if !topology.layout().is_some_and(|layout| layout.replicas(partition).contains(&sender.slot)) {
         return Err(Refusal::NotReplica);
     }
     if shared.standings.is_synced(partition) { Ok(()) } else { Err(Refusal::Recovering) }
 }
 
-fn digest(shared: &Shared, topology: &Topology, asker: Asker, agreed: &Agreed) -> Result<CopyDigest, Refusal> {
+fn digest(shared: &Shared, topology: &Topology, sender: Sender, agreed: &Agreed) -> Result<CopyDigest, Refusal> {
     let partition = agreed.partition;
-    stands(shared, topology, asker, partition)?;
-    shared.agree(partition, asker.slot, agreed.upto);
-    if shared.owes(asker.slot, partition) {
+    stands(shared, topology, sender, partition)?;
+    shared.agree(partition, sender.slot, agreed.upto);
+    if shared.owes(sender.slot, partition) {
         // Entries on their way would look missing, and go out twice.
         return Err(Refusal::Busy);
     }
@@ -80,10 +80,10 @@ fn buckets(
     shared: &Shared,
     topology: &Topology,
     now: UnixMillis,
-    asker: Asker,
+    sender: Sender,
     partition: Partition,
 ) -> Result<Vec<u64>, Refusal> {
-    stands(shared, topology, asker, partition)?;
+    stands(shared, topology, sender, partition)?;
     Ok(shared.store.bucket_digests(now, partition).to_vec())
 }
 
@@ -91,11 +91,11 @@ fn survey_list(
     shared: &Shared,
     topology: &Topology,
     now: UnixMillis,
-    asker: Asker,
+    sender: Sender,
     list: &List,
 ) -> Result<Difference, Refusal> {
     let partition = list.partition;
-    stands(shared, topology, asker, partition)?;
+    stands(shared, topology, sender, partition)?;
     if !has_room(shared) {
         return Err(Refusal::Busy);
     }
@@ -103,7 +103,7 @@ fn survey_list(
     let covered = mine.entries.into_iter().take_while(|(token, _)| token.0 <= list.last);
     let covered: Vec<(u64, Version)> = covered.map(|(token, version)| (token.0, version)).collect();
     let found = differing(list, &covered, mine.evicted);
-    let Owed { count: gives, left, whole } = owe(shared, topology, asker.slot, partition, &found.gives, list.all);
+    let Owed { count: gives, left, whole } = owe(shared, topology, sender.slot, partition, &found.gives, list.all);
     Ok(Difference { lacks: found.lacks, gives, young: found.young, left, whole })
 }
 
@@ -119,7 +119,7 @@ pub(crate) struct Listed {
 
 /// The wanted lists, as many as fit into a message.
 pub(crate) fn lists(shared: &Shared, now: UnixMillis, wanted: &[Wanted]) -> (Vec<List>, Vec<Listed>) {
-    let (mut lists, mut asked) = (Vec::new(), Vec::new());
+    let (mut lists, mut sent) = (Vec::new(), Vec::new());
     let mut room = LISTED_ENTRIES_MAX;
     for Wanted { partition, buckets, first, agreed, upto, all } in wanted.iter().copied() {
         if room < LIST_ENTRIES_MIN {
@@ -131,9 +131,9 @@ pub(crate) fn lists(shared: &Shared, now: UnixMillis, wanted: &[Wanted]) -> (Vec
         let next = next.map(|token| token.0);
         let last = next.map_or(u64::MAX, |next| next - 1);
         lists.push(List { partition, buckets, first, last, agreed, evicted, upto, all, entries });
-        asked.push(Listed { partition, next, all });
+        sent.push(Listed { partition, next, all });
     }
-    (lists, asked)
+    (lists, sent)
 }
 
 /// Queues the entries with these tokens for another home. Unless `all` is set, it leaves out entries that a third home

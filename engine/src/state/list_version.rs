@@ -19,7 +19,7 @@ pub(crate) struct ListVersion {
 pub(crate) struct AdvertisedList {
     pub(crate) list: ListVersion,
     /// When all other nodes had been asked about it.
-    pub(crate) asked: Mono,
+    pub(crate) queried_at: Mono,
 }
 
 impl ListVersion {

@@ -135,8 +135,8 @@ impl Peers {
     }
 
     /// Since when a member has answered no question of any worker: the longest wait.
-    pub(crate) fn asked_since(&self, slot: Slot) -> Option<Mono> {
-        self.replies.lock().values().filter_map(|replies| replies.of(slot).asked_since()).min()
+    pub(crate) fn waiting_since(&self, slot: Slot) -> Option<Mono> {
+        self.replies.lock().values().filter_map(|replies| replies.of(slot).waiting_since()).min()
     }
 
     /// When any worker last asked a member something that an operation waits for.
@@ -170,7 +170,7 @@ struct OfPeer {
     waiting: AtomicU64,
     /// When the oldest open question since the last answer was asked, or [`NOTHING`].
     since: AtomicU64,
-    last_asked: AtomicU64,
+    last_sent: AtomicU64,
     /// When the member was last asked something that it cannot answer alone.
     relied_on: AtomicU64,
     count: AtomicU64,
@@ -178,13 +178,13 @@ struct OfPeer {
 }
 
 impl OfPeer {
-    fn asked_since(&self) -> Option<Mono> {
+    fn waiting_since(&self) -> Option<Mono> {
         let since = self.since.load(Ordering::Relaxed);
         (self.waiting.load(Ordering::Relaxed) > 0 && since != NOTHING).then_some(Mono(since))
     }
 
     fn used_at(&self) -> Option<Mono> {
-        let at = self.last_asked.load(Ordering::Relaxed).max(self.relied_on.load(Ordering::Relaxed));
+        let at = self.last_sent.load(Ordering::Relaxed).max(self.relied_on.load(Ordering::Relaxed));
         (at > 0).then_some(Mono(at))
     }
 }
@@ -204,12 +204,12 @@ impl Replies {
 
     /// The member was asked something.
     #[inline]
-    pub(crate) fn on_asked(&self, slot: Slot, now: Mono) {
+    pub(crate) fn on_sent(&self, slot: Slot, now: Mono) {
         let of = self.of(slot);
         if of.waiting.load(Ordering::Relaxed) == 0 || of.since.load(Ordering::Relaxed) == NOTHING {
             of.since.store(now.0, Ordering::Relaxed);
         }
-        of.last_asked.store(now.0, Ordering::Relaxed);
+        of.last_sent.store(now.0, Ordering::Relaxed);
         add(&of.waiting, 1);
     }
 
@@ -221,14 +221,14 @@ impl Replies {
 
     /// The member has answered a question of `asked`. `counts`: the time of this answer shows how fast it is.
     #[inline]
-    pub(crate) fn on_answered(&self, slot: Slot, asked: Mono, now: Mono, counts: bool) {
+    pub(crate) fn on_answered(&self, slot: Slot, sent_at: Mono, now: Mono, counts: bool) {
         self.on_given_up(slot);
         let of = self.of(slot);
-        let is_last = asked.0 >= of.last_asked.load(Ordering::Relaxed);
+        let is_last = sent_at.0 >= of.last_sent.load(Ordering::Relaxed);
         of.since.store(if is_last { NOTHING } else { now.0 }, Ordering::Relaxed);
         if counts {
             add(&of.count, 1);
-            add(&of.took_us, now.since(asked).as_micros() as u64);
+            add(&of.took_us, now.since(sent_at).as_micros() as u64);
         }
     }
 
@@ -259,13 +259,13 @@ impl Shared {
 
     /// Whether a member may be asked as the last choice. Silent and failed members may not, because nobody must wait
     /// for them.
-    pub(crate) fn may_ask(&self, topology: &Topology, slot: Slot) -> bool {
+    pub(crate) fn may_query(&self, topology: &Topology, slot: Slot) -> bool {
         Some(slot) == topology.me() || (topology.peer(slot).is_some() && !self.is_hopeless(topology, slot))
     }
 
     /// Whether a member may be asked and gossip has it as up, so that an answer is likely.
     pub(crate) fn can_answer(&self, topology: &Topology, slot: Slot) -> bool {
-        topology.is_up(slot) && self.may_ask(topology, slot)
+        topology.is_up(slot) && self.may_query(topology, slot)
     }
 
     /// Whether a member is known to be silent or failed.
@@ -341,28 +341,28 @@ mod tests {
     fn silence_lasts_from_the_last_word_while_something_is_unanswered() {
         let (peers, slot) = (Peers::default(), Slot::new(3).expect("a slot"));
         let (one, other) = (peers.replies_of(0), peers.replies_of(1));
-        assert_eq!((peers.asked_since(slot), peers.used_at(slot)), (None, None));
+        assert_eq!((peers.waiting_since(slot), peers.used_at(slot)), (None, None));
         one.on_relied_on(slot, Mono(50));
-        assert_eq!((peers.asked_since(slot), peers.used_at(slot)), (None, Some(Mono(50))));
-        one.on_asked(slot, Mono(100));
-        one.on_asked(slot, Mono(200));
-        other.on_asked(slot, Mono(150));
-        assert_eq!(peers.asked_since(slot), Some(Mono(100)));
+        assert_eq!((peers.waiting_since(slot), peers.used_at(slot)), (None, Some(Mono(50))));
+        one.on_sent(slot, Mono(100));
+        one.on_sent(slot, Mono(200));
+        other.on_sent(slot, Mono(150));
+        assert_eq!(peers.waiting_since(slot), Some(Mono(100)));
         one.on_answered(slot, Mono(200), Mono(300), true);
-        assert_eq!(peers.asked_since(slot), Some(Mono(150)), "the other worker's");
+        assert_eq!(peers.waiting_since(slot), Some(Mono(150)), "the other worker's");
         other.on_moved(slot, Mono(400));
         assert_eq!(
-            peers.asked_since(slot),
+            peers.waiting_since(slot),
             Some(Mono(400)),
             "what was asked before an answered one was lost on its way"
         );
         one.on_given_up(slot);
-        assert_eq!(peers.asked_since(slot), Some(Mono(400)));
+        assert_eq!(peers.waiting_since(slot), Some(Mono(400)));
         other.on_answered(slot, Mono(150), Mono(650), false);
-        assert_eq!((peers.asked_since(slot), peers.paces(slot)), (None, (1, 100)));
-        one.on_asked(slot, Mono(900));
-        one.on_asked(slot, Mono(950));
+        assert_eq!((peers.waiting_since(slot), peers.paces(slot)), (None, (1, 100)));
+        one.on_sent(slot, Mono(900));
+        one.on_sent(slot, Mono(950));
         one.on_answered(slot, Mono(900), Mono(970), true);
-        assert_eq!((peers.asked_since(slot), peers.used_at(slot)), (Some(Mono(970)), Some(Mono(950))));
+        assert_eq!((peers.waiting_since(slot), peers.used_at(slot)), (Some(Mono(970)), Some(Mono(950))));
     }
 }

@@ -94,7 +94,7 @@ impl Shared {
     pub fn flush_state(&self) -> FlushState {
         let (ahead, flush) = (self.wall_ahead(), self.store.flush());
         FlushState {
-            pending: flush.pending.map(|(asked, at)| (asked, ahead.shown(at))),
+            pending: flush.pending.map(|(stamp, at)| (stamp, ahead.shown(at))),
             paced: flush.paced.map(|paced| PacedFlush { from: ahead.shown(paced.from), ..paced }),
             ..flush
         }

@@ -98,7 +98,7 @@ fn discarded_values_are_reported() {
     let mut alone = watched(&[WatchKinds::MUTATIONS]);
     for (line, word) in [("set big 0 0 20000\r\n", StoreWord::Set), ("add big 0 0 20000\r\n", StoreWord::Unknown)] {
         let Step::TooLarge { key, removes, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("not too large") };
-        let (_, events) = alone.ask(|node, now, ticket, effects| {
+        let (_, events) = alone.submit(|node, now, ticket, effects| {
             node.on_unkept(now, ticket, Unkept::TooLarge, &key, removes, effects);
         });
         let reported = Event::Stored {
@@ -111,7 +111,7 @@ fn discarded_values_are_reported() {
             size: 0,
         };
         assert_eq!(events, std::slice::from_ref(&reported));
-        let (response, events) = alone.ask(|node, now, ticket, effects| {
+        let (response, events) = alone.submit(|node, now, ticket, effects| {
             node.on_unkept(now, ticket, Unkept::NoMemory, &key, removes, effects);
         });
         assert_eq!(response, Response::Failed(ErrorReply::OutOfMemoryStoring));

@@ -46,14 +46,14 @@ impl Alone {
     /// Runs one command line: its answer, and the events it gave.
     fn request(&mut self, line: &str) -> (Response, Vec<Event>) {
         let Step::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("not a command: {line:?}") };
-        self.ask(|node, now, ticket, effects| node.on_request(now, ticket, &command, effects))
+        self.submit(|node, now, ticket, effects| node.on_request(now, ticket, &command, effects))
     }
 
-    fn ask(&mut self, ask: impl FnOnce(&mut Node, Now, Ticket, &mut Vec<Effect>)) -> (Response, Vec<Event>) {
+    fn submit(&mut self, submit: impl FnOnce(&mut Node, Now, Ticket, &mut Vec<Effect>)) -> (Response, Vec<Event>) {
         self.requests += 1;
         let ticket = Ticket { connection: 9, sequence: self.requests };
         let mut effects = Vec::new();
-        ask(&mut self.node, self.now, ticket, &mut effects);
+        submit(&mut self.node, self.now, ticket, &mut effects);
         let (mut response, mut events) = (None, Vec::new());
         for effect in effects {
             match effect {

@@ -30,8 +30,8 @@ impl Node {
     pub fn causes(&self, id: RequestId) -> Causes {
         let commands = &self.machine.commands;
         let found = match self.calls.purpose(id) {
-            Some(Purpose::Read(askers)) => {
-                return askers.iter().filter_map(|asker| self.cause_of_gather(asker.gather)).collect();
+            Some(Purpose::Read(read_ids)) => {
+                return read_ids.iter().filter_map(|read_id| self.cause_of_gather(read_id.gather)).collect();
             }
             Some(Purpose::Compare(op)) => commands.reads.compared_for(*op).map(Cause::Client),
             Some(Purpose::Write(attempt)) => self.cause_of_write(*attempt),
@@ -55,7 +55,7 @@ impl Node {
     fn cause_of_write(&self, attempt: Attempt) -> Option<Cause> {
         let who = &self.machine.commands.writes.writes.get(attempt.write)?.parent.who;
         match who {
-            Who::Gather(asker) | Who::Read(asker) => self.cause_of_gather(asker.gather),
+            Who::Gather(read_id) | Who::Read(read_id) => self.cause_of_gather(read_id.gather),
             _ => who.ticket().map(Cause::Client),
         }
     }

@@ -53,14 +53,14 @@ impl Machine {
             } else if let Some((key, call, found)) = commands.reads.ended.pop_front() {
                 commands.end_meta_read(ctx, key, call, found);
             } else if let Some(disputed) = commands.reads.disputed.pop_front() {
-                let (who, deadline) = (Who::Read(disputed.asker), Some(disputed.deadline));
+                let (who, deadline) = (Who::Read(disputed.read_id), Some(disputed.deadline));
                 commands.start_write(ctx, disputed.target, Mutation::Confirm, who, deadline);
             } else if let Some(missed) = replays.to_confirm.pop_front() {
                 let (target, who) =
                     (Target { is_background: true, ..Target::of(missed.key.clone()) }, Who::Replay(Box::new(missed)));
                 commands.start_write(ctx, target, Mutation::Confirm, who, None);
-            } else if commands.reads.are_asks_due() {
-                commands.reads.send_asks(ctx);
+            } else if commands.reads.are_queries_due() {
+                commands.reads.send_queries(ctx);
             } else {
                 break;
             }
@@ -96,7 +96,7 @@ impl Machine {
     /// Whether a value is read for an export, an import or a replay. It then bypasses memory, where it would evict what clients use.
     fn is_background(&self, ctx: &Context<'_>, waiter: &Waiter) -> bool {
         match waiter {
-            Waiter::Read(asker) => !self.commands.reads.is_noticed(*asker),
+            Waiter::Read(read_id) => !self.commands.reads.is_noticed(*read_id),
             Waiter::Peer { read, .. } => ctx.loads.peer_reads.get(read).is_some_and(|read| !read.how.noticed),
             Waiter::Replay(_) => true,
             Waiter::Order(_) | Waiter::Touch(..) => false,
@@ -106,7 +106,7 @@ impl Machine {
     /// Continues what has waited for a value. `from_disk` is its entry, if the value was not brought back to memory.
     fn resume(&mut self, ctx: &mut Context<'_>, waiter: Waiter, key: &Key, from_disk: Option<&(Entry, Seen)>) {
         match waiter {
-            Waiter::Read(asker) => self.commands.reads.on_loaded(ctx, asker, from_disk),
+            Waiter::Read(read_id) => self.commands.reads.on_loaded(ctx, read_id, from_disk),
             Waiter::Order(id) => self.commands.writes.orders.on_loaded(ctx, id),
             Waiter::Touch(id, to) => self.commands.writes.orders.send_touched(ctx, id, to),
             Waiter::Replay(missed) => self.replays.replay(ctx, missed, from_disk.map(|(entry, _)| entry)),
@@ -121,7 +121,7 @@ impl Machine {
         }
         // If a peer has become silent or has failed since it was asked, those who wait ask elsewhere.
         for (slot, peer) in ctx.calls.overdue(ctx.now.mono) {
-            if ctx.shared.may_ask(ctx.topology, slot) {
+            if ctx.shared.may_query(ctx.topology, slot) {
                 continue;
             }
             for call in ctx.calls.unheard(peer) {
@@ -160,10 +160,10 @@ impl Machine {
         let Self { commands, replays } = self;
         let (reads, writes, from) = (&mut commands.reads, &mut commands.writes, call.slot);
         match (call.purpose, reply) {
-            (Purpose::Read(askers), Some(reply)) => reads.on_reply(ctx, &askers, from, reply),
-            (Purpose::Read(askers), None) => {
-                for asker in askers {
-                    reads.on_lost(ctx, asker, from);
+            (Purpose::Read(read_ids), Some(reply)) => reads.on_reply(ctx, &read_ids, from, reply),
+            (Purpose::Read(read_ids), None) => {
+                for read_id in read_ids {
+                    reads.on_lost(ctx, read_id, from);
                 }
             }
             (Purpose::Compare(op), reply) => reads.on_compared(ctx, op, reply),
@@ -193,8 +193,8 @@ impl Machine {
     /// into the usual deadlines.
     pub(super) fn on_moved(&mut self, ctx: &mut Context<'_>, slot: Slot, purpose: Purpose) {
         match purpose {
-            Purpose::Read(askers) => {
-                askers.into_iter().for_each(|asker| self.commands.reads.moved(ctx, asker, HEDGE_STOPPED_AFTER));
+            Purpose::Read(read_ids) => {
+                read_ids.into_iter().for_each(|read_id| self.commands.reads.moved(ctx, read_id, HEDGE_STOPPED_AFTER));
             }
             Purpose::Write(attempt) => self.write_moved(ctx, attempt, slot),
             Purpose::Replicate(op) | Purpose::Look(op, _) => self.order_moved(ctx, op),
@@ -215,9 +215,9 @@ impl Machine {
 
     fn write_moved(&mut self, ctx: &mut Context<'_>, attempt: Attempt, from: Slot) {
         if let Some(parent) = self.commands.writes.moved(ctx, attempt, from)
-            && let Who::Read(asker) = parent.who
+            && let Who::Read(read_id) = parent.who
         {
-            self.commands.reads.moved(ctx, asker, READ_TIMEOUT);
+            self.commands.reads.moved(ctx, read_id, READ_TIMEOUT);
         }
     }
 

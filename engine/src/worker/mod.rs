@@ -179,7 +179,7 @@ impl Node {
     /// Runs the timers that are due.
     pub fn on_timer(&mut self, now: Now, effects: &mut Vec<Effect>) {
         // If a caller forgot to release the questions, clients must not wait for ever.
-        self.machine.commands.reads.hold_asks(false);
+        self.machine.commands.reads.hold_queries(false);
         self.run_step(now, effects, Machine::run_timers);
     }
 
@@ -208,14 +208,14 @@ impl Node {
 
     /// Holds back questions to peers until [`Node::release_asks`]. Call that before the thread waits for anything: no
     /// peer is asked before. From 4096 questions on a turn sends them anyway, and [`Node::on_timer`] ends the holding.
-    pub fn hold_asks(&mut self) {
-        self.machine.commands.reads.hold_asks(true);
+    pub fn hold_queries(&mut self) {
+        self.machine.commands.reads.hold_queries(true);
     }
 
     /// Sends the questions held back since [`Node::hold_asks`], similar ones to one peer in one message.
-    pub fn release_asks(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        self.machine.commands.reads.hold_asks(false);
-        if self.machine.commands.reads.are_asks_due() {
+    pub fn release_queries(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        self.machine.commands.reads.hold_queries(false);
+        if self.machine.commands.reads.are_queries_due() {
             self.run_step(now, effects, |_, _| {});
         }
     }

@@ -108,12 +108,12 @@ impl Node {
         now: Now,
         link: LinkId,
         id: RequestId,
-        asked: (Epoch, bool),
+        options: (Epoch, bool),
         holdings: impl Iterator<Item = Holding<'k>>,
         effects: &mut Vec<Effect>,
     ) {
         let view = self.view.get_or_insert_with(|| self.shared.follow_topology());
-        let same = holds_the_same(&self.shared, view.load(), now.cluster, asked, holdings);
+        let same = holds_the_same(&self.shared, view.load(), now.cluster, options, holdings);
         effects.push(Effect::Answer(link, Message::Reply(id, Reply::Compare(same))));
         if trace::is_on() {
             self.tracer().effects(&effects[effects.len() - 1..]);

@@ -12,7 +12,7 @@ use crate::text::{Response, meta_fact};
 
 /// What an answer needs to know of its request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Asked {
+pub struct BinaryResponder {
     number: u8,
     opcode: Option<Opcode>,
     is_quiet: bool,
@@ -21,7 +21,7 @@ pub struct Asked {
     key: Bytes,
 }
 
-impl Asked {
+impl BinaryResponder {
     /// Of the request at the front of `buffer`, whose header is there.
     pub fn of(buffer: &[u8]) -> Option<Self> {
         let Front::Header(header) = Header::read(buffer) else { return None };

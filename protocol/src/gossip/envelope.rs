@@ -52,7 +52,7 @@ impl Remarks {
     /// The sender has not been here for long: that it does not know of a name says little.
     pub const NEW_HERE: Self = Self(1 << 1);
     /// The sender does not know yet whether its own name is free.
-    pub const ASKING: Self = Self(1 << 2);
+    pub const CHECKING_NAME: Self = Self(1 << 2);
     /// The life that it names ended by its own will.
     pub const GOODBYE: Self = Self(1 << 3);
     /// The sender has heard the life that it names a moment ago.

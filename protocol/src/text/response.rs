@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn values_come_in_order_with_their_cas_only_when_asked() {
+    fn values_come_in_order_with_their_cas_only_when_requested() {
         let values = vec![value("a", 5, "x y", 77), value("b", u32::MAX, "", 78), value("a", 5, "x y", 77)];
         check(
             Response::Values { with_cas: false, values: values.clone() },

@@ -20,7 +20,7 @@ pub(super) async fn report(State(admin): State<Arc<Admin>>) -> Json<Report> {
 pub(super) async fn findings(State(admin): State<Arc<Admin>>) -> Json<Vec<Finding>> {
     let cluster = cluster_view(&admin.shared);
     let own = Visit { server: admin.shared.settings().peer.to_string(), report: Ok(own_report(&admin, &cluster)) };
-    let answers = others::ask_all(&admin, &cluster, |member| ask(&admin, member)).await;
+    let answers = others::query_all(&admin, &cluster, |member| fetch_report(&admin, member)).await;
     // A closed admin port is no fault, and a member that is down shows in the reports of the others.
     let answered = answers.into_iter().filter(|(_, report)| report.is_ok());
     let others = answered.map(|(member, report)| Visit { server: member.admin.clone(), report });
@@ -35,7 +35,7 @@ pub(super) async fn keep_sampling(admin: Arc<Admin>) {
     }
 }
 
-async fn ask(admin: &Admin, member: &MemberRow) -> Result<Report, String> {
+async fn fetch_report(admin: &Admin, member: &MemberRow) -> Result<Report, String> {
     let json = match others::get(admin, member, "/api/report", None).await {
         // An earlier release reports only its view of the ring.
         Err(error) if error == others::UNKNOWN_PATH => others::get(admin, member, "/api/cluster", None).await?,

@@ -142,7 +142,7 @@ pub(super) async fn live(
     let shows_keys = wish.keys && admin.may_see_keys(visitor, &headers);
     let wish = Wish { keys: shows_keys, ..wish };
     let cluster = ClusterView { waiting: admin.findings.waiting(&admin.shared), ..cluster_view(&admin.shared) };
-    let (mut nodes, silent) = others::ask(&admin, &cluster, wish, &headers).await;
+    let (mut nodes, silent) = others::node_views(&admin, &cluster, wish, &headers).await;
     match serde_json::to_value(view(&admin, wish)) {
         Ok(own) => nodes.insert(0, own),
         Err(_) => return StatusCode::INTERNAL_SERVER_ERROR.into_response(),

@@ -35,7 +35,7 @@ const ROUNDS_MAX: usize = 4;
 pub(super) const UNKNOWN_PATH: &str = "its release cannot tell";
 
 /// What they say at `/api/node`, and the names of those that do not, with the reason.
-pub(super) async fn ask(
+pub(super) async fn node_views(
     admin: &Admin,
     cluster: &ClusterView,
     wish: Wish,
@@ -45,7 +45,7 @@ pub(super) async fn ask(
     let path = format!("/api/node?since={since}&keys={keys}");
     let token = headers.get(header::AUTHORIZATION).filter(|_| keys);
     let (mut views, mut silent) = (Vec::new(), Vec::new());
-    for (member, answer) in ask_all(admin, cluster, |member| get(admin, member, &path, token)).await {
+    for (member, answer) in query_all(admin, cluster, |member| get(admin, member, &path, token)).await {
         match answer {
             Ok(view) => views.push(view),
             Err(why) => silent.push((member.name.clone(), why)),
@@ -62,22 +62,22 @@ pub(super) async fn fetch(
     headers: Option<&HeaderMap>,
 ) -> Vec<(String, Result<Value, String>)> {
     let token = headers.and_then(|headers| headers.get(header::AUTHORIZATION));
-    let answers = ask_all(admin, cluster, |member| get(admin, member, path, token)).await;
+    let answers = query_all(admin, cluster, |member| get(admin, member, path, token)).await;
     answers.into_iter().map(|(member, answer)| (member.name.clone(), answer)).collect()
 }
 
 /// Asks all other members at once, each within the timeout.
-pub(super) async fn ask_all<'a, T, F: Future<Output = Result<T, String>>>(
+pub(super) async fn query_all<'a, T, F: Future<Output = Result<T, String>>>(
     admin: &Admin,
     cluster: &'a ClusterView,
-    ask: impl Fn(&'a MemberRow) -> F,
+    query: impl Fn(&'a MemberRow) -> F,
 ) -> Vec<(&'a MemberRow, Result<T, String>)> {
     // Nobody closes it.
     let _round = admin.rounds.acquire().await;
     let others: Vec<&MemberRow> = cluster.members.iter().filter(|member| member.name != cluster.node).collect();
     let mut requests = Vec::new();
     for member in &others {
-        requests.push(tokio::time::timeout(TIMEOUT, ask(member)));
+        requests.push(tokio::time::timeout(TIMEOUT, query(member)));
     }
     let answers = join_all(requests).await.into_iter();
     let answers = answers.map(|answer| answer.unwrap_or_else(|_elapsed| Err("it does not answer".to_owned())));

@@ -34,12 +34,12 @@ fn check_security(config: &Config) -> Result<(), ConfigError> {
         };
         return Err(ConfigError(format!("--listen {place}: {needs}")));
     }
-    let asks_for_tls =
+    let tls_options =
         [("tls-verify", security.tls_verify != Verify::None), ("tls-ciphers", security.tls_ciphers.is_some())];
     if security.tls_ca_is_optional && security.tls_ca.is_none() {
         security.tls_verify = Verify::None;
     }
-    if let Some((option, _)) = asks_for_tls.iter().find(|(_, is_given)| *is_given && security.tls_cert.is_none()) {
+    if let Some((option, _)) = tls_options.iter().find(|(_, is_given)| *is_given && security.tls_cert.is_none()) {
         return Err(ConfigError(format!("--{option} needs --tls-cert")));
     }
     security.check(&config.cluster_name).map_err(ConfigError)

@@ -4,14 +4,14 @@
 
 use memring_engine::now::Now;
 use memring_engine::worker::Unkept;
-use memring_protocol::binary::{Asked, BinaryStep, Opcode, Words, parse};
+use memring_protocol::binary::{BinaryResponder, BinaryStep, Opcode, Words, parse};
 use memring_protocol::text::{Command, Response, Step};
 
 use super::demand::Demand;
 use super::due::Part;
 use super::input::Input;
 use super::large_block::is_awaited;
-use super::{Ask, Connection, Mode, Stall};
+use super::{Connection, Mode, Stall, WorkerRequest};
 use crate::watch::CloseReason;
 
 impl Connection {
@@ -29,7 +29,7 @@ impl Connection {
             let is_idle = self.mailbox.replies.borrow().is_idle();
             return if is_idle { self.advance_sasl(now, input) } else { Some(Stall::InFlight) };
         }
-        self.mailbox.replies.borrow_mut().ask(Asked::of(bytes));
+        self.mailbox.replies.borrow_mut().set_next_request(BinaryResponder::of(bytes));
         let (mut words, mut ends_batch) = (Words::new(), false);
         let done = match parse(bytes, &self.thread.surroundings.limits, &mut words) {
             BinaryStep::Incomplete { needed } => {
@@ -95,7 +95,7 @@ impl Connection {
             Step::TooLarge { consumed, swallow, key, removes, .. }
                 if !self.denied(now, &Demand::store(key), consumed + swallow) =>
             {
-                self.start(now, Part::Whole, &Ask::Unkept { why: Unkept::TooLarge, key: &key, removes })
+                self.start(now, Part::Whole, &WorkerRequest::Unkept { why: Unkept::TooLarge, key: &key, removes })
             }
             Step::Reject { error, .. } => {
                 self.mailbox.replies.borrow_mut().reject(error);
@@ -126,7 +126,7 @@ impl Connection {
 
     /// The request with a large value that has come, in the terms of the text protocol.
     pub(super) fn whole_request<'a>(&self, frame: &'a [u8], words: &'a mut Words) -> Step<'a> {
-        self.mailbox.replies.borrow_mut().ask(Asked::of(frame));
+        self.mailbox.replies.borrow_mut().set_next_request(BinaryResponder::of(frame));
         match parse(frame, &self.thread.surroundings.limits, words) {
             BinaryStep::Command { consumed, command } => Step::Command { consumed, command },
             _ => Step::Close,

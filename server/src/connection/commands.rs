@@ -21,13 +21,13 @@ use super::large_block::is_awaited;
 use super::long_get::{LongGet, SLICE_KEYS_MAX};
 use super::pipeline::Footprint;
 use super::{Connection, Mode, Stall, footprint};
-use crate::stopwatch::{Asked, Outcome};
+use crate::stopwatch::{CommandLabel, Outcome};
 
 /// Commands that are read ahead.
 type Ahead<T> = SmallVec<[T; WARMED_MAX]>;
 
 /// What a node is asked.
-pub(super) enum Ask<'a> {
+pub(super) enum WorkerRequest<'a> {
     Command(&'a Command<'a>),
     /// A command whose value is a part of this frame.
     Large {
@@ -68,12 +68,12 @@ impl Connection {
                 self.answer_ahead(now, input);
             }
             if !holds && !input.bytes().is_empty() {
-                self.thread.hold_asks();
+                self.thread.start_batch();
                 holds = true;
             }
         };
         if holds {
-            self.thread.release_asks(now);
+            self.thread.flush_batch(now);
         }
         stalled
     }
@@ -166,7 +166,7 @@ impl Connection {
             }
             Step::TooLarge { consumed, swallow, key, removes, quiet } => {
                 let part = if quiet { Part::Quiet } else { Part::Whole };
-                self.start(now, part, &Ask::Unkept { why: Unkept::TooLarge, key: &key, removes })
+                self.start(now, part, &WorkerRequest::Unkept { why: Unkept::TooLarge, key: &key, removes })
                     .map(|()| (consumed, swallow))
             }
             Step::Reject { consumed, swallow, error, quiet } => {
@@ -227,7 +227,7 @@ impl Connection {
 
     /// Runs a long get as far as it may go in a turn: what its parts ask of peers goes out together.
     pub(super) fn advance_long_gets(&mut self, now: Now, mut long_get: Box<LongGet>) -> Option<Stall> {
-        self.thread.hold_asks();
+        self.thread.start_batch();
         let mut keys = 0;
         let stalled = loop {
             match self.advance_long_get(now, &mut long_get) {
@@ -245,7 +245,7 @@ impl Connection {
         if stalled.is_some() {
             self.long_get = Some(long_get);
         }
-        self.thread.release_asks(now);
+        self.thread.flush_batch(now);
         stalled
     }
 
@@ -265,42 +265,42 @@ impl Connection {
                     continue;
                 }
             } else {
-                self.start(now, batch.part(), &Ask::Command(&command))?;
+                self.start(now, batch.part(), &WorkerRequest::Command(&command))?;
             }
-            long_get.asked(&batch);
+            long_get.consume(&batch);
             return Ok(batch.part());
         }
     }
 
     /// Asks the node, unless an earlier request must be answered first.
-    pub(super) fn start(&self, now: Now, part: Part, ask: &Ask<'_>) -> Result<(), Stall> {
-        if let Ask::Command(command) = ask
+    pub(super) fn start(&self, now: Now, part: Part, request: &WorkerRequest<'_>) -> Result<(), Stall> {
+        if let WorkerRequest::Command(command) = request
             && !self.is_binary()
             && self.answer_alone(now, part, command)
         {
             return Ok(());
         }
-        let footprint = || match ask {
-            Ask::Command(command) | Ask::Large { command, .. } => footprint::of(command),
-            Ask::Unkept { key, .. } => footprint::of_meta(key, true),
+        let footprint = || match request {
+            WorkerRequest::Command(command) | WorkerRequest::Large { command, .. } => footprint::of(command),
+            WorkerRequest::Unkept { key, .. } => footprint::of_meta(key, true),
         };
-        if matches!(ask, Ask::Command(Command::Stats { .. })) {
+        if matches!(request, WorkerRequest::Command(Command::Stats { .. })) {
             let context = &self.thread.surroundings.context;
             context.facts.publish_stats(&context.shared);
         }
-        let ask_node = |ticket, node: &mut Node, now, fx: &mut Vec<Effect>| {
-            match ask {
-                Ask::Command(command) => node.on_request(now, ticket, command, fx),
-                Ask::Large { command, frame } => node.on_large_request(now, ticket, command, frame, fx),
-                Ask::Unkept { why, key, removes } => node.on_unkept(now, ticket, *why, key, *removes, fx),
+        let submit = |ticket, node: &mut Node, now, fx: &mut Vec<Effect>| {
+            match request {
+                WorkerRequest::Command(command) => node.on_request(now, ticket, command, fx),
+                WorkerRequest::Large { command, frame } => node.on_large_request(now, ticket, command, frame, fx),
+                WorkerRequest::Unkept { why, key, removes } => node.on_unkept(now, ticket, *why, key, *removes, fx),
             }
             true
         };
-        let command = match ask {
-            Ask::Command(command) | Ask::Large { command, .. } => Some(*command),
-            Ask::Unkept { .. } => None,
+        let command = match request {
+            WorkerRequest::Command(command) | WorkerRequest::Large { command, .. } => Some(*command),
+            WorkerRequest::Unkept { .. } => None,
         };
-        self.start_by(now, (part, command), footprint, ask_node).map(|_begun| ())
+        self.start_by(now, (part, command), footprint, submit).map(|_begun| ())
     }
 
     /// Asks the node for all keys of a long get, if they are not too many; else says how many to ask for at once.
@@ -317,8 +317,8 @@ impl Connection {
         if self.answer_alone(now, part, command) {
             return Ok(true);
         }
-        let ask_node = |ticket, node: &mut Node, now, fx: &mut Vec<Effect>| node.on_long_get(now, ticket, command, fx);
-        self.start_by(now, (part, Some(command)), || footprint::of(command), ask_node)
+        let submit = |ticket, node: &mut Node, now, fx: &mut Vec<Effect>| node.on_long_get(now, ticket, command, fx);
+        self.start_by(now, (part, Some(command)), || footprint::of(command), submit)
     }
 
     /// Asks the node by `ask`, which says whether it has taken the request, unless an earlier one must be answered first. The
@@ -328,7 +328,7 @@ impl Connection {
         now: Now,
         (part, command): (Part, Option<&Command<'_>>),
         footprint: impl Fn() -> Footprint,
-        ask: impl FnOnce(Ticket, &mut Node, Now, &mut Vec<Effect>) -> bool,
+        submit: impl FnOnce(Ticket, &mut Node, Now, &mut Vec<Effect>) -> bool,
     ) -> Result<bool, Stall> {
         let replies = self.mailbox.replies.borrow();
         let ticket = Ticket { connection: self.id, sequence: replies.next_sequence() };
@@ -340,13 +340,13 @@ impl Connection {
         drop(replies);
         let clients = &self.thread.surroundings;
         let timed = command.filter(|_| clients.stopwatch.is_on());
-        let (begun, asked) = (Cell::new(false), Cell::new(None));
+        let (begun, label) = (Cell::new(false), Cell::new(None));
         self.thread.call_at(
             now,
             |node, now, fx| {
-                asked.set(timed.and_then(|command| self.timed(command, node)));
+                label.set(timed.and_then(|command| self.timed(command, node)));
                 let is_observed = self.observe_start(now, ticket, command, node);
-                begun.set(ask(ticket, node, now, fx));
+                begun.set(submit(ticket, node, now, fx));
                 if is_observed && !begun.get() {
                     self.stop_observing(ticket);
                 }
@@ -359,12 +359,12 @@ impl Connection {
                 let answers_this = |effect: &Effect| matches!(effect, Effect::Respond(to, _) if *to == ticket);
                 if known.is_none() && effects.first().is_some_and(answers_this) {
                     if let Effect::Respond(_, response) = effects.remove(0) {
-                        clients.stopwatch.answered(asked.get(), Outcome::of(&response), now.mono, now.mono);
+                        clients.stopwatch.answered(label.get(), Outcome::of(&response), now.mono, now.mono);
                         replies.pass(part, &response);
                     }
                 } else {
                     clients.traffic.count_begun();
-                    let due = Due { part, asked: asked.get(), begun: now.mono };
+                    let due = Due { part, label: label.get(), begun: now.mono };
                     replies.start(due, known.unwrap_or_else(footprint));
                     clients.suspects.begun(now.mono, ticket, || Demand::of(timed?).first_key());
                 }
@@ -374,8 +374,8 @@ impl Connection {
     }
 
     /// A command as the histograms tell it.
-    pub(super) fn timed(&self, command: &Command<'_>, node: &mut Node) -> Option<Asked> {
+    pub(super) fn timed(&self, command: &Command<'_>, node: &mut Node) -> Option<CommandLabel> {
         let level = node.level_of(command);
-        if self.is_binary() { Asked::of_binary(command, level) } else { Asked::of(command, level) }
+        if self.is_binary() { CommandLabel::of_binary(command, level) } else { CommandLabel::of(command, level) }
     }
 }

@@ -125,7 +125,7 @@ mod tests {
     const LIMITS: TextLimits = TextLimits { item_bytes_max: 1024, get_line_bytes_max: 1 << 20 };
 
     #[test]
-    fn every_command_asks_for_what_it_does() {
+    fn every_command_requires_the_access_that_it_uses() {
         for (access, lines) in [
             (
                 Access::Any,

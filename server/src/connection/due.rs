@@ -5,9 +5,9 @@
 use std::collections::VecDeque;
 
 use memring_engine::now::Mono;
-use memring_protocol::binary::Asked as Request;
+use memring_protocol::binary::BinaryResponder as Request;
 
-use crate::stopwatch::Asked;
+use crate::stopwatch::CommandLabel;
 
 /// Which part of a client's command a request is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,7 +30,7 @@ pub(super) struct Due {
     /// Which part of the client's command it is.
     pub(super) part: Part,
     /// What is timed, if it is.
-    pub(super) asked: Option<Asked>,
+    pub(super) label: Option<CommandLabel>,
     /// The turn in which it was begun.
     pub(super) begun: Mono,
 }

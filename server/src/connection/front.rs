@@ -14,7 +14,7 @@ use super::due::Part;
 use super::dumping::Form;
 use super::guard::Guard;
 use super::input::Input;
-use super::{Ask, Connection, Mode, Stall};
+use super::{Connection, Mode, Stall, WorkerRequest};
 use crate::config::{Proof, Rights};
 use crate::context::{Auth, ServerContext};
 use crate::inspect::lines;
@@ -24,7 +24,7 @@ use crate::signals::Stop;
 use crate::watch::CloseReason;
 
 /// Whether the arguments of `stats` are those of `stats conns`; memcached too ignores what stands behind.
-pub(super) fn asks_for_connections(arguments: &[u8]) -> bool {
+pub(super) fn is_stats_conns(arguments: &[u8]) -> bool {
     arguments.split(|&byte| byte == b' ').next() == Some(b"conns")
 }
 
@@ -103,9 +103,7 @@ impl Connection {
     /// Starts a command: here if it is about connections, else at the node.
     pub(super) fn start_command(&mut self, now: Now, command: &Command<'_>) -> Result<(), Stall> {
         match command {
-            Command::Stats { arguments } if asks_for_connections(arguments) => {
-                self.answer_here(|own| own.connections(now))
-            }
+            Command::Stats { arguments } if is_stats_conns(arguments) => self.answer_here(|own| own.connections(now)),
             Command::Stats { arguments: b"tls" } => self.answer_here(Self::tls_stats),
             Command::Stats { arguments: b"hotkeys" } => {
                 self.answer_here(|own| own.stats_reply(|context| lines::hot_keys(&context.shared)))
@@ -128,7 +126,7 @@ impl Connection {
             | Command::FlushPrefix { .. }
             | Command::FlushOver { .. }
             | Command::MemoryLimit { .. } => self.start_logged(now, command),
-            command => self.start(now, part_of(command), &Ask::Command(command)),
+            command => self.start(now, part_of(command), &WorkerRequest::Command(command)),
         }
     }
 

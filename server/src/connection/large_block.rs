@@ -14,7 +14,7 @@ use super::due::Part;
 use super::front::part_of;
 use super::input::Input;
 use super::queueing::{Queueing, Reservation};
-use super::{Ask, Connection, Stall};
+use super::{Connection, Stall, WorkerRequest};
 use crate::large::LARGE_VALUE_BYTES;
 
 /// Whether a command of so many bytes, of which so many are there, waits for a large data block. No line is so long, but
@@ -57,7 +57,7 @@ impl Connection {
         let (Some(block), mut longer) = (awaited(input.bytes()), Vec::new()) else { return Err(Stall::Input) };
         let Some(key) = self.whole_key(block.key, &mut longer) else { return Err(Stall::Input) };
         let part = if block.quiet { Part::Quiet } else { Part::Whole };
-        self.start(now, part, &Ask::Unkept { why: Unkept::NoMemory, key: &key, removes: block.removes })?;
+        self.start(now, part, &WorkerRequest::Unkept { why: Unkept::NoMemory, key: &key, removes: block.removes })?;
         self.queueing = None;
         Ok((block.consumed, block.swallow))
     }
@@ -73,8 +73,8 @@ impl Connection {
         match self.whole_keys(step, &mut longer) {
             Step::Command { command, .. } => {
                 let sequence = self.mailbox.replies.borrow().next_sequence();
-                let ask = Ask::Large { command: &command, frame: &frame };
-                if let Err(stall) = self.start(now, part_of(&command), &ask) {
+                let request = WorkerRequest::Large { command: &command, frame: &frame };
+                if let Err(stall) = self.start(now, part_of(&command), &request) {
                     input.put_back(frame, room);
                     return Some(stall);
                 }

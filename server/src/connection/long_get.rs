@@ -72,7 +72,7 @@ impl LongGet {
     }
 
     /// Notes that a batch was asked for.
-    pub(super) fn asked(&mut self, batch: &Batch) {
+    pub(super) fn consume(&mut self, batch: &Batch) {
         if let Some(piece) = self.pieces.front_mut() {
             piece.advance(batch.covers);
             if piece.is_empty() {
@@ -108,7 +108,7 @@ mod tests {
     const LIMITS: TextLimits = TextLimits { item_bytes_max: 1024, get_line_bytes_max: 8 << 20 };
 
     #[test]
-    fn a_long_get_is_asked_in_batches() {
+    fn a_long_get_is_requested_in_batches() {
         for (line, words_before, keys_max, batches) in [
             ("get a b c\r\n", 1, 2, &["get a b", "get c"][..]),
             ("gets  a   b c d  \n", 1, 2, &["gets a b", "gets c d"]),
@@ -130,19 +130,19 @@ mod tests {
                 let keys: Vec<_> = keys.iter().map(|key| String::from_utf8_lossy(key).into_owned()).collect();
                 assert_eq!(format!("{name} {}", keys.join(" ")), *expected, "{line:?}");
                 assert_eq!(batch.is_last, number + 1 == batches.len(), "{line:?}");
-                long.asked(&batch);
+                long.consume(&batch);
             }
         }
     }
 
     #[test]
-    fn pieces_are_asked_one_after_the_other() {
+    fn pieces_are_requested_one_after_the_other() {
         let pieces = ["a b c", " d  e", "f"].map(|piece| Bytes::from_static(piece.as_bytes()));
         let mut long = LongGet { at_once: 2, ..LongGet::of_pieces(b"get ", pieces.into()) };
         for (expected, is_last) in [("get a b", false), ("get  c", false), ("get  d  e", false), ("get f", true)] {
             let batch = long.next_batch();
             assert_eq!((String::from_utf8_lossy(&batch.line).trim_end(), batch.is_last), (expected, is_last));
-            long.asked(&batch);
+            long.consume(&batch);
         }
     }
 }

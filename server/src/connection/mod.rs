@@ -52,7 +52,7 @@ use memring_protocol::text::{LineScanner, WatchKinds};
 use memring_tls::Session;
 
 use self::ahead::Place;
-use self::commands::Ask;
+use self::commands::WorkerRequest;
 use self::dumping::{DUMP_AHEAD_BYTES, Dump};
 use self::guard::Guard;
 use self::input::Input;

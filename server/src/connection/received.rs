@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn room_is_found_in_front_before_memory_is_asked_for() {
+    fn consumed_space_is_reused_before_the_buffer_grows() {
         let mut received = Received::default();
         add(&mut received, b"0123456789");
         assert_eq!(received.capacity(), 10);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use memring_engine::now::Mono;
-use memring_protocol::binary::Asked as Request;
+use memring_protocol::binary::BinaryResponder as Request;
 use memring_protocol::text::{ErrorReply, Response};
 
 use super::aside::Aside;
@@ -93,8 +93,8 @@ impl Replies {
     }
 
     /// The next request that is begun, passed or rejected is this one of the binary protocol.
-    pub(super) fn ask(&mut self, asked: Option<Request>) {
-        self.binary.iter_mut().for_each(|requests| requests.next = asked.clone());
+    pub(super) fn set_next_request(&mut self, request: Option<Request>) {
+        self.binary.iter_mut().for_each(|requests| requests.next = request.clone());
     }
 
     /// Counts the bytes of all replies from now on, if those are limited, and cuts this prefix from their keys.
@@ -209,7 +209,7 @@ impl Replies {
     pub(super) fn push_ready(&mut self, response: Response) {
         self.binary.iter_mut().for_each(|requests| requests.note());
         let bytes = response_bytes(&response);
-        let due = Due { part: Part::Whole, asked: None, begun: Mono(0) };
+        let due = Due { part: Part::Whole, label: None, begun: Mono(0) };
         self.pipeline.push_answered(due, response, bytes);
         self.encode_ready();
     }
@@ -264,7 +264,7 @@ impl Replies {
     }
 
     fn encode_part(&mut self, part: Part, response: &Response) {
-        let asked = self.binary.as_mut().and_then(|requests| requests.take());
+        let request = self.binary.as_mut().and_then(|requests| requests.take());
         if part == Part::Quiet {
             return;
         }
@@ -276,8 +276,8 @@ impl Replies {
             return;
         }
         if pinned_values(response) == 0 {
-            self.put(asked.as_ref(), response, &mut Vec::new());
-        } else if !self.put_pinned(part, asked.as_ref(), response) {
+            self.put(request.as_ref(), response, &mut Vec::new());
+        } else if !self.put_pinned(part, request.as_ref(), response) {
             return;
         }
         if part == Part::Some {
@@ -304,7 +304,7 @@ impl Replies {
     }
 
     /// Puts a reply behind all that is to be sent. `rooms` are those of its values that need some, the first one last.
-    fn put(&mut self, asked: Option<&Request>, response: &Response, rooms: &mut Vec<Sending>) {
+    fn put(&mut self, request: Option<&Request>, response: &Response, rooms: &mut Vec<Sending>) {
         self.find_room();
         let Self { pieces, pieces_bytes, .. } = self;
         let apart = |output: &mut BytesMut, value: &Bytes| {
@@ -314,16 +314,16 @@ impl Replies {
             let room = if is_pinned(value) { rooms.pop() } else { None };
             pieces.push_back(Piece { bytes: value.clone(), room });
         };
-        match asked {
+        match request {
             None => response.encode_around(&mut self.output, LARGE_VALUE_BYTES, apart),
-            Some(asked) => asked.encode_around(response, &mut self.output, LARGE_VALUE_BYTES, apart),
+            Some(request) => request.encode_around(response, &mut self.output, LARGE_VALUE_BYTES, apart),
         }
     }
 
     /// Puts a reply with values that need room; those that find none are told to be missing, as from a cache that has had
     /// to drop them: every client can go on from a miss, and few from an error. False if nobody is to be told that.
     #[cold]
-    fn put_pinned(&mut self, part: Part, asked: Option<&Request>, response: &Response) -> bool {
+    fn put_pinned(&mut self, part: Part, request: Option<&Request>, response: &Response) -> bool {
         let large = Arc::clone(&self.large);
         let mut rooms = Vec::new();
         let finds_room = |value: &Bytes| {
@@ -337,7 +337,7 @@ impl Replies {
         };
         let Some(reduced) = with_room(part, response, finds_room) else { return false };
         rooms.reverse();
-        self.put(asked, &reduced, &mut rooms);
+        self.put(request, &reduced, &mut rooms);
         true
     }
 }
@@ -360,7 +360,7 @@ mod tests {
     }
 
     fn due(part: Part) -> Due {
-        Due { part, asked: None, begun: Mono(0) }
+        Due { part, label: None, begun: Mono(0) }
     }
 
     fn replies(room: usize) -> Replies {

@@ -7,8 +7,8 @@ use std::sync::LazyLock;
 
 use memring_engine::now::Now;
 use memring_protocol::binary::{
-    Asked, BINARY_HEADER_BYTES, BINARY_REQUEST, Mechanism, SASL_MECHANISM_LIST, SaslStep, Status, parse_cram_md5,
-    parse_plain, parse_sasl,
+    BINARY_HEADER_BYTES, BINARY_REQUEST, BinaryResponder, Mechanism, SASL_MECHANISM_LIST, SaslStep, Status,
+    parse_cram_md5, parse_plain, parse_sasl,
 };
 use ring::rand::{SecureRandom, SystemRandom};
 
@@ -33,7 +33,7 @@ impl Connection {
     /// Takes a request about a login, or any request of a client that has not logged in.
     pub(super) fn advance_sasl(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
         let bytes = input.bytes();
-        let Some(asked) = Asked::of(bytes) else {
+        let Some(request) = BinaryResponder::of(bytes) else {
             // Too little, or no request.
             let is_request = bytes.first().is_none_or(|first| *first == BINARY_REQUEST);
             (self.needed, self.ending) = (BINARY_HEADER_BYTES, self.ending || !is_request);
@@ -58,7 +58,7 @@ impl Connection {
                 (bytes.len(), reply(Status::AuthError))
             }
         };
-        self.reply_to_sasl(&asked, status, &text);
+        self.reply_to_sasl(&request, status, &text);
         input.consume(consumed, 0);
         self.needed = 1;
         self.hear_command(now);
@@ -120,11 +120,11 @@ impl Connection {
     }
 
     /// Writes straight to the output, as nothing else is in flight. That works only while replies are not filtered.
-    fn reply_to_sasl(&self, asked: &Asked, status: Status, text: &str) {
+    fn reply_to_sasl(&self, request: &BinaryResponder, status: Status, text: &str) {
         let mut replies = self.mailbox.replies.borrow_mut();
         replies.treat(false, None);
         replies.pass_together(|out| {
-            asked.put_text(status, text, out);
+            request.put_text(status, text, out);
             1
         });
         drop(replies);

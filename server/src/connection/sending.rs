@@ -34,13 +34,13 @@ impl Connection {
             if self.ending || input.has_block() || !self.socket.has_opened() {
                 break;
             }
-            self.thread.hold_asks();
+            self.thread.start_batch();
             holds = true;
             read = self.read(input);
             stall = self.advance(now, input);
         }
         if holds {
-            self.thread.release_asks(now);
+            self.thread.flush_batch(now);
         }
         read.map(|()| stall)
     }

@@ -160,9 +160,9 @@ impl Surroundings for Clients {
                 let due = mailbox.replies.borrow_mut().answer(ticket.sequence, response);
                 if let Some(due) = due {
                     self.traffic.count_ended(1);
-                    self.stopwatch.answered(due.asked, outcome, due.begun, now.mono);
-                    if let Some(asked) = due.asked {
-                        self.suspects.answered(ticket, due.begun, now, || [asked.command(), outcome.name()]);
+                    self.stopwatch.answered(due.label, outcome, due.begun, now.mono);
+                    if let Some(label) = due.label {
+                        self.suspects.answered(ticket, due.begun, now, || [label.command(), outcome.name()]);
                     }
                     mailbox.waker.wake();
                 } else {

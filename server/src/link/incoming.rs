@@ -124,7 +124,7 @@ fn deliver<M: Machine, S: Surroundings>(
         }
         Incoming::Context(id, context) => {
             if let Some(tracer) = &thread.tracer {
-                tracer.asked(thread.clock.mono(), link, id, &context);
+                tracer.begin_peer(thread.clock.mono(), link, id, &context);
             }
         }
         Incoming::Moved(_) => {}

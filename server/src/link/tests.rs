@@ -177,7 +177,7 @@ fn confirm(id: u64) -> Message {
     )
 }
 
-fn ask(machine: &Rc<EventLoop<Echo, Nobody>>, peer: SocketAddr, message: &Message) -> bool {
+fn send_request(machine: &Rc<EventLoop<Echo, Nobody>>, peer: SocketAddr, message: &Message) -> bool {
     send(machine, peer, |outbox| outbox.push(message))
 }
 
@@ -215,9 +215,9 @@ async fn listener() -> (TcpListener, SocketAddr) {
 fn requests_are_answered_over_one_link_until_it_ends() {
     on_one_thread(async {
         let (listener, address) = listener().await;
-        let (asking, notes) = machine();
+        let (requester, notes) = machine();
         for id in 0..1000 {
-            assert!(ask(&asking, address, &request(id)));
+            assert!(send_request(&requester, address, &request(id)));
         }
         let (mut stream, _from) = listener.accept().await.expect("a link");
         let (hello, rest) = handshake(&mut stream, "test").await.expect("one of ours");
@@ -237,12 +237,12 @@ fn a_peer_that_refuses_is_lost_at_once_and_then_left_alone() {
     on_one_thread(async {
         let (listener, address) = listener().await;
         drop(listener);
-        let (asking, notes) = machine();
-        assert!(ask(&asking, address, &request(1)));
+        let (requester, notes) = machine();
+        assert!(send_request(&requester, address, &request(1)));
         until(|| notes.borrow().lost == 1).await;
-        assert!(!ask(&asking, address, &request(2)));
+        assert!(!send_request(&requester, address, &request(2)));
         tokio::time::sleep(REDIAL_PAUSE_MIN).await;
-        assert!(ask(&asking, address, &request(3)));
+        assert!(send_request(&requester, address, &request(3)));
     });
 }
 
@@ -250,12 +250,12 @@ fn a_peer_that_refuses_is_lost_at_once_and_then_left_alone() {
 fn a_peer_that_never_reads_is_given_up() {
     on_one_thread(async {
         let (listener, address) = listener().await;
-        let (asking, notes) = machine();
+        let (requester, notes) = machine();
         // Without an await nothing leaves the outbox.
         for id in 0..super::LINK_QUEUE_BYTES_MAX as u64 / 16 {
-            assert!(ask(&asking, address, &request(id)));
+            assert!(send_request(&requester, address, &request(id)));
         }
-        assert!(asking.links.outgoing.borrow().values().all(|outbox| outbox.is_closed()));
+        assert!(requester.links.outgoing.borrow().values().all(|outbox| outbox.is_closed()));
         until(|| notes.borrow().lost == 1).await;
         drop(listener);
     });
@@ -313,13 +313,13 @@ fn large_messages_go_and_come_whole_and_small_ones_overtake_them() {
         let (listener, address) = listener().await;
         // Room for one of the large ones at a time.
         let room = Arc::new(Room::new(ITEM_MAX, ITEM_MAX));
-        let (asking, notes) = machine_with(&Arc::new(Room::new(ITEM_MAX, 64 * ITEM_MAX)), None);
+        let (requester, notes) = machine_with(&Arc::new(Room::new(ITEM_MAX, 64 * ITEM_MAX)), None);
         let sizes = [ITEM_MAX, 300_000, 9_000_000, ITEM_MAX / 2, 300_000];
         for (id, size) in sizes.iter().enumerate() {
-            assert!(ask(&asking, address, &large(id as u64, *size)));
+            assert!(send_request(&requester, address, &large(id as u64, *size)));
         }
         for id in 100..200 {
-            assert!(ask(&asking, address, &request(id)));
+            assert!(send_request(&requester, address, &request(id)));
         }
         let (_seen, _link) = answer_next(&listener, &room, None).await;
         until(|| notes.borrow().replies.len() == sizes.len() + 100).await;
@@ -340,9 +340,9 @@ fn large_messages_go_and_come_whole_and_small_ones_overtake_them() {
 fn what_a_peer_has_no_room_for_is_refused_and_the_link_goes_on() {
     on_one_thread(async {
         let (listener, address) = listener().await;
-        let (asking, notes) = machine();
-        assert!(ask(&asking, address, &large(1, 10_000_000)));
-        assert!(ask(&asking, address, &large(2, 400_000)));
+        let (requester, notes) = machine();
+        assert!(send_request(&requester, address, &large(1, 10_000_000)));
+        assert!(send_request(&requester, address, &large(2, 400_000)));
         let (seen, _link) = answer_next(&listener, &Arc::new(Room::new(1024 * 1024, 1024 * 1024)), None).await;
         until(|| notes.borrow().replies.len() == 2).await;
         assert_eq!((notes.borrow().refused, notes.borrow().lost), (1, 0));
@@ -355,8 +355,8 @@ fn a_link_that_breaks_leaves_nothing_of_what_was_half_sent() {
     on_one_thread(async {
         let (listener, address) = listener().await;
         let room = Arc::new(Room::new(ITEM_MAX, ITEM_MAX));
-        let (asking, notes) = machine();
-        assert!(ask(&asking, address, &large(1, ITEM_MAX)));
+        let (requester, notes) = machine();
+        assert!(send_request(&requester, address, &large(1, ITEM_MAX)));
         let (seen, link) = answer_next(&listener, &room, None).await;
         until(|| notes.borrow().moves > 8).await;
         link.reactor.end_tasks();
@@ -370,11 +370,11 @@ fn a_link_that_breaks_leaves_nothing_of_what_was_half_sent() {
 fn peers_of_an_earlier_release_get_whole_frames_or_a_refusal() {
     on_one_thread(async {
         let (listener, address) = listener().await;
-        let (asking, notes) = machine();
+        let (requester, notes) = machine();
         // An earlier release says nothing before its first reply.
-        assert!(ask(&asking, address, &request(9)));
-        assert!(ask(&asking, address, &large(1, 3_000_000)));
-        assert!(ask(&asking, address, &large(2, 9_000_000)));
+        assert!(send_request(&requester, address, &request(9)));
+        assert!(send_request(&requester, address, &large(1, 3_000_000)));
+        assert!(send_request(&requester, address, &large(2, 9_000_000)));
         let (seen, _link) = answer_next(&listener, &Arc::new(Room::new(ITEM_MAX, ITEM_MAX)), Some(0)).await;
         until(|| notes.borrow().replies.len() == 3).await;
         assert_eq!((notes.borrow().refused, notes.borrow().lost), (1, 0));
@@ -390,11 +390,11 @@ fn acknowledgements_are_batched_except_for_a_peer_of_an_earlier_release() {
             [(FRAGMENTS | ACKNOWLEDGEMENTS, vec![0x88]), (FRAGMENTS, vec![0x83; 3]), (0, vec![0x83; 3])]
         {
             let mut stream = TcpStream::connect(address).await.expect("a link");
-            let mut asked = BytesMut::new();
+            let mut requests = BytesMut::new();
             let name = NodeName::new("n2").expect("legal");
-            encode_preamble(&Preamble { features, ..Preamble::new("test", name, 1) }, &mut asked);
-            (1..4).for_each(|id| encode(&confirm(id), &mut asked).expect("it fits"));
-            stream.write_all(&asked).await.expect("sent");
+            encode_preamble(&Preamble { features, ..Preamble::new("test", name, 1) }, &mut requests);
+            (1..4).for_each(|id| encode(&confirm(id), &mut requests).expect("it fits"));
+            stream.write_all(&requests).await.expect("sent");
             let (_seen, link) = answer_next(&listener, &Arc::new(Room::new(ITEM_MAX, ITEM_MAX)), None).await;
             let mut heard = BytesMut::new();
             // Beside the preamble, which an older release does not get.
@@ -414,15 +414,15 @@ fn a_peer_that_supports_milliseconds_gets_them_from_the_first_expiry_on() {
         let (exact, whole) = (Expiry::at_millis(1_800_000_000_001), Expiry::at(1_800_000_001));
         for (features, second) in [(None, exact), (Some(FRAGMENTS | ACKNOWLEDGEMENTS), whole)] {
             let (listener, address) = listener().await;
-            let (asking, notes) = machine();
+            let (requester, notes) = machine();
             // All before the peer has said a word; the last does not overtake the one before it.
             for (id, ends) in [(1, whole), (2, exact), (3, Expiry::NEVER)] {
-                assert!(ask(&asking, address, &ending(id, 10, ends)));
+                assert!(send_request(&requester, address, &ending(id, 10, ends)));
             }
             let (seen, _link) = answer_next(&listener, &Arc::new(Room::new(ITEM_MAX, ITEM_MAX)), features).await;
             until(|| notes.borrow().replies.len() == 3).await;
             assert_eq!(seen.borrow().ends, [whole, second, Expiry::NEVER]);
-            assert!(ask(&asking, address, &ending(4, 3_000_000, exact)));
+            assert!(send_request(&requester, address, &ending(4, 3_000_000, exact)));
             until(|| notes.borrow().replies.len() == 4).await;
             assert_eq!(seen.borrow().ends.last(), Some(&second), "in fragments");
         }
@@ -433,9 +433,9 @@ fn a_peer_that_supports_milliseconds_gets_them_from_the_first_expiry_on() {
 fn every_acknowledgement_of_a_frame_is_heard() {
     on_one_thread(async {
         let (listener, address) = listener().await;
-        let (asking, notes) = machine();
+        let (requester, notes) = machine();
         for id in 0..5000 {
-            assert!(ask(&asking, address, &confirm(id << 20)));
+            assert!(send_request(&requester, address, &confirm(id << 20)));
         }
         let (_seen, _link) = answer_next(&listener, &Arc::new(Room::new(ITEM_MAX, ITEM_MAX)), None).await;
         until(|| notes.borrow().replies.len() == 5000).await;

@@ -91,9 +91,9 @@ impl Head {
     pub(super) fn to_bytes(self) -> [u8; BYTES] {
         let mut bytes = [0; BYTES];
         let FlushState { floor, pending, paced } = self.flush;
-        let (asked, at) = pending.unwrap_or_default();
+        let (requested, at) = pending.unwrap_or_default();
         let paced = paced.map_or([0; 3], |PacedFlush { stamp, from, over_ms }| [stamp.0, from.0, over_ms]);
-        let numbers = [self.cluster, self.written.0, self.items.unwrap_or(0), floor.0, asked.0, at.0];
+        let numbers = [self.cluster, self.written.0, self.items.unwrap_or(0), floor.0, requested.0, at.0];
         bytes[..16].copy_from_slice(&MAGIC);
         bytes[16..18].copy_from_slice(&self.version.to_le_bytes());
         bytes[18..20].copy_from_slice(&self.readings.to_le_bytes());
@@ -122,10 +122,10 @@ impl Head {
         if crc32fast::hash(&bytes[SUMMED]).to_le_bytes() != *sum {
             return Err(Aside::Damaged);
         }
-        let (asked, paced) = (Stamp(number(52)), Stamp(number(68)));
+        let (requested, paced) = (Stamp(number(52)), Stamp(number(68)));
         let flush = FlushState {
             floor: Stamp(number(44)),
-            pending: (asked != Stamp::ZERO).then_some((asked, UnixMillis(number(60)))),
+            pending: (requested != Stamp::ZERO).then_some((requested, UnixMillis(number(60)))),
             paced: (paced != Stamp::ZERO).then_some(PacedFlush {
                 stamp: paced,
                 from: UnixMillis(number(76)),

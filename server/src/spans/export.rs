@@ -154,7 +154,7 @@ impl Exporter {
         }
         let backoff = (FIRST_BACKOFF * (1 << (attempt - 1))).mul_f64(0.5 + self.chance.share());
         // A receiver that asks for no wait at all must not be asked in a loop.
-        let wait = retry_after.map_or(backoff, |asked| asked.max(FIRST_BACKOFF));
+        let wait = retry_after.map_or(backoff, |requested| requested.max(FIRST_BACKOFF));
         tokio::select! {
             () = sleep(wait) => true,
             _ = self.stopping.wait_for(|stopping| *stopping) => retry_after.is_none(),

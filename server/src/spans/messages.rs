@@ -168,7 +168,7 @@ fn message(span: &Span) -> SpanMessage {
         Side::Client(answered) => {
             (SpanKind::Server, request_attributes(answered), ["error", "unmet"].contains(&answered.outcome))
         }
-        Side::Asked(peer) => {
+        Side::PeerCall(peer) => {
             let port = KeyValue {
                 key: "server.port".to_owned(),
                 value: Some(AnyValue { value: Some(Scalar::Number(peer.port().into())) }),

@@ -51,9 +51,14 @@ impl Outcome {
             return Self { accepted: spans.saturating_sub(rejected), problem, ..answered };
         }
         let is_retryable = matches!(status.as_u16(), 429 | 502 | 503 | 504);
-        let asked = response.headers().get(header::RETRY_AFTER).filter(|_| is_retryable);
+        let header_value = response.headers().get(header::RETRY_AFTER).filter(|_| is_retryable);
         let problem = Some(format!("it answers {status}{}", quoted(&reason(response))));
-        Self { is_retryable, retry_after: asked.and_then(|asked| retry_after(asked, now)), problem, ..answered }
+        Self {
+            is_retryable,
+            retry_after: header_value.and_then(|header_value| retry_after(header_value, now)),
+            problem,
+            ..answered
+        }
     }
 }
 

@@ -77,15 +77,15 @@ mod tests {
     #[test]
     fn as_many_are_traced_as_wanted_in_whatever_way_they_come() {
         for (share, expected) in [(0.0, 0..1), (0.01, 800..1200), (1.0, 100_000..100_001)] {
-            let (sampler, mut traced, mut asked) = (Sampler::new(share, 7), 0, 0);
-            while asked < 100_000 {
+            let (sampler, mut traced, mut requests) = (Sampler::new(share, 7), 0, 0);
+            while requests < 100_000 {
                 // Together, as far as none of them is traced.
-                if asked % 3 == 0 && !sampler.picks_one_of(&[COMMAND, COMMAND, COMMAND]) {
+                if requests % 3 == 0 && !sampler.picks_one_of(&[COMMAND, COMMAND, COMMAND]) {
                     sampler.pass(3);
-                    asked += 3;
+                    requests += 3;
                     continue;
                 }
-                asked += 1;
+                requests += 1;
                 assert_eq!(sampler.picks_one_of(&[COMMAND]), sampler.passing.get() == 0);
                 traced += i32::from(sampler.pick(&COMMAND).is_some());
             }

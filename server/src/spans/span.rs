@@ -26,7 +26,7 @@ pub(super) enum Side {
     /// The node that a client asked.
     Client(Answered),
     /// A node that asked another one.
-    Asked(SocketAddr),
+    PeerCall(SocketAddr),
     /// The node that was asked.
     Answering,
 }

@@ -21,7 +21,7 @@ use super::sampler::Sampler;
 use super::span::{Answered, Side, Span};
 use crate::clock::Clock;
 use crate::machine::Machine;
-use crate::stopwatch::{Asked, Outcome, bucket_of};
+use crate::stopwatch::{CommandLabel, Outcome, bucket_of};
 
 /// Traced requests of a thread at a time, and questions to peers that they cause; more are not traced.
 const REQUESTS_MAX: usize = 64;
@@ -64,7 +64,7 @@ struct Traced {
     parent: Option<[u8; 8]>,
     begun: Mono,
     /// A client's command, and the token of its first key.
-    asked: Option<(Asked, Option<u64>)>,
+    labels: Option<(CommandLabel, Option<u64>)>,
 }
 
 /// A question to a peer.
@@ -104,13 +104,13 @@ impl Tracer {
         now: Mono,
         ticket: Ticket,
         command: &Command<'_>,
-        asked: impl FnOnce() -> (Option<Asked>, Option<u64>),
+        labels: impl FnOnce() -> (Option<CommandLabel>, Option<u64>),
     ) {
         let Some(trace) = self.sampler.pick(command) else { return };
         // What is not timed is about the server itself.
-        let (Some(asked), token) = asked() else { return };
+        let (Some(labels), token) = labels() else { return };
         let context = TraceContext { trace, span: self.sampler.span() };
-        self.enter(Cause::Client(ticket), context, None, now, Some((asked, token)));
+        self.enter(Cause::Client(ticket), context, None, now, Some((labels, token)));
     }
 
     /// The node has not taken it after all.
@@ -119,7 +119,7 @@ impl Tracer {
     }
 
     /// A peer says that this request, which comes next, belongs to a trace.
-    pub(crate) fn asked(&self, now: Mono, link: LinkId, id: RequestId, by: &TraceContext) {
+    pub(crate) fn begin_peer(&self, now: Mono, link: LinkId, id: RequestId, by: &TraceContext) {
         let context = TraceContext { trace: by.trace, span: self.sampler.span() };
         self.enter(Cause::Peer(link, id), context, Some(by.span), now, None);
     }
@@ -130,7 +130,7 @@ impl Tracer {
         context: TraceContext,
         parent: Option<[u8; 8]>,
         begun: Mono,
-        asked: Option<(Asked, Option<u64>)>,
+        labels: Option<(CommandLabel, Option<u64>)>,
     ) {
         let open = &mut *self.open.borrow_mut();
         if open.requests.len() >= REQUESTS_MAX {
@@ -138,7 +138,7 @@ impl Tracer {
         }
         let origin = Origin { context, ahead_us: self.clock.unix_us().saturating_sub(self.clock.mono().0) };
         open.begun = Some(origin);
-        open.requests.push(Traced { cause, origin, parent, begun, asked });
+        open.requests.push(Traced { cause, origin, parent, begun, labels });
         self.is_busy.set(true);
     }
 
@@ -154,11 +154,11 @@ impl Tracer {
         for effect in effects {
             match effect {
                 Effect::Send(peer, Message::Request(id, request)) => {
-                    self.ask(open, machine, (*peer, *id), name_of(request), now, &mut propagate);
+                    self.open_call(open, machine, (*peer, *id), name_of(request), now, &mut propagate);
                 }
                 Effect::Replicate(receivers, _) => {
                     for receiver in receivers {
-                        self.ask(open, machine, *receiver, REPLICATE, now, &mut propagate);
+                        self.open_call(open, machine, *receiver, REPLICATE, now, &mut propagate);
                     }
                 }
                 Effect::Answer(_, Message::Reply(_, Reply::Control(ControlReply::Working))) => {}
@@ -179,7 +179,7 @@ impl Tracer {
         self.is_busy.set(!open.requests.is_empty() || !open.questions.is_empty());
     }
 
-    fn ask(
+    fn open_call(
         &self,
         open: &mut Open,
         machine: &impl Machine,
@@ -190,7 +190,7 @@ impl Tracer {
     ) {
         let causes = machine.causes(id);
         let traced = |cause: &Cause| open.requests.iter().find(|request| request.cause == *cause);
-        let asking = match causes.iter().find_map(traced) {
+        let caller = match causes.iter().find_map(traced) {
             Some(request) => request.origin,
             None if causes.is_empty() => match open.begun {
                 Some(origin) => origin,
@@ -201,29 +201,29 @@ impl Tracer {
         if open.questions.len() >= QUESTIONS_MAX {
             return self.outlet.dropped();
         }
-        let context = TraceContext { span: self.sampler.span(), ..asking.context };
+        let context = TraceContext { span: self.sampler.span(), ..caller.context };
         propagate(peer, id, &context);
-        let (parent, origin) = (asking.context.span, Origin { context, ..asking });
+        let (parent, origin) = (caller.context.span, Origin { context, ..caller });
         open.questions.push(Question { id, peer, name, parent, origin, begun });
     }
 
     fn end(&self, open: &mut Open, cause: Cause, name: &'static str, outcome: Option<Outcome>, now: Mono) {
         let Some(request) = open.take(cause) else { return };
-        let Traced { origin, parent, begun, asked, .. } = request;
-        let (name, side) = match (asked, outcome) {
-            (Some((asked, token)), Some(outcome)) => {
-                self.exemplify(asked, outcome, &origin, begun, now);
-                let (level, outcome) = (asked.level(), outcome.name());
-                (asked.command(), Side::Client(Answered { level, outcome, token }))
+        let Traced { origin, parent, begun, labels, .. } = request;
+        let (name, side) = match (labels, outcome) {
+            (Some((labels, token)), Some(outcome)) => {
+                self.exemplify(labels, outcome, &origin, begun, now);
+                let (level, outcome) = (labels.level(), outcome.name());
+                (labels.command(), Side::Client(Answered { level, outcome, token }))
             }
             _ => (name, Side::Answering),
         };
         self.outlet.put(origin.span(parent, name, side, begun, now));
     }
 
-    fn exemplify(&self, asked: Asked, outcome: Outcome, origin: &Origin, begun: Mono, now: Mono) {
+    fn exemplify(&self, labels: CommandLabel, outcome: Outcome, origin: &Origin, begun: Mono, now: Mono) {
         let us = now.0.saturating_sub(begun.0);
-        let (command, level, outcome) = (asked.command(), asked.level(), outcome.name());
+        let (command, level, outcome) = (labels.command(), labels.level(), outcome.name());
         let trace = u128::from_be_bytes(origin.context.trace);
         tracing::debug!("trace {trace:032x}: {command} at level {level}, {outcome}, after {us} µs");
         let exemplar = Exemplar { trace: origin.context.trace, us, at_us: now.0 + origin.ahead_us };
@@ -240,7 +240,7 @@ impl Open {
 
 impl Question {
     fn over(self, now: Mono) -> Span {
-        self.origin.span(Some(self.parent), self.name, Side::Asked(self.peer), self.begun, now)
+        self.origin.span(Some(self.parent), self.name, Side::PeerCall(self.peer), self.begun, now)
     }
 }
 

@@ -47,7 +47,7 @@ fn drain(watching: &Watching) -> String {
 }
 
 #[test]
-fn only_what_somebody_watches_is_wanted_and_each_gets_what_it_asked_for() {
+fn only_watched_events_are_created_and_each_watcher_gets_its_kinds() {
     let (shared, watchers) = watchers();
     assert_eq!(shared.watched(), WatchKinds::NONE);
     let fetchers = watchers.enter(WatchKinds::FETCHERS, Waker::noop().clone()).expect("room");

@@ -78,7 +78,7 @@ impl Contest {
             };
             let (slot, key, action) = self.choose(&mut random);
             let begun_us = now_us();
-            let reply = ask(&mut wire, &format!("contest-{key}"), action, random.random_bool(0.5));
+            let reply = request(&mut wire, &format!("contest-{key}"), action, random.random_bool(0.5));
             let mut outcome = reply.as_ref().map_or(Outcome::InDoubt, |reply| outcome_of(action, reply));
             if reply.is_ok() {
                 wires[node] = Some(wire);
@@ -126,10 +126,10 @@ impl Contest {
 }
 
 /// Readers use meta commands alone: `gets` does not say whether an item ends.
-fn ask(wire: &mut Wire, key: &str, action: Action, is_meta: bool) -> std::io::Result<Reply> {
+fn request(wire: &mut Wire, key: &str, action: Action, is_meta: bool) -> std::io::Result<Reply> {
     let reads = matches!(action, Action::Read | Action::ReadAndTouch);
     let request = if is_meta || reads { meta(key, action) } else { classic(key, action) };
-    wire.ask(&request, Ends::AtOnce)
+    wire.request(&request, Ends::AtOnce)
 }
 
 fn outcome_of(action: Action, reply: &Reply) -> Outcome {

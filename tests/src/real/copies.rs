@@ -136,7 +136,7 @@ pub fn create_counters(node: SocketAddr) -> Result<(), String> {
     let describe = |error: std::io::Error| format!("{node}: {error}");
     let mut wire = Wire::connect(node).map_err(describe)?;
     for key in REGISTERS..counters().end {
-        let reply = wire.ask(&format!("set {} 0 0 1\r\n0", key_name(key)), Ends::AtOnce).map_err(describe)?;
+        let reply = wire.request(&format!("set {} 0 0 1\r\n0", key_name(key)), Ends::AtOnce).map_err(describe)?;
         if reply.line != "STORED" {
             return Err(format!("a calm cluster answered a set: {}", reply.line));
         }

@@ -102,7 +102,7 @@ impl Client {
                 Action::Delete(_) => format!("md {name}"),
                 Action::Read | Action::Increment => format!("mg {name} v"),
             };
-            let reply = wire.ask(&request, Ends::AtOnce)?;
+            let reply = wire.request(&request, Ends::AtOnce)?;
             let outcome = match (reply.line.as_str(), &reply.block) {
                 ("HD" | "NF", _) => Outcome::Acknowledged,
                 ("EN", _) => Outcome::Saw(None),

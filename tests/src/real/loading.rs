@@ -45,30 +45,30 @@ pub fn loading(binary: &str, logs: &Path) -> Result<(), String> {
         clients.push(runtime.block_on(Client::connect(seeds.clone())).map_err(error_text)?);
     }
     let minute = Loading::keep_for(Duration::from_secs(60));
-    let (loads, values) = runtime.block_on(ask_all(&clients, "all-at-once", minute, "new"));
+    let (loads, values) = runtime.block_on(get_everywhere(&clients, "all-at-once", minute, "new"));
     check("a thousand misses", &[1], loads, values, "new")?;
 
-    let asked = runtime.spawn({
+    let task = runtime.spawn({
         let clients = clients.clone();
-        async move { ask_all(&clients, "while-one-dies", minute, "new").await }
+        async move { get_everywhere(&clients, "while-one-dies", minute, "new").await }
     });
     super::clock::pause(LOAD / 3);
     cluster.nodes[2].kill();
-    let (loads, values) = runtime.block_on(asked).map_err(|error| error.to_string())?;
+    let (loads, values) = runtime.block_on(task).map_err(|error| error.to_string())?;
     check("a thousand misses while a node dies", &[1, 2], loads, values, "new")?;
     cluster.nodes[2].start()?;
     cluster.wait_whole()?;
 
     let brief = Loading::keep_for(Duration::from_secs(1)).serve_stale_for(Duration::from_secs(30));
-    let (loads, values) = runtime.block_on(ask_all(&clients, "renewed", brief, "old"));
+    let (loads, values) = runtime.block_on(get_everywhere(&clients, "renewed", brief, "old"));
     check("a value that will be old", &[1], loads, values, "old")?;
     super::clock::pause(Duration::from_millis(2200));
-    let (loads, values) = runtime.block_on(ask_all(&clients, "renewed", brief, "new"));
+    let (loads, values) = runtime.block_on(get_everywhere(&clients, "renewed", brief, "new"));
     let old = values.iter().filter(|value| **value == "old").count();
     if loads != 1 || old + 1 < values.len() {
         return Err(format!("an old value: {loads} loads, and {old} of {} got it", values.len()));
     }
-    let (loads, values) = runtime.block_on(ask_all(&clients, "renewed", brief, "newer"));
+    let (loads, values) = runtime.block_on(get_everywhere(&clients, "renewed", brief, "newer"));
     check("once it is renewed", &[0], loads, values, "new")?;
     typed(&runtime, &clients, minute)
 }
@@ -120,7 +120,7 @@ pub fn one_process(seeds: &str, key: &str) -> Result<(), String> {
     io::stdin().read_line(&mut String::new()).map_err(in_words)?;
     let key: &'static str = key.to_owned().leak();
     let minute = Loading::keep_for(Duration::from_secs(60));
-    let (loads, values) = runtime.block_on(ask_all(&[client], key, minute, "new"));
+    let (loads, values) = runtime.block_on(get_everywhere(&[client], key, minute, "new"));
     if let Some(value) = values.iter().find(|value| **value != "new") {
         return Err(format!("{key}: {value:?}"));
     }
@@ -147,7 +147,7 @@ const LOADS: &str = "loads: ";
 fn typed(runtime: &Runtime, clients: &[Client], loading: Loading) -> Result<(), String> {
     runtime.block_on(clients[0].set("of-another-version", r#"{"four":2}"#, 0, 60)).map_err(error_text)?;
     for (key, expected) in [("typed", 1), ("of-another-version", 1), ("typed", 0), ("of-another-version", 0)] {
-        let (loads, values) = runtime.block_on(ask_all_typed(clients, key, loading));
+        let (loads, values) = runtime.block_on(get_typed_everywhere(clients, key, loading));
         println!("client: {key}: {} asked, {loads} loads", values.len());
         if loads != expected || values.iter().any(|value| *value != [4, 2]) {
             return Err(format!("{key}: {loads} loads instead of {expected}, or another value"));
@@ -167,8 +167,13 @@ fn check(what: &str, allowed: &[usize], loads: usize, values: Vec<Bytes>, expect
 }
 
 /// All tasks of all clients ask for a key that has `value` when it is loaded now: the number of loads, and what each got.
-async fn ask_all(clients: &[Client], key: &'static str, loading: Loading, value: &'static str) -> (usize, Vec<Bytes>) {
-    let ask = |client: Client, loads: Arc<AtomicUsize>| async move {
+async fn get_everywhere(
+    clients: &[Client],
+    key: &'static str,
+    loading: Loading,
+    value: &'static str,
+) -> (usize, Vec<Bytes>) {
+    let get = |client: Client, loads: Arc<AtomicUsize>| async move {
         let load = async || {
             loads.fetch_add(1, Ordering::Relaxed);
             sleep(LOAD).await;
@@ -176,12 +181,12 @@ async fn ask_all(clients: &[Client], key: &'static str, loading: Loading, value:
         };
         client.get_or_load(key, loading, load).await
     };
-    all(clients, ask).await
+    all(clients, get).await
 }
 
 /// The same for values of a type.
-async fn ask_all_typed(clients: &[Client], key: &'static str, loading: Loading) -> (usize, Vec<Vec<u32>>) {
-    let ask = |client: Client, loads: Arc<AtomicUsize>| async move {
+async fn get_typed_everywhere(clients: &[Client], key: &'static str, loading: Loading) -> (usize, Vec<Vec<u32>>) {
+    let get = |client: Client, loads: Arc<AtomicUsize>| async move {
         let load = async || {
             loads.fetch_add(1, Ordering::Relaxed);
             sleep(LOAD).await;
@@ -189,20 +194,20 @@ async fn ask_all_typed(clients: &[Client], key: &'static str, loading: Loading) 
         };
         client.typed().get_or_load(key, loading, load).await
     };
-    all(clients, ask).await
+    all(clients, get).await
 }
 
 /// Asks in all tasks of all clients.
 async fn all<T: Send + 'static, F: Future<Output = Result<T, Infallible>> + Send + 'static>(
     clients: &[Client],
-    ask: impl Fn(Client, Arc<AtomicUsize>) -> F,
+    get: impl Fn(Client, Arc<AtomicUsize>) -> F,
 ) -> (usize, Vec<T>) {
     let loads = Arc::new(AtomicUsize::new(0));
     let mut tasks = JoinSet::new();
     for client in clients {
-        (0..TASKS_OF_EACH).for_each(|_| drop(tasks.spawn(ask(client.clone(), Arc::clone(&loads)))));
+        (0..TASKS_OF_EACH).for_each(|_| drop(tasks.spawn(get(client.clone(), Arc::clone(&loads)))));
     }
-    let values = tasks.join_all().await.into_iter().map(|asked| asked.unwrap_or_else(|never| match never {}));
+    let values = tasks.join_all().await.into_iter().map(|result| result.unwrap_or_else(|never| match never {}));
     let values = values.collect();
     (loads.load(Ordering::Relaxed), values)
 }

@@ -22,7 +22,7 @@ const ITEMS: usize = 4_000;
 const SERVED_WITHIN: Duration = Duration::from_secs(10);
 
 /// When the lone node is asked, counted from the cut: while it may not have noticed, and when it surely has.
-const ASKED_AFTER: [Duration; 3] = [Duration::ZERO, Duration::from_secs(2), Duration::from_secs(6)];
+const QUERY_AFTER: [Duration; 3] = [Duration::ZERO, Duration::from_secs(2), Duration::from_secs(6)];
 
 /// What a node that does not know may say.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,55 +37,55 @@ enum Honest {
 
 /// A command: what is sent, with `{k}` for a key and `{t}` for its cas token; what it is answered where all is well, of a key
 /// that holds 1 or (the second) of none; and what a node may say that does not know.
-struct Asked(&'static str, Ends, &'static str, &'static str, Honest);
+struct Case(&'static str, Ends, &'static str, &'static str, Honest);
 
 use Ends::{AtOnce, WithEnd};
 use Honest::{Error, Miss, Own};
 
 #[rustfmt::skip]
-const COMMANDS: &[Asked] = &[
-    Asked("get {k}", WithEnd, "VALUE {k} 0 1", "END", Miss),
-    Asked("gets {k}", WithEnd, "VALUE {k} 0 1 {t}", "END", Miss),
-    Asked("gat 100 {k}", WithEnd, "VALUE {k} 0 1", "END", Miss),
-    Asked("gats 100 {k}", WithEnd, "VALUE {k} 0 1 {t}", "END", Miss),
-    Asked("mg {k} v", AtOnce, "VA 1", "EN", Miss),
-    Asked("mg {k}", AtOnce, "HD", "EN", Miss),
-    Asked("mg {k} v N30", AtOnce, "VA 1", "VA 0 W", Miss),
-    Asked("mg {k} v R30", AtOnce, "VA 1", "EN", Miss),
-    Asked("mg {k} v T30", AtOnce, "VA 1", "EN", Miss),
-    Asked("me {k}", AtOnce, "ME {k} ", "EN", Miss),
-    Asked("set {k} 0 0 1\r\n2", AtOnce, "STORED", "STORED", Error),
-    Asked("add {k} 0 0 1\r\n2", AtOnce, "NOT_STORED", "STORED", Error),
-    Asked("replace {k} 0 0 1\r\n2", AtOnce, "STORED", "NOT_STORED", Error),
-    Asked("append {k} 0 0 1\r\n2", AtOnce, "STORED", "NOT_STORED", Error),
-    Asked("prepend {k} 0 0 1\r\n2", AtOnce, "STORED", "NOT_STORED", Error),
-    Asked("cas {k} 0 0 1 {t}\r\n2", AtOnce, "STORED", "NOT_FOUND", Error),
-    Asked("incr {k} 1", AtOnce, "2", "NOT_FOUND", Error),
-    Asked("decr {k} 1", AtOnce, "0", "NOT_FOUND", Error),
-    Asked("touch {k} 100", AtOnce, "TOUCHED", "NOT_FOUND", Error),
-    Asked("delete {k}", AtOnce, "DELETED", "NOT_FOUND", Error),
-    Asked("ms {k} 1\r\n2", AtOnce, "HD", "HD", Error),
-    Asked("ms {k} 1 MS\r\n2", AtOnce, "HD", "HD", Error),
-    Asked("ms {k} 1 ME\r\n2", AtOnce, "NS", "HD", Error),
-    Asked("ms {k} 1 MR\r\n2", AtOnce, "HD", "NS", Error),
-    Asked("ms {k} 1 MA\r\n2", AtOnce, "HD", "NS", Error),
-    Asked("ms {k} 1 MP\r\n2", AtOnce, "HD", "NS", Error),
-    Asked("ms {k} 1 MA N30\r\n2", AtOnce, "HD", "HD", Error),
-    Asked("ms {k} 1 C{t}\r\n2", AtOnce, "HD", "NF", Error),
-    Asked("ms {k} 1 C{t} I\r\n2", AtOnce, "HD", "NF", Error),
-    Asked("md {k}", AtOnce, "HD", "NF", Error),
-    Asked("md {k} C{t}", AtOnce, "HD", "NF", Error),
-    Asked("md {k} I T30", AtOnce, "HD", "NF", Error),
-    Asked("ma {k} v", AtOnce, "VA 1", "NF", Error),
-    Asked("ma {k} MD v", AtOnce, "VA 1", "NF", Error),
-    Asked("ma {k} N30 J5 v", AtOnce, "VA 1", "VA 1", Error),
+const COMMANDS: &[Case] = &[
+    Case("get {k}", WithEnd, "VALUE {k} 0 1", "END", Miss),
+    Case("gets {k}", WithEnd, "VALUE {k} 0 1 {t}", "END", Miss),
+    Case("gat 100 {k}", WithEnd, "VALUE {k} 0 1", "END", Miss),
+    Case("gats 100 {k}", WithEnd, "VALUE {k} 0 1 {t}", "END", Miss),
+    Case("mg {k} v", AtOnce, "VA 1", "EN", Miss),
+    Case("mg {k}", AtOnce, "HD", "EN", Miss),
+    Case("mg {k} v N30", AtOnce, "VA 1", "VA 0 W", Miss),
+    Case("mg {k} v R30", AtOnce, "VA 1", "EN", Miss),
+    Case("mg {k} v T30", AtOnce, "VA 1", "EN", Miss),
+    Case("me {k}", AtOnce, "ME {k} ", "EN", Miss),
+    Case("set {k} 0 0 1\r\n2", AtOnce, "STORED", "STORED", Error),
+    Case("add {k} 0 0 1\r\n2", AtOnce, "NOT_STORED", "STORED", Error),
+    Case("replace {k} 0 0 1\r\n2", AtOnce, "STORED", "NOT_STORED", Error),
+    Case("append {k} 0 0 1\r\n2", AtOnce, "STORED", "NOT_STORED", Error),
+    Case("prepend {k} 0 0 1\r\n2", AtOnce, "STORED", "NOT_STORED", Error),
+    Case("cas {k} 0 0 1 {t}\r\n2", AtOnce, "STORED", "NOT_FOUND", Error),
+    Case("incr {k} 1", AtOnce, "2", "NOT_FOUND", Error),
+    Case("decr {k} 1", AtOnce, "0", "NOT_FOUND", Error),
+    Case("touch {k} 100", AtOnce, "TOUCHED", "NOT_FOUND", Error),
+    Case("delete {k}", AtOnce, "DELETED", "NOT_FOUND", Error),
+    Case("ms {k} 1\r\n2", AtOnce, "HD", "HD", Error),
+    Case("ms {k} 1 MS\r\n2", AtOnce, "HD", "HD", Error),
+    Case("ms {k} 1 ME\r\n2", AtOnce, "NS", "HD", Error),
+    Case("ms {k} 1 MR\r\n2", AtOnce, "HD", "NS", Error),
+    Case("ms {k} 1 MA\r\n2", AtOnce, "HD", "NS", Error),
+    Case("ms {k} 1 MP\r\n2", AtOnce, "HD", "NS", Error),
+    Case("ms {k} 1 MA N30\r\n2", AtOnce, "HD", "HD", Error),
+    Case("ms {k} 1 C{t}\r\n2", AtOnce, "HD", "NF", Error),
+    Case("ms {k} 1 C{t} I\r\n2", AtOnce, "HD", "NF", Error),
+    Case("md {k}", AtOnce, "HD", "NF", Error),
+    Case("md {k} C{t}", AtOnce, "HD", "NF", Error),
+    Case("md {k} I T30", AtOnce, "HD", "NF", Error),
+    Case("ma {k} v", AtOnce, "VA 1", "NF", Error),
+    Case("ma {k} MD v", AtOnce, "VA 1", "NF", Error),
+    Case("ma {k} N30 J5 v", AtOnce, "VA 1", "VA 1", Error),
     // What one copy decides for itself: the only level at which a lone node serves.
-    Asked("mg {k} v Lone", AtOnce, "VA 1", "EN", Own),
-    Asked("ms {k} 1 Lone\r\n2", AtOnce, "HD", "HD", Own),
-    Asked("mn", AtOnce, "MN", "MN", Own),
-    Asked("verbosity 0", AtOnce, "OK", "OK", Own),
-    Asked("version", AtOnce, "VERSION ", "VERSION ", Own),
-    Asked("stats", WithEnd, "STAT ", "STAT ", Own),
+    Case("mg {k} v Lone", AtOnce, "VA 1", "EN", Own),
+    Case("ms {k} 1 Lone\r\n2", AtOnce, "HD", "HD", Own),
+    Case("mn", AtOnce, "MN", "MN", Own),
+    Case("verbosity 0", AtOnce, "OK", "OK", Own),
+    Case("version", AtOnce, "VERSION ", "VERSION ", Own),
+    Case("stats", WithEnd, "STAT ", "STAT ", Own),
 ];
 
 /// Tells both sides' answers, and how soon all copies are equal after the heal.
@@ -97,12 +97,12 @@ pub fn run(cluster: &mut Cluster, namespaces: &Namespaces, memory: Memory) -> Re
     let cut_us = now_us();
     let mut answers = vec![BTreeSet::new(); COMMANDS.len()];
     let mut wrong = Vec::new();
-    for after in ASKED_AFTER {
+    for after in QUERY_AFTER {
         pause(after.saturating_sub(Duration::from_micros(now_us() - cut_us)));
         wrong = std::thread::scope(|scope| {
             // Both sides at once, from the moment of the cut on.
             let others = (after == Duration::ZERO).then(|| scope.spawn(|| use_majority(&nodes[..LONE], cut_us)));
-            ask_lone(nodes[LONE], &tokens, &mut answers)?;
+            query_isolated(nodes[LONE], &tokens, &mut answers)?;
             others.map_or(Ok(std::mem::take(&mut wrong)), |others| others.join().expect("a client does not panic"))
         })?;
     }
@@ -135,7 +135,7 @@ fn cut_off(namespaces: &Namespaces) -> Result<(), String> {
 fn use_majority(majority: &[SocketAddr], cut_us: u64) -> Result<Vec<String>, String> {
     let seconds = change_keys(majority, cut_us)?;
     println!("minority: the other two had changed every key {seconds:.1} s after the cut");
-    ask_majority(majority, cut_us)
+    query_majority(majority, cut_us)
 }
 
 fn error_text(error: io::Error) -> String {
@@ -183,7 +183,7 @@ fn prepare(node: SocketAddr) -> Result<Vec<Vec<u64>>, String> {
 
 /// Stores 1; its cas token.
 fn store_one(wire: &mut Wire, key: &str) -> Result<u64, String> {
-    let reply = wire.ask(&format!("ms {key} 1 c\r\n1"), AtOnce).map_err(error_text)?;
+    let reply = wire.request(&format!("ms {key} 1 c\r\n1"), AtOnce).map_err(error_text)?;
     let token = reply.line.strip_prefix("HD c").and_then(|token| token.parse().ok());
     token.ok_or_else(|| format!("a set of {key} was answered {}", reply.line))
 }
@@ -196,7 +196,7 @@ fn change_keys(majority: &[SocketAddr], cut_us: u64) -> Result<f64, String> {
             let request = if *case == "deleted" { format!("md {key}") } else { format!("ms {key} 1\r\n5") };
             let accepts = |line: &str| line == "HD" || (line == "NF" && *case == "deleted");
             served(majority[command % LONE], cut_us, |wire| {
-                let reply = wire.ask(&request, AtOnce)?;
+                let reply = wire.request(&request, AtOnce)?;
                 Ok(if accepts(&reply.line) { Ok(()) } else { Err(format!("{request:?}: {}", reply.line)) })
             })?;
         }
@@ -224,21 +224,21 @@ fn served(
 }
 
 /// Asks the lone node every command, all at the same time, for an answer may take as long as the node tries.
-fn ask_lone(node: SocketAddr, tokens: &[Vec<u64>], answers: &mut [BTreeSet<String>]) -> Result<(), String> {
-    let ask = |command: usize| -> io::Result<Vec<String>> {
-        let Asked(request, ends, ..) = &COMMANDS[command];
+fn query_isolated(node: SocketAddr, tokens: &[Vec<u64>], answers: &mut [BTreeSet<String>]) -> Result<(), String> {
+    let query = |command: usize| -> io::Result<Vec<String>> {
+        let Case(request, ends, ..) = &COMMANDS[command];
         let mut wire = Wire::connect(node)?;
         let mut said = Vec::new();
         for (case, token) in CASES.iter().zip(&tokens[command]) {
             let request = request.replace("{k}", &case_key(command, case)).replace("{t}", &token.to_string());
-            said.push(wire.ask(&request, *ends)?.line);
+            said.push(wire.request(&request, *ends)?.line);
         }
         Ok(said)
     };
     std::thread::scope(|scope| {
-        let asking: Vec<_> = (0..COMMANDS.len()).map(|command| scope.spawn(move || ask(command))).collect();
-        for (answers, asked) in answers.iter_mut().zip(asking) {
-            answers.extend(asked.join().expect("a client does not panic").map_err(error_text)?);
+        let threads: Vec<_> = (0..COMMANDS.len()).map(|command| scope.spawn(move || query(command))).collect();
+        for (answers, thread) in answers.iter_mut().zip(threads) {
+            answers.extend(thread.join().expect("a client does not panic").map_err(error_text)?);
         }
         Ok(())
     })
@@ -247,7 +247,7 @@ fn ask_lone(node: SocketAddr, tokens: &[Vec<u64>], answers: &mut [BTreeSet<Strin
 /// Tells what the lone node said; what of it is false.
 fn judge(answers: &[BTreeSet<String>]) -> Vec<String> {
     let mut wrong = Vec::new();
-    for (Asked(request, _, _, _, honest), said) in COMMANDS.iter().zip(answers) {
+    for (Case(request, _, _, _, honest), said) in COMMANDS.iter().zip(answers) {
         let is_honest = |line: &&String| match honest {
             Error => line.starts_with("SERVER_ERROR "),
             Miss => line.starts_with("SERVER_ERROR ") || *line == "END" || *line == "EN",
@@ -262,20 +262,20 @@ fn judge(answers: &[BTreeSet<String>]) -> Vec<String> {
 }
 
 /// Every command on both nodes of the majority, of a key that holds something and of one that does not.
-fn ask_majority(majority: &[SocketAddr], cut_us: u64) -> Result<Vec<String>, String> {
-    let (mut wrong, mut asked, mut refused) = (Vec::new(), 0, 0);
+fn query_majority(majority: &[SocketAddr], cut_us: u64) -> Result<Vec<String>, String> {
+    let (mut wrong, mut total, mut refused) = (Vec::new(), 0, 0);
     for (number, node) in majority.iter().enumerate() {
-        for (command, Asked(request, ends, present, absent, _)) in COMMANDS.iter().enumerate() {
+        for (command, Case(request, ends, present, absent, _)) in COMMANDS.iter().enumerate() {
             for (is_there, expected) in [(true, present), (false, absent)] {
                 let mut attempts = 0;
-                asked += 1;
+                total += 1;
                 let outcome = served(*node, cut_us, |wire| {
                     attempts += 1;
                     let key = format!("both-{number}-{command}-{is_there}-{attempts}");
                     let token = if is_there { store_one(wire, &key) } else { Ok(1) };
                     let Ok(token) = token else { return Ok(Err(format!("a set of {key}"))) };
                     let fill = |text: &str| text.replace("{k}", &key).replace("{t}", &token.to_string());
-                    let line = wire.ask(&fill(request), *ends)?.line;
+                    let line = wire.request(&fill(request), *ends)?.line;
                     let is_right = line.starts_with(&fill(expected));
                     Ok(if is_right { Ok(()) } else { Err(format!("{request:?}: {line}")) })
                 });
@@ -286,9 +286,9 @@ fn ask_majority(majority: &[SocketAddr], cut_us: u64) -> Result<Vec<String>, Str
             }
         }
     }
-    let (right, seconds) = (asked - wrong.len(), seconds_since(cut_us));
+    let (right, seconds) = (total - wrong.len(), seconds_since(cut_us));
     println!(
-        "minority: the other two had served {right} of {asked} commands rightly {seconds:.1} s after the cut, with {refused} \
+        "minority: the other two had served {right} of {total} commands rightly {seconds:.1} s after the cut, with {refused} \
          tries in doubt"
     );
     Ok(wrong)
@@ -306,7 +306,8 @@ fn flush(cluster: &mut Cluster, namespaces: &Namespaces) -> Result<Vec<String>, 
         ("flush_all 60", 1, "OK"),
     ] {
         let begin_us = now_us();
-        let line = Wire::connect(nodes[node]).and_then(|mut wire| wire.ask(request, AtOnce)).map_err(error_text)?.line;
+        let line =
+            Wire::connect(nodes[node]).and_then(|mut wire| wire.request(request, AtOnce)).map_err(error_text)?.line;
         let side = if node == LONE { "alone" } else { "majority" };
         println!("minority: {side} {request:<18} {line} ({:.1} s)", seconds_since(begin_us));
         if !line.starts_with(honest) {

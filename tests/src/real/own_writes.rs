@@ -62,24 +62,24 @@ fn read_back(node: SocketAddr, name: &str, pairs: u64) -> io::Result<Wrong> {
     let (mut wrong, keys) = (Wrong::default(), (pairs / WRITES_A_KEY).max(1));
     for number in 0..pairs {
         let (key, value) = (format!("own-{name}-{}", number % keys), number.to_string());
-        expect(&wire.ask(&format!("set {key} 0 0 {}\r\n{value}", value.len()), Ends::AtOnce)?, "STORED")?;
+        expect(&wire.request(&format!("set {key} 0 0 {}\r\n{value}", value.len()), Ends::AtOnce)?, "STORED")?;
         let what = format!("{key} after set {value}");
-        wrong.judge(&wire.ask(&format!("get {key}"), Ends::WithEnd)?, Some(&value), &what);
+        wrong.judge(&wire.request(&format!("get {key}"), Ends::WithEnd)?, Some(&value), &what);
         match number % 40 {
             10 => {
-                expect(&wire.ask(&format!("incr {key} 1"), Ends::AtOnce)?, &(number + 1).to_string())?;
-                let found = wire.ask(&format!("mg {key} v"), Ends::AtOnce)?;
+                expect(&wire.request(&format!("incr {key} 1"), Ends::AtOnce)?, &(number + 1).to_string())?;
+                let found = wire.request(&format!("mg {key} v"), Ends::AtOnce)?;
                 wrong.judge(&found, Some(&(number + 1).to_string()), &format!("{key} after incr"));
             }
             20 => {
-                expect(&wire.ask(&format!("touch {key} 1000"), Ends::AtOnce)?, "TOUCHED")?;
+                expect(&wire.request(&format!("touch {key} 1000"), Ends::AtOnce)?, "TOUCHED")?;
                 // The one that is asked for first is the first of the reply.
-                let found = wire.ask(&format!("get {key} own-{name}-0 own-{name}-1"), Ends::WithEnd)?;
+                let found = wire.request(&format!("get {key} own-{name}-0 own-{name}-1"), Ends::WithEnd)?;
                 wrong.judge(&found, Some(&value), &format!("{key} after touch"));
             }
             30 => {
-                expect(&wire.ask(&format!("delete {key}"), Ends::AtOnce)?, "DELETED")?;
-                wrong.judge(&wire.ask(&format!("get {key}"), Ends::WithEnd)?, None, &format!("{key} after delete"));
+                expect(&wire.request(&format!("delete {key}"), Ends::AtOnce)?, "DELETED")?;
+                wrong.judge(&wire.request(&format!("get {key}"), Ends::WithEnd)?, None, &format!("{key} after delete"));
             }
             _ => {}
         }

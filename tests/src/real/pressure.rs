@@ -30,8 +30,9 @@ pub(super) fn limit_memory(cluster: &mut Cluster) {
 /// Stores the working set once, so that every further write evicts.
 pub(super) fn fill(node: SocketAddr) -> std::io::Result<()> {
     let (mut wire, value) = (Wire::connect(node)?, "x".repeat(VALUE_BYTES));
-    (0..KEYS)
-        .try_for_each(|key| wire.ask(&format!("set filler-{key} 0 0 {VALUE_BYTES}\r\n{value}"), Ends::AtOnce).map(drop))
+    (0..KEYS).try_for_each(|key| {
+        wire.request(&format!("set filler-{key} 0 0 {VALUE_BYTES}\r\n{value}"), Ends::AtOnce).map(drop)
+    })
 }
 
 /// Reads keys of the working set and stores those that it misses, until the scene is over. Errors are part of the faults.
@@ -42,8 +43,8 @@ pub(super) fn keep_full(scene: &Scene) {
         let Ok(mut wire) = Wire::connect(*node) else { continue };
         let mut fetch = || {
             let key = format!("filler-{}", random.random_range(0..KEYS));
-            if wire.ask(&format!("mg {key}"), Ends::AtOnce)?.line == "EN" {
-                wire.ask(&format!("set {key} 0 0 {VALUE_BYTES}\r\n{value}"), Ends::AtOnce)?;
+            if wire.request(&format!("mg {key}"), Ends::AtOnce)?.line == "EN" {
+                wire.request(&format!("set {key} 0 0 {VALUE_BYTES}\r\n{value}"), Ends::AtOnce)?;
             }
             pause(REQUEST_EVERY);
             std::io::Result::Ok(())

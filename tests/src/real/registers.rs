@@ -57,7 +57,7 @@ pub struct Seen {
 }
 
 #[derive(Clone, Copy)]
-struct Asked {
+struct PlannedOp {
     key: usize,
     action: Action,
     is_meta: bool,
@@ -104,10 +104,10 @@ impl<'a> Client<'a> {
                     continue;
                 }
             };
-            let asked = self.choose();
+            let planned = self.choose();
             writes +=
-                asked.iter().filter(|one| matches!(one.action, Action::Write(_) | Action::Delete(_))).count() as u64;
-            if self.run(&mut wire, node, &asked).is_ok() {
+                planned.iter().filter(|one| matches!(one.action, Action::Write(_) | Action::Delete(_))).count() as u64;
+            if self.run(&mut wire, node, &planned).is_ok() {
                 self.wire = Some(wire);
             }
         }
@@ -119,14 +119,14 @@ impl<'a> Client<'a> {
         self.wire = None;
     }
 
-    fn choose(&mut self) -> Vec<Asked> {
-        let mut asked: Vec<Asked> = Vec::with_capacity(PIPELINE);
+    fn choose(&mut self) -> Vec<PlannedOp> {
+        let mut planned: Vec<PlannedOp> = Vec::with_capacity(PIPELINE);
         for _ in 0..PIPELINE {
             let is_meta = self.random.random_bool(0.5);
             let (key, action) = match self.random.random_range(0..100) {
                 0..64 => {
                     let key = self.own_key();
-                    if asked.iter().any(|other| other.key == key && other.action != Action::Read) {
+                    if planned.iter().any(|other| other.key == key && other.action != Action::Read) {
                         continue;
                     }
                     let (number, _) = &mut self.written[key / CLIENTS];
@@ -137,9 +137,9 @@ impl<'a> Client<'a> {
                 64..98 => (self.any_key(), Action::Read),
                 _ => (REGISTERS + self.random.random_range(0..COUNTERS), Action::Increment),
             };
-            asked.push(Asked { key, action, is_meta });
+            planned.push(PlannedOp { key, action, is_meta });
         }
-        asked
+        planned
     }
 
     fn own_key(&mut self) -> usize {
@@ -156,14 +156,14 @@ impl<'a> Client<'a> {
         }
     }
 
-    fn run(&mut self, wire: &mut Wire, node: usize, asked: &[Asked]) -> io::Result<()> {
+    fn run(&mut self, wire: &mut Wire, node: usize, planned: &[PlannedOp]) -> io::Result<()> {
         let mut requests = Vec::with_capacity(PIPELINE * 200);
-        for one in asked {
+        for one in planned {
             put_request(&mut requests, one, self.number);
         }
         let begun_us = now_us();
         let mut state = wire.send(&requests);
-        for &one in asked {
+        for &one in planned {
             let reply = match state {
                 Ok(()) => {
                     let ends = if one.action == Action::Read && !one.is_meta { Ends::WithEnd } else { Ends::AtOnce };
@@ -182,7 +182,7 @@ impl<'a> Client<'a> {
         state
     }
 
-    fn note(&mut self, one: Asked, node: usize, begun_us: u64, outcome: Outcome) {
+    fn note(&mut self, one: PlannedOp, node: usize, begun_us: u64, outcome: Outcome) {
         let is_known = !matches!(outcome, Outcome::InDoubt | Outcome::Unread);
         if matches!(one.action, Action::Write(_) | Action::Delete(_)) {
             let count = if is_known { &self.scene.acknowledged } else { &self.scene.in_doubt };
@@ -193,11 +193,11 @@ impl<'a> Client<'a> {
             }
         }
         let ended_us = if is_known { now_us() } else { u64::MAX };
-        let Asked { key, action, .. } = one;
+        let PlannedOp { key, action, .. } = one;
         self.seen.history.push(Operation { key, action, node, begun_us, ended_us, outcome });
     }
 
-    fn outcome_of(&mut self, one: Asked, reply: &Reply) -> Outcome {
+    fn outcome_of(&mut self, one: PlannedOp, reply: &Reply) -> Outcome {
         if reply.is_doubtful() {
             return if one.action == Action::Read { Outcome::Unread } else { Outcome::InDoubt };
         }
@@ -226,11 +226,11 @@ impl<'a> Client<'a> {
     }
 }
 
-fn put_request(requests: &mut Vec<u8>, asked: &Asked, writer: usize) {
-    let name = key_name(asked.key);
-    let line = match (asked.action, asked.is_meta) {
+fn put_request(requests: &mut Vec<u8>, op: &PlannedOp, writer: usize) {
+    let name = key_name(op.key);
+    let line = match (op.action, op.is_meta) {
         (Action::Write(number), is_meta) => {
-            let (value, flags) = (value_of(asked.key, number, writer), flags_of(number));
+            let (value, flags) = (value_of(op.key, number, writer), flags_of(number));
             let line = if is_meta {
                 format!("ms {name} {} F{flags}\r\n", value.len())
             } else {

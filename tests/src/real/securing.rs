@@ -212,8 +212,8 @@ async fn connect(to: SocketAddr, access: &Access) -> Result<Connection, memring_
 
 /// The same by the client port, which needs no TLS here.
 fn has_whole_ring(node: SocketAddr) -> Result<(), String> {
-    let asked = runtime()?.block_on(async { connect(node, &Access::default()).await?.ring().await });
-    let ring = asked.map_err(|error| format!("{node}: {error}"))?.ok_or_else(|| format!("{node} has no ring"))?;
+    let reply = runtime()?.block_on(async { connect(node, &Access::default()).await?.ring().await });
+    let ring = reply.map_err(|error| format!("{node}: {error}"))?.ok_or_else(|| format!("{node} has no ring"))?;
     let whole =
         ring.members.iter().filter(|one| one.state == MemberState::Alive && one.synced_permille == 1000).count();
     if whole == NODES { Ok(()) } else { Err(format!("{node} sees {whole} nodes whole")) }

@@ -63,7 +63,7 @@ impl Wire {
     }
 
     /// Sends one request and reads its reply.
-    pub fn ask(&mut self, request: &str, ends: Ends) -> io::Result<Reply> {
+    pub fn request(&mut self, request: &str, ends: Ends) -> io::Result<Reply> {
         self.send(format!("{request}\r\n").as_bytes())?;
         self.read(ends)
     }

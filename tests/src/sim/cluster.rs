@@ -58,7 +58,7 @@ const CLOCK_READ_US: u64 = 1_000_000;
 const LOOK_UP_EVERY_US: u64 = 5_000_000;
 
 /// Operations of [`Cluster::ask`] are numbered from here on, apart from those of workloads.
-const ASKED_FROM: u64 = 1 << 62;
+const CALL_IDS_FROM: u64 = 1 << 62;
 
 /// What all nodes of a cluster are told.
 #[derive(Clone, Debug)]
@@ -187,7 +187,7 @@ pub struct Cluster {
     pub network: Network,
     random: StdRng,
     answers: Vec<Answered>,
-    asked: u64,
+    calls: u64,
     read_messages: u64,
     comparisons: u64,
     sent_bytes: u64,
@@ -251,7 +251,7 @@ impl Cluster {
             network: Network::new(seed ^ 0x006e_6574),
             random: StdRng::seed_from_u64(seed),
             answers: Vec::new(),
-            asked: 0,
+            calls: 0,
             read_messages: 0,
             comparisons: 0,
             sent_bytes: 0,
@@ -562,9 +562,9 @@ impl Cluster {
     }
 
     /// Asks a node one thing and waits for its answer; `None` if none comes within five seconds.
-    pub fn ask(&mut self, node: usize, line: &str) -> Option<Response> {
-        self.asked += 1;
-        let operation = ASKED_FROM + self.asked;
+    pub fn call(&mut self, node: usize, line: &str) -> Option<Response> {
+        self.calls += 1;
+        let operation = CALL_IDS_FROM + self.calls;
         if !self.request_line(node, operation, line) {
             return None;
         }
@@ -665,7 +665,7 @@ impl Cluster {
 
     /// One of a running node's figures, as `stats` names it.
     pub fn stat(&mut self, node: usize, name: &str) -> Option<u64> {
-        let Some(Response::Stats(lines)) = self.ask(node, "stats") else { return None };
+        let Some(Response::Stats(lines)) = self.call(node, "stats") else { return None };
         lines.iter().find(|(line, _)| line == name).and_then(|(_, value)| value.parse().ok())
     }
 
@@ -730,7 +730,7 @@ impl Cluster {
         let mut effects = Vec::new();
         let Some(running) = &mut self.places[node].running else { return false };
         let machine = &mut running.workers[worker];
-        machine.hold_asks();
+        machine.hold_queries();
         for (operation, line) in (first..).zip(lines) {
             let line = format!("{line}\r\n");
             let Step::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else {
@@ -738,7 +738,7 @@ impl Cluster {
             };
             machine.on_request(now, Ticket { connection: operation, sequence: 0 }, &command, &mut effects);
         }
-        machine.release_asks(now, &mut effects);
+        machine.release_queries(now, &mut effects);
         self.perform(node, worker, effects);
         true
     }
@@ -973,10 +973,10 @@ impl Cluster {
             });
         }
         if let Ok(Some((InPlace::Compare(id, compare), _))) = frame::read_in_place(&bytes) {
-            let asked = (compare.epoch, compare.noticed);
+            let header = (compare.epoch, compare.noticed);
             return self.on_thread(Thread { node: to, life: to_life, thread }, |machine, now, effects| match machine {
                 Machine::Control(_) => panic!("a control thread reads nothing"),
-                Machine::Worker(node) => node.on_peer_compare(now, link, id, asked, compare.holdings(), effects),
+                Machine::Worker(node) => node.on_peer_compare(now, link, id, header, compare.holdings(), effects),
             });
         }
         let Ok(Some(Message::Request(id, request))) = frame::decode(&mut bytes) else {

@@ -280,8 +280,8 @@ pub(super) fn conclude(seed: u64, cluster: &mut Cluster, ending: &Ending, client
             _ => violations.push(Violation(format!("a calm cluster did not answer: {operation:?}"))),
         }
     }
-    let unanswered = contest.history[contest_before..].iter().filter(|asked| asked.outcome == KeyOutcome::InDoubt);
-    violations.extend(unanswered.map(|asked| Violation(format!("a calm cluster did not answer: {asked:?}"))));
+    let unanswered = contest.history[contest_before..].iter().filter(|op| op.outcome == KeyOutcome::InDoubt);
+    violations.extend(unanswered.map(|op| Violation(format!("a calm cluster did not answer: {op:?}"))));
     print_violations(seed, &violations, ending);
     let doubtful = |outcome: Outcome| matches!(outcome, Outcome::InDoubt | Outcome::Unread);
     let failed = workload.history.iter().filter(|operation| doubtful(operation.outcome)).count()

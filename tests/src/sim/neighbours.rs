@@ -59,7 +59,7 @@ pub fn exchange_addresses(seed: u64) -> Report {
     }
     world.until_whole();
     world.rings = places.map(|places| world.cluster.view(places[0]).expect("it runs").ring_id);
-    assert_eq!(world.cluster.ask(places[1][0], "flush_all"), Some(Response::Ok));
+    assert_eq!(world.cluster.call(places[1][0], "flush_all"), Some(Response::Ok));
     Pressure::begin(&mut world.cluster);
     let end_us = world.cluster.now_us() + if seed % 8 < 2 { 75_000_000 } else { 15_000_000 };
     while world.cluster.now_us() < end_us && world.report.violations.is_empty() {

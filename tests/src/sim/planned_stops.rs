@@ -217,7 +217,7 @@ impl Run {
     }
 
     fn flush(&mut self, node: usize) -> bool {
-        let is_acknowledged = self.cluster.ask(node, "flush_all") == Some(Response::Ok);
+        let is_acknowledged = self.cluster.call(node, "flush_all") == Some(Response::Ok);
         for expected in self.keys.values_mut() {
             expected.value.take_if(|_| is_acknowledged);
             expected.may_be_absent = true;
@@ -229,7 +229,7 @@ impl Run {
         let key = format!("register-{}", self.random.random_range(0..KEYS));
         let expected = self.keys.entry(key.clone()).or_default();
         if self.random.random_bool(0.25) {
-            let answer = self.cluster.ask(node, &format!("delete {key}"));
+            let answer = self.cluster.call(node, &format!("delete {key}"));
             // One replica that finds nothing proves nothing.
             let is_absent = answer == Some(Response::NotFound);
             expected.value.take_if(|_| answer == Some(Response::Deleted) || (is_absent && self.mode == Mode::Quorum));
@@ -239,7 +239,7 @@ impl Run {
         self.written += 1;
         let (value, ttl_s) = (self.written, if self.random.random_bool(0.15) { TTL_S } else { 0 });
         let is_stored =
-            self.cluster.ask(node, &format!("set {key} 0 {ttl_s} 8\r\n{value:08}")) == Some(Response::Stored);
+            self.cluster.call(node, &format!("set {key} 0 {ttl_s} 8\r\n{value:08}")) == Some(Response::Stored);
         if is_stored {
             let expired_us = (ttl_s > 0).then_some(self.cluster.now_us() + ttl_s * 1_000_000 + EXPIRY_MARGIN_US);
             (expected.value, expected.may_be_absent) = (Some((value, expired_us)), ttl_s > 0);
@@ -255,14 +255,14 @@ impl Run {
         let mut hits = 0;
         for (key, expected) in &self.keys {
             for node in 0..self.cluster.size() {
-                let asked_us = self.cluster.now_us();
-                let Some(Response::Values { values, .. }) = self.cluster.ask(node, &format!("get {key}")) else {
+                let sent_us = self.cluster.now_us();
+                let Some(Response::Values { values, .. }) = self.cluster.call(node, &format!("get {key}")) else {
                     self.report.failed += 1;
                     continue;
                 };
                 let seen =
                     values.first().map(|(_, item)| String::from_utf8_lossy(&item.value).parse().expect("a number"));
-                let current = expected.value.filter(|(_, expired_us)| expired_us.is_none_or(|at| asked_us < at));
+                let current = expected.value.filter(|(_, expired_us)| expired_us.is_none_or(|at| sent_us < at));
                 let is_right = match seen {
                     Some(seen) => current.is_some_and(|(value, _)| value == seen) || expected.in_doubt.contains(&seen),
                     None => current.is_none() || expected.may_be_absent || self.cluster.memory() == Memory::Full,

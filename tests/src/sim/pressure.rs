@@ -175,7 +175,7 @@ pub(super) fn check_hits(cluster: &mut Cluster, members: &[usize]) -> (Vec<Viola
             continue;
         }
         let node = members[index / replicas.len() % members.len()];
-        let answer = cluster.ask(node, &format!("get {name}"));
+        let answer = cluster.call(node, &format!("get {name}"));
         if !matches!(&answer, Some(Response::Values { values, .. }) if !values.is_empty()) {
             misses
                 .push(Violation(format!("an avoidable miss of {name} through node {node}: {answer:?}, with {held:?}")));

@@ -146,7 +146,7 @@ impl Scene {
         let key = keys.find(|key| self.cluster.replicas_of(victim, key).contains(&victim)).expect("it is a replica");
         self.wait("it is alone", |cluster| rest.iter().all(|other| !is_seen(cluster, victim, *other, "alive")));
         self.cluster.unreachable.clear();
-        assert_eq!(self.cluster.ask(victim, &format!("set {key} 0 0 1\r\nx")), Some(Response::Stored));
+        assert_eq!(self.cluster.call(victim, &format!("set {key} 0 0 1\r\nx")), Some(Response::Stored));
         self.cluster.unreachable.insert(victim);
         // A write that is still being replicated would rightly follow the new config.
         self.cluster.run_for(Duration::from_secs(5));
@@ -170,7 +170,7 @@ impl Scene {
             self.violations.extend(conclude(self.seed, &mut self.cluster, &self.ending, clients).violations);
         }
         for key in &markers {
-            assert_eq!(self.cluster.ask(nodes[0], &format!("set {key} 0 0 1\r\nx")), Some(Response::Stored));
+            assert_eq!(self.cluster.call(nodes[0], &format!("set {key} 0 0 1\r\nx")), Some(Response::Stored));
         }
         let survives =
             |key: &&String| self.cluster.replicas_of(nodes[0], key).iter().any(|node| survivors.contains(node));

@@ -250,7 +250,8 @@ impl World {
     fn check_reads(&mut self) {
         let mut hits = 0;
         for (node, key) in (0..self.cluster.size()).flat_map(|node| (0..KEYS).map(move |key| (node, key))) {
-            let Some(Response::Values { values, .. }) = self.cluster.ask(node, &format!("get {}", name_of(key))) else {
+            let Some(Response::Values { values, .. }) = self.cluster.call(node, &format!("get {}", name_of(key)))
+            else {
                 self.violations.push(Violation(format!("node {node} does not answer for key {key}")));
                 continue;
             };

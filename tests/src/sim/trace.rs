@@ -18,7 +18,7 @@ thread_local! {
     static NOW_US: Cell<u64> = const { Cell::new(0) };
 
     /// Questions about the wanted key, whose answers do not name it.
-    static ASKED: RefCell<BTreeSet<String>> = const { RefCell::new(BTreeSet::new()) };
+    static REQUESTS: RefCell<BTreeSet<String>> = const { RefCell::new(BTreeSet::new()) };
 }
 
 /// Time has come so far.
@@ -43,17 +43,17 @@ impl Lines {
     fn accepts(&self, line: &str) -> bool {
         let Some(key) = &self.0 else { return true };
         let question = question_of(line);
-        ASKED.with_borrow_mut(|asked| {
+        REQUESTS.with_borrow_mut(|requests| {
             if line.contains(key) {
-                asked.extend(question);
+                requests.extend(question);
                 return true;
             }
             let Some(question) = question else { return false };
             // Numbers are used again.
             if line.contains(" asks ") || line.contains(" asks: ") {
-                asked.remove(&question);
+                requests.remove(&question);
             }
-            asked.contains(&question)
+            requests.contains(&question)
         })
     }
 }

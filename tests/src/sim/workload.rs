@@ -159,7 +159,7 @@ impl Workload {
     pub fn create_counters(&mut self, cluster: &mut Cluster) {
         for counter in 0..self.counters {
             let name = key_name(self.registers + counter, self.registers);
-            let answer = cluster.ask(0, &format!("set {name} 0 0 1\r\n0"));
+            let answer = cluster.call(0, &format!("set {name} 0 0 1\r\n0"));
             assert_eq!(answer, Some(Response::Stored), "a whole cluster does not take a counter");
         }
     }

@@ -71,7 +71,7 @@ struct Connection {
     progress: Progress,
     /// What of the request the socket had no room for.
     unsent: Vec<u8>,
-    is_asking: bool,
+    is_active: bool,
 }
 
 /// Connections with a workload.
@@ -106,7 +106,7 @@ impl Generator {
                 keys,
                 progress: Progress::default(),
                 unsent: Vec::new(),
-                is_asking: false,
+                is_active: false,
             });
         }
         Ok(Self {
@@ -152,8 +152,8 @@ impl Generator {
     fn go_on(&mut self, until: Until) -> Result<()> {
         if !self.is_draining {
             for at in 0..self.connections.len() {
-                if !self.connections[at].is_asking {
-                    self.ask(at)?;
+                if !self.connections[at].is_active {
+                    self.send_batch(at)?;
                 }
             }
         }
@@ -168,7 +168,7 @@ impl Generator {
             let is_over = match until {
                 Until::Over(deadline) => deadline.is_over(),
                 Until::Answered(batches) => self.answered >= batches,
-                Until::Drained => !self.connections.iter().any(|connection| connection.is_asking),
+                Until::Drained => !self.connections.iter().any(|connection| connection.is_active),
             };
             if is_over {
                 return Ok(());
@@ -210,15 +210,15 @@ impl Generator {
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 Err(error) => return Err(error),
             };
-            if !connection.is_asking {
+            if !connection.is_active {
                 let bytes = self.scratch[..read].escape_ascii();
                 return Err(Error::other(format!("a reply that nobody asked for: {bytes}")));
             }
             if self.layout.take(&mut connection.progress, &mut connection.keys, &self.scratch[..read])? {
-                connection.is_asking = false;
+                connection.is_active = false;
                 self.answered += 1;
                 if !self.is_draining {
-                    self.ask(at)?;
+                    self.send_batch(at)?;
                 }
             }
             if read < self.scratch.len() {
@@ -228,10 +228,10 @@ impl Generator {
     }
 
     /// Draws keys and sends the request for them.
-    fn ask(&mut self, at: usize) -> Result<()> {
+    fn send_batch(&mut self, at: usize) -> Result<()> {
         let connection = &mut self.connections[at];
         connection.keys.iter_mut().for_each(|key| *key = self.draw.draw());
-        connection.is_asking = true;
+        connection.is_active = true;
         let bytes = self.request.of(&connection.keys);
         let sent = sent(&mut connection.stream, bytes)?;
         if sent < bytes.len() {
@@ -257,7 +257,7 @@ impl Generator {
     }
 
     fn silence(&self) -> Error {
-        let waiting = self.connections.iter().find(|connection| connection.is_asking);
+        let waiting = self.connections.iter().find(|connection| connection.is_active);
         let so_far = waiting.map(|connection| connection.progress.so_far()).unwrap_or_default();
         Error::other(format!("no reply for {} s; so far {so_far}", SILENCE_MAX.as_secs()))
     }
@@ -296,22 +296,22 @@ mod tests {
     }
 
     /// What comes of a generator whose server takes `request` and answers `replies`, one a turn, then closes.
-    fn against<T>(replies: &[&str], ask: impl FnOnce(&mut Generator) -> Result<T>) -> (Result<T>, String) {
+    fn against<T>(replies: &[&str], run: impl FnOnce(&mut Generator) -> Result<T>) -> (Result<T>, String) {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let address = listener.local_addr().expect("it is bound");
         std::thread::scope(|scope| {
             let server = scope.spawn(|| {
                 let (mut stream, _) = listener.accept().expect("the generator comes");
-                let mut asked = vec![0; replies.len() * 2 * set(0).len()];
-                for (asked, reply) in asked.chunks_mut(2 * set(0).len()).zip(replies) {
-                    stream.read_exact(asked).expect("the generator asks");
+                let mut received = vec![0; replies.len() * 2 * set(0).len()];
+                for (received, reply) in received.chunks_mut(2 * set(0).len()).zip(replies) {
+                    stream.read_exact(received).expect("the generator asks");
                     stream.write_all(reply.as_bytes()).expect("the generator listens");
                 }
-                String::from_utf8(asked).expect("requests are text")
+                String::from_utf8(received).expect("requests are text")
             });
             let keys = Keys::in_order(ITEMS);
-            let mut generator = Generator::connect(&SETS, &[address], Order::AsAsked, keys).expect("it listens");
-            let outcome = ask(&mut generator);
+            let mut generator = Generator::connect(&SETS, &[address], Order::AsRequested, keys).expect("it listens");
+            let outcome = run(&mut generator);
             (outcome, server.join().expect("the server has no reason to panic"))
         })
     }
@@ -319,13 +319,13 @@ mod tests {
     #[test]
     fn the_next_batch_is_sent_when_the_last_one_is_answered_and_each_request_is_an_operation() {
         let reply = "STORED\r\nSTORED\r\n";
-        let (operations, asked) = against(&[reply, reply], |generator| {
+        let (operations, received) = against(&[reply, reply], |generator| {
             generator.run_batches(1)?;
             Ok(generator.operations())
         });
         // The second batch was on its way when the first was answered.
         assert_eq!(operations.expect("all is answered"), 4);
-        assert_eq!(asked, [7, 8, 9, 7].map(set).concat());
+        assert_eq!(received, [7, 8, 9, 7].map(set).concat());
     }
 
     #[test]

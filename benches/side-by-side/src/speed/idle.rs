@@ -55,12 +55,13 @@ fn bytes_each(contestant: &Contestant) -> Result<f64> {
     let target = Target::alone(contestant, &settings)?;
     let server = &target.servers()[0];
     let before = settled_bytes(server)?;
-    let connections: Vec<TcpStream> = (0..CONNECTIONS).map(|_| asked(server.connect()?)).collect::<Result<_>>()?;
+    let connections: Vec<TcpStream> =
+        (0..CONNECTIONS).map(|_| after_one_get(server.connect()?)).collect::<Result<_>>()?;
     let after = settled_bytes(server)?;
     Ok((after as f64 - before as f64) / connections.len() as f64)
 }
 
-fn asked(mut stream: TcpStream) -> Result<TcpStream> {
+fn after_one_get(mut stream: TcpStream) -> Result<TcpStream> {
     stream.set_read_timeout(Some(Duration::from_secs(5)))?;
     stream.write_all(REQUEST)?;
     let mut reply = [0; REPLY.len()];

@@ -19,7 +19,7 @@ const QUOTE_BYTES_MAX: usize = 120;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
     /// As they were asked for: so do memcached and memring.
-    AsAsked,
+    AsRequested,
     /// Any: a proxy puts together what several servers answer.
     Any,
 }
@@ -262,22 +262,22 @@ mod tests {
         ];
         for (workload, reply) in replies {
             for piece in [1, 3, 40, 1000] {
-                assert_eq!(feed(&pair(workload), Order::AsAsked, &reply, piece), Ok(true), "{reply} by {piece}");
+                assert_eq!(feed(&pair(workload), Order::AsRequested, &reply, piece), Ok(true), "{reply} by {piece}");
             }
             let short = &reply[..reply.len() - 1];
-            assert_eq!(feed(&pair(workload), Order::AsAsked, short, 7), Ok(false), "{reply}");
+            assert_eq!(feed(&pair(workload), Order::AsRequested, short, 7), Ok(false), "{reply}");
         }
     }
 
     #[test]
-    fn what_was_not_asked_for_is_an_error_that_quotes_it() {
+    fn what_was_not_requested_is_an_error_that_quotes_it() {
         let swapped = format!("{}{}END\r\n", value(6), value(5));
         let foreign = format!("{}{}END\r\n", value(5), value(7));
         let other_value = value(5).replace("\r\nside-by-side:0", "\r\nside-by-side:1");
         let long = format!("{}{}END\r\nEND\r\n", value(5), value(6));
         for reply in ["END\r\n", "SERVER_ERROR out of memory\r\n", &swapped, &foreign, &other_value, &long] {
             for piece in [1, 1000] {
-                let error = feed(&pair(MULTIGET_1K), Order::AsAsked, reply, piece);
+                let error = feed(&pair(MULTIGET_1K), Order::AsRequested, reply, piece);
                 // In single bytes, the batch is complete before what should not follow it.
                 let is_noticed = error.as_ref().is_err_and(|text| text.starts_with("unexpected reply: "))
                     || (piece == 1 && reply == long && error == Ok(false));

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn meta_requests_ask_for_key_and_value() {
+    fn meta_requests_fetch_key_and_value() {
         assert_eq!(text(&META_GET, &[5]), format!("mg {} k v\r\n", key(5)));
         let gets = Workload { batch: Batch::Keys(2), ..META_MULTIGET };
         assert_eq!(text(&gets, &[5, 6]), format!("mg {} k v q\r\nmg {} k v q\r\nmn\r\n", key(5), key(6)));
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn redis_is_asked_in_its_own_words() {
+    fn redis_gets_requests_in_its_own_protocol() {
         let items = Items { first: 0, count: 10, value_bytes: 32 };
         let [get, set] = [GET_1K, SET_1K].map(|workload| Workload { items, ..workload }.of_redis().expect("alike"));
         assert_eq!(text(&get, &[5]), format!("*2\r\n$3\r\nGET\r\n$30\r\n{}\r\n", key(5)));

@@ -47,7 +47,7 @@ impl Target {
     /// The same, told `more` besides.
     pub(crate) fn alone_with(contestant: &Contestant, settings: &Settings, more: &str) -> Result<Self> {
         let server = contestant.start(settings, more)?;
-        let target = Self::of(contestant.name.clone(), vec![server.address()], vec![server], Order::AsAsked);
+        let target = Self::of(contestant.name.clone(), vec![server.address()], vec![server], Order::AsRequested);
         Ok(Self { is_redis: contestant.kind == Kind::Redis, ..target })
     }
 
@@ -58,7 +58,7 @@ impl Target {
             match together(contestant, settings, nodes, more) {
                 Ok(servers) => {
                     let addresses = servers.iter().map(Server::address).collect();
-                    return Ok(Self::of(contestant.name.clone(), addresses, servers, Order::AsAsked));
+                    return Ok(Self::of(contestant.name.clone(), addresses, servers, Order::AsRequested));
                 }
                 Err(error) => last = error,
             }
@@ -108,13 +108,13 @@ impl Target {
     pub(crate) fn fill(&self, items: Items) -> Result<()> {
         let failed = |error| Error::other(format!("{}, filling it: {error}", self.name));
         let filling = Workload::filling(items);
-        ask_all(&self.load(&filling).unwrap_or(filling), self.addresses[0], self.order).map_err(failed)?;
+        send_all(&self.load(&filling).unwrap_or(filling), self.addresses[0], self.order).map_err(failed)?;
         let deadline = Deadline::after(COPY_TIME_MAX);
         for address in &self.addresses {
             let checking = Workload::checking(items);
             let one_by_one = || Workload { command: Command::Get, ..filling }.of_redis();
             let checking = self.load(&checking).or_else(one_by_one).unwrap_or(checking);
-            while let Err(error) = ask_all(&checking, *address, self.order) {
+            while let Err(error) = send_all(&checking, *address, self.order) {
                 if self.addresses.len() == 1 || deadline.is_over() {
                     return Err(failed(error));
                 }
@@ -125,7 +125,7 @@ impl Target {
     }
 }
 
-fn ask_all(workload: &Workload, address: SocketAddr, order: Order) -> Result<()> {
+fn send_all(workload: &Workload, address: SocketAddr, order: Order) -> Result<()> {
     let items = workload.items;
     let mut generator = Generator::connect(workload, &[address], order, Keys::in_order(items))?;
     generator.run_batches(u64::from(items.count) / workload.batch.keys() as u64)

@@ -78,7 +78,7 @@ impl Figure<'_> {
         for (x, name) in COLUMNS {
             self.text(x, self.y, Anchor::End, Ink::Muted, name);
         }
-        let loads: Vec<String> = self.runs.iter().map(|run| run.report.asked.brief()).collect();
+        let loads: Vec<String> = self.runs.iter().map(|run| run.report.parameters.brief()).collect();
         let is_same_load = loads.windows(2).all(|pair| pair[0] == pair[1]);
         for (at, run) in self.runs.iter().enumerate() {
             self.y += LINE;

@@ -43,7 +43,7 @@ pub(super) struct HintLog {
     bytes: u64,
     /// The bytes of the latter.
     unwritten_bytes: usize,
-    asked_for_list: bool,
+    has_requested_list: bool,
     /// The number of the next segment, once the present ones are known.
     next: Option<SegmentId>,
     unscanned: VecDeque<SegmentId>,
@@ -65,7 +65,7 @@ impl HintLog {
             limit_bytes,
             bytes: 0,
             unwritten_bytes: 0,
-            asked_for_list: false,
+            has_requested_list: false,
             next: None,
             unscanned: VecDeque::new(),
             scanning: false,
@@ -116,7 +116,7 @@ impl HintLog {
     /// What to do next.
     pub(super) fn poll(&mut self, standing: &Standing<'_>) -> Vec<DiskCall> {
         let mut calls = Vec::new();
-        if !std::mem::replace(&mut self.asked_for_list, true) {
+        if !std::mem::replace(&mut self.has_requested_list, true) {
             calls.push(DiskCall::List);
         }
         if !self.scanning

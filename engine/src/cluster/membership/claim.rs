@@ -29,14 +29,14 @@ use crate::now::Mono;
 const SILENCE: Duration = Duration::from_secs(3);
 
 /// How often it is asked in that time, because packets get lost.
-const ASK_PERIOD: Duration = Duration::from_millis(250);
+const QUERY_PERIOD: Duration = Duration::from_millis(250);
 
 /// The silence is counted in questions. A node that slept between two of them could hear nobody.
-const QUESTIONS_MAX: u32 = (SILENCE.as_millis() / ASK_PERIOD.as_millis()) as u32;
+const QUESTIONS_MAX: u32 = (SILENCE.as_millis() / QUERY_PERIOD.as_millis()) as u32;
 
 /// From this question on the others' word counts that they hear the process: it is then about the time since the first
 /// question.
-const HEARSAY_FROM: u32 = (HEARD_WITHIN.as_millis() / ASK_PERIOD.as_millis()) as u32 + 3;
+const HEARSAY_FROM: u32 = (HEARD_WITHIN.as_millis() / QUERY_PERIOD.as_millis()) as u32 + 3;
 
 /// If only newcomers answer, who may not know the name yet, the others get this time to answer.
 const NEWCOMERS_WAIT: Duration = Duration::from_millis(200);
@@ -78,7 +78,7 @@ impl Claim {
     /// Adds what others must know of this node itself.
     pub(super) fn remarks(&self, now: Mono, of_others: Remarks, joins_others: bool) -> Remarks {
         let is_new = self.held_since.is_none_or(|since| now.since(since) < NEW_FOR);
-        of_others.and(Remarks::NEW_HERE, is_new).and(Remarks::ASKING, !self.is_held() && joins_others)
+        of_others.and(Remarks::NEW_HERE, is_new).and(Remarks::CHECKING_NAME, !self.is_held() && joins_others)
     }
 
     fn remember(&mut self, host: NodeId) {
@@ -176,18 +176,18 @@ impl Membership {
         if self.claim.is_held() {
             out.push(MembershipEffect::Doubted(holder.clone()));
         }
-        self.ask_holder(now, out);
+        self.query_holder(now, out);
     }
 
-    fn ask_holder(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
+    fn query_holder(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
         let Some(contest) = &mut self.claim.contest else { return };
         contest.questions += 1;
         let hosts = self.claim.hosts.iter().map(|host| host.peer);
-        let asked: Vec<SocketAddr> = hosts.chain([contest.holder.peer]).collect();
-        for peer in asked {
+        let peers: Vec<SocketAddr> = hosts.chain([contest.holder.peer]).collect();
+        for peer in peers {
             self.send(peer, &Packet::Hello(self.me.clone()), out);
         }
-        self.timers.arm(Slot::Claim, now.after(ASK_PERIOD), None);
+        self.timers.arm(Slot::Claim, now.after(QUERY_PERIOD), None);
     }
 
     /// Time has passed while the name was not certain.
@@ -197,7 +197,7 @@ impl Membership {
                 let silent = contest.holder.clone();
                 self.outlast(now, &silent, out);
             }
-            Some(_) => self.ask_holder(now, out),
+            Some(_) => self.query_holder(now, out),
             None if !self.claim.is_held() => self.hold(now, out),
             None => {}
         }
@@ -209,8 +209,8 @@ impl Membership {
             return;
         }
         let is_later = other.win_addr_conflict(&self.me);
-        let stands = match (self.claim.is_held(), remarks.has(Remarks::ASKING)) {
-            (true, asks) => !asks && is_later,
+        let stands = match (self.claim.is_held(), remarks.has(Remarks::CHECKING_NAME)) {
+            (true, is_claiming) => !is_claiming && is_later,
             // If two processes ask at the same time, the one that started first goes on.
             (false, true) => !is_later,
             (false, false) => true,
@@ -219,10 +219,10 @@ impl Membership {
             return;
         }
         // Only an answer counts, because anybody can send a packet.
-        let is_asked = self.claim.contest.as_ref().is_some_and(|contest| contest.holder.peer == other.peer)
+        let was_queried = self.claim.contest.as_ref().is_some_and(|contest| contest.holder.peer == other.peer)
             || other.peer == self.me.peer
             || self.discovery.kind_of(other.peer).is_some();
-        if is_asked { self.give_way(other, out) } else { self.contest(now, other, out) }
+        if was_queried { self.give_way(other, out) } else { self.contest(now, other, out) }
     }
 
     /// The process that had the name is gone.

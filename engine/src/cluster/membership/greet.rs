@@ -86,29 +86,29 @@ impl Membership {
         &mut self,
         now: Mono,
         from: SocketAddr,
-        asker: &NodeId,
+        greeter: &NodeId,
         out: &mut Vec<MembershipEffect>,
     ) -> bool {
-        if *asker == self.me {
+        if *greeter == self.me {
             self.on_echo(now, out);
             return true;
         }
-        let (yours, remarks) = if asker.name == self.me.name {
+        let (yours, remarks) = if greeter.name == self.me.name {
             // Two processes with one name meet. This is one of them.
             (Some(self.me.clone()), Remarks::default())
         } else {
             let mut roster = self.roster.lock();
-            roster.note_heard(now, asker);
-            roster.describe_holder(now, &asker.name)
+            roster.note_heard(now, greeter);
+            roster.describe_holder(now, &greeter.name)
         };
-        if let Some(holder) = yours.as_ref().filter(|holder| holder.is_rival_of(asker)) {
+        if let Some(holder) = yours.as_ref().filter(|holder| holder.is_rival_of(greeter)) {
             // So the asker gets newer information at its next question.
             self.say_hello(holder.peer, out);
         }
         let welcome = Packet::Welcome { from: self.me.clone(), yours };
         self.send_with(from, &welcome, self.claim.remarks(now, remarks, !self.discovery.names_nobody_else()), out);
-        if !self.claim.is_held() && asker.name != self.me.name {
-            self.meet(asker.peer, out);
+        if !self.claim.is_held() && greeter.name != self.me.name {
+            self.meet(greeter.peer, out);
         }
         true
     }

@@ -42,7 +42,7 @@ impl Membership {
         }
         let taken = match packet {
             Packet::Gossip(body) => self.on_gossip(now, body, out),
-            Packet::Hello(asker) => self.on_hello(now, from, &asker, out),
+            Packet::Hello(greeter) => self.on_hello(now, from, &greeter, out),
             Packet::Welcome { from, yours } => self.on_welcome(now, from, yours, Remarks::of(bytes), out),
             Packet::Doubt { of, incarnation } => self.on_doubt(now, of, incarnation, out),
             // These are valid only with a tag.

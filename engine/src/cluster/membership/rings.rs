@@ -127,9 +127,9 @@ impl Membership {
         self.discovery.expire_answers(now);
         let live: Vec<SocketAddr> = self.roster.lock().active().map(|id| id.peer).collect();
         let answered = self.discovery.all_answers().map(|answer| answer.probe.via);
-        let asked: BTreeSet<SocketAddr> =
+        let targets: BTreeSet<SocketAddr> =
             self.discovery.others().filter(|address| !live.contains(address)).chain(answered).collect();
-        asked.into_iter().for_each(|address| self.send_probe(now, address, out));
+        targets.into_iter().for_each(|address| self.send_probe(now, address, out));
         // The member that reaches the other ring may not be one that the other ring reaches.
         let is_due = |answer: &&Answer| self.discovery.reached_for(answer) >= MERGE_AFTER;
         if let Some(ring) = self.discovery.all_answers().filter(is_due).find_map(Answer::ring) {

@@ -469,7 +469,7 @@ fn one_seed_gives_one_story() {
 }
 
 #[test]
-fn a_failed_member_is_forgotten_in_the_end_or_when_asked() {
+fn a_failed_member_is_forgotten_in_the_end_or_on_request() {
     let mut world = World::new(3, 1, lossless());
     world.run_until(at(20.0));
     world.nodes[2].machine = None;

@@ -86,7 +86,7 @@ fn storage_commands_look_at_presence_and_token() {
 }
 
 #[test]
-fn an_append_keeps_flags_and_expiry_and_creates_only_when_asked() {
+fn an_append_keeps_flags_and_expiry_and_creates_only_on_request() {
     let (_, change) = apply(&plain(StoreMode::Append, "z"), Some(&marked(Marks::STALE)));
     let put = put_of(change);
     assert_eq!((put.item.flags, put.item.expiry, put.item.marks), (7, item("").expiry, Marks::NONE));

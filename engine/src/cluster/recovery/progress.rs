@@ -24,13 +24,13 @@ pub(super) struct Source {
     pub(super) given: Given,
     /// The buckets in which it differs from this copy, once it has said so.
     pub(super) differing: Option<u64>,
-    pub(super) ask_at: Mono,
+    pub(super) request_at: Mono,
     pub(super) copy: SourceCopy,
 }
 
 impl Source {
     pub(super) fn new(slot: Slot) -> Self {
-        Self { slot, given: Given::Upto(0), differing: None, ask_at: Mono(0), copy: SourceCopy::default() }
+        Self { slot, given: Given::Upto(0), differing: None, request_at: Mono(0), copy: SourceCopy::default() }
     }
 
     /// Where to continue; `None` when it has given all.

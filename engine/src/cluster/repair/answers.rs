@@ -33,7 +33,7 @@ const LISTED_ENTRY_BYTES: usize = 27;
 impl Pair {
     /// The other home has answered. From now on neither of the two makes a stamp up to `latest`.
     pub fn on_answer(&mut self, now: Mono, latest: Stamp) {
-        self.ask_at = now.max(self.rests_until);
+        self.request_at = now.max(self.rests_until);
         if self.waiting.is_empty() && !self.marked.is_empty() {
             std::mem::swap(&mut self.waiting, &mut self.marked);
             self.waits_for = latest;
@@ -44,12 +44,12 @@ impl Pair {
 
     /// The other home does not know such questions, because its release is older.
     pub fn on_refused(&mut self, now: Mono) {
-        self.ask_at = now.after(UNKNOWN_AFTER);
+        self.request_at = now.after(UNKNOWN_AFTER);
     }
 
     /// The question was lost.
     pub fn on_lost(&mut self, now: Mono) {
-        self.ask_at = now.after(RETRY_AFTER);
+        self.request_at = now.after(RETRY_AFTER);
     }
 
     /// The digest of the other home's copy of a partition, with that of this one.

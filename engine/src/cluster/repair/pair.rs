@@ -134,7 +134,7 @@ pub struct Pair {
     pub(super) slice_at: Mono,
     pub(super) round_began: Mono,
     /// The earliest time of the next question.
-    pub(super) ask_at: Mono,
+    pub(super) request_at: Mono,
     /// The earliest time of the next question after long lists.
     pub(super) rests_until: Mono,
 }
@@ -170,7 +170,7 @@ impl Pair {
     pub fn mark_all(&mut self) {
         self.memory.values_mut().for_each(|memory| memory.again_at = None);
         self.marked = self.memory.keys().copied().collect();
-        self.ask_at = Mono(0);
+        self.request_at = Mono(0);
     }
 
     /// This node's copy was made anew: its agreement is void.
@@ -200,11 +200,11 @@ impl Pair {
         if self.upto >= self.waits_for {
             self.urgent.append(&mut self.waiting);
         }
-        if now < self.ask_at {
+        if now < self.request_at {
             return None;
         }
         let question = self.lists(can_list).or_else(|| self.buckets()).or_else(|| self.digests(now, is_ready))?;
-        self.ask_at = now.after(QUERY_TIMEOUT);
+        self.request_at = now.after(QUERY_TIMEOUT);
         Some(question)
     }
 
@@ -238,32 +238,32 @@ impl Pair {
             Stage::Delivering(look_at) if look_at <= now && is_ready(*partition) => Some(*partition),
             _ => None,
         };
-        let mut asked: BTreeSet<Partition> =
+        let mut batch: BTreeSet<Partition> =
             self.passes.iter().filter_map(delivered).take(SURVEYED_PARTITIONS_MAX).collect();
         if self.passes.len() < PASSES_MAX {
-            let room = SURVEYED_PARTITIONS_MAX - asked.len();
+            let room = SURVEYED_PARTITIONS_MAX - batch.len();
             let urgent = self.urgent.iter().filter(|partition| is_ready(**partition));
             let urgent: Vec<_> = urgent.take(room).copied().collect();
             for partition in urgent {
                 self.urgent.remove(&partition);
                 if !self.passes.contains_key(&partition) {
-                    asked.insert(partition);
+                    batch.insert(partition);
                 }
             }
             if now >= self.slice_at {
-                let room = SURVEYED_PARTITIONS_MAX - asked.len();
+                let room = SURVEYED_PARTITIONS_MAX - batch.len();
                 let slice = self.next_slice(now, room.min(SLICE_PARTITIONS));
-                asked.extend(slice.into_iter().filter(|p| !self.passes.contains_key(p) && is_ready(*p)));
+                batch.extend(slice.into_iter().filter(|p| !self.passes.contains_key(p) && is_ready(*p)));
             }
         }
         // Marked partitions need a stamp, and so do those that wait for one to settle.
         let wants_stamp =
             (!self.marked.is_empty() && self.waiting.is_empty()) || (!self.waiting.is_empty() && self.mark.is_none());
-        if asked.is_empty() && !wants_stamp {
+        if batch.is_empty() && !wants_stamp {
             return None;
         }
         let agreed = |partition: Partition| Agreed { partition, upto: self.agreed(partition).unwrap_or_default() };
-        Some(Question::Digests(asked.into_iter().map(agreed).collect()))
+        Some(Question::Digests(batch.into_iter().map(agreed).collect()))
     }
 
     /// The next partitions of a round.

@@ -49,7 +49,7 @@ impl Story {
         self.now = self.now.after(time);
     }
 
-    fn ask(&mut self) -> Option<Question> {
+    fn next_query(&mut self) -> Option<Question> {
         self.pair.question(self.now, true, |_| true)
     }
 
@@ -61,9 +61,9 @@ impl Story {
     /// Asks until digests are asked for, and says of which partitions, and up to what they are agreed upon.
     fn digests(&mut self) -> Vec<(u16, u64)> {
         for _ in 0..100 {
-            match self.ask() {
-                Some(Question::Digests(asked)) if !asked.is_empty() => {
-                    return asked.iter().map(|asked| (asked.partition.number(), asked.upto.0)).collect();
+            match self.next_query() {
+                Some(Question::Digests(digests)) if !digests.is_empty() => {
+                    return digests.iter().map(|digests| (digests.partition.number(), digests.upto.0)).collect();
                 }
                 Some(Question::Digests(_)) => self.answered(),
                 Some(other) => panic!("{other:?}"),
@@ -83,13 +83,13 @@ impl Story {
 
     /// A partition's first bucket differs, and its entries are asked for.
     fn reach_lists(&mut self, number: u16) -> (u64, u64, bool) {
-        assert_eq!(self.ask(), Some(Question::Buckets(vec![partition(number)])));
+        assert_eq!(self.next_query(), Some(Question::Buckets(vec![partition(number)])));
         self.answered();
         let mut buckets = [0; BUCKETS];
         let mine = buckets;
         buckets[5] = 1;
         assert!(self.pair.on_buckets(partition(number), &mine, Ok(buckets)));
-        let Some(Question::Lists(wanted)) = self.ask() else { panic!("no lists") };
+        let Some(Question::Lists(wanted)) = self.next_query() else { panic!("no lists") };
         assert_eq!((wanted.len(), wanted[0].partition, wanted[0].buckets), (1, partition(number), 1 << 5));
         self.answered();
         (wanted[0].agreed.0, wanted[0].upto.0, wanted[0].all)
@@ -225,13 +225,13 @@ fn a_silent_replica_is_retried_soon_and_one_without_support_seldom() {
     for (silent, again_ms) in [(lost, 500), (Pair::on_refused, 10_000)] {
         let mut story = Story::new(1);
         story.wait(Duration::from_secs(5));
-        assert!(story.ask().is_some());
+        assert!(story.next_query().is_some());
         story.pair.mark(partition(0));
         silent(&mut story.pair, story.now);
         story.wait(Duration::from_millis(again_ms - 1));
-        assert_eq!(story.ask(), None);
+        assert_eq!(story.next_query(), None);
         story.wait(Duration::from_millis(1));
-        assert!(story.ask().is_some());
+        assert!(story.next_query().is_some());
     }
 }
 

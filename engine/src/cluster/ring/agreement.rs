@@ -40,7 +40,7 @@ const JOIN_WISHES_MAX: usize = 64;
 /// A newcomer that asked to be let in.
 pub(super) struct JoinWish {
     share: Share,
-    asked_at: Mono,
+    received_at: Mono,
 }
 
 impl RingKeeper {
@@ -70,13 +70,13 @@ impl RingKeeper {
             return;
         }
         if share.is_legal() && (ring.joins.len() < JOIN_WISHES_MAX || ring.joins.contains_key(from)) {
-            ring.joins.insert(from.clone(), JoinWish { share, asked_at: now });
+            ring.joins.insert(from.clone(), JoinWish { share, received_at: now });
         }
     }
 
     pub(super) fn forget_old_joins(&mut self, now: Mono) {
         if let Some(ring) = &mut self.ring {
-            ring.joins.retain(|_, wish| now.since(wish.asked_at) < JOIN_WISH_TIME);
+            ring.joins.retain(|_, wish| now.since(wish.received_at) < JOIN_WISH_TIME);
         }
     }
 
@@ -86,7 +86,7 @@ impl RingKeeper {
         if ring.config.members.len() + ring.freed.len() >= usize::from(SLOTS_MAX) {
             return None;
         }
-        let (name, wish) = ring.joins.iter().find(|(_, wish)| now.since(wish.asked_at) < JOIN_WISH_TIME)?;
+        let (name, wish) = ring.joins.iter().find(|(_, wish)| now.since(wish.received_at) < JOIN_WISH_TIME)?;
         Some(Move::Join(name.clone(), wish.share.clone()))
     }
 
@@ -246,11 +246,11 @@ impl RingKeeper {
             }
             VoteStep::Outbid(promised) => self.on_outbid(now, promised),
             VoteStep::Recover { life } => self.on_recover(from, life, out),
-            VoteStep::Memory { asked, may_vote, promised, accepted, lives } => {
+            VoteStep::Memory { generation: requester, may_vote, promised, accepted, lives } => {
                 self.note_lives(&lives);
                 let accepted = accepted.filter(|(_, config)| self.is_next(config));
                 let memory = may_vote.then_some(Acceptor { promised, accepted });
-                self.on_memory(from, asked, memory, &lives);
+                self.on_memory(from, requester, memory, &lives);
             }
         }
     }

@@ -61,7 +61,7 @@ pub(super) struct Seek {
 struct Founding {
     ring: RingId,
     give_up_at: Mono,
-    asked: BTreeSet<NodeName>,
+    invited: BTreeSet<NodeName>,
     consenters: BTreeMap<NodeName, Consenter>,
 }
 
@@ -149,7 +149,7 @@ impl RingKeeper {
             seek.tick_at = tick_at;
         }
         if self.ring.is_some() {
-            return self.ask_to_join(now, out);
+            return self.request_join(now, out);
         }
         let others = self.fellow_joiners();
         for name in self.pick(others, QUERY_FANOUT) {
@@ -158,7 +158,7 @@ impl RingKeeper {
         self.seek_to_found(now, out);
     }
 
-    fn ask_to_join(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
+    fn request_join(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let Some(ring) = &self.ring else { return };
         let members: Vec<NodeName> = ring.config.members.iter().map(|member| member.name.clone()).collect();
         let here: Vec<NodeName> = members.into_iter().filter(|name| self.is_alive(name)).collect();
@@ -205,13 +205,13 @@ impl RingKeeper {
             if !may_found {
                 return;
             }
-            let asked = others.into_iter().take(usize::from(SLOTS_MAX) - 1).collect();
+            let invited = others.into_iter().take(usize::from(SLOTS_MAX) - 1).collect();
             let give_up_at = now.after(FOUNDING_TIME);
-            seek.founding = Some(Founding { ring: new_ring, give_up_at, asked, consenters: BTreeMap::new() });
+            seek.founding = Some(Founding { ring: new_ring, give_up_at, invited, consenters: BTreeMap::new() });
         }
         let Some(founding) = &seek.founding else { return };
         let message = RingMessage::FoundProposal { cluster: self.own.cluster.clone(), ring: founding.ring };
-        let silent = founding.asked.iter().filter(|name| !founding.consenters.contains_key(*name));
+        let silent = founding.invited.iter().filter(|name| !founding.consenters.contains_key(*name));
         out.extend(silent.map(|name| send(name, message.clone())));
         self.found_if_all_consent(now, out);
     }
@@ -258,7 +258,7 @@ impl RingKeeper {
         let Some(founding) = founding.filter(|founding| founding.ring == ring && now < founding.give_up_at) else {
             return;
         };
-        if consenter.share.is_legal() && founding.asked.contains(from) {
+        if consenter.share.is_legal() && founding.invited.contains(from) {
             // The first answer counts. If a later life answers too, the config has the first one's life.
             founding.consenters.entry(from.clone()).or_insert(consenter);
             self.found_if_all_consent(now, out);
@@ -267,7 +267,7 @@ impl RingKeeper {
 
     fn found_if_all_consent(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let founding = self.seek.as_mut().and_then(|seek| seek.founding.as_mut());
-        if let Some(founding) = founding.filter(|founding| founding.consenters.len() == founding.asked.len()) {
+        if let Some(founding) = founding.filter(|founding| founding.consenters.len() == founding.invited.len()) {
             let founders = (Some(founding.ring), std::mem::take(&mut founding.consenters));
             self.found_with(now, founders, out);
         }

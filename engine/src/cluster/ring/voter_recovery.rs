@@ -51,15 +51,15 @@ impl RingKeeper {
         let Acceptor { promised, accepted } = ring.acceptor.clone();
         let may_vote = matches!(ring.voting_right, VotingRight::Voting { .. });
         let lives = ring.lives_by_slot();
-        out.push(vote(ring, from, VoteStep::Memory { asked: life, may_vote, promised, accepted, lives }));
+        out.push(vote(ring, from, VoteStep::Memory { generation: life, may_vote, promised, accepted, lives }));
     }
 
-    pub(super) fn on_memory(&mut self, from: &NodeName, asked: u64, acceptor: Option<Acceptor>, lives: &Lives) {
+    pub(super) fn on_memory(&mut self, from: &NodeName, requester: u64, acceptor: Option<Acceptor>, lives: &Lives) {
         let Some(ring) = &mut self.ring else { return };
         let slot = ring.config.member_named(from).map(|member| member.slot);
         let life = lives.iter().find(|(of, _)| Some(*of) == slot).map(|(_, life)| *life);
         if let (VotingRight::Recovering(recovery), Some(life), true) =
-            (&mut ring.voting_right, life, asked == self.life)
+            (&mut ring.voting_right, life, requester == self.life)
         {
             recovery.note(from.clone(), Memory { life, acceptor });
             self.regain_franchise();

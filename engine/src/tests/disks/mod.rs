@@ -113,12 +113,12 @@ impl Run {
     }
 
     /// A request that must not need the disk.
-    fn ask(&mut self, line: &str) -> Response {
+    fn request(&mut self, line: &str) -> Response {
         self.alone.request(&format!("{line}\r\n")).0
     }
 
     fn set_unwritten(&mut self, key: &str) {
-        assert_eq!(self.ask(&format!("set {key} 7 0 {VALUE_BYTES}\r\n{}", value_of(key))), Response::Stored);
+        assert_eq!(self.request(&format!("set {key} 7 0 {VALUE_BYTES}\r\n{}", value_of(key))), Response::Stored);
     }
 
     fn set(&mut self, key: &str) {

@@ -18,7 +18,7 @@ fn what_memory_has_no_room_for_is_written_once_however_often_it_comes_back() {
         assert_eq!(run.hits("k", 0..1500), 1500);
     }
     assert!((1300..=1500).contains(&run.stats().admitted), "{:?}", run.stats());
-    (0..1500).for_each(|number| drop(run.ask(&format!("delete k{number}"))));
+    (0..1500).for_each(|number| drop(run.request(&format!("delete k{number}"))));
     assert_eq!((run.stats().items, run.stats().live_bytes), (0, 0));
 }
 
@@ -26,8 +26,8 @@ fn what_memory_has_no_room_for_is_written_once_however_often_it_comes_back() {
 fn small_values_and_those_that_end_soon_stay_out() {
     let mut run = Run::new();
     for number in 0..2000 {
-        run.ask(&format!("set small{number} 0 0 511\r\n{}", "x".repeat(511)));
-        run.ask(&format!("set brief{number} 0 9 512\r\n{}", "x".repeat(512)));
+        run.request(&format!("set small{number} 0 0 511\r\n{}", "x".repeat(511)));
+        run.request(&format!("set brief{number} 0 9 512\r\n{}", "x".repeat(512)));
     }
     assert!(run.alone.shared.store.stats().evictions > 0 && run.stats().admitted == 0);
 }

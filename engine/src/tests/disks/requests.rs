@@ -44,12 +44,12 @@ fn as_peer(run: &mut Run, request: Request) -> Vec<Effect> {
 #[test]
 fn touch_delete_set_and_expiry_need_no_disk() {
     let mut run = filled();
-    assert_eq!(run.ask("touch k1 100"), Response::Touched);
-    assert_eq!(run.ask("touch k2 200"), Response::Touched);
-    assert_eq!(run.ask("delete k3"), Response::Deleted);
-    assert_eq!(run.ask("set k4 0 0 1\r\nx"), Response::Stored);
+    assert_eq!(run.request("touch k1 100"), Response::Touched);
+    assert_eq!(run.request("touch k2 200"), Response::Touched);
+    assert_eq!(run.request("delete k3"), Response::Deleted);
+    assert_eq!(run.request("set k4 0 0 1\r\nx"), Response::Stored);
     run.wait(150);
-    assert_eq!((hits(&run.ask("get k1 k3 k4")), run.stats().reads), (1, 0));
+    assert_eq!((hits(&run.request("get k1 k3 k4")), run.stats().reads), (1, 0));
     assert!(run.has("k2"));
 }
 
@@ -73,7 +73,7 @@ fn a_value_that_was_overwritten_while_it_was_read_stays_so() {
     let (now, key) = (run.alone.now.cluster, key_of("k1"));
     let read = run.alone.shared.store.away(now, &key).expect("it is on disk");
     let Loaded::Value(old) = disk::read(&run.tier, &*run.file, read) else { panic!("it is lost") };
-    run.ask(&format!("set k1 0 0 600\r\n{}", "n".repeat(600)));
+    run.request(&format!("set k1 0 0 600\r\n{}", "n".repeat(600)));
     run.fill("more", 0..500);
     run.alone.shared.store.bring_back(now, &key, read, Some(&old));
     assert_eq!(run.get("k1"), Some("n".repeat(600).into()));

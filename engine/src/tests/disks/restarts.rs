@@ -32,10 +32,10 @@ fn small(settings: Settings, bytes: &[u8]) -> Run {
 fn a_planned_stop_keeps_what_lives_and_nothing_else() {
     let mut run = Run::new();
     run.fill("flushed", 0..300);
-    run.ask("flush_all");
+    run.request("flush_all");
     run.fill("k", 0..1000);
     for line in ["delete k0", "set k1 0 0 1\r\nx", "touch k2 100"] {
-        run.ask(line);
+        run.request(line);
     }
     assert!(run.has("k3"));
     let before = run.alone.shared.store.get(START, &key_of("k3"));
@@ -50,7 +50,7 @@ fn a_planned_stop_keeps_what_lives_and_nothing_else() {
 #[test]
 fn a_flush_that_is_to_come_outlasts_the_stop() {
     let mut run = Run::on(stopped());
-    run.ask("flush_all 60");
+    run.request("flush_all 60");
     let mut run = Run::on(run.stop());
     assert!(run.has("k1"));
     run.wait(61);
@@ -69,7 +69,7 @@ fn after_a_crash_a_node_that_is_alone_is_empty_and_has_all_room() {
 #[test]
 fn segments_that_a_stop_had_no_time_for_are_not_trusted() {
     let mut run = Run::on(stopped());
-    run.ask("delete k0");
+    run.request("delete k0");
     assert!(run.writer.close(run.alone.now, |done, _| done < 10).expect("it is written") > 20);
     let mut run = Run::on(run.file);
     assert!(!run.has("k0") && (250..350).contains(&run.hits("k", 0..1000)));

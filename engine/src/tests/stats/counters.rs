@@ -172,7 +172,7 @@ fn every_command_counts_what_memcached_counts() {
         let words: Vec<&str> = row.split(' ').collect();
         let mut command = row.replace('|', "\r\n") + "\r\n";
         if row.contains("CAS") {
-            let found = alone.ask(format!("gets {}\r\n", words[1]).as_bytes());
+            let found = alone.request(format!("gets {}\r\n", words[1]).as_bytes());
             let token = found.lines().next().and_then(|line| line.rsplit(' ').next()).expect("a value line");
             command = command.replace("CAS", token);
         }
@@ -181,7 +181,7 @@ fn every_command_counts_what_memcached_counts() {
             command = command.replace(BIG, &"x".repeat(bytes.parse().expect("a length")));
         }
         let before = alone.counts();
-        alone.ask(command.as_bytes());
+        alone.request(command.as_bytes());
         let after = alone.counts();
         let expected: Vec<&str> = expected.split_whitespace().collect();
         let expected: BTreeMap<&str, u64> =
@@ -215,7 +215,7 @@ fn no_class_counts_more_cas_than_sets_and_hits_are_counted_by_size() {
         "get big",
     ] {
         let command = command.replace('|', "\r\n").replace(BIG, &"x".repeat(1000));
-        alone.ask(format!("{command}\r\n").as_bytes());
+        alone.request(format!("{command}\r\n").as_bytes());
     }
     let slabs: BTreeMap<_, _> = alone.lines("stats slabs").into_iter().collect();
     let small = crate::store::class_of(crate::store::item_size(1, 3));

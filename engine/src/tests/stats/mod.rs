@@ -58,7 +58,7 @@ impl Alone {
     }
 
     /// What a connection does with a line, and a data block behind it.
-    fn ask(&mut self, bytes: &[u8]) -> String {
+    fn request(&mut self, bytes: &[u8]) -> String {
         self.sleep(1);
         self.sequence += 1;
         let ticket = Ticket { connection: 1, sequence: self.sequence };
@@ -90,7 +90,7 @@ impl Alone {
     }
 
     fn lines(&mut self, command: &str) -> Vec<(String, String)> {
-        let answer = self.ask(format!("{command}\r\n").as_bytes());
+        let answer = self.request(format!("{command}\r\n").as_bytes());
         let stats = answer.strip_suffix("END\r\n").expect("an end").lines().map(|line| {
             let rest = line.strip_prefix("STAT ").expect("a line of stats");
             let (name, value) = rest.split_once(' ').expect("a name and a value");
@@ -121,10 +121,10 @@ fn a_reset_zeroes_what_was_counted_and_keeps_what_is_held() {
     let mut alone = Alone::new();
     alone.shared.set_process_facts(ProcessFacts { bytes_read: 70, total_connections: 3, ..ProcessFacts::default() });
     for command in ["set a:k 0 0 1\r\n1", "get a:k b:k", "incr a:k 1", "touch a:k 0", "flush_all 1000", "me a:k"] {
-        alone.ask(format!("{command}\r\n").as_bytes());
+        alone.request(format!("{command}\r\n").as_bytes());
     }
     let before = alone.counts();
-    assert_eq!(alone.ask(b"stats reset\r\n"), "RESET\r\n");
+    assert_eq!(alone.request(b"stats reset\r\n"), "RESET\r\n");
     alone.shared.set_process_facts(ProcessFacts { bytes_read: 77, total_connections: 4, ..ProcessFacts::default() });
     let after = alone.counts();
     let kept = ["bytes", "curr_items", "limit_maxbytes", "hash_bytes", "used_bytes", "ring_epoch", "pointer_size"];
@@ -144,8 +144,8 @@ fn a_reset_zeroes_what_was_counted_and_keeps_what_is_held() {
 #[test]
 fn details_count_classic_commands_by_prefix_as_memcached_does() {
     let mut alone = Alone::new();
-    alone.ask(b"get a:early\r\n");
-    assert_eq!(alone.ask(b"stats detail on\r\n"), "OK\r\n");
+    alone.request(b"get a:early\r\n");
+    assert_eq!(alone.request(b"stats detail on\r\n"), "OK\r\n");
     for command in [
         "set a:b 0 0 1|x",
         "get a:b a:c foo",
@@ -165,7 +165,7 @@ fn details_count_classic_commands_by_prefix_as_memcached_does() {
         "set :x 0 0 1|1",
         "set nopre 0 0 1|1",
     ] {
-        alone.ask(format!("{}\r\n", command.replace('|', "\r\n")).as_bytes());
+        alone.request(format!("{}\r\n", command.replace('|', "\r\n")).as_bytes());
     }
     let dump = "PREFIX  get 0 hit 0 set 1 del 0\r\nPREFIX a get 4 hit 2 set 3 del 2\r\nPREFIX b get 0 hit 0 set 1 del 0\r\n\
                 END\r\n";
@@ -179,15 +179,15 @@ fn details_count_classic_commands_by_prefix_as_memcached_does() {
         ("stats reset", "RESET\r\n"),
         ("stats detail dump", "END\r\n"),
     ] {
-        assert_eq!(alone.ask(format!("{command}\r\n").as_bytes()), answer, "{command}");
+        assert_eq!(alone.request(format!("{command}\r\n").as_bytes()), answer, "{command}");
     }
 }
 
 #[test]
 fn arguments_are_judged_as_memcached_judges_them() {
     let mut alone = Alone::new();
-    alone.ask(b"set key 0 0 3\r\nabc\r\n");
-    alone.ask(b"set later 0 2000000000 2\r\nab\r\n");
+    alone.request(b"set key 0 0 3\r\nabc\r\n");
+    alone.request(b"set later 0 2000000000 2\r\nab\r\n");
     for (command, answer) in [
         ("stats foo", "ERROR\r\n"),
         ("stats r", "ERROR\r\n"),
@@ -204,9 +204,10 @@ fn arguments_are_judged_as_memcached_judges_them() {
         ("stats cachedump 0 0", "END\r\n"),
         ("stats reset x", "RESET\r\n"),
     ] {
-        assert_eq!(alone.ask(format!("{command}\r\n").as_bytes()), answer, "{command}");
+        assert_eq!(alone.request(format!("{command}\r\n").as_bytes()), answer, "{command}");
     }
-    let items: String = (1..=20).map(|class| alone.ask(format!("stats cachedump {class} 0\r\n").as_bytes())).collect();
+    let items: String =
+        (1..=20).map(|class| alone.request(format!("stats cachedump {class} 0\r\n").as_bytes())).collect();
     assert!(items.contains("ITEM key [3 b; 0 s]\r\n"), "{items}");
     assert!(items.contains("ITEM later [2 b; 2000000000 s]\r\n"), "{items}");
 }
@@ -234,12 +235,12 @@ fn a_limit_that_shrinks_is_reached_in_steps_while_clients_go_on() {
     let mut alone = Alone::new();
     let value = "v".repeat(10_000);
     for number in 0..4000 {
-        assert_eq!(alone.ask(format!("set key{number} 0 0 10000\r\n{value}\r\n").as_bytes()), "STORED\r\n");
+        assert_eq!(alone.request(format!("set key{number} 0 0 10000\r\n{value}\r\n").as_bytes()), "STORED\r\n");
     }
     assert!(alone.counts()["used_bytes"] > 32 << 20);
     assert_eq!(alone.run(&Command::MemoryLimit { megabytes: 8, quiet: false }), "OK\r\n");
     for number in 0..100 {
-        assert_eq!(alone.ask(format!("set more{number} 0 0 10000\r\n{value}\r\n").as_bytes()), "STORED\r\n");
+        assert_eq!(alone.request(format!("set more{number} 0 0 10000\r\n{value}\r\n").as_bytes()), "STORED\r\n");
     }
     let counts = alone.counts();
     assert_eq!(counts["limit_maxbytes"], 8 << 20);
@@ -251,7 +252,7 @@ fn a_limit_that_shrinks_is_reached_in_steps_while_clients_go_on() {
 fn a_crawl_removes_what_has_expired_in_steps() {
     let mut alone = Alone::new();
     for number in 0..10_000 {
-        alone.ask(format!("set key{number} 0 1000 1\r\nx\r\n").as_bytes());
+        alone.request(format!("set key{number} 0 1000 1\r\nx\r\n").as_bytes());
     }
     alone.sleep(2_000_000);
     assert_eq!(alone.run(&Command::Crawler(Crawler::Crawl)), "OK\r\n");
@@ -268,8 +269,8 @@ fn a_crawl_removes_what_has_expired_in_steps() {
 #[test]
 fn the_sum_of_a_node_alone_is_what_it_counts_itself() {
     let mut alone = Alone::new();
-    alone.ask(b"set k 0 0 1\r\n1\r\n");
-    alone.ask(b"get k nope\r\n");
+    alone.request(b"set k 0 0 1\r\n1\r\n");
+    alone.request(b"get k nope\r\n");
     let sum: BTreeMap<_, _> = alone.lines("stats cluster").into_iter().collect();
     for (name, value) in
         [("nodes", "1"), ("nodes_answered", "1"), ("cmd_get", "2"), ("get_misses", "1"), ("curr_items", "1")]
@@ -315,7 +316,7 @@ fn what_is_switched_off_is_refused_and_a_refused_flush_counts() {
         ("stats cachedump 1 0", "CLIENT_ERROR stats cachedump not allowed\r\n"),
         ("flush_all", "CLIENT_ERROR flush_all not allowed\r\n"),
     ] {
-        assert_eq!(alone.ask(format!("{command}\r\n").as_bytes()), answer, "{command}");
+        assert_eq!(alone.request(format!("{command}\r\n").as_bytes()), answer, "{command}");
     }
     assert_eq!(alone.counts()["cmd_flush"], 1);
 }

@@ -65,7 +65,7 @@ fn every_name_of_memcached_is_there_in_its_order_and_form() {
         settings.listen = "127.0.0.1, ::1".to_owned();
         settings.socket = Some("/run/a place".to_owned());
     });
-    alone.ask(b"set k 0 0 1\r\n1\r\n");
+    alone.request(b"set k 0 0 1\r\n1\r\n");
     let (general, settings) = (alone.lines("stats"), alone.lines("stats settings"));
     assert_eq!((GENERAL.split_whitespace().count(), SETTINGS.split_whitespace().count()), (93, 77));
     check(&general, GENERAL, "");

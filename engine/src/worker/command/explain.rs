@@ -43,8 +43,8 @@ impl Inquiries {
         let topology = ctx.topology;
         let mut waiting = Vec::new();
         for member in topology.layout().iter().flat_map(|layout| &layout.config.members) {
-            let is_asked = Some(member.slot) != topology.me() && topology.is_up(member.slot);
-            if is_asked && ctx.call(member.slot, Purpose::Explain(id), Request::Explain(key.clone())) {
+            let is_queried = Some(member.slot) != topology.me() && topology.is_up(member.slot);
+            if is_queried && ctx.call(member.slot, Purpose::Explain(id), Request::Explain(key.clone())) {
                 waiting.push((member.slot, member.name.to_string()));
             }
         }

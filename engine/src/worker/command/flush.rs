@@ -90,10 +90,10 @@ impl Commands {
         let flush = Flush { ticket, when, highest, needed, members, took, waiting, committing: false, support };
         let id = self.flushes.insert(flush);
         self.flushes.set_timer(ctx.mono().after(PROBE_TIMEOUT), id, ctx);
-        self.ask_flush(ctx, id, &probe);
+        self.send_flush_round(ctx, id, &probe);
     }
 
-    fn ask_flush(&mut self, ctx: &mut Context<'_>, id: OpId, request: &Request) {
+    fn send_flush_round(&mut self, ctx: &mut Context<'_>, id: OpId, request: &Request) {
         let Some(flush) = self.flushes.get(id) else { return };
         let (committing, slots) = (flush.committing, flush.waiting.clone());
         for slot in slots {
@@ -178,7 +178,7 @@ impl Commands {
             return self.refuse_flush(ctx, id, refusal);
         };
         self.flushes.set_timer(ctx.mono().after(COMMIT_TIMEOUT), id, ctx);
-        self.ask_flush(ctx, id, &request);
+        self.send_flush_round(ctx, id, &request);
     }
 
     /// Ends a flush that has changed nothing.

@@ -27,7 +27,7 @@ use crate::worker::runtime::purpose::Purpose;
 const QUERY_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// How often the others are asked again about an unchanged list: they may have told of another one since.
-const ASK_EVERY: Duration = Duration::from_secs(10);
+const QUERY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A list that waits for its version.
 #[derive(Debug)]
@@ -47,8 +47,11 @@ impl Commands {
             ctx.effects.push(Effect::Respond(ticket, Response::Failed(ErrorReply::Unknown)));
             return;
         };
-        let AdvertisedList { list: advertised, asked } = *ctx.shared.advertised_list.lock();
-        if advertised.version > 0 && advertised.digest == digest_of(&list) && ctx.mono().since(asked) < ASK_EVERY {
+        let AdvertisedList { list: advertised, queried_at } = *ctx.shared.advertised_list.lock();
+        if advertised.version > 0
+            && advertised.digest == digest_of(&list)
+            && ctx.mono().since(queried_at) < QUERY_INTERVAL
+        {
             ctx.effects.push(Effect::Respond(ticket, listed(advertised.version, &list)));
             return;
         }
@@ -89,8 +92,8 @@ impl Commands {
         let mut last = ctx.shared.advertised_list.lock();
         let advertised = next_version(digest_of(&list), least, last.list, &others);
         // If an answer is missing, ask again next time.
-        let asked = if waiting.is_empty() { ctx.mono() } else { Mono(0) };
-        *last = AdvertisedList { list: advertised, asked };
+        let queried_at = if waiting.is_empty() { ctx.mono() } else { Mono(0) };
+        *last = AdvertisedList { list: advertised, queried_at };
         drop(last);
         ctx.effects.push(Effect::Respond(ticket, listed(advertised.version, &list)));
     }

@@ -32,7 +32,7 @@ use self::sum::Sum;
 use super::read::{Read, Reads, Shape, key_of};
 use super::runtime::context::Context;
 use super::runtime::ops::Ops;
-use super::runtime::purpose::Asker;
+use super::runtime::purpose::KeyReadId;
 use super::runtime::timers::Timer;
 use super::runtime::watching::Before;
 use super::write::{Target, Write, WriteEnd, Writes};
@@ -129,20 +129,20 @@ impl Commands {
             Who::Client(ticket) => answer_write(ctx, ticket, &mutation, end),
             Who::Meta(call) => self.answer_meta(ctx, &key, &mutation, &call, end),
             Who::Refused(ticket, why) => answer_unkept(ctx, ticket, why),
-            Who::Read(asker) => {
+            Who::Read(read_id) => {
                 let outcome = match end {
                     WriteEnd::Done(outcome) => Some(outcome),
                     WriteEnd::Unmet(..) => None,
                 };
-                self.reads.on_confirmed(ctx, asker, outcome);
+                self.reads.on_confirmed(ctx, read_id, outcome);
             }
-            Who::Gather(asker) => {
+            Who::Gather(read_id) => {
                 let result = match end {
                     WriteEnd::Done(Outcome::Item(fetched)) => Ok(Some((fetched.item, fetched.seen))),
                     WriteEnd::Done(_) => Ok(None),
                     WriteEnd::Unmet(..) => Err(()),
                 };
-                self.reads.set_result(ctx, asker, result);
+                self.reads.set_result(ctx, read_id, result);
             }
             Who::Replay(_) => debug_assert!(false, "replays are told before"),
         }
@@ -271,7 +271,7 @@ impl Commands {
         let reads = keys.iter().cloned().map(Read::of).collect();
         let gather = self.reads.open(ctx, Shape::Values { ticket, with_cas, touching: true }, reads);
         for (index, key) in keys.into_iter().enumerate() {
-            let parent = Who::Gather(Asker { gather, index: index as u32 });
+            let parent = Who::Gather(KeyReadId { gather, index: index as u32 });
             self.start_write(ctx, Target::of(key), Mutation::GetAndTouch(expiry), parent, None);
         }
     }

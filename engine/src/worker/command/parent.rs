@@ -2,7 +2,7 @@
 
 use super::call::MetaCall;
 use crate::effect::Ticket;
-use crate::worker::runtime::purpose::{Asker, Missed};
+use crate::worker::runtime::purpose::{KeyReadId, Missed};
 use crate::worker::runtime::watching::Before;
 
 /// Why a value was not received.
@@ -31,9 +31,9 @@ pub(crate) enum Who {
     /// A client's value that was not received: the old value goes, and the answer gives the reason.
     Refused(Ticket, Unkept),
     /// One key of a gat.
-    Gather(Asker),
+    Gather(KeyReadId),
     /// A key of a read whose homes differ.
-    Read(Asker),
+    Read(KeyReadId),
     /// An entry that a home has missed, in a partition with a later term.
     Replay(Box<Missed>),
 }

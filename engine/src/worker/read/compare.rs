@@ -14,7 +14,7 @@ use memring_protocol::text::{Keys, Response, WatchKinds};
 use memring_protocol::version::{Slot, Version};
 use smallvec::SmallVec;
 
-use super::gather::{Read, leader_to_ask};
+use super::gather::{Read, preferred_leader};
 use super::hedging::HEDGE_AFTER_MAX;
 use super::{Reads, Shape};
 use crate::cluster::quorum::Slots;
@@ -57,7 +57,7 @@ struct Row {
 }
 
 /// The questions to each home, in one or more messages.
-type Asked = SmallVec<[(Slot, Holdings); 2]>;
+type CompareBatches = SmallVec<[(Slot, Holdings); 2]>;
 
 impl<M> Reads<M> {
     /// Begins a compared get, if this node has complete copies of all keys and enough other homes can be asked. False:
@@ -82,20 +82,20 @@ impl<M> Reads<M> {
             with_cas,
             blocks: self.spare.take(),
             rows: Vec::with_capacity(count),
-            asked: Asked::new(),
+            batches: CompareBatches::new(),
             keys_bytes: &keys_bytes,
             at: 0,
         };
         let can = reader.read_all(keys);
-        let Reader { blocks, rows, asked, .. } = reader;
+        let Reader { blocks, rows, batches, .. } = reader;
         if !can {
             self.spare.put_back(blocks);
             return false;
         }
-        let waiting = asked.len();
+        let waiting = batches.len();
         let id = self.comparisons.insert(Comparing { ticket, with_cas, blocks, keys: keys_bytes, rows, waiting });
         self.comparisons.set_timer(ctx.mono().after(HEDGE_AFTER_MAX), id, ctx);
-        for (slot, holdings) in asked {
+        for (slot, holdings) in batches {
             let compare = CompareRequest { epoch: ctx.topology.epoch(), noticed: true, holdings };
             if !ctx.call(slot, Purpose::Compare(id), Request::Compare(compare)) {
                 self.read_anew(ctx, id);
@@ -159,7 +159,7 @@ struct Reader<'a, 't> {
     with_cas: bool,
     blocks: BytesMut,
     rows: Vec<Row>,
-    asked: Asked,
+    batches: CompareBatches,
     keys_bytes: &'a Bytes,
     /// Where the next key begins.
     at: usize,
@@ -200,7 +200,7 @@ impl Reader<'_, '_> {
             return false;
         }
         let Some((version, found)) = self.put_block(key) else { return false };
-        if !self.ask_others(replicas, me, needed - 1, (key, version)) {
+        if !self.add_to_batches(replicas, me, needed - 1, (key, version)) {
             return false;
         }
         self.at += key.len();
@@ -229,17 +229,17 @@ impl Reader<'_, '_> {
 
     /// Notes a key for `count` other homes. Homes that are already asked come first, which keeps the number of messages
     /// low.
-    fn ask_others(&mut self, replicas: &[Slot], me: Slot, count: usize, holding: Holding<'_>) -> bool {
-        let is_asked = |asked: &Asked, slot| asked.iter().any(|(asked, _)| *asked == slot);
+    fn add_to_batches(&mut self, replicas: &[Slot], me: Slot, count: usize, holding: Holding<'_>) -> bool {
+        let is_queried = |queried: &CompareBatches, slot| queried.iter().any(|(queried, _)| *queried == slot);
         let others = replicas.iter().copied().filter(|slot| *slot != me);
-        let (asked, mut new): (Slots, Slots) = others.partition(|slot| is_asked(&self.asked, *slot));
+        let (queried, mut new): (Slots, Slots) = others.partition(|slot| is_queried(&self.batches, *slot));
         if !self.shared.peers.none_is_slow() {
             new.sort_by_key(|slot| self.shared.is_slow(self.ctx.topology, *slot));
         }
         let usable = new.into_iter().filter(|slot| self.shared.is_usable(self.ctx.topology, *slot));
-        let mut chosen: Slots = asked.into_iter().chain(usable).take(count).collect();
+        let mut chosen: Slots = queried.into_iter().chain(usable).take(count).collect();
         if let (key, None) = holding
-            && let Some(leader) = leader_to_ask(self.shared, self.ctx.topology, key.partition())
+            && let Some(leader) = preferred_leader(self.shared, self.ctx.topology, key.partition())
             && leader != me
             && replicas.contains(&leader)
             && !chosen.contains(&leader)
@@ -248,11 +248,11 @@ impl Reader<'_, '_> {
             *last = leader;
         }
         for slot in &chosen {
-            let message = self.asked.iter_mut().rev().find(|(asked, _)| asked == slot);
+            let message = self.batches.iter_mut().rev().find(|(queried, _)| queried == slot);
             if !message.is_some_and(|(_, holdings)| holdings.push(self.at, holding)) {
                 let mut holdings = Holdings::of_keys_in(self.keys_bytes.clone(), COMPARED_KEYS_MAX);
                 holdings.push(self.at, holding);
-                self.asked.push((*slot, holdings));
+                self.batches.push((*slot, holdings));
             }
         }
         chosen.len() == count

@@ -10,7 +10,7 @@ use memring_protocol::version::{Slot, Version};
 use smallvec::SmallVec;
 
 use super::Shape;
-use super::asks::Asks;
+use super::batches::QueryBatches;
 use super::hedging::{HEDGE_AFTER_MAX, Hedging};
 use crate::cluster::quorum::Slots;
 use crate::cluster::read::{ReadOp, ReadStep};
@@ -19,7 +19,7 @@ use crate::replica::{self, How};
 use crate::state::standings::Writer;
 use crate::state::{Counters, Shared, Topology};
 use crate::store::Missing;
-use crate::worker::runtime::purpose::Asker;
+use crate::worker::runtime::purpose::KeyReadId;
 
 /// The time of an event that must not happen.
 pub(super) const NEVER: Mono = Mono(u64::MAX);
@@ -60,7 +60,7 @@ pub(crate) struct Read {
 pub(crate) enum Progress {
     /// This node's own copy comes from disk.
     Loading,
-    Asking(ReadOp),
+    Querying(ReadOp),
     /// The leader makes the homes agree. Holds the cas token of the newest value that they had, and how that copy had
     /// been read: by now the homes have counted this read.
     Confirming(Option<(u64, Seen)>),
@@ -83,14 +83,20 @@ pub(super) struct Reader<'a> {
     pub(super) topology: &'a Topology,
     pub(super) now: Now,
     pub(super) noticed: bool,
-    pub(super) asks: &'a mut Asks,
+    pub(super) queries: &'a mut QueryBatches,
     /// This node's entry of the key, if its value was read from disk and not brought back to memory.
     pub(super) from_disk: Option<&'a (Entry, Seen)>,
 }
 
 impl Reader<'_> {
     /// The first steps of a key's read, at the level of the request or of the key.
-    pub(super) fn begin(&mut self, asker: Asker, read: &mut Read, level: Option<Level>, counters: &Counters) -> Next {
+    pub(super) fn begin(
+        &mut self,
+        read_id: KeyReadId,
+        read: &mut Read,
+        level: Option<Level>,
+        counters: &Counters,
+    ) -> Next {
         let Self { shared, topology, now, .. } = *self;
         let (layout, partition) = (topology.layout(), read.key.partition());
         let replicas = layout.map_or(&[][..], |layout| layout.replicas(partition));
@@ -117,8 +123,8 @@ impl Reader<'_> {
             // Another home may answer sooner, but may lack the last write.
             read.hedge_at = now.mono.after(HEDGE_AFTER_MAX);
         }
-        read.progress = Progress::Asking(self.read_op(replicas, next, needed, writer));
-        self.go_on(asker, read)
+        read.progress = Progress::Querying(self.read_op(replicas, next, needed, writer));
+        self.go_on(read_id, read)
     }
 
     /// Reads this node's own copy.
@@ -130,9 +136,9 @@ impl Reader<'_> {
     }
 
     /// Takes the next steps of a key's read, until other homes must answer.
-    pub(super) fn go_on(&mut self, asker: Asker, read: &mut Read) -> Next {
+    pub(super) fn go_on(&mut self, read_id: KeyReadId, read: &mut Read) -> Next {
         loop {
-            let Progress::Asking(op) = &mut read.progress else { return Next::Wait };
+            let Progress::Querying(op) = &mut read.progress else { return Next::Wait };
             match op.next_step() {
                 None => {
                     if op.has_missed() {
@@ -141,7 +147,7 @@ impl Reader<'_> {
                     }
                     return Next::Wait;
                 }
-                Some(ReadStep::Ask(slot, want)) => self.ask(asker, &read.key, op, slot, want),
+                Some(ReadStep::Query(slot, want)) => self.query(read_id, &read.key, op, slot, want),
                 Some(ReadStep::Answer(found)) => {
                     // This node's copy has no item. Another home may not know of a flush yet.
                     let is_flushed = |version: Version| {
@@ -164,7 +170,7 @@ impl Reader<'_> {
         }
     }
 
-    fn ask(&mut self, asker: Asker, key: &Key, op: &mut ReadOp, slot: Slot, want: Want) {
+    fn query(&mut self, read_id: KeyReadId, key: &Key, op: &mut ReadOp, slot: Slot, want: Want) {
         let how = How { epoch: self.topology.epoch(), want, noticed: self.noticed };
         if !self.topology.is_up(slot) {
             // Gossip counts the home as failed: it will not answer.
@@ -172,32 +178,38 @@ impl Reader<'_> {
         } else if Some(slot) == self.topology.me() {
             let result = replica::read_key(self.shared, self.topology, self.now.cluster, how, key);
             if result == ReadResult::Absent
-                && let Some(leader) = leader_to_ask(self.shared, self.topology, key.partition())
+                && let Some(leader) = preferred_leader(self.shared, self.topology, key.partition())
             {
                 op.prefer(leader);
             }
             op.on_result(slot, replica::or_from_disk(result, self.from_disk));
         } else {
-            self.asks.push(slot, how, asker, key);
+            self.queries.push(slot, how, read_id, key);
         }
     }
 
     /// Asks one more home than the read needs, if one is left and the budget for such reads allows it.
-    pub(super) fn hedge(&mut self, asker: Asker, read: &mut Read, hedging: &mut Hedging, counters: &Counters) -> Next {
+    pub(super) fn hedge(
+        &mut self,
+        read_id: KeyReadId,
+        read: &mut Read,
+        hedging: &mut Hedging,
+        counters: &Counters,
+    ) -> Next {
         read.hedge_at = NEVER;
-        let Progress::Asking(op) = &mut read.progress else { return Next::Wait };
+        let Progress::Querying(op) = &mut read.progress else { return Next::Wait };
         if op.has_missed() {
             op.settle();
         } else if op.spare().is_some_and(|slot| self.shared.is_usable(self.topology, slot)) {
             if !hedging.spend() {
                 counters.hedges_refused.increment();
                 read.hedge_at = self.now.mono.after(HEDGE_AFTER_MAX);
-            } else if let Some(ReadStep::Ask(slot, want)) = op.on_slow() {
+            } else if let Some(ReadStep::Query(slot, want)) = op.on_slow() {
                 counters.hedged_reads.increment();
-                self.ask(asker, &read.key, op, slot, want);
+                self.query(read_id, &read.key, op, slot, want);
             }
         }
-        self.go_on(asker, read)
+        self.go_on(read_id, read)
     }
 
     /// The read of a key from its homes. `writer`, the home that takes the writes, comes right after this node if its
@@ -246,7 +258,7 @@ impl Reader<'_> {
 /// The replica to ask first about a key that this node lacks and may have evicted. The leader's copy is proven even if it is the
 /// last one, while two other replicas that lack the key would agree on a miss.
 #[cold]
-pub(super) fn leader_to_ask(shared: &Shared, topology: &Topology, partition: Partition) -> Option<Slot> {
+pub(super) fn preferred_leader(shared: &Shared, topology: &Topology, partition: Partition) -> Option<Slot> {
     let leader = shared.store.leader_after_eviction(partition)?;
     (shared.is_usable(topology, leader) && !shared.is_slow(topology, leader)).then_some(leader)
 }

@@ -9,12 +9,12 @@ use super::hedging::HEDGE_AFTER_MAX;
 use super::{READ_TIMEOUT, Reads};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
-use crate::worker::runtime::purpose::Asker;
+use crate::worker::runtime::purpose::KeyReadId;
 
 impl<M> Reads<M> {
     /// Asks one more home for slow keys, or gives up at the deadline.
     pub(crate) fn on_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Self { gathers, asks, hedging, .. } = self;
+        let Self { gathers, queries, hedging, .. } = self;
         let (shared, counters) = (ctx.shared, ctx.counters);
         let Some(gather) = gathers.get_mut(id) else { return };
         let now = ctx.mono();
@@ -25,33 +25,33 @@ impl<M> Reads<M> {
             return;
         }
         let (noticed, mut wake_at) = (gather.noticed, gather.deadline);
-        let mut reader = Reader { shared, topology: ctx.topology, now: ctx.now, noticed, asks, from_disk: None };
+        let mut reader = Reader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
         let mut decided = Vec::new();
         for (index, read) in gather.reads.iter_mut().enumerate() {
             match read.progress {
-                Progress::Asking(_) if read.hedge_at <= now => {
-                    let asker = Asker { gather: id, index: index as u32 };
-                    match reader.hedge(asker, read, hedging, counters) {
+                Progress::Querying(_) if read.hedge_at <= now => {
+                    let read_id = KeyReadId { gather: id, index: index as u32 };
+                    match reader.hedge(read_id, read, hedging, counters) {
                         Next::Wait => {}
-                        next => decided.push((asker, next)),
+                        next => decided.push((read_id, next)),
                     }
                     wake_at = wake_at.min(read.hedge_at);
                 }
-                Progress::Asking(_) => wake_at = wake_at.min(read.hedge_at),
+                Progress::Querying(_) => wake_at = wake_at.min(read.hedge_at),
                 Progress::Loading | Progress::Confirming(_) | Progress::Written | Progress::Done(_) => {}
             }
         }
         self.gathers.set_timer(wake_at, id, ctx);
-        for (asker, next) in decided {
-            self.after_steps(ctx, asker, next);
+        for (read_id, next) in decided {
+            self.after_steps(ctx, read_id, next);
         }
     }
 
     /// A part of a large answer has moved: wait longer, and ask no other home before `look_after`.
-    pub(crate) fn moved(&mut self, ctx: &mut Context<'_>, asker: Asker, look_after: Duration) {
-        let Some(gather) = self.gathers.get_mut(asker.gather) else { return };
+    pub(crate) fn moved(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, look_after: Duration) {
+        let Some(gather) = self.gathers.get_mut(read_id.gather) else { return };
         gather.deadline = gather.deadline.max(ctx.mono().after(READ_TIMEOUT));
-        if let Some(read) = gather.reads.get_mut(asker.index as usize)
+        if let Some(read) = gather.reads.get_mut(read_id.index as usize)
             && read.hedge_at != NEVER
         {
             read.hedge_at = ctx.mono().after(look_after);
@@ -59,23 +59,24 @@ impl<M> Reads<M> {
     }
 
     /// Whether a read counts as a use of its item.
-    pub(crate) fn is_noticed(&self, asker: Asker) -> bool {
-        self.gathers.get(asker.gather).is_some_and(|gather| gather.noticed)
+    pub(crate) fn is_noticed(&self, read_id: KeyReadId) -> bool {
+        self.gathers.get(read_id.gather).is_some_and(|gather| gather.noticed)
     }
 
     /// A value is here again, or will not come: the key is read as if it had never been away.
-    pub(crate) fn on_loaded(&mut self, ctx: &mut Context<'_>, asker: Asker, from_disk: Option<&(Entry, Seen)>) {
-        let Self { gathers, asks, .. } = self;
-        let Some(gather) = gathers.get_mut(asker.gather) else { return };
+    pub(crate) fn on_loaded(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, from_disk: Option<&(Entry, Seen)>) {
+        let Self { gathers, queries, .. } = self;
+        let Some(gather) = gathers.get_mut(read_id.gather) else { return };
         let (level, noticed) = (gather.level, gather.noticed);
-        let Some(read) = gather.reads.get_mut(asker.index as usize) else { return };
+        let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return };
         if !matches!(read.progress, Progress::Loading) {
             return;
         }
         read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
-        let mut reader = Reader { shared: ctx.shared, topology: ctx.topology, now: ctx.now, noticed, asks, from_disk };
-        let next = reader.begin(asker, read, level, ctx.counters);
+        let mut reader =
+            Reader { shared: ctx.shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk };
+        let next = reader.begin(read_id, read, level, ctx.counters);
         let look_at = read.hedge_at;
-        self.wait_or_end(ctx, asker, next, look_at);
+        self.wait_or_end(ctx, read_id, next, look_at);
     }
 }

@@ -4,7 +4,7 @@
 //! leader settles it with a confirmation, and not the reader by writing back. So only one way changes a copy, with one
 //! fence. Must not know how messages are made, nor how a key's answers are weighed (`cluster::read`).
 
-mod asks;
+mod batches;
 mod compare;
 mod gather;
 mod hedging;
@@ -21,7 +21,7 @@ use memring_protocol::message::{Outcome, ReadResult, Refusal, Reply, Want};
 use memring_protocol::text::{Keys, Response, WatchKinds};
 use memring_protocol::version::Slot;
 
-use self::asks::Asks;
+use self::batches::QueryBatches;
 use self::compare::Comparing;
 pub(crate) use self::gather::{Found, KeyReads, Read};
 use self::gather::{Gather, Next, Progress, Reader};
@@ -31,7 +31,7 @@ use self::values::{reads_of, values_response};
 use super::runtime::context::Context;
 use super::runtime::loads::Waiter;
 use super::runtime::ops::{OpId, Ops};
-use super::runtime::purpose::Asker;
+use super::runtime::purpose::KeyReadId;
 use super::runtime::spare::Spare;
 use super::runtime::timers::Timer;
 use super::write::Target;
@@ -59,7 +59,7 @@ pub(crate) enum Shape<M> {
 /// The homes of a key differ, or may differ: its leader must make them agree.
 #[derive(Debug)]
 pub(crate) struct Disputed {
-    pub(crate) asker: Asker,
+    pub(crate) read_id: KeyReadId,
     pub(crate) target: Target,
     pub(crate) deadline: Mono,
 }
@@ -73,7 +73,7 @@ pub(crate) struct Reads<M> {
     gathers: Ops<Gather<M>>,
     comparisons: Ops<Comparing>,
     hedging: Hedging,
-    asks: Asks,
+    queries: QueryBatches,
     spare: Spare,
     pub(crate) disputed: VecDeque<Disputed>,
     pub(crate) ended: VecDeque<Ended<M>>,
@@ -85,7 +85,7 @@ impl<M> Reads<M> {
             gathers: Ops::new(Timer::Gather),
             comparisons: Ops::new(Timer::Compare),
             hedging: Hedging::new(),
-            asks: Asks::new(),
+            queries: QueryBatches::new(),
             spare: Spare::default(),
             disputed: VecDeque::new(),
             ended: VecDeque::new(),
@@ -146,10 +146,10 @@ impl<M> Reads<M> {
         let gather = self.new_gather(ctx, shape, reads, level, noticed);
         let id = self.gathers.insert(gather);
         let hedge_at = ctx.mono().after(self.hedging.after());
-        let Self { gathers, asks, .. } = self;
+        let Self { gathers, queries, .. } = self;
         let (shared, counters) = (ctx.shared, ctx.counters);
         let Some(gather) = gathers.get_mut(id) else { return };
-        let mut reader = Reader { shared, topology: ctx.topology, now: ctx.now, noticed, asks, from_disk: None };
+        let mut reader = Reader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
         let mut disputed = Vec::new();
         let mut load_room =
             if shared.store.has_disks() { LOADED_BYTES_MIN.max(shared.store.limit_bytes() / 8) } else { 0 };
@@ -157,20 +157,20 @@ impl<M> Reads<M> {
             if index % WARMED_MAX == 0 {
                 warm(&shared.store, gather.reads[index..].iter().map(|read| &read.key));
             }
-            let (asker, read) = (Asker { gather: id, index: index as u32 }, &mut gather.reads[index]);
+            let (read_id, read) = (KeyReadId { gather: id, index: index as u32 }, &mut gather.reads[index]);
             read.hedge_at = hedge_at;
             if load_room > 0
                 && let Some(away) = shared.store.away(ctx.now.cluster, &read.key)
-                && ctx.loads.start(away, &read.key, Waiter::Read(asker), ctx.effects)
+                && ctx.loads.start(away, &read.key, Waiter::Read(read_id), ctx.effects)
             {
                 (read.progress, load_room) = (Progress::Loading, load_room.saturating_sub(away.value_len()));
                 continue;
             }
-            match reader.begin(asker, read, level, counters) {
+            match reader.begin(read_id, read, level, counters) {
                 Next::Wait => {}
                 // While a key moves away from its only home, that home has answered. Its leader knows whether it still
                 // is one.
-                Next::Confirm => disputed.push(asker),
+                Next::Confirm => disputed.push(read_id),
                 Next::Done => gather.waiting -= 1,
                 Next::Unmet => {
                     gather.waiting -= 1;
@@ -185,8 +185,8 @@ impl<M> Reads<M> {
         gather.begun = Some(ctx.mono());
         self.hedging.on_begun(gather.waiting);
         self.gathers.set_timer(hedge_at, id, ctx);
-        for asker in disputed {
-            self.after_steps(ctx, asker, Next::Confirm);
+        for read_id in disputed {
+            self.after_steps(ctx, read_id, Next::Confirm);
         }
     }
 
@@ -217,78 +217,78 @@ impl<M> Reads<M> {
         if alone { ctx.shared.store.fetch(ctx.cluster(), &target.key, noticed) } else { None }
     }
 
-    pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, askers: &[Asker], from: Slot, reply: Reply) {
+    pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, read_ids: &[KeyReadId], from: Slot, reply: Reply) {
         match reply {
             Reply::Read(results)
-                if results.len() == askers.len()
+                if results.len() == read_ids.len()
                     && results.iter().any(|result| !matches!(result, ReadResult::Later)) =>
             {
-                for (asker, result) in askers.iter().zip(results) {
-                    self.on_read_result(ctx, *asker, from, result);
+                for (read_id, result) in read_ids.iter().zip(results) {
+                    self.on_read_result(ctx, *read_id, from, result);
                 }
             }
             _ => {
-                for asker in askers {
-                    self.on_lost(ctx, *asker, from);
+                for read_id in read_ids {
+                    self.on_lost(ctx, *read_id, from);
                 }
             }
         }
     }
 
-    pub(crate) fn on_lost(&mut self, ctx: &mut Context<'_>, asker: Asker, from: Slot) {
-        self.on_read_result(ctx, asker, from, ReadResult::Refused(Refusal::Busy));
+    pub(crate) fn on_lost(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, from: Slot) {
+        self.on_read_result(ctx, read_id, from, ReadResult::Refused(Refusal::Busy));
     }
 
-    fn on_read_result(&mut self, ctx: &mut Context<'_>, asker: Asker, from: Slot, result: ReadResult) {
-        let Self { gathers, asks, .. } = self;
+    fn on_read_result(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, from: Slot, result: ReadResult) {
+        let Self { gathers, queries, .. } = self;
         let shared = ctx.shared;
-        let Some(gather) = gathers.get_mut(asker.gather) else { return };
+        let Some(gather) = gathers.get_mut(read_id.gather) else { return };
         let noticed = gather.noticed;
-        let Some(read) = gather.reads.get_mut(asker.index as usize) else { return };
-        let Progress::Asking(op) = &mut read.progress else { return };
+        let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return };
+        let Progress::Querying(op) = &mut read.progress else { return };
         if result == ReadResult::Later {
             // Other keys' values filled the reply, or were nearer than its disk. So the home is not slow.
             gather.deadline = gather.deadline.max(ctx.mono().after(READ_TIMEOUT));
             read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
             let how = How { epoch: ctx.topology.epoch(), want: Want::Value, noticed };
-            return asks.push_again(from, how, asker, &read.key);
+            return queries.push_again(from, how, read_id, &read.key);
         }
         op.on_result(from, result);
-        let mut reader = Reader { shared, topology: ctx.topology, now: ctx.now, noticed, asks, from_disk: None };
-        let next = reader.go_on(asker, read);
+        let mut reader = Reader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
+        let next = reader.go_on(read_id, read);
         let look_at = read.hedge_at;
-        self.wait_or_end(ctx, asker, next, look_at);
+        self.wait_or_end(ctx, read_id, next, look_at);
     }
 
     #[inline(always)]
-    fn wait_or_end(&mut self, ctx: &mut Context<'_>, asker: Asker, next: Next, look_at: Mono) {
-        if matches!(next, Next::Wait) && self.gathers.wake_at(asker.gather).is_some_and(|at| at > look_at) {
-            self.gathers.set_timer(look_at, asker.gather, ctx);
+    fn wait_or_end(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, next: Next, look_at: Mono) {
+        if matches!(next, Next::Wait) && self.gathers.wake_at(read_id.gather).is_some_and(|at| at > look_at) {
+            self.gathers.set_timer(look_at, read_id.gather, ctx);
         }
-        self.after_steps(ctx, asker, next);
+        self.after_steps(ctx, read_id, next);
     }
 
-    fn after_steps(&mut self, ctx: &mut Context<'_>, asker: Asker, next: Next) {
+    fn after_steps(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, next: Next) {
         match next {
             Next::Wait => {}
-            Next::Done => self.end_read(ctx, asker.gather, false),
-            Next::Unmet => self.end_read(ctx, asker.gather, true),
+            Next::Done => self.end_read(ctx, read_id.gather, false),
+            Next::Unmet => self.end_read(ctx, read_id.gather, true),
             Next::Confirm => {
-                let Some(gather) = self.gathers.get(asker.gather) else { return };
+                let Some(gather) = self.gathers.get(read_id.gather) else { return };
                 // The keys of one request share their bytes. A written key lives longer and needs its own.
-                let key = key_of(gather.reads[asker.index as usize].key.as_bytes());
+                let key = key_of(gather.reads[read_id.index as usize].key.as_bytes());
                 let (target, deadline) =
                     (Target { key, level: gather.level, is_background: !gather.noticed }, gather.deadline);
                 ctx.counters.read_repairs.increment();
-                self.disputed.push_back(Disputed { asker, target, deadline });
+                self.disputed.push_back(Disputed { read_id, target, deadline });
             }
         }
     }
 
     /// The leader has made the homes agree, or could not.
-    pub(crate) fn on_confirmed(&mut self, ctx: &mut Context<'_>, asker: Asker, outcome: Option<Outcome>) {
-        let Some(gather) = self.gathers.get(asker.gather) else { return };
-        let before = match gather.reads.get(asker.index as usize).map(|read| &read.progress) {
+    pub(crate) fn on_confirmed(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, outcome: Option<Outcome>) {
+        let Some(gather) = self.gathers.get(read_id.gather) else { return };
+        let before = match gather.reads.get(read_id.index as usize).map(|read| &read.progress) {
             Some(Progress::Confirming(before)) => *before,
             _ => return,
         };
@@ -305,19 +305,19 @@ impl<M> Reads<M> {
             Some(_) => Ok(None),
             None => Err(()),
         };
-        self.set_result(ctx, asker, result);
+        self.set_result(ctx, read_id, result);
     }
 
     /// The result of a key that a write has read; `Err` when too few homes could answer.
-    pub(crate) fn set_result(&mut self, ctx: &mut Context<'_>, asker: Asker, result: Result<Found, ()>) {
-        let Some(gather) = self.gathers.get_mut(asker.gather) else { return };
-        let Some(read) = gather.reads.get_mut(asker.index as usize) else { return };
+    pub(crate) fn set_result(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, result: Result<Found, ()>) {
+        let Some(gather) = self.gathers.get_mut(read_id.gather) else { return };
+        let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return };
         if matches!(read.progress, Progress::Done(_)) {
             return;
         }
         let is_unmet = result.is_err();
         read.progress = Progress::Done(result.unwrap_or_default());
-        self.end_read(ctx, asker.gather, is_unmet);
+        self.end_read(ctx, read_id.gather, is_unmet);
     }
 
     /// One key has its result, or is unmet. After the last key the client gets its answer.

@@ -52,7 +52,7 @@ pub(crate) struct Call {
 #[derive(Debug)]
 struct Open {
     call: Call,
-    asked: Mono,
+    sent_at: Mono,
     moved: bool,
     is_large: bool,
 }
@@ -83,11 +83,11 @@ impl Calls {
             return Err(call);
         }
         if call.purpose.is_prompt() {
-            self.replies.on_asked(call.slot, now);
+            self.replies.on_sent(call.slot, now);
         } else if call.purpose.is_rerouted() {
             self.replies.on_relied_on(call.slot, now);
         }
-        let place = self.open.insert(Open { call, asked: now, moved: false, is_large: false });
+        let place = self.open.insert(Open { call, sent_at: now, moved: false, is_large: false });
         let id = RequestId(self.thread | u64::from(place.generation) << GENERATION_SHIFT | u64::from(place.index));
         let deadlines = self.deadlines.len();
         if deadlines == self.deadlines.capacity() && deadlines > DEADLINES_SWEPT_ABOVE + 2 * self.open.len() {
@@ -102,7 +102,7 @@ impl Calls {
         self.named(id).filter(|open| open.call.peer == from)?;
         let open = self.open.remove(place_of(id))?;
         if open.call.purpose.is_prompt() {
-            self.replies.on_answered(open.call.slot, open.asked, now, !open.is_large);
+            self.replies.on_answered(open.call.slot, open.sent_at, now, !open.is_large);
         }
         self.drop_answered();
         Some(open.call)
@@ -303,8 +303,8 @@ mod tests {
         assert_eq!(calls.overdue(look_at.after(LOOK_EVERY))[..], [of(1), of(2)], "each once");
         let given_up: Vec<Purpose> = calls.unheard(of(1).1).into_iter().map(|call| call.purpose).collect();
         assert!(matches!(given_up[..], [Purpose::Replicate(7), Purpose::Write(_)]), "{given_up:?}");
-        assert_eq!([1, 2].map(|number| peers.asked_since(of(number).0)), [Some(Mono(5_000)), Some(Mono(1_000))]);
-        assert_eq!((calls.lost(of(1).1).len(), peers.asked_since(of(1).0)), (2, None));
-        assert_eq!((calls.expired(Mono(9_000_000)).len(), peers.asked_since(of(2).0)), (3, None));
+        assert_eq!([1, 2].map(|number| peers.waiting_since(of(number).0)), [Some(Mono(5_000)), Some(Mono(1_000))]);
+        assert_eq!((calls.lost(of(1).1).len(), peers.waiting_since(of(1).0)), (2, None));
+        assert_eq!((calls.expired(Mono(9_000_000)).len(), peers.waiting_since(of(2).0)), (3, None));
     }
 }

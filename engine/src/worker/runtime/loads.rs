@@ -9,7 +9,7 @@ use memring_protocol::message::{ReadResult, RequestId};
 use memring_protocol::version::Slot;
 
 use super::ops::OpId;
-use super::purpose::{Asker, Missed};
+use super::purpose::{KeyReadId, Missed};
 use crate::effect::{Effect, LinkId};
 use crate::replica::How;
 use crate::store::DiskRead;
@@ -21,7 +21,7 @@ const WAITERS_MAX: usize = 16_384;
 #[derive(Clone, Debug)]
 pub(crate) enum Waiter {
     /// A client's read.
-    Read(Asker),
+    Read(KeyReadId),
     /// A write that depends on what is there.
     Order(OpId),
     /// A touch, for a home that lacks what was touched.

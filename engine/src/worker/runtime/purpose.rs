@@ -12,7 +12,7 @@ use crate::state::{Counter, Counters};
 #[derive(Clone, Debug)]
 pub(crate) enum Purpose {
     /// A batch of reads, in the order of the keys in the message.
-    Read(Askers),
+    Read(KeyReadIds),
     /// Many keys' versions.
     Compare(OpId),
     /// A look at one key, in this term.
@@ -47,13 +47,13 @@ pub(crate) struct Attempt {
 
 /// Who waits for an answer: one key of a gather.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Asker {
+pub(crate) struct KeyReadId {
     pub(crate) gather: OpId,
     pub(crate) index: u32,
 }
 
 /// In the order of the keys in a message.
-pub(crate) type Askers = SmallVec<[Asker; 3]>;
+pub(crate) type KeyReadIds = SmallVec<[KeyReadId; 3]>;
 
 /// Why a home gets an entry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

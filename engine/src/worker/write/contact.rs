@@ -18,24 +18,24 @@ use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
 
 /// A home that has not answered after this time is asked again: the question may be lost.
-const ASKED_AGAIN_AFTER: Duration = Duration::from_millis(50);
+const QUERY_RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// Orders that wait for contact, in order of arrival, and whom this thread has asked and when.
 #[derive(Debug, Default)]
 pub(super) struct Renewal {
     waiting: Vec<OpId>,
-    asked: Vec<(Slot, Mono)>,
+    queried: Vec<(Slot, Mono)>,
 }
 
 impl Orders {
     /// Lets an order wait for contact with its partition's homes, or refuses it if too few can answer.
     pub(super) fn await_touch(&mut self, ctx: &mut Context<'_>, partition: Partition, id: OpId) {
-        self.ask_for_touch(ctx, partition);
+        self.query_flush_state(ctx, partition);
         if !self.may_be_in_touch(ctx, partition) {
             return self.refuse(ctx, id, Refusal::Recovering);
         }
         let Some(order) = self.orders.get_mut(id) else { return };
-        let look_at = ctx.mono().after(ASKED_AGAIN_AFTER).min(order.deadline);
+        let look_at = ctx.mono().after(QUERY_RETRY_AFTER).min(order.deadline);
         if !matches!(order.stage, Stage::Touch) {
             order.stage = Stage::Touch;
             self.renewal.waiting.push(id);
@@ -44,17 +44,17 @@ impl Orders {
     }
 
     /// Asks the homes of a partition that this node is not in touch with.
-    fn ask_for_touch(&mut self, ctx: &mut Context<'_>, partition: Partition) {
+    fn query_flush_state(&mut self, ctx: &mut Context<'_>, partition: Partition) {
         let now = ctx.mono();
-        self.renewal.asked.retain(|(_, at)| now.since(*at) < ASKED_AGAIN_AFTER);
+        self.renewal.queried.retain(|(_, at)| now.since(*at) < QUERY_RETRY_AFTER);
         for replica in ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(partition)) {
             let is_known = Some(*replica) == ctx.topology.me() || ctx.shared.contact.is(now, *replica);
-            if is_known || self.renewal.has_asked(*replica) || !ctx.shared.can_answer(ctx.topology, *replica) {
+            if is_known || self.renewal.has_queried(*replica) || !ctx.shared.can_answer(ctx.topology, *replica) {
                 continue;
             }
             let nothing = Request::Fetch(FetchRequest { epoch: ctx.topology.epoch(), wants: Vec::new() });
             if ctx.call(*replica, Purpose::Contact(now), nothing) {
-                self.renewal.asked.push((*replica, now));
+                self.renewal.queried.push((*replica, now));
             }
         }
     }
@@ -64,14 +64,14 @@ impl Orders {
         let replicas = ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
         let counts = |replica: &&Slot| {
             let is_there = Some(**replica) == ctx.topology.me() || ctx.shared.contact.is(ctx.mono(), **replica);
-            is_there || self.renewal.has_asked(**replica)
+            is_there || self.renewal.has_queried(**replica)
         };
         replicas.iter().filter(counts).count() >= majority(replicas.len())
     }
 
     /// The flushes that a home knows, asked at `sent`; `None` if its answer is lost.
     pub(crate) fn on_touched(&mut self, ctx: &mut Context<'_>, from: Slot, sent: Mono, reply: Option<Reply>) {
-        self.renewal.asked.retain(|(slot, _)| *slot != from);
+        self.renewal.queried.retain(|(slot, _)| *slot != from);
         if let Some(Reply::Fetch(page)) = reply {
             ctx.shared.merge_flushes_of(&page);
             ctx.shared.contact.note(from, sent);
@@ -113,7 +113,7 @@ impl Renewal {
         self.waiting.is_empty()
     }
 
-    fn has_asked(&self, slot: Slot) -> bool {
-        self.asked.iter().any(|(asked, _)| *asked == slot)
+    fn has_queried(&self, slot: Slot) -> bool {
+        self.queried.iter().any(|(queried, _)| *queried == slot)
     }
 }

@@ -116,10 +116,10 @@ impl<P> Writes<P> {
             mutation,
             parent,
             copies,
-            copies_asked: copies_asked(level, copies),
+            copies_requested: copies_requested(level, copies),
             level,
             replicas: replicas as u8,
-            asked: None,
+            sent_to: None,
             tried: Slots::new(),
             named: None,
             not_found_at: 0,
@@ -155,11 +155,11 @@ impl<P> Writes<P> {
         write.named = None;
         let Some((slot, takeover)) = target else {
             write.tried.clear();
-            write.asked = None;
+            write.sent_to = None;
             self.writes.set_timer(ctx.mono().after(RETRY_AFTER), id, ctx);
             return;
         };
-        write.asked = Some(slot);
+        write.sent_to = Some(slot);
         write.attempt = write.attempt.wrapping_add(1);
         // Rounds follow the clock, so this covers all present terms. If it does not, the leader says so.
         let round = round_at(ctx.cluster()).max(write.above.round()) + ROUNDS_AHEAD;
@@ -171,7 +171,7 @@ impl<P> Writes<P> {
             epoch: ctx.topology.epoch(),
             key: write.key.clone(),
             mutation: write.mutation.clone(),
-            copies: write.copies_asked,
+            copies: write.copies_requested,
             takeover,
             above: write.above,
             is_background: write.is_background,
@@ -191,7 +191,7 @@ impl<P> Writes<P> {
     pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, attempt: Attempt, from: Slot, reply: WriteReply) {
         let id = attempt.write;
         let Some(write) = self.writes.get(id) else { return };
-        let awaited = write.asked == Some(from) && write.attempt == attempt.number;
+        let awaited = write.sent_to == Some(from) && write.attempt == attempt.number;
         if !awaited {
             return;
         }
@@ -216,7 +216,7 @@ impl<P> Writes<P> {
             WriteReply::Refused(refusal) => {
                 match refusal {
                     Refusal::Epoch(_) => {
-                        write.asked = None;
+                        write.sent_to = None;
                         self.writes.set_timer(ctx.mono().after(RETRY_AFTER), id, ctx);
                         return;
                     }
@@ -230,7 +230,7 @@ impl<P> Writes<P> {
             WriteReply::InDoubt { .. } if is_repeatable(&write.mutation) && write.doubts < DOUBTS_MAX => {
                 write.doubts += 1;
                 write.in_doubt = true;
-                write.asked = None;
+                write.sent_to = None;
                 self.writes.set_timer(ctx.mono().after(RETRY_AFTER), id, ctx);
             }
             WriteReply::InDoubt { acknowledged, needed } => {
@@ -244,7 +244,7 @@ impl<P> Writes<P> {
     fn on_redirect(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, holder: Slot) {
         let Some(write) = self.writes.get_mut(id) else { return };
         ctx.shared.standings.set_writer(write.key.partition(), holder);
-        write.asked = None;
+        write.sent_to = None;
         if ctx.shared.is_usable(ctx.topology, holder) && !write.tried.contains(&holder) {
             write.takeover = false;
             write.named = Some(holder);
@@ -259,7 +259,7 @@ impl<P> Writes<P> {
     fn on_later_term(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, ballot: Ballot) {
         let Some(write) = self.writes.get_mut(id) else { return };
         write.upto = write.upto.max(ballot);
-        write.asked = None;
+        write.sent_to = None;
         write.named = Some(from);
         self.attempt_again(ctx, id);
     }
@@ -280,7 +280,7 @@ impl<P> Writes<P> {
     pub(crate) fn on_lost(&mut self, ctx: &mut Context<'_>, attempt: Attempt, from: Slot, sent: bool) {
         let id = attempt.write;
         let Some(write) = self.writes.get_mut(id) else { return };
-        if write.asked != Some(from) || write.attempt != attempt.number {
+        if write.sent_to != Some(from) || write.attempt != attempt.number {
             return;
         }
         if sent && !is_repeatable(&write.mutation) {
@@ -294,14 +294,14 @@ impl<P> Writes<P> {
             write.above = write.upto;
         }
         write.takeover = true;
-        write.asked = None;
+        write.sent_to = None;
         write.tried.push(from);
         self.attempt(ctx, id);
     }
 
     pub(crate) fn on_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
-        match write.asked {
+        match write.sent_to {
             None => {
                 follow_replica_count(ctx, write);
                 self.attempt(ctx, id);
@@ -328,7 +328,7 @@ impl<P> Writes<P> {
     pub(crate) fn take_local_reply(&mut self, ctx: &mut Context<'_>) -> bool {
         let Some((attempt, reply)) = self.orders.local_replies.pop_front() else { return false };
         // By the slot that the node had then: it may have left the ring since.
-        if let Some(me) = self.writes.get(attempt.write).and_then(|write| write.asked) {
+        if let Some(me) = self.writes.get(attempt.write).and_then(|write| write.sent_to) {
             self.on_reply(ctx, attempt, me, reply);
         }
         true
@@ -337,7 +337,7 @@ impl<P> Writes<P> {
     /// A part of this attempt's request or answer has moved. Returns who waits for the write.
     pub(crate) fn moved(&mut self, ctx: &Context<'_>, attempt: Attempt, from: Slot) -> Option<&P> {
         let write = self.writes.get_mut(attempt.write)?;
-        if write.asked != Some(from) || write.attempt != attempt.number {
+        if write.sent_to != Some(from) || write.attempt != attempt.number {
             return None;
         }
         write.deadline = write.deadline.max(ctx.mono().after(WRITE_TIMEOUT));
@@ -359,11 +359,11 @@ fn follow_replica_count<P>(ctx: &Context<'_>, write: &mut Write<P>) {
     if replicas != 0 && replicas != usize::from(write.replicas) {
         write.replicas = replicas as u8;
         write.copies = ctx.shared.copies_wanted(ctx.topology, &write.key, write.level, &write.mutation);
-        write.copies_asked = copies_asked(write.level, write.copies);
+        write.copies_requested = copies_requested(write.level, write.copies);
     }
 }
 
 /// `all` means all homes at the moment of ordering, and in both placements while a member moves.
-fn copies_asked(level: Level, copies: usize) -> u8 {
+fn copies_requested(level: Level, copies: usize) -> u8 {
     if level == Level::All && copies > 1 { COPIES_ALL } else { copies.min(usize::from(COPIES_ALL) - 1) as u8 }
 }

@@ -47,11 +47,11 @@ pub(crate) struct Write<P> {
     pub(crate) parent: P,
     pub(super) copies: usize,
     /// The number of copies as the leader is told: see [`WriteRequest::copies`].
-    pub(super) copies_asked: u8,
+    pub(super) copies_requested: u8,
     /// The level and the number of replicas that `copies` follows from.
     pub(super) level: Level,
     pub(super) replicas: u8,
-    pub(crate) asked: Option<Slot>,
+    pub(crate) sent_to: Option<Slot>,
     /// Homes that could not take the write. They are asked again only when no other home is left.
     pub(super) tried: Slots,
     /// The home that another home named as the leader.

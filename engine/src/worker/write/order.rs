@@ -268,8 +268,9 @@ impl Orders {
         for slot in layout.replicas(key.partition()).iter().copied().filter(|slot| *slot != me) {
             let request =
                 Request::Read(ReadRequest { epoch, want: Want::Look(ballot), noticed: false, keys: vec![key.clone()] });
-            let asked = ctx.shared.can_answer(ctx.topology, slot) && ctx.call(slot, Purpose::Look(id, ballot), request);
-            if !asked {
+            let is_sent =
+                ctx.shared.can_answer(ctx.topology, slot) && ctx.call(slot, Purpose::Look(id, ballot), request);
+            if !is_sent {
                 self.on_look_reply(ctx, id, ballot, slot, None);
             }
         }

@@ -320,7 +320,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pace_lets_through_what_its_rate_says_however_often_it_is_asked() {
+    fn a_byte_budget_follows_its_rate_however_often_it_is_filled() {
         for (every_us, rate) in [(100, 50_000_000_u64), (1_000, 64 << 20), (50_000, 1 << 20), (7, 10_000)] {
             let (mut pace, mut sent) = (Pace::default(), 0_u64);
             let mut now = Mono(0);

@@ -77,9 +77,9 @@ impl Orders {
         ctx.timers.insert(ctx.mono().after(TAKEOVER_TIMEOUT), Timer::Takeover(partition, ballot));
         for slot in others {
             let prepare = ControlRequest::Prepare { epoch: ctx.topology.epoch(), proposals: vec![(partition, ballot)] };
-            let asked = ctx.shared.can_answer(ctx.topology, slot)
+            let is_sent = ctx.shared.can_answer(ctx.topology, slot)
                 && ctx.call(slot, Purpose::Prepare(partition, ballot), Request::Control(prepare));
-            if !asked {
+            if !is_sent {
                 self.on_promise(ctx, partition, ballot, slot, None);
             }
         }

@@ -34,8 +34,8 @@ impl<P> Writes<P> {
             return Some((slot, false));
         }
         let slot = replicas.iter().copied().filter(|slot| usable(*slot)).min_by_key(is_avoided).or_else(|| {
-            let may_ask = |slot: &Slot| ctx.shared.may_ask(ctx.topology, *slot) && !write.tried.contains(slot);
-            replicas.iter().copied().find(may_ask)
+            let may_query = |slot: &Slot| ctx.shared.may_query(ctx.topology, *slot) && !write.tried.contains(slot);
+            replicas.iter().copied().find(may_query)
         })?;
         Some((slot, holder.is_some_and(|holder| holder != slot)))
     }
@@ -49,7 +49,7 @@ impl<P> Writes<P> {
         write.not_found_at |= 1 << position;
         let others = replicas.iter().enumerate().filter(|(position, _)| write.not_found_at >> position & 1 == 0);
         let others = others.map(|(_, slot)| *slot).filter(|slot| ctx.shared.is_usable(ctx.topology, *slot));
-        (write.asked, write.named) = (None, others.min_by_key(|slot| Some(*slot) != ctx.topology.me()));
+        (write.sent_to, write.named) = (None, others.min_by_key(|slot| Some(*slot) != ctx.topology.me()));
         write.named.is_some()
     }
 }

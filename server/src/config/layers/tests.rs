@@ -124,7 +124,7 @@ fn client_options_are_applied() {
 }
 
 #[test]
-fn a_unix_socket_takes_the_place_of_ports_that_are_not_asked_for() {
+fn a_unix_socket_replaces_ports_that_are_not_given() {
     let socket = ("socket", "/run/m.sock");
     for (flags, tcp) in [
         (&[][..], true),

@@ -97,7 +97,7 @@ fn a_stale_value_is_served_as_such_until_it_is_stored() {
 }
 
 #[test]
-fn what_the_winner_stores_counts_only_for_what_it_was_asked_for() {
+fn what_the_winner_stores_counts_only_for_its_own_lease() {
     let winner = read(PLAIN, 1, 20, "WX", 20, 30);
     let fill = |token, older, outcome| (Action::StoreIf { number: 2, token, older, expires: false }, 40, 50, outcome);
     let done = Outcome::Done(Some(40));

@@ -62,7 +62,7 @@ fn a_vote_of_a_life_that_is_over_does_not_count() {
 }
 
 #[test]
-fn a_forgetful_voter_asks_all_but_a_minority_of_one_less() {
+fn a_restarted_voter_queries_all_but_a_minority_of_one_less() {
     let others = ["n2", "n3", "n4", "n5"].map(name);
     let remembers = |round| {
         let acceptor = Acceptor { promised: ballot(round), accepted: None };
@@ -99,7 +99,7 @@ fn a_voter_recovers_again_when_it_may_have_voted_further_on() {
         for other in ["n1", "n2"] {
             assert!(!votes(keeper, &first));
             let (accepted, lives) = (accepted.clone(), lives.clone());
-            let step = VoteStep::Memory { asked: 1, may_vote: true, promised: ballot(1), accepted, lives };
+            let step = VoteStep::Memory { generation: 1, may_vote: true, promised: ballot(1), accepted, lives };
             answers(keeper, SECOND, other, RingMessage::Vote { ring: first.ring_id, epoch: Epoch(1), step });
         }
         assert!(votes(keeper, &first));
@@ -136,9 +136,9 @@ fn only_the_smallest_name_in_sight_tries_to_found() {
         let mut out = Vec::new();
         keeper.on_members(Mono(SECOND), &visible(&[sees]), &mut out);
         keeper.on_timer(Mono(SECOND), &mut out);
-        let asks =
+        let is_proposal =
             |effect: &RingEffect| matches!(effect, RingEffect::Send { message: RingMessage::FoundProposal { .. }, .. });
-        assert_eq!(out.iter().any(asks), tries, "sees {sees}");
+        assert_eq!(out.iter().any(is_proposal), tries, "sees {sees}");
     }
 }
 
@@ -148,11 +148,11 @@ fn a_founder_drops_its_attempt_when_it_consents_to_another() {
     let mut out = Vec::new();
     keeper.on_members(Mono(SECOND), &visible(&["n6"]), &mut out);
     keeper.on_timer(Mono(SECOND), &mut out);
-    let asked = out.iter().find_map(|effect| match effect {
+    let requested = out.iter().find_map(|effect| match effect {
         RingEffect::Send { message: RingMessage::FoundProposal { ring, .. }, .. } => Some(*ring),
         _ => None,
     });
-    let (ring, share) = (asked.expect("n5 asks n6"), share(100));
+    let (ring, share) = (requested.expect("n5 asks n6"), share(100));
     let proposal = RingMessage::FoundProposal { cluster: "memring".to_owned(), ring: RingId(1) };
     assert_eq!(answers(&mut keeper, SECOND, "n3", proposal).len(), 1);
     answers(&mut keeper, SECOND, "n6", RingMessage::FoundConsent { ring, life: 1, share });

@@ -6,7 +6,7 @@ use super::sample::Stats;
 
 /// A question to one server.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Ask {
+pub(super) struct PollQuery {
     pub(super) about: About,
     pub(super) address: String,
 }
