@@ -115,15 +115,15 @@ impl Plan {
         }
         // Checked here, so that a wrong value is told once and not by every node.
         let config: Config = config::from_arguments(matches).map_err(|error| error.to_string())?;
-        if let Some(place) = config.listen.iter().find(|place| place.port.is_some()) {
-            return Err(format!("--listen {place}: memring cluster sets the port of each node (see --base-port)"));
+        if let Some(address) = config.listen.iter().find(|address| address.port.is_some()) {
+            return Err(format!("--listen {address}: memring cluster sets the port of each node (see --base-port)"));
         }
         let number = |name| matches.get_one::<u16>(name).copied().unwrap_or_default();
         let (nodes, base_port) = (number("nodes"), number("base-port"));
         if base_port.checked_add((nodes - 1) * PORT_STEP + 2).is_none() {
             return Err(format!("--base-port {base_port}: not enough ports above it for {nodes} nodes"));
         }
-        let listen: Vec<String> = config.listen.iter().map(|place| place.host.clone()).collect();
+        let listen: Vec<String> = config.listen.iter().map(|address| address.host.clone()).collect();
         let host = reachable(listen.first().map_or("127.0.0.1", String::as_str));
         let peer_listen = config.peer_host().to_owned();
         let peer_host = reachable(&peer_listen);

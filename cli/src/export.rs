@@ -13,11 +13,11 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 use serde_json::json;
 
 use crate::items::cache::Cache;
+use crate::items::checkpoint::beside;
 use crate::items::duplicates::Duplicates;
 use crate::items::item_file::ItemWriter;
 use crate::items::key_file::{KeyReader, KeyWriter, temporary_file};
 use crate::items::pace::Pace;
-use crate::items::place::beside;
 use crate::items::progress::Progress;
 use crate::items::retry::{Retry, Trouble};
 use crate::items::source::Source;

@@ -64,7 +64,7 @@ async fn list(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let has_header = !as_json && std::io::stdout().is_terminal();
     let mut written = if has_header { writeln!(out, "{}", row("SIZE", "TTL", "LAST ACCESS", "KEY")) } else { Ok(()) };
     let mut is_empty = true;
-    let mut peers: Vec<Peer<'_>> = (0..cache.places()).map(|place| Peer::of(&cache, place)).collect();
+    let mut peers: Vec<Peer<'_>> = (0..cache.origin_count()).map(|origin| Peer::of(&cache, origin)).collect();
     let mut print = |listed: &Listed| {
         is_empty = false;
         let now = u64::try_from(now_s() + ahead_s).unwrap_or_default();
@@ -110,9 +110,9 @@ fn is_match(pattern: &[u8], key: &[u8]) -> bool {
 /// The keys that a get would hit.
 async fn hits<'a>(entries: &'a [Entry], peers: &mut [Peer<'_>]) -> Result<Vec<&'a Listed>, String> {
     let mut hits = Vec::new();
-    for batch in entries.chunk_by(|a, b| a.place == b.place).flat_map(|entries| entries.chunks(BATCH_KEYS)) {
+    for batch in entries.chunk_by(|a, b| a.origin == b.origin).flat_map(|entries| entries.chunks(BATCH_KEYS)) {
         let keys: Vec<_> = batch.iter().map(|entry| &entry.listed.key).collect();
-        let exist = peers[batch[0].place].exist(&keys).await?;
+        let exist = peers[batch[0].origin].exist(&keys).await?;
         hits.extend(batch.iter().zip(exist).filter(|(_, exists)| *exists).map(|(entry, _)| &entry.listed));
     }
     Ok(hits)

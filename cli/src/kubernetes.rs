@@ -127,7 +127,7 @@ impl StatefulSet {
 
     /// Whether it is to have a pod of this number. Numbers begin with `spec.ordinals.start`, which may be raised later.
     pub(crate) fn wants(&self, ordinal: u32) -> bool {
-        ordinal.checked_sub(self.spec.ordinals.start).is_some_and(|place| place < self.replicas())
+        ordinal.checked_sub(self.spec.ordinals.start).is_some_and(|index| index < self.replicas())
     }
 }
 

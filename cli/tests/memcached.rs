@@ -217,7 +217,7 @@ fn root_changes_to_the_user_between_reading_keys_and_creating_files() {
 }
 
 #[test]
-fn root_never_serves_in_place_of_the_user() {
+fn root_never_serves_instead_of_the_user() {
     if !can_change_user() {
         return eprintln!("skipped: needs root and setpriv");
     }

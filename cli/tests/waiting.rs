@@ -39,14 +39,15 @@ fn what_is_wrong_with_a_join_address_is_logged() {
         ),
         (&no_name, "--expect=2", format!("cannot resolve {no_name} (")),
     ];
-    let nodes = cases.map(|(place, more, message)| (Node::start(&["--name", "n1", "--join", place, more]), message));
+    let nodes =
+        cases.map(|(address, more, message)| (Node::start(&["--name", "n1", "--join", address, more]), message));
     for (node, message) in &nodes {
         until_logged(node, message);
     }
 }
 
 #[test]
-fn a_node_whose_places_are_all_itself_says_so() {
+fn a_node_whose_join_addresses_are_all_itself_says_so() {
     let port = unused_port().to_string();
     let node = Node::start_at(&port, &["--expect", "2", "--join", &format!("127.0.0.1:{port}")]);
     until_logged(&node, "--join names only this node");

@@ -202,8 +202,8 @@ fn meta_value(flags: &[u8], value: &[u8]) -> Option<Value> {
 /// The answer to `mg key v c N R`. An item that was made to keep the place is empty, and somebody has won it.
 fn leased(flags: &[u8], value: &[u8]) -> Option<Leased> {
     let [won, lost] = [b'W', b'Z'].map(|letter| meta_fact(flags, letter).is_some());
-    let is_place = value.is_empty() && (won || lost);
-    let value = (!is_place).then(|| Bytes::copy_from_slice(value));
+    let is_placeholder = value.is_empty() && (won || lost);
+    let value = (!is_placeholder).then(|| Bytes::copy_from_slice(value));
     Some(Leased { value, won, cas: parsed(meta_fact(flags, b'c')?)? })
 }
 

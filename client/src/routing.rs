@@ -35,7 +35,7 @@ pub(crate) struct Route {
 impl Route {
     /// The order for `key`, for a client in `zone`, which may be empty.
     pub(crate) fn of(topology: &Topology, zone: &str, key: &[u8], purpose: Purpose) -> Self {
-        let (mut replicas, rotation) = topology.placed(key);
+        let (mut replicas, rotation) = topology.locate(key);
         if replicas.len() > 1 {
             let is_far = |server: &Server| purpose == Purpose::Read && !zone.is_empty() && server.zone != zone;
             // The sort is stable and keeps the ring's order among equal homes.
@@ -154,8 +154,8 @@ mod tests {
                 way[..replicas.len()].iter().filter(|replica| replicas.contains(replica)).count(),
                 replicas.len()
             );
-            if let Some(place) = way[..replicas.len()].iter().position(|replica| *replica == 0) {
-                assert_eq!(place, replicas.len() - 1, "{way:?}");
+            if let Some(index) = way[..replicas.len()].iter().position(|replica| *replica == 0) {
+                assert_eq!(index, replicas.len() - 1, "{way:?}");
             }
         }
     }

@@ -211,7 +211,7 @@ async fn plain_memcached_servers_have_keys_of_their_own() {
         }));
 
         let victim = servers.remove(0);
-        let lost: Vec<usize> = (0..100).filter(|&place| victim.has(&keys[place])).collect();
+        let lost: Vec<usize> = (0..100).filter(|&index| victim.has(&keys[index])).collect();
         victim.kill().await;
         let error = client.get_many(&keys).await.unwrap_err();
         assert_eq!(error.unread, lost, "only the keys of the dead server are not known");
@@ -219,7 +219,7 @@ async fn plain_memcached_servers_have_keys_of_their_own() {
         let error = client.set(&keys[lost[0]], "x", 0, 0).await.unwrap_err();
         assert!(!error.may_have_been_applied(), "{error:?}");
 
-        client.delete(&keys[(lost[0] + 1..).find(|place| !lost.contains(place)).unwrap()]).await.unwrap();
+        client.delete(&keys[(lost[0] + 1..).find(|index| !lost.contains(index)).unwrap()]).await.unwrap();
         assert!(client.flush_all(None).await.is_err(), "one of the servers was not told");
     }
 }

@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
 use memring_protocol::frame::{
     Batch, Ends, FrameError, HEADER_BYTES, InPlace, PREAMBLE_BYTES_MAX, Streams, Taken, WIRE_VERSION, decode,
-    decode_preamble, encode_preamble, encode_whole, read_in_place,
+    decode_borrowed, decode_preamble, encode_preamble, encode_whole,
 };
 use memring_protocol::message::{Message, Request};
 
@@ -15,7 +15,7 @@ fuzz_target!(|bytes: &[u8]| {
     check_preamble(bytes);
     check_stream(bytes);
     check_fragments(bytes);
-    check_in_place(bytes);
+    check_borrowed(bytes);
     // Once more with a header that gets past the length and the version, so that most inputs reach a body.
     if bytes.len() >= HEADER_BYTES {
         let mut framed = bytes.to_vec();
@@ -24,7 +24,7 @@ fuzz_target!(|bytes: &[u8]| {
         check_preamble(&framed);
         check_stream(&framed);
         check_fragments(&framed);
-        check_in_place(&framed);
+        check_borrowed(&framed);
     }
 });
 
@@ -86,8 +86,8 @@ fn check_stream(bytes: &[u8]) {
 }
 
 /// What is read in place is what is decoded, or acknowledgements that come back.
-fn check_in_place(bytes: &[u8]) {
-    match read_in_place(bytes) {
+fn check_borrowed(bytes: &[u8]) {
+    match decode_borrowed(bytes) {
         Ok(Some((InPlace::Replicate(id, view), frame_len))) => {
             let message = Message::Request(id, Request::Replicate(view.to_replicate()));
             assert_eq!(decode(&mut BytesMut::from(&bytes[..frame_len])), Ok(Some(message)));
@@ -105,7 +105,7 @@ fn check_in_place(bytes: &[u8]) {
             assert!(again.len() <= frame_len + HEADER_BYTES, "a batch grew");
             let (mut rest, mut back) = (&again[..], Vec::new());
             while !rest.is_empty() {
-                let Ok(Some((InPlace::Acknowledgements(words), len))) = read_in_place(rest) else {
+                let Ok(Some((InPlace::Acknowledgements(words), len))) = decode_borrowed(rest) else {
                     panic!("not a batch")
                 };
                 back.extend(words);

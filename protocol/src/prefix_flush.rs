@@ -263,8 +263,8 @@ mod tests {
         let words = ["a", "aa", "aab", "ab", "aba", "abb", "b", "ba", "c"];
         // Each digit in base 3 gives one word no flush, an early one or a late one.
         for choice in 0..3_u64.pow(7) {
-            let stamp = |place: usize| choice / 3_u64.pow(place as u32) % 3;
-            let mut flushes: Vec<_> = words.iter().enumerate().map(|(place, word)| (*word, stamp(place))).collect();
+            let stamp = |index: usize| choice / 3_u64.pow(index as u32) % 3;
+            let mut flushes: Vec<_> = words.iter().enumerate().map(|(index, word)| (*word, stamp(index))).collect();
             let merged = table(&flushes);
             for (key, written) in words.iter().flat_map(|key| [(key, 1), (key, 2), (key, 3)]) {
                 let is_flushed = flushes.iter().any(|(prefix, stamp)| key.starts_with(prefix) && written <= *stamp);

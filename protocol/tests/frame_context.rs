@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use memring_protocol::frame::{
-    FrameError, HEADER_BYTES, Streams, Taken, TraceContext, encode, put_context, read_in_place,
+    FrameError, HEADER_BYTES, Streams, Taken, TraceContext, decode_borrowed, encode, put_context,
 };
 use memring_protocol::message::{ControlRequest, Message, Request, RequestId};
 
@@ -17,7 +17,7 @@ fn a_context_comes_before_its_request_from_any_split() {
     encode(&request, &mut wire).expect("it fits");
     for split in 0..frame_len {
         let (mut streams, mut input) = (Streams::default(), BytesMut::from(&wire[..split]));
-        assert!(matches!(read_in_place(&input), Ok(None)));
+        assert!(matches!(decode_borrowed(&input), Ok(None)));
         assert_eq!(streams.take(&mut input), Ok(None), "{split}");
         input.extend_from_slice(&wire[split..]);
         assert_eq!(streams.take(&mut input), Ok(Some(Taken::Context(RequestId(3), CONTEXT))));

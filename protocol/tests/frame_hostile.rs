@@ -5,8 +5,8 @@
 
 use bytes::{BufMut, BytesMut};
 use memring_protocol::frame::{
-    Batch, Ends, HEADER_BYTES, InPlace, PREAMBLE_BYTES_MAX, Preamble, Streams, Taken, WIRE_VERSION, decode,
-    decode_preamble, encode, encode_preamble, encode_whole, read_in_place,
+    Batch, BorrowedMessage, Ends, HEADER_BYTES, PREAMBLE_BYTES_MAX, Preamble, Streams, Taken, WIRE_VERSION, decode,
+    decode_borrowed, decode_preamble, encode, encode_preamble, encode_whole,
 };
 use memring_protocol::limits::{FRAME_BYTES_MAX, MESSAGE_BYTES_MAX};
 use memring_protocol::message::{Message, Request};
@@ -38,7 +38,7 @@ fn hostile_frames_never_panic_and_never_become_what_could_not_be_sent() {
         };
         decoded += u64::from(check_hostile(&bytes));
         check_hostile_streams(&bytes);
-        check_hostile_in_place(&bytes);
+        check_hostile_borrowed(&bytes);
         check_hostile_preamble(&bytes);
     }
     // A loop whose frames are all refused at the header would prove little.
@@ -76,25 +76,27 @@ fn expiry_format(frame: &[u8]) -> Ends {
 }
 
 /// What is read in place is what is decoded, or acknowledgements that could have been sent.
-fn check_hostile_in_place(bytes: &[u8]) {
-    match read_in_place(bytes) {
-        Ok(Some((InPlace::Replicate(id, view), frame_len))) => {
+fn check_hostile_borrowed(bytes: &[u8]) {
+    match decode_borrowed(bytes) {
+        Ok(Some((BorrowedMessage::Replicate(id, view), frame_len))) => {
             let message = Message::Request(id, Request::Replicate(view.to_replicate()));
             assert_eq!(decode(&mut BytesMut::from(&bytes[..frame_len])), Ok(Some(message)));
         }
-        Ok(Some((InPlace::Compare(id, view), frame_len))) => {
+        Ok(Some((BorrowedMessage::Compare(id, view), frame_len))) => {
             assert_eq!(view.holdings().count(), view.len());
             let message = Message::Request(id, Request::Compare(view.to_request()));
             assert_eq!(decode(&mut BytesMut::from(&bytes[..frame_len])), Ok(Some(message)));
         }
-        Ok(Some((InPlace::Acknowledgements(read), frame_len))) => {
+        Ok(Some((BorrowedMessage::Acknowledgements(read), frame_len))) => {
             let (mut batch, mut again) = (Batch::default(), BytesMut::new());
             for (id, acknowledgement) in read.clone() {
                 batch.push(id, acknowledgement, &mut again);
             }
             batch.end(&mut again);
             assert!(again.len() <= frame_len, "a batch grew");
-            let Ok(Some((InPlace::Acknowledgements(back), _))) = read_in_place(&again) else { panic!("not a batch") };
+            let Ok(Some((BorrowedMessage::Acknowledgements(back), _))) = decode_borrowed(&again) else {
+                panic!("not a batch")
+            };
             assert!(back.eq(read) && frame_len <= bytes.len());
         }
         Ok(None) => {}

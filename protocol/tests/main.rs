@@ -8,11 +8,11 @@ mod seeded;
 mod text_stream;
 
 mod binary;
+mod frame_borrowed;
 mod frame_context;
 mod frame_fragments;
 mod frame_golden;
 mod frame_hostile;
-mod frame_in_place;
 mod frame_properties;
 mod text_answers;
 mod text_grammar;

@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn one_address_cannot_take_the_places_of_others() {
+    fn one_address_cannot_take_the_connections_of_others() {
         let connections = Arc::new(Connections::limited(2));
         let admit = |from: &str| {
             let end = |text: &str| Endpoint::Tcp(text.parse().expect("an address"));

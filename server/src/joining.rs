@@ -78,7 +78,7 @@ pub(crate) struct Joining {
 }
 
 /// What a name stands for now.
-struct Place {
+struct ResolvedTarget {
     target: JoinTarget,
     addresses: Result<Vec<SocketAddr>, String>,
 }
@@ -112,11 +112,11 @@ impl Joining {
 
     pub(crate) async fn run(self) {
         loop {
-            let places = self.look_up().await;
-            self.hand_over(&places);
+            let targets = self.look_up().await;
+            self.hand_over(&targets);
             tokio::time::sleep(ANSWER_TIME).await;
             if self.shared.waiting().is_some() {
-                self.find_out(&places).await;
+                self.find_out(&targets).await;
             }
             let mut waited = ALONE;
             tokio::time::sleep(ALONE - ANSWER_TIME).await;
@@ -127,27 +127,27 @@ impl Joining {
         }
     }
 
-    async fn look_up(&self) -> Vec<Place> {
-        let mut places = Vec::new();
+    async fn look_up(&self) -> Vec<ResolvedTarget> {
+        let mut targets = Vec::new();
         for target in &self.targets {
             let addresses = look_up(target, self.port).await.map_err(|error| error.to_string());
             if let (Err(error), None) = (&addresses, self.shared.waiting()) {
                 tracing::warn!(%target, %error, "cannot resolve the name of a node to join");
             }
-            places.push(Place { target: target.clone(), addresses });
+            targets.push(ResolvedTarget { target: target.clone(), addresses });
         }
-        places
+        targets
     }
 
-    fn hand_over(&self, places: &[Place]) {
+    fn hand_over(&self, targets: &[ResolvedTarget]) {
         let mut list = JoinList { addresses: Vec::new(), is_complete: true, digest: self.digest };
-        for place in places {
-            let found = place.addresses.as_deref().unwrap_or_default();
+        for resolved in targets {
+            let found = resolved.addresses.as_deref().unwrap_or_default();
             let (usable, unusable): (Vec<SocketAddr>, Vec<SocketAddr>) =
                 found.iter().partition(|address| self.unreachable_from_here(**address).is_none());
             // localhost often has an address of the other family too, which is no other node.
             list.is_complete &= !usable.is_empty() && unusable.iter().all(|address| address.ip().is_loopback());
-            let kind = place.target.kind(&usable);
+            let kind = resolved.target.kind(&usable);
             list.addresses.extend(usable.into_iter().map(|address| (address, kind)));
         }
         tracing::debug!(addresses = ?list.addresses, "joining");
@@ -162,7 +162,7 @@ impl Joining {
     }
 
     /// Asks the places why nobody there is heard of, and tells it.
-    async fn find_out(&self, places: &[Place]) {
+    async fn find_out(&self, targets: &[ResolvedTarget]) {
         let now = self.thread.clock.now().mono;
         if self.logged_at.get().is_some_and(|logged| now.since(logged) < LOG_INTERVAL - ANSWER_TIME) {
             return;
@@ -170,8 +170,8 @@ impl Joining {
         self.logged_at.set(Some(now));
         let mut findings = Vec::new();
         let mut are_all_own = true;
-        for place in places {
-            let finding = self.judge(place).await;
+        for resolved in targets {
+            let finding = self.judge(resolved).await;
             are_all_own &= matches!(finding, Finding::Own);
             if let Finding::Wrong(why) = finding {
                 findings.push(why);
@@ -191,9 +191,9 @@ impl Joining {
         }
     }
 
-    async fn judge(&self, place: &Place) -> Finding {
-        let target = &place.target;
-        let addresses = match &place.addresses {
+    async fn judge(&self, resolved: &ResolvedTarget) -> Finding {
+        let target = &resolved.target;
+        let addresses = match &resolved.addresses {
             Ok(addresses) => addresses,
             Err(error) => return Finding::Wrong(format!("cannot resolve {target} ({error})")),
         };

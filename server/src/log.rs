@@ -29,7 +29,7 @@ pub(crate) const UNLIMITED: &str = "memring_server::operator";
 const WINDOW: Duration = Duration::from_secs(10);
 
 /// What has been logged in this window. As many places as the code has.
-static PLACES: Places = Places(Mutex::new(BTreeMap::new()));
+static CALLSITES: Callsites = Callsites(Mutex::new(BTreeMap::new()));
 
 /// Lines left out since the start.
 static LEFT_OUT: AtomicU64 = AtomicU64::new(0);
@@ -56,7 +56,7 @@ pub(crate) fn start(config: &Config) {
     let recent = tracing_subscriber::fmt::layer().with_writer((|| Recent).with_max_level(Level::INFO));
     let bounded = tracing_subscriber::registry()
         .with(level)
-        .with(Bounded(&PLACES))
+        .with(Bounded(&CALLSITES))
         .with(recent.with_ansi(false).with_target(false));
     let started = match config.log_format {
         LogFormat::Text => {
@@ -72,7 +72,7 @@ pub(crate) fn start(config: &Config) {
 pub(crate) async fn report_suppressed() {
     loop {
         tokio::time::sleep(WINDOW).await;
-        for (place, Logged { lines, first_suppressed }) in PLACES.begin_window() {
+        for (place, Logged { lines, first_suppressed }) in CALLSITES.begin_window() {
             let (lines, seconds) = (lines - LINES_A_WINDOW, WINDOW.as_secs());
             tracing::warn!(
                 place,
@@ -114,7 +114,7 @@ pub(crate) fn left_out() -> u64 {
 
 /// Lines of this window, by the place in the code where they come from.
 #[derive(Debug)]
-struct Places(Mutex<BTreeMap<(&'static str, u32), Logged>>);
+struct Callsites(Mutex<BTreeMap<(&'static str, u32), Logged>>);
 
 /// What one place has tried to log in a window.
 #[derive(Debug, Default)]
@@ -123,11 +123,11 @@ struct Logged {
     first_suppressed: String,
 }
 
-impl Places {
+impl Callsites {
     /// Whether this line is logged.
     fn admit(&self, event: &Event<'_>) -> bool {
-        let mut places = self.0.lock();
-        let logged = places.entry(place_of(event.metadata())).or_default();
+        let mut callsites = self.0.lock();
+        let logged = callsites.entry(callsite_of(event.metadata())).or_default();
         logged.lines += 1;
         if logged.lines == LINES_A_WINDOW + 1 {
             logged.first_suppressed = text_of(event);
@@ -137,8 +137,8 @@ impl Places {
 
     /// The places that had lines left out in the window that ends.
     fn begin_window(&self) -> Vec<(String, Logged)> {
-        let places = std::mem::take(&mut *self.0.lock());
-        let over = places.into_iter().filter(|(_, logged)| logged.lines > LINES_A_WINDOW);
+        let callsites = std::mem::take(&mut *self.0.lock());
+        let over = callsites.into_iter().filter(|(_, logged)| logged.lines > LINES_A_WINDOW);
         over.map(|((file, line), logged)| (format!("{file}:{line}"), logged)).collect()
     }
 }
@@ -158,7 +158,7 @@ fn text_of(event: &Event<'_>) -> String {
 }
 
 /// Lets lines pass while there are few of them.
-struct Bounded(&'static Places);
+struct Bounded(&'static Callsites);
 
 impl<S: Subscriber> Layer<S> for Bounded {
     fn event_enabled(&self, event: &Event<'_>, _context: Context<'_, S>) -> bool {
@@ -174,7 +174,7 @@ fn is_unlimited(metadata: &Metadata<'_>) -> bool {
     *metadata.level() > Level::INFO || metadata.target() == UNLIMITED
 }
 
-fn place_of(metadata: &Metadata<'static>) -> (&'static str, u32) {
+fn callsite_of(metadata: &Metadata<'static>) -> (&'static str, u32) {
     (metadata.file().unwrap_or(metadata.target()), metadata.line().unwrap_or(0))
 }
 
@@ -201,11 +201,11 @@ mod tests {
 
     #[test]
     fn a_storm_of_one_message_is_bounded_and_reported() {
-        static PLACES: Places = Places(Mutex::new(BTreeMap::new()));
+        static CALLSITES: Callsites = Callsites(Mutex::new(BTreeMap::new()));
         let written = Written::default();
         let writer = written.clone();
         let lines = tracing_subscriber::fmt::layer().with_writer(move || writer.clone()).with_ansi(false);
-        let subscriber = tracing_subscriber::registry().with(LevelFilter::DEBUG).with(Bounded(&PLACES)).with(lines);
+        let subscriber = tracing_subscriber::registry().with(LevelFilter::DEBUG).with(Bounded(&CALLSITES)).with(lines);
         let count = |word: &str| String::from_utf8_lossy(&written.0.lock()).matches(word).count() as u64;
         let before = left_out();
         tracing::subscriber::with_default(subscriber, || {
@@ -219,7 +219,7 @@ mod tests {
             tracing::warn!("other");
             assert_eq!((count("storm"), count("asked for"), count("other")), (LINES_A_WINDOW, LINES_A_WINDOW + 7, 1));
             assert!(left_out() >= before + 7);
-            let suppressed = PLACES.begin_window();
+            let suppressed = CALLSITES.begin_window();
             assert_eq!(suppressed.len(), 1);
             assert!(
                 suppressed[0].0.contains("log.rs:") && suppressed[0].1.lines == LINES_A_WINDOW + 7,
@@ -228,7 +228,7 @@ mod tests {
             assert_eq!(suppressed[0].1.first_suppressed, "storm peer=1");
             storm(1);
             assert_eq!(count("storm"), LINES_A_WINDOW + 1, "a new window");
-            assert!(PLACES.begin_window().is_empty());
+            assert!(CALLSITES.begin_window().is_empty());
         });
     }
 }

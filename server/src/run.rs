@@ -162,7 +162,7 @@ async fn run(
         return Ok(());
     }
     let (clients, peers) = sockets::open(sockets.clients, sockets.peers, config.repeated.backlog)?;
-    hello::say_hello(config, process.shared.settings(), &clients, sockets.places);
+    hello::say_hello(config, process.shared.settings(), &clients, sockets.local_addresses);
     let traces = Traces::start(config, &process.context, clock);
     let (workers, handles) = start_workers(&process, config.io, traces.as_ref())?;
     let disk = dir.as_ref().map(HintDisk::start).transpose();

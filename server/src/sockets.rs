@@ -36,7 +36,7 @@ pub(crate) struct Sockets {
     pub(crate) gossip: GossipSocket,
     pub(crate) admin: TcpListener,
     /// Where peers and admin are.
-    pub(crate) places: [SocketAddr; 2],
+    pub(crate) local_addresses: [SocketAddr; 2],
     pub(crate) at: Whereabouts,
 }
 
@@ -178,8 +178,8 @@ pub(crate) async fn bind(config: &Config) -> Result<Sockets, String> {
     // Nobody is told of the others: whoever is told of a port asks there for whole keys.
     let whole = clients.iter().filter(|client| client.has_whole_keys());
     let advertised_addresses: Vec<SocketAddr> = whole.filter_map(ClientSocket::tcp_address).collect();
-    let places = [peers.address, admin.address];
-    let [peer_port, admin_port] = places.map(|place| place.port());
+    let local_addresses = [peers.address, admin.address];
+    let [peer_port, admin_port] = local_addresses.map(|address| address.port());
     let admin = admin.listen(BACKLOG)?;
     let gossip = GossipSocket::bind(peers.address).await;
     let gossip = gossip.map_err(|error| cannot_listen(peers.address, "peer-port, UDP", &error))?;
@@ -195,7 +195,7 @@ pub(crate) async fn bind(config: &Config) -> Result<Sockets, String> {
         let socket = bind_path(path, config.socket_mode);
         clients.push(socket.map_err(|why| format!("cannot listen on --socket {path}: {why}"))?);
     }
-    Ok(Sockets { clients, peers, gossip, admin, places, at })
+    Ok(Sockets { clients, peers, gossip, admin, local_addresses, at })
 }
 
 /// Opens what clients and peers come to; `backlog` clients may wait to be accepted.
@@ -209,16 +209,16 @@ pub(crate) fn open(
 }
 
 async fn bind_for_clients(config: &Config, binder: &mut Binder) -> Result<Vec<ClientSocket>, String> {
-    let mut places = Vec::new();
-    for place in &config.listen {
-        let found = all_addresses(place, config.port).await.map_err(|why| format!("--listen {place}: {why}"))?;
-        places.push((place, found));
+    let mut resolved = Vec::new();
+    for entry in &config.listen {
+        let found = all_addresses(entry, config.port).await.map_err(|why| format!("--listen {entry}: {why}"))?;
+        resolved.push((entry, found));
     }
     let all: Vec<Wanted<'_>> =
-        places.iter().flat_map(|(place, found)| found.iter().map(|&address| Wanted { address, place })).collect();
+        resolved.iter().flat_map(|(entry, found)| found.iter().map(|&address| Wanted { address, entry })).collect();
     let (mut sockets, mut index) = (Vec::new(), 0);
-    for (place, found) in &places {
-        let (bound_before, flag) = (sockets.len(), format!("listen {place}"));
+    for (entry, found) in &resolved {
+        let (bound_before, flag) = (sockets.len(), format!("listen {entry}"));
         let mut missing = None;
         for &address in found {
             let needs_socket = overlap::needs_socket(&all, index)?;
@@ -226,12 +226,12 @@ async fn bind_for_clients(config: &Config, binder: &mut Binder) -> Result<Vec<Cl
             if !needs_socket {
                 continue;
             }
-            match binder.bind(address, overlap::is_only_v6(Wanted { address, place }, &all), &flag) {
+            match binder.bind(address, overlap::is_only_v6(Wanted { address, entry }, &all), &flag) {
                 Ok(bound) => {
-                    let prefix = Some(place.prefix.as_bytes().into()).filter(|prefix: &KeyPrefix| !prefix.is_empty());
+                    let prefix = Some(entry.prefix.as_bytes().into()).filter(|prefix: &KeyPrefix| !prefix.is_empty());
                     sockets.push(ClientSocket::Tcp(BoundTcp {
-                        tls: place.tls,
-                        protocol: place.protocol,
+                        tls: entry.tls,
+                        protocol: entry.protocol,
                         prefix,
                         ..bound
                     }));
@@ -311,8 +311,8 @@ fn as_here(ip: IpAddr) -> IpAddr {
     if is_missing { Ipv4Addr::UNSPECIFIED.into() } else { ip }
 }
 
-async fn all_addresses(place: &ListenAddress, port: u16) -> Result<Vec<SocketAddr>, String> {
-    let found = lookup_host((place.host.as_str(), place.port.unwrap_or(port))).await;
+async fn all_addresses(entry: &ListenAddress, port: u16) -> Result<Vec<SocketAddr>, String> {
+    let found = lookup_host((entry.host.as_str(), entry.port.unwrap_or(port))).await;
     let mut addresses = Vec::new();
     for mut address in found.map_err(|error| error.to_string())? {
         // This keeps the interface of a link-local address.
@@ -332,14 +332,14 @@ mod tests {
     fn an_address_is_listened_on_once_however_often_it_is_named() {
         crate::threads::runtime().expect("a runtime").block_on(async {
             let free = std::net::TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port");
-            let place = |host: &str| ListenAddress {
+            let entry = |host: &str| ListenAddress {
                 host: host.to_owned(),
                 port: Some(free.port()),
                 tls: ListenTls::AsOthers,
                 protocol: None,
                 prefix: String::new(),
             };
-            let listen = ["127.0.0.1", "::ffff:127.0.0.1", "127.0.0.1"].map(place).to_vec();
+            let listen = ["127.0.0.1", "::ffff:127.0.0.1", "127.0.0.1"].map(entry).to_vec();
             let sockets = bind_for_clients(&Config { listen, ..Config::default() }, &mut Binder::default())
                 .await
                 .expect("it is free");

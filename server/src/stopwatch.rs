@@ -439,17 +439,17 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_has_a_place_of_its_own() {
-        let mut places: Vec<u16> = Vec::new();
+    fn every_series_has_an_index_of_its_own() {
+        let mut indexes: Vec<u16> = Vec::new();
         let (flush, level) = (Command::FlushAll { exptime: None, quiet: false }, None);
         for (command, level) in [(command(), Some(Level::One)), (flush, level)] {
             let label = CommandLabel::of(&command, level).expect("it is timed");
             for outcome in [Outcome::Hit, Outcome::Miss, Outcome::Error, Outcome::Refused, Outcome::Unmet] {
-                places.push(label.kind(outcome).0);
+                indexes.push(label.kind(outcome).0);
             }
         }
-        places.sort_unstable();
-        places.dedup();
-        assert_eq!((places.len(), usize::from(places[9])), (10, KINDS - 1));
+        indexes.sort_unstable();
+        indexes.dedup();
+        assert_eq!((indexes.len(), usize::from(indexes[9])), (10, KINDS - 1));
     }
 }

@@ -13,7 +13,7 @@ use memring_server::config::{Accounts, AuthFile, Config, ListenAddress, ListenTl
 
 use crate::node::{Client, OneNode, free_port, pause, until};
 
-fn place(host: &str, port: Option<u16>) -> ListenAddress {
+fn listen_address(host: &str, port: Option<u16>) -> ListenAddress {
     ListenAddress { host: host.to_owned(), port, tls: ListenTls::AsOthers, protocol: None, prefix: String::new() }
 }
 
@@ -59,12 +59,16 @@ fn there_may_be_no_tcp_for_clients() {
 }
 
 #[test]
-fn a_node_listens_in_several_places() {
+fn a_node_listens_on_several_addresses() {
     let (second, third) = (free_port(), free_port());
-    let mut listen = vec![place("127.0.0.1", None), place("127.0.0.1", Some(second)), place("localhost", Some(third))];
+    let mut listen = vec![
+        listen_address("127.0.0.1", None),
+        listen_address("127.0.0.1", Some(second)),
+        listen_address("localhost", Some(third)),
+    ];
     let has_ipv6 = has_ipv6("a_node_listens_in_several_places");
     if has_ipv6 {
-        listen.push(place("::1", None));
+        listen.push(listen_address("::1", None));
     }
     let node = OneNode::start(Config { listen, ..Config::default() });
     node.connect().check("set a 0 0 1\r\nx\r\n", "STORED\r\n");
@@ -81,7 +85,7 @@ fn every_address_of_both_kinds_can_be_listened_on() {
     if !has_ipv6("every_address_of_both_kinds_can_be_listened_on") {
         return;
     }
-    let listen = vec![place("::", None), place("0.0.0.0", None)];
+    let listen = vec![listen_address("::", None), listen_address("0.0.0.0", None)];
     let config = Config { listen, peer_listen: Some("127.0.0.1".to_owned()), ..Config::default() };
     let node = OneNode::start(config);
     for host in ["127.0.0.1", "::1"] {

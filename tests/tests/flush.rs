@@ -357,7 +357,7 @@ fn a_paced_flush_takes_its_time_and_survives_restarts_of_every_node() {
 
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
-fn flush_all_takes_the_place_of_a_paced_flush() {
+fn flush_all_replaces_a_paced_flush() {
     for seed in seeds(10) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         write_keys(&mut cluster, &ALL, "old");

@@ -3,7 +3,7 @@
 use std::os::fd::RawFd;
 
 use crate::buffers::Piece;
-use crate::writes::Place;
+use crate::writes::WriteSlice;
 
 /// A socket.
 #[derive(Default)]
@@ -19,7 +19,7 @@ pub(crate) struct End {
     pub(crate) has_ended: bool,
     pub(crate) error: Option<i32>,
     /// The write that the kernel has not taken.
-    pub(crate) write: Option<Place>,
+    pub(crate) write: Option<WriteSlice>,
     /// The owner wants to know when it has.
     pub(crate) wants_write: bool,
     /// The kernel is to tell when the owner can read, and when it can write.

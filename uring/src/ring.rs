@@ -14,7 +14,7 @@ use io_uring::{EnterFlags, IoUring, cqueue, opcode, squeue};
 
 use crate::buffers::{BUFFERS, Buffers, GROUP};
 use crate::end::{End, Receive};
-use crate::writes::{Place, Writes};
+use crate::writes::{WriteSlice, Writes};
 use crate::{Happened, Written};
 
 /// Requests that one system call takes; more need another.
@@ -46,7 +46,7 @@ pub struct Ring {
     ends: Vec<End>,
     writes: Writes,
     /// Writes of sockets that are gone, until the kernel has let go of their bytes.
-    left: BTreeMap<u64, Place>,
+    left: BTreeMap<u64, WriteSlice>,
     /// Requests that the queue had no room for, although it was submitted.
     waiting: VecDeque<squeue::Entry>,
     /// Names of the receives that found no buffer, oldest first. Those of closed sockets are skipped.
@@ -114,8 +114,8 @@ impl Ring {
         let is_receiving = matches!(end.receive, Receive::Armed | Receive::Retried);
         let in_flight = [is_receiving, end.write.is_some(), end.awaits_readable, end.awaits_writable];
         names.into_iter().zip(in_flight).filter(|(_, in_flight)| *in_flight).for_each(|(name, _)| self.cancel(name));
-        if let Some(place) = end.write {
-            self.left.insert(names[1], place);
+        if let Some(slice) = end.write {
+            self.left.insert(names[1], slice);
         }
         // The kernel must know what is meant before the descriptor is another's. If it cannot be told now, the next wait fails too.
         let _ = self.io.submit();
@@ -192,10 +192,10 @@ impl Ring {
             end.wants_write = true;
             return Written::Later;
         }
-        let place = if bytes.len() > WRITE_BYTES_MAX { None } else { self.writes.begin(bytes) };
-        let Some(place) = place else { return Written::Declined };
-        end.write = Some(place);
-        let (bytes, fd) = (self.writes.bytes(place), Fd(end.fd));
+        let slice = if bytes.len() > WRITE_BYTES_MAX { None } else { self.writes.begin(bytes) };
+        let Some(slice) = slice else { return Written::Declined };
+        end.write = Some(slice);
+        let (bytes, fd) = (self.writes.bytes(slice), Fd(end.fd));
         let send = opcode::Send::new(fd, bytes.as_ptr(), bytes.len() as u32);
         let send = send.flags(libc::MSG_WAITALL | libc::MSG_NOSIGNAL).build();
         self.push(send, self.name(SEND, index));
@@ -330,11 +330,11 @@ impl Ring {
         let index = (name >> 32) as usize;
         if self.name(SEND, index) != name {
             let left = self.left.remove(&name);
-            left.into_iter().for_each(|place| self.writes.end(place));
+            left.into_iter().for_each(|slice| self.writes.end(slice));
             return None;
         }
         let end = &mut self.ends[index];
-        end.write.take().into_iter().for_each(|place| self.writes.end(place));
+        end.write.take().into_iter().for_each(|slice| self.writes.end(slice));
         if result < 0 {
             end.error = Some(-result);
             return Some(Happened::Readable(index));

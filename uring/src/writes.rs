@@ -11,7 +11,7 @@ const BLOCKS_MAX: usize = 64;
 
 /// Where a write's bytes are.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct WriteSlice {
     block: u32,
     start: u32,
     len: u32,
@@ -35,7 +35,7 @@ pub(crate) struct Writes {
 
 impl Writes {
     /// Copies the bytes of a write; `None` if there is no room, or they are too many for that.
-    pub(crate) fn begin(&mut self, bytes: &[u8]) -> Option<Place> {
+    pub(crate) fn begin(&mut self, bytes: &[u8]) -> Option<WriteSlice> {
         let fits = |block: &Block| block.bytes.capacity() - block.bytes.len() >= bytes.len();
         if !self.blocks.get(self.current).is_some_and(fits) {
             self.current = match self.blocks.iter().position(fits) {
@@ -51,17 +51,17 @@ impl Writes {
         let start = block.bytes.len() as u32;
         block.bytes.extend_from_slice(bytes);
         block.open += 1;
-        Some(Place { block: self.current as u32, start, len: bytes.len() as u32 })
+        Some(WriteSlice { block: self.current as u32, start, len: bytes.len() as u32 })
     }
 
     /// The bytes of a write.
-    pub(crate) fn bytes(&self, place: Place) -> &[u8] {
-        &self.blocks[place.block as usize].bytes[place.start as usize..][..place.len as usize]
+    pub(crate) fn bytes(&self, slice: WriteSlice) -> &[u8] {
+        &self.blocks[slice.block as usize].bytes[slice.start as usize..][..slice.len as usize]
     }
 
     /// The kernel has taken them, or never will.
-    pub(crate) fn end(&mut self, place: Place) {
-        let block = &mut self.blocks[place.block as usize];
+    pub(crate) fn end(&mut self, slice: WriteSlice) {
+        let block = &mut self.blocks[slice.block as usize];
         block.open -= 1;
         if block.open == 0 {
             block.bytes.clear();

@@ -57,8 +57,8 @@ fn run() -> Result<(), Failure> {
     let mut rates = vec![Vec::new(); 1 + pools.len()];
     for round in 0..rounds {
         rates[0].push(runtime.block_on(rate_of_ours(&ours))?);
-        for (place, client) in theirs.iter().enumerate() {
-            rates[place + 1].push(rate_of_theirs(client)?);
+        for (index, client) in theirs.iter().enumerate() {
+            rates[index + 1].push(rate_of_theirs(client)?);
         }
         eprintln!("round {} of {rounds}", round + 1);
     }

@@ -49,10 +49,10 @@ pub(crate) fn run(case: &str, times: usize) -> bool {
         "alone-mget" => (100, (0..KEYS / MANY).map(|round| get(round * MANY, MANY)).collect()),
         _ => return false,
     };
-    let mut place = Place::founded();
-    (0..KEYS).for_each(|number| place.write(&set(number, bytes)));
+    let mut lone = LoneNode::founded();
+    (0..KEYS).for_each(|number| lone.write(&set(number, bytes)));
     for request in requests.iter().cycle().take(times) {
-        place.answer(request.as_bytes());
+        lone.answer(request.as_bytes());
     }
     true
 }
@@ -68,12 +68,12 @@ fn key(number: usize) -> String {
 }
 
 /// A node of a ring of one.
-struct Place {
+struct LoneNode {
     node: Node,
     out: BytesMut,
 }
 
-impl Place {
+impl LoneNode {
     fn founded() -> Self {
         let name = NodeName::new("n1").expect("a legal name");
         let settings = Settings { replicas: 1, memory_limit_bytes: 64 << 20, ..Settings::alone(name) };

@@ -15,7 +15,7 @@ use memring_engine::report::cluster_view;
 use memring_engine::state::{Settings, Shared};
 use memring_engine::worker::Node;
 use memring_protocol::entry::UnixMillis;
-use memring_protocol::frame::{self, InPlace, read_in_place};
+use memring_protocol::frame::{self, BorrowedMessage, decode_borrowed};
 use memring_protocol::message::{Message, Reply, Request};
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{Command, Response};
@@ -165,7 +165,7 @@ impl Ring {
         let link = LinkId(COORDINATOR as u64);
         loop {
             let (node, frames) = (&mut self.machines[peer].node, &mut self.there[peer]);
-            if let Ok(Some((InPlace::Compare(id, compare), frame_len))) = read_in_place(frames) {
+            if let Ok(Some((BorrowedMessage::Compare(id, compare), frame_len))) = decode_borrowed(frames) {
                 let header = (compare.epoch, compare.noticed);
                 node.on_peer_compare(self.now, link, id, header, compare.holdings(), &mut self.answers);
                 frames.advance(frame_len);

@@ -15,7 +15,7 @@ use memring_engine::state::{Settings, Shared};
 use memring_engine::worker::Node;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::frame::{
-    Batch, Ends, InPlace, Streams, Taken, encode_in_pieces, encode_replicate, read_in_place,
+    Batch, BorrowedMessage, Ends, Streams, Taken, decode_borrowed, encode_in_pieces, encode_replicate,
 };
 use memring_protocol::message::Message;
 use memring_protocol::ring::NodeName;
@@ -33,7 +33,7 @@ const FOUNDED_BY: Mono = Mono(120_000_000);
 /// What a link holds before it grows: more than what is said at once here.
 const LINK_BYTES: usize = 1 << 20;
 
-struct Place {
+struct BenchNode {
     shared: Arc<Shared>,
     control: Control,
     worker: Node,
@@ -49,7 +49,7 @@ struct Way {
 
 /// The ring.
 pub(crate) struct Ring {
-    places: Vec<Place>,
+    nodes: Vec<BenchNode>,
     now: Now,
     /// `requests[from][to]`, over the link that `from` dialled; `replies[from][to]`, over the one that `to` dialled.
     requests: [[Way; NODES]; NODES],
@@ -88,15 +88,15 @@ fn settings(node: usize) -> Settings {
 impl Ring {
     /// A ring whose nodes are all synced.
     pub(crate) fn founded() -> Self {
-        let place = |node| {
+        let new_node = |node| {
             let shared = Shared::new(settings(node));
-            Place { control: Control::new(Arc::clone(&shared)), worker: Node::new(Arc::clone(&shared), 0), shared }
+            BenchNode { control: Control::new(Arc::clone(&shared)), worker: Node::new(Arc::clone(&shared), 0), shared }
         };
         let way =
             || Way { bytes: BytesMut::with_capacity(LINK_BYTES), streams: Streams::default(), batch: Batch::default() };
         let ways = || std::array::from_fn(|_| std::array::from_fn(|_| way()));
         let mut ring = Self {
-            places: (0..NODES).map(place).collect(),
+            nodes: (0..NODES).map(new_node).collect(),
             now: Now { mono: Mono(0), cluster: NOW },
             requests: ways(),
             replies: ways(),
@@ -112,15 +112,15 @@ impl Ring {
         let addresses: Vec<SocketAddr> = (0..NODES).map(address).collect();
         let mut effects = Vec::new();
         for node in 0..NODES {
-            self.places[node].control.join(self.now, &addresses, &mut effects);
+            self.nodes[node].control.join(self.now, &addresses, &mut effects);
             self.perform_controls(node, &mut effects);
         }
-        while !self.places.iter().all(|place| place.shared.is_synced()) {
+        while !self.nodes.iter().all(|new_node| new_node.shared.is_synced()) {
             assert!(self.now.mono < FOUNDED_BY, "three nodes that hear each other found a ring");
             self.now.mono = self.now.mono.after(Duration::from_millis(10));
             self.now.cluster.0 += 10;
             for node in 0..NODES {
-                self.places[node].control.on_timer(self.now, &mut effects);
+                self.nodes[node].control.on_timer(self.now, &mut effects);
                 self.perform_controls(node, &mut effects);
             }
         }
@@ -134,18 +134,18 @@ impl Ring {
                 Effect::Send(peer, Message::Request(id, request)) => {
                     let to = node_at(peer);
                     let link = LinkId(from as u64);
-                    self.places[to].control.on_peer_request(self.now, link, id, request, effects);
+                    self.nodes[to].control.on_peer_request(self.now, link, id, request, effects);
                     to
                 }
                 Effect::Answer(link, Message::Reply(id, reply)) => {
                     let to = link.0 as usize;
-                    self.places[to].control.on_peer_reply(self.now, address(from), id, reply, effects);
+                    self.nodes[to].control.on_peer_reply(self.now, address(from), id, reply, effects);
                     to
                 }
                 Effect::Time(_) => continue,
                 Effect::Packet(peer, bytes) => {
                     let to = node_at(peer);
-                    self.places[to].control.on_packet(self.now, address(from), &bytes, effects);
+                    self.nodes[to].control.on_packet(self.now, address(from), &bytes, effects);
                     to
                 }
                 other => panic!("not a control thread's: {other:?}"),
@@ -158,7 +158,7 @@ impl Ring {
     pub(crate) fn request(&mut self, node: usize, command: &Command<'_>) {
         self.requested += 1;
         let ticket = Ticket { connection: 1, sequence: self.requested };
-        self.places[node].worker.on_request(self.now, ticket, command, &mut self.effects);
+        self.nodes[node].worker.on_request(self.now, ticket, command, &mut self.effects);
         self.perform(node);
     }
 
@@ -181,13 +181,13 @@ impl Ring {
     /// What `from` has asked `to`, as the link's task hands it over; false if there was nothing.
     pub(crate) fn hear_requests(&mut self, from: usize, to: usize) -> bool {
         let (link, now) = (LinkId(from as u64), self.now);
-        let (way, worker) = (&mut self.requests[from][to], &mut self.places[to].worker);
+        let (way, worker) = (&mut self.requests[from][to], &mut self.nodes[to].worker);
         if way.bytes.is_empty() {
             return false;
         }
         loop {
-            if let Some((read, frame_len)) = read_in_place(&way.bytes).expect("a frame") {
-                let InPlace::Replicate(id, replicate) = read else { panic!("not a request: {read:?}") };
+            if let Some((read, frame_len)) = decode_borrowed(&way.bytes).expect("a frame") {
+                let BorrowedMessage::Replicate(id, replicate) = read else { panic!("not a request: {read:?}") };
                 worker.on_peer_replicate(now, link, id, &replicate, &mut self.effects);
                 way.bytes.advance(frame_len);
                 continue;
@@ -207,13 +207,13 @@ impl Ring {
     /// What `from` has answered `to`.
     pub(crate) fn hear_replies(&mut self, from: usize, to: usize) -> bool {
         let now = self.now;
-        let (way, worker) = (&mut self.replies[from][to], &mut self.places[to].worker);
+        let (way, worker) = (&mut self.replies[from][to], &mut self.nodes[to].worker);
         if way.bytes.is_empty() {
             return false;
         }
         loop {
-            if let Some((read, frame_len)) = read_in_place(&way.bytes).expect("a frame") {
-                let InPlace::Acknowledgements(said) = read else { panic!("not a reply: {read:?}") };
+            if let Some((read, frame_len)) = decode_borrowed(&way.bytes).expect("a frame") {
+                let BorrowedMessage::Acknowledgements(said) = read else { panic!("not a reply: {read:?}") };
                 worker.on_peer_acknowledgements(now, address(from), said, &mut self.effects);
                 way.bytes.advance(frame_len);
                 continue;

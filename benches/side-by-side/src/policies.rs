@@ -83,7 +83,7 @@ impl Policy for Lru {
 
 /// Where S3-FIFO has a key.
 #[derive(Clone, Copy, PartialEq)]
-enum Place {
+enum Location {
     Nowhere,
     Small,
     Main,
@@ -93,7 +93,7 @@ enum Place {
 /// What S3-FIFO knows of a key.
 #[derive(Clone, Copy)]
 struct Known {
-    place: Place,
+    location: Location,
     /// Uses since the key came to its queue; stops at 3, which is two bits.
     uses: u8,
     bytes: u32,
@@ -143,7 +143,7 @@ struct Ghosts {
 
 impl S3Fifo {
     pub(crate) fn new(keys: u32, capacity_bytes: u64) -> Self {
-        let known = vec![Known { place: Place::Nowhere, uses: 0, bytes: 0, ghost: 0 }; keys as usize];
+        let known = vec![Known { location: Location::Nowhere, uses: 0, bytes: 0, ghost: 0 }; keys as usize];
         Self { capacity_bytes, known, small: Queue::default(), main: Queue::default(), ghosts: Ghosts::default() }
     }
 
@@ -155,11 +155,11 @@ impl S3Fifo {
         let Some(key) = self.small.pop(&self.known) else { return };
         let known = &mut self.known[key as usize];
         if std::mem::take(&mut known.uses) > 1 {
-            known.place = Place::Main;
+            known.location = Location::Main;
             self.main.push(key, known.bytes);
             return;
         }
-        known.place = Place::Ghost;
+        known.location = Location::Ghost;
         known.ghost = self.ghosts.made;
         self.ghosts.queue.push_back((key, self.ghosts.made));
         self.ghosts.made += 1;
@@ -171,8 +171,8 @@ impl S3Fifo {
         while self.ghosts.bytes > self.capacity_bytes - self.small_bytes_max() {
             let Some((key, ghost)) = self.ghosts.queue.pop_front() else { return };
             let known = &mut self.known[key as usize];
-            if known.place == Place::Ghost && known.ghost == ghost {
-                known.place = Place::Nowhere;
+            if known.location == Location::Ghost && known.ghost == ghost {
+                known.location = Location::Nowhere;
                 self.ghosts.bytes -= u64::from(known.bytes);
             }
         }
@@ -182,7 +182,7 @@ impl S3Fifo {
         while let Some(key) = self.main.pop(&self.known) {
             let known = &mut self.known[key as usize];
             if known.uses == 0 {
-                known.place = Place::Nowhere;
+                known.location = Location::Nowhere;
                 return;
             }
             known.uses -= 1;
@@ -194,7 +194,7 @@ impl S3Fifo {
 impl Policy for S3Fifo {
     fn get(&mut self, key: u32) -> bool {
         let known = &mut self.known[key as usize];
-        let is_held = matches!(known.place, Place::Small | Place::Main);
+        let is_held = matches!(known.location, Location::Small | Location::Main);
         if is_held {
             known.uses = (known.uses + 1).min(3);
         }
@@ -203,11 +203,14 @@ impl Policy for S3Fifo {
 
     fn set(&mut self, key: u32, bytes: u32) {
         let known = &mut self.known[key as usize];
-        assert!(bytes > 0 && !matches!(known.place, Place::Small | Place::Main), "key {key} is held already, or empty");
+        assert!(
+            bytes > 0 && !matches!(known.location, Location::Small | Location::Main),
+            "key {key} is held already, or empty"
+        );
         // Before room is made, which may forget the ghost.
-        let was_ghost = known.place == Place::Ghost;
+        let was_ghost = known.location == Location::Ghost;
         if was_ghost {
-            known.place = Place::Nowhere;
+            known.location = Location::Nowhere;
             self.ghosts.bytes -= u64::from(known.bytes);
         }
         while self.small.bytes + self.main.bytes + u64::from(bytes) > self.capacity_bytes {
@@ -217,10 +220,11 @@ impl Policy for S3Fifo {
                 self.evict_from_main();
             }
         }
-        let (place, queue) = if was_ghost { (Place::Main, &mut self.main) } else { (Place::Small, &mut self.small) };
+        let (location, queue) =
+            if was_ghost { (Location::Main, &mut self.main) } else { (Location::Small, &mut self.small) };
         queue.push(key, bytes);
         let known = &mut self.known[key as usize];
-        (known.place, known.uses, known.bytes) = (place, 0, bytes);
+        (known.location, known.uses, known.bytes) = (location, 0, bytes);
     }
 }
 
@@ -279,7 +283,7 @@ impl Policy for Belady {
 
 #[cfg(test)]
 mod tests {
-    use super::{Belady, Lru, Place, Policy, S3Fifo};
+    use super::{Belady, Location, Lru, Policy, S3Fifo};
 
     /// Reads the key through the policy; every item is of ten bytes.
     fn read(policy: &mut impl Policy, key: u32) -> bool {
@@ -315,18 +319,18 @@ mod tests {
         (0..2).for_each(|_| assert!(policy.get(0)));
         assert!(policy.get(1));
         (10..12).for_each(|key| assert!(!read(&mut policy, key)));
-        assert!(policy.known[0].place == Place::Main, "used twice");
-        assert!(policy.known[1].place == Place::Ghost, "used once");
-        assert!(policy.known[2].place == Place::Ghost, "not used");
+        assert!(policy.known[0].location == Location::Main, "used twice");
+        assert!(policy.known[1].location == Location::Ghost, "used once");
+        assert!(policy.known[2].location == Location::Ghost, "not used");
     }
 
     #[test]
     fn a_ghost_that_comes_back_goes_to_main_and_a_scan_does_not_drive_it_out() {
         let mut policy = S3Fifo::new(100, 100);
         (0..11).for_each(|key| assert!(!read(&mut policy, key)));
-        assert!(policy.known[0].place == Place::Ghost);
+        assert!(policy.known[0].location == Location::Ghost);
         assert!(!read(&mut policy, 0), "a ghost has no value");
-        assert!(policy.known[0].place == Place::Main);
+        assert!(policy.known[0].location == Location::Main);
         (20..99).for_each(|key| assert!(!read(&mut policy, key)));
         assert!(policy.get(0), "main keeps what a scan does not use");
     }
@@ -335,7 +339,7 @@ mod tests {
     fn ghosts_are_forgotten_when_they_stand_for_more_than_main_may_hold() {
         let mut policy = S3Fifo::new(1000, 100);
         (0..1000).for_each(|key| assert!(!read(&mut policy, key)));
-        let ghosts: Vec<usize> = (0..1000).filter(|key| policy.known[*key].place == Place::Ghost).collect();
+        let ghosts: Vec<usize> = (0..1000).filter(|key| policy.known[*key].location == Location::Ghost).collect();
         assert_eq!((ghosts.len(), policy.ghosts.bytes), (9, 90));
         assert_eq!(ghosts, (981..990).collect::<Vec<_>>(), "the latest ones that left small");
     }
@@ -350,7 +354,7 @@ mod tests {
         (30..40).for_each(|key| assert!(!read(&mut policy, key)));
         (30..32).for_each(|key| assert!(!read(&mut policy, key), "ghosts: main takes small's room, then gives up one"));
         assert!(policy.get(0));
-        assert!(policy.known[1].place == Place::Nowhere);
+        assert!(policy.known[1].location == Location::Nowhere);
     }
 
     #[test]
@@ -364,7 +368,7 @@ mod tests {
             if !policy.get(key) {
                 policy.set(key, 1 + key % 60);
             }
-            let held = policy.known.iter().filter(|known| matches!(known.place, Place::Small | Place::Main));
+            let held = policy.known.iter().filter(|known| matches!(known.location, Location::Small | Location::Main));
             let bytes: u64 = held.map(|known| u64::from(known.bytes)).sum();
             assert_eq!(bytes, policy.small.bytes + policy.main.bytes);
             assert!(bytes <= 1000);

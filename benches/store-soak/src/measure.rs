@@ -60,13 +60,13 @@ pub(crate) struct Calls {
 
 impl Calls {
     pub(crate) fn new(name: &'static str) -> Self {
-        let counts = vec![0; place(u64::MAX) + 1];
+        let counts = vec![0; bucket(u64::MAX) + 1];
         Self { name, counts, calls: 0, longest: Duration::ZERO, slowest: Vec::new(), work_max: 0 }
     }
 
     /// Takes in a call and the items that it evicted and moved.
     pub(crate) fn add(&mut self, took: Duration, timeout: &mut CpuWait, evicted: u64, moved: u64) {
-        self.counts[place(took.as_nanos() as u64)] += 1;
+        self.counts[bucket(took.as_nanos() as u64)] += 1;
         self.calls += 1;
         self.longest = self.longest.max(took);
         self.work_max = self.work_max.max(evicted + moved);
@@ -160,7 +160,7 @@ pub(crate) fn median(mut figures: Vec<f64>) -> f64 {
     figures[figures.len() / 2]
 }
 
-fn place(nanos: u64) -> usize {
+fn bucket(nanos: u64) -> usize {
     if nanos < PARTS {
         return nanos as usize;
     }
@@ -169,13 +169,13 @@ fn place(nanos: u64) -> usize {
 }
 
 /// The last nanosecond of a place.
-fn end_of(place: usize) -> u64 {
-    let place = place as u64;
-    if place < PARTS {
-        return place;
+fn end_of(bucket: usize) -> u64 {
+    let bucket = bucket as u64;
+    if bucket < PARTS {
+        return bucket;
     }
-    let shift = place / PARTS - 1;
-    (((place % PARTS) + PARTS + 1) << shift) - 1
+    let shift = bucket / PARTS - 1;
+    (((bucket % PARTS) + PARTS + 1) << shift) - 1
 }
 
 #[cfg(test)]
@@ -183,10 +183,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_of_durations_follow_one_another_and_hold_what_they_say() {
+    fn buckets_of_durations_follow_one_another_and_hold_what_they_say() {
         for at in 0..1000 {
             let end = end_of(at);
-            assert_eq!((place(end), place(end + 1)), (at, at + 1), "{end} ns");
+            assert_eq!((bucket(end), bucket(end + 1)), (at, at + 1), "{end} ns");
         }
     }
 

@@ -208,14 +208,14 @@ impl Driver {
         while arrivals.due() <= now && self.orders.budget > 0 && !self.orders.timeline.is_over(arrivals.due()) {
             let due = arrivals.due();
             let count = self.connections.len();
-            let places = (0..count).map(|step| (self.next_connection + step) % count);
-            match places.clone().find(|&at| self.connections[at].has_room()) {
+            let candidates = (0..count).map(|step| (self.next_connection + step) % count);
+            match candidates.clone().find(|&at| self.connections[at].has_room()) {
                 _ if is_too_late => self.recorder.failed(ErrorKind::Unsent, due),
                 Some(at) => {
                     self.connections[at].enqueue(due, now);
                     self.next_connection = (at + 1) % count;
                 }
-                None if places.clone().any(|at| self.connections[at].is_up()) => break,
+                None if candidates.clone().any(|at| self.connections[at].is_up()) => break,
                 None => self.recorder.failed(ErrorKind::Unsent, due),
             }
             self.spend(due);

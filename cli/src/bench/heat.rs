@@ -86,15 +86,15 @@ impl Heat {
 
     /// The counts of a column: nearly always of the last one.
     fn column(&mut self, at: u32) -> &mut Column {
-        let place = match self.columns.last() {
+        let index = match self.columns.last() {
             Some((last, _)) if *last == at => Ok(self.columns.len() - 1),
             _ => self.columns.binary_search_by_key(&at, |(number, _)| *number),
         };
-        let place = place.unwrap_or_else(|place| {
-            self.columns.insert(place, (at, Box::new([0; ROWS])));
-            place
+        let index = index.unwrap_or_else(|index| {
+            self.columns.insert(index, (at, Box::new([0; ROWS])));
+            index
         });
-        &mut self.columns[place].1
+        &mut self.columns[index].1
     }
 
     /// Two columns become one.

@@ -112,9 +112,9 @@ impl Zipf {
     fn rank(&self, random: &mut Random) -> u64 {
         loop {
             let area = self.area_to + random.unit() * (self.area_from - self.area_to);
-            let place = hat_inverse(area, self.exponent);
-            let rank = (place + 0.5).floor().clamp(1.0, self.count);
-            if rank - place <= self.squeeze || area >= hat(rank + 0.5, self.exponent) - density(rank, self.exponent) {
+            let x = hat_inverse(area, self.exponent);
+            let rank = (x + 0.5).floor().clamp(1.0, self.count);
+            if rank - x <= self.squeeze || area >= hat(rank + 0.5, self.exponent) - density(rank, self.exponent) {
                 return rank as u64;
             }
         }
@@ -122,13 +122,13 @@ impl Zipf {
 }
 
 /// h(x) = x^-s.
-fn density(place: f64, exponent: f64) -> f64 {
-    (-exponent * place.ln()).exp()
+fn density(x: f64, exponent: f64) -> f64 {
+    (-exponent * x.ln()).exp()
 }
 
 /// H(x), an integral of h: (x^(1-s) - 1) / (1 - s), or ln x where s is 1.
-fn hat(place: f64, exponent: f64) -> f64 {
-    let log = place.ln();
+fn hat(x: f64, exponent: f64) -> f64 {
+    let log = x.ln();
     let power = (1.0 - exponent) * log;
     // expm1(t) / t goes to 1 where t goes to 0; the next term of its series is enough below this.
     let factor = if power.abs() > 1e-8 { power.exp_m1() / power } else { 1.0 + power / 2.0 };

@@ -45,10 +45,10 @@ impl Keys {
 
     /// What the keys are called, the sending one first.
     pub(super) fn names(&self) -> Vec<String> {
-        self.places().into_iter().map(|(_, name)| name).collect()
+        self.key_lines().into_iter().map(|(_, name)| name).collect()
     }
 
-    fn places(&self) -> Vec<(usize, String)> {
+    fn key_lines(&self) -> Vec<(usize, String)> {
         let name = |line: &String| Keyring::parse(line.as_bytes()).ok().and_then(|ring| ring.names().pop());
         self.lines.iter().enumerate().filter_map(|(at, line)| Some((at, name(line)?))).collect()
     }
@@ -63,9 +63,9 @@ impl Keys {
 
     /// Makes a key the one that sends, by default the last one: its name.
     pub(super) fn use_key(&mut self, wanted: Option<&str>) -> Result<String, String> {
-        let places = self.places();
-        let first = places.first().map_or(0, |(at, _)| *at);
-        let chosen = wanted.map_or(places.last(), |wanted| places.iter().find(|(_, name)| name == wanted));
+        let key_lines = self.key_lines();
+        let first = key_lines.first().map_or(0, |(at, _)| *at);
+        let chosen = wanted.map_or(key_lines.last(), |wanted| key_lines.iter().find(|(_, name)| name == wanted));
         let (at, name) = chosen.ok_or_else(|| unknown(wanted))?;
         let line = self.lines.remove(*at);
         self.lines.insert(first, line);
@@ -74,15 +74,15 @@ impl Keys {
 
     /// Removes a key, by default all that do not send: their names.
     pub(super) fn remove(&mut self, wanted: Option<&str>) -> Result<Vec<String>, String> {
-        let places = self.places();
+        let key_lines = self.key_lines();
         let gone: Vec<(usize, String)> = match wanted {
-            Some(wanted) => places.iter().filter(|(_, name)| name == wanted).cloned().collect(),
-            None => places.iter().skip(1).cloned().collect(),
+            Some(wanted) => key_lines.iter().filter(|(_, name)| name == wanted).cloned().collect(),
+            None => key_lines.iter().skip(1).cloned().collect(),
         };
         if gone.is_empty() && wanted.is_some() {
             return Err(unknown(wanted));
         }
-        if gone.iter().any(|(at, _)| *at == places[0].0) {
+        if gone.iter().any(|(at, _)| *at == key_lines[0].0) {
             return Err("the key that sends must stay; use another one first".to_owned());
         }
         gone.iter().rev().for_each(|(at, _)| drop(self.lines.remove(*at)));

@@ -12,11 +12,11 @@ use tokio::time::Instant;
 
 use super::{prefix_of, rate_of, report};
 use crate::items::cache::Cache;
+use crate::items::checkpoint::{Checkpoint, Job, Mark};
 use crate::items::copy::Peer;
 use crate::items::duplicates::Duplicates;
 use crate::items::evictions::Evictions;
 use crate::items::pace::Pace;
-use crate::items::place::{Job, Mark, Place};
 use crate::items::progress::Progress;
 use crate::items::retry::{Retry, Trouble};
 use crate::items::source::Source;
@@ -43,31 +43,31 @@ pub(super) async fn import(matches: &ArgMatches, from: Servers) -> Result<ExitCo
     let as_json = json::is_wanted(matches);
     let path = matches.get_one::<PathBuf>("state").map_or(Path::new(""), PathBuf::as_path);
     let job = Job { from: from.name(), to: to.name(), prefix: prefix_of(matches).to_owned() };
-    let mut place = Place::open(path, job)?;
-    if place.is_resumed() && !as_json {
+    let mut checkpoint = Checkpoint::open(path, job)?;
+    if checkpoint.is_resumed() && !as_json {
         say(&format!("continuing the import that {} describes\n", path.display()));
     }
     let mut progress = Progress::new(as_json);
     let mut evictions = Evictions::watch(&to).await;
     let ended = tokio::select! {
-        ended = copy(&from, &to, rate, &mut place, &mut progress, &mut evictions) => Some(ended),
+        ended = copy(&from, &to, rate, &mut checkpoint, &mut progress, &mut evictions) => Some(ended),
         _ = tokio::signal::ctrl_c() => None,
     };
     progress.end();
     let go_on = "run the same command again to continue";
     match ended {
         Some(Ok(())) => {
-            let reached = place.remove();
+            let reached = checkpoint.remove();
             evictions.finish().await;
             Ok(report(&reached.tally, as_json, reached.is_whole))
         }
         Some(Err(why)) => {
-            place.save()?;
+            checkpoint.save()?;
             Err(Failure::Failed(format!("{why}; {go_on}")))
         }
         None => {
-            place.save()?;
-            outcome::complain(&format!("stopped: {}; {go_on}", place.reached.tally.line()));
+            checkpoint.save()?;
+            outcome::complain(&format!("stopped: {}; {go_on}", checkpoint.reached.tally.line()));
             Ok(ExitCode::from(INTERRUPTED))
         }
     }
@@ -78,77 +78,77 @@ async fn copy(
     from: &Cache,
     to: &Cache,
     rate: u32,
-    place: &mut Place,
+    checkpoint: &mut Checkpoint,
     progress: &mut Progress,
     evictions: &mut Evictions<'_>,
 ) -> Result<(), String> {
-    while place.reached.lists_done < LISTS {
+    while checkpoint.reached.lists_done < LISTS {
         let mut retry = Retry::default();
-        while place.reached.listed.is_none() {
+        while checkpoint.reached.listed.is_none() {
             progress.begin(0);
-            if let Err(trouble) = list(from, place, progress).await {
+            if let Err(trouble) = list(from, checkpoint, progress).await {
                 retry.wait(trouble).await?;
             }
         }
-        progress.begin(place.reached.done);
-        copy_listed(from, to, Pace::of(rate), place, progress, evictions).await?;
-        place.reached.lists_done += 1;
-        place.reached.listed = None;
+        progress.begin(checkpoint.reached.done);
+        copy_listed(from, to, Pace::of(rate), checkpoint, progress, evictions).await?;
+        checkpoint.reached.lists_done += 1;
+        checkpoint.reached.listed = None;
     }
     Ok(())
 }
 
 /// Writes the list of the keys that are to be copied.
-async fn list(from: &Cache, place: &mut Place, progress: &mut Progress) -> Result<(), Trouble> {
-    let (prefix, before) = (place.reached.prefix().to_owned(), place.reached.marks.clone());
+async fn list(from: &Cache, checkpoint: &mut Checkpoint, progress: &mut Progress) -> Result<(), Trouble> {
+    let (prefix, before) = (checkpoint.reached.prefix().to_owned(), checkpoint.reached.marks.clone());
     // What was stored until now is then from an earlier second.
     tokio::time::sleep(SECOND).await;
     let mut marks = Vec::new();
-    for place in 0..from.places() {
-        marks.push(Mark { second: from.time(place).await?, cas: 0 });
+    for origin in 0..from.origin_count() {
+        marks.push(Mark { second: from.time(origin).await?, cas: 0 });
     }
-    let mut keys = place.write_list()?;
+    let mut keys = checkpoint.write_list()?;
     let mut listing = from.list().await;
     while let Some(entry) = listing.next().await? {
-        marks[entry.place].see(&entry.listed);
-        let is_new = before.get(entry.place).is_none_or(|mark| mark.is_before(&entry.listed));
+        marks[entry.origin].see(&entry.listed);
+        let is_new = before.get(entry.origin).is_none_or(|mark| mark.is_before(&entry.listed));
         if is_new && entry.listed.key.starts_with(prefix.as_bytes()) {
             keys.add(&entry)?;
             progress.show(keys.count, None);
         }
     }
-    place.reached.is_whole &= listing.is_whole();
-    Ok(place.finish_list(keys, marks)?)
+    checkpoint.reached.is_whole &= listing.is_whole();
+    Ok(checkpoint.finish_list(keys, marks)?)
 }
 
 async fn copy_listed(
     from: &Cache,
     to: &Cache,
     mut pace: Pace,
-    place: &mut Place,
+    checkpoint: &mut Checkpoint,
     progress: &mut Progress,
     evictions: &mut Evictions<'_>,
 ) -> Result<(), String> {
-    let duplicates = match place.reached.lists_done {
-        0 => Duplicates::find(from, place.read_whole_list()?, place.reached.listed.unwrap_or_default())?,
+    let duplicates = match checkpoint.reached.lists_done {
+        0 => Duplicates::find(from, checkpoint.read_whole_list()?, checkpoint.reached.listed.unwrap_or_default())?,
         // A later list has only new items. Other servers may hold older ones with the same keys.
         _ => Duplicates::Any,
     };
-    let (mut list, mut saved) = (place.read_list()?, Instant::now());
+    let (mut list, mut saved) = (checkpoint.read_list()?, Instant::now());
     let (mut source, mut target) = (Source::new(from, duplicates), Peer::of(to, 0));
     while let Some((keys, bytes)) = list.batch()? {
         pace.wait(keys.len(), bytes).await;
-        let mut tally = place.reached.tally.clone();
+        let mut tally = checkpoint.reached.tally.clone();
         let items = source.read(&keys, &mut tally).await?;
         target.add(items, &mut tally).await?;
-        place.reached.add(&keys);
-        place.reached.tally = tally;
+        checkpoint.reached.add(&keys);
+        checkpoint.reached.tally = tally;
         if saved.elapsed() >= SAVE_EVERY {
-            place.save()?;
+            checkpoint.save()?;
             saved = Instant::now();
         }
         evictions.check(progress).await;
-        progress.show(place.reached.done, place.reached.listed);
+        progress.show(checkpoint.reached.done, checkpoint.reached.listed);
     }
     Ok(())
 }

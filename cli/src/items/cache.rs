@@ -20,7 +20,7 @@ const BINARY_ONLY: &str = "it allows only the binary protocol (-S or -B binary),
 /// See the top of the file.
 pub(crate) struct Cache {
     servers: Servers,
-    places: Vec<Place>,
+    origins: Vec<Origin>,
     /// `false` if a server that may have keys of its own does not answer.
     is_whole: bool,
 }
@@ -33,7 +33,7 @@ pub(super) enum Protocol {
     Binary,
 }
 
-struct Place {
+struct Origin {
     /// Servers that answer for all its keys.
     addresses: Vec<String>,
     /// `None` for a memcached.
@@ -51,43 +51,43 @@ struct Ring {
 impl Cache {
     /// The cache to read: all of these servers. One node of a ring stands for the ring.
     pub(crate) async fn source(servers: Servers) -> Result<Self, Failure> {
-        let (mut places, mut failures) = (Vec::<Place>::new(), Vec::new());
+        let (mut origins, mut failures) = (Vec::<Origin>::new(), Vec::new());
         for server in servers.all() {
-            let is_known = places.iter().any(|place| place.has_node(server));
-            match if is_known { Ok(None) } else { Place::find(&servers, server).await.map(Some) } {
-                Ok(Some(place)) if place.is_binary_only => return Err(format!("{server}: {BINARY_ONLY}").into()),
-                Ok(Some(place)) => match places.iter_mut().find(|known| known.name() == place.name()) {
+            let is_known = origins.iter().any(|origin| origin.has_node(server));
+            match if is_known { Ok(None) } else { Origin::find(&servers, server).await.map(Some) } {
+                Ok(Some(origin)) if origin.is_binary_only => return Err(format!("{server}: {BINARY_ONLY}").into()),
+                Ok(Some(origin)) => match origins.iter_mut().find(|known| known.name() == origin.name()) {
                     Some(known) => known.addresses.push(server.clone()),
-                    None => places.push(place),
+                    None => origins.push(origin),
                 },
                 Ok(None) => {}
                 Err(why) => failures.push(why),
             }
         }
         let (failures, mut is_whole) = (failures.join("; "), true);
-        match &mut places[..] {
-            [place] if place.is_cluster() => place.add_fallbacks(&servers),
+        match &mut origins[..] {
+            [origin] if origin.is_cluster() => origin.add_fallbacks(&servers),
             _ if failures.is_empty() => {}
-            [Place { ring: Some(_), .. }] => {
+            [Origin { ring: Some(_), .. }] => {
                 outcome::complain(&format!("{failures}; items that are stored there are left out"));
                 is_whole = false;
             }
             _ => return Err(failures.into()),
         }
-        let has_ring = places.iter().any(|place| place.ring.is_some());
-        Ok(Self { servers: if has_ring { servers.with_cluster()? } else { servers }, places, is_whole })
+        let has_ring = origins.iter().any(|origin| origin.ring.is_some());
+        Ok(Self { servers: if has_ring { servers.with_cluster()? } else { servers }, origins, is_whole })
     }
 
     /// The cache to write: the first of these servers that answers. The others can stand in for a node of a ring.
     pub(crate) async fn target(servers: Servers) -> Result<Self, Failure> {
         let mut failures = Vec::new();
         for server in servers.all() {
-            match Place::find(&servers, server).await {
-                Ok(mut place) => {
-                    if place.is_cluster() {
-                        place.add_fallbacks(&servers);
+            match Origin::find(&servers, server).await {
+                Ok(mut origin) => {
+                    if origin.is_cluster() {
+                        origin.add_fallbacks(&servers);
                     }
-                    return Ok(Self { servers, places: vec![place], is_whole: true });
+                    return Ok(Self { servers, origins: vec![origin], is_whole: true });
                 }
                 Err(why) => failures.push(why),
             }
@@ -97,28 +97,28 @@ impl Cache {
 
     /// A name by which it is known again.
     pub(crate) fn name(&self) -> String {
-        self.places.iter().map(Place::name).collect::<Vec<_>>().join(",")
+        self.origins.iter().map(Origin::name).collect::<Vec<_>>().join(",")
     }
 
     /// How many places a listed key may be from.
-    pub(crate) fn places(&self) -> usize {
-        self.places.len()
+    pub(crate) fn origin_count(&self) -> usize {
+        self.origins.len()
     }
 
     /// A place's name in error messages.
-    pub(super) fn place_name(&self, place: usize) -> String {
-        self.places[place].addresses.join(",")
+    pub(super) fn origin_name(&self, origin: usize) -> String {
+        self.origins[origin].addresses.join(",")
     }
 
     /// An error of a place.
-    pub(super) fn trouble(&self, place: usize, error: Error) -> Trouble {
-        Trouble::of(&self.servers, &self.place_name(place), error)
+    pub(super) fn trouble(&self, origin: usize, error: Error) -> Trouble {
+        Trouble::of(&self.servers, &self.origin_name(origin), error)
     }
 
     /// A connection that reads and stores the keys of a place: of a ring, any node does.
-    pub(super) async fn connect(&self, place: usize, protocol: Protocol) -> Result<Connection, Trouble> {
+    pub(super) async fn connect(&self, origin: usize, protocol: Protocol) -> Result<Connection, Trouble> {
         let mut first_trouble = None;
-        for server in &self.places[place].addresses {
+        for server in &self.origins[origin].addresses {
             let connection = match protocol {
                 Protocol::Any => self.servers.open(server).await,
                 Protocol::Binary => self.servers.open_binary(server).await,
@@ -132,33 +132,33 @@ impl Cache {
     }
 
     /// A group of statistics of a place.
-    pub(super) async fn stats(&self, place: usize, group: &str) -> Result<BTreeMap<String, String>, String> {
+    pub(super) async fn stats(&self, origin: usize, group: &str) -> Result<BTreeMap<String, String>, String> {
         let mut retry = Retry::default();
         loop {
-            match self.stats_once(place, group).await {
+            match self.stats_once(origin, group).await {
                 Ok(stats) => return Ok(stats),
                 Err(trouble) => retry.wait(trouble).await?,
             }
         }
     }
 
-    async fn stats_once(&self, place: usize, group: &str) -> Result<BTreeMap<String, String>, Trouble> {
-        let stats = self.connect(place, Protocol::Any).await?.stats(group).await;
-        Ok(stats.map_err(|error| self.trouble(place, error))?.into_iter().collect())
+    async fn stats_once(&self, origin: usize, group: &str) -> Result<BTreeMap<String, String>, Trouble> {
+        let stats = self.connect(origin, Protocol::Any).await?.stats(group).await;
+        Ok(stats.map_err(|error| self.trouble(origin, error))?.into_iter().collect())
     }
 
     /// The time of a place, as a unix time.
-    pub(crate) async fn time(&self, place: usize) -> Result<u64, String> {
-        let time = self.stats(place, "").await?.get("time").and_then(|time| time.parse().ok());
+    pub(crate) async fn time(&self, origin: usize) -> Result<u64, String> {
+        let time = self.stats(origin, "").await?.get("time").and_then(|time| time.parse().ok());
         time.ok_or_else(|| "the server does not tell its time".to_owned())
     }
 
     /// The evictions of all nodes of a place; `None` if some do not answer now.
-    pub(super) async fn evictions(&self, place: usize) -> Option<u64> {
+    pub(super) async fn evictions(&self, origin: usize) -> Option<u64> {
         // memcached has no statistics of a cluster.
-        let stats = match self.stats_once(place, "cluster").await {
+        let stats = match self.stats_once(origin, "cluster").await {
             Ok(stats) => stats,
-            Err(_) => self.stats_once(place, "").await.ok()?,
+            Err(_) => self.stats_once(origin, "").await.ok()?,
         };
         stats.get("evictions").filter(|_| stats.get("nodes") == stats.get("nodes_answered"))?.parse().ok()
     }
@@ -166,21 +166,21 @@ impl Cache {
     /// All its keys. Says on standard error if some may be missing.
     pub(crate) async fn list(&self) -> Listing {
         let (mut groups, mut is_whole) = (Vec::new(), self.is_whole);
-        for (place, Place { addresses, ring, .. }) in self.places.iter().enumerate() {
+        for (origin, Origin { addresses, ring, .. }) in self.origins.iter().enumerate() {
             let Some(ring) = ring.as_ref().filter(|ring| ring.nodes.len() > 1) else {
-                groups.push(Group { place, servers: addresses[..1].to_vec(), copies: 1 });
+                groups.push(Group { origin, servers: addresses[..1].to_vec(), copies: 1 });
                 continue;
             };
             let (servers, missing) = self.reachable(ring).await;
             let replicas = ring.replicas.min(ring.nodes.len());
             let copies = replicas.saturating_sub(missing.len()).min(replicas / 2 + 1);
             // In a full cluster, a node that runs but is out of our reach may hold the only copy of any item.
-            if copies == 0 || !missing.is_empty() && self.evictions(place).await.is_some_and(|count| count > 0) {
+            if copies == 0 || !missing.is_empty() && self.evictions(origin).await.is_some_and(|count| count > 0) {
                 is_whole = false;
                 let names = missing.join(", ");
                 outcome::complain(&format!("{names}: no answer; items whose copies are all there are left out"));
             }
-            groups.push(Group { place, servers, copies });
+            groups.push(Group { origin, servers, copies });
         }
         Listing::of(self.servers.clone(), groups.into(), is_whole)
     }
@@ -207,13 +207,13 @@ fn is_overloaded(error: &Error) -> bool {
     matches!(error, Error::Failed(_)) || matches!(error, Error::Refused(why) if is_temporary_refusal(why))
 }
 
-impl Place {
+impl Origin {
     /// Asks a server what it is. Waits for one that is overloaded, but not for one that is down.
     async fn find(servers: &Servers, server: &str) -> Result<Self, String> {
         let mut retry = Retry::default();
         loop {
             match Self::identify(servers, server).await {
-                Ok(place) => return place.map_err(|why| format!("{server}: {why}")),
+                Ok(origin) => return origin.map_err(|why| format!("{server}: {why}")),
                 Err(error) if is_overloaded(&error) => retry.wait(Trouble::of(servers, server, error)).await?,
                 Err(error) => return Err(Trouble::of(servers, server, error).why),
             }

@@ -59,7 +59,7 @@ pub(super) enum Found {
 /// One place of a cache, connected again when that is needed.
 pub(crate) struct Peer<'a> {
     cache: &'a Cache,
-    place: usize,
+    origin: usize,
     text: Option<Connection>,
     /// Opened for the first key that needs it.
     binary: Option<Connection>,
@@ -69,8 +69,8 @@ pub(crate) struct Peer<'a> {
 }
 
 impl<'a> Peer<'a> {
-    pub(crate) fn of(cache: &'a Cache, place: usize) -> Self {
-        Self { cache, place, text: None, binary: None, allows_binary: None, clock_ahead_s: None }
+    pub(crate) fn of(cache: &'a Cache, origin: usize) -> Self {
+        Self { cache, origin, text: None, binary: None, allows_binary: None, clock_ahead_s: None }
     }
 
     /// The items of these keys, in their order.
@@ -87,7 +87,7 @@ impl<'a> Peer<'a> {
             connection.run_binary(&requests).await
         };
         if !long.is_empty() && self.clock_ahead_s.is_none() {
-            self.clock_ahead_s = Some(self.cache.time(self.place).await? as i64 - (now_ms() / 1000) as i64);
+            self.clock_ahead_s = Some(self.cache.time(self.origin).await? as i64 - (now_ms() / 1000) as i64);
         }
         let mut long = self.run_batch(Protocol::Binary, &long, get).await?.into_iter();
         let mut short = self.run_batch(Protocol::Any, &short, peek).await?.into_iter();
@@ -108,7 +108,7 @@ impl<'a> Peer<'a> {
             Answer::Item(None) => Found::Nothing,
             Answer::Values(mut values) => match (values.pop(), key.metadata) {
                 // The listed expiry does not hold for a value that was stored later.
-                (Some(value), Some(listed)) if key.place != self.place || value.cas == Some(listed.cas) => {
+                (Some(value), Some(listed)) if key.origin != self.origin || value.cas == Some(listed.cas) => {
                     let ahead_s = self.clock_ahead_s.unwrap_or_default();
                     let expires_ms = listed.expires.map(|at| at.saturating_add_signed(-ahead_s).saturating_mul(1000));
                     carried(Item { bytes: value.bytes, flags: value.flags, ..Item::default() }, expires_ms)
@@ -181,7 +181,7 @@ impl<'a> Peer<'a> {
                     open.retain(|at| temporary_failure(&answers[*at]).is_some());
                     let why = open.first().and_then(|at| temporary_failure(&answers[*at]));
                     let Some(why) = why else { return Ok(answers) };
-                    Trouble::temporary(format!("{}: {why}", self.cache.place_name(self.place)))
+                    Trouble::temporary(format!("{}: {why}", self.cache.origin_name(self.origin)))
                 }
                 Err(trouble) => trouble,
             };
@@ -197,9 +197,9 @@ impl<'a> Peer<'a> {
         let slot = if protocol == Protocol::Binary { &mut self.binary } else { &mut self.text };
         let mut connection = match slot.take() {
             Some(connection) => connection,
-            None => self.cache.connect(self.place, protocol).await?,
+            None => self.cache.connect(self.origin, protocol).await?,
         };
-        let answers = send(&mut connection).await.map_err(|error| self.cache.trouble(self.place, error))?;
+        let answers = send(&mut connection).await.map_err(|error| self.cache.trouble(self.origin, error))?;
         *slot = Some(connection);
         Ok(answers)
     }
@@ -207,7 +207,7 @@ impl<'a> Peer<'a> {
     /// A text-only memcached would wait for the end of a line instead of refusing a binary request.
     async fn allows_binary(&mut self) -> Result<bool, String> {
         if self.allows_binary.is_none() {
-            let settings = self.cache.stats(self.place, "settings").await?;
+            let settings = self.cache.stats(self.origin, "settings").await?;
             self.allows_binary = Some(settings.get("binding_protocol").is_none_or(|protocol| protocol != "ascii"));
         }
         Ok(self.allows_binary == Some(true))

@@ -24,7 +24,7 @@ pub(crate) enum Duplicates {
 impl Duplicates {
     /// Reads a list of `count` keys.
     pub(crate) fn find(cache: &Cache, mut list: KeyReader, count: u64) -> Result<Self, String> {
-        if cache.places() == 1 {
+        if cache.origin_count() == 1 {
             return Ok(Self::None);
         }
         let mut filter = Filter::new(count);

@@ -35,7 +35,7 @@ const BATCH_BYTES: u64 = 256 * 1024;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Key {
     /// Where its cache keeps it.
-    pub(crate) place: usize,
+    pub(crate) origin: usize,
     pub(crate) key: Bytes,
     /// Bytes that its item takes.
     bytes: u64,
@@ -79,10 +79,10 @@ impl KeyWriter {
     }
 
     /// Adds a key. Uncertain ones come last, so that reading them cannot evict the certain ones before these are copied.
-    pub(crate) fn add(&mut self, Entry { place, listed, is_certain }: &Entry) -> Result<(), String> {
+    pub(crate) fn add(&mut self, Entry { origin, listed, is_certain }: &Entry) -> Result<(), String> {
         let length = u8::try_from(listed.key.len()).map_err(|_| "the server lists a key of more than 250 bytes")?;
         let mut record = Vec::with_capacity(HEAD_BYTES + METADATA_BYTES + listed.key.len());
-        record.extend((*place as u16).to_le_bytes());
+        record.extend((*origin as u16).to_le_bytes());
         record.extend(u32::try_from(listed.bytes).unwrap_or(u32::MAX).to_le_bytes());
         if needs_binary_protocol(&listed.key) {
             self.has_metadata = true;
@@ -149,7 +149,7 @@ impl KeyReader {
         let (mut keys, mut bytes) = (Vec::<Key>::new(), 0);
         while let Some(key) = self.next.take().map_or_else(|| self.key(), |key| Ok(Some(key)))? {
             let fits = keys.len() < BATCH_KEYS && bytes + key.bytes <= BATCH_BYTES;
-            if keys.first().is_some_and(|first| !fits || first.place != key.place) {
+            if keys.first().is_some_and(|first| !fits || first.origin != key.origin) {
                 self.next = Some(key);
                 break;
             }
@@ -176,9 +176,9 @@ impl KeyReader {
         }
         let mut key = vec![0; usize::from(length[0])];
         self.file.read_exact(&mut key).map_err(with_path)?;
-        let place = u16::from_le_bytes([head[0], head[1]]).into();
+        let origin = u16::from_le_bytes([head[0], head[1]]).into();
         let bytes = u32::from_le_bytes([head[2], head[3], head[4], head[5]]).into();
-        Ok(Some(Key { place, key: key.into(), bytes, metadata }))
+        Ok(Some(Key { origin, key: key.into(), bytes, metadata }))
     }
 }
 
@@ -189,22 +189,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn batches_are_of_one_place_and_not_too_large() {
+    fn batches_are_of_one_origin_and_not_too_large() {
         let (file, path) = (tempfile::tempfile().expect("a file"), Path::new("keys"));
         let mut keys = KeyWriter::new(&file, path).expect("a file");
         let large = BATCH_BYTES + 1;
         let items = [(0, 30, 90), (1, 2, 90), (1, 2, BATCH_BYTES / 2), (1, 1, large), (2, 1, 90)];
-        for (place, count, bytes) in items {
+        for (origin, count, bytes) in items {
             for number in 0..count {
-                let key = format!("{place}-{number}").into();
-                keys.add(&Entry { place, listed: Listed { key, bytes, ..Listed::default() }, is_certain: true })
+                let key = format!("{origin}-{number}").into();
+                keys.add(&Entry { origin, listed: Listed { key, bytes, ..Listed::default() }, is_certain: true })
                     .expect("written");
             }
         }
         assert_eq!(keys.finish(), Ok(36));
         let mut reader = KeyReader::new(&file, path, 0).expect("a file");
         let batches = std::iter::from_fn(|| reader.batch().expect("read"));
-        let shape: Vec<_> = batches.map(|(keys, bytes)| (keys[0].place, keys.len(), bytes)).collect();
+        let shape: Vec<_> = batches.map(|(keys, bytes)| (keys[0].origin, keys.len(), bytes)).collect();
         let half = BATCH_BYTES / 2;
         assert_eq!(shape, [(0, 20, 1800), (0, 10, 900), (1, 3, half + 180), (1, 1, half), (1, 1, large), (2, 1, 90)]);
         let mut rest = KeyReader::new(&file, path, 10).expect("a file");
@@ -218,7 +218,7 @@ mod tests {
         let mut writer = KeyWriter::new(&file, &path).expect("a file");
         for (key, is_certain) in [("c", false), ("a", true), ("d", false), ("b", true)] {
             let listed = Listed { key: key.into(), ..Listed::default() };
-            writer.add(&Entry { place: 0, listed, is_certain }).expect("written");
+            writer.add(&Entry { origin: 0, listed, is_certain }).expect("written");
         }
         assert_eq!(writer.finish(), Ok(4));
         let (keys, _) = KeyReader::new(&file, &path, 0).expect("a file").batch().expect("read").expect("keys");
@@ -231,7 +231,7 @@ mod tests {
         let mut writer = KeyWriter::new(&file, path).expect("a file");
         for (key, expires) in [(vec![b' '; 250], Some(9)), (vec![b'k'; 250], Some(9)), (vec![b'\n'; 187], None)] {
             let listed = Listed { key: key.into(), expires, cas: 7, ..Listed::default() };
-            writer.add(&Entry { place: 0, listed, is_certain: true }).expect("written");
+            writer.add(&Entry { origin: 0, listed, is_certain: true }).expect("written");
         }
         writer.finish().expect("written");
         let (keys, _) = KeyReader::new(&file, path, 0).expect("a file").batch().expect("read").expect("keys");

@@ -14,7 +14,7 @@ use crate::servers::Servers;
 /// Servers whose lists are read side by side.
 pub(super) struct Group {
     /// What their keys are said to be from.
-    pub(super) place: usize,
+    pub(super) origin: usize,
     pub(super) servers: Vec<String>,
     /// How many of them must hold a value so that it is certain.
     pub(super) copies: usize,
@@ -22,7 +22,7 @@ pub(super) struct Group {
 
 /// A key of the list.
 pub(crate) struct Entry {
-    pub(crate) place: usize,
+    pub(crate) origin: usize,
     pub(crate) listed: Listed,
     /// A majority of the replicas hold this value, or all that answer. Otherwise only a read can tell whether it is valid, and
     /// that read may copy it to a full node, which then evicts other items.
@@ -34,7 +34,7 @@ pub(crate) struct Listing {
     servers: Servers,
     /// Those that come next.
     groups: VecDeque<Group>,
-    place: usize,
+    origin: usize,
     copies: usize,
     lists: Vec<List>,
     /// What is known of the present partition.
@@ -58,7 +58,7 @@ impl List {
             let opened = async {
                 let mut dump = servers.open(server).await?.dump().await?;
                 let first = dump.next().await?;
-                Ok(first.map(|first| Self { server: server.to_owned(), dump, first: placed(first) }))
+                Ok(first.map(|first| Self { server: server.to_owned(), dump, first: with_partition(first) }))
             };
             match opened.await {
                 Ok(list) => return Ok(list),
@@ -74,7 +74,7 @@ impl List {
     async fn take(&mut self, servers: &Servers) -> Result<(Listed, bool), Trouble> {
         let next = self.dump.next().await.map_err(|error| Trouble::of(servers, &self.server, error))?;
         let has_next = next.is_some();
-        Ok((std::mem::replace(&mut self.first, placed(next.unwrap_or_default())).1, has_next))
+        Ok((std::mem::replace(&mut self.first, with_partition(next.unwrap_or_default())).1, has_next))
     }
 }
 
@@ -91,13 +91,13 @@ fn remedy(error: &Error) -> Option<&'static str> {
     }
 }
 
-fn placed(listed: Listed) -> (Partition, Listed) {
+fn with_partition(listed: Listed) -> (Partition, Listed) {
     (Token::of(&listed.key).partition(), listed)
 }
 
 impl Listing {
     pub(super) fn of(servers: Servers, groups: VecDeque<Group>, is_whole: bool) -> Self {
-        Self { servers, groups, place: 0, copies: 1, lists: Vec::new(), ready: Vec::new().into_iter(), is_whole }
+        Self { servers, groups, origin: 0, copies: 1, lists: Vec::new(), ready: Vec::new().into_iter(), is_whole }
     }
 
     /// Whether every item has a copy on a server that answers.
@@ -109,11 +109,11 @@ impl Listing {
     pub(crate) async fn next(&mut self) -> Result<Option<Entry>, Trouble> {
         loop {
             if let Some((listed, copies)) = self.ready.next() {
-                return Ok(Some(Entry { place: self.place, listed, is_certain: copies >= self.copies }));
+                return Ok(Some(Entry { origin: self.origin, listed, is_certain: copies >= self.copies }));
             }
             if self.lists.is_empty() {
                 let Some(group) = self.groups.pop_front() else { return Ok(None) };
-                (self.place, self.copies) = (group.place, group.copies);
+                (self.origin, self.copies) = (group.origin, group.copies);
                 for server in &group.servers {
                     self.lists.extend(List::open(&self.servers, server).await?);
                 }

@@ -12,6 +12,7 @@
 //! Must not know the command line.
 
 pub(crate) mod cache;
+pub(crate) mod checkpoint;
 pub(crate) mod copy;
 pub(crate) mod duplicates;
 pub(crate) mod evictions;
@@ -19,7 +20,6 @@ pub(crate) mod item_file;
 pub(crate) mod key_file;
 pub(crate) mod listing;
 pub(crate) mod pace;
-pub(crate) mod place;
 pub(crate) mod progress;
 pub(crate) mod retry;
 pub(crate) mod source;

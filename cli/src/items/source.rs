@@ -27,12 +27,12 @@ enum Verdict {
 
 impl<'a> Source<'a> {
     pub(crate) fn new(cache: &'a Cache, duplicates: Duplicates) -> Self {
-        Self { peers: (0..cache.places()).map(|place| Peer::of(cache, place)).collect(), duplicates }
+        Self { peers: (0..cache.origin_count()).map(|origin| Peer::of(cache, origin)).collect(), duplicates }
     }
 
     /// The items of keys that one place has listed. The others are counted.
     pub(crate) async fn read(&mut self, keys: &[Key], tally: &mut Tally) -> Result<Vec<Carried>, String> {
-        let own = keys.first().map_or(0, |key| key.place);
+        let own = keys.first().map_or(0, |key| key.origin);
         let peer = self.peers.get_mut(own).ok_or("the list of keys names an unknown server")?;
         let found = peer.read(&keys.iter().collect::<Vec<_>>()).await?;
         let mut verdicts: Vec<Verdict> = found.into_iter().map(Verdict::of).collect();
@@ -40,9 +40,9 @@ impl<'a> Source<'a> {
             .filter(|at| matches!(verdicts[*at], Verdict::Copy(_)) && self.duplicates.may_contain(&keys[*at].key))
             .collect();
         let suspect_keys: Vec<&Key> = suspects.iter().map(|at| &keys[*at]).collect();
-        for (place, peer) in self.peers.iter_mut().enumerate().filter(|(place, _)| *place != own) {
+        for (origin, peer) in self.peers.iter_mut().enumerate().filter(|(origin, _)| *origin != own) {
             for (at, other) in suspects.iter().zip(peer.read(&suspect_keys).await?) {
-                verdicts[*at].compare(other, place < own);
+                verdicts[*at].compare(other, origin < own);
             }
         }
         let mut items = Vec::with_capacity(keys.len());

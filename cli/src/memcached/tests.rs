@@ -363,7 +363,7 @@ fn each_warning_is_printed_once() {
 }
 
 #[test]
-fn a_unix_socket_takes_the_place_of_tcp() {
+fn a_unix_socket_replaces_tcp() {
     check("-s|/a|-a|777|-p|11222|-l|127.0.0.1", &[("socket", "/a"), ("socket-mode", "777")], &[]);
     check("-s|/a|-p|0", &[("socket", "/a")], &[]);
 }

@@ -232,7 +232,7 @@ impl Reading {
             extended: &self.extended,
         })?;
         self.choose_protocol(udp.as_ref())?;
-        self.place(udp.as_ref())?;
+        self.choose_listeners(udp.as_ref())?;
         if self.verbosity > 0 {
             self.put("verbose", self.verbosity.to_string(), format!("-v given {} times", self.verbosity));
         }
@@ -281,7 +281,7 @@ impl Reading {
     }
 
     /// Where to listen. A Unix socket takes the place of everything else.
-    fn place(&mut self, udp: Option<&Number>) -> Result<(), UsageError> {
+    fn choose_listeners(&mut self, udp: Option<&Number>) -> Result<(), UsageError> {
         // Without -p memcached gives its UDP port to TCP too.
         let port = self.port.take().or_else(|| udp.cloned());
         if let Some(Number { number, written }) = &port

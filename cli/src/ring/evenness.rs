@@ -60,9 +60,9 @@ impl Evenness {
         let slots = config.members.iter().map(|member| member.slot.index() + 1).max().unwrap_or(0);
         let (mut copies, mut first) = (vec![0; slots], vec![0; slots]);
         for partition in Partition::all() {
-            for (place, replica) in ring.replicas(partition).enumerate() {
+            for (rank, replica) in ring.replicas(partition).enumerate() {
                 copies[replica.slot.index()] += 1;
-                first[replica.slot.index()] += usize::from(place == 0);
+                first[replica.slot.index()] += usize::from(rank == 0);
             }
         }
         let (all_copies, all_first) = (copies.iter().sum::<usize>(), first.iter().sum::<usize>());

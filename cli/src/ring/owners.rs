@@ -75,7 +75,7 @@ impl Owners {
         };
         let (name, zone) = (width(|replica| &replica.name), width(|replica| &replica.zone));
         writeln!(out, "   {:name$}  {:zone$}  {:10}  {:>6}  WHY", "NAME", "ZONE", "STATE", "SYNCED")?;
-        for (place, replica) in self.replicas.iter().enumerate() {
+        for (rank, replica) in self.replicas.iter().enumerate() {
             let state = paint.state(replica.known, &format!("{:10}", replica.state));
             // Rounded down: 100 % is said only when nothing is missing.
             let synced = format!("{:>4.0} %", (replica.synced * 100.0).floor());
@@ -84,7 +84,7 @@ impl Owners {
             writeln!(
                 out,
                 "{}. {:name$}  {shown_zone:zone$}  {state}  {synced}  {}",
-                place + 1,
+                rank + 1,
                 replica.name,
                 replica.why
             )?;

@@ -43,7 +43,7 @@ impl Calls {
             // A round begins. What the last one had no use for leads to nodes that have left.
             self.idle.retain(|_, (_, was_used)| std::mem::take(was_used));
         }
-        let idle = self.idle.remove(&place(&query)).map(|(connection, _)| connection);
+        let idle = self.idle.remove(&pool_key(&query)).map(|(connection, _)| connection);
         let servers = Arc::clone(&self.servers);
         self.running.spawn(async move {
             let (response, connection) = match call(&servers, &query, idle).await {
@@ -74,13 +74,13 @@ impl Calls {
 
     fn take(&mut self, (answered, connection): (Answered, Option<Connection>)) -> Answered {
         if let Some(connection) = connection.filter(Connection::is_in_step) {
-            self.idle.insert(place(&answered.0), (connection, true));
+            self.idle.insert(pool_key(&answered.0), (connection, true));
         }
         answered
     }
 }
 
-fn place(query: &PollQuery) -> (String, bool) {
+fn pool_key(query: &PollQuery) -> (String, bool) {
     (query.address.clone(), query.about == About::Cluster)
 }
 

@@ -151,7 +151,7 @@ impl Cluster {
     }
 
     /// The same, each started by this. Two of them look for others at this place, too.
-    pub(crate) fn start_beside(place: &str, serve: impl Fn(&Authority, &str) -> Command) -> Self {
+    pub(crate) fn start_beside(address: &str, serve: impl Fn(&Authority, &str) -> Command) -> Self {
         let files = Authority::new();
         write_key(&files, '1');
         let mut nodes: Vec<Node> = Vec::new();
@@ -159,7 +159,7 @@ impl Cluster {
             sign(&files, name);
             let mut serve = serve(&files, name);
             if let Some(first) = nodes.first() {
-                serve.args(["--join", &format!("{},{place}", first.peers)]);
+                serve.args(["--join", &format!("{},{address}", first.peers)]);
             }
             nodes.push(Node::start(name, &files.path(""), &mut serve));
         }

@@ -55,8 +55,8 @@ impl Client {
         shared.calls.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         let view = shared.view.load_full();
         let call = self.begin_call(&view, Purpose::Read);
-        let way = |place: usize| {
-            (place, Route::of(&view.topology, &shared.options.zone, keys[place].as_ref(), Purpose::Read))
+        let way = |index: usize| {
+            (index, Route::of(&view.topology, &shared.options.zone, keys[index].as_ref(), Purpose::Read))
         };
         let mut left: Group = (0..keys.len()).map(way).collect();
         let mut unread = Vec::new();
@@ -77,7 +77,7 @@ impl Client {
                     Err(error) => {
                         let goes_on = call.goes_on_after(shared, &error);
                         (failure, last_server) = (error, Some(server));
-                        if goes_on { left.extend(group) } else { unread.extend(group.iter().map(|(place, _)| *place)) }
+                        if goes_on { left.extend(group) } else { unread.extend(group.iter().map(|(index, _)| *index)) }
                     }
                 }
             }
@@ -128,10 +128,10 @@ impl Client {
     }
 
     fn group_request<K: AsRef<[u8]>>(&self, keys: &[K], with_cas: bool, group: &Group) -> Result<LinkRequest, Error> {
-        if let ([(place, _)], true) = (&group[..], self.terms.level.is_some()) {
-            return Ok(self.reading(keys[*place].as_ref(), with_cas)?());
+        if let ([(index, _)], true) = (&group[..], self.terms.level.is_some()) {
+            return Ok(self.reading(keys[*index].as_ref(), with_cas)?());
         }
-        let keys = group.iter().map(|(place, _)| Bytes::copy_from_slice(keys[*place].as_ref()));
+        let keys = group.iter().map(|(index, _)| Bytes::copy_from_slice(keys[*index].as_ref()));
         Ok(LinkRequest::Read { keys: keys.collect(), with_cas })
     }
 }
@@ -140,10 +140,10 @@ impl Client {
 fn by_server(view: &View, keys: Group) -> (Vec<(usize, Group)>, Vec<usize>) {
     let mut groups: BTreeMap<usize, Group> = BTreeMap::new();
     let mut lost = Vec::new();
-    for (place, mut route) in keys {
+    for (index, mut route) in keys {
         match route.next(&view.topology, |server| view.is_available(server)) {
-            Some(server) => groups.entry(server).or_default().push((place, route)),
-            None => lost.push(place),
+            Some(server) => groups.entry(server).or_default().push((index, route)),
+            None => lost.push(index),
         }
     }
     (groups.into_iter().collect(), lost)
@@ -159,7 +159,7 @@ fn values_of(answer: Answer) -> Option<Vec<Value>> {
 /// Distributes hits, which come in the order of the keys, each as often as it was asked.
 fn give_out<K: AsRef<[u8]>>(keys: &[K], group: &Group, found: Vec<Value>, values: &mut [Option<Value>]) {
     let mut found = found.into_iter().peekable();
-    for (place, _) in group {
-        values[*place] = found.next_if(|value| value.key == keys[*place].as_ref());
+    for (index, _) in group {
+        values[*index] = found.next_if(|value| value.key == keys[*index].as_ref());
     }
 }

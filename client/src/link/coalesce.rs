@@ -12,9 +12,9 @@ use crate::answer::Value;
 pub(crate) const LINE_KEYS_MAX: usize = 100;
 
 /// Places of the key table: more than twice the keys, so that few collide.
-const PLACES: usize = 256;
+const TABLE_SIZE: usize = 256;
 
-const _: () = assert!(PLACES >= 2 * LINE_KEYS_MAX && LINE_KEYS_MAX < 255);
+const _: () = assert!(TABLE_SIZE >= 2 * LINE_KEYS_MAX && LINE_KEYS_MAX < 255);
 
 /// A reader, and the key's place among its keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,7 +41,7 @@ pub(crate) struct Line {
     /// The key whose value or miss comes next.
     next: usize,
     /// The key table: places in `asked`, from 1 on.
-    places: [u8; PLACES],
+    table: [u8; TABLE_SIZE],
 }
 
 /// The server sent a value that is not due. The connection is out of step.
@@ -51,7 +51,7 @@ pub(crate) struct NotDue;
 impl Line {
     /// A line without keys.
     pub(crate) fn new(with_cas: bool) -> Self {
-        Self { with_cas, entries: Vec::new(), readers: Vec::new(), next: 0, places: [0; PLACES] }
+        Self { with_cas, entries: Vec::new(), readers: Vec::new(), next: 0, table: [0; TABLE_SIZE] }
     }
 
     /// Whether a reader's keys fit in: they need the same command and enough room. An empty line takes any.
@@ -90,15 +90,15 @@ impl Line {
         if self.entries.len() >= LINE_KEYS_MAX {
             return None;
         }
-        let mut place = hash(key) as usize % PLACES;
+        let mut index = hash(key) as usize % TABLE_SIZE;
         loop {
-            match self.places[place] {
+            match self.table[index] {
                 0 => {
-                    self.places[place] = self.entries.len() as u8 + 1;
+                    self.table[index] = self.entries.len() as u8 + 1;
                     return None;
                 }
                 known if self.entries[usize::from(known) - 1].key == key => return Some(usize::from(known) - 1),
-                _ => place = (place + 1) % PLACES,
+                _ => index = (index + 1) % TABLE_SIZE,
             }
         }
     }

@@ -137,11 +137,11 @@ impl Topology {
 
     /// The same as places in [`Topology::servers`].
     pub(crate) fn replica_indices(&self, key: &[u8]) -> ReplicaIndices {
-        self.placed(key).0
+        self.locate(key).0
     }
 
     /// The homes of a key, and where the order of all other servers begins. It hashes the key once.
-    pub(crate) fn placed(&self, key: &[u8]) -> (ReplicaIndices, usize) {
+    pub(crate) fn locate(&self, key: &[u8]) -> (ReplicaIndices, usize) {
         let count = self.servers.len();
         let rotation = |token: Token| (token.0 % count.max(1) as u64) as usize;
         match &self.placing {

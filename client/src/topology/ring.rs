@@ -25,7 +25,7 @@ pub struct Ring {
     /// Where the copies will be after the move under way.
     next: Option<Arc<Placement>>,
     /// By slot: the place among the members.
-    places: Vec<Option<u16>>,
+    indices: Vec<Option<u16>>,
 }
 
 impl std::fmt::Debug for Ring {
@@ -46,11 +46,11 @@ impl Ring {
             }
         };
         let slots = config.members.iter().map(|member| member.slot.index() + 1).max().unwrap_or(0);
-        let mut places = vec![None; slots];
-        for (place, member) in config.members.iter().enumerate() {
-            places[member.slot.index()] = Some(place as u16);
+        let mut indices = vec![None; slots];
+        for (index, member) in config.members.iter().enumerate() {
+            indices[member.slot.index()] = Some(index as u16);
         }
-        Self { description, current, next, places }
+        Self { description, current, next, indices }
     }
 
     /// The agreed config: members with weights, zones and slots, N, vnodes, epoch.
@@ -78,28 +78,28 @@ impl Ring {
         self.current
             .replicas_of(partition)
             .iter()
-            .filter_map(|slot| self.place(*slot))
+            .filter_map(|slot| self.index_of(*slot))
             .map(|at| &self.description.config.members[at])
     }
 
-    fn place(&self, slot: Slot) -> Option<usize> {
-        self.places.get(slot.index()).copied().flatten().map(usize::from)
+    fn index_of(&self, slot: Slot) -> Option<usize> {
+        self.indices.get(slot.index()).copied().flatten().map(usize::from)
     }
 
     /// The homes of a key. Those that stay homes come first.
     pub(super) fn replica_indices(&self, token: Token) -> ReplicaIndices {
         let partition = token.partition();
         let replicas = self.current.replicas_of(partition);
-        let Some(next) = &self.next else { return replicas.iter().filter_map(|slot| self.place(*slot)).collect() };
+        let Some(next) = &self.next else { return replicas.iter().filter_map(|slot| self.index_of(*slot)).collect() };
         let next = next.replicas_of(partition);
         let (stay, go): (ReplicaIndices, ReplicaIndices) = replicas
             .iter()
-            .filter_map(|slot| Some((self.place(*slot)?, next.contains(slot))))
-            .fold((ReplicaIndices::new(), ReplicaIndices::new()), |(mut stay, mut go), (place, stays)| {
+            .filter_map(|slot| Some((self.index_of(*slot)?, next.contains(slot))))
+            .fold((ReplicaIndices::new(), ReplicaIndices::new()), |(mut stay, mut go), (index, stays)| {
                 if stays {
-                    stay.push(place)
+                    stay.push(index)
                 } else {
-                    go.push(place)
+                    go.push(index)
                 };
                 (stay, go)
             });
@@ -192,7 +192,7 @@ pub(crate) mod tests {
             let stays: Vec<bool> = topology
                 .replica_indices(key.as_bytes())
                 .into_iter()
-                .map(|place| next.replicas_of(partition).contains(&ring.config.members[place].slot))
+                .map(|index| next.replicas_of(partition).contains(&ring.config.members[index].slot))
                 .collect();
             assert_eq!(stays.len(), 3);
             assert!(stays.is_sorted_by(|a, b| a >= b), "{stays:?}");

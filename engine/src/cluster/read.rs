@@ -128,8 +128,8 @@ impl ReadOp {
     /// staying homes must answer that one of them has every write. With fewer the leader decides, which needs both
     /// sets.
     pub fn through_move(mut self, next: &[Slot]) -> Self {
-        let stays = (0..self.candidates.len()).filter(|place| next.contains(&self.candidates[*place]));
-        self.stay = stays.fold(0, |stay, place| stay | 1 << place);
+        let stays = (0..self.candidates.len()).filter(|index| next.contains(&self.candidates[*index]));
+        self.stay = stays.fold(0, |stay, index| stay | 1 << index);
         self.stay_needed = self.needed.min((next.len() + 1 - majority(next.len())) as u32);
         self
     }
@@ -139,9 +139,9 @@ impl ReadOp {
         let unasked = &mut self.candidates[self.queried..];
         if self.second_look == SecondLook::Never
             && self.stay == 0
-            && let Some(place) = unasked.iter().position(|candidate| *candidate == slot)
+            && let Some(index) = unasked.iter().position(|candidate| *candidate == slot)
         {
-            unasked[..=place].rotate_right(1);
+            unasked[..=index].rotate_right(1);
         }
     }
 
@@ -156,7 +156,7 @@ impl ReadOp {
         if self.answers + self.pending >= self.needed {
             return None;
         }
-        let Some(place) = self.next_candidate().or_else(|| self.next_heir()) else {
+        let Some(index) = self.next_candidate().or_else(|| self.next_heir()) else {
             if self.has_missed() && !self.is_disputed {
                 return self.conclude();
             }
@@ -166,13 +166,13 @@ impl ReadOp {
         };
         let value_is_coming =
             !self.has_missed() && (self.waiting_for_value != 0 || !matches!(self.newest, Newest::Unknown));
-        Some(self.query(place, if value_is_coming { Want::Digest } else { Want::Value }))
+        Some(self.query(index, if value_is_coming { Want::Digest } else { Want::Value }))
     }
 
     /// A home answered, or refused.
     pub fn on_result(&mut self, from: Slot, result: ReadResult) {
-        let Some(place) = self.candidates.iter().position(|slot| *slot == from) else { return };
-        let bit = 1 << place;
+        let Some(index) = self.candidates.iter().position(|slot| *slot == from) else { return };
+        let bit = 1 << index;
         if self.waiting & bit == 0 {
             return;
         }
@@ -224,8 +224,8 @@ impl ReadOp {
         if self.finished {
             return None;
         }
-        let place = self.next_candidate()?;
-        Some(self.query(place, Want::Value))
+        let index = self.next_candidate()?;
+        Some(self.query(index, Want::Value))
     }
 
     /// Whether one copy had no item, and the read waits for a second answer.
@@ -263,9 +263,9 @@ impl ReadOp {
     }
 
     fn next_candidate(&mut self) -> Option<usize> {
-        let place = self.queried;
-        self.queried += usize::from(place < self.candidates.len());
-        (place < self.candidates.len()).then_some(place)
+        let index = self.queried;
+        self.queried += usize::from(index < self.candidates.len());
+        (index < self.candidates.len()).then_some(index)
     }
 
     fn next_heir(&mut self) -> Option<usize> {
@@ -275,13 +275,13 @@ impl ReadOp {
         self.next_candidate()
     }
 
-    fn query(&mut self, place: usize, want: Want) -> ReadStep {
-        self.waiting |= 1 << place;
+    fn query(&mut self, index: usize, want: Want) -> ReadStep {
+        self.waiting |= 1 << index;
         self.pending += 1;
         if want == Want::Value {
-            self.waiting_for_value |= 1 << place;
+            self.waiting_for_value |= 1 << index;
         }
-        ReadStep::Query(self.candidates[place], want)
+        ReadStep::Query(self.candidates[index], want)
     }
 
     fn conclude(&mut self) -> Option<ReadStep> {
@@ -305,10 +305,10 @@ impl ReadOp {
             return None;
         }
         // All homes agree on a version whose value was lost on the way. One of them has it.
-        let place = self.answered.trailing_zeros() as usize;
-        self.answered &= !(1 << place);
+        let index = self.answered.trailing_zeros() as usize;
+        self.answered &= !(1 << index);
         self.answers -= 1;
-        Some(self.query(place, Want::Value))
+        Some(self.query(index, Want::Value))
     }
 
     fn finish(&mut self, step: ReadStep) -> ReadStep {

@@ -203,19 +203,19 @@ impl Recovery {
             }
             let first = self.search_from.get(&slot).copied().filter(|first| *first < self.order.len()).unwrap_or(0);
             let round = (first..self.order.len()).chain(0..first);
-            let missing = round.filter_map(|place| {
-                let partition = self.order[place];
+            let missing = round.filter_map(|index| {
+                let partition = self.order[index];
                 let progress = self.pending.get(partition).filter(|of| self.tokens < TOKENS_MAX || of.tokens() > 0)?;
                 let source = progress.sources.iter().find(|source| source.slot == slot)?;
                 let cursor = source.wanted_from()?;
                 let is_claimed = progress.claimed_by.is_some_and(|other| self.is_busy(now, other));
-                (source.request_at <= now && !is_claimed).then_some((place, (partition, cursor)))
+                (source.request_at <= now && !is_claimed).then_some((index, (partition, cursor)))
             });
-            let (places, batch): (Vec<usize>, Vec<_>) = missing.take(FETCH_PARTITIONS_MAX).unzip();
+            let (indexes, batch): (Vec<usize>, Vec<_>) = missing.take(FETCH_PARTITIONS_MAX).unzip();
             // A search without a result must not repeat at once.
             let wait = if batch.is_empty() { LOOK_AGAIN_AFTER } else { FETCH_TIMEOUT };
             self.busy_until.insert(slot, now.after(wait));
-            if let Some(first) = places.first() {
+            if let Some(first) = indexes.first() {
                 self.search_from.insert(slot, *first);
             }
             if !batch.is_empty() {

@@ -138,9 +138,9 @@ mod tests {
     }
 
     fn ring(id: u64, epoch: u64, members: &[u16]) -> RingConfig {
-        let member = |(place, number): (usize, &u16)| RingMember {
+        let member = |(index, number): (usize, &u16)| RingMember {
             name: name(*number),
-            slot: slot(place),
+            slot: slot(index),
             share: Share { zone: String::new(), weight: 100 },
             standing: Standing::Active,
         };

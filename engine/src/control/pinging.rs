@@ -53,7 +53,7 @@ impl Control {
         self.note_news();
         let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
         // Each node begins its list after itself: see `Rounds::due`.
-        let own = members.iter().position(|member| Some(member.slot) == topology.me()).map_or(0, |place| place + 1);
+        let own = members.iter().position(|member| Some(member.slot) == topology.me()).map_or(0, |index| index + 1);
         let others = members[own..].iter().chain(&members[..own]).map(|member| member.slot);
         let up = others.filter_map(|slot| Some((slot, topology.peer(slot)?)));
         let up = up.filter(|(_, peer)| !matches!(peer.state, MemberState::Failed | MemberState::Restarting));

@@ -127,8 +127,8 @@ impl Control {
     /// Makes a page count as refused for the partitions that have started again since it was asked for. It leaves out what this node
     /// held then, and may come from a saved copy that nothing proves any more.
     fn void_outdated(&self, page: &mut FetchReply, fetch: &PendingFetch) {
-        for (place, fetched) in page.partitions.iter_mut().enumerate() {
-            if fetch.attempts.get(place) != Some(&(fetched.partition, self.recovery.attempt(fetched.partition))) {
+        for (index, fetched) in page.partitions.iter_mut().enumerate() {
+            if fetch.attempts.get(index) != Some(&(fetched.partition, self.recovery.attempt(fetched.partition))) {
                 fetched.state = Err(Refusal::Busy);
                 page.entries.retain(|(key, _)| key.partition() != fetched.partition);
             }

@@ -24,10 +24,10 @@ pub trait DiskFile: Send + Sync {
 
 /// Reads a value and checks it.
 pub fn read(tier: &DiskTier, file: &dyn DiskFile, read: DiskRead) -> Loaded {
-    let place = read.at.place;
-    let Some(segment) = tier.lock().space.segment(place.segment()) else { return Loaded::Lost };
+    let addr = read.at.addr;
+    let Some(segment) = tier.lock().space.segment(addr.segment()) else { return Loaded::Lost };
     let Some(mut bytes) = passing::buffer(read.at.len()) else { return Loaded::Late };
-    let offset = tier.config.start_of(segment.slot) + u64::from(place.offset());
+    let offset = tier.config.start_of(segment.slot) + u64::from(addr.offset());
     let outcome = file.read(offset, read.at.len(), &mut bytes).map(|()| read.is_met_by(&bytes));
     let mut state = tier.lock();
     state.stats.reads += 1;
@@ -38,7 +38,7 @@ pub fn read(tier: &DiskTier, file: &dyn DiskFile, read: DiskRead) -> Loaded {
             return Loaded::Value(passing::share(bytes));
         }
         // Its slot has another segment by now.
-        Ok(false) if state.space.segment(place.segment()).is_none() => return Loaded::Lost,
+        Ok(false) if state.space.segment(addr.segment()).is_none() => return Loaded::Lost,
         Ok(false) => (&mut state.stats.damaged, "wrong checksum".to_owned()),
         Err(error) => (&mut state.stats.failed_reads, error.to_string()),
     };

@@ -148,7 +148,7 @@ impl DiskWriter {
         {
             let segment = self.tier.lock().space.segment(number).expect("only the writer removes segments");
             let written = self.read_footer(segment.slot).stubs;
-            let own = written.iter().filter(|stub| stub.at.place.segment() == number);
+            let own = written.iter().filter(|stub| stub.at.addr.segment() == number);
             let mut stubs: Vec<_> = own.filter_map(|stub| self.shared.store.stub_now(now.cluster, stub)).collect();
             stubs.iter_mut().for_each(|stub| stub.item.expiry = stub.item.expiry.on_wall(ahead));
             if stubs.is_empty() {

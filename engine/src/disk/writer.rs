@@ -63,7 +63,7 @@ impl DiskWriter {
             self.begin_run(now);
         }
         let waiting = self.tier.lock().waiting();
-        for stubs in waiting.chunk_by(|one, next| one.at.place.segment() == next.at.place.segment()) {
+        for stubs in waiting.chunk_by(|one, next| one.at.addr.segment() == next.at.addr.segment()) {
             if let Err(error) = self.write_values(now, stubs) {
                 self.fail(now, &error);
                 stubs.iter().for_each(|stub| self.shared.store.move_value(now.cluster, stub, None));
@@ -88,7 +88,7 @@ impl DiskWriter {
 
     /// Values that lie one behind the other, and then their stubs.
     fn write_values(&mut self, now: Now, stubs: &[Stub]) -> io::Result<()> {
-        let (number, offset) = (stubs[0].at.place.segment(), stubs[0].at.place.offset());
+        let (number, offset) = (stubs[0].at.addr.segment(), stubs[0].at.addr.offset());
         let segment = self.tier.lock().space.segment(number).expect("a segment is written before it goes");
         let trailers: Vec<_> = stubs.iter().map(|stub| stub.read().trailer(&stub.item.value)).collect();
         let parts = stubs.iter().zip(&trailers).flat_map(|(stub, trailer)| [&stub.item.value[..], trailer]);

@@ -95,8 +95,8 @@ pub(crate) fn tokens_found(finding: &Finding, listed: &[Token]) -> Vec<Token> {
             listed.iter().copied().filter(|token| buckets >> bucket_of(*token) & 1 == 0).collect()
         }
         Finding::Compared { shared, withheld } => {
-            let is_shared = |place: usize| shared.get(place / 8).is_some_and(|byte| byte >> (place % 8) & 1 == 1);
-            let shared = listed.iter().enumerate().filter(|(place, _)| is_shared(*place)).map(|(_, token)| *token);
+            let is_shared = |index: usize| shared.get(index / 8).is_some_and(|byte| byte >> (index % 8) & 1 == 1);
+            let shared = listed.iter().enumerate().filter(|(index, _)| is_shared(*index)).map(|(_, token)| *token);
             shared.chain(withheld.iter().map(|(token, _)| Token(*token))).collect()
         }
     }
@@ -183,7 +183,7 @@ impl Answer {
         partition: Partition,
         held: &HeldEntries,
     ) -> (Option<u64>, Finding) {
-        let places: BTreeMap<u64, usize> = held.fingerprints.iter().copied().zip(0..).collect();
+        let indexes: BTreeMap<u64, usize> = held.fingerprints.iter().copied().zip(0..).collect();
         let found = RefCell::new((vec![0_u8; held.fingerprints.len().div_ceil(8)], Vec::new(), 0));
         let omits = |token: Token, version: Version| {
             let (shared, withheld, walked) = &mut *found.borrow_mut();
@@ -191,8 +191,8 @@ impl Answer {
             if held.equal_buckets >> bucket_of(token) & 1 == 1 {
                 return true;
             }
-            if let Some(place) = places.get(&digest_share(token.0, version)) {
-                shared[place / 8] |= 1 << (place % 8);
+            if let Some(index) = indexes.get(&digest_share(token.0, version)) {
+                shared[index / 8] |= 1 << (index % 8);
                 return true;
             }
             let withholds =

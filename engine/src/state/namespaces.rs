@@ -32,8 +32,8 @@ pub(crate) struct NamespaceReads {
 
 impl NamespaceReads {
     fn new(namespaces: usize) -> Self {
-        let places = if namespaces == 0 { 0 } else { namespaces + 1 };
-        Self { each: (0..places).map(|_| Reads::default()).collect() }
+        let len = if namespaces == 0 { 0 } else { namespaces + 1 };
+        Self { each: (0..len).map(|_| Reads::default()).collect() }
     }
 
     /// Whether no namespace is configured.
@@ -43,8 +43,8 @@ impl NamespaceReads {
     }
 
     /// Counts a read in this place. Only the worker's own thread may call it.
-    pub(crate) fn count(&self, place: usize, is_hit: bool) {
-        if let Some(reads) = self.each.get(place) {
+    pub(crate) fn count(&self, number: usize, is_hit: bool) {
+        if let Some(reads) = self.each.get(number) {
             if is_hit { reads.hits.increment() } else { reads.misses.increment() }
         }
     }
@@ -68,9 +68,9 @@ impl NamespaceSets {
     }
 
     /// Hits and misses of a place.
-    fn sums(&self, place: usize) -> (u64, u64) {
+    fn sums(&self, number: usize) -> (u64, u64) {
         let workers = self.workers.lock();
-        let reads = workers.values().filter_map(|reads| reads.each.get(place));
+        let reads = workers.values().filter_map(|reads| reads.each.get(number));
         reads.fold((0, 0), |(hits, misses), reads| (hits + reads.hits.value(), misses + reads.misses.value()))
     }
 }
@@ -92,7 +92,7 @@ pub struct NamespaceFigures {
 
 impl Shared {
     /// The place that counts a key's reads.
-    pub(crate) fn namespace_place(&self, key: &[u8]) -> usize {
+    pub(crate) fn namespace_number(&self, key: &[u8]) -> usize {
         self.namespace_index(key).map_or(0, |index| index + 1)
     }
 
@@ -127,14 +127,14 @@ impl Shared {
     pub(crate) fn namespace_figures(&self, total: (u64, u64)) -> Vec<NamespaceFigures> {
         let namespaces = &self.settings().namespaces;
         let (held, shares) = (self.store.namespace_stats(), self.shares());
-        let of = |place: usize| {
-            let (hits, misses) = if namespaces.is_empty() { total } else { self.namespace_reads.sums(place) };
-            let prefix = place.checked_sub(1).map(|index| namespaces[index].prefix.clone());
-            let share = place.checked_sub(1).map_or(Share::NONE, |index| shares[index]);
-            NamespaceFigures { prefix, hits, misses, held: held[place], share }
+        let of = |number: usize| {
+            let (hits, misses) = if namespaces.is_empty() { total } else { self.namespace_reads.sums(number) };
+            let prefix = number.checked_sub(1).map(|index| namespaces[index].prefix.clone());
+            let share = number.checked_sub(1).map_or(Share::NONE, |index| shares[index]);
+            NamespaceFigures { prefix, hits, misses, held: held[number], share }
         };
         // If two have the same prefix, one of them gets all keys.
-        let is_used = |place: &usize| *place == 0 || self.namespace_place(&namespaces[place - 1].prefix) == *place;
+        let is_used = |number: &usize| *number == 0 || self.namespace_number(&namespaces[number - 1].prefix) == *number;
         (0..=namespaces.len()).filter(is_used).map(of).collect()
     }
 }

@@ -78,7 +78,7 @@ impl Layout {
         all
     }
 
-    fn places_alike(&self, other: &Self, partition: Partition) -> bool {
+    fn has_same_replicas(&self, other: &Self, partition: Partition) -> bool {
         self.replicas(partition) == other.replicas(partition)
             && self.next_replicas(partition) == other.next_replicas(partition)
     }
@@ -214,7 +214,7 @@ impl Topology {
     pub fn agrees(&self, epoch: Epoch, partition: Partition) -> bool {
         let Some(layout) = &self.layout else { return false };
         let previous = self.previous.as_ref().filter(|previous| previous.config.epoch == epoch);
-        layout.config.epoch == epoch || previous.is_some_and(|previous| layout.places_alike(previous, partition))
+        layout.config.epoch == epoch || previous.is_some_and(|previous| layout.has_same_replicas(previous, partition))
     }
 }
 

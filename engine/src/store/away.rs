@@ -19,11 +19,11 @@ impl Store {
     pub fn away<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>) -> Option<DiskRead> {
         let key = key.into();
         self.with_shard(now, key.partition(), |shard, moment| {
-            let (place, at) = shard.stub_of(moment, &key)?;
+            let (addr, at) = shard.stub_of(moment, &key)?;
             match shard.disks().with(at).find(at, Some(second_of(now))) {
-                Whereabouts::There => return Some(shard.read_of(place, at)),
-                Whereabouts::Here(value) => shard.bring_back(moment, &key, place, at, &value),
-                Whereabouts::Nowhere => shard.drop_stub(moment, place),
+                Whereabouts::There => return Some(shard.read_of(addr, at)),
+                Whereabouts::Here(value) => shard.bring_back(moment, &key, addr, at, &value),
+                Whereabouts::Nowhere => shard.drop_stub(moment, addr),
             }
             None
         })
@@ -33,14 +33,14 @@ impl Store {
     pub fn version_away(&self, now: UnixMillis, key: &Key) -> Option<(Version, usize)> {
         let moment = self.has_disks().then(|| self.moment(now))?;
         let shard = self.lock(key.partition());
-        shard.stub_of(moment, &key.into()).map(|(place, at)| (shard.version(place), at.value_len as usize))
+        shard.stub_of(moment, &key.into()).map(|(addr, at)| (shard.version(addr), at.value_len as usize))
     }
 
     /// The entry of a key with the value that was read for it, which stays on disk alone. `None` if the key has another value by now.
     pub fn entry_from_disk(&self, now: UnixMillis, key: &Key, read: DiskRead, value: &Bytes) -> Option<(Entry, Seen)> {
         let (moment, shard) = (self.moment(now), self.lock(key.partition()));
-        let (place, _) = shard.stub_of(moment, &key.into()).filter(|(_, at)| *at == read.at)?;
-        Some((shard.entry_with(place, value.clone()), shard.record(place).seen(now)))
+        let (addr, _) = shard.stub_of(moment, &key.into()).filter(|(_, at)| *at == read.at)?;
+        Some((shard.entry_with(addr, value.clone()), shard.record(addr).seen(now)))
     }
 
     /// What was read for a key is here again, unless there is a newer value. Without a value the item is evicted.
@@ -48,8 +48,8 @@ impl Store {
         let key = KeyRef::from(key);
         self.with_shard(now, key.partition(), |shard, moment| {
             match (shard.stub_of(moment, &key).filter(|(_, at)| *at == read.at), value) {
-                (Some((place, at)), Some(value)) => shard.bring_back(moment, &key, place, at, value),
-                (Some((place, _)), None) => shard.drop_stub(moment, place),
+                (Some((addr, at)), Some(value)) => shard.bring_back(moment, &key, addr, at, value),
+                (Some((addr, _)), None) => shard.drop_stub(moment, addr),
                 (None, _) => {}
             }
         });
@@ -83,15 +83,15 @@ impl Store {
             if let Err(promised) = shard.promise(key.partition(), to.ballot) {
                 return Some(Applied::Fenced(promised));
             }
-            let place = shard.find_live(moment, &key, false)?;
-            if shard.version(place) >= to {
+            let addr = shard.find_live(moment, &key, false)?;
+            if shard.version(addr) >= to {
                 return Some(Applied::Superseded);
             }
-            let mut entry = Some(shard.entry(place)).filter(|entry| entry.version == from)?;
+            let mut entry = Some(shard.entry(addr)).filter(|entry| entry.version == from)?;
             let Body::Item(item) = &mut entry.body else { return None };
             (entry.version, item.expiry) = (to, expiry);
             let entry = EntryRef::from(&entry);
-            Some(match shard.record(place).disk() {
+            Some(match shard.record(addr).disk() {
                 Some(at) => shard.apply_on_disk(moment, &key, &entry, at),
                 None => shard.apply(moment, &key, None, &entry, to.stamp),
             })
@@ -102,30 +102,30 @@ impl Store {
 impl Shard {
     /// The stub of a key, if there is a live one.
     pub(super) fn stub_of(&self, moment: Moment, key: &KeyRef<'_>) -> Option<(u32, OnDisk)> {
-        let place = self.find(key)?;
-        let record = self.record(place);
+        let addr = self.find(key)?;
+        let record = self.record(addr);
         let at = record.disk().filter(|_| record.is_away() && !moment.is_dead(record))?;
-        Some((place, at))
+        Some((addr, at))
     }
 
     /// Whether the key's value is on disk alone. If it is over, that is counted.
     #[cold]
     pub(super) fn is_away(&mut self, moment: Moment, key: &KeyRef<'_>) -> bool {
-        let Some(place) = self.find(key).filter(|place| self.record(*place).is_away()) else { return false };
-        let is_dead = moment.is_dead(self.record(place));
+        let Some(addr) = self.find(key).filter(|addr| self.record(*addr).is_away()) else { return false };
+        let is_dead = moment.is_dead(self.record(addr));
         if is_dead {
-            self.miss_dead(moment, place);
+            self.miss_dead(moment, addr);
         }
         !is_dead
     }
 
     /// Where the value of a record is, if it is not with it: in memory on its way to the disk, or there. A value that is lost
     /// is read, too, and not found.
-    pub(super) fn where_away(&self, place: u32) -> Option<Result<Bytes, DiskRead>> {
-        let at = self.record(place).disk().filter(|_| self.record(place).is_away())?;
+    pub(super) fn where_away(&self, addr: u32) -> Option<Result<Bytes, DiskRead>> {
+        let at = self.record(addr).disk().filter(|_| self.record(addr).is_away())?;
         Some(match self.disks().with(at).find(at, None) {
             Whereabouts::Here(value) => Ok(value),
-            Whereabouts::There | Whereabouts::Nowhere => Err(self.read_of(place, at)),
+            Whereabouts::There | Whereabouts::Nowhere => Err(self.read_of(addr, at)),
         })
     }
 
@@ -139,7 +139,7 @@ impl Shard {
     ) -> Applied {
         self.clean_stubs(moment);
         let held = self.find(key);
-        if held.map(|place| self.version(place)) >= Some(entry.version)
+        if held.map(|addr| self.version(addr)) >= Some(entry.version)
             || moment.flushes(key, entry.version.stamp)
             || (held.is_none() && self.may_have_evicted(key.partition(), entry.version))
         {
@@ -155,18 +155,18 @@ impl Shard {
         Applied::OutOfMemory
     }
 
-    fn read_of(&self, place: u32, at: OnDisk) -> DiskRead {
-        DiskRead::new(at, self.record(place).key(), item_of(self.record(place)).cas)
+    fn read_of(&self, addr: u32, at: OnDisk) -> DiskRead {
+        DiskRead::new(at, self.record(addr).key(), item_of(self.record(addr)).cas)
     }
 
-    fn bring_back(&mut self, moment: Moment, key: &KeyRef<'_>, place: u32, at: OnDisk, value: &Bytes) {
-        let item = ItemRef { value: ValueRef::Whole(value), ..item_of(self.record(place)) };
-        let entry = EntryRef { version: self.version(place), body: BodyRef::Item(item) };
+    fn bring_back(&mut self, moment: Moment, key: &KeyRef<'_>, addr: u32, at: OnDisk, value: &Bytes) {
+        let item = ItemRef { value: ValueRef::Whole(value), ..item_of(self.record(addr)) };
+        let entry = EntryRef { version: self.version(addr), body: BodyRef::Item(item) };
         // Whoever wants it would read it again and again.
-        if !self.keep_on_disk(moment, key, Some(place), &entry, at)
-            && let Some((place, _)) = self.stub_of(moment, key)
+        if !self.keep_on_disk(moment, key, Some(addr), &entry, at)
+            && let Some((addr, _)) = self.stub_of(moment, key)
         {
-            self.drop_stub(moment, place);
+            self.drop_stub(moment, addr);
         }
     }
 

@@ -34,8 +34,8 @@ impl Shard {
     }
 
     /// A client's command met a dead item.
-    pub(super) fn count_dead(&mut self, moment: Moment, place: u32) {
-        let record = self.record(place);
+    pub(super) fn count_dead(&mut self, moment: Moment, addr: u32) {
+        let record = self.record(addr);
         if record.is_tombstone() {
             return;
         }
@@ -47,8 +47,8 @@ impl Shard {
     }
 
     /// Counts an item that has its place.
-    pub(super) fn count_in(&mut self, place: u32) {
-        let Some(counted) = self.counted(place) else { return };
+    pub(super) fn count_in(&mut self, addr: u32) {
+        let Some(counted) = self.counted(addr) else { return };
         self.stats.bytes += counted.bytes;
         let class = self.classes.of_size(counted.size);
         class.number += 1;
@@ -56,8 +56,8 @@ impl Shard {
         class.bytes += counted.bytes;
         class.used = 1;
         if self.namespaces.is_some() {
-            let on_disk = self.bytes_on_disk(place);
-            self.note_namespace(place, |held| {
+            let on_disk = self.bytes_on_disk(addr);
+            self.note_namespace(addr, |held| {
                 (held.items, held.bytes) = (held.items + 1, held.bytes + counted.bytes);
                 held.disk_bytes += on_disk;
             });
@@ -65,16 +65,16 @@ impl Shard {
     }
 
     /// Counts an item out that is held still.
-    pub(super) fn count_out(&mut self, place: u32) {
-        let Some(counted) = self.counted(place) else { return };
+    pub(super) fn count_out(&mut self, addr: u32) {
+        let Some(counted) = self.counted(addr) else { return };
         self.stats.bytes -= counted.bytes;
         let class = self.classes.of_size(counted.size);
         class.number -= 1;
         class.small -= counted.small;
         class.bytes -= counted.bytes;
         if self.namespaces.is_some() {
-            let on_disk = self.bytes_on_disk(place);
-            self.note_namespace(place, |held| {
+            let on_disk = self.bytes_on_disk(addr);
+            self.note_namespace(addr, |held| {
                 (held.items, held.bytes) = (held.items - 1, held.bytes - counted.bytes);
                 held.disk_bytes -= on_disk;
             });
@@ -82,12 +82,12 @@ impl Shard {
     }
 
     #[cold]
-    fn bytes_on_disk(&self, place: u32) -> u64 {
-        self.record(place).disk().map_or(0, |at| at.len() as u64)
+    fn bytes_on_disk(&self, addr: u32) -> u64 {
+        self.record(addr).disk().map_or(0, |at| at.len() as u64)
     }
 
     /// Counts an item that is another one where it stands.
-    pub(super) fn recount(&mut self, place: u32, from: &Counted, to: &Counted) {
+    pub(super) fn recount(&mut self, addr: u32, from: &Counted, to: &Counted) {
         self.stats.bytes = self.stats.bytes + to.bytes - from.bytes;
         let class = self.classes.of_size(from.size);
         class.number -= 1;
@@ -99,13 +99,13 @@ impl Shard {
         class.bytes += to.bytes;
         class.used = 1;
         if self.namespaces.is_some() {
-            self.note_namespace(place, |held| held.bytes = held.bytes + to.bytes - from.bytes);
+            self.note_namespace(addr, |held| held.bytes = held.bytes + to.bytes - from.bytes);
         }
     }
 
     /// Counts a record that is about to leave the small queue for the main one, or to go round its queue once more.
-    pub(super) fn count_move(&mut self, place: u32, to: Queue) {
-        let (size, len, from) = (self.item_size(self.record(place)), self.record(place).len(), self.queue(place));
+    pub(super) fn count_move(&mut self, addr: u32, to: Queue) {
+        let (size, len, from) = (self.item_size(self.record(addr)), self.record(addr).len(), self.queue(addr));
         self.stats.moves += 1;
         self.stats.moved_bytes += len as u64;
         let class = self.classes.of_size(size);
@@ -119,8 +119,8 @@ impl Shard {
     }
 
     /// Counts a live item that is about to be dropped for room.
-    pub(super) fn count_eviction(&mut self, moment: Moment, place: u32, queue: Queue) {
-        let record = self.record(place);
+    pub(super) fn count_eviction(&mut self, moment: Moment, addr: u32, queue: Queue) {
+        let record = self.record(addr);
         let (unfetched, active) = (u64::from(!record.was_fetched()), u64::from(record.frequency() > 0));
         let (expires, idle_s) = (record.expiry().unix_seconds().is_some(), record.seen(moment.now).idle_s);
         let size = self.item_size(record);
@@ -135,7 +135,7 @@ impl Shard {
         class.evicted_active += active;
         class.evicted_time_s = u64::from(idle_s);
         if self.namespaces.is_some() {
-            self.note_namespace(place, |held| {
+            self.note_namespace(addr, |held| {
                 held.evictions += 1;
                 held.evicted_age_s = u64::from(idle_s);
             });
@@ -143,18 +143,18 @@ impl Shard {
     }
 
     /// Counts a dead record that is about to be dropped for room.
-    pub(super) fn count_reclaim_for_room(&mut self, place: u32) {
-        if !self.record(place).is_tombstone() {
-            let size = self.item_size(self.record(place));
+    pub(super) fn count_reclaim_for_room(&mut self, addr: u32) {
+        if !self.record(addr).is_tombstone() {
+            let size = self.item_size(self.record(addr));
             self.stats.reclaimed_for_room += 1;
             self.classes.of_size(size).reclaimed += 1;
         }
     }
 
     /// Counts an item that a sweep looks at; `over`, which it returns: and removes.
-    pub(super) fn count_look(&mut self, place: u32, over: bool) -> bool {
-        if !self.record(place).is_tombstone() {
-            let size = self.item_size(self.record(place));
+    pub(super) fn count_look(&mut self, addr: u32, over: bool) -> bool {
+        if !self.record(addr).is_tombstone() {
+            let size = self.item_size(self.record(addr));
             let class = self.classes.of_size(size);
             class.crawler_items_checked += 1;
             class.crawler_reclaimed += u64::from(over);
@@ -168,13 +168,13 @@ impl Shard {
     pub(super) fn class_stats(&self, now: UnixMillis) -> [ClassStats; CLASSES as usize] {
         let mut all = *self.classes.all();
         for queue in self.item_queues() {
-            for place in self.log(queue).oldest_first(&self.segments).take(AGES_MAX) {
-                let record = self.record(place);
+            for addr in self.log(queue).oldest_first(&self.segments).take(AGES_MAX) {
+                let record = self.record(addr);
                 if record.is_dead() {
                     continue;
                 }
                 let age = u64::from(record.seen(now).idle_s);
-                let class = &mut all[super::class_of(self.item_size(self.record(place))) as usize - 1];
+                let class = &mut all[super::class_of(self.item_size(self.record(addr))) as usize - 1];
                 let oldest = if queue.is_small() { &mut class.age_small_s } else { &mut class.age_main_s };
                 *oldest = age.max(*oldest);
             }
@@ -184,8 +184,8 @@ impl Shard {
 
     /// What is counted of an item; a tombstone is nothing.
     #[inline(always)]
-    pub(super) fn counted(&self, place: u32) -> Option<Counted> {
-        let (number, offset) = self.segments.split(place);
+    pub(super) fn counted(&self, addr: u32) -> Option<Counted> {
+        let (number, offset) = self.segments.split(addr);
         let segment = self.segments.get(number);
         let record = segment.record(offset);
         if record.is_tombstone() {

@@ -40,11 +40,11 @@ impl Store {
         let moment = self.moment(now);
         for shard in &self.shards {
             let mut shard = shard.lock();
-            let places: Vec<u32> =
+            let addrs: Vec<u32> =
                 shard.item_queues().flat_map(|queue| shard.log(queue).oldest_first(&shard.segments)).collect();
-            for place in places {
-                if !shard.record(place).is_dead() && !moment.is_dead(shard.record(place)) {
-                    shard.leave_on_disk(moment, place);
+            for addr in addrs {
+                if !shard.record(addr).is_dead() && !moment.is_dead(shard.record(addr)) {
+                    shard.leave_on_disk(moment, addr);
                 }
             }
         }
@@ -56,9 +56,9 @@ impl Store {
         if shard.disks().of(partition).number != tier.number {
             return;
         }
-        for place in shard.index.members(&shard.segments, partition) {
-            if shard.record(place).has_value() && !moment.is_dead(shard.record(place)) {
-                shard.write_to_disk(moment, place);
+        for addr in shard.index.members(&shard.segments, partition) {
+            if shard.record(addr).has_value() && !moment.is_dead(shard.record(addr)) {
+                shard.write_to_disk(moment, addr);
             }
         }
     }
@@ -67,7 +67,7 @@ impl Store {
     pub(crate) fn disk_shares(&self, tier: &DiskTier) -> Vec<Share> {
         let Some(shares) = &self.shares else { return vec![Share::NONE] };
         let (from, to) = (self.commons.limit_bytes(), tier.config.file_bytes() as usize);
-        (0..shares.places()).map(|place| shares.of(place).scaled(from, to)).collect()
+        (0..shares.count()).map(|namespace| shares.of(namespace).scaled(from, to)).collect()
     }
 
     /// The pool that a key belongs in.
@@ -79,39 +79,39 @@ impl Store {
     pub(crate) fn stub_now(&self, now: UnixMillis, stub: &Stub) -> Option<Stub> {
         let (moment, key) = (self.moment(now), KeyRef::new(&stub.key).ok()?);
         let shard = self.lock(key.partition());
-        let place = shard.find(&key)?;
-        let record = shard.record(place);
-        let is_it = record.disk() == Some(stub.at) || (record.has_value() && shard.version(place) == stub.version);
-        (is_it && !moment.is_dead(record)).then(|| shard.stub(place, stub.at, Bytes::new()))
+        let addr = shard.find(&key)?;
+        let record = shard.record(addr);
+        let is_it = record.disk() == Some(stub.at) || (record.has_value() && shard.version(addr) == stub.version);
+        (is_it && !moment.is_dead(record)).then(|| shard.stub(addr, stub.at, Bytes::new()))
     }
 
     /// Whether a value was read since it was written there; `None` if no item depends on it.
     pub(crate) fn was_read(&self, now: UnixMillis, stub: &Stub) -> Option<bool> {
-        self.with_stub(now, stub, |shard, _, place| shard.record(place).frequency() > 0)
+        self.with_stub(now, stub, |shard, _, addr| shard.record(addr).frequency() > 0)
     }
 
     /// Writes a value anew whose segment goes. Without the value, or without room, its item is evicted.
     pub(crate) fn move_value(&self, now: UnixMillis, stub: &Stub, value: Option<Bytes>) {
-        self.with_stub(now, stub, |shard, moment, place| {
-            let (tier, stream) = (shard.disks().with(stub.at), shard.stream_of(place));
-            let append = |value| tier.append(stream, shard.stub(place, stub.at, value), Reason::Moved, second_of(now));
+        self.with_stub(now, stub, |shard, moment, addr| {
+            let (tier, stream) = (shard.disks().with(stub.at), shard.stream_of(addr));
+            let append = |value| tier.append(stream, shard.stub(addr, stub.at, value), Reason::Moved, second_of(now));
             let Some(at) = value.and_then(append) else {
                 let mut state = tier.lock();
                 state.stats.evicted += 1;
                 state.stats.evicted_bytes += u64::from(stub.at.value_len);
                 drop(state);
-                return shard.drop_stub(moment, place);
+                return shard.drop_stub(moment, addr);
             };
-            set_disk(shard.segments.bytes_mut(place), at.place);
-            set_frequency(shard.segments.bytes_mut(place), 0);
+            set_disk(shard.segments.bytes_mut(addr), at.addr);
+            set_frequency(shard.segments.bytes_mut(addr), 0);
         });
     }
 
     fn with_stub<R>(&self, now: UnixMillis, stub: &Stub, work: impl FnOnce(&mut Shard, Moment, u32) -> R) -> Option<R> {
         let key = KeyRef::new(&stub.key).ok()?;
         self.with_shard(now, key.partition(), |shard, moment| {
-            let (place, _) = shard.stub_of(moment, &key).filter(|(_, at)| *at == stub.at)?;
-            Some(work(shard, moment, place))
+            let (addr, _) = shard.stub_of(moment, &key).filter(|(_, at)| *at == stub.at)?;
+            Some(work(shard, moment, addr))
         })
     }
 

@@ -175,19 +175,19 @@ impl Shard {
                 work.bytes += bytes / DEAD_DISCOUNT;
                 Step::Done
             }
-            Tail::Live(place) if self.judge(moment, work, queue, place, aim) => Step::Done,
+            Tail::Live(addr) if self.judge(moment, work, queue, addr, aim) => Step::Done,
             Tail::Live(_) => Step::Stuck,
         }
     }
 
     /// Decides what becomes of the oldest record of a queue. False if it must stay where it is.
-    fn judge(&mut self, moment: Moment, work: &mut Work, queue: Queue, place: u32, aim: Aim) -> bool {
-        let record = self.record(place);
+    fn judge(&mut self, moment: Moment, work: &mut Work, queue: Queue, addr: u32, aim: Aim) -> bool {
+        let record = self.record(addr);
         let (len, frequency) = (record.len(), record.frequency());
         work.bytes += LOOK_BYTES;
         if moment.is_dead(record) {
-            self.count_reclaim_for_room(place);
-            self.reclaim(moment, place);
+            self.count_reclaim_for_room(addr);
+            self.reclaim(moment, addr);
             work.changed = true;
             return true;
         }
@@ -198,20 +198,20 @@ impl Shard {
             (Aim::Evict, _) if queue.is_small() => match frequency {
                 0 => None,
                 1..=PROVEN_ABOVE => Some((queue, 0)),
-                _ => Some((self.proven(place), 0)),
+                _ => Some((self.proven(addr), 0)),
             },
-            (Aim::Evict, _) => frequency.checked_sub(1).map(|frequency| (self.proven(place), frequency)),
+            (Aim::Evict, _) => frequency.checked_sub(1).map(|frequency| (self.proven(addr), frequency)),
         };
         match onward {
             Some((to, frequency))
-                if !work.is_exhausted() && self.can_move_to(to, len) && self.can_note_move(place, to) =>
+                if !work.is_exhausted() && self.can_move_to(to, len) && self.can_note_move(addr, to) =>
             {
                 work.bytes += len;
-                self.pass(moment, work, place, to, frequency);
+                self.pass(moment, work, addr, to, frequency);
             }
             Some(_) if work.is_ahead || matches!(aim, Aim::Clean) => return false,
             _ => {
-                self.evict(moment, place, queue);
+                self.evict(moment, addr, queue);
                 work.changed = true;
             }
         }
@@ -219,8 +219,8 @@ impl Shard {
     }
 
     /// The queue that an item goes to when it has proven itself.
-    fn proven(&self, place: u32) -> Queue {
-        Queue::main(if self.has_one_pool() { 0 } else { self.pool_of(self.record(place).key()) })
+    fn proven(&self, addr: u32) -> Queue {
+        Queue::main(if self.has_one_pool() { 0 } else { self.pool_of(self.record(addr).key()) })
     }
 
     /// Whether a record of this many bytes can be moved to the head of a queue.
@@ -230,8 +230,8 @@ impl Shard {
 
     /// Whether what is known of expiries where a record would be moved to can be paid for. A store that evicts pays with
     /// what goes next; one that may refuse has nothing else that goes.
-    fn can_note_move(&self, place: u32, to: Queue) -> bool {
-        let record = self.record(place);
+    fn can_note_move(&self, addr: u32, to: Queue) -> bool {
+        let record = self.record(addr);
         if self.evicts || record.expiry() == Expiry::NEVER {
             return true;
         }
@@ -243,19 +243,19 @@ impl Shard {
     }
 
     /// Moves a record on to the head of a queue.
-    fn pass(&mut self, moment: Moment, work: &mut Work, place: u32, to: Queue, frequency: u8) {
-        self.count_move(place, to);
-        let moved = self.relocate(moment, place, to);
+    fn pass(&mut self, moment: Moment, work: &mut Work, addr: u32, to: Queue, frequency: u8) {
+        self.count_move(addr, to);
+        let moved = self.relocate(moment, addr, to);
         set_frequency(self.segments.bytes_mut(moved), frequency);
         work.moves += 1;
         work.changed = true;
     }
 
     /// What goes from memory: to the disk, if there is one that it is worth a place on.
-    pub(super) fn evict(&mut self, moment: Moment, place: u32, queue: Queue) {
-        if self.disks.is_none() || !self.leave_on_disk(moment, place) {
-            self.note_loss(moment, place, queue);
-            self.remove(place);
+    pub(super) fn evict(&mut self, moment: Moment, addr: u32, queue: Queue) {
+        if self.disks.is_none() || !self.leave_on_disk(moment, addr) {
+            self.note_loss(moment, addr, queue);
+            self.remove(addr);
         }
     }
 
@@ -264,7 +264,7 @@ impl Shard {
         match self.logs[Queue::TOMBSTONES].tail(&mut self.segments) {
             Tail::Empty => return false,
             Tail::Dead(_) => {}
-            Tail::Live(place) => self.drop_tombstone(place),
+            Tail::Live(addr) => self.drop_tombstone(addr),
         }
         true
     }

@@ -24,8 +24,8 @@ impl Store {
 impl Shard {
     /// Remembers why a tombstone, or an expired or flushed item, is about to be removed.
     #[cold]
-    pub(super) fn note_removal(&mut self, moment: Moment, place: u32) {
-        let record = self.segments.record(place);
+    pub(super) fn note_removal(&mut self, moment: Moment, addr: u32) {
+        let record = self.segments.record(addr);
         self.removals.insert(record.token(), removal_of(record, moment));
     }
 
@@ -33,12 +33,12 @@ impl Shard {
         let token = key.digest().token();
         let remembered = self.removals.find(token);
         let was_evicted = self.ghost.contains(self.index.hash(token));
-        let Some(place) = self.find(&key.into()) else {
+        let Some(addr) = self.find(&key.into()) else {
             // A write clears the key in the ghost queue, so an eviction that is still there came after any other removal.
             let removal = remembered.filter(|_| !was_evicted);
             return KeyReport { removal, was_evicted, untracked: self.untracked_loss(moment), ..KeyReport::default() };
         };
-        let (record, version) = (self.record(place), self.version(place));
+        let (record, version) = (self.record(addr), self.version(addr));
         let is_dead = moment.is_dead(record);
         if !is_dead && !record.is_tombstone() {
             let (bytes, expires_ms) = (self.value_len(record) as u64, record.expiry().unix_millis());

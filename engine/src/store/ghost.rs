@@ -123,7 +123,7 @@ impl Ghost {
     pub(super) fn contains(&self, hash: u64) -> bool {
         let at = if self.wanted == self.buckets { scale(hash, self.wanted) } else { self.at_of_either(hash) };
         let bucket = self.chunks[at / CHUNK_BUCKETS][at % CHUNK_BUCKETS];
-        (0..BUCKET_LEN as u32).any(|place| (bucket >> (place * FINGERPRINT_BITS)) as u16 & !1 == fingerprint(hash))
+        (0..BUCKET_LEN as u32).any(|slot| (bucket >> (slot * FINGERPRINT_BITS)) as u16 & !1 == fingerprint(hash))
     }
 
     fn bucket(&mut self, hash: u64) -> &mut Bucket {

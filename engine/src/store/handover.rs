@@ -85,8 +85,8 @@ impl Store {
     ) {
         let (moment, mut shard) = (self.moment(now), self.lock(partition));
         shard.reclaim_dead_of(moment, partition);
-        for place in shard.members_where(partition, |record| !record.has_value()) {
-            show(shard.record(place).key(), &shard.entry_with(place, Bytes::new()));
+        for addr in shard.members_where(partition, |record| !record.has_value()) {
+            show(shard.record(addr).key(), &shard.entry_with(addr, Bytes::new()));
         }
     }
 
@@ -111,18 +111,18 @@ impl Shard {
         if !self.segments.is_mapped(number) || self.segments.get(number).queue.is_main() != proven {
             return;
         }
-        for place in self.places_in(number) {
-            let record = self.record(place);
-            if record.is_dead() || record.is_tombstone() || moment.is_dead(record) || self.heat(place) != heat {
+        for addr in self.addrs_in(number) {
+            let record = self.record(addr);
+            if record.is_dead() || record.is_tombstone() || moment.is_dead(record) || self.heat(addr) != heat {
                 continue;
             }
             let History { fetched, frequency, accessed_s } = record.history();
             let reads = Reads { proven, fetched, frequency, accessed_s };
-            let item = ItemView::new(self, place, moment.now);
+            let item = ItemView::new(self, addr, moment.now);
             show(&Handed {
                 key: record.key(),
                 partition: record.partition(),
-                version: self.version(place),
+                version: self.version(addr),
                 reads,
                 item,
             });
@@ -142,9 +142,9 @@ impl Shard {
             self.ghost.remember(self.index.hash(key.digest().token()), true);
         }
         match self.keep(moment, key, None, entry, false) {
-            Ok(place) => {
+            Ok(addr) => {
                 let Reads { fetched, frequency, accessed_s, .. } = reads;
-                set_history(self.segments.bytes_mut(place), History { fetched, frequency, accessed_s });
+                set_history(self.segments.bytes_mut(addr), History { fetched, frequency, accessed_s });
                 Applied::Stored
             }
             Err(NoRoom::TooLarge) => Applied::TooLarge,

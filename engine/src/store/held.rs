@@ -13,7 +13,7 @@ use super::shard::{Moment, Shard};
 /// What is held for one key, seen under the shard's lock.
 pub struct Held<'a> {
     pub(super) shard: &'a Shard,
-    pub(super) place: Option<u32>,
+    pub(super) addr: Option<u32>,
     pub(super) version: Option<Version>,
     pub(super) partition: Partition,
     pub(super) moment: Moment<'a>,
@@ -32,15 +32,15 @@ impl Held<'_> {
     /// The entry, its value copied: a live item or a tombstone. `None` when it is absent, expired or flushed. The value is
     /// empty if it [is away](Held::is_away).
     pub fn entry(&self) -> Option<Entry> {
-        let place = self.place?;
-        let dead = self.moment.is_dead(self.shard.record(place));
+        let addr = self.addr?;
+        let dead = self.moment.is_dead(self.shard.record(addr));
         self.met_dead.set(dead);
-        (!dead).then(|| self.shard.entry(place))
+        (!dead).then(|| self.shard.entry(addr))
     }
 
     /// Whether it is a live item whose value is on disk alone.
     pub fn is_away(&self) -> bool {
-        let record = self.place.map(|place| self.shard.record(place));
+        let record = self.addr.map(|addr| self.shard.record(addr));
         record.is_some_and(|record| record.is_away() && !self.moment.is_dead(record))
     }
 
@@ -51,12 +51,12 @@ impl Held<'_> {
 
     /// Whether the key is absent, and may have had this version or a newer one.
     pub fn may_have_evicted(&self, version: Version) -> bool {
-        self.place.is_none() && self.shard.may_have_evicted(self.partition, version)
+        self.addr.is_none() && self.shard.may_have_evicted(self.partition, version)
     }
 
     /// How the entry has been read.
     pub fn seen(&self) -> Seen {
-        self.place.map_or(Seen::default(), |place| self.shard.record(place).seen(self.moment.now))
+        self.addr.map_or(Seen::default(), |addr| self.shard.record(addr).seen(self.moment.now))
     }
 
     /// The ballot that the key's partition has promised.

@@ -98,9 +98,9 @@ impl Index {
         let token = key.digest().token();
         let (table, hash) = (&self.tables[self.table_of(token)], self.hash(token));
         // Tokens are 64 bits of SHA-1: two keys with the same one will hardly be met, but may.
-        let place = *table.find(hash, |&place| segments.record(place).token() == token)?;
-        if segments.record(place).has_key(key.as_bytes()) {
-            return Some(place);
+        let addr = *table.find(hash, |&addr| segments.record(addr).token() == token)?;
+        if segments.record(addr).has_key(key.as_bytes()) {
+            return Some(addr);
         }
         Self::find_among_alike(table, hash, segments, key)
     }
@@ -108,7 +108,7 @@ impl Index {
     /// A record with this token, if there is one.
     pub(super) fn find_token(&self, segments: &Segments, token: Token) -> Option<u32> {
         self.tables[self.table_of(token)]
-            .find(self.hash(token), |&place| segments.record(place).token() == token)
+            .find(self.hash(token), |&addr| segments.record(addr).token() == token)
             .copied()
     }
 
@@ -124,33 +124,31 @@ impl Index {
 
     #[cold]
     fn find_among_alike(table: &HashTable<u32>, hash: u64, segments: &Segments, key: &KeyRef<'_>) -> Option<u32> {
-        table.find(hash, |&place| segments.record(place).has_key(key.as_bytes())).copied()
+        table.find(hash, |&addr| segments.record(addr).has_key(key.as_bytes())).copied()
     }
 
     /// Adds a record whose key is not held.
-    pub(super) fn insert(&mut self, segments: &Segments, place: u32) {
-        let (token, seed) = (segments.record(place).token(), self.seed);
+    pub(super) fn insert(&mut self, segments: &Segments, addr: u32) {
+        let (token, seed) = (segments.record(addr).token(), self.seed);
         let at = self.table_of(token);
         let table = &mut self.tables[at];
         let before = table.allocation_size();
-        table.insert_unique(table_hash(token.0, seed), place, |&place| {
-            table_hash(segments.record(place).token().0, seed)
-        });
+        table.insert_unique(table_hash(token.0, seed), addr, |&addr| table_hash(segments.record(addr).token().0, seed));
         let after = table.allocation_size();
         self.count(before, after);
     }
 
     /// Takes a record out whose bytes are still there.
-    pub(super) fn remove(&mut self, segments: &Segments, place: u32) {
-        let (token, seed) = (segments.record(place).token(), self.seed);
+    pub(super) fn remove(&mut self, segments: &Segments, addr: u32) {
+        let (token, seed) = (segments.record(addr).token(), self.seed);
         let at = self.table_of(token);
         let table = &mut self.tables[at];
         let before = table.allocation_size();
-        let held = table.find_entry(table_hash(token.0, seed), |&held| held == place);
+        let held = table.find_entry(table_hash(token.0, seed), |&held| held == addr);
         held.expect("every live record is in the index").remove();
         let is_roomy = table.capacity() >= SHRINK_CAPACITY_MIN && table.len() < table.capacity() * 7 / 16;
         if table.is_empty() || is_roomy {
-            table.shrink_to(table.len(), |&place| table_hash(segments.record(place).token().0, seed));
+            table.shrink_to(table.len(), |&addr| table_hash(segments.record(addr).token().0, seed));
         }
         let after = table.allocation_size();
         self.count(before, after);
@@ -184,8 +182,8 @@ impl Index {
         partition: Partition,
     ) -> impl Iterator<Item = u32> + 'a {
         let first = self.local(partition) >> self.group_bits << self.split_bits;
-        let places = self.tables[first..first + (1 << self.split_bits)].iter().flatten().copied();
-        places.filter(move |&place| segments.record(place).partition() == partition)
+        let addrs = self.tables[first..first + (1 << self.split_bits)].iter().flatten().copied();
+        addrs.filter(move |&addr| segments.record(addr).partition() == partition)
     }
 
     /// The places of all records. A key stays in its table wherever its record moves.

@@ -67,10 +67,10 @@ impl Store {
     /// Evicts one item as if memory were full.
     pub(crate) fn evict(&self, now: UnixMillis, key: &Key) {
         self.with_shard(now, key.partition(), |shard, moment| {
-            if let Some(place) =
-                shard.find_live(moment, &key.into(), false).filter(|place| shard.record(*place).has_value())
+            if let Some(addr) =
+                shard.find_live(moment, &key.into(), false).filter(|addr| shard.record(*addr).has_value())
             {
-                shard.evict(moment, place, shard.queue(place));
+                shard.evict(moment, addr, shard.queue(addr));
             }
         });
     }
@@ -121,9 +121,9 @@ impl Store {
     }
 
     /// So many places as a sweep of all of them looks at, at most: segments, and the records in them.
-    pub fn places(&self) -> usize {
-        let places = |shard: &Shard| shard.logs.all().map(|log| log.segments() + log.records()).sum::<usize>();
-        self.shards.iter().map(|shard| places(&shard.lock())).sum()
+    pub fn sweep_len(&self) -> usize {
+        let sweep_len = |shard: &Shard| shard.logs.all().map(|log| log.segments() + log.records()).sum::<usize>();
+        self.shards.iter().map(|shard| sweep_len(&shard.lock())).sum()
     }
 
     /// What each namespace is entitled to, in the order of their prefixes. From the first time on that one has a share, its
@@ -134,7 +134,7 @@ impl Store {
     /// If there are more than the store has namespaces.
     pub fn set_shares(&self, shares: &[Share]) {
         let Some(all) = &self.shares else { return assert!(shares.is_empty(), "a share is of a namespace") };
-        shares.iter().zip(1..).for_each(|(share, place)| all.set(place, *share));
+        shares.iter().zip(1..).for_each(|(share, namespace)| all.set(namespace, *share));
         let pools = shares.iter().rposition(|share| *share != Share::NONE).map_or(1, |last| last + 2);
         for shard in &self.shards {
             shard.lock().part(pools);
@@ -143,12 +143,12 @@ impl Store {
 
     /// The place of a key's namespace in [`Store::namespace_stats`].
     pub fn namespace_of(&self, key: &[u8]) -> usize {
-        self.shares.as_ref().map_or(OTHERS, |shares| shares.place_of(key))
+        self.shares.as_ref().map_or(OTHERS, |shares| shares.namespace_of(key))
     }
 
     /// What is held of each namespace: first of the keys without one, then in the order of their prefixes.
     pub fn namespace_stats(&self) -> Vec<NamespaceStats> {
-        let mut sums = vec![NamespaceStats::default(); self.shares.as_ref().map_or(1, |shares| shares.places())];
+        let mut sums = vec![NamespaceStats::default(); self.shares.as_ref().map_or(1, |shares| shares.count())];
         for shard in &self.shards {
             let shard = shard.lock();
             match &shard.namespaces {

@@ -17,19 +17,16 @@ impl Store {
         let moment = self.moment(now);
         let shard = self.lock(partition);
         let members = shard.index.members(&shard.segments, partition);
-        members
-            .filter(|&place| !moment.is_dead(shard.record(place)))
-            .filter_map(|place| shard.listing_of(place))
-            .collect()
+        members.filter(|&addr| !moment.is_dead(shard.record(addr))).filter_map(|addr| shard.listing_of(addr)).collect()
     }
 
     /// What [`Store::list`] would say of one key.
     pub fn listing(&self, now: UnixMillis, key: &Key) -> Result<Listing, Missing> {
         let moment = self.moment(now);
         let shard = self.lock(key.partition());
-        let place = shard.find(&key.into()).ok_or(Missing::Absent)?;
-        let record = shard.record(place);
-        match shard.listing_of(place).ok_or(Missing::Absent)? {
+        let addr = shard.find(&key.into()).ok_or(Missing::Absent)?;
+        let record = shard.record(addr);
+        match shard.listing_of(addr).ok_or(Missing::Absent)? {
             _ if moment.is_flushed(record) => Err(Missing::Flushed),
             _ if moment.is_dead(record) => Err(Missing::Expired),
             listing => Ok(listing),

@@ -145,7 +145,7 @@ impl Log {
         write_head: impl FnOnce(&mut [u8]),
         mut value: &[u8],
     ) -> u32 {
-        let (place, len) = (self.begin(segments, floor, head_len), head_len + value.len());
+        let (addr, len) = (self.begin(segments, floor, head_len), head_len + value.len());
         let ((number, at), _) = self.room(segments, floor, head_len);
         write_head(&mut segments.get_mut(number).bytes_mut()[at as usize..at as usize + head_len]);
         while !value.is_empty() {
@@ -154,14 +154,14 @@ impl Log {
             value = &value[room..];
         }
         self.count_in(len);
-        place
+        addr
     }
 
     /// Copies a record of any log of these segments to the head. Room was made, as for [`Log::append`].
     pub(super) fn append_copy(&mut self, segments: &mut Segments, floor: Stamp, from: u32) -> u32 {
         let record = segments.record(from);
         let (head_len, len) = (record.head_len(), record.len());
-        let place = self.begin(segments, floor, head_len);
+        let addr = self.begin(segments, floor, head_len);
         let (mut source, mut left) = (segments.split(from), len);
         while left > 0 {
             let here = segments.get(source.0);
@@ -176,7 +176,7 @@ impl Log {
             left -= room;
         }
         self.count_in(len);
-        place
+        addr
     }
 
     /// Replaces a record by one that is not longer, and whose head fits in its segment, where it stands.
@@ -184,12 +184,12 @@ impl Log {
     pub(super) fn overwrite(
         &mut self,
         segments: &mut Segments,
-        place: u32,
+        addr: u32,
         head_len: usize,
         write_head: impl FnOnce(&mut [u8]),
         mut value: &[u8],
     ) {
-        let begin = segments.split(place);
+        let begin = segments.split(addr);
         let old_len = segments.get(begin.0).record(begin.1).len();
         let new_len = head_len + value.len();
         assert!(new_len <= old_len, "a longer record does not fit");
@@ -217,10 +217,10 @@ impl Log {
     }
 
     /// Marks a record dead.
-    pub(super) fn kill(&mut self, segments: &mut Segments, place: u32) {
-        self.live -= segments.record(place).len();
+    pub(super) fn kill(&mut self, segments: &mut Segments, addr: u32) {
+        self.live -= segments.record(addr).len();
         self.len -= 1;
-        set_dead(segments.bytes_mut(place));
+        set_dead(segments.bytes_mut(addr));
     }
 
     /// The oldest live record; or passes over dead bytes, to the end of a segment at most, which is free then.
@@ -235,7 +235,7 @@ impl Log {
             if !segment.record(offset).is_dead() {
                 self.written -= (offset - before) as usize;
                 self.cursor = offset;
-                return Tail::Live(segments.place(self.oldest, offset));
+                return Tail::Live(segments.addr(self.oldest, offset));
             }
             self.records -= 1;
             at = segment.behind(offset);
@@ -254,7 +254,7 @@ impl Log {
                 let segment = segments.get(number);
                 if let Some(offset) = segment.record_from(at) {
                     at = segment.behind(offset);
-                    return Some(segments.place(number, offset));
+                    return Some(segments.addr(number, offset));
                 }
                 (number, at) = (segment.newer, 0);
             }
@@ -263,9 +263,9 @@ impl Log {
     }
 
     /// The parts of a record's value, in order.
-    pub(super) fn value(segments: &Segments, place: u32) -> impl Iterator<Item = &[u8]> + Clone {
-        let record = segments.record(place);
-        let (mut left, (mut number, offset)) = (record.value_len(), segments.split(place));
+    pub(super) fn value(segments: &Segments, addr: u32) -> impl Iterator<Item = &[u8]> + Clone {
+        let record = segments.record(addr);
+        let (mut left, (mut number, offset)) = (record.value_len(), segments.split(addr));
         let mut start = offset as usize + record.head_len();
         std::iter::from_fn(move || {
             if left == 0 {
@@ -294,7 +294,7 @@ impl Log {
             segment.first = segment.used;
         }
         let used = segment.used;
-        segments.place(self.newest, used)
+        segments.addr(self.newest, used)
     }
 
     /// Takes room for up to `len` bytes, one at least, in the newest segment: where it is, and how much.

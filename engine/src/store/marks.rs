@@ -25,10 +25,10 @@ impl Store {
     /// Evicts the entry with this token if `is_wrong` says so of its version. Another replica's `version` then counts as evicted too.
     pub(crate) fn evict_if(&self, token: Token, version: Version, is_wrong: &dyn Fn(Version) -> bool) {
         let mut shard = self.lock(token.partition());
-        if let Some(place) = shard.index.find_token(&shard.segments, token)
-            && is_wrong(shard.version(place))
+        if let Some(addr) = shard.index.find_token(&shard.segments, token)
+            && is_wrong(shard.version(addr))
         {
-            shard.discard(place);
+            shard.discard(addr);
             shard.raise_eviction_mark(token.partition(), EvictionMark::of(version));
         }
     }
@@ -58,8 +58,8 @@ impl Shard {
 
     /// Notes that a live entry is about to be dropped.
     #[inline(never)]
-    pub(super) fn mark_evicted(&mut self, place: u32) {
-        self.raise_eviction_mark(self.record(place).partition(), EvictionMark::of(self.version(place)));
+    pub(super) fn mark_evicted(&mut self, addr: u32) {
+        self.raise_eviction_mark(self.record(addr).partition(), EvictionMark::of(self.version(addr)));
     }
 
     /// Whether an absent key may have had this version or a newer one.

@@ -145,15 +145,15 @@ impl Store {
     ) -> Look<R> {
         let (moment, key) = (self.moment(now), key.into());
         let mut shard = self.lock(key.partition());
-        let Some(place) = shard.fetch(moment, &key) else {
+        let Some(addr) = shard.fetch(moment, &key) else {
             return if shard.disks.is_some() && shard.is_away(moment, &key) { Look::Declined } else { Look::Absent };
         };
-        let view = ItemView::new(&shard, place, now);
+        let view = ItemView::new(&shard, addr, now);
         let (found, size) = (look(&view), view.size());
         let Some(found) = found else { return Look::Declined };
         shard.count_hit();
         if noticed {
-            shard.notice_item(moment, place, size);
+            shard.notice_item(moment, addr, size);
         }
         Look::Found(found)
     }
@@ -168,13 +168,13 @@ impl Store {
     pub fn read_here(&self, now: UnixMillis, key: &Key, noticed: bool) -> Look<(Entry, Seen)> {
         let moment = self.moment(now);
         let mut shard = self.lock(key.partition());
-        let Some(place) = shard.find_live(moment, &key.into(), noticed) else { return Look::Absent };
-        if shard.record(place).is_away() {
+        let Some(addr) = shard.find_live(moment, &key.into(), noticed) else { return Look::Absent };
+        if shard.record(addr).is_away() {
             return Look::Declined;
         }
-        let found = (shard.entry(place), shard.record(place).seen(now));
+        let found = (shard.entry(addr), shard.record(addr).seen(now));
         if noticed {
-            shard.notice(moment, place);
+            shard.notice(moment, addr);
         }
         Look::Found(found)
     }
@@ -188,11 +188,11 @@ impl Store {
     pub fn version<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>, noticed: bool) -> Option<Version> {
         let (moment, key) = (self.moment(now), key.into());
         let mut shard = self.lock(key.partition());
-        let place = shard.find_live(moment, &key, noticed)?;
+        let addr = shard.find_live(moment, &key, noticed)?;
         if noticed {
-            shard.notice(moment, place);
+            shard.notice(moment, addr);
         }
-        Some(shard.version(place))
+        Some(shard.version(addr))
     }
 
     /// As [`Store::version`], with an item shown under the same lock, as by [`Store::look`]; no hit or miss is counted.
@@ -205,17 +205,17 @@ impl Store {
     ) -> (Option<Version>, Look<R>) {
         let (moment, key) = (self.moment(now), key.into());
         let mut shard = self.lock(key.partition());
-        let Some(place) = shard.find_live(moment, &key, noticed) else { return (None, Look::Absent) };
-        let version = Some(shard.version(place));
-        if !shard.record(place).has_value() {
-            let is_away = shard.record(place).is_away();
+        let Some(addr) = shard.find_live(moment, &key, noticed) else { return (None, Look::Absent) };
+        let version = Some(shard.version(addr));
+        if !shard.record(addr).has_value() {
+            let is_away = shard.record(addr).is_away();
             return (version, if is_away { Look::Declined } else { Look::Absent });
         }
-        let view = ItemView::new(&shard, place, now);
+        let view = ItemView::new(&shard, addr, now);
         let (found, size) = (look(&view), view.size());
         let Some(found) = found else { return (version, Look::Declined) };
         if noticed {
-            shard.notice_item(moment, place, size);
+            shard.notice_item(moment, addr, size);
         }
         (version, Look::Found(found))
     }
@@ -268,21 +268,21 @@ impl Store {
     ) -> (Updated, R) {
         let (moment, key) = (self.moment(now), key.into());
         let mut shard = self.lock(key.partition());
-        let place = shard.index.find(&shard.segments, &key);
-        let (version, partition) = (place.map(|place| shard.version(place)), key.partition());
-        let held = Held { place, version, shard: &shard, partition, moment, met_dead: Cell::new(false) };
+        let addr = shard.index.find(&shard.segments, &key);
+        let (version, partition) = (addr.map(|addr| shard.version(addr)), key.partition());
+        let held = Held { addr, version, shard: &shard, partition, moment, met_dead: Cell::new(false) };
         let (change, result) = decide(&held);
         if held.met_dead.get()
-            && let Some(place) = place
+            && let Some(addr) = addr
         {
-            shard.count_dead(moment, place);
+            shard.count_dead(moment, addr);
         }
         let made;
         let (entry, amends, noticed) = match &change {
             Change::Keep => return (Updated::Kept, result),
             Change::Notice => {
-                if let Some(place) = place {
-                    shard.notice(moment, place);
+                if let Some(addr) = addr {
+                    shard.notice(moment, addr);
                 }
                 return (Updated::Kept, result);
             }
@@ -297,9 +297,9 @@ impl Store {
             }
         };
         assert!(version.is_none_or(|version| entry.version > version), "a new version is above the one it replaces");
-        let kept = shard.keep(moment, &key, place.zip(version), entry, amends);
-        if noticed && let Ok(place) = kept {
-            shard.notice(moment, place);
+        let kept = shard.keep(moment, &key, addr.zip(version), entry, amends);
+        if noticed && let Ok(addr) = kept {
+            shard.notice(moment, addr);
         }
         self.let_go(moment, partition, shard);
         let updated = match kept {

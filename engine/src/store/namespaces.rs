@@ -43,7 +43,7 @@ pub(super) struct Namespaces {
 
 impl Namespaces {
     pub(super) fn new(shares: &Arc<Shares>) -> Self {
-        let stats = vec![NamespaceStats::default(); shares.places()].into();
+        let stats = vec![NamespaceStats::default(); shares.count()].into();
         Self { shares: Arc::clone(shares), stats, reported: vec![0] }
     }
 

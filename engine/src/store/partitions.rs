@@ -86,9 +86,9 @@ impl Store {
         is_proven: &dyn Fn(Token, Version) -> bool,
     ) {
         let mut shard = self.lock(partition);
-        for place in shard.members_where(partition, |_| true) {
-            if !is_proven(shard.record(place).token(), shard.version(place)) {
-                shard.discard(place);
+        for addr in shard.members_where(partition, |_| true) {
+            if !is_proven(shard.record(addr).token(), shard.version(addr)) {
+                shard.discard(addr);
             }
         }
         shard.raise_eviction_mark(partition, mark);
@@ -107,9 +107,9 @@ impl Store {
         let mut shard = self.lock(partition);
         shard.reclaim_dead_of(moment, partition);
         let mut digests = [0; BUCKETS];
-        for place in shard.index.members(&shard.segments, partition) {
-            let token = shard.record(place).token();
-            digests[bucket_of(token)] ^= digest_share(token.0, shard.version(place));
+        for addr in shard.index.members(&shard.segments, partition) {
+            let token = shard.record(addr).token();
+            digests[bucket_of(token)] ^= digest_share(token.0, shard.version(addr));
         }
         digests
     }
@@ -128,8 +128,8 @@ impl Store {
         let moment = self.moment(now);
         let mut shard = self.lock(partition);
         shard.reclaim_dead_of(moment, partition);
-        let places = shard.index.members(&shard.segments, partition);
-        let listed = places.map(|place| (shard.record(place).token(), shard.version(place)));
+        let addrs = shard.index.members(&shard.segments, partition);
+        let listed = addrs.map(|addr| (shard.record(addr).token(), shard.version(addr)));
         let mut listed: Vec<_> =
             listed.filter(|(token, _)| *token >= first && buckets >> bucket_of(*token) & 1 != 0).collect();
         let evicted =
@@ -150,10 +150,10 @@ impl Store {
     /// Key and version of what is held under these tokens, which must be sorted. Walks the partition.
     pub fn keys_of(&self, partition: Partition, tokens: &[Token]) -> Vec<(Key, Version)> {
         let shard = self.lock(partition);
-        let places = shard.index.members(&shard.segments, partition);
-        let wanted = places.filter(|&place| tokens.binary_search(&shard.record(place).token()).is_ok());
+        let addrs = shard.index.members(&shard.segments, partition);
+        let wanted = addrs.filter(|&addr| tokens.binary_search(&shard.record(addr).token()).is_ok());
         let found: Vec<_> =
-            wanted.map(|place| (Bytes::copy_from_slice(shard.record(place).key()), shard.version(place))).collect();
+            wanted.map(|addr| (Bytes::copy_from_slice(shard.record(addr).key()), shard.version(addr))).collect();
         drop(shard);
         let with_key = |(bytes, version)| (Key::new(bytes).expect("the store holds keys only"), version);
         found.into_iter().map(with_key).collect()

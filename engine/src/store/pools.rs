@@ -54,8 +54,8 @@ impl Shard {
 
     #[cold]
     fn pool_among_many(&self, key: &[u8]) -> usize {
-        let place = self.namespaces.as_ref().map_or(OTHERS, |namespaces| namespaces.shares.place_of(key));
-        if place < self.logs.pools() { place } else { OTHERS }
+        let namespace = self.namespaces.as_ref().map_or(OTHERS, |namespaces| namespaces.shares.namespace_of(key));
+        if namespace < self.logs.pools() { namespace } else { OTHERS }
     }
 
     /// The pool that gives way next.
@@ -108,9 +108,9 @@ impl Shard {
 
     /// Notes a change of what is held of a key's namespace.
     #[cold]
-    pub(super) fn note_namespace(&mut self, place: u32, change: impl FnOnce(&mut NamespaceStats)) {
+    pub(super) fn note_namespace(&mut self, addr: u32, change: impl FnOnce(&mut NamespaceStats)) {
         if let Some(namespaces) = &mut self.namespaces {
-            change(&mut namespaces.stats[namespaces.shares.place_of(self.segments.record(place).key())]);
+            change(&mut namespaces.stats[namespaces.shares.namespace_of(self.segments.record(addr).key())]);
         }
     }
 }

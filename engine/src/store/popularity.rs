@@ -53,8 +53,8 @@ impl Store {
     /// Makes an item at least as popular as it is on another replica. Clients see no trace of it.
     pub fn raise_popularity(&self, token: Token, popularity: Popularity) {
         let mut shard = self.lock(token.partition());
-        if let Some(place) = shard.index.find_token(&shard.segments, token) {
-            shard.raise_popularity(place, popularity);
+        if let Some(addr) = shard.index.find_token(&shard.segments, token) {
+            shard.raise_popularity(addr, popularity);
         }
     }
 
@@ -62,30 +62,30 @@ impl Store {
     pub fn popularity<'k>(&self, key: impl Into<KeyRef<'k>>) -> Popularity {
         let key = key.into();
         let shard = self.lock(key.partition());
-        shard.find(&key).map(|place| shard.popularity(place)).unwrap_or_default()
+        shard.find(&key).map(|addr| shard.popularity(addr)).unwrap_or_default()
     }
 }
 
 impl Shard {
-    pub(super) fn popularity(&self, place: u32) -> Popularity {
-        Popularity { frequency: self.record(place).frequency(), is_promoted: self.queue(place).is_main() }
+    pub(super) fn popularity(&self, addr: u32) -> Popularity {
+        Popularity { frequency: self.record(addr).frequency(), is_promoted: self.queue(addr).is_main() }
     }
 
     /// Queues a report about an item that was just read.
     #[inline(never)]
-    pub(super) fn report_read(&mut self, place: u32) {
-        let popularity = self.popularity(place);
+    pub(super) fn report_read(&mut self, addr: u32) {
+        let popularity = self.popularity(addr);
         if self.reports.items.len() < self.reports.items.capacity() {
-            let token = self.record(place).token();
+            let token = self.record(addr).token();
             self.reports.items.push((token, popularity));
         } else if popularity.frequency == FREQUENCY_MAX {
             // A saturated counter would not change again, so the next read must have another chance to report.
-            set_frequency(self.segments.bytes_mut(place), FREQUENCY_MAX - 1);
+            set_frequency(self.segments.bytes_mut(addr), FREQUENCY_MAX - 1);
         }
     }
 
-    fn raise_popularity(&mut self, place: u32, popularity: Popularity) {
-        let (record, queue) = (self.record(place), self.queue(place));
+    fn raise_popularity(&mut self, addr: u32, popularity: Popularity) {
+        let (record, queue) = (self.record(addr), self.queue(addr));
         let frequency = if record.is_tombstone() {
             return;
         } else if record.is_away() {
@@ -97,7 +97,7 @@ impl Shard {
             popularity.frequency.min(FREQUENCY_MAX)
         };
         if frequency > record.frequency() {
-            set_frequency(self.segments.bytes_mut(place), frequency);
+            set_frequency(self.segments.bytes_mut(addr), frequency);
         }
     }
 }

@@ -14,13 +14,13 @@ use crate::passing;
 
 impl Shard {
     #[inline(always)]
-    pub(super) fn record(&self, place: u32) -> Record<'_> {
-        self.segments.record(place)
+    pub(super) fn record(&self, addr: u32) -> Record<'_> {
+        self.segments.record(addr)
     }
 
     #[inline(always)]
-    pub(super) fn version(&self, place: u32) -> Version {
-        let record = self.record(place);
+    pub(super) fn version(&self, addr: u32) -> Version {
+        let record = self.record(addr);
         let ballot: Ballot = match record.term() {
             Term::Number(number) => self.terms.ballot(number),
             Term::Whole(ballot) => ballot,
@@ -49,28 +49,28 @@ impl Shard {
     }
 
     /// The item; its value is copied unless it is a large one. `None` for a tombstone.
-    pub(super) fn item(&self, place: u32) -> Option<Item> {
-        let record = self.record(place);
+    pub(super) fn item(&self, addr: u32) -> Option<Item> {
+        let record = self.record(addr);
         let cas = record.cas()?;
-        let value = self.value(place);
+        let value = self.value(addr);
         Some(Item { value, flags: record.flags(), cas, expiry: record.expiry(), marks: record.marks() })
     }
 
     /// The entry, its value as for [`Shard::item`].
-    pub(super) fn entry(&self, place: u32) -> Entry {
-        Entry { version: self.version(place), body: self.item(place).map_or(Body::Tombstone, Body::Item) }
+    pub(super) fn entry(&self, addr: u32) -> Entry {
+        Entry { version: self.version(addr), body: self.item(addr).map_or(Body::Tombstone, Body::Item) }
     }
 
     /// The entry of an item, with a value that was found elsewhere.
-    pub(super) fn entry_with(&self, place: u32, value: Bytes) -> Entry {
-        let record = self.record(place);
+    pub(super) fn entry_with(&self, addr: u32, value: Bytes) -> Entry {
+        let record = self.record(addr);
         let item = |cas| Item { value, flags: record.flags(), cas, expiry: record.expiry(), marks: record.marks() };
-        Entry { version: self.version(place), body: record.cas().map(item).map_or(Body::Tombstone, Body::Item) }
+        Entry { version: self.version(addr), body: record.cas().map(item).map_or(Body::Tombstone, Body::Item) }
     }
 
     /// All that can be told of an item without its value; `None` for a tombstone.
-    pub(super) fn listing_of(&self, place: u32) -> Option<Listing> {
-        let record = self.record(place);
+    pub(super) fn listing_of(&self, addr: u32) -> Option<Listing> {
+        let record = self.record(addr);
         Some(Listing {
             cas: record.cas()?,
             key: Bytes::copy_from_slice(record.key()),
@@ -79,43 +79,43 @@ impl Shard {
             fetched: record.was_fetched(),
             flags: record.flags(),
             marks: record.marks(),
-            value_bytes: self.value_len(self.record(place)),
+            value_bytes: self.value_len(self.record(addr)),
         })
     }
 
-    pub(super) fn value(&self, place: u32) -> Bytes {
-        if let Some(number) = self.record(place).large() {
+    pub(super) fn value(&self, addr: u32) -> Bytes {
+        if let Some(number) = self.record(addr).large() {
             return self.larges.get(number).clone();
         }
-        let record = self.record(place);
+        let record = self.record(addr);
         if record.value_len() >= passing::KEPT_BYTES.start {
-            return self.long_value(place, record);
+            return self.long_value(addr, record);
         }
         let mut value = BytesMut::with_capacity(record.value_len());
-        self.copy_value(place, record, &mut value);
+        self.copy_value(addr, record, &mut value);
         value.freeze()
     }
 
     #[cold]
-    fn long_value(&self, place: u32, record: Record<'_>) -> Bytes {
+    fn long_value(&self, addr: u32, record: Record<'_>) -> Bytes {
         let mut value = passing::buffer(record.value_len()).expect("there is memory for a copy");
-        self.copy_value(place, record, &mut value);
+        self.copy_value(addr, record, &mut value);
         passing::share(value)
     }
 
     #[cold]
-    fn copy_parts(&self, place: u32, into: &mut impl BufMut) {
-        Log::value(&self.segments, place).for_each(|part| into.put_slice(part));
+    fn copy_parts(&self, addr: u32, into: &mut impl BufMut) {
+        Log::value(&self.segments, addr).for_each(|part| into.put_slice(part));
     }
 
     /// Copies the value of a record, that is in the log.
     #[inline(always)]
-    fn copy_value(&self, place: u32, record: Record<'_>, into: &mut impl BufMut) {
+    fn copy_value(&self, addr: u32, record: Record<'_>, into: &mut impl BufMut) {
         let (start, len) = (record.head_len(), record.value_len());
         // Most lie in one piece.
         match record.bytes().get(start..start + len) {
             Some(value) => into.put_slice(value),
-            None => self.copy_parts(place, into),
+            None => self.copy_parts(addr, into),
         }
     }
 }
@@ -123,15 +123,15 @@ impl Shard {
 /// A live item, seen under its shard's lock: nothing of it is copied until it is asked for.
 pub struct ItemView<'a> {
     shard: &'a Shard,
-    place: u32,
+    addr: u32,
     record: Record<'a>,
     now: UnixMillis,
 }
 
 impl<'a> ItemView<'a> {
     #[inline]
-    pub(super) fn new(shard: &'a Shard, place: u32, now: UnixMillis) -> Self {
-        Self { shard, place, record: shard.record(place), now }
+    pub(super) fn new(shard: &'a Shard, addr: u32, now: UnixMillis) -> Self {
+        Self { shard, addr, record: shard.record(addr), now }
     }
 
     /// The client's flags.
@@ -179,7 +179,7 @@ impl<'a> ItemView<'a> {
     pub fn copy_value(&self, into: &mut impl BufMut) {
         match self.large_value() {
             Some(value) => into.put_slice(&value),
-            None => self.shard.copy_value(self.place, self.record, into),
+            None => self.shard.copy_value(self.addr, self.record, into),
         }
     }
 
@@ -191,6 +191,6 @@ impl<'a> ItemView<'a> {
 
     /// The item, its value copied unless it is a large one.
     pub fn to_item(&self) -> Item {
-        self.shard.item(self.place).expect("a view is of an item")
+        self.shard.item(self.addr).expect("a view is of an item")
     }
 }

@@ -18,7 +18,7 @@ use memring_protocol::entry::{Expiry, Marks, Seen, UnixMillis};
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::version::{Ballot, Stamp};
 
-use super::disk::{OnDisk, Place};
+use super::disk::{DiskAddr, OnDisk};
 
 pub(super) const KEY_LEN_AT: usize = 2;
 pub(super) const VALUE_LEN_AT: usize = 3;
@@ -211,7 +211,7 @@ impl<'a> Record<'a> {
     pub(super) fn disk(self) -> Option<OnDisk> {
         (self.tag() & HAS_DISK != 0).then(|| {
             let at = self.rare(HAS_DISK);
-            OnDisk { place: Place(self.word(at)), value_len: self.half(at + 8) }
+            OnDisk { addr: DiskAddr(self.word(at)), value_len: self.half(at + 8) }
         })
     }
 
@@ -372,9 +372,9 @@ pub(super) fn set_history(bytes: &mut [u8], history: History) {
 }
 
 /// The value of the stub that begins here has another place on disk.
-pub(super) fn set_disk(bytes: &mut [u8], place: Place) {
+pub(super) fn set_disk(bytes: &mut [u8], addr: DiskAddr) {
     let at = Record::new(bytes).rare(HAS_DISK);
-    bytes[at..at + 8].copy_from_slice(&place.0.to_le_bytes());
+    bytes[at..at + 8].copy_from_slice(&addr.0.to_le_bytes());
 }
 
 /// Notes that the record that begins here is no more.

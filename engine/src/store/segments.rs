@@ -243,34 +243,34 @@ impl Segments {
     }
 
     #[inline]
-    pub(super) fn place(&self, number: u32, offset: u32) -> u32 {
+    pub(super) fn addr(&self, number: u32, offset: u32) -> u32 {
         (number << self.size_bits) + offset
     }
 
     /// The segment of a place, and the offset in it.
     #[inline]
-    pub(super) fn split(&self, place: u32) -> (u32, u32) {
-        (place >> self.size_bits, place & ((1 << self.size_bits) - 1))
+    pub(super) fn split(&self, addr: u32) -> (u32, u32) {
+        (addr >> self.size_bits, addr & ((1 << self.size_bits) - 1))
     }
 
     /// The record that begins at a place.
     #[inline(always)]
-    pub(super) fn record(&self, place: u32) -> Record<'_> {
-        let (number, offset) = self.split(place);
+    pub(super) fn record(&self, addr: u32) -> Record<'_> {
+        let (number, offset) = self.split(addr);
         self.get(number).record(offset)
     }
 
     /// The bytes from a place to the end of its segment.
     #[inline]
-    pub(super) fn bytes_mut(&mut self, place: u32) -> &mut [u8] {
-        let (number, offset) = self.split(place);
+    pub(super) fn bytes_mut(&mut self, addr: u32) -> &mut [u8] {
+        let (number, offset) = self.split(addr);
         &mut self.get_mut(number).bytes_mut()[offset as usize..]
     }
 
     /// The queue that a place is in.
     #[inline]
-    pub(super) fn queue(&self, place: u32) -> Queue {
-        self.get(self.split(place).0).queue
+    pub(super) fn queue(&self, addr: u32) -> Queue {
+        self.get(self.split(addr).0).queue
     }
 
     /// Copies bytes from one segment to another, or within one.
@@ -341,7 +341,7 @@ mod tests {
         segments.copy((a, 5), (b, 4093), 3);
         segments.copy((b, 4093), (b, 4092), 3);
         assert_eq!(&segments.get(b).bytes()[4092..], b"abcc");
-        assert_eq!(segments.split(segments.place(b, 4093)), (b, 4093));
+        assert_eq!(segments.split(segments.addr(b, 4093)), (b, 4093));
         let full = segments.bytes();
         numbers.into_iter().for_each(|number| segments.give_back(number));
         while segments.unmap() {}

@@ -128,8 +128,8 @@ impl Shape {
             {
                 put(&number.to_le_bytes());
             }
-            if let Some(OnDisk { place, value_len }) = written.disk {
-                put(&place.0.to_le_bytes());
+            if let Some(OnDisk { addr, value_len }) = written.disk {
+                put(&addr.0.to_le_bytes());
                 put(&value_len.to_le_bytes());
             }
         }

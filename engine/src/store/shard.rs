@@ -221,8 +221,8 @@ impl Shard {
         self.disks.as_ref().expect("only a store with disks has anything on them")
     }
 
-    pub(super) fn queue(&self, place: u32) -> Queue {
-        self.segments.queue(place)
+    pub(super) fn queue(&self, addr: u32) -> Queue {
+        self.segments.queue(addr)
     }
 
     /// The queues of items.
@@ -242,11 +242,11 @@ impl Shard {
     }
 
     /// Notes when the bytes of a record will end.
-    pub(super) fn note_expiry(&mut self, place: u32, now_s: u32) {
-        let record = self.record(place);
+    pub(super) fn note_expiry(&mut self, addr: u32, now_s: u32) {
+        let record = self.record(addr);
         let Some(at_s) = end_of(record) else { return };
         let len = record.len() as u32;
-        let (number, _) = self.segments.split(place);
+        let (number, _) = self.segments.split(addr);
         self.segments.note_expiry(number, now_s, at_s, len);
     }
 }

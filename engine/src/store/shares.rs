@@ -45,52 +45,52 @@ struct Account {
 impl Shares {
     /// One place for each prefix, and the first one for all other keys.
     pub(super) fn new(prefixes: &[Vec<u8>]) -> Self {
-        let mut places: Vec<(Box<[u8]>, usize)> =
+        let mut sorted: Vec<(Box<[u8]>, usize)> =
             prefixes.iter().enumerate().map(|(index, prefix)| (prefix.as_slice().into(), index + 1)).collect();
         // Of two that are the same the last one counts.
-        places.sort_by_key(|(prefix, place)| std::cmp::Reverse((prefix.len(), *place)));
+        sorted.sort_by_key(|(prefix, namespace)| std::cmp::Reverse((prefix.len(), *namespace)));
         let account = || Account { held: 0.into(), min: 0.into(), max: usize::MAX.into() };
-        Self { prefixes: places.into(), accounts: (0..=prefixes.len()).map(|_| account()).collect() }
+        Self { prefixes: sorted.into(), accounts: (0..=prefixes.len()).map(|_| account()).collect() }
     }
 
     /// How many places there are.
-    pub(super) fn places(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.accounts.len()
     }
 
     /// The place of a key.
-    pub(super) fn place_of(&self, key: &[u8]) -> usize {
-        self.prefixes.iter().find(|(prefix, _)| key.starts_with(prefix)).map_or(OTHERS, |(_, place)| *place)
+    pub(super) fn namespace_of(&self, key: &[u8]) -> usize {
+        self.prefixes.iter().find(|(prefix, _)| key.starts_with(prefix)).map_or(OTHERS, |(_, namespace)| *namespace)
     }
 
-    pub(super) fn of(&self, place: usize) -> Share {
-        let Account { min, max, .. } = &self.accounts[place];
+    pub(super) fn of(&self, namespace: usize) -> Share {
+        let Account { min, max, .. } = &self.accounts[namespace];
         Share { min: min.load(Ordering::Relaxed), max: max.load(Ordering::Relaxed) }
     }
 
-    pub(super) fn set(&self, place: usize, share: Share) {
-        self.accounts[place].min.store(share.min, Ordering::Relaxed);
-        self.accounts[place].max.store(share.max, Ordering::Relaxed);
+    pub(super) fn set(&self, namespace: usize, share: Share) {
+        self.accounts[namespace].min.store(share.min, Ordering::Relaxed);
+        self.accounts[namespace].max.store(share.max, Ordering::Relaxed);
     }
 
     /// What a shard holds in a place is another size now.
-    pub(super) fn note(&self, place: usize, from: usize, to: usize) {
+    pub(super) fn note(&self, namespace: usize, from: usize, to: usize) {
         // Modulo 2^64, so a loss is a gain too.
-        self.accounts[place].held.fetch_add(to.wrapping_sub(from), Ordering::Relaxed);
+        self.accounts[namespace].held.fetch_add(to.wrapping_sub(from), Ordering::Relaxed);
     }
 
     /// Bytes by which a place would be above its maximum with so many more.
-    pub(super) fn excess(&self, place: usize, more: usize) -> usize {
-        let account = &self.accounts[place];
+    pub(super) fn excess(&self, namespace: usize, more: usize) -> usize {
+        let account = &self.accounts[namespace];
         let held = account.held.load(Ordering::Relaxed);
         held.saturating_add(more).saturating_sub(account.max.load(Ordering::Relaxed))
     }
 
     /// Who gives way first: the highest.
-    pub(super) fn rank(&self, place: usize) -> (usize, isize) {
-        let account = &self.accounts[place];
+    pub(super) fn rank(&self, namespace: usize) -> (usize, isize) {
+        let account = &self.accounts[namespace];
         let above_min = account.held.load(Ordering::Relaxed) as isize - account.min.load(Ordering::Relaxed) as isize;
-        (self.excess(place, 0), above_min)
+        (self.excess(namespace, 0), above_min)
     }
 }
 
@@ -99,10 +99,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_longest_prefix_says_the_place() {
+    fn the_longest_prefix_selects_the_namespace() {
         let shares = Shares::new(&[b"a".to_vec(), b"a:b".to_vec(), b"a".to_vec()]);
-        for (key, place) in [(&b"b"[..], 0), (b"a", 3), (b"a:", 3), (b"a:bc", 2), (b"", 0)] {
-            assert_eq!(shares.place_of(key), place, "{key:?}");
+        for (key, namespace) in [(&b"b"[..], 0), (b"a", 3), (b"a:", 3), (b"a:bc", 2), (b"", 0)] {
+            assert_eq!(shares.namespace_of(key), namespace, "{key:?}");
         }
     }
 
@@ -112,11 +112,11 @@ mod tests {
         shares.set(1, Share { min: 50, max: usize::MAX });
         shares.set(2, Share { min: 0, max: 20 });
         let order = |held: [usize; 4]| {
-            held.iter().enumerate().for_each(|(place, &held)| shares.note(place, 0, held));
-            let mut places = [0, 1, 2, 3];
-            places.sort_by_key(|&place| std::cmp::Reverse(shares.rank(place)));
-            held.iter().enumerate().for_each(|(place, &held)| shares.note(place, held, 0));
-            places
+            held.iter().enumerate().for_each(|(namespace, &held)| shares.note(namespace, 0, held));
+            let mut addrs = [0, 1, 2, 3];
+            addrs.sort_by_key(|&namespace| std::cmp::Reverse(shares.rank(namespace)));
+            held.iter().enumerate().for_each(|(namespace, &held)| shares.note(namespace, held, 0));
+            addrs
         };
         assert_eq!(order([30, 60, 15, 20]), [0, 3, 2, 1]);
         assert_eq!(order([30, 90, 21, 20]), [2, 1, 0, 3]);

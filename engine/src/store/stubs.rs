@@ -8,7 +8,7 @@ use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, Item, Item
 use memring_protocol::key::{KEY_BYTES_MAX, KeyRef};
 use memring_protocol::version::Ballot;
 
-use super::disk::{DiskTier, OnDisk, Place, Reason, Stream, Stub};
+use super::disk::{DiskAddr, DiskTier, OnDisk, Reason, Stream, Stub};
 use super::log::Tail;
 use super::queue::Queue;
 use super::record::{FIXED_BYTES, History, Record, Term, second_of};
@@ -30,14 +30,14 @@ const HEAD_BYTES_MAX: usize = FIXED_BYTES + size_of::<Ballot>() + 4 + 8 + 6 + 1 
 impl Shard {
     /// Leaves a stub in the place of an item, and its value on disk. False if that is not worth it, or if there is no room.
     #[inline(never)]
-    pub(super) fn leave_on_disk(&mut self, moment: Moment, place: u32) -> bool {
+    pub(super) fn leave_on_disk(&mut self, moment: Moment, addr: u32) -> bool {
         if !self.has_room_at(Queue::STUBS, HEAD_BYTES_MAX) {
             return false;
         }
-        let Some(at) = self.write_to_disk(moment, place) else { return false };
-        let version = self.version(place);
+        let Some(at) = self.write_to_disk(moment, addr) else { return false };
+        let version = self.version(addr);
         let term = self.terms.enter(version.ballot).map_or(Term::Whole(version.ballot), Term::Number);
-        let record = self.segments.record(place);
+        let record = self.segments.record(addr);
         let key = KeyRef::of_token(record.key(), record.token()).expect("the store holds keys only");
         let entry = EntryRef { version, body: BodyRef::Item(item_of(record)) };
         let shape = Shape::of(&key, &entry, term, false).on_disk(&key, true);
@@ -50,15 +50,15 @@ impl Shard {
             &entry,
             &Written { term, storage: ValueStorage::Log, disk: Some(&at), history },
         );
-        let stub = self.replace_by_head(moment, place, Queue::STUBS, &head[..shape.head_len]);
+        let stub = self.replace_by_head(moment, addr, Queue::STUBS, &head[..shape.head_len]);
         self.note_expiry(stub, second_of(moment.now));
         self.clean_stubs(moment);
         true
     }
 
     /// Where the value of an item is on disk, held once more. It is written unless it is there.
-    pub(super) fn write_to_disk(&self, moment: Moment, place: u32) -> Option<OnDisk> {
-        let record = self.record(place);
+    pub(super) fn write_to_disk(&self, moment: Moment, addr: u32) -> Option<OnDisk> {
+        let record = self.record(addr);
         if let Some(at) = record.disk() {
             let space = &mut self.disks().with(at).lock().space;
             if space.keeps(at) {
@@ -67,14 +67,14 @@ impl Shard {
             }
         }
         let (tier, now_s) = (self.disks().of(record.partition()), second_of(moment.now));
-        let (value_len, stream) = (self.value_len(record), self.stream_of(place));
+        let (value_len, stream) = (self.value_len(record), self.stream_of(addr));
         if !is_worth_writing(tier, value_len, record.expiry(), now_s)
             || !tier.admits(stream, record.key_len(), value_len)
         {
             return None;
         }
-        let nowhere = OnDisk { place: Place(0), value_len: value_len as u32 };
-        tier.append(stream, self.stub(place, nowhere, self.value(place)), Reason::Evicted, now_s)
+        let nowhere = OnDisk { addr: DiskAddr(0), value_len: value_len as u32 };
+        tier.append(stream, self.stub(addr, nowhere, self.value(addr)), Reason::Evicted, now_s)
     }
 
     /// Writes the value of an entry that is not stored yet, and returns its place, held once. `None` if no disk takes it, or if
@@ -84,7 +84,7 @@ impl Shard {
         let (tier, now_s) = (self.disks.as_ref().filter(|_| self.evicts)?.of(key.partition()), second_of(moment.now));
         let (value_len, stream) = (item.value.len(), Stream { pool: self.pool_of(key.as_bytes()), proven: false });
         let is_superseded = match self.find(key) {
-            Some(place) => self.version(place) >= entry.version,
+            Some(addr) => self.version(addr) >= entry.version,
             None => self.may_have_evicted(key.partition(), entry.version),
         };
         if is_superseded
@@ -94,21 +94,21 @@ impl Shard {
             return None;
         }
         let item = Item { value: Bytes::copy_from_slice(&item.value), ..item.clone() };
-        let nowhere = OnDisk { place: Place(0), value_len: value_len as u32 };
+        let nowhere = OnDisk { addr: DiskAddr(0), value_len: value_len as u32 };
         let stub = Stub { key: Bytes::copy_from_slice(key.as_bytes()), version: entry.version, item, at: nowhere };
         tier.append(stream, stub, Reason::Evicted, now_s)
     }
 
-    pub(super) fn stream_of(&self, place: u32) -> Stream {
-        let record = self.record(place);
-        Stream { pool: self.pool_of(record.key()), proven: record.was_fetched() || self.queue(place).is_main() }
+    pub(super) fn stream_of(&self, addr: u32) -> Stream {
+        let record = self.record(addr);
+        Stream { pool: self.pool_of(record.key()), proven: record.was_fetched() || self.queue(addr).is_main() }
     }
 
-    pub(super) fn stub(&self, place: u32, at: OnDisk, value: Bytes) -> Stub {
-        let record = self.record(place);
+    pub(super) fn stub(&self, addr: u32, at: OnDisk, value: Bytes) -> Stub {
+        let record = self.record(addr);
         let ItemRef { flags, cas, expiry, marks, .. } = item_of(record);
         let item = Item { value, flags, cas, expiry, marks };
-        Stub { key: Bytes::copy_from_slice(record.key()), version: self.version(place), item, at }
+        Stub { key: Bytes::copy_from_slice(record.key()), version: self.version(addr), item, at }
     }
 
     /// Wins back the bytes of dead stubs, if they are many.
@@ -118,11 +118,11 @@ impl Shard {
             if log.dead() <= log.live() / DEAD_SHARE {
                 return;
             }
-            if let Tail::Live(place) = self.logs[Queue::STUBS].tail(&mut self.segments) {
+            if let Tail::Live(addr) = self.logs[Queue::STUBS].tail(&mut self.segments) {
                 if !self.has_room_at(Queue::STUBS, HEAD_BYTES_MAX) {
                     return;
                 }
-                self.relocate(moment, place, Queue::STUBS);
+                self.relocate(moment, addr, Queue::STUBS);
             }
         }
     }
@@ -137,17 +137,17 @@ impl Shard {
     pub(super) fn give_up_stub(&mut self, moment: Moment) -> bool {
         let mut moves = 0;
         loop {
-            let place = match self.logs[Queue::STUBS].tail(&mut self.segments) {
+            let addr = match self.logs[Queue::STUBS].tail(&mut self.segments) {
                 Tail::Empty => return false,
                 Tail::Dead(_) => return true,
-                Tail::Live(place) => place,
+                Tail::Live(addr) => addr,
             };
-            let is_spared = moves < MOVES_MAX && self.has_few_items(self.record(place).key());
+            let is_spared = moves < MOVES_MAX && self.has_few_items(self.record(addr).key());
             if !is_spared || !self.has_room_at(Queue::STUBS, HEAD_BYTES_MAX) {
-                self.drop_stub(moment, place);
+                self.drop_stub(moment, addr);
                 return true;
             }
-            self.relocate(moment, place, Queue::STUBS);
+            self.relocate(moment, addr, Queue::STUBS);
             moves += 1;
         }
     }
@@ -155,18 +155,19 @@ impl Shard {
     /// Whether a key's namespace has a smaller part of the items here than its minimum is of the memory.
     fn has_few_items(&self, key: &[u8]) -> bool {
         let Some(namespaces) = &self.namespaces else { return false };
-        let (place, all) = (namespaces.shares.place_of(key), self.keys());
-        namespaces.stats[place].items < namespaces.shares.of(place).scaled(self.commons.limit_bytes(), all).min as u64
+        let (namespace, all) = (namespaces.shares.namespace_of(key), self.keys());
+        namespaces.stats[namespace].items
+            < namespaces.shares.of(namespace).scaled(self.commons.limit_bytes(), all).min as u64
     }
 
     /// Evicts an item whose value is on disk.
-    pub(super) fn drop_stub(&mut self, moment: Moment, place: u32) {
-        if moment.is_dead(self.record(place)) {
-            self.reclaim(moment, place);
+    pub(super) fn drop_stub(&mut self, moment: Moment, addr: u32) {
+        if moment.is_dead(self.record(addr)) {
+            self.reclaim(moment, addr);
             return;
         }
-        self.note_loss(moment, place, Queue::STUBS);
-        self.remove(place);
+        self.note_loss(moment, addr, Queue::STUBS);
+        self.remove(addr);
     }
 }
 

@@ -41,18 +41,18 @@ pub(super) struct Swept {
 
 impl Shard {
     /// Looks at up to `places_max` places, segments and records, from where the last sweep stopped, up to the last one.
-    pub(super) fn sweep(&mut self, moment: Moment, places_max: usize) -> Swept {
+    pub(super) fn sweep(&mut self, moment: Moment, examined_max: usize) -> Swept {
         let mut swept = Swept::default();
         let Cursor { segment: mut number, life, mut offset } = self.sweep_from;
         if offset > 0 && self.segments.get(number).life != life {
             offset = 0;
         }
-        while number < self.segments.end() && swept.examined < places_max {
+        while number < self.segments.end() && swept.examined < examined_max {
             if offset == 0 && self.is_in_use(number) {
                 swept.examined += 1;
             }
             if self.is_in_use(number) && (offset > 0 || self.may_hold_dead(moment, number)) {
-                let (from, left) = (offset, places_max - swept.examined);
+                let (from, left) = (offset, examined_max - swept.examined);
                 let end = self.look_through(moment, number, &mut offset, left, &mut swept);
                 if !end {
                     break;
@@ -138,15 +138,15 @@ impl Shard {
             }
             left = left.saturating_sub(1);
             swept.examined += 1;
-            let place = self.segments.place(number, at);
-            let (record, behind) = (self.record(place), self.segments.get(number).behind(at));
+            let addr = self.segments.addr(number, at);
+            let (record, behind) = (self.record(addr), self.segments.get(number).behind(at));
             *offset = behind;
             if record.is_dead() {
                 continue;
             }
             let over = moment.is_dead(record) || (record.is_tombstone() && self.is_outlived(record, moment));
-            if self.count_look(place, over) {
-                self.reclaim(moment, place);
+            if self.count_look(addr, over) {
+                self.reclaim(moment, addr);
                 swept.removed += 1;
             }
         }

@@ -111,12 +111,10 @@ impl Shard {
             let log = self.log(Queue::TOMBSTONES);
             let is_mostly_dead = log.dead() > log.live();
             match self.logs[Queue::TOMBSTONES].tail(&mut self.segments) {
-                Tail::Live(place)
-                    if is_mostly_dead && self.can_move_to(Queue::TOMBSTONES, self.record(place).len()) =>
-                {
-                    self.relocate(moment, place, Queue::TOMBSTONES);
+                Tail::Live(addr) if is_mostly_dead && self.can_move_to(Queue::TOMBSTONES, self.record(addr).len()) => {
+                    self.relocate(moment, addr, Queue::TOMBSTONES);
                 }
-                Tail::Live(place) => self.drop_tombstone(place),
+                Tail::Live(addr) => self.drop_tombstone(addr),
                 Tail::Dead(_) | Tail::Empty => {}
             }
         }
@@ -132,9 +130,9 @@ impl Shard {
     pub(super) fn drop_old_tombstones(&mut self, moment: Moment) {
         for _ in 0..OLD_TOMBSTONES_MAX {
             match self.logs[Queue::TOMBSTONES].tail(&mut self.segments) {
-                Tail::Live(place) if self.is_outlived(self.record(place), moment) => {
-                    self.note_removal(moment, place);
-                    self.remove(place);
+                Tail::Live(addr) if self.is_outlived(self.record(addr), moment) => {
+                    self.note_removal(moment, addr);
+                    self.remove(addr);
                 }
                 Tail::Dead(_) => {}
                 Tail::Live(_) | Tail::Empty => return,
@@ -143,38 +141,38 @@ impl Shard {
     }
 
     /// Removes a tombstone, or what should become one, for want of room.
-    pub(super) fn drop_tombstone(&mut self, place: u32) {
-        let record = self.record(place);
+    pub(super) fn drop_tombstone(&mut self, addr: u32) {
+        let record = self.record(addr);
         if !self.is_settled(record) {
             let (local, stamp) = (self.index.local(record.partition()), record.stamp());
             // Not settled: so there is memory for it.
             let proof = &mut self.proofs.of[local];
             proof.dropped = proof.dropped.max(stamp);
-            self.mark_evicted(place);
+            self.mark_evicted(addr);
         }
         self.stats.tombstones_dropped += 1;
-        self.remove(place);
+        self.remove(addr);
     }
 
     /// Puts a tombstone of the same version in the place of an expired item, and says where it is; or drops it, where
     /// there is no room.
-    pub(super) fn entomb(&mut self, moment: Moment, place: u32) -> Option<u32> {
-        let version = self.version(place);
+    pub(super) fn entomb(&mut self, moment: Moment, addr: u32) -> Option<u32> {
+        let version = self.version(addr);
         // The most that its head can be: its term may have no number.
-        let len_max = HEAD_BYTES_MAX - KEY_BYTES_MAX + self.record(place).key_len();
+        let len_max = HEAD_BYTES_MAX - KEY_BYTES_MAX + self.record(addr).key_len();
         if !self.has_room_at(Queue::TOMBSTONES, len_max) {
-            self.drop_tombstone(place);
+            self.drop_tombstone(addr);
             return None;
         }
         let term = self.terms.enter(version.ballot).map_or(Term::Whole(version.ballot), Term::Number);
-        let record = self.segments.record(place);
+        let record = self.segments.record(addr);
         let key = KeyRef::of_token(record.key(), record.token()).expect("the store holds keys only");
         let entry = EntryRef { version, body: BodyRef::Tombstone };
         let shape = Shape::of(&key, &entry, term, false);
         let mut head = [0; HEAD_BYTES_MAX];
         let history = History::beginning(moment.now);
         shape.write_head(&mut head, &key, &entry, &Written { term, storage: ValueStorage::Log, disk: None, history });
-        Some(self.replace_by_head(moment, place, Queue::TOMBSTONES, &head[..shape.head_len]))
+        Some(self.replace_by_head(moment, addr, Queue::TOMBSTONES, &head[..shape.head_len]))
     }
 
     /// Whether a head of so many bytes has room in a queue without anything else making way for it.

@@ -63,35 +63,35 @@ impl Shard {
     ) -> Page {
         let until = known.until.filter(|until| *until > cursor && Token(*until).partition() == partition);
         self.reclaim_dead_of(moment, partition);
-        let token = |place| self.record(place).token().0;
+        let token = |addr| self.record(addr).token().0;
         let mut members = self.members_where(partition, |record| record.token().0 >= cursor);
-        members.retain(|&place| heat.is_none_or(|heat| self.heat(place) == heat));
-        members.sort_unstable_by_key(|&place| (token(place), self.record(place).key()));
+        members.retain(|&addr| heat.is_none_or(|heat| self.heat(addr) == heat));
+        members.sort_unstable_by_key(|&addr| (token(addr), self.record(addr).key()));
         let (mut entries, mut away, mut popular) = (Vec::new(), Vec::new(), Vec::new());
         let (mut bytes, mut last) = (0, cursor);
-        for &place in &members {
+        for &addr in &members {
             // A page ends between tokens only: the next one starts at a token.
-            if (bytes > limit_bytes && token(place) != last) || until.is_some_and(|until| token(place) >= until) {
-                return Page { entries, next: Some(token(place)), away, popular };
+            if (bytes > limit_bytes && token(addr) != last) || until.is_some_and(|until| token(addr) >= until) {
+                return Page { entries, next: Some(token(addr)), away, popular };
             }
-            if known.omits.is_some_and(|omits| omits(Token(token(place)), self.version(place))) {
+            if known.omits.is_some_and(|omits| omits(Token(token(addr)), self.version(addr))) {
                 continue;
             }
-            let key = self.record(place).key();
-            let is_known = known.versions.binary_search(&(token(place), self.version(place))).is_ok();
-            bytes += key.len() + PAGE_ENTRY_BYTES + if is_known { 0 } else { self.value_len(self.record(place)) };
-            last = token(place);
-            let entry = match if is_known { Some(Ok(Bytes::new())) } else { self.where_away(place) } {
-                Some(Ok(value)) => self.entry_with(place, value),
+            let key = self.record(addr).key();
+            let is_known = known.versions.binary_search(&(token(addr), self.version(addr))).is_ok();
+            bytes += key.len() + PAGE_ENTRY_BYTES + if is_known { 0 } else { self.value_len(self.record(addr)) };
+            last = token(addr);
+            let entry = match if is_known { Some(Ok(Bytes::new())) } else { self.where_away(addr) } {
+                Some(Ok(value)) => self.entry_with(addr, value),
                 Some(Err(read)) => {
                     away.push(Hole { entry: entries.len(), read });
-                    self.entry_with(place, Bytes::new())
+                    self.entry_with(addr, Bytes::new())
                 }
-                None => self.entry(place),
+                None => self.entry(addr),
             };
             entries.push((Bytes::copy_from_slice(key), entry));
-            if self.popularity(place) != Popularity::default() {
-                popular.push((Token(token(place)), self.popularity(place)));
+            if self.popularity(addr) != Popularity::default() {
+                popular.push((Token(token(addr)), self.popularity(addr)));
             }
         }
         Page { entries, next: None, away, popular }
@@ -99,27 +99,27 @@ impl Shard {
 
     /// Reclaims what is over of a partition.
     pub(super) fn reclaim_dead_of(&mut self, moment: Moment, partition: Partition) {
-        for place in self.members_where(partition, |record| moment.is_dead(record)) {
-            self.reclaim(moment, place);
+        for addr in self.members_where(partition, |record| moment.is_dead(record)) {
+            self.reclaim(moment, addr);
         }
     }
 
     /// Reclaims the flushed entries of one table of the index, and returns how many entries it has looked at. Unlike a walk over
     /// segments, this cannot miss a record that moves between two calls.
     pub(super) fn reclaim_flushed_in(&mut self, moment: Moment, table: usize) -> usize {
-        let places = &self.index.tables()[table];
-        let searched = places.len();
-        let flushed: Vec<u32> = places.iter().copied().filter(|&place| moment.is_flushed(self.record(place))).collect();
-        for place in flushed {
-            self.count_look(place, true);
-            self.reclaim(moment, place);
+        let addrs = &self.index.tables()[table];
+        let searched = addrs.len();
+        let flushed: Vec<u32> = addrs.iter().copied().filter(|&addr| moment.is_flushed(self.record(addr))).collect();
+        for addr in flushed {
+            self.count_look(addr, true);
+            self.reclaim(moment, addr);
         }
         searched
     }
 
-    pub(super) fn heat(&self, place: u32) -> Heat {
-        let queue = self.queue(place);
-        match self.record(place).frequency() {
+    pub(super) fn heat(&self, addr: u32) -> Heat {
+        let queue = self.queue(addr);
+        match self.record(addr).frequency() {
             _ if queue.is_main() => Heat::Hot,
             2.. if queue.is_small() => Heat::Hot,
             1 if queue.is_small() => Heat::Warm,
@@ -128,8 +128,8 @@ impl Shard {
     }
 
     pub(super) fn clear_partition(&mut self, partition: Partition) {
-        for place in self.members_where(partition, |_| true) {
-            self.remove(place);
+        for addr in self.members_where(partition, |_| true) {
+            self.remove(addr);
         }
         self.index.set_promised(partition, Ballot::NONE);
         if let Some(proof) = self.proofs.of.get_mut(self.index.local(partition)) {
@@ -146,28 +146,28 @@ impl Shard {
             let mut looks = 0;
             let mut number = self.log(queue).newest_segment();
             while number != NONE && looks < LISTED_LOOKS_MAX {
-                let mut of_segment = self.places_in(number);
+                let mut of_segment = self.addrs_in(number);
                 looks += of_segment.len();
-                of_segment.retain(|&place| {
-                    let record = self.record(place);
+                of_segment.retain(|&addr| {
+                    let record = self.record(addr);
                     let is_live = !record.is_dead() && !moment.is_dead(record);
-                    is_live && super::class_of(self.item_size(self.record(place))) == class
+                    is_live && super::class_of(self.item_size(self.record(addr))) == class
                 });
                 let newest_first = of_segment.iter().rev().take(items_max - listed.len());
-                listed.extend(newest_first.filter_map(|&place| self.listing_of(place)));
+                listed.extend(newest_first.filter_map(|&addr| self.listing_of(addr)));
                 number = self.segments.get(number).older;
             }
         }
         listed
     }
 
-    pub(super) fn places_in(&self, number: u32) -> Vec<u32> {
+    pub(super) fn addrs_in(&self, number: u32) -> Vec<u32> {
         let segment = self.segments.get(number);
         let offsets = std::iter::successors(segment.record_from(0), |&at| segment.record_from(segment.behind(at)));
-        offsets.map(|offset| self.segments.place(number, offset)).collect()
+        offsets.map(|offset| self.segments.addr(number, offset)).collect()
     }
 
     pub(super) fn members_where(&self, partition: Partition, wanted: impl Fn(Record<'_>) -> bool) -> Vec<u32> {
-        self.index.members(&self.segments, partition).filter(|&place| wanted(self.record(place))).collect()
+        self.index.members(&self.segments, partition).filter(|&addr| wanted(self.record(addr))).collect()
     }
 }

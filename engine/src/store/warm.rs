@@ -37,16 +37,16 @@ impl Store {
 impl Shard {
     fn touch(&self, tokens: &[(usize, Token)]) -> usize {
         let mut touched: usize = tokens.iter().map(|(_, token)| self.index.entries_beside(*token)).sum();
-        let (mut places, mut count) = ([0; WARMED_MAX], 0);
-        for place in tokens.iter().filter_map(|(_, token)| self.index.likely(*token)) {
-            places[count] = place;
+        let (mut addrs, mut count) = ([0; WARMED_MAX], 0);
+        for addr in tokens.iter().filter_map(|(_, token)| self.index.likely(*token)) {
+            addrs[count] = addr;
             count += 1;
         }
-        let places = &places[..count];
-        touched += places.iter().map(|&place| usize::from(self.segments.queue(place).is_main())).sum::<usize>();
+        let addrs = &addrs[..count];
+        touched += addrs.iter().map(|&addr| usize::from(self.segments.queue(addr).is_main())).sum::<usize>();
         for at in TOUCHED_AT {
-            let byte = |&place: &u32| self.record(place).bytes().get(at).map_or(0, |byte| usize::from(*byte));
-            touched += places.iter().map(byte).sum::<usize>();
+            let byte = |&addr: &u32| self.record(addr).bytes().get(at).map_or(0, |byte| usize::from(*byte));
+            touched += addrs.iter().map(byte).sum::<usize>();
         }
         touched
     }

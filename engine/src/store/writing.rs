@@ -71,13 +71,13 @@ impl Shard {
             self.stats.too_large += 1;
             return Err(NoRoom::TooLarge);
         }
-        let place = match held.and_then(|(place, version)| self.overwrite(moment, key, place, version, entry, amends)) {
-            Some(place) => return Ok(place),
-            None => self.append(moment, key, held.map(|(place, _)| place), entry, amends, None)?,
+        let addr = match held.and_then(|(addr, version)| self.overwrite(moment, key, addr, version, entry, amends)) {
+            Some(addr) => return Ok(addr),
+            None => self.append(moment, key, held.map(|(addr, _)| addr), entry, amends, None)?,
         };
         self.cap_tombstones(moment);
         self.give_back_excess();
-        Ok(place)
+        Ok(addr)
     }
 
     /// Writes an item over the held one, where that stands: if both are in the log and of one term, and it is not longer.
@@ -85,13 +85,13 @@ impl Shard {
         &mut self,
         moment: Moment,
         key: &KeyRef<'_>,
-        place: u32,
+        addr: u32,
         version: Version,
         entry: &EntryRef<'_>,
         amends: bool,
     ) -> Option<u32> {
         let BodyRef::Item(item) = &entry.body else { return None };
-        let (number, offset) = self.segments.split(place);
+        let (number, offset) = self.segments.split(addr);
         let segment = self.segments.get(number);
         let (record, queue) = (segment.record(offset), segment.queue);
         let (is_large, term) = (item.value.len() > self.log_value_max, record.term());
@@ -112,12 +112,12 @@ impl Shard {
         let from = Counted { size: super::item_size(record.key_len(), record.value_len()), bytes, small };
         let write_head = |into: &mut [u8]| draft.write_head(into, ValueStorage::Log);
         let log = &mut self.logs[queue];
-        log.overwrite(&mut self.segments, place, shape.head_len, write_head, &item.value);
+        log.overwrite(&mut self.segments, addr, shape.head_len, write_head, &item.value);
         self.index.note_exchange(key.digest().token(), version, entry.version);
-        self.recount(place, &from, &draft.counted(queue));
+        self.recount(addr, &from, &draft.counted(queue));
         self.stats.total_items += u64::from(!amends);
-        self.settle(moment, place, &draft);
-        Some(place)
+        self.settle(moment, addr, &draft);
+        Some(addr)
     }
 
     /// Writes a record at the head of its queue. `disk` says where the value is too, or alone if the entry has none.
@@ -132,7 +132,7 @@ impl Shard {
         disk: Option<&OnDisk>,
     ) -> Result<u32, NoRoom> {
         let is_item = matches!(entry.body, BodyRef::Item(_));
-        let held_item = held.map(|place| self.record(place)).filter(|held| is_item && !held.is_tombstone());
+        let held_item = held.map(|addr| self.record(addr)).filter(|held| is_item && !held.is_tombstone());
         let amends = amends && held_item.is_some_and(|held| !moment.is_dead(held));
         let history = history(moment, held_item, amends);
         let is_large = entry.value_len() > self.log_value_max;
@@ -141,9 +141,9 @@ impl Shard {
         let shape = Shape::of(key, entry, term, is_large);
         let shape = if disk.is_some() { shape.on_disk(key, entry.value_len() == 0) } else { shape };
         let mut draft = Draft { key, entry, term, shape, is_large, amends, disk, history };
-        let place = self.append_draft(moment, held, &mut draft).ok_or_else(|| self.refuse(&draft))?;
+        let addr = self.append_draft(moment, held, &mut draft).ok_or_else(|| self.refuse(&draft))?;
         self.stats.total_items += u64::from(is_item && !amends);
-        Ok(place)
+        Ok(addr)
     }
 
     /// [`Shard::append`], all being known. `None` if there is no room.
@@ -173,22 +173,22 @@ impl Shard {
         };
         let write_head = |into: &mut [u8]| draft.write_head(into, storage);
         let (head_len, log) = (draft.shape.head_len, &mut self.logs[queue]);
-        let place = log.append(&mut self.segments, moment.floors.everywhere, head_len, write_head, draft.value());
+        let addr = log.append(&mut self.segments, moment.floors.everywhere, head_len, write_head, draft.value());
         if let ValueStorage::Large(number) = storage {
             self.logs[queue].large += self.larges.weight(number);
         }
         self.index.note_change(draft.key.digest().token(), draft.entry.version);
-        self.count_in(place);
+        self.count_in(addr);
         if let Some(held) = held {
             self.count_out(held);
             self.index.note_change(draft.key.digest().token(), self.version(held));
-            self.index.replace(&self.segments, held, place);
+            self.index.replace(&self.segments, held, addr);
             self.bury(held);
         } else {
-            self.index.insert(&self.segments, place);
+            self.index.insert(&self.segments, addr);
         }
-        self.settle(moment, place, draft);
-        Some(place)
+        self.settle(moment, addr, draft);
+        Some(addr)
     }
 
     /// Where a record starts: an item in the queue that it is in already; a new one on probation, unless the ghost queue
@@ -197,7 +197,7 @@ impl Shard {
         if !draft.shape.has_value() {
             return if draft.disk.is_some() { Queue::STUBS } else { Queue::TOMBSTONES };
         }
-        match held.map(|place| self.queue(place)) {
+        match held.map(|addr| self.queue(addr)) {
             Some(queue) if queue.is_small() || queue.is_main() => queue,
             _ => {
                 let pool = self.pool_of(draft.key.as_bytes());
@@ -213,14 +213,14 @@ impl Shard {
 
     /// Notes of a record that has just been written when it will be over.
     #[inline(always)]
-    fn settle(&mut self, moment: Moment, place: u32, draft: &Draft<'_>) {
+    fn settle(&mut self, moment: Moment, addr: u32, draft: &Draft<'_>) {
         if draft.shape.expires() {
-            self.note_expiry(place, second_of(moment.now));
+            self.note_expiry(addr, second_of(moment.now));
             self.give_back_excess();
         }
         if moment.flushes(draft.key, draft.entry.version.stamp) {
             // It is flushed already: a sweep is to find it.
-            let (number, _) = self.segments.split(place);
+            let (number, _) = self.segments.split(addr);
             self.segments.get_mut(number).floor = Stamp::ZERO;
         }
     }

@@ -150,7 +150,7 @@ impl World {
             Op::Resize { key, by } => self.resize(key, by),
             Op::Amend { key, seconds, marks, noticed } => self.amend(key, seconds, marks, noticed),
             Op::Decide { key, notice } => self.decide(key, notice),
-            Op::Sweep { places } => self.sweep(places),
+            Op::Sweep { entries_max } => self.sweep(entries_max),
             Op::Fit { records } => self.fit(records),
             Op::Page { key, limit_bytes } => drop(self.page(partition_of(key), limit_bytes)),
             Op::List { key } => self.list(partition_of(key)),
@@ -261,10 +261,10 @@ impl World {
         self.model.merge_flush(state);
     }
 
-    fn sweep(&mut self, places: usize) {
+    fn sweep(&mut self, entries_max: usize) {
         let now = self.now;
-        let (removed, flow) = self.call(None, |store| store.sweep(now, places));
-        assert!(removed <= places, "a sweep of {places} removed {removed}");
+        let (removed, flow) = self.call(None, |store| store.sweep(now, entries_max));
+        assert!(removed <= entries_max, "a sweep of {entries_max} removed {removed}");
         assert_eq!(removed as i64, -flow.items - flow.tombstones, "what a sweep says it removed: {flow:?}");
         let quiet = flow.items == -flow.reclaimed && flow.evicted == 0 && flow.total == 0;
         assert!(quiet && flow.tombstones_dropped == 0, "a sweep changed {flow:?}");
@@ -272,7 +272,7 @@ impl World {
             let age = now.0.saturating_sub(record.entry.version.stamp.unix_ms());
             !record.is_item() && age > TOMBSTONE_LIFE_MS
         };
-        if places == usize::MAX {
+        if entries_max == usize::MAX {
             self.model.forget_dead(now, |_, _| true);
             self.model.records.retain(|_, record| !is_old(record));
         } else {

@@ -101,7 +101,7 @@ pub(crate) enum Op {
         in_ms: u64,
     },
     Sweep {
-        places: usize,
+        entries_max: usize,
     },
     Limit {
         kib: usize,
@@ -161,7 +161,7 @@ impl Op {
             45 if e < 128 => Self::Clear { key },
             46 if e < 64 => Self::Floor { age_ms: wide as u64 % 4000 },
             47 if e < 128 => Self::Pending { identity: u64::from(a % 8), in_ms: wide as u64 % 3000 },
-            48 | 49 => Self::Sweep { places: if odd { usize::MAX } else { small } },
+            48 | 49 => Self::Sweep { entries_max: if odd { usize::MAX } else { small } },
             // Mostly down: a store that has room proves little.
             50 => Self::Limit { kib: if e < 128 { 1024 } else { 1024 + wide % 1024 } },
             51 | 52 => Self::Fit { records: if odd { usize::MAX } else { small % 32 } },

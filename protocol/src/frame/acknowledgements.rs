@@ -25,7 +25,7 @@ use crate::limits::ACKNOWLEDGEMENTS_BYTES_MAX;
 use crate::message::{Acknowledgement, RequestId};
 
 /// Bits of a request's id that are no count: [`RequestId`].
-const PLACE_BITS: u32 = 20;
+const INDEX_BITS: u32 = 20;
 
 /// The word that is followed by an id and an acknowledgement; those below are distances.
 const SPELLED_OUT: u8 = 0xff;
@@ -54,9 +54,9 @@ impl Batch {
             self.before = id.0;
         }
         match (acknowledgement, Distance::between(self.before, id.0)) {
-            (Acknowledgement::Held { synced: true }, Some(Distance { count, place })) => {
+            (Acknowledgement::Held { synced: true }, Some(Distance { count, index })) => {
                 self.frame.put_u8(count);
-                self.frame.put_i8(place);
+                self.frame.put_i8(index);
             }
             _ => {
                 self.frame.put_u8(SPELLED_OUT);
@@ -88,28 +88,28 @@ impl Batch {
 #[derive(Clone, Copy)]
 struct Distance {
     count: u8,
-    place: i8,
+    index: i8,
 }
 
 impl Distance {
     /// `None` if it is too far.
     fn between(before: u64, id: u64) -> Option<Self> {
         let count =
-            (id >> PLACE_BITS).checked_sub(before >> PLACE_BITS).filter(|count| *count < u64::from(SPELLED_OUT))?;
-        let place = i8::try_from(place_of(id) - place_of(before)).ok()?;
-        Some(Self { count: count as u8, place })
+            (id >> INDEX_BITS).checked_sub(before >> INDEX_BITS).filter(|count| *count < u64::from(SPELLED_OUT))?;
+        let index = i8::try_from(index_of(id) - index_of(before)).ok()?;
+        Some(Self { count: count as u8, index })
     }
 
     /// `None` if there is no such id.
     fn from(self, before: u64) -> Option<u64> {
-        let count = (before >> PLACE_BITS) + u64::from(self.count);
-        let place = u64::try_from(place_of(before) + i64::from(self.place)).ok()?;
-        (count >> (u64::BITS - PLACE_BITS) == 0 && place >> PLACE_BITS == 0).then_some(count << PLACE_BITS | place)
+        let count = (before >> INDEX_BITS) + u64::from(self.count);
+        let index = u64::try_from(index_of(before) + i64::from(self.index)).ok()?;
+        (count >> (u64::BITS - INDEX_BITS) == 0 && index >> INDEX_BITS == 0).then_some(count << INDEX_BITS | index)
     }
 }
 
-fn place_of(id: u64) -> i64 {
-    (id & ((1 << PLACE_BITS) - 1)) as i64
+fn index_of(id: u64) -> i64 {
+    (id & ((1 << INDEX_BITS) - 1)) as i64
 }
 
 /// The words of one frame, in the order that they were put. All of them have been read once: none can be wrong.
@@ -138,8 +138,8 @@ impl<'a> Acknowledgements<'a> {
             let (id, acknowledgement) = (reader.u64()?, replicate::take_acknowledgement(&mut reader)?);
             (id, acknowledgement, *reader.rest())
         } else {
-            let (&place, rest) = rest.split_first().ok_or(FrameError::Short)?;
-            let distance = Distance { count: word, place: place as i8 };
+            let (&index, rest) = rest.split_first().ok_or(FrameError::Short)?;
+            let distance = Distance { count: word, index: index as i8 };
             let id = distance.from(self.before);
             let id = id.ok_or(FrameError::Value { what: "distance of a request", value: u64::from(word) })?;
             (id, Acknowledgement::Held { synced: true }, rest)

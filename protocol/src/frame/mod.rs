@@ -44,6 +44,7 @@
 //! its own.
 
 mod acknowledgements;
+mod borrowed;
 mod compare;
 mod context;
 mod control;
@@ -52,7 +53,6 @@ mod fetch;
 mod fields;
 mod fragment;
 mod header;
-mod in_place;
 mod popularity;
 mod preamble;
 mod prefixes;
@@ -76,13 +76,13 @@ use crate::limits::{FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, WHOLE_BYTES_MAX};
 use crate::message::{Message, ReplicateRef, Reply, Request, RequestId};
 
 pub use self::acknowledgements::{Acknowledgements, Batch};
+pub use self::borrowed::{BorrowedMessage, decode_borrowed};
 pub use self::compare::Comparison;
 pub use self::context::{TraceContext, put_context};
 pub use self::fetch::fetched_entry_len;
 pub use self::fields::Ends;
 pub use self::fragment::{FRAGMENT_FIELDS_BYTES, Fragment, Leave, LongMessage, put_leave};
 pub use self::header::HEADER_BYTES;
-pub use self::in_place::{InPlace, read_in_place};
 pub use self::preamble::{
     ACKNOWLEDGEMENTS, CONTEXTS, EVICTIONS, FRAGMENTS, LinkRing, MILLISECONDS, PREAMBLE_BYTES_MAX, PREFIX_FLUSHES,
     Preamble, PreambleError, cluster_hash, decode_preamble, encode_preamble, is_preamble,

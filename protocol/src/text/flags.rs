@@ -28,8 +28,8 @@ const KNOWN: u64 = letters(b"bkOqPLcCEfFhlstTNRuvIxMJD");
 
 /// The bit of a letter. What is none has a bit that no letter has, or 0.
 pub(super) const fn bit(letter: u8) -> u64 {
-    let place = letter.wrapping_sub(b'A');
-    if place < u64::BITS as u8 { 1 << place } else { 0 }
+    let index = letter.wrapping_sub(b'A');
+    if index < u64::BITS as u8 { 1 << index } else { 0 }
 }
 
 const fn letters(letters: &[u8]) -> u64 {

@@ -288,8 +288,8 @@ impl<'a> MetaRequest<'a> {
 
     /// Whether both were sent, in this order.
     fn is_before(&self, first: u8, second: u8) -> bool {
-        let place = |letter| tokens(self.line).position(|word| word[0] == letter);
-        self.has(first) && self.has(second) && place(first) < place(second)
+        let position = |letter| tokens(self.line).position(|word| word[0] == letter);
+        self.has(first) && self.has(second) && position(first) < position(second)
     }
 
     /// An opaque token that is too long is told last, after all else was found right.

@@ -235,7 +235,7 @@ mod tests {
         const LEN: u32 = 5;
         let mut plain = 0;
         for number in 0..BYTES.len().pow(LEN) {
-            let tail = (0..LEN).map(|place| BYTES[number / BYTES.len().pow(place) % BYTES.len()]);
+            let tail = (0..LEN).map(|index| BYTES[number / BYTES.len().pow(index) % BYTES.len()]);
             for start in [&b"get "[..], b"mg ", b"mg k ", b"set k 1 5 ", b"ms k ", b"ms k 5 "] {
                 let sent: Vec<u8> = start.iter().copied().chain(tail.clone()).collect();
                 plain += usize::from(check(&sent));

@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn large_values_are_given_apart_at_their_place() {
+    fn large_values_are_passed_by_reference_at_their_position() {
         let values = vec![value("a", 1, "xyz", 7), value("b", 2, "four", 8), value("c", 3, "fives", 9)];
         let large = Response::Meta(MetaLine::from_slice(b"VA 4 t1\r\n"), Some(Bytes::from("four")));
         for (response, expected) in [

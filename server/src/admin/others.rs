@@ -97,9 +97,9 @@ pub(super) async fn get(
     token: Option<&HeaderValue>,
 ) -> Result<Value, String> {
     let unknown = |_| "its address is not known".to_owned();
-    let (place, peer): (SocketAddr, SocketAddr) =
+    let (address, peer): (SocketAddr, SocketAddr) =
         (member.admin.parse().map_err(unknown)?, member.peer.parse().map_err(unknown)?);
-    let stream = TcpStream::connect(place).await.map_err(|error| error.to_string())?;
+    let stream = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
     let security = &admin.metrics.context.security;
     let mut request = Request::get(path).header(header::HOST, &member.admin);
     if let Some(token) = token {

@@ -125,7 +125,7 @@ impl Accounts {
             if user.len() + 1 + password.len() > LOGIN_BYTES_MAX {
                 return Err(format!("line {number}: longer than {LOGIN_BYTES_MAX} bytes"));
             }
-            if [ROLE, PREFIX].iter().any(|field| places(password, field).next().is_some()) {
+            if [ROLE, PREFIX].iter().any(|field| occurrences(password, field).next().is_some()) {
                 accounts.warnings.push(format!(
                     "line {number}: taking what looks like a role or a prefix for a part of the password; expected \
                      :role=read-only, :role=read-write or :role=admin at the end, or one of them and :prefix=TEXT"
@@ -190,9 +190,9 @@ impl Accounts {
         match proof {
             Proof::Password(password) => {
                 // One more than the place of the first that fits, found without a branch.
-                let found = self.all.iter().enumerate().fold(0, |found, (place, account)| {
+                let found = self.all.iter().enumerate().fold(0, |found, (index, account)| {
                     let fits = usize::from(black_box(account.user.is(user) & account.password.is(password)));
-                    found + (place + 1) * (fits & usize::from(found == 0))
+                    found + (index + 1) * (fits & usize::from(found == 0))
                 });
                 self.all.get(found.checked_sub(1)?)
             }
@@ -230,12 +230,12 @@ fn alias(user: &[u8], realm: &str) -> Option<Vec<u8>> {
 /// Splits the password from the fields behind it; `None` if it has none. Whatever is not exactly such fields belongs to the
 /// password, which may have colons.
 fn split_rights(behind: &[u8]) -> Option<(&[u8], Rights)> {
-    places(behind, ROLE).find_map(|place| {
-        let fields = &behind[place + ROLE.len()..];
+    occurrences(behind, ROLE).find_map(|index| {
+        let fields = &behind[index + ROLE.len()..];
         let (role, rest) = ROLES.iter().find_map(|(name, role)| Some((*role, fields.strip_prefix(*name)?)))?;
         let prefix =
             if rest.is_empty() { rest } else { rest.strip_prefix(PREFIX).filter(|prefix| is_prefix(prefix))? };
-        Some((&behind[..place], Rights { role, prefix: prefix.to_vec() }))
+        Some((&behind[..index], Rights { role, prefix: prefix.to_vec() }))
     })
 }
 
@@ -244,8 +244,8 @@ fn is_prefix(text: &[u8]) -> bool {
 }
 
 /// Where a text contains another.
-fn places(text: &[u8], wanted: &[u8]) -> impl Iterator<Item = usize> {
-    text.windows(wanted.len()).enumerate().filter(move |(_, window)| *window == wanted).map(|(place, _)| place)
+fn occurrences(text: &[u8], wanted: &[u8]) -> impl Iterator<Item = usize> {
+    text.windows(wanted.len()).enumerate().filter(move |(_, window)| *window == wanted).map(|(index, _)| index)
 }
 
 impl Secret {

@@ -25,14 +25,14 @@ pub(super) fn check_values(config: &Config, givens: &Givens) -> Result<(), Confi
 
 fn check_security(config: &Config) -> Result<(), ConfigError> {
     let mut security = config.security.clone();
-    for place in &config.listen {
+    for address in &config.listen {
         let lacks_ca = security.tls_ca.is_none() && !security.tls_ca_is_optional;
-        let needs = match place.tls {
+        let needs = match address.tls {
             ListenTls::Mutual if lacks_ca || security.tls_cert.is_none() => "mtls needs --tls-cert and --tls-ca",
             ListenTls::Basic if security.tls_cert.is_none() => "btls needs --tls-cert",
             _ => continue,
         };
-        return Err(ConfigError(format!("--listen {place}: {needs}")));
+        return Err(ConfigError(format!("--listen {address}: {needs}")));
     }
     let tls_options =
         [("tls-verify", security.tls_verify != Verify::None), ("tls-ciphers", security.tls_ciphers.is_some())];
@@ -73,13 +73,13 @@ fn check_ports(config: &Config, givens: &Givens) -> Result<(), ConfigError> {
 
 /// Whoever comes to one port has one view of the keys, whatever the address.
 fn check_prefixes(config: &Config) -> Result<(), ConfigError> {
-    for (index, place) in config.listen.iter().enumerate() {
-        let port = |place: &ListenAddress| place.port.unwrap_or(config.port);
-        let rival = |other: &&ListenAddress| port(other) == port(place) && other.prefix != place.prefix;
-        if port(place) != 0
+    for (index, address) in config.listen.iter().enumerate() {
+        let port = |address: &ListenAddress| address.port.unwrap_or(config.port);
+        let rival = |other: &&ListenAddress| port(other) == port(address) && other.prefix != address.prefix;
+        if port(address) != 0
             && let Some(other) = config.listen[..index].iter().find(rival)
         {
-            return Err(ConfigError(format!("--listen {other},{place}: one port cannot have two key prefixes")));
+            return Err(ConfigError(format!("--listen {other},{address}: one port cannot have two key prefixes")));
         }
     }
     Ok(())

@@ -82,11 +82,11 @@ pub(super) fn addresses(text: &str) -> Result<Vec<ListenAddress>, String> {
 fn address(text: &str) -> Result<ListenAddress, String> {
     let expected = || format!("expected ADDRESS[:PORT[/PREFIX]], not {text:?}");
     let found = TLS_WORDS.iter().find_map(|&(word, tls)| Some((text.strip_prefix(word)?, tls)));
-    let (place, tls) = found.unwrap_or((text, ListenTls::AsOthers));
-    let found = PROTOCOL_WORDS.iter().find_map(|&(word, protocol)| Some((place.strip_prefix(word)?, Some(protocol))));
-    let (place, protocol) = found.unwrap_or((place, None));
+    let (address, tls) = found.unwrap_or((text, ListenTls::AsOthers));
+    let found = PROTOCOL_WORDS.iter().find_map(|&(word, protocol)| Some((address.strip_prefix(word)?, Some(protocol))));
+    let (address, protocol) = found.unwrap_or((address, None));
     // No host has a slash, and a prefix may have any sign behind it.
-    let (text, prefix) = place.split_once('/').map_or((place, None), |(text, prefix)| (text, Some(prefix)));
+    let (text, prefix) = address.split_once('/').map_or((address, None), |(text, prefix)| (text, Some(prefix)));
     let (host, port) = match text.strip_prefix('[') {
         Some(bracketed) => {
             let (host, rest) = bracketed.split_once(']').ok_or_else(expected)?;

@@ -326,7 +326,7 @@ impl Config {
 
     /// The host that the peer and admin ports listen on: every address of both families if clients come to both.
     pub fn peer_host(&self) -> &str {
-        let listens_on = |host: &str| self.listen.iter().any(|place| place.host == host);
+        let listens_on = |host: &str| self.listen.iter().any(|address| address.host == host);
         match (&self.peer_listen, self.listen.first()) {
             (Some(host), _) => host,
             (None, Some(first)) if first.host == "0.0.0.0" && listens_on("::") => "::",

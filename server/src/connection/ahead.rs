@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 
 /// The place of a key among those of its turn.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Place(usize);
+pub(super) struct PrefetchIndex(usize);
 
 /// See the top of the file.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ struct Keys {
 
 impl Ahead {
     /// Adds the key of a client that will be answered in this turn.
-    pub(super) fn add(&self, key: &[u8]) -> Place {
+    pub(super) fn add(&self, key: &[u8]) -> PrefetchIndex {
         let mut keys = self.0.borrow_mut();
         if !keys.tokens.is_empty() {
             // They were an earlier turn's.
@@ -39,20 +39,20 @@ impl Ahead {
         keys.bytes.extend_from_slice(key);
         let end = keys.bytes.len();
         keys.ends.push(end);
-        Place(keys.ends.len() - 1)
+        PrefetchIndex(keys.ends.len() - 1)
     }
 
     /// The token of a key. With it the next few are looked for, by `look`, unless they have been.
-    pub(super) fn token(&self, Place(place): Place, look: impl FnOnce(&[KeyRef<'_>])) -> Option<Token> {
+    pub(super) fn token(&self, PrefetchIndex(index): PrefetchIndex, look: impl FnOnce(&[KeyRef<'_>])) -> Option<Token> {
         let Keys { bytes, ends, tokens } = &mut *self.0.borrow_mut();
-        if place >= tokens.len() {
-            let start = |place: usize| if place == 0 { 0 } else { ends[place - 1] };
-            let next = (tokens.len()..ends.len()).take(WARMED_MAX).map(|place| &bytes[start(place)..ends[place]]);
+        if index >= tokens.len() {
+            let start = |index: usize| if index == 0 { 0 } else { ends[index - 1] };
+            let next = (tokens.len()..ends.len()).take(WARMED_MAX).map(|index| &bytes[start(index)..ends[index]]);
             let next: SmallVec<[KeyRef<'_>; WARMED_MAX]> = KeyRef::each_of(next);
             look(&next);
             tokens.extend(next.iter().map(|key| key.digest().token()));
         }
-        tokens.get(place).copied()
+        tokens.get(index).copied()
     }
 }
 
@@ -65,9 +65,9 @@ mod tests {
         let (ahead, mut looks) = (Ahead::default(), Vec::new());
         for round in 0..2 {
             let keys: Vec<String> = (0..WARMED_MAX + 5).map(|number| format!("{round}-{number}")).collect();
-            let places: Vec<Place> = keys.iter().map(|key| ahead.add(key.as_bytes())).collect();
-            for (key, place) in keys.iter().zip(places) {
-                let token = ahead.token(place, |keys| looks.push(keys.len()));
+            let indexes: Vec<PrefetchIndex> = keys.iter().map(|key| ahead.add(key.as_bytes())).collect();
+            for (key, index) in keys.iter().zip(indexes) {
+                let token = ahead.token(index, |keys| looks.push(keys.len()));
                 assert_eq!(token, Some(Token::of(key.as_bytes())), "{key}");
             }
         }

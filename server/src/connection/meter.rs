@@ -65,14 +65,14 @@ mod tests {
         };
         let now = Mono(5);
         let shares = Rates::new(&[limit("a"), limit("b")]).shares(now, None, None);
-        let payers = |place: usize| shares[place].purse_of_bytes().cloned().into_iter().collect::<Payers>();
+        let payers = |index: usize| shares[index].purse_of_bytes().cloned().into_iter().collect::<Payers>();
         let mut meter = Meter::new(7);
         meter.charge(now, 7, payers(0));
         meter.charge(now, 8, payers(1));
         // The request of that number had no reply, and this one has two.
         meter.charge(now, 8, Payers::new());
         meter.charge(now, 10, payers(1));
-        let left = |place: usize| [Claim::Second, Claim::First].map(|claim| shares[place].admits(now, claim));
+        let left = |index: usize| [Claim::Second, Claim::First].map(|claim| shares[index].admits(now, claim));
         for (bytes, a, b) in [
             (600, [false, true], [true, true]),
             (5000, [false, true], [true, true]),

@@ -51,7 +51,7 @@ use memring_engine::worker::Node;
 use memring_protocol::text::{LineScanner, WatchKinds};
 use memring_tls::Session;
 
-use self::ahead::Place;
+use self::ahead::PrefetchIndex;
 use self::commands::WorkerRequest;
 use self::dumping::{DUMP_AHEAD_BYTES, Dump};
 use self::guard::Guard;
@@ -129,7 +129,7 @@ struct Connection {
     /// And with nothing else under way: see `short`.
     is_resting: bool,
     /// The key of what has come, which is answered with others' at the end of the turn.
-    ahead: Option<Place>,
+    ahead: Option<PrefetchIndex>,
     /// What has come of a request that is not whole.
     unfinished: Option<Box<Unfinished>>,
     /// What the client will have let pass next, and when.

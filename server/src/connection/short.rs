@@ -13,7 +13,7 @@ use memring_protocol::binary::plain;
 use memring_protocol::key::KeyRef;
 use memring_protocol::text::{Command, Step, parse, plain_key};
 
-use super::ahead::Place;
+use super::ahead::PrefetchIndex;
 use super::input::Input;
 use super::replies::OUTPUT_BYTES_MAX;
 use super::timeouts::Timeout;
@@ -50,7 +50,7 @@ impl Connection {
         &mut self,
         now: Now,
         input: &mut Input,
-        ahead: Option<Place>,
+        ahead: Option<PrefetchIndex>,
     ) -> io::Result<Option<Next>> {
         if self.is_binary() {
             return self.answer_binary_at_once(now, input);
@@ -61,7 +61,7 @@ impl Connection {
         if consumed < bytes.len() {
             return Ok(None);
         }
-        let token = ahead.and_then(|place| clients.ahead.token(place, |keys| self.thread.look_ahead(keys)));
+        let token = ahead.and_then(|index| clients.ahead.token(index, |keys| self.thread.look_ahead(keys)));
         let known = token.and_then(|token| KeyRef::of_token(plain_key(bytes)?, token).ok());
         let mut reply = clients.spare_output.take();
         if !self.answer_now(now, &command, known, &mut reply) {

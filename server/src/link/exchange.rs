@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use memring_engine::now::{Mono, Now};
-use memring_protocol::frame::{FrameError, InPlace, Taken, TraceContext, decode_preamble, is_preamble, read_in_place};
+use memring_protocol::frame::{
+    BorrowedMessage, FrameError, Taken, TraceContext, decode_borrowed, decode_preamble, is_preamble,
+};
 use memring_protocol::message::{ControlReply, Message, Refusal, Reply, RequestId};
 
 use super::arrivals::{Arrivals, Fate};
@@ -79,7 +81,7 @@ impl LinkEnd {
 pub(super) enum Incoming<'a> {
     Message(Message),
     /// What need not be kept beyond the call.
-    InPlace(InPlace<'a>),
+    InPlace(BorrowedMessage<'a>),
     /// A request of a newer version, or one too many: to be refused.
     Refusable(RequestId),
     /// More of this request was sent, or more of its reply has come. On the side that dialled.
@@ -196,7 +198,7 @@ impl Exchange {
                 return Ok(true);
             }
             // Large replies that are not sent yet do not hold up what is answered in a word.
-            if let Some((read, frame_len)) = read_in_place(&self.input)? {
+            if let Some((read, frame_len)) = decode_borrowed(&self.input)? {
                 to.take(Incoming::InPlace(read))?;
                 self.input.advance(frame_len);
                 continue;

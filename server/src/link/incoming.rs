@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use memring_engine::effect::LinkId;
 use memring_engine::now::Now;
 use memring_engine::state::{Admission, Pass};
-use memring_protocol::frame::{FRAGMENTS, InPlace};
+use memring_protocol::frame::{BorrowedMessage, FRAGMENTS};
 use memring_protocol::message::{ControlReply, ControlRequest, Message, Refusal, Reply, Request};
 use memring_tls::Session;
 use tokio::sync::OwnedSemaphorePermit;
@@ -106,11 +106,11 @@ fn deliver<M: Machine, S: Surroundings>(
     incoming: Incoming<'_>,
 ) -> Result<(), LinkEnd> {
     match incoming {
-        Incoming::InPlace(InPlace::Replicate(id, replicate)) => {
+        Incoming::InPlace(BorrowedMessage::Replicate(id, replicate)) => {
             let replicate = |machine: &mut M, now, fx: &mut _| machine.on_peer_replicate(now, link, id, &replicate, fx);
             thread.call_at(now, replicate, |_effects| {});
         }
-        Incoming::InPlace(InPlace::Compare(id, compare)) => {
+        Incoming::InPlace(BorrowedMessage::Compare(id, compare)) => {
             let compare = |machine: &mut M, now, fx: &mut _| machine.on_peer_compare(now, link, id, &compare, fx);
             thread.call_at(now, compare, |_effects| {});
         }
@@ -128,7 +128,7 @@ fn deliver<M: Machine, S: Surroundings>(
             }
         }
         Incoming::Moved(_) => {}
-        Incoming::Message(Message::Reply(..)) | Incoming::InPlace(InPlace::Acknowledgements(_)) => {
+        Incoming::Message(Message::Reply(..)) | Incoming::InPlace(BorrowedMessage::Acknowledgements(_)) => {
             return Err(LinkEnd::WrongSide);
         }
     }

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use bytes::BytesMut;
 use memring_engine::now::{Mono, Now};
-use memring_protocol::frame::InPlace;
+use memring_protocol::frame::BorrowedMessage;
 use memring_protocol::message::Message;
 use mio::net::TcpStream;
 
@@ -161,7 +161,7 @@ fn deliver<M: Machine, S: Surroundings>(
     incoming: Incoming<'_>,
 ) -> Result<(), LinkEnd> {
     match incoming {
-        Incoming::InPlace(InPlace::Acknowledgements(said)) => {
+        Incoming::InPlace(BorrowedMessage::Acknowledgements(said)) => {
             let hear = |machine: &mut M, now, fx: &mut _| machine.on_peer_acknowledgements(now, peer, said, fx);
             thread.call_at(now, hear, |_effects| {});
             Ok(())
@@ -177,6 +177,6 @@ fn deliver<M: Machine, S: Surroundings>(
         Incoming::Message(Message::Request(..))
         | Incoming::Refusable(_)
         | Incoming::Context(..)
-        | Incoming::InPlace(InPlace::Replicate(..) | InPlace::Compare(..)) => Err(LinkEnd::WrongSide),
+        | Incoming::InPlace(BorrowedMessage::Replicate(..) | BorrowedMessage::Compare(..)) => Err(LinkEnd::WrongSide),
     }
 }

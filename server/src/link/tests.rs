@@ -324,8 +324,8 @@ fn large_messages_go_and_come_whole_and_small_ones_overtake_them() {
         let (_seen, _link) = answer_next(&listener, &room, None).await;
         until(|| notes.borrow().replies.len() == sizes.len() + 100).await;
         let notes = notes.borrow();
-        let place = |id: u64| notes.replies.iter().position(|reply| reply.0 == id).expect("answered");
-        assert!((100..200).all(|small| place(small) < place(0)), "{:?}", notes.replies);
+        let position = |id: u64| notes.replies.iter().position(|reply| reply.0 == id).expect("answered");
+        assert!((100..200).all(|small| position(small) < position(0)), "{:?}", notes.replies);
         assert_eq!(notes.values.len(), sizes.len());
         for (id, value) in &notes.values {
             assert_eq!(value.len(), sizes[id.0 as usize]);

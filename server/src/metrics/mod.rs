@@ -29,7 +29,7 @@ use memring_engine::report::{self, Figures};
 use self::families::Families;
 use crate::context::ServerContext;
 use crate::inspect::{Memory, Totals};
-use crate::spans::{Exemplar, Place};
+use crate::spans::{BucketKey, Exemplar};
 use crate::stopwatch::{Latencies, Summed};
 use crate::{cgroup, log, process};
 
@@ -61,7 +61,7 @@ struct Scene {
     /// Of the control group; 0 without one.
     group_limit_bytes: u64,
     log_lines_left_out: u64,
-    exemplars: BTreeMap<Place, Exemplar>,
+    exemplars: BTreeMap<BucketKey, Exemplar>,
     /// Sent and dropped.
     spans: (u64, u64),
     /// Connections by text and by binary protocol.

@@ -13,7 +13,7 @@ use memring_engine::state::Settings;
 use super::Scene;
 use super::families::{Families, Kind, Labels, Value};
 use super::{disks, namespaces};
-use crate::spans::{Exemplar, Place};
+use crate::spans::{BucketKey, Exemplar};
 use crate::stopwatch::{BOUNDS_US, Summed};
 
 /// Tells all of them.
@@ -101,7 +101,7 @@ fn collect_requests(scene: &Scene, families: &mut Families) {
     namespaces::collect(&scene.figures.namespaces, families);
 }
 
-fn histogram(sum: &Summed, exemplars: &BTreeMap<Place, Exemplar>) -> (Labels, Value) {
+fn histogram(sum: &Summed, exemplars: &BTreeMap<BucketKey, Exemplar>) -> (Labels, Value) {
     let labels = vec![
         ("command", Cow::Borrowed(sum.command)),
         ("level", Cow::Borrowed(sum.level)),
@@ -181,11 +181,11 @@ fn collect_counters(figures: &Figures, families: &mut Families) {
 
 fn collect_hints(figures: &Figures, families: &mut Families) {
     let hints = &figures.hints;
-    let places =
+    let by_tier =
         |(memory, disk): (u64, u64)| [(label("place", "memory"), whole(memory)), (label("place", "disk"), whole(disk))];
-    families.add(("memring_hints", Gauge, "Hints kept for other replicas."), places(hints.count));
-    families.add(("memring_hint_bytes", Gauge, "Bytes of hints."), places(hints.bytes));
-    families.add(("memring_hint_limit_bytes", Gauge, "Limit for the bytes of hints."), places(hints.limit_bytes));
+    families.add(("memring_hints", Gauge, "Hints kept for other replicas."), by_tier(hints.count));
+    families.add(("memring_hint_bytes", Gauge, "Bytes of hints."), by_tier(hints.bytes));
+    families.add(("memring_hint_limit_bytes", Gauge, "Limit for the bytes of hints."), by_tier(hints.limit_bytes));
     families.add_one(
         ("memring_hint_oldest_age_seconds", Gauge, "Age of the oldest write that waits for a member. 0 means none."),
         Value::Number(hints.oldest_age_ms as f64 / 1e3),

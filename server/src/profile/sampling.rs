@@ -91,7 +91,7 @@ fn refuse_locks() -> Result<(), String> {
 
 /// Tells the handler where its folder will be.
 fn choose_folder() -> Result<PathBuf, String> {
-    let make = |place: &Path| tempfile::Builder::new().prefix("memring-profile-").tempdir_in(place);
+    let make = |parent: &Path| tempfile::Builder::new().prefix("memring-profile-").tempdir_in(parent);
     let made = make(Path::new(MEMORY_FOLDER)).or_else(|_| make(&std::env::temp_dir()));
     let folder = made.map_err(|error| format!("cannot make a folder in {MEMORY_FOLDER}: {error}"))?;
     let other = |before: PathBuf| format!("files already go to {}", before.display());

@@ -35,13 +35,13 @@ const FITS: (u64, u64) = (5, 4);
 
 /// Where a page lies, without its fields.
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct PageExtent {
     from: u64,
     length: u32,
     sum: u32,
 }
 
-impl Place {
+impl PageExtent {
     /// The page whose fields are at `at`, if it ends where the file does.
     fn ending_file(file: &File, at: u64, file_bytes: u64) -> io::Result<Option<Self>> {
         if at + FIELDS_BYTES >= file_bytes {
@@ -63,11 +63,11 @@ impl Place {
 /// What is known of the file's pages before any is read.
 #[derive(Debug, Default)]
 struct Contents {
-    pages: Vec<Place>,
+    pages: Vec<PageExtent>,
     /// How many items there are, if the file is whole.
     items: Option<u64>,
     /// The table of prefix flushes, if one was delayed.
-    prefix_flushes: Option<Place>,
+    prefix_flushes: Option<PageExtent>,
     /// Why the file is not whole.
     short: Option<&'static str>,
 }
@@ -89,7 +89,7 @@ pub(super) struct Reading<'a> {
     /// Set if the file is that of a member of a larger ring.
     loading: Option<Loading<'a>>,
     /// Pages in the order in which they are read.
-    order: Vec<Place>,
+    order: Vec<PageExtent>,
     next: AtomicUsize,
     tally: Mutex<Tally>,
     /// Held by the thread that reads a value of its own: with one for each thread, there could be little room for them.
@@ -148,7 +148,7 @@ impl<'a> Reading<'a> {
         id: Option<u64>,
         shared: &'a Shared,
         attempt: &Attempt,
-    ) -> Result<(Head, Contents, Option<Loading<'a>>, Vec<Place>), String> {
+    ) -> Result<(Head, Contents, Option<Loading<'a>>, Vec<PageExtent>), String> {
         let to_text = |error: io::Error| error.to_string();
         let length = file.metadata().map_err(to_text)?.len();
         let mut first = vec![0; length.min(head::BYTES as u64) as usize];
@@ -203,7 +203,7 @@ impl<'a> Reading<'a> {
         }
     }
 
-    fn read(&self, page: &Place) -> Result<Restored, String> {
+    fn read(&self, page: &PageExtent) -> Result<Restored, String> {
         if self.head.version > 1 && page.length as usize > PAGE_BYTES_MAX {
             return self.read_large(page);
         }
@@ -222,7 +222,7 @@ impl<'a> Reading<'a> {
     }
 
     /// Reads a page of one item, whose value goes into memory of its own.
-    fn read_large(&self, page: &Place) -> Result<Restored, String> {
+    fn read_large(&self, page: &PageExtent) -> Result<Restored, String> {
         let to_text = |error: io::Error| error.to_string();
         let before = if self.loading.is_some() { BEFORE_ITEM_BYTES } else { 0 };
         if page.length as usize > self.shared.settings().item_bytes_max + before + ITEM_HEAD_BYTES_MAX {
@@ -290,10 +290,10 @@ impl Contents {
     fn of(file: &File, length: u64, head: &Head) -> io::Result<Self> {
         let (mut contents, mut at) = (Self::default(), head.len());
         while at + FIELDS_BYTES <= length {
-            let page = Place::at(file, at)?;
+            let page = PageExtent::at(file, at)?;
             if page.length == END && head.version > 1 {
                 let mut count = [0; 8];
-                contents.prefix_flushes = Place::ending_file(file, page.from + 8, length)?;
+                contents.prefix_flushes = PageExtent::ending_file(file, page.from + 8, length)?;
                 if page.from + 8 == length || contents.prefix_flushes.is_some() {
                     file.read_exact_at(&mut count, page.from)?;
                 }
@@ -317,10 +317,10 @@ impl Contents {
     }
 
     /// The first pages, as many as a memory of this size may hold.
-    fn fitting(&self, memory_limit_bytes: usize) -> Vec<Place> {
+    fn fitting(&self, memory_limit_bytes: usize) -> Vec<PageExtent> {
         let room = (memory_limit_bytes as u64).saturating_mul(FITS.0) / FITS.1;
         let mut bytes = 0;
-        let fits = |page: &&Place| {
+        let fits = |page: &&PageExtent| {
             bytes += u64::from(page.length);
             bytes <= room
         };
@@ -328,7 +328,7 @@ impl Contents {
     }
 }
 
-fn read_whole(file: &File, page: &Place) -> Result<BytesMut, String> {
+fn read_whole(file: &File, page: &PageExtent) -> Result<BytesMut, String> {
     let mut bytes = BytesMut::zeroed(page.length as usize);
     file.read_exact_at(&mut bytes, page.from).map_err(|error| error.to_string())?;
     check_sum(crc32fast::hash(&bytes), page)?;
@@ -344,7 +344,7 @@ fn first_version(frame: &mut BytesMut) -> Result<FetchReply, String> {
     }
 }
 
-fn check_sum(sum: u32, page: &Place) -> Result<(), String> {
+fn check_sum(sum: u32, page: &PageExtent) -> Result<(), String> {
     if sum == page.sum { Ok(()) } else { Err("wrong checksum".to_owned()) }
 }
 

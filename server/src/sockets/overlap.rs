@@ -10,7 +10,7 @@ use crate::config::ListenAddress;
 #[derive(Clone, Copy)]
 pub(super) struct Wanted<'a> {
     pub(super) address: SocketAddr,
-    pub(super) place: &'a ListenAddress,
+    pub(super) entry: &'a ListenAddress,
 }
 
 /// `::` takes IPv4 too, unless IPv4 has a listener on that port which it cannot replace.
@@ -34,7 +34,7 @@ pub(super) fn needs_socket(all: &[Wanted<'_>], index: usize) -> Result<bool, Str
         Some((_, other)) if is_alike(own, *other) => Ok(false),
         Some((_, other)) => Err(format!(
             "--listen {},{}: {} cannot have two kinds of TLS or two protocols; give each its own port",
-            other.place, own.place, own.address
+            other.entry, own.entry, own.address
         )),
     }
 }
@@ -47,7 +47,7 @@ pub(super) fn covers(listener: SocketAddr, is_only_v6: bool, address: SocketAddr
 }
 
 fn is_alike(one: Wanted<'_>, other: Wanted<'_>) -> bool {
-    (one.place.tls, one.place.protocol) == (other.place.tls, other.place.protocol)
+    (one.entry.tls, one.entry.protocol) == (other.entry.tls, other.entry.protocol)
 }
 
 #[cfg(test)]
@@ -61,7 +61,7 @@ mod tests {
         let plain = ListenAddress { tls: ListenTls::Without, ..secure.clone() };
         let wanted = |text: &str| Wanted {
             address: text.trim_start_matches('!').parse().expect("an address"),
-            place: if text.starts_with('!') { &plain } else { &secure },
+            entry: if text.starts_with('!') { &plain } else { &secure },
         };
         let all: Vec<_> = list.split(' ').map(wanted).collect();
         let mut shown = Vec::new();

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 
 /// The place of a time among all histograms: command, level, outcome and bucket. There are as many as there are buckets.
-pub(crate) type Place = (&'static str, &'static str, &'static str, usize);
+pub(crate) type BucketKey = (&'static str, &'static str, &'static str, usize);
 
 /// A request that was traced.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -20,15 +20,15 @@ pub(crate) struct Exemplar {
 
 /// Those of the process.
 #[derive(Debug, Default)]
-pub(crate) struct Exemplars(Mutex<BTreeMap<Place, Exemplar>>);
+pub(crate) struct Exemplars(Mutex<BTreeMap<BucketKey, Exemplar>>);
 
 impl Exemplars {
-    pub(super) fn note(&self, place: Place, exemplar: Exemplar) {
-        self.0.lock().insert(place, exemplar);
+    pub(super) fn note(&self, bucket: BucketKey, exemplar: Exemplar) {
+        self.0.lock().insert(bucket, exemplar);
     }
 
     /// All of them.
-    pub(crate) fn all(&self) -> BTreeMap<Place, Exemplar> {
+    pub(crate) fn all(&self) -> BTreeMap<BucketKey, Exemplar> {
         self.0.lock().clone()
     }
 }

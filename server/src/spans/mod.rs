@@ -21,7 +21,7 @@ mod tracer;
 mod traces;
 mod transport;
 
-pub(crate) use self::exemplars::{Exemplar, Exemplars, Place};
+pub(crate) use self::exemplars::{BucketKey, Exemplar, Exemplars};
 pub(crate) use self::export::SpanCounts;
 pub(crate) use self::tracer::Tracer;
 pub(crate) use self::traces::Traces;

@@ -17,14 +17,14 @@ use crate::config::{Config, Whereabouts};
 fn watchers() -> (Arc<Shared>, Arc<Watchers>) {
     let name = NodeName::new("n1").expect("legal");
     let address = "127.0.0.1:1".parse().expect("an address");
-    let places = Whereabouts {
+    let addresses = Whereabouts {
         peer: address,
         client_port: 2,
         advertised_client_port: 2,
         serves_other_hosts: false,
         admin_port: 3,
     };
-    let shared = Shared::new(Config::default().settings(name, places, 1, 1, 1));
+    let shared = Shared::new(Config::default().settings(name, addresses, 1, 1, 1));
     let watchers = Arc::new(Watchers::new(Arc::clone(&shared), Clock::start()));
     (shared, watchers)
 }

@@ -50,24 +50,24 @@ pub enum Verdict<T> {
 }
 
 /// More operations open at a time, or without an end, are not followed.
-const PLACES: usize = 256;
+const BITS: usize = 256;
 
 /// Which of the operations that are still open, or will never end, have taken effect: a bit for the place of each.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Places([u64; PLACES / 64]);
+struct OpSet([u64; BITS / 64]);
 
-impl Places {
-    fn has(&self, place: usize) -> bool {
-        self.0[place / 64] >> (place % 64) & 1 == 1
+impl OpSet {
+    fn has(&self, bit: usize) -> bool {
+        self.0[bit / 64] >> (bit % 64) & 1 == 1
     }
 
-    fn with(mut self, place: usize) -> Self {
-        self.0[place / 64] |= 1 << (place % 64);
+    fn with(mut self, bit: usize) -> Self {
+        self.0[bit / 64] |= 1 << (bit % 64);
         self
     }
 
-    fn without(mut self, place: usize) -> Self {
-        self.0[place / 64] &= !(1 << (place % 64));
+    fn without(mut self, bit: usize) -> Self {
+        self.0[bit / 64] &= !(1 << (bit % 64));
         self
     }
 
@@ -81,7 +81,7 @@ impl Places {
 }
 
 /// What the key holds, by number, and what has taken effect.
-type Reached = (u32, Places);
+type Reached = (u32, OpSet);
 
 /// Judges the operations of one key. One repeat of an operation explains nearly all; more are tried where it does not,
 /// since every one makes the search longer.
@@ -116,7 +116,7 @@ fn judge_with<T: Linearizable>(history: &[T], repeats: usize) -> Verdict<T> {
     }
     events.sort_unstable();
     let mut search = Search::new(operations);
-    let mut states: BTreeSet<Reached> = [(0, Places::default())].into();
+    let mut states: BTreeSet<Reached> = [(0, OpSet::default())].into();
     for (_, what, index) in events {
         if what == BEGINS {
             if !search.begin(index) {
@@ -124,15 +124,15 @@ fn judge_with<T: Linearizable>(history: &[T], repeats: usize) -> Verdict<T> {
             }
             continue;
         }
-        let place = search.end(index);
+        let bit = search.end(index);
         if what == ENDS {
-            let Some(explained) = search.explain(states, (index, place)) else { return Verdict::Unknown };
+            let Some(explained) = search.explain(states, (index, bit)) else { return Verdict::Unknown };
             states = explained;
             if states.is_empty() {
                 return Verdict::Unexplained(search.operations[index].clone());
             }
         } else {
-            states = states.into_iter().map(|(state, done)| (state, done.without(place))).collect();
+            states = states.into_iter().map(|(state, done)| (state, done.without(bit))).collect();
         }
     }
     Verdict::Explained
@@ -144,7 +144,7 @@ struct Search<'a, T: Linearizable> {
     /// Those that are open, each with its place.
     open: BTreeMap<usize, usize>,
     /// The places of those whose fate is not known.
-    doubtful: Places,
+    doubtful: OpSet,
     free: BTreeSet<usize>,
     states: Vec<T::State>,
     numbers: BTreeMap<T::State, u32>,
@@ -167,8 +167,8 @@ impl<'a, T: Linearizable> Search<'a, T> {
         let mut search = Self {
             operations,
             open: BTreeMap::new(),
-            doubtful: Places::default(),
-            free: (0..PLACES).collect(),
+            doubtful: OpSet::default(),
+            free: (0..BITS).collect(),
             states: Vec::new(),
             numbers: BTreeMap::new(),
             effects: Vec::new(),
@@ -179,20 +179,20 @@ impl<'a, T: Linearizable> Search<'a, T> {
 
     /// False if there is no place for it.
     fn begin(&mut self, index: usize) -> bool {
-        let Some(place) = self.free.pop_first() else { return false };
-        self.open.insert(index, place);
+        let Some(bit) = self.free.pop_first() else { return false };
+        self.open.insert(index, bit);
         self.doubtful = match self.operations[index].is_doubtful() {
-            true => self.doubtful.with(place),
-            false => self.doubtful.without(place),
+            true => self.doubtful.with(bit),
+            false => self.doubtful.without(bit),
         };
         true
     }
 
     /// The place that it had. It is open until what follows from its end has been [explained](Self::explain).
     fn end(&mut self, index: usize) -> usize {
-        let place = self.open.remove(&index).expect("what ends has begun");
-        self.free.insert(place);
-        place
+        let bit = self.open.remove(&index).expect("what ends has begun");
+        self.free.insert(bit);
+        bit
     }
 
     fn number(&mut self, state: T::State) -> u32 {
@@ -220,9 +220,9 @@ impl<'a, T: Linearizable> Search<'a, T> {
 
     /// What changed nothing and fits may as well have been now: that saves the search from asking when.
     fn settled(&mut self, open: &[(usize, usize)], (state, mut done): Reached) -> Reached {
-        for (index, place) in open {
+        for (index, bit) in open {
             if self.operations[*index].changed_nothing() && self.effect(state, *index) == Some(state) {
-                done = done.with(*place);
+                done = done.with(*bit);
             }
         }
         (state, done)
@@ -231,8 +231,7 @@ impl<'a, T: Linearizable> Search<'a, T> {
     /// The states in which the operation that ends has taken effect; none if nothing explains it. `None`: too many to
     /// follow.
     fn explain(&mut self, states: BTreeSet<Reached>, ending: (usize, usize)) -> Option<BTreeSet<Reached>> {
-        let open: Vec<(usize, usize)> =
-            self.open.iter().map(|(index, place)| (*index, *place)).chain([ending]).collect();
+        let open: Vec<(usize, usize)> = self.open.iter().map(|(index, bit)| (*index, *bit)).chain([ending]).collect();
         let mut ended = Minimal { doubtful: self.doubtful, known: BTreeMap::new() };
         let mut seen: BTreeSet<Reached> = states.into_iter().map(|state| self.settled(&open, state)).collect();
         let mut unexplored: Vec<Reached> = seen.iter().copied().collect();
@@ -241,12 +240,12 @@ impl<'a, T: Linearizable> Search<'a, T> {
                 ended.insert(state, done.without(ending.1));
                 continue;
             }
-            for (index, place) in open.iter().filter(|(_, place)| !done.has(*place)) {
+            for (index, bit) in open.iter().filter(|(_, bit)| !done.has(*bit)) {
                 let Some(after) = self.effect(state, *index) else { continue };
-                if self.doubtful.has(*place) && after == state {
+                if self.doubtful.has(*bit) && after == state {
                     continue;
                 }
-                let reached = self.settled(&open, (after, done.with(*place)));
+                let reached = self.settled(&open, (after, done.with(*bit)));
                 if seen.insert(reached) {
                     unexplored.push(reached);
                 }
@@ -261,13 +260,13 @@ impl<'a, T: Linearizable> Search<'a, T> {
 
 /// States of which none has used more operations in doubt than another that is the same otherwise.
 struct Minimal {
-    doubtful: Places,
+    doubtful: OpSet,
     /// For a state, and what has taken effect for certain: what else has.
-    known: BTreeMap<Reached, Vec<Places>>,
+    known: BTreeMap<Reached, Vec<OpSet>>,
 }
 
 impl Minimal {
-    fn insert(&mut self, state: u32, done: Places) {
+    fn insert(&mut self, state: u32, done: OpSet) {
         let in_doubt = done.zip(self.doubtful, |done, doubtful| done & doubtful);
         let certain = done.zip(self.doubtful, |done, doubtful| done & !doubtful);
         let known = self.known.entry((state, certain)).or_default();
@@ -278,7 +277,7 @@ impl Minimal {
     }
 
     fn states(self) -> BTreeSet<Reached> {
-        let with = |((state, certain), all): (Reached, Vec<Places>)| {
+        let with = |((state, certain), all): (Reached, Vec<OpSet>)| {
             all.into_iter().map(move |in_doubt| (state, certain.zip(in_doubt, |one, other| one | other)))
         };
         self.known.into_iter().flat_map(with).collect()

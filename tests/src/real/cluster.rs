@@ -25,7 +25,7 @@ pub const ENDS_WITH_US: [&str; 3] = ["setpriv", "--pdeathsig=KILL", "--"];
 
 /// Where nodes live.
 #[derive(Clone, Copy, Debug)]
-pub enum Place<'a> {
+pub enum Networking<'a> {
     /// On one address.
     Loopback,
     /// Each node's peer port on [`peer_address`], told to the others as [`relay_address`].
@@ -59,30 +59,30 @@ impl Cluster {
     /// Nodes of these programs, told only where they are and whom to join, and `more`. None runs yet.
     pub fn new(
         programs: [&str; NODES],
-        place: Place<'_>,
+        networking: Networking<'_>,
         more: &[&str],
         logs: &Path,
         random: &mut StdRng,
     ) -> Result<Self, String> {
         std::fs::create_dir_all(logs).map_err(|error| format!("{}: {error}", logs.display()))?;
-        let base = match place {
-            Place::Apart(_) => 11_211,
+        let base = match networking {
+            Networking::Apart(_) => 11_211,
             _ => free_base_port(random)?,
         };
-        let ports: Vec<u16> = match place {
-            Place::Apart(_) => vec![base; NODES],
+        let ports: Vec<u16> = match networking {
+            Networking::Apart(_) => vec![base; NODES],
             _ => (0..NODES as u16).map(|node| base + PORTS_A_NODE * node).collect(),
         };
-        let known: Vec<IpAddr> = (0..NODES).map(|node| known_address(place, node)).collect();
+        let known: Vec<IpAddr> = (0..NODES).map(|node| known_address(networking, node)).collect();
         let join: Vec<String> = known.iter().zip(&ports).map(|(ip, port)| format!("{ip}:{}", port + 1)).collect();
         let mut nodes = Vec::new();
         for (number, port) in ports.iter().copied().enumerate() {
-            let (client, peer) = match place {
-                Place::Relayed => (Ipv4Addr::LOCALHOST.into(), IpAddr::from(peer_address(number))),
+            let (client, peer) = match networking {
+                Networking::Relayed => (Ipv4Addr::LOCALHOST.into(), IpAddr::from(peer_address(number))),
                 _ => (known[number], known[number]),
             };
-            let command = match place {
-                Place::Apart(namespaces) => namespaces.inside(number),
+            let command = match networking {
+                Networking::Apart(namespaces) => namespaces.inside(number),
                 _ => Vec::new(),
             };
             let seat = Seat { client, peer, known: known[number], port };
@@ -172,11 +172,11 @@ impl Seat {
     }
 }
 
-fn known_address(place: Place<'_>, node: usize) -> IpAddr {
-    match place {
-        Place::Loopback => Ipv4Addr::LOCALHOST.into(),
-        Place::Relayed => relay_address(node).into(),
-        Place::Apart(namespaces) => namespaces.address(node).into(),
+fn known_address(networking: Networking<'_>, node: usize) -> IpAddr {
+    match networking {
+        Networking::Loopback => Ipv4Addr::LOCALHOST.into(),
+        Networking::Relayed => relay_address(node).into(),
+        Networking::Apart(namespaces) => namespaces.address(node).into(),
     }
 }
 

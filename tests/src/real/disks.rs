@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::clock::{Deadline, now_us, pause};
-use super::cluster::{Cluster, NODES, Place};
+use super::cluster::{Cluster, NODES, Networking};
 use super::history::Findings;
 use super::registers::{Seen, key_name};
 use super::scene::Unmet;
@@ -32,8 +32,13 @@ const SPREAD: Duration = Duration::from_secs(1);
 /// See the top of the file.
 pub fn disks(options: &Options) -> Result<(), String> {
     let (more, logs) = (["--replicas", "2", "--memory-limit", "16m", "-I", "1m"], options.logs.join("disks"));
-    let mut cluster =
-        Cluster::new([options.binary.as_str(); NODES], Place::Loopback, &more, &logs, &mut options.random("disks"))?;
+    let mut cluster = Cluster::new(
+        [options.binary.as_str(); NODES],
+        Networking::Loopback,
+        &more,
+        &logs,
+        &mut options.random("disks"),
+    )?;
     for node in &mut cluster.nodes {
         node.set_overrides(vec!["--disk".to_owned(), format!("{}.values:512m", logs.join(&node.name).display())]);
     }

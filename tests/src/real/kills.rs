@@ -7,7 +7,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::clock::{Deadline, now_us, pause, seconds_since};
-use super::cluster::{Cluster, NODES, Place};
+use super::cluster::{Cluster, NODES, Networking};
 use super::copies::create_counters;
 use super::gauges::Gauges;
 use super::scene::Unmet;
@@ -81,7 +81,7 @@ impl Strikes {
 
 /// Nodes at the defaults, killed and started again one after the other, and stopped for a while in between.
 pub fn kills(options: &Options) -> Result<(), String> {
-    let mut cluster = options.cluster("kills", Place::Loopback, Unmet::Miss)?;
+    let mut cluster = options.cluster("kills", Networking::Loopback, Unmet::Miss)?;
     let scene = options.scene(&cluster, Unmet::Miss).paced(KILLS_WRITES_PER_S);
     create_counters(scene.clients[0])?;
     let kills_min = KILLS_MIN.max(options.writes / WRITES_A_KILL);

@@ -13,7 +13,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::clock::{now_us, pause, seconds_since, wait_for};
-use super::cluster::{Cluster, NODES, Place};
+use super::cluster::{Cluster, NODES, Networking};
 use super::node::Node;
 use super::stories::Options;
 use super::wire::{Ends, Wire};
@@ -107,7 +107,7 @@ fn under_load(
 ) -> Result<(), String> {
     let (more, logs) = (["--replicas", replicas, "-m", MEMORY], options.logs.join(name));
     let mut random = options.random(name);
-    let mut cluster = Cluster::new([options.binary.as_str(); NODES], Place::Loopback, &more, &logs, &mut random)?;
+    let mut cluster = Cluster::new([options.binary.as_str(); NODES], Networking::Loopback, &more, &logs, &mut random)?;
     cluster.start()?;
     let mut wire = Wire::connect(cluster.nodes[0].client).map_err(|error| error.to_string())?;
     (0..FILLERS).try_for_each(|key| store(&mut wire, &format!("filler-{key}"))).map_err(|error| error.to_string())?;

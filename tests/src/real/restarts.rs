@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::clock::{now_us, pause, seconds_since, wait_for};
-use super::cluster::{Cluster, NODES, Place};
+use super::cluster::{Cluster, NODES, Networking};
 use super::stories::Options;
 use super::wire::{Ends, Wire};
 
@@ -34,7 +34,7 @@ pub fn restarts(options: &Options) -> Result<(), String> {
     let mut random = options.random("restarts");
     let more = ["--replicas", "1", "--memory-limit", "512m"];
     let logs = options.logs.join("restarts");
-    let mut cluster = Cluster::new([options.binary.as_str(); NODES], Place::Loopback, &more, &logs, &mut random)?;
+    let mut cluster = Cluster::new([options.binary.as_str(); NODES], Networking::Loopback, &more, &logs, &mut random)?;
     cluster.start()?;
     fill(cluster.nodes[0].client).map_err(|error| format!("filling: {error}"))?;
     for number in 0..NODES {

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 
 use super::clock::{now_us, seconds_since, wait_for};
-use super::cluster::{Cluster, NODES, Place, sees_all_whole};
+use super::cluster::{Cluster, NODES, Networking, sees_all_whole};
 use super::stories::Options;
 use crate::check::evictable::Memory;
 
@@ -69,7 +69,7 @@ struct Work {
 pub fn securing(options: &Options) -> Result<(), String> {
     let logs = options.logs.join("tls");
     let plain = options.older.as_ref().map_or(&options.binary, |(older, _)| older);
-    let mut cluster = Cluster::new([plain; NODES], Place::Loopback, &[], &logs, &mut options.random("tls"))?;
+    let mut cluster = Cluster::new([plain; NODES], Networking::Loopback, &[], &logs, &mut options.random("tls"))?;
     let folder = logs.join("certificates");
     memring(options, &["certs", "create", &folder.to_string_lossy(), "--node", "n1", "--node", "n2", "--node", "n3"])?;
     options.start(&mut cluster)?;

@@ -9,7 +9,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::clock::{now_us, pause, seconds_since, wait_for};
-use super::cluster::{Cluster, NODES, Place};
+use super::cluster::{Cluster, NODES, Networking};
 use super::contest::{Contest, RIVALS};
 use super::copies::{Equal, create_counters, read_everything, values_that_differ, wait_equal};
 use super::gauges::{Gauges, MIB};
@@ -46,10 +46,10 @@ pub struct Options {
 }
 
 impl Options {
-    pub(super) fn cluster(&self, name: &str, place: Place<'_>, unmet: Unmet) -> Result<Cluster, String> {
+    pub(super) fn cluster(&self, name: &str, networking: Networking<'_>, unmet: Unmet) -> Result<Cluster, String> {
         let more: &[&str] = if unmet == Unmet::Error { &["--unmet", "error"] } else { &[] };
         let mut random = StdRng::seed_from_u64(self.seed ^ u64::from(std::process::id()));
-        let mut cluster = Cluster::new(self.programs(), place, more, &self.logs.join(name), &mut random)?;
+        let mut cluster = Cluster::new(self.programs(), networking, more, &self.logs.join(name), &mut random)?;
         self.start(&mut cluster)?;
         Ok(cluster)
     }
@@ -184,7 +184,7 @@ pub(super) fn between(random: &mut StdRng, from_ms: u64, to_ms: u64) -> Duration
 
 /// Nodes at the defaults without any fault: how fast, and how many doubts there are when the machine is full.
 pub fn calm(options: &Options) -> Result<(), String> {
-    let mut cluster = options.cluster("calm", Place::Loopback, Unmet::Miss)?;
+    let mut cluster = options.cluster("calm", Networking::Loopback, Unmet::Miss)?;
     let scene = options.scene(&cluster, Unmet::Miss);
     create_counters(scene.clients[0])?;
     let (mut gauges, begin_us) = (Gauges::of(&cluster), now_us());
@@ -229,7 +229,7 @@ pub(super) fn print_speed(name: &str, scene: &Scene, seconds: f64) {
 
 /// One node cut off: what both sides answer, and how soon all is equal again.
 pub fn minority(options: &Options, namespaces: &Namespaces) -> Result<(), String> {
-    let mut cluster = options.cluster("minority", Place::Apart(namespaces), Unmet::Miss)?;
+    let mut cluster = options.cluster("minority", Networking::Apart(namespaces), Unmet::Miss)?;
     let logs = cluster.logs.clone();
     minority::run(&mut cluster, namespaces, options.memory).map_err(|why| format!("{why}; logs: {}", logs.display()))
 }
@@ -237,7 +237,7 @@ pub fn minority(options: &Options, namespaces: &Namespaces) -> Result<(), String
 /// Links that fail in part: one way, between two of three, and for one packet in ten.
 pub fn partitions(options: &Options, namespaces: &Namespaces) -> Result<(), String> {
     namespaces.heal()?;
-    let mut cluster = options.cluster("partitions", Place::Apart(namespaces), Unmet::Error)?;
+    let mut cluster = options.cluster("partitions", Networking::Apart(namespaces), Unmet::Error)?;
     let scene = options.scene(&cluster, Unmet::Error);
     create_counters(scene.clients[0])?;
     let (mut random, mut gauges) = (options.random("partitions"), Gauges::of(&cluster));
@@ -294,7 +294,7 @@ fn behind_relay(
 ) -> Result<(), String> {
     let folder = options.logs.join(name);
     let mut ports = StdRng::seed_from_u64(options.seed ^ u64::from(std::process::id()));
-    let mut cluster = Cluster::new(options.programs(), Place::Relayed, more, &folder, &mut ports)?;
+    let mut cluster = Cluster::new(options.programs(), Networking::Relayed, more, &folder, &mut ports)?;
     let (switch, is_over, is_ready) = (Arc::new(Switch::new(NODES)), AtomicBool::new(false), AtomicBool::new(false));
     std::thread::scope(|scope| {
         let (peer_ports, seed, ready, over) = (cluster.peer_ports.clone(), options.seed, &is_ready, &is_over);

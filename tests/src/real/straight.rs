@@ -16,7 +16,7 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
 use super::clock::{now_us, seconds_since, wait_for};
-use super::cluster::{Cluster, NODES, Place};
+use super::cluster::{Cluster, NODES, Networking};
 use super::node::Node;
 
 /// Keys of all runs.
@@ -284,7 +284,7 @@ pub fn every_call(binary: &str, logs: &Path) -> Result<(), String> {
 
 pub(super) fn started(binary: &str, more: &[&str], logs: &Path) -> Result<Cluster, String> {
     let mut random = StdRng::seed_from_u64(u64::from(std::process::id()) ^ now_us());
-    let mut cluster = Cluster::new([binary; NODES], Place::Loopback, more, logs, &mut random)?;
+    let mut cluster = Cluster::new([binary; NODES], Networking::Loopback, more, logs, &mut random)?;
     cluster.start()?;
     Ok(cluster)
 }

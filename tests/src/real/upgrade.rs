@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::clock::{now_us, seconds_since};
-use super::cluster::{NODES, Place};
+use super::cluster::{NODES, Networking};
 use super::copies::create_counters;
 use super::gauges::Gauges;
 use super::scene::Unmet;
@@ -35,7 +35,7 @@ pub fn upgrade(options: &Options) -> Result<(), String> {
 
 fn replace(options: &Options, name: &str, (from, to): (&str, &str), order: &[usize]) -> Result<(), String> {
     let all_from = Options { binary: from.to_owned(), older: None, ..options.clone() };
-    let mut cluster = all_from.cluster(name, Place::Loopback, Unmet::Miss)?;
+    let mut cluster = all_from.cluster(name, Networking::Loopback, Unmet::Miss)?;
     let scene = options.scene(&cluster, Unmet::Miss).paced(WRITES_PER_S);
     create_counters(scene.clients[0])?;
     let (mut gauges, begin_us) = (Gauges::of(&cluster), now_us());

@@ -16,7 +16,7 @@ use memring_engine::state::{Admission, Namespace, Settings, Shared, Unmet};
 use memring_engine::store::{DiskRead, Loaded};
 use memring_engine::worker::Node;
 use memring_protocol::entry::{Expiry, Item, Marks, UnixMillis};
-use memring_protocol::frame::{self, Batch, Ends, InPlace, LinkRing};
+use memring_protocol::frame::{self, Batch, BorrowedMessage, Ends, LinkRing};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::Level;
 use memring_protocol::message::{ControlReply, ControlRequest, Message, Refusal, Reply, Request};
@@ -130,7 +130,7 @@ impl Running {
     }
 }
 
-struct Place {
+struct SimHost {
     life: u64,
     running: Option<Running>,
     paused: bool,
@@ -180,7 +180,7 @@ pub struct Cluster {
     now_us: u64,
     sequence: u64,
     queue: BTreeMap<(u64, u64), Event>,
-    places: Vec<Place>,
+    hosts: Vec<SimHost>,
     links: BTreeMap<Thread, LinkId>,
     ends: BTreeMap<LinkId, Thread>,
     /// The network, for faults to play with.
@@ -240,12 +240,12 @@ fn node_at(address: SocketAddr) -> Option<usize> {
 impl Cluster {
     /// A cluster of which no node runs yet.
     pub fn new(options: ClusterOptions, seed: u64) -> Self {
-        let place = || Place { life: 0, running: None, paused: false, frozen: false, wakes_us: u64::MAX };
+        let host = || SimHost { life: 0, running: None, paused: false, frozen: false, wakes_us: u64::MAX };
         Self {
             now_us: 0,
             sequence: 0,
             queue: BTreeMap::new(),
-            places: (0..options.nodes).map(|_| place()).collect(),
+            hosts: (0..options.nodes).map(|_| host()).collect(),
             links: BTreeMap::new(),
             ends: BTreeMap::new(),
             network: Network::new(seed ^ 0x006e_6574),
@@ -285,10 +285,10 @@ impl Cluster {
     pub fn started_with(options: ClusterOptions, memory: Memory, seed: u64) -> Self {
         let mut cluster = Self::new(options, seed);
         Pressure::prepare(&mut cluster, memory, seed);
-        for node in 0..cluster.places.len() {
+        for node in 0..cluster.hosts.len() {
             cluster.start(node);
         }
-        let all: Vec<usize> = (0..cluster.places.len()).collect();
+        let all: Vec<usize> = (0..cluster.hosts.len()).collect();
         assert!(
             cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_whole(&all)),
             "no whole ring at the start"
@@ -326,7 +326,7 @@ impl Cluster {
 
     /// How many nodes there can be.
     pub fn size(&self) -> usize {
-        self.places.len()
+        self.hosts.len()
     }
 
     /// Where peers reach a node.
@@ -337,24 +337,24 @@ impl Cluster {
     /// Starts a node, empty.
     pub fn start(&mut self, node: usize) {
         let now_us = self.now_us;
-        let place = &mut self.places[node];
-        assert!(place.running.is_none(), "node {node} runs already");
-        place.life += 1;
-        (place.paused, place.frozen) = (false, false);
-        place.wakes_us = u64::MAX;
+        let host = &mut self.hosts[node];
+        assert!(host.running.is_none(), "node {node} runs already");
+        host.life += 1;
+        (host.paused, host.frozen) = (false, false);
+        host.wakes_us = u64::MAX;
         let settings = self.settings(node);
         let wall_ms = settings.generation;
         let shared = Shared::new(settings);
         let workers = (0..self.options.workers).map(|worker| Node::new(Arc::clone(&shared), worker as u16)).collect();
         let drift_ppm = self.drift_ppm[node];
-        let place = &mut self.places[node];
+        let host = &mut self.hosts[node];
         let time = ClusterTime::of_base(wall_ms);
         let (now, file) = (Now { mono: Mono(0), cluster: UnixMillis(wall_ms) }, &self.value_files[node]);
         let values = self.options.value_segments.map(|segments| ValueDisk::open(now, &shared, file, segments));
         self.data_dirs[node].load(&shared);
         let control = Control::new(Arc::clone(&shared));
-        place.running = Some(Running { shared, values, control, workers, started_us: now_us, time, drift_ppm });
-        let life = place.life;
+        host.running = Some(Running { shared, values, control, workers, started_us: now_us, time, drift_ppm });
+        let life = host.life;
         self.push(CLOCK_READ_US, Event::Clock { node, life });
         let until_names = (self.options.names_after.as_micros() as u64).saturating_sub(self.now_us);
         let until_look = if until_names == 0 { 0 } else { until_names + self.random.random_range(0..LOOK_UP_EVERY_US) };
@@ -416,7 +416,7 @@ impl Cluster {
     /// Has a node leave all values on its disk.
     pub fn put_away(&mut self, node: usize) {
         let now = self.node_now(node);
-        if let Some(Running { shared, values: Some(disk), .. }) = &mut self.places[node].running {
+        if let Some(Running { shared, values: Some(disk), .. }) = &mut self.hosts[node].running {
             shared.put_away(now.cluster);
             disk.write(now);
         }
@@ -424,7 +424,7 @@ impl Cluster {
 
     /// Ends a node that was told to stop: what it would lose goes to its disk first, if it has one.
     pub fn shut_down(&mut self, node: usize) {
-        let life = self.places[node].life;
+        let life = self.hosts[node].life;
         self.on_thread(Thread { node, life, thread: CONTROL }, |machine, now, effects| {
             if let Machine::Control(control) = machine {
                 control.save_hints(now, effects);
@@ -433,17 +433,17 @@ impl Cluster {
         let saved = |cluster: &Self| cluster.shared(node).is_none_or(|shared| !shared.has_unsaved_hints());
         self.run_until(Duration::from_secs(5), saved);
         let now = self.node_now(node);
-        if let Some(running) = self.places[node].running.as_mut().filter(|_| self.options.has_data_dir) {
+        if let Some(running) = self.hosts[node].running.as_mut().filter(|_| self.options.has_data_dir) {
             self.data_dirs[node].save(now, &running.shared, &mut running.control);
         }
-        if let Some(disk) = self.places[node].running.as_mut().and_then(|running| running.values.take()) {
+        if let Some(disk) = self.hosts[node].running.as_mut().and_then(|running| running.values.take()) {
             disk.close(self.node_now(node));
         }
         self.end(node);
     }
 
     fn end(&mut self, node: usize) {
-        self.places[node].running = None;
+        self.hosts[node].running = None;
         self.reset_links_to(node);
     }
 
@@ -459,38 +459,38 @@ impl Cluster {
 
     /// Takes a node's machine from under it: it keeps its memory, its links are reset, and what reaches it is lost.
     pub fn freeze(&mut self, node: usize) {
-        (self.places[node].paused, self.places[node].frozen) = (true, true);
+        (self.hosts[node].paused, self.hosts[node].frozen) = (true, true);
         self.reset_links_to(node);
     }
 
     /// Gives it back: none of its own links has outlived that.
     pub fn thaw(&mut self, node: usize) {
-        let life = self.places[node].life;
+        let life = self.hosts[node].life;
         let threads: Vec<Thread> =
             self.links.keys().copied().filter(|thread| (thread.node, thread.life) == (node, life)).collect();
         for to in threads {
-            for peer in (0..self.places.len()).filter(|peer| *peer != node) {
+            for peer in (0..self.hosts.len()).filter(|peer| *peer != node) {
                 self.push(0, Event::Lost { to, peer });
             }
         }
-        self.places[node].frozen = false;
+        self.hosts[node].frozen = false;
         self.resume(node);
     }
 
     /// Stops a node as SIGSTOP does: it keeps its memory, and what reaches it waits.
     pub fn pause(&mut self, node: usize) {
-        self.places[node].paused = true;
+        self.hosts[node].paused = true;
     }
 
     /// Lets a paused node go on.
     pub fn resume(&mut self, node: usize) {
-        self.places[node].paused = false;
+        self.hosts[node].paused = false;
         self.wake(node, self.now_us);
     }
 
     /// Tells a node that it will be stopped: it says so to the others.
     pub fn stop(&mut self, node: usize) {
-        let life = self.places[node].life;
+        let life = self.hosts[node].life;
         self.on_thread(Thread { node, life, thread: CONTROL }, |machine, now, effects| {
             if let Machine::Control(control) = machine {
                 control.stop(now, effects);
@@ -501,7 +501,7 @@ impl Cluster {
     /// Tells a node to stop as SIGTERM does: it goes on until its copies are safe, for so long at most, says goodbye, and
     /// ends.
     pub fn terminate(&mut self, node: usize, wait: Duration) {
-        let life = self.places[node].life;
+        let life = self.hosts[node].life;
         self.on_thread(Thread { node, life, thread: CONTROL }, |machine, now, effects| {
             if let Machine::Control(control) = machine {
                 control.depart(now, wait, effects);
@@ -511,7 +511,7 @@ impl Cluster {
     }
 
     fn on_depart(&mut self, node: usize, life: u64) {
-        if self.places[node].life != life || !self.is_running(node) {
+        if self.hosts[node].life != life || !self.is_running(node) {
             return;
         }
         if !self.shared(node).is_some_and(|shared| shared.may_stop()) {
@@ -528,7 +528,7 @@ impl Cluster {
     /// Gives a node the result of a lookup of its `--join`, unless it is paused.
     pub fn set_join(&mut self, node: usize, list: &JoinList) {
         if self.is_up(node) {
-            self.on_thread(Thread { node, life: self.places[node].life, thread: CONTROL }, |machine, now, effects| {
+            self.on_thread(Thread { node, life: self.hosts[node].life, thread: CONTROL }, |machine, now, effects| {
                 if let Machine::Control(control) = machine {
                     control.set_join(now, list, effects);
                 }
@@ -538,7 +538,7 @@ impl Cluster {
 
     /// Asks a node to leave the ring.
     pub fn drain(&mut self, node: usize) {
-        let life = self.places[node].life;
+        let life = self.hosts[node].life;
         self.on_thread(Thread { node, life, thread: CONTROL }, |machine, now, effects| {
             if let Machine::Control(control) = machine {
                 control.drain(now, effects);
@@ -552,7 +552,7 @@ impl Cluster {
         node: usize,
         call: impl FnOnce(&mut Control, Now, &mut Vec<Effect>) -> T,
     ) -> Option<T> {
-        let (life, mut result) = (self.places[node].life, None);
+        let (life, mut result) = (self.hosts[node].life, None);
         self.on_thread(Thread { node, life, thread: CONTROL }, |machine, now, effects| {
             if let Machine::Control(control) = machine {
                 result = Some(call(control, now, effects));
@@ -570,8 +570,8 @@ impl Cluster {
         }
         let until = self.now_us + 5_000_000;
         loop {
-            if let Some(place) = self.answers.iter().position(|answer| answer.operation == operation) {
-                return Some(self.answers.swap_remove(place).response);
+            if let Some(index) = self.answers.iter().position(|answer| answer.operation == operation) {
+                return Some(self.answers.swap_remove(index).response);
             }
             if !self.step(until) {
                 return None;
@@ -581,7 +581,7 @@ impl Cluster {
 
     /// How many operations a node has under way: none when all is quiet.
     pub fn operations(&self, node: usize) -> usize {
-        let workers = self.places[node].running.iter().flat_map(|running| &running.workers);
+        let workers = self.hosts[node].running.iter().flat_map(|running| &running.workers);
         workers.map(Node::operations).sum()
     }
 
@@ -600,15 +600,15 @@ impl Cluster {
         let key = Key::copy_from(key.as_bytes()).expect("a legal key");
         let topology = self.shared(viewer).expect("the viewer runs").topology();
         let Some(layout) = topology.layout() else { return Vec::new() };
-        let place = |slot: &Slot| match topology.peer(*slot) {
+        let host_of = |slot: &Slot| match topology.peer(*slot) {
             Some(peer) => node_at(peer.address).expect("a node of this cluster"),
             None if topology.me() == Some(*slot) => viewer,
             None => {
                 let name = layout.config.member(*slot).map(|member| &member.name);
-                (0..self.places.len()).find(|node| Some(&self.name(*node)) == name).expect("a node of this cluster")
+                (0..self.hosts.len()).find(|node| Some(&self.name(*node)) == name).expect("a node of this cluster")
             }
         };
-        layout.replicas(key.partition()).iter().map(place).collect()
+        layout.replicas(key.partition()).iter().map(host_of).collect()
     }
 
     /// How many partitions have homes, of these nodes, whose copies differ.
@@ -638,7 +638,7 @@ impl Cluster {
     /// What a node holds of live items: of each its token, its end and its marks.
     fn items(&self, node: usize) -> BTreeMap<Bytes, (u64, Expiry, Marks)> {
         let (mut items, mut cursor) = (BTreeMap::new(), Some(DumpCursor::default()));
-        let Some(running) = &self.places[node].running else { return items };
+        let Some(running) = &self.hosts[node].running else { return items };
         while let Some(from) = cursor {
             let (page, next) = dump(&running.shared, self.node_now(node), from, PAGE_ITEMS);
             items.extend(page.into_iter().map(|item| (item.key, (item.cas, item.expiry, item.marks))));
@@ -655,7 +655,7 @@ impl Cluster {
     /// Resets all links between two nodes: each avoids the other until it has heard from it again.
     pub fn reset_links(&mut self, one: usize, other: usize) {
         for (node, peer) in [(one, other), (other, one)] {
-            let life = self.places[node].life;
+            let life = self.hosts[node].life;
             let threads = std::iter::once(CONTROL).chain(0..self.options.workers);
             for thread in threads {
                 self.happen(Event::Lost { to: Thread { node, life, thread }, peer });
@@ -671,17 +671,17 @@ impl Cluster {
 
     /// Whether the node runs.
     pub fn is_running(&self, node: usize) -> bool {
-        self.places[node].running.is_some()
+        self.hosts[node].running.is_some()
     }
 
     /// Whether the node runs and is not paused.
     pub fn is_up(&self, node: usize) -> bool {
-        self.is_running(node) && !self.places[node].paused
+        self.is_running(node) && !self.hosts[node].paused
     }
 
     /// What all threads of a running node share.
     pub fn shared(&self, node: usize) -> Option<&Arc<Shared>> {
-        self.places[node].running.as_ref().map(|running| &running.shared)
+        self.hosts[node].running.as_ref().map(|running| &running.shared)
     }
 
     /// A running node's view of the cluster.
@@ -713,7 +713,7 @@ impl Cluster {
         let now = self.node_now(node);
         let ticket = Ticket { connection: operation, sequence: 0 };
         let mut effects = Vec::new();
-        let Some(running) = &mut self.places[node].running else { return false };
+        let Some(running) = &mut self.hosts[node].running else { return false };
         running.workers[worker].on_request(now, ticket, command, &mut effects);
         self.perform(node, worker, effects);
         true
@@ -728,7 +728,7 @@ impl Cluster {
         let worker = self.random.random_range(0..self.options.workers);
         let now = self.node_now(node);
         let mut effects = Vec::new();
-        let Some(running) = &mut self.places[node].running else { return false };
+        let Some(running) = &mut self.hosts[node].running else { return false };
         let machine = &mut running.workers[worker];
         machine.hold_queries();
         for (operation, line) in (first..).zip(lines) {
@@ -850,10 +850,10 @@ impl Cluster {
             Event::Frame { to, .. } | Event::Packet { to, .. } => *to,
             Event::Answer { to, .. } | Event::Lost { to, .. } | Event::DiskRead { to, .. } => to.node,
         };
-        if self.places[receiver].paused {
+        if self.hosts[receiver].paused {
             if matches!(event, Event::Clock { .. }) {
                 self.push(CLOCK_READ_US, event);
-            } else if !self.places[receiver].frozen && !matches!(event, Event::Wake { .. } | Event::Packet { .. }) {
+            } else if !self.hosts[receiver].frozen && !matches!(event, Event::Wake { .. } | Event::Packet { .. }) {
                 self.push(5_000, event);
             }
             return;
@@ -876,8 +876,8 @@ impl Cluster {
                 });
             }
             Event::Depart { node, life } => self.on_depart(node, life),
-            Event::End { node, life } if self.places[node].life == life => self.shut_down(node),
-            Event::GiveWay { node, life } if self.places[node].life == life => {
+            Event::End { node, life } if self.hosts[node].life == life => self.shut_down(node),
+            Event::GiveWay { node, life } if self.hosts[node].life == life => {
                 self.gave_way.push((node, self.now_us));
                 self.crash(node);
             }
@@ -887,7 +887,7 @@ impl Cluster {
             }
             Event::Answer { to, from, bytes } => self.on_answer(to, from, bytes),
             Event::Packet { from, to, bytes } => {
-                let thread = Thread { node: to, life: self.places[to].life, thread: CONTROL };
+                let thread = Thread { node: to, life: self.hosts[to].life, thread: CONTROL };
                 let from = self.address_of(from);
                 self.on_thread(thread, |machine, now, effects| {
                     if let Machine::Control(control) = machine {
@@ -906,10 +906,10 @@ impl Cluster {
     }
 
     fn on_wake(&mut self, node: usize, life: u64) {
-        if self.places[node].life != life || self.places[node].wakes_us > self.now_us {
+        if self.hosts[node].life != life || self.hosts[node].wakes_us > self.now_us {
             return;
         }
-        self.places[node].wakes_us = u64::MAX;
+        self.hosts[node].wakes_us = u64::MAX;
         for thread in std::iter::once(CONTROL).chain(0..self.options.workers) {
             self.on_thread(Thread { node, life, thread }, |machine, now, effects| match machine {
                 Machine::Control(control) => {
@@ -927,7 +927,7 @@ impl Cluster {
     }
 
     fn on_join(&mut self, node: usize, life: u64) {
-        let all: Vec<SocketAddr> = (0..self.places.len()).map(|node| self.address_of(node)).collect();
+        let all: Vec<SocketAddr> = (0..self.hosts.len()).map(|node| self.address_of(node)).collect();
         self.on_thread(Thread { node, life, thread: CONTROL }, |machine, now, effects| {
             if let Machine::Control(control) = machine {
                 control.join(now, &all, effects);
@@ -942,7 +942,7 @@ impl Cluster {
                 control.read_clock(now, own, effects);
             }
         });
-        if self.places[node].life == life {
+        if self.hosts[node].life == life {
             self.push(CLOCK_READ_US, Event::Clock { node, life });
         }
     }
@@ -955,7 +955,7 @@ impl Cluster {
         to_life: u64,
         mut bytes: BytesMut,
     ) {
-        if self.places[to].life != to_life || self.places[to].running.is_none() {
+        if self.hosts[to].life != to_life || self.hosts[to].running.is_none() {
             // The connection died with the process.
             return;
         }
@@ -963,7 +963,7 @@ impl Cluster {
             return;
         }
         let thread = if from.thread == CONTROL { CONTROL } else { from.thread % self.options.workers };
-        if let Ok(Some((InPlace::Replicate(id, replicate), _))) = frame::read_in_place(&bytes) {
+        if let Ok(Some((BorrowedMessage::Replicate(id, replicate), _))) = frame::decode_borrowed(&bytes) {
             if let (Some(arrivals), Some(entry)) = (&mut self.arrivals, &replicate.entry) {
                 *arrivals.entry((replicate.key.to_key(), entry.version, to)).or_default() += 1;
             }
@@ -972,7 +972,7 @@ impl Cluster {
                 Machine::Worker(node) => node.on_peer_replicate(now, link, id, &replicate, effects),
             });
         }
-        if let Ok(Some((InPlace::Compare(id, compare), _))) = frame::read_in_place(&bytes) {
+        if let Ok(Some((BorrowedMessage::Compare(id, compare), _))) = frame::decode_borrowed(&bytes) {
             let header = (compare.epoch, compare.noticed);
             return self.on_thread(Thread { node: to, life: to_life, thread }, |machine, now, effects| match machine {
                 Machine::Control(_) => panic!("a control thread reads nothing"),
@@ -1027,7 +1027,7 @@ impl Cluster {
             let delay = self.network.delay();
             self.push(delay, Event::Lost { to: from, peer: node });
         }
-        let life = self.places[node].life;
+        let life = self.hosts[node].life;
         self.on_thread(Thread { node, life, thread: CONTROL }, |machine, now, effects| {
             if let Machine::Control(control) = machine {
                 control.on_unknown_process(now, at, effects);
@@ -1038,7 +1038,7 @@ impl Cluster {
 
     fn on_answer(&mut self, to: Thread, from: usize, mut bytes: BytesMut) {
         let from = self.address_of(from);
-        if let Ok(Some((InPlace::Acknowledgements(said), _))) = frame::read_in_place(&bytes) {
+        if let Ok(Some((BorrowedMessage::Acknowledgements(said), _))) = frame::decode_borrowed(&bytes) {
             return self.on_thread(to, |machine, now, effects| match machine {
                 Machine::Control(_) => panic!("a control thread replicates nothing"),
                 Machine::Worker(node) => node.on_peer_acknowledgements(now, from, said, effects),
@@ -1055,8 +1055,8 @@ impl Cluster {
 
     fn on_thread(&mut self, thread: Thread, action: impl FnOnce(Machine<'_>, Now, &mut Vec<Effect>)) {
         let now = self.node_now(thread.node);
-        let place = &mut self.places[thread.node];
-        let Some(running) = place.running.as_mut().filter(|_| place.life == thread.life) else { return };
+        let host = &mut self.hosts[thread.node];
+        let Some(running) = host.running.as_mut().filter(|_| host.life == thread.life) else { return };
         let mut effects = Vec::new();
         match thread.thread {
             CONTROL => action(Machine::Control(&mut running.control), now, &mut effects),
@@ -1067,7 +1067,7 @@ impl Cluster {
 
     /// A node's clocks: cluster time is its wall clock at the start, and monotonic time since, until it is told better.
     fn node_now(&self, node: usize) -> Now {
-        let Some(running) = &self.places[node].running else {
+        let Some(running) = &self.hosts[node].running else {
             return Now { mono: Mono(0), cluster: self.true_time() };
         };
         let mono = running.mono(self.now_us);
@@ -1075,7 +1075,7 @@ impl Cluster {
     }
 
     fn perform(&mut self, node: usize, thread: usize, effects: Vec<Effect>) {
-        let life = self.places[node].life;
+        let life = self.hosts[node].life;
         let from = Thread { node, life, thread };
         for effect in effects {
             match effect {
@@ -1106,12 +1106,12 @@ impl Cluster {
                     self.push(takes, Event::HintDisk { node, life, answer });
                 }
                 Effect::ReadDisk(read) => {
-                    let disk = self.places[node].running.as_mut().and_then(|running| running.values.as_mut());
+                    let disk = self.hosts[node].running.as_mut().and_then(|running| running.values.as_mut());
                     let (takes, loaded) = disk.expect("a node without a disk reads none").read(read);
                     self.push(takes, Event::DiskRead { to: from, read, loaded });
                 }
                 Effect::Time(time) => {
-                    if let Some(running) = &mut self.places[node].running {
+                    if let Some(running) = &mut self.hosts[node].running {
                         running.time = time;
                     }
                 }
@@ -1122,7 +1122,7 @@ impl Cluster {
                 }
                 Effect::Packet(to, bytes) => {
                     self.gossip = (self.gossip.0 + 1, self.gossip.1 + bytes.len() as u64);
-                    let Some(to) = node_at(to).filter(|to| *to < self.places.len()) else { continue };
+                    let Some(to) = node_at(to).filter(|to| *to < self.hosts.len()) else { continue };
                     if let Fate::Arrives(delays) = self.network.packet(node, to) {
                         for delay in delays {
                             self.push(delay, Event::Packet { from: node, to, bytes: bytes.clone() });
@@ -1152,10 +1152,10 @@ impl Cluster {
     fn send(&mut self, from: Thread, peer: SocketAddr, message: &Message) {
         self.read_messages += u64::from(matches!(message, Message::Request(_, Request::Read(_))));
         self.comparisons += u64::from(matches!(message, Message::Request(_, Request::Compare(_))));
-        let Some(to) = node_at(peer).filter(|to| *to < self.places.len()) else { return };
+        let Some(to) = node_at(peer).filter(|to| *to < self.hosts.len()) else { return };
         let link = self.link(from, to);
         let fate = self.network.frame(from.node, to);
-        if self.places[to].running.is_none() {
+        if self.hosts[to].running.is_none() {
             // Refused, if the refusal finds its way back.
             if fate != Fate::Vanishes {
                 let delay = self.network.delay();
@@ -1163,7 +1163,7 @@ impl Cluster {
             }
             return;
         }
-        let to_life = self.places[to].life;
+        let to_life = self.hosts[to].life;
         let ring = self.shared(from.node).map(|shared| shared.whereabouts().own_ring());
         match fate {
             Fate::Arrives(mut delays) => {
@@ -1197,19 +1197,19 @@ impl Cluster {
     }
 
     fn schedule(&mut self, node: usize) {
-        let Some(running) = &self.places[node].running else { return };
+        let Some(running) = &self.hosts[node].running else { return };
         let deadlines = running.workers.iter().map(Node::next_deadline).chain([running.control.next_deadline()]);
         let Some(at) = deadlines.flatten().min() else { return };
         let at_us = running.reaches(at).max(self.now_us + 1);
-        if at_us < self.places[node].wakes_us {
+        if at_us < self.hosts[node].wakes_us {
             self.wake(node, at_us);
         }
     }
 
     fn wake(&mut self, node: usize, at_us: u64) {
         let at_us = at_us.max(self.now_us);
-        self.places[node].wakes_us = at_us;
-        let life = self.places[node].life;
+        self.hosts[node].wakes_us = at_us;
+        let life = self.hosts[node].life;
         self.push(at_us - self.now_us, Event::Wake { node, life });
     }
 

@@ -283,7 +283,7 @@ impl Troubles {
     }
 
     fn end(&mut self, cluster: &mut Cluster, fault: Fault) {
-        let Some(place) = self.active.iter().position(|active| *active == fault) else { return };
+        let Some(index) = self.active.iter().position(|active| *active == fault) else { return };
         match fault {
             // These go on.
             Fault::Leave(_) | Fault::Join(..) => return,
@@ -309,7 +309,7 @@ impl Troubles {
             Fault::Freeze(node) => cluster.thaw(node),
             _ => {}
         }
-        self.active.remove(place);
+        self.active.remove(index);
         self.apply(cluster);
     }
 

@@ -238,9 +238,9 @@ fn contend(contest: &mut Contest, cluster: &mut Cluster, random: &mut StdRng, no
 }
 
 /// Operations from `first` on that were not answered where all had to be.
-fn undecided(contest: &Contest, first: usize, place: &str) -> Vec<Violation> {
+fn undecided(contest: &Contest, first: usize, what: &str) -> Vec<Violation> {
     let doubtful = contest.history[first..].iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt);
-    doubtful.map(|operation| Violation(format!("{place} did not answer: {operation:?}"))).collect()
+    doubtful.map(|operation| Violation(format!("{what} did not answer: {operation:?}"))).collect()
 }
 
 pub(super) fn live(cluster: &mut Cluster, troubles: &mut Troubles, random: &mut StdRng, work: &mut Work<'_>) {

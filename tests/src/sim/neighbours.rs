@@ -44,22 +44,22 @@ pub fn exchange_addresses(seed: u64) -> Report {
     };
     let mut cluster = Cluster::new(options, seed);
     Pressure::prepare(&mut cluster, memory_of(seed), seed);
-    let places = [[0, 1, 2], [3, 4, 5]];
+    let hosts = [[0, 1, 2], [3, 4, 5]];
     let mut world = World {
         cluster,
         random: StdRng::seed_from_u64(seed ^ 0x6e65_6967),
-        history: vec![(0, places)],
+        history: vec![(0, hosts)],
         lookups_us: [0; ADDRESSES],
         last_owners: [None; ADDRESSES],
         rings: [String::new(), String::new()],
         report: Report { violations: Vec::new(), done: 0, failed: 0, searched: 0, unjudged: 0, met: Met::new() },
     };
-    for (side, places) in places.into_iter().enumerate() {
-        places.into_iter().enumerate().for_each(|(member, place)| world.start(side, member, place));
+    for (side, hosts) in hosts.into_iter().enumerate() {
+        hosts.into_iter().enumerate().for_each(|(member, host)| world.start(side, member, host));
     }
     world.until_whole();
-    world.rings = places.map(|places| world.cluster.view(places[0]).expect("it runs").ring_id);
-    assert_eq!(world.cluster.call(places[1][0], "flush_all"), Some(Response::Ok));
+    world.rings = hosts.map(|hosts| world.cluster.view(hosts[0]).expect("it runs").ring_id);
+    assert_eq!(world.cluster.call(hosts[1][0], "flush_all"), Some(Response::Ok));
     Pressure::begin(&mut world.cluster);
     let end_us = world.cluster.now_us() + if seed % 8 < 2 { 75_000_000 } else { 15_000_000 };
     while world.cluster.now_us() < end_us && world.report.violations.is_empty() {
@@ -67,9 +67,9 @@ pub fn exchange_addresses(seed: u64) -> Report {
         // Memory stays full.
         Pressure::end(&mut world.cluster);
     }
-    for place in world.places().into_iter().flatten() {
-        let Some(shared) = world.cluster.shared(place) else { continue };
-        let figures = memring_engine::report::figures(shared, world.cluster.cluster_time(place));
+    for host in world.hosts().into_iter().flatten() {
+        let Some(shared) = world.cluster.shared(host) else { continue };
+        let figures = memring_engine::report::figures(shared, world.cluster.cluster_time(host));
         *world.report.met.entry(KINDS[3]).or_default() += figures.counters.foreign_packets.value();
     }
     world.report.violations.iter().for_each(|violation| eprintln!("seed {seed}: {}", violation.0));
@@ -77,13 +77,13 @@ pub fn exchange_addresses(seed: u64) -> Report {
 }
 
 /// The place of each member of each cluster.
-type Places = [[usize; MEMBERS]; 2];
+type HostTable = [[usize; MEMBERS]; 2];
 
 struct World {
     cluster: Cluster,
     random: StdRng,
     /// What DNS should answer, and since when.
-    history: Vec<(u64, Places)>,
+    history: Vec<(u64, HostTable)>,
     /// When each place looks its name up next.
     lookups_us: [u64; ADDRESSES],
     /// The cluster and member that last ran at each place.
@@ -93,31 +93,30 @@ struct World {
 }
 
 impl World {
-    fn places(&self) -> Places {
+    fn hosts(&self) -> HostTable {
         self.history.last().expect("the first entry stays").1
     }
 
-    fn start(&mut self, side: usize, member: usize, place: usize) {
-        if let Some((_, before)) = self.last_owners[place].replace((side, member)).filter(|(before, _)| *before != side)
+    fn start(&mut self, side: usize, member: usize, host: usize) {
+        if let Some((_, before)) = self.last_owners[host].replace((side, member)).filter(|(before, _)| *before != side)
         {
             *self.report.met.entry(KINDS[usize::from(before == member)]).or_default() += 1;
         }
-        let mut places = self.places();
-        places[side][member] = place;
-        self.history.push((self.cluster.now_us(), places));
-        self.cluster.names[place] = member + 1;
-        self.cluster.start(place);
-        self.look_up(side, place);
+        let mut hosts = self.hosts();
+        hosts[side][member] = host;
+        self.history.push((self.cluster.now_us(), hosts));
+        self.cluster.names[host] = member + 1;
+        self.cluster.start(host);
+        self.look_up(side, host);
     }
 
-    fn look_up(&mut self, side: usize, place: usize) {
+    fn look_up(&mut self, side: usize, host: usize) {
         let stale_us = [0, STALE_MAX_US, self.random.random_range(0..STALE_MAX_US)][self.random.random_range(0..3)];
         let then_us = self.cluster.now_us().saturating_sub(stale_us);
-        let (_, places) =
-            self.history.iter().rfind(|(since_us, _)| *since_us <= then_us).expect("the first is at zero");
-        let addresses = places[side].iter().map(|place| (self.cluster.address_of(*place), JoinKind::Service)).collect();
-        self.cluster.set_join(place, &JoinList { addresses, is_complete: true, digest: side as u64 });
-        self.lookups_us[place] = self.cluster.now_us() + LOOKUP_PERIOD_US;
+        let (_, hosts) = self.history.iter().rfind(|(since_us, _)| *since_us <= then_us).expect("the first is at zero");
+        let addresses = hosts[side].iter().map(|host| (self.cluster.address_of(*host), JoinKind::Service)).collect();
+        self.cluster.set_join(host, &JoinList { addresses, is_complete: true, digest: side as u64 });
+        self.lookups_us[host] = self.cluster.now_us() + LOOKUP_PERIOD_US;
     }
 
     /// One node of each cluster stops, and starts at a free address, during a fault.
@@ -126,32 +125,32 @@ impl World {
             self.cluster.network.weather = Weather::foul();
         }
         let members = [(); 2].map(|()| self.random.random_range(0..MEMBERS));
-        let vacated = [0, 1].map(|side: usize| self.places()[side][members[side]]);
-        for place in vacated {
+        let vacated = [0, 1].map(|side: usize| self.hosts()[side][members[side]]);
+        for host in vacated {
             if self.random.random_bool(0.5) {
-                self.cluster.stop(place);
+                self.cluster.stop(host);
             }
-            self.cluster.crash(place);
+            self.cluster.crash(host);
         }
         let first = self.random.random_range(0..2);
-        let bystander = self.places()[first][(members[first] + 1) % MEMBERS];
+        let bystander = self.hosts()[first][(members[first] + 1) % MEMBERS];
         match self.random.random_range(0..5) {
             0 => self.cluster.pause(bystander),
             1 => self
                 .cluster
                 .network
-                .split(&[bystander], &(0..ADDRESSES).filter(|place| *place != bystander).collect::<Vec<_>>()),
+                .split(&[bystander], &(0..ADDRESSES).filter(|host| *host != bystander).collect::<Vec<_>>()),
             _ => {}
         }
         for side in [first, 1 - first] {
             let steps = [0, 0, 3, 25][self.random.random_range(0..4)];
             (0..steps).for_each(|_| self.step());
-            let free: Vec<usize> = (0..ADDRESSES).filter(|place| !self.cluster.is_running(*place)).collect();
-            let mut place = free[self.random.random_range(0..free.len())];
+            let free: Vec<usize> = (0..ADDRESSES).filter(|host| !self.cluster.is_running(*host)).collect();
+            let mut host = free[self.random.random_range(0..free.len())];
             if free.contains(&vacated[1 - side]) && self.random.random_bool(0.7) {
-                place = vacated[1 - side];
+                host = vacated[1 - side];
             }
-            self.start(side, members[side], place);
+            self.start(side, members[side], host);
         }
         (0..self.random.random_range(10..80)).for_each(|_| self.step());
         if self.cluster.is_running(bystander) {
@@ -164,27 +163,27 @@ impl World {
 
     fn until_whole(&mut self) {
         let end_us = self.cluster.now_us() + WHOLE_WITHIN_US;
-        while self.report.violations.is_empty() && !self.places().iter().all(|places| self.cluster.is_whole(places)) {
+        while self.report.violations.is_empty() && !self.hosts().iter().all(|hosts| self.cluster.is_whole(hosts)) {
             self.step();
             if self.cluster.now_us() > end_us {
-                let views: Vec<_> = (0..ADDRESSES).map(|place| self.cluster.view(place)).collect();
+                let views: Vec<_> = (0..ADDRESSES).map(|host| self.cluster.view(host)).collect();
                 self.report.violations.push(Violation(format!("the clusters are not whole: {views:#?}")));
             }
         }
     }
 
     fn step(&mut self) {
-        for place in 0..ADDRESSES {
-            let Some((side, _)) = self.last_owners[place].filter(|_| self.cluster.is_running(place)) else { continue };
-            if self.lookups_us[place] <= self.cluster.now_us() {
-                self.look_up(side, place);
+        for host in 0..ADDRESSES {
+            let Some((side, _)) = self.last_owners[host].filter(|_| self.cluster.is_running(host)) else { continue };
+            if self.lookups_us[host] <= self.cluster.now_us() {
+                self.look_up(side, host);
             }
-            self.check_node(side, place);
+            self.check_node(side, host);
             if self.random.random_bool(0.3) {
                 let key = self.random.random_range(0..4);
                 let is_write = self.random.random_bool(0.3);
                 let line = if is_write { format!("set item-{key} 0 0 1\r\n{side}") } else { format!("get item-{key}") };
-                self.cluster.request_line(place, side as u64 * OPERATIONS + self.cluster.now_us(), &line);
+                self.cluster.request_line(host, side as u64 * OPERATIONS + self.cluster.now_us(), &line);
             }
         }
         self.cluster.run_for(STEP);
@@ -198,13 +197,13 @@ impl World {
                 _ => self.report.done += 1,
             }
         }
-        if let Some((place, _)) = self.cluster.gave_way.pop() {
-            self.report.violations.push(Violation(format!("the node at {place} lost its name")));
+        if let Some((host, _)) = self.cluster.gave_way.pop() {
+            self.report.violations.push(Violation(format!("the node at {host} lost its name")));
         }
     }
 
-    fn check_node(&mut self, side: usize, place: usize) {
-        let (Some(shared), Some(view)) = (self.cluster.shared(place), self.cluster.view(place)) else { return };
+    fn check_node(&mut self, side: usize, host: usize) {
+        let (Some(shared), Some(view)) = (self.cluster.shared(host), self.cluster.view(host)) else { return };
         if !self.rings[side].is_empty() && !view.ring_id.is_empty() && view.ring_id != self.rings[side] {
             self.report
                 .violations

@@ -130,8 +130,8 @@ impl Run {
         self.cluster.network.heal();
         self.cluster.run_for(Duration::from_millis(self.random.random_range(0..4000)));
         stopping.shuffle(&mut self.random);
-        for (place, node) in stopping.iter().enumerate() {
-            if is_all && place + 1 == all.len() && self.meets("late return", 0.25) {
+        for (index, node) in stopping.iter().enumerate() {
+            if is_all && index + 1 == all.len() && self.meets("late return", 0.25) {
                 // The others found a ring without it, and serve.
                 self.cluster.run_for(Duration::from_secs(13));
                 loses = true;

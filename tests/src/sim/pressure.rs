@@ -40,9 +40,9 @@ const CHECKED_FILLERS: usize = 100;
 static NEIGHBOURS: LazyLock<Vec<String>> = LazyLock::new(|| {
     let (mut names, mut left) = (vec![String::new(); usize::from(PARTITIONS)], PARTITIONS);
     for name in (0_u64..).map(|number| format!("neighbour-{number}")) {
-        let place = &mut names[key(&name).partition().index()];
-        left -= u16::from(place.is_empty());
-        *place = name;
+        let slot = &mut names[key(&name).partition().index()];
+        left -= u16::from(slot.is_empty());
+        *slot = name;
         if left == 0 {
             break;
         }

@@ -31,9 +31,9 @@ fn at_quorum(settings: &mut Settings) {
     settings.remove_after = Some(Duration::from_secs(900));
 }
 
-fn prepared(places: usize, members: usize, replicas: u8, seed: u64) -> Cluster {
+fn prepared(hosts: usize, members: usize, replicas: u8, seed: u64) -> Cluster {
     let options = ClusterOptions {
-        nodes: places,
+        nodes: hosts,
         workers: 1,
         replicas,
         expect: Some(members),

@@ -117,8 +117,8 @@ impl World {
     fn apart(seed: u64) -> Self {
         let mut random = StdRng::seed_from_u64(seed ^ 0x7370_6c69);
         let shape = SHAPES[random.random_range(0..SHAPES.len())];
-        let mut places = 0..;
-        let rings: Vec<Vec<usize>> = shape.iter().map(|size| places.by_ref().take(*size).collect()).collect();
+        let mut hosts = 0..;
+        let rings: Vec<Vec<usize>> = shape.iter().map(|size| hosts.by_ref().take(*size).collect()).collect();
         let options = ClusterOptions {
             nodes: shape.iter().sum(),
             workers: 1,
@@ -221,12 +221,12 @@ impl World {
     fn look_up(&mut self) {
         let size = self.cluster.size();
         for node in 0..size {
-            let (places, kind) = if self.is_chain {
+            let (hosts, kind) = if self.is_chain {
                 (vec![(node + 1) % size], JoinKind::Host)
             } else {
                 ((0..size).collect(), JoinKind::Service)
             };
-            let addresses = places.into_iter().map(|place| (self.cluster.address_of(place), kind)).collect();
+            let addresses = hosts.into_iter().map(|host| (self.cluster.address_of(host), kind)).collect();
             let digest = if self.is_chain { node as u64 } else { 0 };
             self.cluster.set_join(node, &JoinList { addresses, is_complete: true, digest });
         }

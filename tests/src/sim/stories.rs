@@ -49,5 +49,5 @@ pub fn for_seeds<T: Send>(count: u64, story: impl Fn(u64) -> T + Sync) -> Vec<T>
 pub fn percentiles(mut times: Vec<Duration>) -> [Duration; 3] {
     times.sort_unstable();
     let last = times.len() - 1;
-    [times.len() / 2, times.len() * 99 / 100, last].map(|place| times[place.min(last)])
+    [times.len() / 2, times.len() * 99 / 100, last].map(|index| times[index.min(last)])
 }

@@ -28,7 +28,7 @@ pub(crate) enum Order {
 pub(crate) struct Layout {
     head: Vec<u8>,
     /// Where in the head the key's digits stand.
-    places: Vec<usize>,
+    offsets: Vec<usize>,
     body_bytes: usize,
     tail: &'static [u8],
     end: &'static [u8],
@@ -57,7 +57,7 @@ impl Layout {
             (Command::Get, Dialect::Meta, true) => (b"\r\n", b"MN\r\n"),
             (Command::Get, Dialect::Redis, _) => (b"\r\n", b""),
         };
-        let mut layout = Self { head: Vec::new(), places: Vec::new(), body_bytes: 0, tail, end, order };
+        let mut layout = Self { head: Vec::new(), offsets: Vec::new(), body_bytes: 0, tail, end, order };
         match (workload.command, workload.dialect) {
             (Command::Set, Dialect::Classic) => layout.head.extend_from_slice(b"STORED\r\n"),
             (Command::Set, Dialect::Meta) => layout.head.extend_from_slice(b"HD\r\n"),
@@ -72,7 +72,7 @@ impl Layout {
         match dialect {
             Dialect::Classic => {
                 self.head.extend_from_slice(b"VALUE ");
-                self.put_place();
+                self.put_key_digits();
                 self.head.extend_from_slice(b" 0 ");
                 put_decimal(&mut self.head, value_bytes as u64);
             }
@@ -80,7 +80,7 @@ impl Layout {
                 self.head.extend_from_slice(b"VA ");
                 put_decimal(&mut self.head, value_bytes as u64);
                 self.head.extend_from_slice(b" k");
-                self.put_place();
+                self.put_key_digits();
             }
             Dialect::Redis => {
                 self.head.push(b'$');
@@ -88,13 +88,13 @@ impl Layout {
             }
         }
         self.head.extend_from_slice(b"\r\n");
-        self.put_place();
+        self.put_key_digits();
         self.body_bytes = value_bytes - KEY_BYTES;
     }
 
-    fn put_place(&mut self) {
+    fn put_key_digits(&mut self) {
         put_key(&mut self.head, 0);
-        self.places.push(self.head.len() - size_of::<Digits>());
+        self.offsets.push(self.head.len() - size_of::<Digits>());
     }
 
     /// Takes what came next, and tells whether the replies to `keys` are complete. An error quotes what should not be there.
@@ -143,7 +143,7 @@ impl Layout {
             let more = bytes.len().min(wanted);
             progress.head.extend_from_slice(&bytes[..more]);
             // An error may be shorter than what is waited for.
-            let known = progress.head.len().min(self.places.first().copied().unwrap_or(self.head.len()));
+            let known = progress.head.len().min(self.offsets.first().copied().unwrap_or(self.head.len()));
             let is_right = if more < wanted {
                 progress.head[..known] == self.head[..known]
             } else {
@@ -164,7 +164,7 @@ impl Layout {
 
     /// Whether these bytes, as many as our head has, are the head of a reply to the key at `at`, or to one that may come now.
     fn is_head(&self, at: usize, keys: &mut [u32], head: &[u8]) -> bool {
-        let Some(first) = self.places.first() else { return head == self.head };
+        let Some(first) = self.offsets.first() else { return head == self.head };
         let mut digits = digits_of(keys[at]);
         if self.order == Order::Any && head[*first..first + digits.len()] != digits {
             let is_found = |key: &u32| head[*first..first + digits.len()] == digits_of(*key);
@@ -173,9 +173,9 @@ impl Layout {
             digits = digits_of(keys[at]);
         }
         let mut from = 0;
-        for place in &self.places {
-            let digits_end = place + digits.len();
-            if head[from..*place] != self.head[from..*place] || head[*place..digits_end] != digits {
+        for offset in &self.offsets {
+            let digits_end = offset + digits.len();
+            if head[from..*offset] != self.head[from..*offset] || head[*offset..digits_end] != digits {
                 return false;
             }
             from = digits_end;

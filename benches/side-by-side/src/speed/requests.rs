@@ -22,13 +22,13 @@ pub(crate) fn digits_of(number: u32) -> Digits {
 pub(crate) struct Request {
     bytes: Vec<u8>,
     /// Where the digits of each key stand: as many places for each, in the order of the keys.
-    places: Vec<usize>,
-    places_each: usize,
+    offsets: Vec<usize>,
+    offsets_per_key: usize,
 }
 
 impl Request {
     pub(crate) fn new(workload: &Workload) -> Self {
-        let mut request = Self { bytes: Vec::new(), places: Vec::new(), places_each: 1 };
+        let mut request = Self { bytes: Vec::new(), offsets: Vec::new(), offsets_per_key: 1 };
         let is_one_line = matches!(workload.batch, Batch::Keys(_)) && workload.dialect == Dialect::Classic;
         if is_one_line {
             request.put("get");
@@ -36,7 +36,7 @@ impl Request {
         for _ in 0..workload.batch.keys() {
             if is_one_line {
                 request.put(" ");
-                request.put_place();
+                request.put_key_digits();
             } else {
                 request.put_one(workload);
             }
@@ -46,7 +46,7 @@ impl Request {
             (Batch::Keys(_), Dialect::Meta) => request.put("mn\r\n"),
             (Batch::Pipeline(_), _) | (Batch::Keys(_), Dialect::Redis) => {}
         }
-        request.places_each = request.places.len() / workload.batch.keys();
+        request.offsets_per_key = request.offsets.len() / workload.batch.keys();
         request
     }
 
@@ -63,14 +63,14 @@ impl Request {
             (Command::Set, Dialect::Redis, _) => ("*3\r\n$3\r\nSET\r\n$30\r\n", "\r\n$"),
         };
         self.put(command);
-        self.put_place();
+        self.put_key_digits();
         self.put(more);
         if workload.command == Command::Set {
             put_decimal(&mut self.bytes, workload.items.value_bytes as u64);
             self.put("\r\n");
             // A value begins with its key, so that a reply shows whose it is.
             let end = self.bytes.len() + workload.items.value_bytes;
-            self.put_place();
+            self.put_key_digits();
             self.bytes.resize(end, b'v');
         }
         self.put("\r\n");
@@ -80,17 +80,17 @@ impl Request {
         self.bytes.extend_from_slice(text.as_bytes());
     }
 
-    fn put_place(&mut self) {
+    fn put_key_digits(&mut self) {
         put_key(&mut self.bytes, 0);
-        self.places.push(self.bytes.len() - size_of::<Digits>());
+        self.offsets.push(self.bytes.len() - size_of::<Digits>());
     }
 
     /// The bytes that ask for these keys, as many as the workload's batch has.
     pub(crate) fn of(&mut self, keys: &[u32]) -> &[u8] {
-        for (key, places) in keys.iter().zip(self.places.chunks_exact(self.places_each)) {
+        for (key, offsets) in keys.iter().zip(self.offsets.chunks_exact(self.offsets_per_key)) {
             let digits = digits_of(*key);
-            for place in places {
-                self.bytes[*place..place + digits.len()].copy_from_slice(&digits);
+            for offset in offsets {
+                self.bytes[*offset..offset + digits.len()].copy_from_slice(&digits);
             }
         }
         &self.bytes

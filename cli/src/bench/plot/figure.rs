@@ -118,10 +118,10 @@ impl Figure<'_> {
         self.latencies(area, true);
         self.bottom(area, &scale.marks());
         for (at, run) in self.runs.iter().enumerate() {
-            let place = |(percent, us): &(f64, f64)| {
+            let to_point = |(percent, us): &(f64, f64)| {
                 (across(area, scale.at(*percent, requests(run))), up(area, self.latency.at(*us)))
             };
-            let points = run.report.percentiles.iter().map(place).collect();
+            let points = run.report.percentiles.iter().map(to_point).collect();
             self.shapes.push(Shape::Line { points, width: 2.5, ink: Ink::Run(at) });
         }
         self.y = area.bottom + LINE + 20.0;
@@ -141,8 +141,8 @@ impl Figure<'_> {
             self.latencies(area, at == 0);
             self.bottom(area, &scale.marks(10 / self.runs.len()));
             if let Some(map) = &run.report.heat_map {
-                let place = |seconds, us| (across(area, scale.at(seconds)), up(area, self.latency.at(us)));
-                self.shapes.extend(heat_map::draw(map, Ink::Run(at), place));
+                let to_point = |seconds, us| (across(area, scale.at(seconds)), up(area, self.latency.at(us)));
+                self.shapes.extend(heat_map::draw(map, Ink::Run(at), to_point));
             }
         }
         self.y += HEAT_HEIGHT + LINE;

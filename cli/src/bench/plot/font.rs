@@ -60,13 +60,13 @@ impl Font {
 
     pub(super) fn letter(&self, wanted: char) -> Letter {
         let mut before = 0;
-        let place = LETTERS.iter().find_map(|range| {
+        let index = LETTERS.iter().find_map(|range| {
             let count = *range.end() as usize - *range.start() as usize + 1;
             before += count;
             range.contains(&wanted).then(|| before - count + (wanted as usize - *range.start() as usize))
         });
-        let place = place.unwrap_or(0);
-        Letter { start: self.starts[place], end: self.starts[place + 1] }
+        let index = index.unwrap_or(0);
+        Letter { start: self.starts[index], end: self.starts[index + 1] }
     }
 
     /// In units of pictures.

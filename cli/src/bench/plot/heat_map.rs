@@ -15,11 +15,11 @@ pub(super) const STRENGTHS: [f64; PARTS.len() + 1] = [0.16, 0.26, 0.36, 0.48, 0.
 const CELL_MIN: f64 = 4.5;
 
 /// Places are those of seconds and microseconds.
-pub(super) fn draw(map: &HeatMap, ink: Ink, place: impl Fn(f64, f64) -> (f64, f64)) -> Vec<Shape> {
+pub(super) fn draw(map: &HeatMap, ink: Ink, to_point: impl Fn(f64, f64) -> (f64, f64)) -> Vec<Shape> {
     let rows = map.rows_us.len().saturating_sub(1);
     let seconds = |column: usize| (column as u64 * map.column_ms) as f64 / 1000.0;
     let latency = |row: usize| map.rows_us[row.min(rows)] as f64;
-    let ((left, bottom), (right, top)) = (place(0.0, latency(0)), place(seconds(1), latency(rows)));
+    let ((left, bottom), (right, top)) = (to_point(0.0, latency(0)), to_point(seconds(1), latency(rows)));
     let (wide, high) = (together(right - left), together((bottom - top) / rows.max(1) as f64));
     let columns: Vec<Vec<usize>> = map.columns.chunks(wide).map(|columns| levels(columns, rows, high)).collect();
     let mut areas = vec![Vec::new(); STRENGTHS.len()];
@@ -29,8 +29,8 @@ pub(super) fn draw(map: &HeatMap, ink: Ink, place: impl Fn(f64, f64) -> (f64, f6
         for same in columns.chunk_by(|one, next| one[row] == next[row]) {
             let end = begin + same.len();
             if let Some(level) = same[0][row].checked_sub(1) {
-                let (left, bottom) = place(seconds(begin * wide), latency(row * high));
-                let (right, top) = place(seconds(end * wide), latency((row + 1) * high));
+                let (left, bottom) = to_point(seconds(begin * wide), latency(row * high));
+                let (right, top) = to_point(seconds(end * wide), latency((row + 1) * high));
                 areas[level].push(Area { left, top, right, bottom });
             }
             begin = end;

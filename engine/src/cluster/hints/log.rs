@@ -126,7 +126,7 @@ impl HintLog {
             calls.push(DiskCall::Scan(id));
         }
         if let Some(config) = standing.config {
-            self.place(config, standing.me);
+            self.assign_inherited(config, standing.me);
             self.drop_outdated(config, standing);
             self.write(config, standing.now, &mut calls);
             self.read(standing.wanted, &mut calls);
@@ -139,7 +139,7 @@ impl HintLog {
     }
 
     /// Assigns the segments of earlier runs to their targets. Drops segments of another ring or for no member.
-    fn place(&mut self, config: &RingConfig, me: Option<Slot>) {
+    fn assign_inherited(&mut self, config: &RingConfig, me: Option<Slot>) {
         for (id, found) in std::mem::take(&mut self.unplaced) {
             let of_ring = found.header.ring == config.ring_id;
             let member = config.member_named(&found.header.target).filter(|_| of_ring).map(|member| member.slot);

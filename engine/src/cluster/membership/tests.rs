@@ -353,7 +353,7 @@ fn a_node_behind_a_bad_link_does_not_condemn_the_healthy() {
 }
 
 #[test]
-fn a_restart_at_another_address_takes_the_old_place() {
+fn a_restart_at_another_address_replaces_the_old_process() {
     for seed in 0..SEEDS_OF_LONG {
         let mut world = World::new(3, seed, lossless());
         world.run_until(at(20.0));

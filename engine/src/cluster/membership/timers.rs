@@ -55,13 +55,13 @@ pub(super) struct Due {
 }
 
 /// The time, then the order of setting, so that runs repeat exactly.
-type Place = (Mono, u64);
+type QueueKey = (Mono, u64);
 
 /// All timers of one machine.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
-    queue: BTreeMap<Place, Slot>,
-    armed: BTreeMap<Slot, (Place, Option<foca::Timer<NodeId>>)>,
+    queue: BTreeMap<QueueKey, Slot>,
+    armed: BTreeMap<Slot, (QueueKey, Option<foca::Timer<NodeId>>)>,
     armed_ever: u64,
 }
 
@@ -70,15 +70,15 @@ impl Timers {
     pub(super) fn arm(&mut self, slot: Slot, at: Mono, timer: Option<foca::Timer<NodeId>>) {
         self.disarm(&slot);
         self.armed_ever += 1;
-        let place = (at, self.armed_ever);
-        self.queue.insert(place, slot.clone());
-        self.armed.insert(slot, (place, timer));
+        let key = (at, self.armed_ever);
+        self.queue.insert(key, slot.clone());
+        self.armed.insert(slot, (key, timer));
     }
 
     /// Empties a slot.
     pub(super) fn disarm(&mut self, slot: &Slot) {
-        if let Some((place, _timer)) = self.armed.remove(slot) {
-            self.queue.remove(&place);
+        if let Some((key, _timer)) = self.armed.remove(slot) {
+            self.queue.remove(&key);
         }
     }
 
@@ -108,8 +108,8 @@ impl Timers {
     /// Takes the earliest timer that is due at `now`.
     pub(super) fn pop_due(&mut self, now: Mono) -> Option<Due> {
         let (at, _) = *self.queue.keys().next().filter(|(at, _)| *at <= now)?;
-        let (_place, slot) = self.queue.pop_first()?;
-        let (_place, timer) = self.armed.remove(&slot)?;
+        let (_key, slot) = self.queue.pop_first()?;
+        let (_key, timer) = self.armed.remove(&slot)?;
         Some(Due { at, slot, timer })
     }
 }

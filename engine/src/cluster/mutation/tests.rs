@@ -158,8 +158,8 @@ fn a_counter_is_created_checked_and_marked_as_its_flags_say() {
     let grown =
         put_of(apply(&count(Count { expiry: Some(Expiry::at(7)), ..Count::plain(Step::Up(1)) }), Some(&number)).1);
     assert_eq!((grown.amends, grown.item.marks, grown.item.expiry), (false, Marks::NONE, Expiry::at(7)));
-    let in_place = put_of(apply(&count(Count::plain(Step::Down(1))), Some(&number)).1);
-    assert_eq!((in_place.amends, in_place.item.marks), (true, Marks::STALE));
+    let updated = put_of(apply(&count(Count::plain(Step::Down(1))), Some(&number)).1);
+    assert_eq!((updated.amends, updated.item.marks), (true, Marks::STALE));
 }
 
 #[test]

@@ -34,10 +34,10 @@ pub(super) fn after(config: &RingConfig, change: &Move, freed: &[Slot]) -> Optio
     let moving = mover(config);
     match (change, moving.map(|member| &member.standing)) {
         (Move::Join(name, share), None) => {
-            let place = config.members.binary_search_by(|member| member.name.cmp(name)).err()?;
+            let index = config.members.binary_search_by(|member| member.name.cmp(name)).err()?;
             let slot = free_slot(config, freed)?;
             let (name, share) = (name.clone(), share.clone());
-            next.members.insert(place, RingMember { name, slot, share, standing: Standing::Joining });
+            next.members.insert(index, RingMember { name, slot, share, standing: Standing::Joining });
         }
         (Move::Change(name, share), None) => {
             let member = next.members.iter_mut().find(|member| member.name == *name && member.share != *share)?;

@@ -321,9 +321,9 @@ impl RingKeeper {
     /// Up to `count` different names, at random.
     fn pick(&mut self, mut names: Vec<NodeName>, count: usize) -> Vec<NodeName> {
         let count = count.min(names.len());
-        for place in 0..count {
-            let other = place + self.random.next_u64() as usize % (names.len() - place);
-            names.swap(place, other);
+        for index in 0..count {
+            let other = index + self.random.next_u64() as usize % (names.len() - index);
+            names.swap(index, other);
         }
         names.truncate(count);
         names

@@ -18,7 +18,7 @@ use crc32fast::Hasher;
 use memring_protocol::entry::{Expiry, Item, Marks};
 use memring_protocol::version::{Ballot, Stamp, Version};
 
-use super::place::{OFFSET_BITS, OnDisk, Place, Stub};
+use super::address::{DiskAddr, OFFSET_BITS, OnDisk, Stub};
 
 /// Bytes of a block behind its stubs.
 pub(crate) const END_BYTES: usize = 25;
@@ -93,7 +93,7 @@ impl Chain {
         let (len, crc) = (fields.get_u32_le() as usize + END_BYTES, fields.get_u32_le());
         let Some(start) = rest.len().checked_sub(len) else { return Next::Needs(self.len + len) };
         let behind = self.behind(&rest[start..rest.len() - 4]);
-        if behind.crc != crc || label.segment >= Place::SEGMENTS_END {
+        if behind.crc != crc || label.segment >= DiskAddr::SEGMENTS_END {
             return Next::Damaged;
         }
         let (mut bytes, mut stubs) = (Bytes::copy_from_slice(&rest[start..rest.len() - END_BYTES]), Vec::new());
@@ -115,7 +115,7 @@ impl Chain {
 
 fn put(Stub { key, version, item, at }: &Stub, into: &mut Vec<u8>) {
     into.put_slice(&[key.len() as u8, item.marks.bits()]);
-    for field in [at.place.offset(), at.value_len, item.flags] {
+    for field in [at.addr.offset(), at.value_len, item.flags] {
         into.put_u32_le(field);
     }
     for field in [version.ballot.0, version.stamp.0, item.cas, item.expiry.unix_millis().unwrap_or(0)] {
@@ -137,6 +137,6 @@ fn take(bytes: &mut Bytes, disk: u8, segment: u64) -> Option<Stub> {
         key: bytes.split_to(key_len.into()),
         version,
         item: Item { value: Bytes::new(), flags, cas, expiry, marks },
-        at: OnDisk { place: Place::new(disk, segment, offset), value_len },
+        at: OnDisk { addr: DiskAddr::new(disk, segment, offset), value_len },
     })
 }

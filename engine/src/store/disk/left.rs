@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::version::Version;
 
-use super::place::OnDisk;
+use super::address::OnDisk;
 
 /// One of them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -7,16 +7,16 @@
 //!
 //! Must not know shards, which keep the places, nor files: `crate::disk` writes them.
 
+mod address;
 pub(crate) mod footer;
 mod left;
-mod place;
 mod space;
 mod stats;
 mod tier;
 
+pub(crate) use self::address::{DiskAddr, OnDisk, Stub};
+pub use self::address::{DiskRead, Loaded};
 pub(crate) use self::left::Left;
-pub use self::place::{DiskRead, Loaded};
-pub(crate) use self::place::{OnDisk, Place, Stub};
 pub(crate) use self::space::{HEAD_BYTES, Stream, Victim};
 pub use self::stats::DiskStats;
 pub use self::tier::{DiskConfig, DiskTier};

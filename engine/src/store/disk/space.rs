@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::address::{DiskAddr, OnDisk};
 use super::footer::END_BYTES;
-use super::place::{OnDisk, Place};
 use crate::store::shares::Share;
 
 /// Bytes of a segment before its values.
@@ -109,7 +109,7 @@ impl Space {
     /// Segment and offset for `len` bytes, with `footer` bytes more in the footer. `None` if no slot is free.
     pub(super) fn take(&mut self, stream: Stream, len: usize, footer: usize, now_s: u32) -> Option<(u64, u32)> {
         if self.open.get(&stream).is_none_or(|open| open.room < len + footer) {
-            let slot = *self.free.range(..self.slots_end).next().filter(|_| self.next < Place::SEGMENTS_END)?;
+            let slot = *self.free.range(..self.slots_end).next().filter(|_| self.next < DiskAddr::SEGMENTS_END)?;
             self.free.remove(&slot);
             self.open.insert(stream, Open { number: self.next, offset: HEAD_BYTES, room: self.room() });
             self.inherit(self.next, slot, stream, now_s);
@@ -123,17 +123,17 @@ impl Space {
 
     /// Whether a value is there, and not about to go.
     pub(crate) fn keeps(&self, at: OnDisk) -> bool {
-        self.going != Some(at.place.segment()) && self.segments.contains_key(&at.place.segment())
+        self.going != Some(at.addr.segment()) && self.segments.contains_key(&at.addr.segment())
     }
 
     /// One more knows the place of a value.
     pub(crate) fn hold(&mut self, at: OnDisk) {
-        self.segments.entry(at.place.segment()).and_modify(|segment| segment.live += at.len());
+        self.segments.entry(at.addr.segment()).and_modify(|segment| segment.live += at.len());
     }
 
     /// One fewer does.
     pub(crate) fn release(&mut self, at: OnDisk) {
-        self.segments.entry(at.place.segment()).and_modify(|segment| segment.live -= at.len());
+        self.segments.entry(at.addr.segment()).and_modify(|segment| segment.live -= at.len());
     }
 
     /// A segment takes no more values.

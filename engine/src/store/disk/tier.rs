@@ -9,9 +9,9 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use memring_protocol::key::{PARTITIONS, Partition};
 
+use super::address::{DiskAddr, OFFSET_BITS, OnDisk, Stub, TRAILER_BYTES};
 use super::footer;
 use super::left::Leftovers;
-use super::place::{OFFSET_BITS, OnDisk, Place, Stub, TRAILER_BYTES};
 use super::space::{HEAD_BYTES, Space, Stream};
 use super::stats::DiskStats;
 use crate::store::sync::{Mutex, MutexGuard};
@@ -88,7 +88,7 @@ pub struct DiskTier {
 pub(crate) struct State {
     pub(crate) space: Space,
     pub(crate) stats: DiskStats,
-    waiting: BTreeMap<Place, Stub>,
+    waiting: BTreeMap<DiskAddr, Stub>,
     write_bytes: u64,
 }
 
@@ -144,9 +144,9 @@ impl DiskTier {
         (*count, *bytes) = (*count + 1, *bytes + (key_len + value_len) as u64);
         stats.opened_segments += u64::from(offset as usize == HEAD_BYTES);
         stats.waiting_bytes += value_len as u64;
-        let at = OnDisk { place: Place::new(self.number, segment, offset), value_len: value_len as u32 };
+        let at = OnDisk { addr: DiskAddr::new(self.number, segment, offset), value_len: value_len as u32 };
         stub.at = at;
-        waiting.insert(at.place, stub);
+        waiting.insert(at.addr, stub);
         let has_work = state.has_work();
         drop(state);
         if let Some(call) = self.call.get().filter(|_| has_work) {
@@ -158,9 +158,9 @@ impl DiskTier {
     /// Finds a value; `read_at_s`: for a client.
     pub(crate) fn find(&self, at: OnDisk, read_at_s: Option<u32>) -> Whereabouts {
         let mut state = self.lock();
-        let Some(segment) = state.space.segments.get_mut(&at.place.segment()) else { return Whereabouts::Nowhere };
+        let Some(segment) = state.space.segments.get_mut(&at.addr.segment()) else { return Whereabouts::Nowhere };
         segment.used_at_s = read_at_s.unwrap_or(segment.used_at_s);
-        state.waiting.get(&at.place).map_or(Whereabouts::There, |stub| Whereabouts::Here(stub.item.value.clone()))
+        state.waiting.get(&at.addr).map_or(Whereabouts::There, |stub| Whereabouts::Here(stub.item.value.clone()))
     }
 
     /// What it holds and has done, but for [`DiskStats::items`].
@@ -194,7 +194,7 @@ impl State {
     /// These values are written, or never will be.
     pub(crate) fn wrote(&mut self, stubs: &[Stub]) {
         for stub in stubs {
-            self.waiting.remove(&stub.at.place);
+            self.waiting.remove(&stub.at.addr);
             self.stats.waiting_bytes -= u64::from(stub.at.value_len);
         }
     }
@@ -223,7 +223,7 @@ impl Disks {
 
     /// The disk that a value is on.
     pub(crate) fn with(&self, at: OnDisk) -> &DiskTier {
-        &self.tiers[at.place.disk()]
+        &self.tiers[at.addr.disk()]
     }
 
     /// The disk that takes a partition's values: each has partitions in proportion to its size.

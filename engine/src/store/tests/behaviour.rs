@@ -335,7 +335,7 @@ fn flushes_merge_in_any_order_to_the_same() {
     let all = [floor, delayed(1), delayed(2), paced(3), paced(7), paced(8)];
     let merged = |order: &[usize]| {
         let store = store_of(1 << 20);
-        order.iter().for_each(|place| store.merge_flush(all[*place]));
+        order.iter().for_each(|addr| store.merge_flush(all[*addr]));
         store.flush()
     };
     let forwards = merged(&[0, 1, 2, 3, 4, 5]);

@@ -90,7 +90,7 @@ fn a_namespace_above_its_maximum_makes_room_in_itself() {
     for number in 0..40_000 {
         read_through(&store, at(0), &format!("a:{number}"), 1000);
     }
-    let held = |place: usize| store.namespace_stats()[place].bytes as usize;
+    let held = |addr: usize| store.namespace_stats()[addr].bytes as usize;
     assert!((3 * MIB..=4 * MIB + MIB / 8).contains(&held(1)), "{}", held(1));
     assert!(store.stats().used_bytes < 6 * MIB as u64, "nobody else wants the rest");
     // A lower one in a running store is gone towards as the namespace is written to, a higher one at once.

@@ -180,8 +180,8 @@ impl Alone<'_> {
         }
         put_end(out);
         self.tally.count_reads(false, get.hits, get.misses);
-        for (place, is_hit) in get.of_namespaces {
-            self.tally.namespace_reads.count(place, is_hit);
+        for (index, is_hit) in get.of_namespaces {
+            self.tally.namespace_reads.count(index, is_hit);
         }
         Some(Answered { status: if get.hits > 0 { AnswerStatus::Hit } else { AnswerStatus::Miss }, level: Some(level) })
     }
@@ -233,7 +233,7 @@ impl Alone<'_> {
             Look::Absent | Look::Declined => return None,
         };
         if !self.tally.namespace_reads.is_empty() {
-            get.of_namespaces.push((self.shared.namespace_place(key.as_bytes()), found.is_some()));
+            get.of_namespaces.push((self.shared.namespace_number(key.as_bytes()), found.is_some()));
         }
         Some(found)
     }

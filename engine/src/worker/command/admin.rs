@@ -68,8 +68,8 @@ impl Commands {
                 // A crawl that already runs does the same.
                 if !ctx.shared.crawling.swap(true, Ordering::Relaxed) {
                     ctx.shared.crawls.fetch_add(1, Ordering::Relaxed);
-                    let places = ctx.shared.store.places();
-                    self.start_chore(ctx, Chore::Crawl(places));
+                    let slots = ctx.shared.store.sweep_len();
+                    self.start_chore(ctx, Chore::Crawl(slots));
                 }
                 Response::Ok
             }

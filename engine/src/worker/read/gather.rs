@@ -218,8 +218,8 @@ impl Reader<'_> {
         let mut candidates = self.candidates(replicas);
         if let Some(writer) = writer.filter(|writer| self.shared.is_to_be_read(self.topology, *writer, self.now.mono)) {
             let first = usize::from(candidates.first().copied() == self.topology.me());
-            if let Some(place) = candidates.iter().skip(first).position(|slot| *slot == writer.slot) {
-                candidates[first..=first + place].rotate_right(1);
+            if let Some(offset) = candidates.iter().skip(first).position(|slot| *slot == writer.slot) {
+                candidates[first..=first + offset].rotate_right(1);
             }
         }
         let Some(next) = next else { return ReadOp::new(candidates, needed) };

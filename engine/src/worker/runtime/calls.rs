@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 
 use super::context::Context;
 use super::purpose::{Purpose, hops_of};
-use super::slab::{Place, Slab};
+use super::slab::{Slab, SlabKey};
 use crate::effect::Effect;
 use crate::now::Mono;
 use crate::state::peers::{CALL_TIMEOUT, Replies};
@@ -87,11 +87,11 @@ impl Calls {
         } else if call.purpose.is_rerouted() {
             self.replies.on_relied_on(call.slot, now);
         }
-        let place = self.open.insert(Open { call, sent_at: now, moved: false, is_large: false });
-        let id = RequestId(self.thread | u64::from(place.generation) << GENERATION_SHIFT | u64::from(place.index));
+        let key = self.open.insert(Open { call, sent_at: now, moved: false, is_large: false });
+        let id = RequestId(self.thread | u64::from(key.generation) << GENERATION_SHIFT | u64::from(key.index));
         let deadlines = self.deadlines.len();
         if deadlines == self.deadlines.capacity() && deadlines > DEADLINES_SWEPT_ABOVE + 2 * self.open.len() {
-            self.deadlines.retain(|(_, id)| self.open.get(place_of(*id)).is_some());
+            self.deadlines.retain(|(_, id)| self.open.get(slab_key(*id)).is_some());
         }
         self.deadlines.push_back((now.after(CALL_TIMEOUT), id));
         Ok(id)
@@ -100,7 +100,7 @@ impl Calls {
     /// Takes out the call that this reply answers, if the reply comes from the peer that was asked.
     pub(crate) fn answered(&mut self, now: Mono, from: SocketAddr, id: RequestId) -> Option<Call> {
         self.named(id).filter(|open| open.call.peer == from)?;
-        let open = self.open.remove(place_of(id))?;
+        let open = self.open.remove(slab_key(id))?;
         if open.call.purpose.is_prompt() {
             self.replies.on_answered(open.call.slot, open.sent_at, now, !open.is_large);
         }
@@ -110,17 +110,17 @@ impl Calls {
 
     /// The call with this id, if it is still open. A later call in the same place has another id.
     fn named(&mut self, id: RequestId) -> Option<&mut Open> {
-        if id.0 >> THREAD_SHIFT == self.thread >> THREAD_SHIFT { self.open.get_mut(place_of(id)) } else { None }
+        if id.0 >> THREAD_SHIFT == self.thread >> THREAD_SHIFT { self.open.get_mut(slab_key(id)) } else { None }
     }
 
     /// Why a peer was asked; `None` if the answer is no longer awaited.
     pub(crate) fn purpose(&self, id: RequestId) -> Option<&Purpose> {
         let is_own = id.0 >> THREAD_SHIFT == self.thread >> THREAD_SHIFT;
-        self.open.get(place_of(id)).filter(|_| is_own).map(|open| &open.call.purpose)
+        self.open.get(slab_key(id)).filter(|_| is_own).map(|open| &open.call.purpose)
     }
 
     fn drop_answered(&mut self) {
-        while self.deadlines.front().is_some_and(|(_, id)| self.open.get(place_of(*id)).is_none()) {
+        while self.deadlines.front().is_some_and(|(_, id)| self.open.get(slab_key(*id)).is_none()) {
             self.deadlines.pop_front();
         }
     }
@@ -164,7 +164,7 @@ impl Calls {
             if *deadline > now.after(CALL_TIMEOUT - LOOK_AFTER) {
                 break;
             }
-            let waits_for = self.open.get(place_of(*id)).map(|open| (open.call.slot, open.call.peer));
+            let waits_for = self.open.get(slab_key(*id)).map(|open| (open.call.slot, open.call.peer));
             peers.extend(waits_for.filter(|peer| !peers.contains(peer)));
         }
         peers
@@ -179,7 +179,7 @@ impl Calls {
                 self.deadlines.push_back((now.after(CALL_TIMEOUT), id));
                 continue;
             }
-            calls.extend(self.open.remove(place_of(id)));
+            calls.extend(self.open.remove(slab_key(id)));
         }
         self.give_up(calls)
     }
@@ -215,9 +215,9 @@ impl Context<'_> {
     }
 }
 
-fn place_of(id: RequestId) -> Place {
+fn slab_key(id: RequestId) -> SlabKey {
     let index = id.0 as u32 & (CALLS_MAX as u32 - 1);
-    Place { index, generation: (id.0 >> GENERATION_SHIFT) as u32 & GENERATIONS }
+    SlabKey { index, generation: (id.0 >> GENERATION_SHIFT) as u32 & GENERATIONS }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! Must not know what an operation does.
 
 use super::context::Context;
-use super::slab::{Place, Slab};
+use super::slab::{Slab, SlabKey};
 use super::timers::Timer;
 use crate::now::Mono;
 
@@ -39,14 +39,14 @@ impl<T> Ops<T> {
 
     #[inline]
     pub(crate) fn insert(&mut self, op: T) -> OpId {
-        let place = self.running.insert(Running { op, wake_at: None });
-        u64::from(place.generation) << GENERATION_SHIFT | u64::from(place.index)
+        let key = self.running.insert(Running { op, wake_at: None });
+        u64::from(key.generation) << GENERATION_SHIFT | u64::from(key.index)
     }
 
     /// Ends an operation and its timer.
     #[inline]
     pub(crate) fn close(&mut self, id: OpId, ctx: &mut Context<'_>) -> Option<T> {
-        let Running { op, wake_at } = self.running.remove(place_of(id))?;
+        let Running { op, wake_at } = self.running.remove(slab_key(id))?;
         if let Some(at) = wake_at {
             ctx.timers.cancel(at);
         }
@@ -56,28 +56,28 @@ impl<T> Ops<T> {
     /// Like [`Ops::close`], for an operation that nobody needs any more: it is dropped in place.
     pub(crate) fn discard(&mut self, id: OpId, ctx: &mut Context<'_>) {
         self.clear_timer(id, ctx);
-        self.running.discard(place_of(id));
+        self.running.discard(slab_key(id));
     }
 
     #[inline]
     pub(crate) fn get(&self, id: OpId) -> Option<&T> {
-        self.running.get(place_of(id)).map(|running| &running.op)
+        self.running.get(slab_key(id)).map(|running| &running.op)
     }
 
     #[inline]
     pub(crate) fn get_mut(&mut self, id: OpId) -> Option<&mut T> {
-        self.running.get_mut(place_of(id)).map(|running| &mut running.op)
+        self.running.get_mut(slab_key(id)).map(|running| &mut running.op)
     }
 
     fn clear_timer(&mut self, id: OpId, ctx: &mut Context<'_>) {
-        if let Some(at) = self.running.get_mut(place_of(id)).and_then(|running| running.wake_at.take()) {
+        if let Some(at) = self.running.get_mut(slab_key(id)).and_then(|running| running.wake_at.take()) {
             ctx.timers.cancel(at);
         }
     }
 
     /// Wakes an operation at `at`, and at no time set before.
     pub(crate) fn set_timer(&mut self, at: Mono, id: OpId, ctx: &mut Context<'_>) {
-        let Some(running) = self.running.get_mut(place_of(id)) else { return };
+        let Some(running) = self.running.get_mut(slab_key(id)) else { return };
         if let Some(at) = running.wake_at {
             ctx.timers.cancel(at);
         }
@@ -86,22 +86,22 @@ impl<T> Ops<T> {
 
     /// Whether an operation exists and has no timer.
     pub(crate) fn has_no_timer(&self, id: OpId) -> bool {
-        self.running.get(place_of(id)).is_some_and(|running| running.wake_at.is_none())
+        self.running.get(slab_key(id)).is_some_and(|running| running.wake_at.is_none())
     }
 
     /// When an operation's timer goes off, if it has one.
     pub(crate) fn wake_at(&self, id: OpId) -> Option<Mono> {
-        self.running.get(place_of(id))?.wake_at
+        self.running.get(slab_key(id))?.wake_at
     }
 
     /// The timer of an operation has gone off.
     pub(crate) fn woken(&mut self, id: OpId) {
-        if let Some(running) = self.running.get_mut(place_of(id)) {
+        if let Some(running) = self.running.get_mut(slab_key(id)) {
             running.wake_at = None;
         }
     }
 }
 
-fn place_of(id: OpId) -> Place {
-    Place { index: id as u32, generation: (id >> GENERATION_SHIFT) as u32 }
+fn slab_key(id: OpId) -> SlabKey {
+    SlabKey { index: id as u32, generation: (id >> GENERATION_SHIFT) as u32 }
 }

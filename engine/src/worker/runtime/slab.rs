@@ -5,11 +5,11 @@
 //! not know what it holds.
 
 /// Places of a chunk: one for each bit of a word.
-const CHUNK_PLACES: usize = 64;
+const CHUNK_SLOTS: usize = 64;
 
 /// A place, and which of all things that were there it means.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Place {
+pub(crate) struct SlabKey {
     pub(crate) index: u32,
     /// As many bits as the slab was made for.
     pub(crate) generation: u32,
@@ -26,7 +26,7 @@ struct Chunk<T> {
     /// A bit for each free place.
     vacant: u64,
     /// Empty if the memory was given back.
-    places: Vec<Held<T>>,
+    slots: Vec<Held<T>>,
 }
 
 /// Things by their places.
@@ -56,14 +56,14 @@ impl<T> Slab<T> {
     }
 
     #[inline]
-    pub(crate) fn insert(&mut self, thing: T) -> Place {
+    pub(crate) fn insert(&mut self, thing: T) -> SlabKey {
         let number = match self.roomy.last() {
             Some(number) => *number,
             None => self.add_chunk(),
         };
         let chunk = &mut self.chunks[number as usize];
-        if chunk.places.is_empty() {
-            chunk.places.resize_with(CHUNK_PLACES, || Held { generation: 0, thing: None });
+        if chunk.slots.is_empty() {
+            chunk.slots.resize_with(CHUNK_SLOTS, || Held { generation: 0, thing: None });
         }
         if self.spare == Some(number) {
             self.spare = None;
@@ -75,55 +75,54 @@ impl<T> Slab<T> {
         }
         self.generation = self.generation.wrapping_add(1) & self.generations;
         self.held += 1;
-        chunk.places[at as usize] = Held { generation: self.generation, thing: Some(thing) };
-        Place { index: number * CHUNK_PLACES as u32 + at, generation: self.generation }
+        chunk.slots[at as usize] = Held { generation: self.generation, thing: Some(thing) };
+        SlabKey { index: number * CHUNK_SLOTS as u32 + at, generation: self.generation }
     }
 
     fn add_chunk(&mut self) -> u32 {
         let number = u32::try_from(self.chunks.len()).expect("fewer chunks than numbers");
-        assert!(number <= u32::MAX / CHUNK_PLACES as u32, "fewer places than numbers");
-        self.chunks.push(Chunk { vacant: u64::MAX, places: Vec::new() });
+        assert!(number <= u32::MAX / CHUNK_SLOTS as u32, "fewer places than numbers");
+        self.chunks.push(Chunk { vacant: u64::MAX, slots: Vec::new() });
         self.roomy.push(number);
         number
     }
 
     #[inline]
-    pub(crate) fn get(&self, place: Place) -> Option<&T> {
-        let held =
-            self.chunks.get(place.index as usize / CHUNK_PLACES)?.places.get(place.index as usize % CHUNK_PLACES)?;
-        if held.generation == place.generation { held.thing.as_ref() } else { None }
+    pub(crate) fn get(&self, key: SlabKey) -> Option<&T> {
+        let held = self.chunks.get(key.index as usize / CHUNK_SLOTS)?.slots.get(key.index as usize % CHUNK_SLOTS)?;
+        if held.generation == key.generation { held.thing.as_ref() } else { None }
     }
 
     #[inline]
-    pub(crate) fn get_mut(&mut self, place: Place) -> Option<&mut T> {
-        self.named(place)?.as_mut()
+    pub(crate) fn get_mut(&mut self, key: SlabKey) -> Option<&mut T> {
+        self.named(key)?.as_mut()
     }
 
     #[inline]
-    pub(crate) fn remove(&mut self, place: Place) -> Option<T> {
-        let thing = self.named(place)?.take();
-        self.vacate(place);
+    pub(crate) fn remove(&mut self, key: SlabKey) -> Option<T> {
+        let thing = self.named(key)?.take();
+        self.vacate(key);
         thing
     }
 
     /// Drops a thing in place, because moving a large one costs time. False if it is gone.
-    pub(crate) fn discard(&mut self, place: Place) -> bool {
-        let Some(thing) = self.named(place) else { return false };
+    pub(crate) fn discard(&mut self, key: SlabKey) -> bool {
+        let Some(thing) = self.named(key) else { return false };
         *thing = None;
-        self.vacate(place);
+        self.vacate(key);
         true
     }
 
     /// The thing, if it is still there.
-    fn named(&mut self, place: Place) -> Option<&mut Option<T>> {
-        let chunk = self.chunks.get_mut(place.index as usize / CHUNK_PLACES)?;
-        let held = chunk.places.get_mut(place.index as usize % CHUNK_PLACES)?;
-        (held.generation == place.generation && held.thing.is_some()).then_some(&mut held.thing)
+    fn named(&mut self, key: SlabKey) -> Option<&mut Option<T>> {
+        let chunk = self.chunks.get_mut(key.index as usize / CHUNK_SLOTS)?;
+        let held = chunk.slots.get_mut(key.index as usize % CHUNK_SLOTS)?;
+        (held.generation == key.generation && held.thing.is_some()).then_some(&mut held.thing)
     }
 
-    fn vacate(&mut self, place: Place) {
-        let number = place.index / CHUNK_PLACES as u32;
-        let (chunk, at) = (&mut self.chunks[number as usize], place.index as usize % CHUNK_PLACES);
+    fn vacate(&mut self, key: SlabKey) {
+        let number = key.index / CHUNK_SLOTS as u32;
+        let (chunk, at) = (&mut self.chunks[number as usize], key.index as usize % CHUNK_SLOTS);
         if chunk.vacant == 0 {
             self.roomy.push(number);
         }
@@ -133,22 +132,22 @@ impl<T> Slab<T> {
         if chunk.vacant == u64::MAX
             && let Some(former) = self.spare.replace(number)
         {
-            self.chunks[former as usize].places = Vec::new();
+            self.chunks[former as usize].slots = Vec::new();
         }
     }
 
     /// Takes out all things that `wanted` selects, in the order of their places.
     pub(crate) fn remove_where(&mut self, wanted: impl Fn(&T) -> bool) -> Vec<T> {
-        let mut places = Vec::new();
+        let mut keys = Vec::new();
         for (number, chunk) in self.chunks.iter().enumerate() {
-            for (at, held) in chunk.places.iter().enumerate() {
+            for (at, held) in chunk.slots.iter().enumerate() {
                 if held.thing.as_ref().is_some_and(&wanted) {
-                    let index = (number * CHUNK_PLACES + at) as u32;
-                    places.push(Place { index, generation: held.generation });
+                    let index = (number * CHUNK_SLOTS + at) as u32;
+                    keys.push(SlabKey { index, generation: held.generation });
                 }
             }
         }
-        places.into_iter().filter_map(|place| self.remove(place)).collect()
+        keys.into_iter().filter_map(|key| self.remove(key)).collect()
     }
 }
 
@@ -162,12 +161,12 @@ mod tests {
 
     impl<T> Slab<T> {
         fn chunks_with_memory(&self) -> usize {
-            self.chunks.iter().filter(|chunk| !chunk.places.is_empty()).count()
+            self.chunks.iter().filter(|chunk| !chunk.slots.is_empty()).count()
         }
     }
 
     #[test]
-    fn what_was_in_a_place_before_is_not_found_there_any_more() {
+    fn a_stale_key_finds_nothing() {
         let mut slab = Slab::new(u32::MAX);
         let first = slab.insert("first");
         assert_eq!((slab.remove(first), slab.remove(first), slab.get(first)), (Some("first"), None, None));
@@ -183,17 +182,17 @@ mod tests {
     #[test]
     fn the_memory_of_a_burst_is_given_back() {
         let mut slab = Slab::new(0xff);
-        let places: Vec<Place> = (0..100 * CHUNK_PLACES).map(|number| slab.insert(number)).collect();
-        assert_eq!((slab.len(), slab.chunks_with_memory()), (100 * CHUNK_PLACES, 100));
-        let last = places.len() - 1;
-        for place in &places[..last] {
-            assert!(slab.remove(*place).is_some());
+        let keys: Vec<SlabKey> = (0..100 * CHUNK_SLOTS).map(|number| slab.insert(number)).collect();
+        assert_eq!((slab.len(), slab.chunks_with_memory()), (100 * CHUNK_SLOTS, 100));
+        let last = keys.len() - 1;
+        for key in &keys[..last] {
+            assert!(slab.remove(*key).is_some());
         }
         assert_eq!((slab.len(), slab.chunks_with_memory()), (1, 2), "one in use, one spare");
-        assert_eq!(slab.get(places[last]), Some(&last));
+        assert_eq!(slab.get(keys[last]), Some(&last));
         for number in 0..1000 {
-            let place = slab.insert(number);
-            assert_eq!((slab.chunks_with_memory(), slab.remove(place)), (2, Some(number)));
+            let key = slab.insert(number);
+            assert_eq!((slab.chunks_with_memory(), slab.remove(key)), (2, Some(number)));
         }
     }
 
@@ -205,20 +204,20 @@ mod tests {
             for (step, number) in steps {
                 match step {
                     0 | 1 => {
-                        let place = slab.insert(number);
-                        prop_assert!(model.insert((place.index, place.generation), number).is_none());
-                        ever.push(place);
+                        let key = slab.insert(number);
+                        prop_assert!(model.insert((key.index, key.generation), number).is_none());
+                        ever.push(key);
                     }
                     _ if ever.is_empty() => {}
                     _ => {
-                        let place: Place = ever[usize::from(number) % ever.len()];
-                        prop_assert_eq!(slab.remove(place), model.remove(&(place.index, place.generation)));
+                        let key: SlabKey = ever[usize::from(number) % ever.len()];
+                        prop_assert_eq!(slab.remove(key), model.remove(&(key.index, key.generation)));
                     }
                 }
                 prop_assert_eq!(slab.len(), model.len());
             }
-            for place in &ever {
-                prop_assert_eq!(slab.get(*place), model.get(&(place.index, place.generation)));
+            for key in &ever {
+                prop_assert_eq!(slab.get(*key), model.get(&(key.index, key.generation)));
             }
             let (even, count) = (slab.remove_where(|number| number % 2 == 0), model.len());
             prop_assert!(even.iter().all(|number| number % 2 == 0));

@@ -110,7 +110,7 @@ impl Tally<'_> {
     #[inline]
     pub(crate) fn count_in_namespace(self, key: &[u8], is_hit: bool) {
         if !self.namespace_reads.is_empty() {
-            self.namespace_reads.count(self.shared.namespace_place(key), is_hit);
+            self.namespace_reads.count(self.shared.namespace_number(key), is_hit);
         }
     }
 }

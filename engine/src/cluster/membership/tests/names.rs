@@ -87,7 +87,7 @@ fn of_two_that_start_together_one_lives_on() {
 }
 
 #[test]
-fn a_restart_in_place_and_after_a_goodbye_waits_for_nobody() {
+fn a_restart_at_the_same_address_and_after_a_goodbye_waits_for_nobody() {
     for seed in 0..SEEDS_OF_LONG {
         let mut world = World::new(3, seed, lossless());
         world.run_until(at(20.0));

@@ -40,8 +40,8 @@ impl Network {
         index
     }
 
-    fn look_up(&mut self, index: usize, places: &[u16], kind: JoinKind, digest: u64) {
-        let addresses = places.iter().map(|place| (address(*place), kind)).collect();
+    fn look_up(&mut self, index: usize, indexes: &[u16], kind: JoinKind, digest: u64) {
+        let addresses = indexes.iter().map(|position| (address(*position), kind)).collect();
         self.act(index, |machine, now, out| {
             machine.set_join_list(now, &JoinList { addresses, is_complete: true, digest }, out)
         });

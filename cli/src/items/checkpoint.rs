@@ -72,7 +72,7 @@ pub(crate) struct Reached {
 }
 
 /// Both files, held by this process alone.
-pub(crate) struct Place {
+pub(crate) struct Checkpoint {
     path: PathBuf,
     keys_path: PathBuf,
     /// Locked while it is open.
@@ -87,7 +87,7 @@ pub(crate) fn beside(path: &Path, ending: &str) -> PathBuf {
     name.into()
 }
 
-impl Place {
+impl Checkpoint {
     /// Where this job was interrupted, or its beginning. The errors are for people.
     pub(crate) fn open(path: &Path, job: Job) -> Result<Self, String> {
         let keys_path = beside(path, ".keys");
@@ -238,34 +238,35 @@ mod tests {
     fn an_interrupted_job_goes_on_behind_what_is_done() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("state.json");
-        let mut place = Place::open(&path, job("a")).expect("a new one");
-        assert!(!place.is_resumed());
-        let mut list = place.write_list().expect("a list");
+        let mut checkpoint = Checkpoint::open(&path, job("a")).expect("a new one");
+        assert!(!checkpoint.is_resumed());
+        let mut list = checkpoint.write_list().expect("a list");
         for key in ["one", "two", "three"] {
-            list.add(&Entry { place: 3, listed: listed(key), is_certain: true }).expect("written");
+            list.add(&Entry { origin: 3, listed: listed(key), is_certain: true }).expect("written");
         }
-        place.finish_list(list, vec![Mark { second: 6, cas: 7 }]).expect("written");
-        let (keys, _) = place.read_list().expect("a list").batch().expect("read").expect("keys");
-        place.reached.add(&keys[..1]);
-        place.save().expect("written");
-        assert!(Place::open(&path, job("a")).is_err_and(|why| why.contains("another import is using it")));
-        drop(place);
+        checkpoint.finish_list(list, vec![Mark { second: 6, cas: 7 }]).expect("written");
+        let (keys, _) = checkpoint.read_list().expect("a list").batch().expect("read").expect("keys");
+        checkpoint.reached.add(&keys[..1]);
+        checkpoint.save().expect("written");
+        assert!(Checkpoint::open(&path, job("a")).is_err_and(|why| why.contains("another import is using it")));
+        drop(checkpoint);
 
         assert!(
-            Place::open(&path, job("b")).is_err_and(|why| why.contains("it belongs to an import from a to ring 1"))
+            Checkpoint::open(&path, job("b"))
+                .is_err_and(|why| why.contains("it belongs to an import from a to ring 1"))
         );
-        let place = Place::open(&path, job("a")).expect("the old one");
-        assert_eq!((place.is_resumed(), place.reached.done, place.reached.listed), (true, 1, Some(3)));
-        let (keys, _) = place.read_list().expect("a list").batch().expect("read").expect("keys");
+        let checkpoint = Checkpoint::open(&path, job("a")).expect("the old one");
+        assert_eq!((checkpoint.is_resumed(), checkpoint.reached.done, checkpoint.reached.listed), (true, 1, Some(3)));
+        let (keys, _) = checkpoint.read_list().expect("a list").batch().expect("read").expect("keys");
         assert_eq!(keys.iter().map(|key| &key.key[..]).collect::<Vec<_>>(), [&b"two"[..], b"three"]);
         fs::write(beside(&path, ".keys"), "cut").expect("written");
-        drop(place);
-        let reached = Place::open(&path, job("a")).expect("the old one").reached;
+        drop(checkpoint);
+        let reached = Checkpoint::open(&path, job("a")).expect("the old one").reached;
         assert_eq!((reached.listed, reached.marks), (None, Vec::new()), "it lists all keys again");
         fs::write(&path, "{}").expect("written");
-        assert!(Place::open(&path, job("a")).is_err_and(|why| why.contains("not the state of an import")));
+        assert!(Checkpoint::open(&path, job("a")).is_err_and(|why| why.contains("not the state of an import")));
         fs::remove_file(&path).expect("removed");
-        Place::open(&path, job("a")).expect("a new one").remove();
+        Checkpoint::open(&path, job("a")).expect("a new one").remove();
         assert_eq!(fs::read_dir(folder.path()).expect("a folder").count(), 0);
     }
 

@@ -13,7 +13,7 @@ use crate::message::{ReplicateRef, RequestId};
 
 /// A message that lies in the buffer that it came in.
 #[derive(Clone, Debug)]
-pub enum InPlace<'a> {
+pub enum BorrowedMessage<'a> {
     /// [`Request::Replicate`](crate::message::Request::Replicate).
     Replicate(RequestId, ReplicateRef<'a>),
     /// [`Request::Compare`](crate::message::Request::Compare).
@@ -28,7 +28,7 @@ const COMPARE_KIND: u8 = Kind::CompareRequest as u8;
 
 /// Reads the frame at the front of `buffer`, and says how long it is, if it is whole and of a kind that is read in place.
 /// After an error the link is over.
-pub fn read_in_place(buffer: &[u8]) -> Result<Option<(InPlace<'_>, usize)>, FrameError> {
+pub fn decode_borrowed(buffer: &[u8]) -> Result<Option<(BorrowedMessage<'_>, usize)>, FrameError> {
     let body_bytes_max = match buffer.get(KIND_AT) {
         Some(&(REPLICATE_KIND | EXACT_REPLICATE_KIND | COMPARE_KIND)) => FRAME_BYTES_MAX,
         Some(&ACKNOWLEDGEMENTS_KIND) => ACKNOWLEDGEMENTS_BYTES_MAX,
@@ -40,9 +40,11 @@ pub fn read_in_place(buffer: &[u8]) -> Result<Option<(InPlace<'_>, usize)>, Fram
     let Some(body) = buffer.get(HEADER_BYTES..frame_len) else { return Ok(None) };
     let mut reader = Reader::new(body).with_millis(header.kind == EXACT_REPLICATE_KIND);
     let read = match header.kind {
-        REPLICATE_KIND | EXACT_REPLICATE_KIND => InPlace::Replicate(header.id, replicate::take_view(&mut reader)?),
-        COMPARE_KIND => InPlace::Compare(header.id, compare::take_view(&mut reader)?),
-        _ => return Ok(Some((InPlace::Acknowledgements(Acknowledgements::of(header.id, body)?), frame_len))),
+        REPLICATE_KIND | EXACT_REPLICATE_KIND => {
+            BorrowedMessage::Replicate(header.id, replicate::take_view(&mut reader)?)
+        }
+        COMPARE_KIND => BorrowedMessage::Compare(header.id, compare::take_view(&mut reader)?),
+        _ => return Ok(Some((BorrowedMessage::Acknowledgements(Acknowledgements::of(header.id, body)?), frame_len))),
     };
     reader.finish()?;
     Ok(Some((read, frame_len)))

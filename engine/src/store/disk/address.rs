@@ -22,9 +22,9 @@ pub(super) const TRAILER_BYTES: usize = 12;
 
 /// A disk, a segment of it, and an offset in that. Numbers of segments only rise, so no place is used twice.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(crate) struct Place(pub(crate) u64);
+pub(crate) struct DiskAddr(pub(crate) u64);
 
-impl Place {
+impl DiskAddr {
     /// No segment has this number, or a higher one.
     pub(crate) const SEGMENTS_END: u64 = 1 << SEGMENT_BITS;
 
@@ -48,7 +48,7 @@ impl Place {
 /// Where a value is on disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct OnDisk {
-    pub(crate) place: Place,
+    pub(crate) addr: DiskAddr,
     /// Never 0.
     pub(crate) value_len: u32,
 }
@@ -94,7 +94,7 @@ impl DiskRead {
 
     /// The number of its disk.
     pub fn disk(self) -> usize {
-        self.at.place.disk()
+        self.at.addr.disk()
     }
 
     /// Bytes of the value.
@@ -106,9 +106,9 @@ impl DiskRead {
     pub(crate) fn trailer(self, value: &[u8]) -> [u8; TRAILER_BYTES] {
         let mut crc = Hasher::new_with_initial(self.owner);
         crc.update(value);
-        let place = Place::new(0, self.at.place.segment(), self.at.place.offset());
+        let addr = DiskAddr::new(0, self.at.addr.segment(), self.at.addr.offset());
         let mut trailer = [0; TRAILER_BYTES];
-        trailer[..8].copy_from_slice(&place.0.to_le_bytes());
+        trailer[..8].copy_from_slice(&addr.0.to_le_bytes());
         trailer[8..].copy_from_slice(&crc.finalize().to_le_bytes());
         trailer
     }
@@ -135,8 +135,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_whole_value_of_its_owner_at_its_place_is_taken() {
-        let at = |disk, segment| OnDisk { place: Place::new(disk, segment, 4096), value_len: 6 };
+    fn only_the_complete_value_of_its_key_at_its_address_is_taken() {
+        let at = |disk, segment| OnDisk { addr: DiskAddr::new(disk, segment, 4096), value_len: 6 };
         let read = DiskRead::new(at(0, 7), b"key", 9);
         let whole = [&b"value!"[..], &read.trailer(b"value!")].concat();
         assert!(read.is_met_by(&whole) && DiskRead::new(at(15, 7), b"key", 9).is_met_by(&whole));
