@@ -44,7 +44,7 @@ impl Client {
         stream.write_all(&wire).expect("sent");
         let mut records = Vec::new();
         while bytes > 0 {
-            let read = session.read_from(&mut buffer, |room| (&*stream).read(room), |own| (&*stream).write(own));
+            let read = session.read_from(&mut buffer, |space| (&*stream).read(space), |own| (&*stream).write(own));
             let count = read.ok().filter(|count| *count > 0).unwrap_or_else(|| panic!("{bytes} more: {records:?}"));
             records.push(buffer[..count].to_vec());
             bytes -= count;

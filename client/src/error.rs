@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_room_for_a_name_is_put_inside_of_one_that_has() {
+    fn an_error_without_a_server_name_is_wrapped_in_one_with_it() {
         let second = Duration::from_secs(1);
         for (error, expected) in [
             (Error::Deadline(second), "a:1: no answer within 1s"),

@@ -29,7 +29,7 @@ fuzz_target!(|bytes: &[u8]| {
 });
 
 /// What a receiver has room for, in bytes: a server never gives leave to more than it has.
-const ROOM_BYTES: usize = 16 << 20;
+const CAPACITY_BYTES: usize = 16 << 20;
 
 /// Takes frame after frame, fragments too: what is half here costs no more than was sent.
 fn check_fragments(bytes: &[u8]) {
@@ -37,7 +37,7 @@ fn check_fragments(bytes: &[u8]) {
     loop {
         let before = buffer.len();
         match streams.take(&mut buffer) {
-            Ok(Some(Taken::Begun(id, len))) if id.0 % 2 == 0 && len <= ROOM_BYTES => assert!(streams.go_on(id)),
+            Ok(Some(Taken::Begun(id, len))) if id.0 % 2 == 0 && len <= CAPACITY_BYTES => assert!(streams.go_on(id)),
             Ok(Some(Taken::Begun(id, _))) => streams.decline(id),
             Ok(Some(_)) => {}
             Ok(None) => return,

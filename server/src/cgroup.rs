@@ -29,8 +29,8 @@ const UNLIMITED_ABOVE: u64 = 1 << 60;
 /// The configuration with a memory limit that fits into the control group's; `None` if it does.
 pub(crate) fn fit(config: &Config) -> Option<Config> {
     let limit = limit_bytes()?;
-    let room = limit.saturating_sub(config.disks.len() as u64 * DISK_BYTES);
-    let (memory, hints) = fitting(config.memory_limit_bytes as u64, config.hint_memory_bytes as u64, room)?;
+    let available = limit.saturating_sub(config.disks.len() as u64 * DISK_BYTES);
+    let (memory, hints) = fitting(config.memory_limit_bytes as u64, config.hint_memory_bytes as u64, available)?;
     tracing::warn!(
         "--memory-limit {} MB and --hint-memory {} MB do not fit into the control group's {} MB; using {} MB and {} MB",
         config.memory_limit_bytes as u64 / MIB,
@@ -69,8 +69,8 @@ fn fitting(memory: u64, hints: u64, limit: u64) -> Option<(u64, u64)> {
         return None;
     }
     let hints = hints.min(limit / HINTS_PART);
-    let room = limit.saturating_sub(hints).saturating_sub(BASE_BYTES);
-    let fits = room / (RESIDENT_PART + 1) * RESIDENT_PART / MIB * MIB;
+    let available = limit.saturating_sub(hints).saturating_sub(BASE_BYTES);
+    let fits = available / (RESIDENT_PART + 1) * RESIDENT_PART / MIB * MIB;
     Some((memory.min(fits.max(MIB)), hints))
 }
 

@@ -12,7 +12,7 @@ use crate::backlog::Backlog;
 use crate::clock::Clock;
 use crate::gauges::{Connections, Traffic};
 use crate::large::LargeValues;
-use crate::link::Room;
+use crate::link::LinkBudget;
 use crate::process;
 use crate::rates::Rates;
 use crate::security::Security;
@@ -30,7 +30,7 @@ pub(crate) struct FactSources {
     pub(crate) backlog: Arc<Backlog>,
     /// What has come of unfinished requests.
     pub(crate) inbox: Arc<Backlog>,
-    pub(crate) room: Arc<Room>,
+    pub(crate) link_budget: Arc<LinkBudget>,
     pub(crate) rates: Rates,
     pub(crate) conn_limit: usize,
     pub(crate) security: Arc<Security>,
@@ -89,7 +89,7 @@ impl FactSources {
             large_bytes_in: self.large.received_bytes() as u64,
             large_bytes_out: self.large.sent_bytes() as u64,
             large_reads_missed: self.large.missed.value(),
-            links_given_up: self.room.links_given_up.value(),
+            links_given_up: self.link_budget.links_given_up.value(),
             tls_handshake_errors: self.security.failed_handshakes.value(),
             tls_protocol_errors: self.security.protocol_errors.value(),
             certificate_age_s: self.security.seconds_since_read(),

@@ -101,9 +101,9 @@ impl Connections {
         let (Some(limit), Some(address)) = (self.per_address, from.address()) else { return true };
         let mut by_address = self.by_address.lock();
         let open = by_address.entry(address).or_default();
-        let has_room = *open < limit;
-        *open += u32::from(has_room);
-        has_room
+        let is_below_limit = *open < limit;
+        *open += u32::from(is_below_limit);
+        is_below_limit
     }
 
     fn leave_address(&self, from: &Endpoint) {

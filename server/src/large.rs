@@ -102,7 +102,7 @@ impl LargeValues {
     }
 
     /// Whether so much is being sent that nobody may hold room for that and stand still.
-    pub(crate) fn is_short_of_room(&self) -> bool {
+    pub(crate) fn is_send_budget_low(&self) -> bool {
         self.sent_bytes() >= self.bytes_max / 2
     }
 
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_for_room_is_not_overtaken() {
+    fn a_waiter_for_the_budget_is_not_overtaken() {
         let large = LargeValues::new(10 * UNIT_BYTES, 0);
         let mut cx = Context::from_waker(Waker::noop());
         let first = large.receive(6 * UNIT_BYTES);
@@ -205,10 +205,10 @@ mod tests {
         assert!(first.is_some() && waiting.as_mut().poll(&mut cx).is_pending() && large.is_awaited());
         assert!(large.receive(1).is_none(), "what is free is kept for whoever came first");
         drop(first);
-        let Poll::Ready(Some(room)) = waiting.as_mut().poll(&mut cx) else { panic!("there is room") };
+        let Poll::Ready(Some(permit)) = waiting.as_mut().poll(&mut cx) else { panic!("there is room") };
         assert!(!large.is_awaited() && large.received_bytes() == 8 * UNIT_BYTES);
         assert!(large.receive(2 * UNIT_BYTES).is_some() && large.receive(3 * UNIT_BYTES).is_none());
-        drop(room);
+        drop(permit);
     }
 
     #[test]

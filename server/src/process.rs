@@ -61,8 +61,8 @@ const OTHER_FILES: u64 = 256;
 /// How many of `wanted` connections there may be, if so many files may be open: the other nodes need some too, and a node
 /// that cannot reach them is worse than one that turns a client away.
 pub(crate) fn connections_that_fit(wanted: usize, open_files_max: Option<u64>) -> usize {
-    let room = open_files_max.map_or(u64::MAX, |files| files - OTHER_FILES.min(files / 2));
-    usize::try_from(room).map_or(wanted, |room| wanted.min(room.max(1)))
+    let available = open_files_max.map_or(u64::MAX, |files| files - OTHER_FILES.min(files / 2));
+    usize::try_from(available).map_or(wanted, |available| wanted.min(available.max(1)))
 }
 
 /// The host's name.

@@ -42,7 +42,7 @@ use crate::gauges::{Connections, Traffic};
 use crate::hint_disk::{self, HintDisk};
 use crate::joining::{Findings, Joining};
 use crate::large::LargeValues;
-use crate::link::Room;
+use crate::link::LinkBudget;
 use crate::metrics::Metrics;
 use crate::pid_file::PidFile;
 use crate::profile::Profiler;
@@ -126,7 +126,7 @@ struct Process {
     context: Arc<ServerContext>,
     /// One a worker; none where nothing is timed.
     latencies: Vec<Arc<Latencies>>,
-    room: Arc<Room>,
+    link_budget: Arc<LinkBudget>,
     phase: watch::Sender<Phase>,
     /// By which workers are told to look at the phase, and at the rate limits.
     remotes: Rc<RefCell<Vec<Arc<Remote>>>>,
@@ -220,10 +220,10 @@ impl Process {
         let heartbeat = || Arc::new(AtomicU64::new(clock.now().mono.0));
         let connections = Arc::new(Connections::limited(config.conn_limit_per_address));
         let traffic: Vec<_> = (0..workers).map(|_| Arc::new(Traffic::default())).collect();
-        let room = Arc::new(Room::new(config.item_bytes_max, config.memory_limit_bytes));
+        let link_budget = Arc::new(LinkBudget::new(config.item_bytes_max, config.memory_limit_bytes));
         let facts = FactSources {
             clock,
-            room: Arc::clone(&room),
+            link_budget: Arc::clone(&link_budget),
             connections: Arc::clone(&connections),
             traffic: traffic.clone(),
             large: LargeValues::new(shared.settings().item_bytes_max, shared.settings().memory_limit_bytes),
@@ -236,7 +236,7 @@ impl Process {
         let timed = if config.metrics { workers } else { 0 };
         let context = Arc::new(ServerContext::new(config, Arc::clone(&shared), facts, stops, security, disks));
         Ok(Self {
-            room,
+            link_budget,
             clock,
             shared,
             // The last one is the control thread's.

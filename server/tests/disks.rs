@@ -30,7 +30,7 @@ fn stat(client: &mut Client<TcpStream>, name: &str) -> u64 {
 }
 
 #[test]
-fn values_that_memory_has_no_room_for_are_read_and_changed_as_if_it_had() {
+fn values_on_disk_are_read_and_changed_like_those_in_memory() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = |name: &str| DiskFile { path: folder.path().join(name), bytes: 128 << 20 };
     let node = OneNode::start(Config {

@@ -423,7 +423,7 @@ fn a_watch_does_not_follow_what_was_not_waited_for() {
 }
 
 #[test]
-fn a_watcher_only_watches_and_makes_room_when_it_goes() {
+fn a_watcher_only_watches_and_frees_its_slot_when_it_closes() {
     let node = OneNode::start(Config::default());
     let mut watchers: Vec<_> = (0..20).map(|_| Watcher::start(&node, "watch fetchers")).collect();
     let mut client = node.connect();

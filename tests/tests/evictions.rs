@@ -311,7 +311,7 @@ fn a_late_write_does_not_replace_a_newer_one_that_was_evicted() {
 }
 
 #[test]
-fn a_deleted_item_does_not_return_when_its_tombstones_have_found_no_room() {
+fn a_deleted_item_does_not_return_when_its_tombstones_have_found_no_space() {
     let mut cluster = Cluster::started(ClusterOptions { hint_memory_bytes: 0, ..ClusterOptions::default() }, 1);
     set(&mut cluster, 0, "key", "old");
     let [leader, second, away] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };

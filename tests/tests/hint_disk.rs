@@ -52,7 +52,7 @@ fn for_seeds(story: impl Fn(u64)) {
 }
 
 #[test]
-fn what_memory_has_no_room_for_is_replayed_from_disk() {
+fn what_memory_has_no_space_for_is_replayed_from_disk() {
     for_seeds(|seed| {
         let mut cluster = with_disks(FEW_BYTES, seed);
         let away = (seed % 3) as usize;

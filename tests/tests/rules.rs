@@ -477,7 +477,7 @@ fn what_was_deleted_is_remembered_until_every_replica_knows() {
 }
 
 #[test]
-fn who_returns_begins_anew_where_what_was_deleted_has_found_no_room() {
+fn who_returns_begins_anew_where_what_was_deleted_has_found_no_space() {
     let options = ClusterOptions { memory_limit_bytes: 1 << 20, ..without_hints() };
     for seed in 0..often(4) as u64 {
         let mut cluster = Cluster::started(options.clone(), seed);

@@ -214,15 +214,15 @@ fn resolve(module: &[String], path: &str) -> String {
 }
 
 /// Violations: files below `room` that name one of the `banned` paths or something inside it.
-fn naming(room: &str, banned: &[&str], allowed: &dyn Fn(&str, &str) -> bool) -> Vec<String> {
+fn naming(layer: &str, banned: &[&str], allowed: &dyn Fn(&str, &str) -> bool) -> Vec<String> {
     let mut violations = Vec::new();
-    for source in rust_sources().iter().filter(|source| in_room(&source.path, room)) {
+    for source in rust_sources().iter().filter(|source| in_layer(&source.path, layer)) {
         for (line, path) in named_paths(source) {
             let inside = |ban: &&&str| path == **ban || path.starts_with(&format!("{ban}::"));
             if let Some(ban) = banned.iter().find(inside)
                 && !allowed(&source.path, &path)
             {
-                violations.push(format!("{}:{line}: {room} must not name {ban} (here as {path})", source.path));
+                violations.push(format!("{}:{line}: {layer} must not name {ban} (here as {path})", source.path));
             }
         }
     }
@@ -230,8 +230,8 @@ fn naming(room: &str, banned: &[&str], allowed: &dyn Fn(&str, &str) -> bool) -> 
 }
 
 /// `engine/src/store` holds engine/src/store.rs and everything below engine/src/store/.
-fn in_room(path: &str, room: &str) -> bool {
-    path == format!("{room}.rs") || path.starts_with(&format!("{room}/"))
+fn in_layer(path: &str, layer: &str) -> bool {
+    path == format!("{layer}.rs") || path.starts_with(&format!("{layer}/"))
 }
 
 #[test]
@@ -306,7 +306,7 @@ fn no_function_has_more_than_70_lines() {
 }
 
 /// The engine's rooms, each with those that it may know: imports go one way.
-const ENGINE_ROOMS: [(&str, &[&str]); 8] = [
+const ENGINE_LAYERS: [(&str, &[&str]); 8] = [
     ("cluster", &[]),
     ("store", &[]),
     ("state", &["cluster", "store"]),
@@ -318,15 +318,15 @@ const ENGINE_ROOMS: [(&str, &[&str]); 8] = [
 ];
 
 #[test]
-fn the_engines_rooms_know_only_those_below_them() {
+fn the_engines_layers_know_only_those_below_them() {
     let nobody = |_: &str, _: &str| false;
     let mut violations = Vec::new();
-    for (room, known) in ENGINE_ROOMS {
+    for (layer, known) in ENGINE_LAYERS {
         let others =
-            ENGINE_ROOMS.iter().map(|(other, _)| *other).filter(|other| *other != room && !known.contains(other));
+            ENGINE_LAYERS.iter().map(|(other, _)| *other).filter(|other| *other != layer && !known.contains(other));
         let banned: Vec<String> = others.map(|other| format!("crate::{other}")).collect();
         let banned: Vec<&str> = banned.iter().map(String::as_str).collect();
-        violations.extend(naming(&format!("engine/src/{room}"), &banned, &nobody));
+        violations.extend(naming(&format!("engine/src/{layer}"), &banned, &nobody));
     }
     assert_none(&violations);
 }
@@ -340,10 +340,13 @@ fn implemented(line: &str) -> Option<&str> {
 }
 
 #[test]
-fn no_room_of_the_engine_has_an_impl_of_anothers_type() {
+fn no_layer_of_the_engine_has_an_impl_of_anothers_type() {
     let sources: Vec<Source> = rust_sources().into_iter().filter(|source| !source.is_test()).collect();
-    let room_of = |source: &Source| {
-        ENGINE_ROOMS.iter().map(|(room, _)| *room).find(|room| in_room(&source.path, &format!("engine/src/{room}")))
+    let layer_of = |source: &Source| {
+        ENGINE_LAYERS
+            .iter()
+            .map(|(layer, _)| *layer)
+            .find(|layer| in_layer(&source.path, &format!("engine/src/{layer}")))
     };
     let defined = |line: &str| {
         let (_, rest) = ["struct ", "enum "].iter().find_map(|word| line.split_once(word))?;
@@ -351,16 +354,16 @@ fn no_room_of_the_engine_has_an_impl_of_anothers_type() {
     };
     let mut types = Vec::new();
     for source in &sources {
-        let Some(room) = room_of(source) else { continue };
-        types.extend(source.code_lines().filter_map(|(_, line)| Some((defined(line)?, room))));
+        let Some(layer) = layer_of(source) else { continue };
+        types.extend(source.code_lines().filter_map(|(_, line)| Some((defined(line)?, layer))));
     }
     let mut violations = Vec::new();
     for source in &sources {
-        let Some(room) = room_of(source) else { continue };
+        let Some(layer) = layer_of(source) else { continue };
         for (number, line) in source.code_lines() {
             let Some(name) = implemented(line) else { continue };
             let mut owners = types.iter().filter(|(of, _)| of == name).map(|(_, owner)| *owner).peekable();
-            if owners.peek().is_some() && owners.all(|owner| owner != room) {
+            if owners.peek().is_some() && owners.all(|owner| owner != layer) {
                 violations.push(format!("{}:{number}: an impl of {name}, which is another room's", source.path));
             }
         }
@@ -394,11 +397,11 @@ fn named_files(sources: &[Source]) -> BTreeMap<&str, BTreeSet<&str>> {
             .iter()
             .any(|word| has_word(code, &format!("{word} {item}")))
     };
-    let room = |path: &str| module_of(path).get(1).cloned();
+    let layer = |path: &str| module_of(path).get(1).cloned();
     let mut named = BTreeMap::new();
     for (source, code) in sources.iter().zip(&codes) {
         let mut files = BTreeSet::new();
-        let others = || sources.iter().zip(&codes).filter(|(other, _)| room(&other.path) == room(&source.path));
+        let others = || sources.iter().zip(&codes).filter(|(other, _)| layer(&other.path) == layer(&source.path));
         let lines: Vec<&str> = source.text.lines().collect();
         for (line, path) in named_paths(source) {
             if line > source.production_len() || lines[line - 1].starts_with("pub") {
@@ -430,7 +433,7 @@ fn named_files(sources: &[Source]) -> BTreeMap<&str, BTreeSet<&str>> {
             let all = sources.iter().zip(&codes);
             let mut owners = all.filter(|(_, text)| is_call && has_word(text, &format!("fn {name}")));
             if let (Some((owner, _)), None) = (owners.next(), owners.next())
-                && room(&owner.path) == room(&source.path)
+                && layer(&owner.path) == layer(&source.path)
             {
                 files.insert(&owner.path);
             }
@@ -477,7 +480,7 @@ fn cluster_does_not_see_the_codecs() {
     let banned =
         ["memring_protocol::frame", "memring_protocol::codec", "memring_protocol::text", "memring_protocol::gossip"];
     let gossips = |file: &str, path: &str| {
-        in_room(file, "engine/src/cluster/membership") && path.starts_with("memring_protocol::gossip")
+        in_layer(file, "engine/src/cluster/membership") && path.starts_with("memring_protocol::gossip")
     };
     assert_none(&naming("engine/src/cluster", &banned, &gossips));
 }
@@ -604,9 +607,9 @@ fn no_log_line_above_debug_holds_what_clients_store() {
         "key", "keys", "value", "values", "item", "entry", "command", "request", "response", "reply", "effect",
         "packet", "frame", "message",
     ];
-    let rooms = ["server/src/", "engine/src/", "protocol/src/", "client/src/", "cli/src/"];
+    let layers = ["server/src/", "engine/src/", "protocol/src/", "client/src/", "cli/src/"];
     let (mut calls, mut violations) = (0, Vec::new());
-    for source in rust_sources().iter().filter(|source| rooms.iter().any(|room| source.path.starts_with(room))) {
+    for source in rust_sources().iter().filter(|source| layers.iter().any(|layer| source.path.starts_with(layer))) {
         for (line, call) in log_calls(source) {
             calls += 1;
             for name in logged_in(&call) {

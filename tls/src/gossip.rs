@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn what_strangers_say_takes_no_more_than_its_room() {
+    fn packets_of_unknown_senders_take_bounded_memory() {
         let mut node = process(0, "a", &[1]);
         for number in 0..20_000_u32 {
             let mut chance = [1; 48];

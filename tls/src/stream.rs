@@ -106,12 +106,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for SecureStream<S> {
         let own = self.get_mut();
         loop {
             // A read fills no more than this. Clearing all the room for a large value each time would take quadratic time.
-            let room = buffer.initialize_unfilled_to(buffer.remaining().min(PLAIN_BYTES_MAX));
-            if room.is_empty() {
+            let unfilled = buffer.initialize_unfilled_to(buffer.remaining().min(PLAIN_BYTES_MAX));
+            if unfilled.is_empty() {
                 return Poll::Ready(Ok(()));
             }
             if own.session.has_opened() {
-                let count = own.session.take(room);
+                let count = own.session.take(unfilled);
                 buffer.advance(count);
                 return Poll::Ready(Ok(()));
             }
@@ -125,7 +125,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for SecureStream<S> {
                 // Nobody knows whether something was cut off.
                 return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
             }
-            let opened = own.session.open(arrived.filled_mut(), room);
+            let opened = own.session.open(arrived.filled_mut(), unfilled);
             // Answers of TLS's own; what does not leave now leaves with what is written next.
             let _ = own.poll_send(cx)?;
             let count = opened?;

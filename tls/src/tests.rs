@@ -136,7 +136,7 @@ fn what_is_said_arrives_however_it_is_cut() {
 
 #[cfg(feature = "tokio")]
 #[test]
-fn a_read_does_not_clear_all_the_room_for_a_large_value() {
+fn a_read_does_not_clear_the_entire_buffer_of_a_large_value() {
     use std::pin::Pin;
     use std::task::{Context, Waker};
 

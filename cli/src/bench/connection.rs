@@ -93,7 +93,7 @@ impl Connection {
     }
 
     /// Whether another request may be sent now.
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.is_up() && self.replies.len() < WAITING_MAX && self.unsent.len() < UNSENT_BYTES_MAX
     }
 

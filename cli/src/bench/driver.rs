@@ -176,7 +176,7 @@ impl Driver {
             Pace::Open(arrivals) if sends => {
                 let due = arrivals.due();
                 let now = nanos_since(start);
-                if due <= now && !self.connections.iter().any(Connection::has_room) {
+                if due <= now && !self.connections.iter().any(Connection::has_capacity) {
                     // It is late already: a reply makes room for it.
                     return Ok(TICK);
                 }
@@ -209,7 +209,7 @@ impl Driver {
             let due = arrivals.due();
             let count = self.connections.len();
             let candidates = (0..count).map(|step| (self.next_connection + step) % count);
-            match candidates.clone().find(|&at| self.connections[at].has_room()) {
+            match candidates.clone().find(|&at| self.connections[at].has_capacity()) {
                 _ if is_too_late => self.recorder.failed(ErrorKind::Unsent, due),
                 Some(at) => {
                     self.connections[at].enqueue(due, now);
@@ -229,7 +229,8 @@ impl Driver {
 
     /// Sends until the pipeline is full.
     fn fill(&mut self, at: usize, pipeline: usize, now: u64) {
-        while self.orders.budget > 0 && self.connections[at].waiting() < pipeline && self.connections[at].has_room() {
+        while self.orders.budget > 0 && self.connections[at].waiting() < pipeline && self.connections[at].has_capacity()
+        {
             self.connections[at].enqueue(now, now);
             self.spend(now);
         }

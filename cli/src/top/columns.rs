@@ -168,7 +168,7 @@ pub(super) struct Fit {
 impl Fit {
     /// What fits into so many letters. The column that sorts is always among it. Where there is room, a column keeps its width
     /// while its figures change.
-    pub(super) fn of(rows: &[Row], sorted_by: Option<Column>, room: usize) -> Self {
+    pub(super) fn of(rows: &[Row], sorted_by: Option<Column>, available: usize) -> Self {
         let used = ALL.into_iter().filter(|column| Some(*column) == sorted_by || !column.is_unused(rows));
         let width = |column: Column| {
             let cells = rows.iter().map(|row| Span::raw(column.cell(row)).width()).max().unwrap_or_default();
@@ -183,13 +183,13 @@ impl Fit {
             return Self { columns, gap: 2 };
         }
         let steady: Vec<_> = columns.iter().map(|&(column, width)| (column, width.max(column.width_usual()))).collect();
-        if let Some(gap) = [2, 1].into_iter().find(|gap| taken(&steady, *gap) <= room) {
+        if let Some(gap) = [2, 1].into_iter().find(|gap| taken(&steady, *gap) <= available) {
             return Self { columns: steady, gap };
         }
         let mut dispensable = DISPENSABLE.iter().filter(|column| Some(**column) != sorted_by);
-        while taken(&columns, 1) > room {
+        while taken(&columns, 1) > available {
             if columns[0].1 > NAME_CHARS {
-                columns[0].1 = NAME_CHARS.max(columns[0].1.saturating_sub(taken(&columns, 1) - room));
+                columns[0].1 = NAME_CHARS.max(columns[0].1.saturating_sub(taken(&columns, 1) - available));
             } else if let Some(leaves) = dispensable.next() {
                 columns.retain(|(column, _)| column != leaves);
             } else {
@@ -252,24 +252,24 @@ mod tests {
     }
 
     #[test]
-    fn columns_leave_where_there_is_no_room_but_not_the_one_that_sorts() {
+    fn columns_that_do_not_fit_are_dropped_except_the_sort_column() {
         let rows = [Row {
             zone: "eu-1".to_owned(),
             bytes: Some(1_500_000_000),
             limit_bytes: Some(4 << 30),
             ..row("memring-0", Some(12_000.0))
         }];
-        for (room, sorted_by, shown) in [
+        for (available, sorted_by, shown) in [
             (120, Column::Name, "NAME STATE ZONE ITEMS MEMORY OPS/S HITS/S HIT% P99 EVICT/S"),
             (80, Column::Name, "NAME STATE ZONE ITEMS MEMORY OPS/S HITS/S HIT% P99 EVICT/S"),
             (40, Column::Name, "NAME STATE MEMORY OPS/S HIT% P99"),
             (40, Column::Zone, "NAME STATE ZONE MEMORY OPS/S HIT%"),
             (5, Column::Hits, "NAME STATE HITS/S"),
         ] {
-            let fit = Fit::of(&rows, Some(sorted_by), room);
+            let fit = Fit::of(&rows, Some(sorted_by), available);
             let line = fit.line(|column| column.head().to_owned());
-            assert_eq!(line.split_whitespace().collect::<Vec<_>>().join(" "), shown, "{room}");
-            assert!(room == 5 || line.len() <= room, "{room}: {line}");
+            assert_eq!(line.split_whitespace().collect::<Vec<_>>().join(" "), shown, "{available}");
+            assert!(available == 5 || line.len() <= available, "{available}: {line}");
         }
     }
 

@@ -72,7 +72,7 @@ impl Paper<'_> {
     }
 
     /// Lines that are left.
-    fn room(&self) -> usize {
+    fn lines_left(&self) -> usize {
         usize::from(self.area.height)
     }
 
@@ -163,8 +163,8 @@ pub(super) fn overflow(model: &Model, area: Rect) -> usize {
     };
     let [area, _] = halves(area);
     let above = PAGE_HEADS + about(node, &row_of(model, page), area).len();
-    let room = usize::from(area.height).saturating_sub(above);
-    page.part.lines(node).1.len().saturating_sub(room)
+    let visible = usize::from(area.height).saturating_sub(above);
+    page.part.lines(node).1.len().saturating_sub(visible)
 }
 
 /// What stands above the parts of a page, as far as it leaves room for them.
@@ -218,9 +218,9 @@ fn draw_table(paper: &mut Paper<'_>, model: &Model) {
     let chosen = model.chosen(&rows);
     // Why the chosen one cannot be asked, below the table.
     let note = rows[chosen].trouble.as_ref().map(|why| format!("{}: {why}", rows[chosen].name));
-    let room = paper.room().saturating_sub(usize::from(note.is_some())).max(1);
-    let above = chosen.saturating_sub(room / 2).min(rows.len().saturating_sub(room));
-    for (at, row) in rows.iter().enumerate().skip(above).take(room) {
+    let visible = paper.lines_left().saturating_sub(usize::from(note.is_some())).max(1);
+    let above = chosen.saturating_sub(visible / 2).min(rows.len().saturating_sub(visible));
+    for (at, row) in rows.iter().enumerate().skip(above).take(visible) {
         let style = paper.state(&row.state);
         let line = fit.line(|column| column.cell(row));
         if at == chosen { paper.bar(&line, style.patch(REVERSED)) } else { paper.line(&line, style) }
@@ -247,7 +247,7 @@ fn draw_head(paper: &mut Paper<'_>, model: &Model, rows: usize) {
     if let Some(trouble) = model.cluster.trouble() {
         let style = paper.colour(Color::Red);
         // The head of the table and a node have their lines first.
-        let lines = paper.room().saturating_sub(2).clamp(1, TROUBLE_LINES_MAX);
+        let lines = paper.lines_left().saturating_sub(2).clamp(1, TROUBLE_LINES_MAX);
         for line in wrapped(&trouble, paper.width()).iter().take(lines) {
             paper.line(line, style);
         }
@@ -255,7 +255,7 @@ fn draw_head(paper: &mut Paper<'_>, model: &Model, rows: usize) {
     if rows == 0 {
         return;
     }
-    let above = paper.room().saturating_sub(1 + rows.min(ROWS_MIN));
+    let above = paper.lines_left().saturating_sub(1 + rows.min(ROWS_MIN));
     let pieces = pieces(&totals);
     let lines = flowing(&pieces, paper.width()).len();
     if above >= 2 {
@@ -316,7 +316,7 @@ fn draw_usage(paper: &mut Paper<'_>, model: &Model) {
     paper.line(&usage.title(), BOLD);
     let style = paper.colour(Color::Yellow);
     usage.notes.iter().take(TROUBLE_LINES_MAX).for_each(|note| paper.line(note, style));
-    for table in usage.tables(paper.room()) {
+    for table in usage.tables(paper.lines_left()) {
         paper.line("", Style::new());
         paper.line(&table.head, BOLD);
         table.rows.iter().for_each(|row| paper.line(row, Style::new()));
@@ -341,8 +341,8 @@ fn draw_page(paper: &mut Paper<'_>, model: &Model, page: &Page) {
     paper.line(if titles.len() <= paper.width() { &titles } else { &open }, BOLD);
     let (head, lines) = page.part.lines(node);
     paper.line(head, BOLD);
-    let above = page.above.min(lines.len().saturating_sub(paper.room()));
-    for line in lines.iter().skip(above).take(paper.room()) {
+    let above = page.above.min(lines.len().saturating_sub(paper.lines_left()));
+    for line in lines.iter().skip(above).take(paper.lines_left()) {
         paper.line(line, Style::new());
     }
 }

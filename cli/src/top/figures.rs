@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_take_little_room() {
+    fn numbers_are_short() {
         for (number, shown) in [
             (0.0, "0"),
             (0.04, "0"),

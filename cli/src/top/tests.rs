@@ -253,7 +253,7 @@ fn the_usage_of_all_nodes_is_summed_while_it_is_shown() {
 }
 
 #[test]
-fn the_smallest_screen_has_room_for_what_matters() {
+fn the_smallest_screen_shows_what_matters() {
     let mut story = Story::new().after(3);
     story.size = (20, 5);
     let table = "3 of 3 nodes alive\nNAME▲ STATE OPS/S\nn1    alive    1k\nn2    alive    2k\nq quit  ? help\n";

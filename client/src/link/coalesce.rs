@@ -55,7 +55,7 @@ impl Line {
     }
 
     /// Whether a reader's keys fit in: they need the same command and enough room. An empty line takes any.
-    pub(crate) fn has_room(&self, with_cas: bool, keys: usize) -> bool {
+    pub(crate) fn has_capacity(&self, with_cas: bool, keys: usize) -> bool {
         self.with_cas == with_cas && (self.entries.len() + keys <= LINE_KEYS_MAX || self.entries.is_empty())
     }
 
@@ -174,12 +174,12 @@ mod tests {
     fn a_line_takes_a_hundred_keys_or_one_reader() {
         let mut full = Line::new(false);
         for number in 0..LINE_KEYS_MAX {
-            assert!(full.has_room(false, 1) && !full.has_room(true, 1));
+            assert!(full.has_capacity(false, 1) && !full.has_capacity(true, 1));
             full.add_reader([Bytes::from(format!("key-{number}"))]);
         }
-        assert!(!full.has_room(false, 1));
+        assert!(!full.has_capacity(false, 1));
         let mut large = Line::new(false);
-        assert!(large.has_room(false, 1000));
+        assert!(large.has_capacity(false, 1000));
         large.add_reader((0..1000).map(|number| Bytes::from(format!("key-{}", number % 500))));
         assert!(large.keys().count() >= 500);
         let hits: Vec<String> = large.keys().map(|key| String::from_utf8_lossy(key).into_owned()).collect();

@@ -159,8 +159,8 @@ impl<'a> Session<'a> {
 
     /// Waits until there is work.
     async fn wait(&mut self) -> Result<(), Error> {
-        let (has_room, is_due) = (self.out.len() < BATCH_BYTES, !self.flight.is_empty());
-        if has_room && !self.queue.is_empty() {
+        let (has_capacity, is_due) = (self.out.len() < BATCH_BYTES, !self.flight.is_empty());
+        if has_capacity && !self.queue.is_empty() {
             // More has arrived, but other tasks of this thread get their turn first.
             tokio::task::yield_now().await;
             return Ok(());
@@ -168,7 +168,7 @@ impl<'a> Session<'a> {
         let silent_at = self.progress_at + self.terms.silent_for_max;
         tokio::select! {
             ready = self.stream.ready(!self.out.is_empty()) => ready.map_err(Error::Broken)?,
-            () = self.queue.wait(), if has_room => {}
+            () = self.queue.wait(), if has_capacity => {}
             () = sleep_until(silent_at), if is_due => return Err(Error::Deadline(self.terms.silent_for_max)),
         }
         // Callers that are about to ask get their turn first, so that their requests join the same batch.
@@ -177,11 +177,11 @@ impl<'a> Session<'a> {
     }
 
     fn take(&mut self) {
-        let room = BATCH_BYTES.saturating_sub(self.out.len());
-        if room == 0 {
+        let capacity = BATCH_BYTES.saturating_sub(self.out.len());
+        if capacity == 0 {
             return;
         }
-        self.queue.take(room, &mut self.jobs);
+        self.queue.take(capacity, &mut self.jobs);
         if self.jobs.is_empty() {
             return;
         }

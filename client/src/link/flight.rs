@@ -66,7 +66,7 @@ impl Flight {
             match request {
                 LinkRequest::Read { keys, with_cas } => {
                     let last = lines.iter_mut().rev().find(|(line, _)| line.with_cas() == with_cas);
-                    match last.filter(|(line, _)| line.has_room(with_cas, keys.len())) {
+                    match last.filter(|(line, _)| line.has_capacity(with_cas, keys.len())) {
                         Some((line, waiting)) => {
                             line.add_reader(keys);
                             waiting.push(answered);

@@ -231,7 +231,7 @@ mod tests {
         (Job { request: LinkRequest::Say { bytes, expected: Expected::Line, fits }, answered }, answer)
     }
 
-    fn has_room(queue: &Queue, bytes: usize) -> bool {
+    fn has_capacity(queue: &Queue, bytes: usize) -> bool {
         let (job, answer) = job(bytes);
         std::mem::forget(answer);
         queue.try_put(job).expect("it is open").is_ok()
@@ -240,15 +240,15 @@ mod tests {
     #[test]
     fn requests_and_bytes_are_limited_and_what_is_on_its_way_counts() {
         let queue = Queue::new(LIMITS);
-        assert!(has_room(&queue, 1000), "one that is too large goes alone");
-        assert!(!has_room(&queue, 1));
+        assert!(has_capacity(&queue, 1000), "one that is too large goes alone");
+        assert!(!has_capacity(&queue, 1));
         let mut taken = Vec::new();
         queue.take(10, &mut taken);
         assert_eq!(taken.len(), 1);
-        assert!(has_room(&queue, 60) && !has_room(&queue, 60) && has_room(&queue, 40));
-        assert!(!has_room(&queue, 0), "three are waiting or on their way");
+        assert!(has_capacity(&queue, 60) && !has_capacity(&queue, 60) && has_capacity(&queue, 40));
+        assert!(!has_capacity(&queue, 0), "three are waiting or on their way");
         queue.on_answered(1);
-        assert!(!has_room(&queue, 1) && has_room(&queue, 0));
+        assert!(!has_capacity(&queue, 1) && has_capacity(&queue, 0));
         queue.take(60, &mut taken);
         assert_eq!(taken.len(), 2, "no more than was asked for");
     }
@@ -259,7 +259,7 @@ mod tests {
         let (dropped, answer) = job(1);
         assert!(matches!(queue.try_put(dropped), Ok(Ok(()))));
         drop(answer);
-        assert!(has_room(&queue, 2));
+        assert!(has_capacity(&queue, 2));
         let mut taken = Vec::new();
         queue.take(100, &mut taken);
         assert!(matches!(&taken[..], [Job { request: LinkRequest::Say { bytes, .. }, .. }] if bytes.len() == 2));
@@ -268,7 +268,7 @@ mod tests {
     #[tokio::test]
     async fn a_caller_waits_for_capacity_and_fails_when_the_queue_closes() {
         let queue = Queue::new(LIMITS);
-        (0..3).for_each(|_| assert!(has_room(&queue, 1)));
+        (0..3).for_each(|_| assert!(has_capacity(&queue, 1)));
         let free = async {
             tokio::task::yield_now().await;
             let mut taken = Vec::new();

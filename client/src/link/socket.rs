@@ -100,8 +100,8 @@ impl Sealed {
     fn read(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         let (start, stream) = (buffer.len(), &self.stream);
         buffer.resize(start + PLAIN_BYTES_MAX, 0);
-        let room = &mut buffer[start..];
-        let read = self.session.read_from(room, |sealed| stream.try_read(sealed), |sealed| stream.try_write(sealed));
+        let spare = &mut buffer[start..];
+        let read = self.session.read_from(spare, |sealed| stream.try_read(sealed), |sealed| stream.try_write(sealed));
         buffer.truncate(start + read.as_ref().map_or(0, |count| *count));
         read
     }

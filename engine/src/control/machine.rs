@@ -125,7 +125,7 @@ pub(super) struct News {
 #[derive(Debug, Default)]
 pub(super) struct Fetching {
     /// Bytes that may be fetched now. Negative after a page that took more.
-    pub(super) room: i64,
+    pub(super) budget: i64,
     pub(super) paced_at: Mono,
     pub(super) prefer_at: Mono,
     /// Homes that have refused a refetch, and until when they get fetches.

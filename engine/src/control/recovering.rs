@@ -31,11 +31,11 @@ const PREFER_EVERY: Duration = Duration::from_secs(1);
 impl Control {
     /// Adds the bytes that the passed time allows, and moves the partitions that clients want most to the front.
     fn pace_fetches(&mut self, now: Now) {
-        let Fetching { room, paced_at, prefer_at, .. } = &mut self.fetching;
+        let Fetching { budget, paced_at, prefer_at, .. } = &mut self.fetching;
         let elapsed = now.mono.since(*paced_at).min(FETCH_BURST);
         *paced_at = now.mono;
         let allowed = |time: Duration| (u128::from(FETCH_BYTES_A_SECOND) * time.as_micros() / 1_000_000) as i64;
-        *room = (*room + allowed(elapsed)).min(allowed(FETCH_BURST));
+        *budget = (*budget + allowed(elapsed)).min(allowed(FETCH_BURST));
         if *prefer_at <= now.mono {
             *prefer_at = now.mono.after(PREFER_EVERY);
             self.recovery.prefer(self.shared.wanted.look());
@@ -48,7 +48,7 @@ impl Control {
             return;
         }
         self.pace_fetches(now);
-        if self.fetching.room <= 0 {
+        if self.fetching.budget <= 0 {
             return;
         }
         let topology = Arc::clone(&self.shared.topology());
@@ -73,7 +73,7 @@ impl Control {
     ) {
         self.shared.merge_flushes_of(&page);
         let bytes: usize = page.entries.iter().map(|(key, entry)| key.len() + entry.value_len()).sum();
-        self.fetching.room -= bytes as i64;
+        self.fetching.budget -= bytes as i64;
         self.shared.counters.control.recovery_bytes.add(bytes as u64);
         self.fetching.log.on_page(page.entries.len(), bytes);
         self.void_outdated(&mut page, fetch);

@@ -119,16 +119,16 @@ impl Control {
         }
         let (mut known, mut until, mut covered) = (Vec::new(), None, 0);
         while let (Some(want), None) = (fetch.wants.get(covered), until) {
-            let (first, room) = (Token(want.cursor), KNOWN_ENTRIES_MAX - known.len());
-            let mut held = store.versions(now.cluster, want.partition, u64::MAX, first, room + 1).entries;
-            held.extend(store.leftovers(want.partition, first, room + 1));
+            let (first, capacity) = (Token(want.cursor), KNOWN_ENTRIES_MAX - known.len());
+            let mut held = store.versions(now.cluster, want.partition, u64::MAX, first, capacity + 1).entries;
+            held.extend(store.leftovers(want.partition, first, capacity + 1));
             held.sort_unstable();
-            until = held.get(room).map(|(token, _)| token.0);
+            until = held.get(capacity).map(|(token, _)| token.0);
             // A list that ends where it begins would end no page.
             if until == Some(want.cursor) && covered > 0 {
                 break;
             }
-            known.extend(held.iter().take(room).map(|(token, version)| (token.0, *version)));
+            known.extend(held.iter().take(capacity).map(|(token, version)| (token.0, *version)));
             covered += 1;
         }
         if known.is_empty() {

@@ -17,7 +17,7 @@ use super::machine::{CallKind, Control, Surveying};
 use crate::cluster::repair::{Pair, Question};
 use crate::effect::Effect;
 use crate::now::Now;
-use crate::replica::survey::{Listed, has_room, lists, owe};
+use crate::replica::survey::{Listed, can_queue_repairs, lists, owe};
 use crate::state::Layout;
 
 impl Control {
@@ -66,7 +66,7 @@ impl Control {
         let shared = Arc::clone(&self.shared);
         let is_ready = |partition| shared.standings.is_synced(partition) && !shared.owes(slot, partition);
         let Some(pair) = self.repair.pair(slot) else { return };
-        let Some(question) = pair.question(now.mono, has_room(&shared), is_ready) else { return };
+        let Some(question) = pair.question(now.mono, can_queue_repairs(&shared), is_ready) else { return };
         let (what, surveying) = match question {
             Question::Digests(agreed) => {
                 let partitions = agreed.iter().map(|agreed| agreed.partition).collect();

@@ -45,7 +45,7 @@ impl DiskWriter {
         }
         // Half of the segment at least is won.
         let most = if victim.is_sparse { u64::MAX } else { self.tier.config.segment_bytes as u64 / 2 };
-        let mut room = self.movable_bytes().min(most);
+        let mut budget = self.movable_bytes().min(most);
         let mut stubs = footer.stubs;
         // Small values give more hits for the same bytes.
         stubs.sort_by_key(|stub| stub.at.value_len);
@@ -53,10 +53,10 @@ impl DiskWriter {
             let Some(was_read) = self.shared.store.was_read(now.cluster, stub) else { continue };
             let (bytes, mut value) = (stub.key.len() as u64 + u64::from(stub.at.value_len), None);
             if (was_read || victim.is_sparse)
-                && bytes <= room
+                && bytes <= budget
                 && let Loaded::Value(read) = file::read(&self.tier, &*self.file, stub.read())
             {
-                (room, value) = (room - bytes, Some(read));
+                (budget, value) = (budget - bytes, Some(read));
             }
             self.shared.store.move_value(now.cluster, stub, value);
             if self.tier.lock().has_work() {

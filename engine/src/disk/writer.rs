@@ -97,7 +97,7 @@ impl DiskWriter {
         let written = self
             .write(self.tier.config.start_of(segment.slot) + u64::from(offset), &parts.collect::<Vec<_>>())
             .and_then(|()| self.write_block(segment.slot, chain, label, stubs));
-        if written.as_ref().is_err_and(is_for_want_of_room) {
+        if written.as_ref().is_err_and(is_out_of_space) {
             // Slots are taken from the lowest on: those before this one have their room.
             let mut state = self.tier.lock();
             state.space.slots_end = state.space.slots_end.min(segment.slot);
@@ -176,6 +176,6 @@ impl DiskWriter {
     }
 }
 
-fn is_for_want_of_room(error: &io::Error) -> bool {
+fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }

@@ -55,9 +55,9 @@ pub(crate) fn wants(
     positions: impl Iterator<Item = Position>,
 ) -> (Vec<(Partition, DeltaWant)>, Vec<Vec<Token>>) {
     let (mut wants, mut listed) = (Vec::new(), Vec::new());
-    let (mut room, mut walked) = (FINGERPRINTS_MAX, 0);
+    let (mut budget, mut walked) = (FINGERPRINTS_MAX, 0);
     for Position { partition, cursor, differing } in positions {
-        if room < BUCKETS || walked >= WALKED_MAX {
+        if budget < BUCKETS || walked >= WALKED_MAX {
             break;
         }
         if cursor == 0 && store.digest(partition) == 0 && store.eviction_mark(partition) == EvictionMark::NONE {
@@ -70,12 +70,12 @@ pub(crate) fn wants(
         walked += held.len();
         let want = if differing.is_none() && cursor == 0 && !held.is_empty() {
             let count = held.len().div_ceil(ENTRIES_PER_DIGEST).next_power_of_two().min(BUCKETS);
-            room -= count;
+            budget -= count;
             DeltaWant::Buckets(digests(&held, count))
         } else {
-            let until = held.get(room).map(|(token, _)| token.0);
-            held.truncate(room);
-            room -= held.len();
+            let until = held.get(budget).map(|(token, _)| token.0);
+            held.truncate(budget);
+            budget -= held.len();
             let fingerprints = held.iter().map(|(token, version)| digest_share(token.0, *version)).collect();
             let EvictionMark { ballot, stamp } = store.eviction_mark(partition);
             let evicted = Version { ballot, stamp };

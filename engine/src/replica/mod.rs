@@ -103,15 +103,15 @@ pub(crate) fn answer_read(
 ) -> Vec<ReadResult> {
     let how = How { epoch: read.epoch, want: read.want, noticed: read.noticed };
     let mut results = Vec::with_capacity(read.keys.len());
-    let mut room = READ_REPLY_BYTES;
+    let mut budget = READ_REPLY_BYTES;
     for together in read.keys.chunks(WARMED_MAX) {
-        if room > 0 {
+        if budget > 0 {
             warm(&shared.store, together.iter());
         }
         for key in together {
-            let result = if room == 0 { ReadResult::Later } else { read_key(shared, topology, now, how, key) };
+            let result = if budget == 0 { ReadResult::Later } else { read_key(shared, topology, now, how, key) };
             if let ReadResult::Found(entry, _) = &result {
-                room = room.saturating_sub(entry.value_len());
+                budget = budget.saturating_sub(entry.value_len());
             }
             results.push(result);
         }
@@ -269,17 +269,17 @@ pub(crate) fn answer_fetch(
     let (prefixes, flush) = (shared.pending_prefixes(), shared.store.flush());
     let mut reply =
         FetchReply { partitions: Vec::new(), entries: Vec::new(), flush, popular: Vec::new(), prefixes, delta: None };
-    let mut room = FETCH_REPLY_BYTES;
+    let mut budget = FETCH_REPLY_BYTES;
     for want in &fetch.wants {
         let before = (reply.entries.len(), holes.len());
         let fetched =
-            fetch_partition(shared, topology, now, fetch.epoch, (want, known), room, (&mut reply, &mut holes));
+            fetch_partition(shared, topology, now, fetch.epoch, (want, known), budget, (&mut reply, &mut holes));
         reply.partitions.push(fetched);
         let bytes: usize =
             reply.entries[before.0..].iter().map(|(key, entry)| key.len() + entry.value_len() + 64).sum();
         let bytes = bytes + holes[before.1..].iter().map(|hole| hole.read.value_len()).sum::<usize>();
-        room = room.saturating_sub(bytes);
-        if room == 0 {
+        budget = budget.saturating_sub(bytes);
+        if budget == 0 {
             break;
         }
     }
@@ -293,7 +293,7 @@ fn fetch_partition(
     now: UnixMillis,
     epoch: Epoch,
     (want, known): (&FetchWant, Known<'_>),
-    room: usize,
+    budget: usize,
     (reply, holes): (&mut FetchReply, &mut Vec<Hole>),
 ) -> FetchedPartition {
     let partition = want.partition;
@@ -314,7 +314,7 @@ fn fetch_partition(
     let mut cursor = None;
     if want.cursor != 0 || want.digest != digest {
         let Paged { entries, next, away, popular } =
-            shared.store.page_with_away(now, partition, want.cursor, room, known);
+            shared.store.page_with_away(now, partition, want.cursor, budget, known);
         holes.extend(away.into_iter().map(|hole| Hole { entry: reply.entries.len() + hole.entry, ..hole }));
         reply.entries.extend(entries);
         reply.popular.extend(popular);

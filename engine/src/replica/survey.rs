@@ -96,7 +96,7 @@ fn survey_list(
 ) -> Result<Difference, Refusal> {
     let partition = list.partition;
     stands(shared, topology, sender, partition)?;
-    if !has_room(shared) {
+    if !can_queue_repairs(shared) {
         return Err(Refusal::Busy);
     }
     let mine = shared.store.versions(now, partition, list.buckets, Token(list.first), usize::MAX);
@@ -120,14 +120,14 @@ pub(crate) struct Listed {
 /// The wanted lists, as many as fit into a message.
 pub(crate) fn lists(shared: &Shared, now: UnixMillis, wanted: &[Wanted]) -> (Vec<List>, Vec<Listed>) {
     let (mut lists, mut sent) = (Vec::new(), Vec::new());
-    let mut room = LISTED_ENTRIES_MAX;
+    let mut budget = LISTED_ENTRIES_MAX;
     for Wanted { partition, buckets, first, agreed, upto, all } in wanted.iter().copied() {
-        if room < LIST_ENTRIES_MIN {
+        if budget < LIST_ENTRIES_MIN {
             break;
         }
-        let Versions { entries, next, evicted } = shared.store.versions(now, partition, buckets, Token(first), room);
+        let Versions { entries, next, evicted } = shared.store.versions(now, partition, buckets, Token(first), budget);
         let entries: Vec<_> = entries.into_iter().map(|(token, version)| (token.0, version)).collect();
-        room = room.saturating_sub(entries.len());
+        budget = budget.saturating_sub(entries.len());
         let next = next.map(|token| token.0);
         let last = next.map_or(u64::MAX, |next| next - 1);
         lists.push(List { partition, buckets, first, last, agreed, evicted, upto, all, entries });
@@ -172,6 +172,6 @@ pub(crate) fn owe(
 }
 
 /// Whether there is room for entries that a list may find missing.
-pub(crate) fn has_room(shared: &Shared) -> bool {
+pub(crate) fn can_queue_repairs(shared: &Shared) -> bool {
     shared.repairs.lock().bytes() <= REPAIR_QUEUE_BYTES_MAX / 2
 }

@@ -143,10 +143,10 @@ impl Shard {
     }
 
     /// Counts a dead record that is about to be dropped for room.
-    pub(super) fn count_reclaim_for_room(&mut self, addr: u32) {
+    pub(super) fn count_eviction_reclaim(&mut self, addr: u32) {
         if !self.record(addr).is_tombstone() {
             let size = self.item_size(self.record(addr));
-            self.stats.reclaimed_for_room += 1;
+            self.stats.reclaimed_by_eviction += 1;
             self.classes.of_size(size).reclaimed += 1;
         }
     }

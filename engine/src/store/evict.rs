@@ -186,7 +186,7 @@ impl Shard {
         let (len, frequency) = (record.len(), record.frequency());
         work.bytes += LOOK_BYTES;
         if moment.is_dead(record) {
-            self.count_reclaim_for_room(addr);
+            self.count_eviction_reclaim(addr);
             self.reclaim(moment, addr);
             work.changed = true;
             return true;

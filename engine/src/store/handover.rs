@@ -12,7 +12,7 @@ use super::partitions::Heat;
 use super::reading::ItemView;
 use super::record::{History, set_history};
 use super::segments::NONE;
-use super::shard::{Moment, NoRoom, Shard};
+use super::shard::{Moment, Shard, WriteError};
 use super::{Applied, Store};
 
 /// In which order items are handed over, what eviction would drop last first: those that are proven, then those on probation by
@@ -147,8 +147,8 @@ impl Shard {
                 set_history(self.segments.bytes_mut(addr), History { fetched, frequency, accessed_s });
                 Applied::Stored
             }
-            Err(NoRoom::TooLarge) => Applied::TooLarge,
-            Err(NoRoom::OutOfMemory) => Applied::OutOfMemory,
+            Err(WriteError::TooLarge) => Applied::TooLarge,
+            Err(WriteError::OutOfMemory) => Applied::OutOfMemory,
         }
     }
 }

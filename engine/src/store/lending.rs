@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::commons::Commons;
 use super::config::StoreConfig;
 use super::log::Tail;
-use super::room::{Need, SLACK_SEGMENTS};
+use super::reserve::{Need, SLACK_SEGMENTS};
 use super::shard::Shard;
 
 /// Segments, beside those that are kept free, that a budget grows and shrinks by: so that it seldom does.
@@ -31,7 +31,7 @@ impl Shard {
     pub(super) fn provide(&mut self, need: &Need, extra: usize) {
         // A full store of small values has its share, and need not look further.
         if self.budget < self.share + self.lent() + need.large {
-            let wanted = self.used() + extra + need.len + self.room_to_work();
+            let wanted = self.used() + extra + need.len + self.headroom();
             if wanted > self.budget {
                 self.claim(wanted, need);
             }
@@ -60,7 +60,7 @@ impl Shard {
     /// Gives back what it will not need soon.
     pub(super) fn release(&mut self) {
         let step = STEP_SEGMENTS * self.segments.size();
-        let kept = self.used() + self.room_to_work() + step;
+        let kept = self.used() + self.headroom() + step;
         if self.budget > kept + step {
             self.commons.give(self.budget - kept);
             self.budget = kept;
@@ -77,7 +77,7 @@ impl Shard {
     }
 
     /// Bytes that are always to be had, beside those that are used, for records to be moved to.
-    fn room_to_work(&self) -> usize {
+    fn headroom(&self) -> usize {
         SLACK_SEGMENTS * self.unit() + self.segments.size()
     }
 
@@ -94,7 +94,7 @@ impl Shard {
         if !self.evicts || self.budget >= most {
             return;
         }
-        let alone = self.overhead() + need.extra + need.large + need.len + self.room_to_work();
+        let alone = self.overhead() + need.extra + need.large + need.len + self.headroom();
         let limit = self.commons.limit_bytes();
         let own = if self.share == limit || alone > limit / 2 {
             self.share
@@ -118,6 +118,6 @@ impl Shard {
             while matches!(log.tail(&mut self.segments), Tail::Dead(_)) {}
         }
         while self.segments.free() * self.segments.size() > SLACK_SEGMENTS * self.unit() && self.segments.unmap() {}
-        self.lower_budget(self.used() + self.room_to_work());
+        self.lower_budget(self.used() + self.headroom());
     }
 }

@@ -131,8 +131,8 @@ impl Log {
 
     /// How many more segments a record would take.
     pub(super) fn segments_for(&self, segments: &Segments, head_len: usize, len: usize) -> usize {
-        let room = if self.newest == NONE { 0 } else { segments.size() - segments.get(self.newest).used as usize };
-        let usable = if room < head_len { 0 } else { room };
+        let free = if self.newest == NONE { 0 } else { segments.size() - segments.get(self.newest).used as usize };
+        let usable = if free < head_len { 0 } else { free };
         len.saturating_sub(usable).div_ceil(segments.size())
     }
 
@@ -146,12 +146,12 @@ impl Log {
         mut value: &[u8],
     ) -> u32 {
         let (addr, len) = (self.begin(segments, floor, head_len), head_len + value.len());
-        let ((number, at), _) = self.room(segments, floor, head_len);
+        let ((number, at), _) = self.allocate(segments, floor, head_len);
         write_head(&mut segments.get_mut(number).bytes_mut()[at as usize..at as usize + head_len]);
         while !value.is_empty() {
-            let ((number, at), room) = self.room(segments, floor, value.len());
-            segments.get_mut(number).bytes_mut()[at as usize..at as usize + room].copy_from_slice(&value[..room]);
-            value = &value[room..];
+            let ((number, at), copied) = self.allocate(segments, floor, value.len());
+            segments.get_mut(number).bytes_mut()[at as usize..at as usize + copied].copy_from_slice(&value[..copied]);
+            value = &value[copied..];
         }
         self.count_in(len);
         addr
@@ -170,10 +170,10 @@ impl Log {
                 continue;
             }
             let run = left.min((here.used - source.1) as usize);
-            let (at, room) = self.room(segments, floor, run);
-            segments.copy(source, at, room);
-            source.1 += room as u32;
-            left -= room;
+            let (at, copied) = self.allocate(segments, floor, run);
+            segments.copy(source, at, copied);
+            source.1 += copied as u32;
+            left -= copied;
         }
         self.count_in(len);
         addr
@@ -201,11 +201,11 @@ impl Log {
                 at = (segment.newer, 0);
                 continue;
             }
-            let room = value.len().min((segment.used - at.1) as usize);
+            let copied = value.len().min((segment.used - at.1) as usize);
             let start = at.1 as usize;
-            segment.bytes_mut()[start..start + room].copy_from_slice(&value[..room]);
-            at.1 += room as u32;
-            value = &value[room..];
+            segment.bytes_mut()[start..start + copied].copy_from_slice(&value[..copied]);
+            at.1 += copied as u32;
+            value = &value[copied..];
         }
         if at.0 == begin.0 && new_len < old_len {
             // In later segments, all before their first record is passed over anyway.
@@ -298,16 +298,16 @@ impl Log {
     }
 
     /// Takes room for up to `len` bytes, one at least, in the newest segment: where it is, and how much.
-    fn room(&mut self, segments: &mut Segments, floor: Stamp, len: usize) -> ((u32, u32), usize) {
+    fn allocate(&mut self, segments: &mut Segments, floor: Stamp, len: usize) -> ((u32, u32), usize) {
         if segments.get(self.newest).used as usize == segments.size() {
             self.open(segments, floor);
         }
         let size = segments.size();
         let segment = segments.get_mut(self.newest);
         let at = segment.used;
-        let room = len.min(size - at as usize);
-        segment.used += room as u32;
-        ((self.newest, at), room)
+        let taken = len.min(size - at as usize);
+        segment.used += taken as u32;
+        ((self.newest, at), taken)
     }
 
     fn open(&mut self, segments: &mut Segments, floor: Stamp) {

@@ -57,7 +57,7 @@ mod reading;
 mod record;
 mod records;
 mod removals;
-mod room;
+mod reserve;
 mod segments;
 mod settling;
 mod shape;
@@ -99,7 +99,7 @@ pub(crate) use self::partitions::bucket_of;
 pub use self::partitions::{Heat, Paged, Versions};
 pub use self::prefixes::Prefixes;
 pub use self::reading::ItemView;
-use self::shard::NoRoom;
+use self::shard::WriteError;
 pub use self::shards::Store;
 pub use self::shares::Share;
 pub use self::stats::StoreStats;
@@ -304,8 +304,8 @@ impl Store {
         self.let_go(moment, partition, shard);
         let updated = match kept {
             Ok(_) => Updated::Put,
-            Err(NoRoom::TooLarge) => Updated::TooLarge,
-            Err(NoRoom::OutOfMemory) => Updated::OutOfMemory,
+            Err(WriteError::TooLarge) => Updated::TooLarge,
+            Err(WriteError::OutOfMemory) => Updated::OutOfMemory,
         };
         (updated, result)
     }

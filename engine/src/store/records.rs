@@ -9,7 +9,7 @@ use super::hash::table_hash;
 use super::hot::HOT_SAMPLE;
 use super::queue::Queue;
 use super::record::{Record, Term, note_fetch, second_of};
-use super::shard::{Moment, NoRoom, Shard};
+use super::shard::{Moment, Shard, WriteError};
 
 impl Shard {
     /// The record of a key unless it is dead: then it is reclaimed, and counted if a client asked. What others may have
@@ -129,8 +129,8 @@ impl Shard {
                     self.discard(addr);
                 }
                 match why {
-                    NoRoom::TooLarge => Applied::TooLarge,
-                    NoRoom::OutOfMemory => Applied::OutOfMemory,
+                    WriteError::TooLarge => Applied::TooLarge,
+                    WriteError::OutOfMemory => Applied::OutOfMemory,
                 }
             }
         }

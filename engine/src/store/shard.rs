@@ -82,7 +82,7 @@ fn covers_key(register: &FlushRegister, key: &KeyRef<'_>, stamp: Stamp) -> bool 
 
 /// Why a record was not kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum NoRoom {
+pub(super) enum WriteError {
     /// Key and value exceed the item limit.
     TooLarge,
     /// Nothing can be dropped for it.

@@ -55,7 +55,7 @@ pub struct StoreStats {
     /// Those of them that were proven: from the small queue to the main one.
     pub moves_to_main: u64,
     /// Expired and flushed items dropped to make room: a part of `reclaimed`.
-    pub reclaimed_for_room: u64,
+    pub reclaimed_by_eviction: u64,
     /// Expired and flushed items that a sweep removed: a part of `reclaimed`.
     pub crawler_reclaimed: u64,
     /// Items that sweeps have looked at.
@@ -91,7 +91,7 @@ impl AddAssign for StoreStats {
             moves,
             moved_bytes,
             moves_to_main,
-            reclaimed_for_room,
+            reclaimed_by_eviction,
             crawler_reclaimed,
             crawler_items_checked,
             evicted_active,
@@ -119,7 +119,7 @@ impl AddAssign for StoreStats {
         self.moves += moves;
         self.moved_bytes += moved_bytes;
         self.moves_to_main += moves_to_main;
-        self.reclaimed_for_room += reclaimed_for_room;
+        self.reclaimed_by_eviction += reclaimed_by_eviction;
         self.crawler_reclaimed += crawler_reclaimed;
         self.crawler_items_checked += crawler_items_checked;
         self.evicted_active += evicted_active;

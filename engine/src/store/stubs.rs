@@ -31,7 +31,7 @@ impl Shard {
     /// Leaves a stub in the place of an item, and its value on disk. False if that is not worth it, or if there is no room.
     #[inline(never)]
     pub(super) fn leave_on_disk(&mut self, moment: Moment, addr: u32) -> bool {
-        if !self.has_room_at(Queue::STUBS, HEAD_BYTES_MAX) {
+        if !self.has_space_in(Queue::STUBS, HEAD_BYTES_MAX) {
             return false;
         }
         let Some(at) = self.write_to_disk(moment, addr) else { return false };
@@ -119,7 +119,7 @@ impl Shard {
                 return;
             }
             if let Tail::Live(addr) = self.logs[Queue::STUBS].tail(&mut self.segments) {
-                if !self.has_room_at(Queue::STUBS, HEAD_BYTES_MAX) {
+                if !self.has_space_in(Queue::STUBS, HEAD_BYTES_MAX) {
                     return;
                 }
                 self.relocate(moment, addr, Queue::STUBS);
@@ -143,7 +143,7 @@ impl Shard {
                 Tail::Live(addr) => addr,
             };
             let is_spared = moves < MOVES_MAX && self.has_few_items(self.record(addr).key());
-            if !is_spared || !self.has_room_at(Queue::STUBS, HEAD_BYTES_MAX) {
+            if !is_spared || !self.has_space_in(Queue::STUBS, HEAD_BYTES_MAX) {
                 self.drop_stub(moment, addr);
                 return true;
             }

@@ -160,7 +160,7 @@ impl Shard {
         let version = self.version(addr);
         // The most that its head can be: its term may have no number.
         let len_max = HEAD_BYTES_MAX - KEY_BYTES_MAX + self.record(addr).key_len();
-        if !self.has_room_at(Queue::TOMBSTONES, len_max) {
+        if !self.has_space_in(Queue::TOMBSTONES, len_max) {
             self.drop_tombstone(addr);
             return None;
         }
@@ -176,7 +176,7 @@ impl Shard {
     }
 
     /// Whether a head of so many bytes has room in a queue without anything else making way for it.
-    pub(super) fn has_room_at(&mut self, queue: Queue, len: usize) -> bool {
+    pub(super) fn has_space_in(&mut self, queue: Queue, len: usize) -> bool {
         let fits = |shard: &Self| shard.log(queue).segments_for(&shard.segments, len, len) <= shard.segments.free();
         fits(self) || (self.affords(self.segments.cost_of_next()) && self.segments.map() && fits(self))
     }

@@ -11,10 +11,10 @@ use super::counting::Counted;
 use super::disk::OnDisk;
 use super::queue::Queue;
 use super::record::{History, Record, Term, second_of};
-use super::room::Need;
+use super::reserve::Need;
 use super::segments::EXPIRIES_BYTES;
 use super::shape::{Shape, ValueStorage, Written};
-use super::shard::{Moment, NoRoom, Shard};
+use super::shard::{Moment, Shard, WriteError};
 
 /// An entry about to be written.
 struct Draft<'a> {
@@ -65,11 +65,11 @@ impl Shard {
         held: Option<(u32, Version)>,
         entry: &EntryRef<'_>,
         amends: bool,
-    ) -> Result<u32, NoRoom> {
+    ) -> Result<u32, WriteError> {
         let is_item = matches!(entry.body, BodyRef::Item(_));
         if is_item && key.len() + entry.value_len() > self.item_bytes_max {
             self.stats.too_large += 1;
-            return Err(NoRoom::TooLarge);
+            return Err(WriteError::TooLarge);
         }
         let addr = match held.and_then(|(addr, version)| self.overwrite(moment, key, addr, version, entry, amends)) {
             Some(addr) => return Ok(addr),
@@ -130,7 +130,7 @@ impl Shard {
         entry: &EntryRef<'_>,
         amends: bool,
         disk: Option<&OnDisk>,
-    ) -> Result<u32, NoRoom> {
+    ) -> Result<u32, WriteError> {
         let is_item = matches!(entry.body, BodyRef::Item(_));
         let held_item = held.map(|addr| self.record(addr)).filter(|held| is_item && !held.is_tombstone());
         let amends = amends && held_item.is_some_and(|held| !moment.is_dead(held));
@@ -162,7 +162,7 @@ impl Shard {
         }
         // What had to go, or moved, may have been the record of this key.
         let was_held = held.is_some();
-        let held = if self.make_room(moment, &need)? { self.find(draft.key) } else { held };
+        let held = if self.reserve_space(moment, &need)? { self.find(draft.key) } else { held };
         if was_held && held.is_none() {
             draft.history = History::beginning(moment.now);
         }
@@ -226,7 +226,7 @@ impl Shard {
     }
 
     #[cold]
-    fn refuse(&mut self, draft: &Draft<'_>) -> NoRoom {
+    fn refuse(&mut self, draft: &Draft<'_>) -> WriteError {
         if let Term::Number(number) = draft.term {
             self.terms.leave(number);
         }
@@ -237,7 +237,7 @@ impl Shard {
             let size = super::item_size(draft.key.len(), draft.entry.value_len());
             self.classes.of_size(size).out_of_memory += 1;
         }
-        NoRoom::OutOfMemory
+        WriteError::OutOfMemory
     }
 }
 

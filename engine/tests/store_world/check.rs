@@ -73,7 +73,7 @@ impl World {
         assert!((fewest..=most).contains(&stats.tombstones), "{} tombstones, {fewest} to {most}", stats.tombstones);
         let left = stats.total_items as i64 - stats.evictions as i64 - stats.reclaimed as i64 - self.gone;
         assert_eq!(left, stats.curr_items as i64, "what came less what went: {stats:?}");
-        let parts = [stats.expired_unfetched, stats.reclaimed_for_room + stats.crawler_reclaimed];
+        let parts = [stats.expired_unfetched, stats.reclaimed_by_eviction + stats.crawler_reclaimed];
         assert!(parts.iter().all(|part| *part <= stats.reclaimed), "a part above its whole: {stats:?}");
         assert!(stats.index_bytes <= stats.used_bytes && stats.bytes <= stats.used_bytes, "{stats:?}");
         assert!(stats.evicted_unfetched <= stats.evictions && stats.evictions_small <= stats.evictions, "{stats:?}");

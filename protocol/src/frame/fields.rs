@@ -132,14 +132,14 @@ impl<'a> Writer<'a> {
 
     pub(super) fn key<'k>(&mut self, key: impl Into<KeyRef<'k>>) -> Result<(), FrameError> {
         let key = key.into();
-        self.check_room(key_len(key))?;
+        self.check_capacity(key_len(key))?;
         self.out.put_u8(key.len() as u8);
         self.out.put_slice(key.as_bytes());
         Ok(())
     }
 
     pub(super) fn value(&mut self, value: ValueRef<'_>) -> Result<(), FrameError> {
-        self.check_room(4 + value.len())?;
+        self.check_capacity(4 + value.len())?;
         self.out.put_u32_le(value.len() as u32);
         self.value_bytes(value);
         Ok(())
@@ -156,7 +156,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Keys and values are what lets a body grow: refused before they are copied, not after.
-    fn check_room(&self, bytes: usize) -> Result<(), FrameError> {
+    fn check_capacity(&self, bytes: usize) -> Result<(), FrameError> {
         let body_len = self.out.len() - self.start + self.apart_bytes + bytes;
         let max = if self.apart.is_some() { MESSAGE_BYTES_MAX } else { FRAME_BYTES_MAX };
         if body_len > max { Err(FrameError::TooLong(body_len)) } else { Ok(()) }
@@ -176,7 +176,7 @@ impl<'a> Writer<'a> {
     }
 
     pub(super) fn item(&mut self, item: &ItemRef<'_>) -> Result<(), FrameError> {
-        self.check_room(ITEM_FIELDS_BYTES + item.value.len())?;
+        self.check_capacity(ITEM_FIELDS_BYTES + item.value.len())?;
         if self.is_exact() {
             // In one piece: entries are what homes send most.
             let mut fields = [0; ITEM_FIELDS_BYTES];

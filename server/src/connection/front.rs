@@ -294,7 +294,7 @@ impl Connection {
             _ if unsent > 0 => State::Write,
             Stall::Output | Stall::Yield => State::Write,
             Stall::InFlight => State::InFlight,
-            Stall::Room => State::DataBlock,
+            Stall::BlockBudget => State::DataBlock,
             Stall::Login => State::Read,
             Stall::Input if input.swallows() => State::Swallow,
             Stall::Input if input.lacks_data(self.needed) => State::DataBlock,

@@ -45,7 +45,7 @@ struct Block {
     whole: Option<Bytes>,
     needed: usize,
     begun: Mono,
-    room: Receiving,
+    permit: Receiving,
 }
 
 impl Input {
@@ -64,8 +64,8 @@ impl Input {
         if len == 0 {
             self.received = spare.take();
         }
-        let room = needed.saturating_sub(len).clamp(READ_BYTES, READ_BYTES.max(len));
-        let arrived = socket.read(self.received.room(room))?;
+        let space = needed.saturating_sub(len).clamp(READ_BYTES, READ_BYTES.max(len));
+        let arrived = socket.read(self.received.spare_mut(space))?;
         if let Arrived::Bytes(count) = arrived {
             self.received.add(count);
         }
@@ -104,13 +104,19 @@ impl Input {
 
     /// The command at the front has a large data block, and `needed` bytes in all: takes memory for them, and what is there
     /// of them. False if the system has no memory.
-    pub(super) fn expect(&mut self, now: Mono, needed: usize, room: Receiving, spare: &SpareBuffers<Received>) -> bool {
+    pub(super) fn expect(
+        &mut self,
+        now: Mono,
+        needed: usize,
+        permit: Receiving,
+        spare: &SpareBuffers<Received>,
+    ) -> bool {
         debug_assert!(self.swallow == 0 && self.block.is_none() && self.received.len() < needed);
         let Some(mut coming) = passing::buffer(needed) else { return false };
         coming.extend_from_slice(self.received.bytes());
         self.received.clear();
         self.rest(spare);
-        self.block = Some(Box::new(Block { coming, whole: None, needed, begun: now, room }));
+        self.block = Some(Box::new(Block { coming, whole: None, needed, begun: now, permit }));
         true
     }
 
@@ -127,14 +133,14 @@ impl Input {
     /// Takes that command out, if it is whole.
     pub(super) fn take_block(&mut self) -> Option<(Bytes, Receiving)> {
         let is_whole = |block: &mut Box<Block>| block.whole.is_some() || block.coming.len() == block.needed;
-        let Block { coming, whole, room, .. } = *self.block.take_if(is_whole)?;
-        Some((whole.unwrap_or_else(|| passing::share(coming)), room))
+        let Block { coming, whole, permit, .. } = *self.block.take_if(is_whole)?;
+        Some((whole.unwrap_or_else(|| passing::share(coming)), permit))
     }
 
     /// Puts it back: its turn has not come.
-    pub(super) fn put_back(&mut self, frame: Bytes, room: Receiving) {
+    pub(super) fn put_back(&mut self, frame: Bytes, permit: Receiving) {
         let needed = frame.len();
-        let block = Block { coming: Vec::new(), whole: Some(frame), needed, begun: Mono(0), room };
+        let block = Block { coming: Vec::new(), whole: Some(frame), needed, begun: Mono(0), permit };
         self.block = Some(Box::new(block));
     }
 
@@ -192,20 +198,20 @@ mod tests {
         let mut input = Input::default();
         client.write_all(&bytes[..5000]).expect("sent");
         assert_eq!(input.read(&mut socket, 1, &spare).expect("read"), Arrived::Bytes(5000));
-        let room = large.receive(99_991).expect("there is room");
-        assert!(input.expect(Mono(0), frame.len(), room, &spare));
+        let permit = large.receive(99_991).expect("there is room");
+        assert!(input.expect(Mono(0), frame.len(), permit, &spare));
         let at = input.block.as_ref().expect("a block").coming.as_ptr();
         client.write_all(&bytes[5000..]).expect("sent");
         while input.block.as_ref().is_some_and(|block| block.coming.len() < block.needed) {
             assert!(input.take_block().is_none());
             input.read(&mut socket, frame.len(), &spare).expect("read");
         }
-        let (whole, room) = input.take_block().expect("it is whole");
+        let (whole, permit) = input.take_block().expect("it is whole");
         assert!(whole == frame && whole.as_ptr() == at && large.received_bytes() == 99_991);
-        input.put_back(whole, room);
-        let (whole, room) = input.take_block().expect("it is whole still");
+        input.put_back(whole, permit);
+        let (whole, permit) = input.take_block().expect("it is whole still");
         assert!(whole == frame && whole.as_ptr() == at && !input.has_block());
-        drop(room);
+        drop(permit);
         assert_eq!(large.received_bytes(), 0);
         // What comes behind it is not part of it.
         input.read(&mut socket, 1, &spare).expect("read");
@@ -213,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn room_for_a_block_that_ends_early_is_given_back() {
+    fn the_budget_of_an_aborted_block_is_released() {
         let (large, spare) = (LargeValues::new(1 << 20, 0), SpareBuffers::new(SPARE_INPUT_BYTES_MAX));
         let mut input = Input::default();
         assert!(input.expect(Mono(0), 100_000, large.receive(99_980).expect("there is room"), &spare));

@@ -38,20 +38,20 @@ impl Connection {
         let reservation = match &mut self.queueing {
             Some(queueing) => queueing.poll(now.mono),
             None => match large.receive(value_len) {
-                Some(room) => Reservation::Come(room),
+                Some(permit) => Reservation::Come(permit),
                 None => self.queueing.insert(Queueing::begin(now.mono, large, value_len, &self.mailbox)).poll(now.mono),
             },
         };
         match reservation {
-            Reservation::Come(room) => {
+            Reservation::Come(permit) => {
                 self.queueing = None;
-                if input.expect(now.mono, needed, room, &clients.spare) {
+                if input.expect(now.mono, needed, permit, &clients.spare) {
                     self.heard = now.mono;
                     return Err(Stall::Input);
                 }
                 // The system has no memory.
             }
-            Reservation::ToCome => return Err(Stall::Room),
+            Reservation::ToCome => return Err(Stall::BlockBudget),
             Reservation::Never => {}
         }
         let (Some(block), mut longer) = (awaited(input.bytes()), Vec::new()) else { return Err(Stall::Input) };
@@ -64,7 +64,7 @@ impl Connection {
 
     /// Runs the command with the large data block, once that is whole.
     pub(super) fn advance_block(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
-        let Some((frame, room)) = input.take_block() else { return Some(Stall::Input) };
+        let Some((frame, permit)) = input.take_block() else { return Some(Stall::Input) };
         let (mut words, mut longer) = (Words::new(), Vec::new());
         let step = match self.is_binary() {
             true => self.whole_request(&frame, &mut words),
@@ -75,11 +75,11 @@ impl Connection {
                 let sequence = self.mailbox.replies.borrow().next_sequence();
                 let request = WorkerRequest::Large { command: &command, frame: &frame };
                 if let Err(stall) = self.start(now, part_of(&command), &request) {
-                    input.put_back(frame, room);
+                    input.put_back(frame, permit);
                     return Some(stall);
                 }
                 // What is answered is the store's, and counts there.
-                self.mailbox.replies.borrow_mut().hold_room(sequence, room);
+                self.mailbox.replies.borrow_mut().hold_permit(sequence, permit);
             }
             Step::Reject { error, quiet, .. } => self.reject(now, error, quiet),
             // Not to be reached: the line has been read before.

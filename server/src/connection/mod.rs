@@ -167,7 +167,7 @@ enum Stall {
     /// The client must read first.
     Output,
     /// Others' large values must be received first.
-    Room,
+    BlockBudget,
     /// Others may have their turn.
     Yield,
     /// Too many logins from the client's address have failed.

@@ -20,7 +20,7 @@ const BUDGET_TIMEOUT: Duration = Duration::from_secs(30);
 /// A place in the queue for room; given up when dropped.
 pub(super) struct Queueing {
     until: Mono,
-    room: Pin<Box<dyn Future<Output = Option<Receiving>>>>,
+    permit: Pin<Box<dyn Future<Output = Option<Receiving>>>>,
     /// Has the connection look again.
     waker: Waker,
 }
@@ -38,14 +38,14 @@ pub(super) enum Reservation {
 impl Queueing {
     /// Queues for room for so many bytes. The mailbox's waker is called when it is found.
     pub(super) fn begin(now: Mono, large: &Arc<LargeValues>, bytes: usize, mailbox: &Mailbox) -> Self {
-        let room = Box::pin(Arc::clone(large).reserve_receive(bytes));
-        Self { until: now.after(BUDGET_TIMEOUT), room, waker: mailbox.waker.remote() }
+        let permit = Box::pin(Arc::clone(large).reserve_receive(bytes));
+        Self { until: now.after(BUDGET_TIMEOUT), permit, waker: mailbox.waker.remote() }
     }
 
     /// How it stands now. Asked once, it takes its place.
     pub(super) fn poll(&mut self, now: Mono) -> Reservation {
-        match self.room.as_mut().poll(&mut Context::from_waker(&self.waker)) {
-            Poll::Ready(Some(room)) => Reservation::Come(room),
+        match self.permit.as_mut().poll(&mut Context::from_waker(&self.waker)) {
+            Poll::Ready(Some(permit)) => Reservation::Come(permit),
             Poll::Pending if now < self.until => Reservation::ToCome,
             Poll::Pending | Poll::Ready(None) => Reservation::Never,
         }

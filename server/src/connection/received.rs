@@ -25,15 +25,15 @@ impl Received {
     }
 
     /// Room for at least so many bytes more.
-    pub(super) fn room(&mut self, bytes: usize) -> &mut [u8] {
+    pub(super) fn spare_mut(&mut self, bytes: usize) -> &mut [u8] {
         if self.memory.len() - self.end < bytes {
-            self.make_room(bytes);
+            self.reserve(bytes);
         }
         &mut self.memory[self.end..]
     }
 
     #[cold]
-    fn make_room(&mut self, bytes: usize) {
+    fn reserve(&mut self, bytes: usize) {
         self.memory.copy_within(self.start..self.end, 0);
         (self.start, self.end) = (0, self.len());
         if self.memory.len() - self.end < bytes {
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     fn add(received: &mut Received, bytes: &[u8]) {
-        received.room(bytes.len())[..bytes.len()].copy_from_slice(bytes);
+        received.spare_mut(bytes.len())[..bytes.len()].copy_from_slice(bytes);
         received.add(bytes.len());
     }
 
@@ -91,6 +91,6 @@ mod tests {
         add(&mut received, b"g");
         assert_eq!((received.bytes(), received.capacity()), (&b"6789abcdefg"[..], 11));
         received.advance(11);
-        assert!(received.len() == 0 && received.room(1).len() == 11);
+        assert!(received.len() == 0 && received.spare_mut(1).len() == 11);
     }
 }

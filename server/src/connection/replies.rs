@@ -19,7 +19,7 @@ use super::due::{Due, Part, Requests};
 use super::meter::{Meter, Payers};
 use super::pipeline::{Footprint, Pipeline};
 use super::records::Records;
-use super::sizes::{is_pinned, pinned_values, response_bytes, with_room};
+use super::sizes::{is_pinned, pinned_values, response_bytes, with_misses};
 use super::spare::SpareBuffers;
 use crate::client_socket::KeyPrefix;
 use crate::large::{LARGE_VALUE_BYTES, LargeValues, Receiving, Sending};
@@ -46,7 +46,7 @@ pub(super) struct Replies {
     spare: Rc<SpareBuffers<BytesMut>>,
     large: Arc<LargeValues>,
     /// Room of large values that were received, until the requests of these numbers are answered.
-    rooms: Vec<(u64, Receiving)>,
+    permits: Vec<(u64, Receiving)>,
     /// How many bytes the client may owe us before no more requests are taken.
     allowance: usize,
     /// A part of a long get failed: its error was the whole answer, and the parts behind it are dropped.
@@ -65,7 +65,7 @@ pub(super) struct Replies {
 struct Piece {
     bytes: Bytes,
     /// Given back with it.
-    room: Option<Sending>,
+    permit: Option<Sending>,
 }
 
 impl Replies {
@@ -77,7 +77,7 @@ impl Replies {
             output: BytesMut::new(),
             spare,
             large,
-            rooms: Vec::new(),
+            permits: Vec::new(),
             allowance: OUTPUT_BYTES_MAX,
             skipping: false,
             is_straight: true,
@@ -161,7 +161,7 @@ impl Replies {
         if !self.is_straight || !self.pipeline.is_idle() {
             return 0;
         }
-        self.find_room();
+        self.acquire_buffer();
         let answered = answer(&mut self.output);
         (0..answered).for_each(|_| self.pipeline.pass());
         answered
@@ -216,8 +216,8 @@ impl Replies {
 
     /// Takes an answer in; `None` if nobody waits for it.
     pub(super) fn answer(&mut self, sequence: u64, response: Response) -> Option<Due> {
-        if !self.rooms.is_empty() {
-            self.rooms.retain(|(number, _)| *number != sequence);
+        if !self.permits.is_empty() {
+            self.permits.retain(|(number, _)| *number != sequence);
         }
         let bytes = response_bytes(&response);
         let awaited = self.pipeline.answer(sequence, response, bytes);
@@ -226,15 +226,15 @@ impl Replies {
     }
 
     /// Keeps the room of a request's value until that is answered: until then it may not be the store's yet.
-    pub(super) fn hold_room(&mut self, sequence: u64, room: Receiving) {
+    pub(super) fn hold_permit(&mut self, sequence: u64, permit: Receiving) {
         if self.pipeline.awaits(sequence) {
-            self.rooms.push((sequence, room));
+            self.permits.push((sequence, permit));
         }
     }
 
     /// Whether there is a value to send that has taken room for that.
     pub(super) fn sends_pinned(&self) -> bool {
-        self.pieces.iter().any(|piece| piece.room.is_some())
+        self.pieces.iter().any(|piece| piece.permit.is_some())
     }
 
     fn encode_ready(&mut self) {
@@ -297,22 +297,22 @@ impl Replies {
     }
 
     /// Memory for what is put into the output.
-    fn find_room(&mut self) {
+    fn acquire_buffer(&mut self) {
         if self.output.capacity() == 0 {
             self.output = self.spare.take();
         }
     }
 
     /// Puts a reply behind all that is to be sent. `rooms` are those of its values that need some, the first one last.
-    fn put(&mut self, request: Option<&Request>, response: &Response, rooms: &mut Vec<Sending>) {
-        self.find_room();
+    fn put(&mut self, request: Option<&Request>, response: &Response, permits: &mut Vec<Sending>) {
+        self.acquire_buffer();
         let Self { pieces, pieces_bytes, .. } = self;
         let apart = |output: &mut BytesMut, value: &Bytes| {
             let before = output.split().freeze();
             *pieces_bytes += before.len() + value.len();
-            pieces.push_back(Piece { bytes: before, room: None });
-            let room = if is_pinned(value) { rooms.pop() } else { None };
-            pieces.push_back(Piece { bytes: value.clone(), room });
+            pieces.push_back(Piece { bytes: before, permit: None });
+            let permit = if is_pinned(value) { permits.pop() } else { None };
+            pieces.push_back(Piece { bytes: value.clone(), permit });
         };
         match request {
             None => response.encode_around(&mut self.output, LARGE_VALUE_BYTES, apart),
@@ -325,19 +325,19 @@ impl Replies {
     #[cold]
     fn put_pinned(&mut self, part: Part, request: Option<&Request>, response: &Response) -> bool {
         let large = Arc::clone(&self.large);
-        let mut rooms = Vec::new();
-        let finds_room = |value: &Bytes| {
-            let room = if is_pinned(value) { large.send(value) } else { return true };
-            let found = room.is_some();
-            rooms.extend(room);
+        let mut permits = Vec::new();
+        let reserve = |value: &Bytes| {
+            let permit = if is_pinned(value) { large.send(value) } else { return true };
+            let found = permit.is_some();
+            permits.extend(permit);
             if !found {
                 large.missed.increment();
             }
             found
         };
-        let Some(reduced) = with_room(part, response, finds_room) else { return false };
-        rooms.reverse();
-        self.put(request, &reduced, &mut rooms);
+        let Some(reduced) = with_misses(part, response, reserve) else { return false };
+        permits.reverse();
+        self.put(request, &reduced, &mut permits);
         true
     }
 }
@@ -363,8 +363,8 @@ mod tests {
         Due { part, label: None, begun: Mono(0) }
     }
 
-    fn replies(room: usize) -> Replies {
-        Replies::new(LargeValues::new(room, 0), Rc::new(SpareBuffers::new(SPARE_OUTPUT_BYTES_MAX)))
+    fn replies(permit: usize) -> Replies {
+        Replies::new(LargeValues::new(permit, 0), Rc::new(SpareBuffers::new(SPARE_OUTPUT_BYTES_MAX)))
     }
 
     /// Takes all there is to send, `most` bytes a write.
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_finds_no_room_is_a_miss() {
+    fn a_value_that_exceeds_the_budget_is_a_miss() {
         let value = Bytes::from(vec![b'x'; PINNED_VALUE_BYTES_MIN]);
         let hit = || Response::Meta(MetaLine::from_slice(b"VA 1048576 f5 Oabc kkey\r\n"), Some(value.clone()));
         for (part, response, expected) in [
@@ -496,17 +496,17 @@ mod tests {
     }
 
     #[test]
-    fn the_room_of_a_value_is_held_until_its_request_is_answered() {
+    fn the_permit_of_a_value_is_held_until_its_request_is_answered() {
         let mut replies = replies(100);
         let large = Arc::clone(&replies.large);
         replies.pass(Part::Whole, &Response::Stored);
-        replies.hold_room(0, large.receive(60).expect("there is room"));
-        assert!(replies.rooms.is_empty() && large.received_bytes() == 0);
+        replies.hold_permit(0, large.receive(60).expect("there is room"));
+        assert!(replies.permits.is_empty() && large.received_bytes() == 0);
         replies.start(due(Part::Whole), Footprint::Nothing);
-        replies.hold_room(1, large.receive(60).expect("there is room"));
-        assert!(!replies.rooms.is_empty() && large.received_bytes() == 60);
+        replies.hold_permit(1, large.receive(60).expect("there is room"));
+        assert!(!replies.permits.is_empty() && large.received_bytes() == 60);
         replies.answer(1, Response::Stored);
-        assert!(replies.rooms.is_empty() && large.received_bytes() == 0);
+        assert!(replies.permits.is_empty() && large.received_bytes() == 0);
     }
 
     #[test]

@@ -22,18 +22,18 @@ pub(super) fn is_pinned(value: &Bytes) -> bool {
 }
 
 /// The same with misses in place of values that find no room; `None` if nobody is to be told that.
-pub(super) fn with_room(
+pub(super) fn with_misses(
     part: Part,
     response: &Response,
-    mut finds_room: impl FnMut(&Bytes) -> bool,
+    mut reserve: impl FnMut(&Bytes) -> bool,
 ) -> Option<Response> {
     Some(match response {
-        Response::Meta(line, Some(value)) if !finds_room(value) => match part {
+        Response::Meta(line, Some(value)) if !reserve(value) => match part {
             Part::HidesMiss => return None,
             _ => Response::Meta(miss_line(line), None),
         },
         Response::Values { with_cas, values } => {
-            let values = values.iter().filter(|(_, item)| finds_room(&item.value)).cloned().collect();
+            let values = values.iter().filter(|(_, item)| reserve(&item.value)).cloned().collect();
             Response::Values { with_cas: *with_cas, values }
         }
         other => other.clone(),

@@ -34,7 +34,7 @@ pub(super) enum Timeout {
     /// It has not finished a request in time.
     Request,
     /// Its large data block has found no room: what is refused is the command, not the client.
-    Room,
+    BlockBudget,
     /// Its login has waited, and is looked at now.
     Login,
     /// It took nothing of what waits for it. That is its own business for as long as there is room for what others are owed.
@@ -65,7 +65,7 @@ impl Connection {
             idle.map(|duration| (self.heard.after(duration), Timeout::Idle)),
             block.map(|duration| (self.heard.after(duration), Timeout::Block)),
             slow_block.map(|at| (at, Timeout::SlowBlock)),
-            self.queueing.as_ref().map(|queueing| (queueing.until(), Timeout::Room)),
+            self.queueing.as_ref().map(|queueing| (queueing.until(), Timeout::BlockBudget)),
             if may_read { self.request_is_due(now).map(|at| (at, Timeout::Request)) } else { None },
             self.login_at.map(|at| (at, Timeout::Login)),
             reading.map(|at| (at, Timeout::Reading)),
@@ -83,7 +83,7 @@ impl Connection {
         self.reason = CloseReason::IdleTimeout;
         match timeout {
             Timeout::Idle => connections.idle_kicks.increment(),
-            Timeout::Block | Timeout::SlowBlock | Timeout::Request | Timeout::Room | Timeout::Login => {
+            Timeout::Block | Timeout::SlowBlock | Timeout::Request | Timeout::BlockBudget | Timeout::Login => {
                 connections.slow_senders.increment();
                 input.drop_block();
             }
@@ -101,7 +101,7 @@ impl Connection {
             Timeout::Idle | Timeout::Block => true,
             Timeout::SlowBlock => self.thread.surroundings.context.facts.large.is_awaited(),
             Timeout::Request => self.is_overdue(now),
-            Timeout::Room | Timeout::Login => false,
+            Timeout::BlockBudget | Timeout::Login => false,
             Timeout::Reading => self.is_in_the_way(now) && !self.is_taken(now)?,
         })
     }
@@ -110,7 +110,7 @@ impl Connection {
     fn is_in_the_way(&self, now: Now) -> bool {
         let facts = &self.thread.surroundings.context.facts;
         let stands_still = |taken: Mono| now.mono.since(taken) >= STALL_TIMEOUT;
-        let holds_room = || self.mailbox.replies.borrow().sends_pinned() && facts.large.is_short_of_room();
-        facts.backlog.is_over() || self.crowds_requests() || self.taken.is_some_and(stands_still) && holds_room()
+        let holds_budget = || self.mailbox.replies.borrow().sends_pinned() && facts.large.is_send_budget_low();
+        facts.backlog.is_over() || self.crowds_requests() || self.taken.is_some_and(stands_still) && holds_budget()
     }
 }

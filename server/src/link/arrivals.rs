@@ -13,11 +13,11 @@ use memring_protocol::frame::{FrameError, Leave, Streams, Taken};
 use memring_protocol::message::RequestId;
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::budget::LinkBudget;
 use super::outbox::Outbox;
-use super::room::Room;
 
 /// Room that is waited for.
-type AwaitedRoom = Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>>>>;
+type PermitFuture = Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>>>>;
 
 /// What becomes of a large message that has begun.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,20 +31,20 @@ pub(super) enum Fate {
 /// The incoming half of a link.
 pub(super) struct Arrivals {
     streams: Streams,
-    room: Arc<Room>,
+    budget: Arc<LinkBudget>,
     outbox: Rc<Outbox>,
     of_replies: bool,
     taken: BTreeMap<RequestId, OwnedSemaphorePermit>,
     /// Messages that wait for room, in the order in which they began.
-    waiting: Vec<(RequestId, AwaitedRoom)>,
+    waiting: Vec<(RequestId, PermitFuture)>,
 }
 
 impl Arrivals {
     /// Nothing has come. Leave to go on is given through `outbox`.
-    pub(super) fn new(room: &Arc<Room>, outbox: &Rc<Outbox>, of_replies: bool) -> Self {
+    pub(super) fn new(budget: &Arc<LinkBudget>, outbox: &Rc<Outbox>, of_replies: bool) -> Self {
         Self {
             streams: Streams::default(),
-            room: Arc::clone(room),
+            budget: Arc::clone(budget),
             outbox: Rc::clone(outbox),
             of_replies,
             taken: BTreeMap::new(),
@@ -59,16 +59,16 @@ impl Arrivals {
 
     /// A message of so many bytes has begun: it goes on when there is room.
     pub(super) fn begin(&mut self, id: RequestId, bytes: usize) -> Fate {
-        if self.room.never_fits(bytes) {
+        if self.budget.never_fits(bytes) {
             tracing::warn!(bytes, "refused a message from a peer: larger than -I of this node allows");
             self.decline(id);
             return Fate::Refused;
         }
-        if let Some(permit) = self.room.take_now(bytes) {
+        if let Some(permit) = self.budget.take_now(bytes) {
             return self.go_on(id, permit);
         }
-        let room = Arc::clone(&self.room);
-        self.waiting.push((id, Box::pin(async move { room.take(bytes).await })));
+        let budget = Arc::clone(&self.budget);
+        self.waiting.push((id, Box::pin(async move { budget.take(bytes).await })));
         // The next turn takes its place in the queue.
         self.outbox.wake();
         Fate::Comes
@@ -82,7 +82,7 @@ impl Arrivals {
         let waker = self.outbox.waker();
         let mut cx = Context::from_waker(&waker);
         let mut found = Vec::new();
-        self.waiting.retain_mut(|(id, room)| match room.as_mut().poll(&mut cx) {
+        self.waiting.retain_mut(|(id, acquire)| match acquire.as_mut().poll(&mut cx) {
             Poll::Ready(permit) => {
                 found.extend(permit.map(|permit| (*id, permit)));
                 false

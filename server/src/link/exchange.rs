@@ -16,8 +16,8 @@ use memring_protocol::frame::{
 use memring_protocol::message::{ControlReply, Message, Refusal, Reply, RequestId};
 
 use super::arrivals::{Arrivals, Fate};
+use super::budget::LinkBudget;
 use super::outbox::Outbox;
-use super::room::Room;
 use super::{LINK_REPLY_BYTES_MAX, Links};
 use crate::reactor::{Arrived, Next, Readiness, Socket};
 
@@ -38,7 +38,7 @@ const SEND_CREDIT_TIMEOUT: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// How often a link with parked requests looks whether other links' replies have gone.
-const ROOM_POLL: Duration = Duration::from_millis(5);
+const BUDGET_POLL: Duration = Duration::from_millis(5);
 
 /// Requests of one link that wait until the process's large replies are sent; more are refused.
 const PARKED_MAX: usize = 4096;
@@ -103,7 +103,7 @@ pub(super) enum Side {
 pub(super) struct Exchange {
     socket: Socket,
     outbox: Rc<Outbox>,
-    room: Arc<Room>,
+    budget: Arc<LinkBudget>,
     side: Side,
     input: BytesMut,
     arrivals: Arrivals,
@@ -134,7 +134,7 @@ impl Exchange {
     pub(super) fn new(
         socket: Socket,
         outbox: &Rc<Outbox>,
-        room: &Arc<Room>,
+        budget: &Arc<LinkBudget>,
         side: Side,
         now: Now,
         input: BytesMut,
@@ -142,10 +142,10 @@ impl Exchange {
         Self {
             socket,
             outbox: Rc::clone(outbox),
-            room: Arc::clone(room),
+            budget: Arc::clone(budget),
             side,
             input,
-            arrivals: Arrivals::new(room, outbox, side == Side::Dialled),
+            arrivals: Arrivals::new(budget, outbox, side == Side::Dialled),
             parked: VecDeque::new(),
             is_silent: side == Side::Dialled,
             begun: now.mono,
@@ -258,7 +258,7 @@ impl Exchange {
     fn hand_over(&mut self, message: Message, to: &mut impl Receiver) -> Result<(), LinkEnd> {
         let (Message::Request(id, _) | Message::Reply(id, _)) = &message;
         let id = *id;
-        if self.side == Side::Serving && (!self.parked.is_empty() || self.room.is_full_of_replies()) {
+        if self.side == Side::Serving && (!self.parked.is_empty() || self.budget.is_full_of_replies()) {
             if self.parked.len() < PARKED_MAX {
                 self.parked.push_back(message);
                 return Ok(());
@@ -271,7 +271,7 @@ impl Exchange {
     }
 
     fn unpark(&mut self, to: &mut impl Receiver) -> Result<(), LinkEnd> {
-        while !self.parked.is_empty() && !self.is_full() && !self.room.is_full_of_replies() {
+        while !self.parked.is_empty() && !self.is_full() && !self.budget.is_full_of_replies() {
             let Some(message) = self.parked.pop_front() else { break };
             let (Message::Request(id, _) | Message::Reply(id, _)) = &message;
             self.arrivals.release(*id);
@@ -337,7 +337,7 @@ impl Exchange {
     /// How long to wait at most; `None` if nothing is to be looked at.
     fn next_look(&self) -> Option<Duration> {
         if !self.parked.is_empty() {
-            return Some(ROOM_POLL);
+            return Some(BUDGET_POLL);
         }
         let outbox = &self.outbox;
         let looks = self.arrivals.is_promised_more() || outbox.long_frames().is_some() || outbox.waits_for_speech();

@@ -59,8 +59,8 @@ pub(crate) fn serve<M: Machine, S: Surroundings>(
         let links = &thread.links;
         // An older peer would not know what a preamble means here.
         let first = if features & FRAGMENTS != 0 { &links.preamble[..] } else { &[] };
-        let outbox = Rc::new(Outbox::for_replies(first, features, &links.room, waker));
-        let exchange = Exchange::new(socket, &outbox, &links.room, Side::Serving, thread.reactor.now(), input);
+        let outbox = Rc::new(Outbox::for_replies(first, features, &links.budget, waker));
+        let exchange = Exchange::new(socket, &outbox, &links.budget, Side::Serving, thread.reactor.now(), input);
         let link = links.enter(&outbox);
         Box::new(IncomingLink { thread: Rc::clone(thread), link, pass, outbox, exchange, _permit: permit })
     });

@@ -12,8 +12,8 @@ use memring_protocol::frame::{Leave, LongMessage};
 use memring_protocol::limits::STREAMS_MAX;
 use memring_protocol::message::{Message, RequestId};
 
+use super::budget::LinkBudget;
 use super::outbox::Slices;
-use super::room::Room;
 
 /// Refusals that the link's task has not taken yet; above it they are left to the requests' patience.
 const REFUSED_MAX: usize = 1024;
@@ -27,7 +27,7 @@ struct Begun {
 
 /// The queue.
 pub(super) struct LongQueue {
-    room: Arc<Room>,
+    budget: Arc<LinkBudget>,
     of_replies: bool,
     /// The frame that is being sent.
     frame: VecDeque<Bytes>,
@@ -45,18 +45,18 @@ pub(super) struct LongQueue {
 
 impl LongQueue {
     /// Above the room's limit for one link they are refused; one may pass it.
-    pub(super) fn of_requests(room: &Arc<Room>) -> Self {
-        Self::new(room, false)
+    pub(super) fn of_requests(budget: &Arc<LinkBudget>) -> Self {
+        Self::new(budget, false)
     }
 
     /// They are counted in the room's replies.
-    pub(super) fn of_replies(room: &Arc<Room>) -> Self {
-        Self::new(room, true)
+    pub(super) fn of_replies(budget: &Arc<LinkBudget>) -> Self {
+        Self::new(budget, true)
     }
 
-    fn new(room: &Arc<Room>, of_replies: bool) -> Self {
+    fn new(budget: &Arc<LinkBudget>, of_replies: bool) -> Self {
         Self {
-            room: Arc::clone(room),
+            budget: Arc::clone(budget),
             of_replies,
             frame: VecDeque::new(),
             begun: VecDeque::new(),
@@ -72,13 +72,13 @@ impl LongQueue {
     /// Queues a message, or refuses it.
     pub(super) fn push(&mut self, message: LongMessage) {
         let bytes = message.unsent_bytes();
-        if !self.of_replies && self.bytes > 0 && self.bytes + bytes > self.room.requests_bytes_max() {
+        if !self.of_replies && self.bytes > 0 && self.bytes + bytes > self.budget.requests_bytes_max() {
             self.refuse(&message);
             return;
         }
         self.bytes += bytes;
         if self.of_replies {
-            self.room.add_reply(bytes);
+            self.budget.add_reply(bytes);
         }
         self.waiting.push_back(message);
     }
@@ -210,7 +210,7 @@ impl LongQueue {
         self.frames += 1;
         self.bytes -= bytes;
         if self.of_replies {
-            self.room.end_reply(bytes);
+            self.budget.end_reply(bytes);
         }
     }
 }

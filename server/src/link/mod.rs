@@ -12,13 +12,13 @@
 //! ```
 
 mod arrivals;
+mod budget;
 mod exchange;
 pub(crate) mod handshake;
 mod incoming;
 mod long_queue;
 mod outbox;
 mod outgoing;
-mod room;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -35,11 +35,11 @@ use memring_engine::state::Whereabouts;
 use memring_protocol::message::{Acknowledgement, Message, RequestId};
 use socket2::TcpKeepalive;
 
+pub(crate) use self::budget::LinkBudget;
+use self::budget::PeerQueues;
 pub(crate) use self::incoming::{Caller, serve};
 pub(crate) use self::outbox::Outbox;
 pub(crate) use self::outgoing::send;
-use self::room::PeerQueues;
-pub(crate) use self::room::Room;
 use crate::chance::Chance;
 use crate::reactor::{Arrived, Socket};
 use crate::security::Security;
@@ -101,7 +101,7 @@ pub(crate) struct Links {
     security: Arc<Security>,
     /// What is read, until the link has it: one link reads at a time.
     arriving: RefCell<Vec<u8>>,
-    room: Arc<Room>,
+    budget: Arc<LinkBudget>,
     outgoing: RefCell<BTreeMap<SocketAddr, Rc<Outbox>>>,
     pauses: RefCell<BTreeMap<SocketAddr, Pause>>,
     incoming: RefCell<BTreeMap<LinkId, Rc<Outbox>>>,
@@ -120,15 +120,15 @@ struct Pause {
 
 impl Links {
     /// No links yet. `preamble` is what this thread says first, encoded; `room` is the process's; `seed` is the thread's own.
-    pub(crate) fn new(preamble: Bytes, security: Arc<Security>, room: Arc<Room>, seed: u64) -> Self {
+    pub(crate) fn new(preamble: Bytes, security: Arc<Security>, budget: Arc<LinkBudget>, seed: u64) -> Self {
         Self {
             preamble,
             whereabouts: Arc::default(),
             security,
             arriving: RefCell::default(),
-            queues: room.add_queues(),
+            queues: budget.add_queues(),
             queues_reported: Cell::new(None),
-            room,
+            budget,
             outgoing: RefCell::default(),
             pauses: RefCell::default(),
             incoming: RefCell::default(),

@@ -17,8 +17,8 @@ use memring_protocol::frame::{
 };
 use memring_protocol::message::{Acknowledgement, Message, ReplicateRef, Reply, Request, RequestId};
 
+use super::budget::LinkBudget;
 use super::long_queue::LongQueue;
-use super::room::Room;
 use crate::reactor::{LocalWaker, Socket};
 
 /// What an emptied outbox may keep.
@@ -84,14 +84,14 @@ pub(crate) struct Outbox {
 
 impl Outbox {
     /// For requests, on a link that is being dialled: starts with these bytes.
-    pub(super) fn for_requests(first: &[u8], room: &Arc<Room>, waker: Rc<LocalWaker>) -> Self {
-        Self::new(first, Speech::Unknown, false, LongQueue::of_requests(room), waker)
+    pub(super) fn for_requests(first: &[u8], budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
+        Self::new(first, Speech::Unknown, false, LongQueue::of_requests(budget), waker)
     }
 
     /// For replies, on a link that a peer with these features has dialled.
-    pub(super) fn for_replies(first: &[u8], features: u64, room: &Arc<Room>, waker: Rc<LocalWaker>) -> Self {
+    pub(super) fn for_replies(first: &[u8], features: u64, budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
         let batches = features & (FRAGMENTS | ACKNOWLEDGEMENTS) == FRAGMENTS | ACKNOWLEDGEMENTS;
-        Self::new(first, Speech::Known(features), batches, LongQueue::of_replies(room), waker)
+        Self::new(first, Speech::Known(features), batches, LongQueue::of_replies(budget), waker)
     }
 
     fn new(first: &[u8], speech: Speech, batches: bool, long: LongQueue, waker: Rc<LocalWaker>) -> Self {
@@ -294,19 +294,19 @@ impl Outbox {
             batch.borrow_mut().end(&mut unsent);
         }
         let mut long = self.long.borrow_mut();
-        let mut room = FLUSH_BYTES_MAX;
+        let mut remaining = FLUSH_BYTES_MAX;
         loop {
             // A frame that has begun ends before another one begins.
             let sent = if long.is_inside_frame() {
                 let sent = long.with_frame(|slices| socket.write_vectored(slices))?;
-                room = room.saturating_sub(sent.unwrap_or(0));
+                remaining = remaining.saturating_sub(sent.unwrap_or(0));
                 long.advance(sent.unwrap_or(0));
                 sent
             } else if !unsent.is_empty() {
                 let sent = socket.write(&unsent)?;
                 unsent.advance(sent.unwrap_or(0));
                 sent
-            } else if room > 0 && long.begin_frame(self.speech.get().has_fragments()) {
+            } else if remaining > 0 && long.begin_frame(self.speech.get().has_fragments()) {
                 continue;
             } else {
                 break;

@@ -48,7 +48,7 @@ pub(crate) fn send<M: Machine, S: Surroundings>(
     if outbox.whole_bytes() > LINK_QUEUE_BYTES_MAX {
         // Its task tells of the loss, this message's too, when it next runs.
         if !outbox.is_closed() {
-            links.room.links_given_up.increment();
+            links.budget.links_given_up.increment();
         }
         outbox.close();
     } else {
@@ -85,7 +85,7 @@ fn dial<M: Machine, S: Surroundings>(thread: &Rc<EventLoop<M, S>>, peer: SocketA
     thread.reactor.enter(Stream::Tcp(TcpStream::connect(peer)?.into()), |socket, waker| {
         let rings_left = links.whereabouts.rings_left();
         let preamble = with_ring(&links.preamble, links.whereabouts.own_ring());
-        let outbox = Rc::new(Outbox::for_requests(&preamble, &links.room, waker));
+        let outbox = Rc::new(Outbox::for_requests(&preamble, &links.budget, waker));
         dialled = Some(Rc::clone(&outbox));
         let socket = match session {
             Some(session) => socket.secured(session, thread.reactor.scratch()),
@@ -145,7 +145,7 @@ impl<M: Machine, S: Surroundings> OutgoingLink<M, S> {
             }
             tracing::debug!(%peer, "link up");
             tune(&dialled);
-            let exchange = Exchange::new(dialled, outbox, &thread.links.room, Side::Dialled, now, BytesMut::new());
+            let exchange = Exchange::new(dialled, outbox, &thread.links.budget, Side::Dialled, now, BytesMut::new());
             *state = State::Up { since: now.mono, exchange: Box::new(exchange) };
         }
         let State::Up { exchange, .. } = state else { return Ok(Next::Again) };

@@ -25,7 +25,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
 use super::handshake::handshake;
-use super::{Caller, LINK_LIFE_MIN, Links, PAUSE_MEMORY, REDIAL_PAUSE_MIN, Room, send, serve};
+use super::{Caller, LINK_LIFE_MIN, LinkBudget, Links, PAUSE_MEMORY, REDIAL_PAUSE_MIN, send, serve};
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::event_loop::{EventLoop, Surroundings, Wiring};
@@ -127,14 +127,14 @@ fn preamble_of(features: Option<u64>) -> BytesMut {
 }
 
 fn machine() -> (Rc<EventLoop<Echo, Nobody>>, Rc<RefCell<Notes>>) {
-    machine_with(&Arc::new(Room::new(ITEM_MAX, 8 * ITEM_MAX)), None)
+    machine_with(&Arc::new(LinkBudget::new(ITEM_MAX, 8 * ITEM_MAX)), None)
 }
 
-fn machine_with(room: &Arc<Room>, features: Option<u64>) -> (Rc<EventLoop<Echo, Nobody>>, Rc<RefCell<Notes>>) {
+fn machine_with(budget: &Arc<LinkBudget>, features: Option<u64>) -> (Rc<EventLoop<Echo, Nobody>>, Rc<RefCell<Notes>>) {
     let notes = Rc::<RefCell<Notes>>::default();
     let wiring = Wiring {
         clock: Clock::start(),
-        links: Links::new(preamble_of(features).freeze(), open(), Arc::clone(room), 1),
+        links: Links::new(preamble_of(features).freeze(), open(), Arc::clone(budget), 1),
         poller: Poller::new().expect("a poller"),
         tracer: None,
         heartbeat: Arc::new(AtomicU64::new(0)),
@@ -182,10 +182,10 @@ fn send_request(machine: &Rc<EventLoop<Echo, Nobody>>, peer: SocketAddr, message
 }
 
 /// Takes the next link and serves it with a machine of this room; what that saw, and the machine.
-async fn answer_next(listener: &TcpListener, room: &Arc<Room>, features: Option<u64>) -> Served {
+async fn answer_next(listener: &TcpListener, budget: &Arc<LinkBudget>, features: Option<u64>) -> Served {
     let (mut stream, _from) = listener.accept().await.expect("a link");
     let (hello, rest) = handshake(&mut stream, "test").await.expect("one of ours");
-    let (answering, notes) = machine_with(room, features);
+    let (answering, notes) = machine_with(budget, features);
     let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().expect("a permit");
     let caller = caller(features.unwrap_or(hello.features));
     serve(&answering, stream.into_std().expect("a socket"), caller, rest, permit);
@@ -284,7 +284,7 @@ fn strangers_are_turned_away() {
 
 #[test]
 fn a_peer_that_cannot_be_dialled_is_left_alone_for_a_while() {
-    let links = Links::new(Bytes::new(), open(), Arc::new(Room::new(1024, 1024)), 1);
+    let links = Links::new(Bytes::new(), open(), Arc::new(LinkBudget::new(1024, 1024)), 1);
     let peer: SocketAddr = "127.0.0.1:1".parse().expect("an address");
     let mut now = Mono(1_000_000);
     for wait_ms in [100, 200, 400, 400] {
@@ -312,8 +312,8 @@ fn large_messages_go_and_come_whole_and_small_ones_overtake_them() {
     on_one_thread(async {
         let (listener, address) = listener().await;
         // Room for one of the large ones at a time.
-        let room = Arc::new(Room::new(ITEM_MAX, ITEM_MAX));
-        let (requester, notes) = machine_with(&Arc::new(Room::new(ITEM_MAX, 64 * ITEM_MAX)), None);
+        let budget = Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX));
+        let (requester, notes) = machine_with(&Arc::new(LinkBudget::new(ITEM_MAX, 64 * ITEM_MAX)), None);
         let sizes = [ITEM_MAX, 300_000, 9_000_000, ITEM_MAX / 2, 300_000];
         for (id, size) in sizes.iter().enumerate() {
             assert!(send_request(&requester, address, &large(id as u64, *size)));
@@ -321,7 +321,7 @@ fn large_messages_go_and_come_whole_and_small_ones_overtake_them() {
         for id in 100..200 {
             assert!(send_request(&requester, address, &request(id)));
         }
-        let (_seen, _link) = answer_next(&listener, &room, None).await;
+        let (_seen, _link) = answer_next(&listener, &budget, None).await;
         until(|| notes.borrow().replies.len() == sizes.len() + 100).await;
         let notes = notes.borrow();
         let position = |id: u64| notes.replies.iter().position(|reply| reply.0 == id).expect("answered");
@@ -332,18 +332,18 @@ fn large_messages_go_and_come_whole_and_small_ones_overtake_them() {
             assert!(value.iter().all(|byte| u64::from(*byte) == id.0), "the bytes of {id:?} are its own");
         }
         assert!(notes.lost == 0 && notes.refused == 0 && notes.moves > 2 * ITEM_MAX / (256 * 1024));
-        assert!(room.take_now(ITEM_MAX).is_some(), "the room is given back");
+        assert!(budget.take_now(ITEM_MAX).is_some(), "the room is given back");
     });
 }
 
 #[test]
-fn what_a_peer_has_no_room_for_is_refused_and_the_link_goes_on() {
+fn a_message_over_the_peers_budget_is_refused_and_the_link_stays_up() {
     on_one_thread(async {
         let (listener, address) = listener().await;
         let (requester, notes) = machine();
         assert!(send_request(&requester, address, &large(1, 10_000_000)));
         assert!(send_request(&requester, address, &large(2, 400_000)));
-        let (seen, _link) = answer_next(&listener, &Arc::new(Room::new(1024 * 1024, 1024 * 1024)), None).await;
+        let (seen, _link) = answer_next(&listener, &Arc::new(LinkBudget::new(1024 * 1024, 1024 * 1024)), None).await;
         until(|| notes.borrow().replies.len() == 2).await;
         assert_eq!((notes.borrow().refused, notes.borrow().lost), (1, 0));
         assert!(seen.borrow().values.iter().map(|(id, _)| id.0).eq([2]));
@@ -354,15 +354,15 @@ fn what_a_peer_has_no_room_for_is_refused_and_the_link_goes_on() {
 fn a_link_that_breaks_leaves_nothing_of_what_was_half_sent() {
     on_one_thread(async {
         let (listener, address) = listener().await;
-        let room = Arc::new(Room::new(ITEM_MAX, ITEM_MAX));
+        let budget = Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX));
         let (requester, notes) = machine();
         assert!(send_request(&requester, address, &large(1, ITEM_MAX)));
-        let (seen, link) = answer_next(&listener, &room, None).await;
+        let (seen, link) = answer_next(&listener, &budget, None).await;
         until(|| notes.borrow().moves > 8).await;
         link.reactor.end_tasks();
         until(|| notes.borrow().lost == 1).await;
         assert!(seen.borrow().values.is_empty() && notes.borrow().replies.is_empty());
-        until(|| room.take_now(ITEM_MAX).is_some()).await;
+        until(|| budget.take_now(ITEM_MAX).is_some()).await;
     });
 }
 
@@ -375,7 +375,7 @@ fn peers_of_an_earlier_release_get_whole_frames_or_a_refusal() {
         assert!(send_request(&requester, address, &request(9)));
         assert!(send_request(&requester, address, &large(1, 3_000_000)));
         assert!(send_request(&requester, address, &large(2, 9_000_000)));
-        let (seen, _link) = answer_next(&listener, &Arc::new(Room::new(ITEM_MAX, ITEM_MAX)), Some(0)).await;
+        let (seen, _link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), Some(0)).await;
         until(|| notes.borrow().replies.len() == 3).await;
         assert_eq!((notes.borrow().refused, notes.borrow().lost), (1, 0));
         assert!(seen.borrow().values.iter().map(|(id, _)| id.0).eq([1]));
@@ -395,7 +395,7 @@ fn acknowledgements_are_batched_except_for_a_peer_of_an_earlier_release() {
             encode_preamble(&Preamble { features, ..Preamble::new("test", name, 1) }, &mut requests);
             (1..4).for_each(|id| encode(&confirm(id), &mut requests).expect("it fits"));
             stream.write_all(&requests).await.expect("sent");
-            let (_seen, link) = answer_next(&listener, &Arc::new(Room::new(ITEM_MAX, ITEM_MAX)), None).await;
+            let (_seen, link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), None).await;
             let mut heard = BytesMut::new();
             // Beside the preamble, which an older release does not get.
             let said = |heard: &[u8]| frames(heard).map(|kinds| kinds.into_iter().filter(|kind| *kind != 0).collect());
@@ -419,7 +419,7 @@ fn a_peer_that_supports_milliseconds_gets_them_from_the_first_expiry_on() {
             for (id, ends) in [(1, whole), (2, exact), (3, Expiry::NEVER)] {
                 assert!(send_request(&requester, address, &ending(id, 10, ends)));
             }
-            let (seen, _link) = answer_next(&listener, &Arc::new(Room::new(ITEM_MAX, ITEM_MAX)), features).await;
+            let (seen, _link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), features).await;
             until(|| notes.borrow().replies.len() == 3).await;
             assert_eq!(seen.borrow().ends, [whole, second, Expiry::NEVER]);
             assert!(send_request(&requester, address, &ending(4, 3_000_000, exact)));
@@ -437,7 +437,7 @@ fn every_acknowledgement_of_a_frame_is_heard() {
         for id in 0..5000 {
             assert!(send_request(&requester, address, &confirm(id << 20)));
         }
-        let (_seen, _link) = answer_next(&listener, &Arc::new(Room::new(ITEM_MAX, ITEM_MAX)), None).await;
+        let (_seen, _link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), None).await;
         until(|| notes.borrow().replies.len() == 5000).await;
         assert!(notes.borrow().replies.is_sorted() && notes.borrow().lost == 0);
     });

@@ -106,7 +106,7 @@ impl Metrics {
             figures: report::figures(shared, now.cluster),
             latencies: Latencies::sums(&self.latencies),
             in_flight: self.context.facts.traffic.iter().map(|traffic| traffic.in_flight()).sum(),
-            queued: self.context.facts.room.queued(),
+            queued: self.context.facts.link_budget.queued(),
             unsent_replies_bytes_max: self.context.facts.backlog.limit_bytes() as u64,
             unfinished_requests_bytes_max: self.context.facts.inbox.limit_bytes() as u64,
             limited: self.context.facts.rates.refused().collect(),

@@ -62,11 +62,11 @@ impl Sealed {
         }
         let mut arrived = self.scratch.arrived.borrow_mut();
         // Not much more than is asked for: the rest would have to be kept.
-        let room = (buffer.len() + RECORD_BYTES).max(READ_BYTES_MIN);
-        if arrived.len() < room {
-            arrived.resize(room, 0);
+        let len = (buffer.len() + RECORD_BYTES).max(READ_BYTES_MIN);
+        if arrived.len() < len {
+            arrived.resize(len, 0);
         }
-        let count = match socket.read(&mut arrived[..room])? {
+        let count = match socket.read(&mut arrived[..len])? {
             Arrived::Bytes(count) => count,
             nothing_or_end => return Ok(nothing_or_end),
         };
@@ -93,8 +93,8 @@ impl Sealed {
         gathered.resize(PLAIN_BYTES_MAX, 0);
         let before = buffer.len();
         while buffer.len() - before < most {
-            let room = (most - (buffer.len() - before)).min(PLAIN_BYTES_MAX);
-            match self.read(socket, &mut gathered[..room])? {
+            let len = (most - (buffer.len() - before)).min(PLAIN_BYTES_MAX);
+            match self.read(socket, &mut gathered[..len])? {
                 Arrived::Bytes(count) => buffer.extend_from_slice(&gathered[..count]),
                 // What was read before is there; the end is found again.
                 other if buffer.len() == before => return Ok(other),
@@ -150,8 +150,8 @@ impl Sealed {
         let mut gathered = scratch.gathered.borrow_mut();
         gathered.clear();
         for part in parts {
-            let room = bytes_max - gathered.len();
-            gathered.extend_from_slice(&part[..part.len().min(room)]);
+            let len = bytes_max - gathered.len();
+            gathered.extend_from_slice(&part[..part.len().min(len)]);
         }
         self.seal_and_write(socket, &gathered, &cuts)
     }
@@ -232,7 +232,7 @@ mod tests {
         while read.len() < words.len() {
             // In pieces as replies have them, until the system takes no more.
             while written < words.len() {
-                let [head, rest] = [10, 100_000].map(|room| (written + room).min(words.len()));
+                let [head, rest] = [10, 100_000].map(|len| (written + len).min(words.len()));
                 let parts = [IoSlice::new(&words[written..head]), IoSlice::new(&words[head..rest])];
                 match socket.write_vectored(&parts).expect("written") {
                     Some(count) => written += count,

@@ -104,15 +104,15 @@ pub(super) fn start_workers(process: &Process, io: Io, traces: Option<&Traces>) 
             phase: process.phase.subscribe(),
         };
         // Links are made on the thread they belong to.
-        let (clock, preamble, room) =
-            (process.clock, preamble(process.shared.settings(), 0), Arc::clone(&process.room));
+        let (clock, preamble, link_budget) =
+            (process.clock, preamble(process.shared.settings(), 0), Arc::clone(&process.link_budget));
         let security = Arc::clone(&process.context.security);
         let seed = process.shared.settings().seed.wrapping_add(1 + index as u64);
         let heartbeat = Arc::clone(&process.heartbeats[index]);
         // Another seed than that of the links: what comes by chance is to have nothing in common.
         let tracer = traces.map(|traces| traces.tracer(!seed));
         let work = move || {
-            let links = Links::new(preamble, security, room, seed).following(worker.shared.whereabouts());
+            let links = Links::new(preamble, security, link_budget, seed).following(worker.shared.whereabouts());
             worker.run(Wiring { clock, links, poller, tracer, heartbeat })
         };
         doors.push(Door { handoffs: sender, remote });
@@ -130,7 +130,7 @@ pub(super) fn control_loop(process: &Process, outside: Outside) -> Result<Rc<Con
         links: Links::new(
             preamble(process.shared.settings(), CONTROL_LINK),
             Arc::clone(&process.context.security),
-            Arc::clone(&process.room),
+            Arc::clone(&process.link_budget),
             process.shared.settings().seed,
         )
         .following(process.shared.whereabouts()),

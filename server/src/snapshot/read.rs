@@ -318,11 +318,11 @@ impl Contents {
 
     /// The first pages, as many as a memory of this size may hold.
     fn fitting(&self, memory_limit_bytes: usize) -> Vec<PageExtent> {
-        let room = (memory_limit_bytes as u64).saturating_mul(FITS.0) / FITS.1;
+        let budget = (memory_limit_bytes as u64).saturating_mul(FITS.0) / FITS.1;
         let mut bytes = 0;
         let fits = |page: &&PageExtent| {
             bytes += u64::from(page.length);
-            bytes <= room
+            bytes <= budget
         };
         self.pages.iter().take_while(fits).copied().collect()
     }

@@ -92,7 +92,7 @@ fn a_watcher_that_does_not_read_costs_its_buffer_and_learns_what_it_missed() {
 }
 
 #[test]
-fn there_is_room_for_so_many_watchers_and_no_more() {
+fn the_number_of_watchers_is_limited() {
     let (_shared, watchers) = watchers();
     let mut seats: Vec<_> =
         (0..WATCHERS_MAX).map(|_| watchers.enter(WatchKinds::NONE, Waker::noop().clone()).expect("room")).collect();

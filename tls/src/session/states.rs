@@ -141,15 +141,15 @@ fn settle<Data>(state: ConnectionState<'_, '_, Data>, outgoing: &mut Vec<u8>) ->
     match state {
         ConnectionState::EncodeTlsData(mut data) => {
             let start = outgoing.len();
-            let mut room = 0;
+            let mut size = 0;
             loop {
-                outgoing.resize(start + room, 0);
+                outgoing.resize(start + size, 0);
                 match data.encode(&mut outgoing[start..]) {
                     Ok(count) => {
                         outgoing.truncate(start + count);
                         return Ok(Step::Again);
                     }
-                    Err(EncodeError::InsufficientSize(InsufficientSizeError { required_size })) => room = required_size,
+                    Err(EncodeError::InsufficientSize(InsufficientSizeError { required_size })) => size = required_size,
                     Err(error) => return Err(rustls::Error::General(error.to_string()).into()),
                 }
             }

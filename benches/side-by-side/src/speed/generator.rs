@@ -236,7 +236,7 @@ impl Generator {
         let sent = sent(&mut connection.stream, bytes)?;
         if sent < bytes.len() {
             connection.unsent.extend_from_slice(&bytes[sent..]);
-            self.wait_for_room(at)?;
+            self.wait_until_writable(at)?;
         }
         Ok(())
     }
@@ -246,12 +246,12 @@ impl Generator {
         let sent = sent(&mut connection.stream, bytes)?;
         if sent < bytes.len() {
             connection.unsent.extend_from_slice(&bytes[sent..]);
-            self.wait_for_room(at)?;
+            self.wait_until_writable(at)?;
         }
         Ok(())
     }
 
-    fn wait_for_room(&mut self, at: usize) -> Result<()> {
+    fn wait_until_writable(&mut self, at: usize) -> Result<()> {
         let interest = Interest::READABLE | Interest::WRITABLE;
         self.poll.registry().reregister(&mut self.connections[at].stream, Token(at), interest)
     }

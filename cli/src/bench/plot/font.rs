@@ -75,11 +75,11 @@ impl Font {
     }
 
     /// The text, or as much of it as there is room for.
-    pub(super) fn fitted(&self, text: &str, room: f64) -> String {
-        if self.width(text) <= room {
+    pub(super) fn fitted(&self, text: &str, width_max: f64) -> String {
+        if self.width(text) <= width_max {
             return text.to_owned();
         }
-        let (mut left, mut fitted) = (room - self.width("…"), String::new());
+        let (mut left, mut fitted) = (width_max - self.width("…"), String::new());
         for letter in text.chars() {
             left -= self.letter(letter).advance() as f64 / SCALE as f64;
             if left < 0.0 {
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_room_is_cut() {
+    fn text_that_does_not_fit_is_truncated() {
         let font = Font::new();
         let fitted = font.fitted("memcached-1.example.com", 100.0);
         assert!(fitted.starts_with("memcach") && fitted.ends_with('…') && font.width(&fitted) <= 100.0, "{fitted}");

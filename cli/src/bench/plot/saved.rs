@@ -68,14 +68,14 @@ fn parse(text: &[u8]) -> Result<Report, String> {
     let Some(map) = &report.heat_map else {
         return Err("an older memring wrote it, without what a picture needs: run the benchmark again".to_owned());
     };
-    if !has_room(&report) || !is_sound(map) || !is_curve(&report.percentiles) {
+    if !is_in_range(&report) || !is_sound(map) || !is_curve(&report.percentiles) {
         return Err("damaged: its figures cannot be drawn".to_owned());
     }
     Ok(report)
 }
 
 /// Whether the figures are of a size that loads have.
-fn has_room(report: &Report) -> bool {
+fn is_in_range(report: &Report) -> bool {
     let felt = report.felt();
     let figures = [report.seconds, report.operations_per_second, felt.p50, felt.p99, felt.p99_9, felt.max];
     report.seconds <= SECONDS_MAX && figures.iter().all(|figure| (0.0..=FIGURE_MAX).contains(figure))

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn each_nine_has_the_same_room() {
+    fn each_nine_has_the_same_length() {
         let scale = Percentile::of(100_000);
         assert_eq!(texts(&scale.marks()), ["0 %", "50 %", "90 %", "99 %", "99.9 %", "99.99 %", "99.999 %"]);
         let near = |percent, requests, expected: f64| (scale.at(percent, requests) - expected).abs() < 1e-9;

@@ -256,8 +256,9 @@ impl Hints {
         let Some(log) = &mut self.log else { return Vec::new() };
         let read_bytes = |slot: &Slot| self.by_target.get(slot).map_or(0, |waiting| waiting.read_bytes);
         let all_read_bytes: usize = self.by_target.keys().map(read_bytes).sum();
-        let has_room = |slot: &&Slot| read_bytes(slot) < READ_BYTES_WANTED && all_read_bytes < ALL_READ_BYTES_WANTED;
-        let wanted: BTreeSet<Slot> = standing.wanted.iter().filter(has_room).copied().collect();
+        let has_capacity =
+            |slot: &&Slot| read_bytes(slot) < READ_BYTES_WANTED && all_read_bytes < ALL_READ_BYTES_WANTED;
+        let wanted: BTreeSet<Slot> = standing.wanted.iter().filter(has_capacity).copied().collect();
         log.poll(&Standing { wanted: &wanted, ..*standing })
     }
 

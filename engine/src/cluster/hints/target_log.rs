@@ -105,8 +105,8 @@ impl TargetLog {
     pub(super) fn open_for(&self, bytes: usize, now: UnixMillis) -> Option<SegmentId> {
         let (id, last) = self.segments.last_key_value()?;
         let is_young = u128::from(now.0.saturating_sub(last.made.0)) < WRITTEN_FOR.as_millis();
-        let has_room = last.ends + bytes as u64 <= SEGMENT_BYTES_MAX as u64;
-        (last.open && is_young && has_room).then_some(*id)
+        let has_capacity = last.ends + bytes as u64 <= SEGMENT_BYTES_MAX as u64;
+        (last.open && is_young && has_capacity).then_some(*id)
     }
 
     /// Whether unread hints of this partition exist.

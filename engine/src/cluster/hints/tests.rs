@@ -217,7 +217,7 @@ impl World {
 }
 
 #[test]
-fn what_memory_has_no_room_for_goes_to_disk_and_comes_back_as_the_newest_of_each_key() {
+fn hints_beyond_the_memory_limit_go_to_disk_and_come_back_as_the_newest_of_each_key() {
     let mut world = World::new(FEW_BYTES, 1 << 20);
     for round in 1..=3 {
         for number in 0..50 {

@@ -97,7 +97,7 @@ impl Membership {
             self.contest(now, rival, out);
             return true;
         }
-        if !self.has_room_for(&summary) {
+        if !self.has_capacity_for(&summary) {
             return false;
         }
         if summary.declares_failed {
@@ -126,7 +126,7 @@ impl Membership {
     }
 
     /// Whether foca's list stays within [`MEMBERS_MAX`] with this packet.
-    fn has_room_for(&self, summary: &GossipSummary) -> bool {
+    fn has_capacity_for(&self, summary: &GossipSummary) -> bool {
         let known = self.foca.iter_membership_state().len();
         if known + 1 + summary.mentioned.len() <= MEMBERS_MAX {
             return true;

@@ -170,11 +170,11 @@ impl Roster {
             // A node repeats its own report while its probes fail: a packet may be lost.
             return is_own;
         }
-        let has_room = known.reports.by.len() < REPORTERS_MAX;
-        if has_room {
+        let has_capacity = known.reports.by.len() < REPORTERS_MAX;
+        if has_capacity {
             known.reports.by.push(reporter.clone());
         }
-        has_room || is_own
+        has_capacity || is_own
     }
 
     fn hear_farewell(&mut self, subject: &NodeName, generation: u64) -> bool {

@@ -241,9 +241,9 @@ impl Pair {
         let mut batch: BTreeSet<Partition> =
             self.passes.iter().filter_map(delivered).take(SURVEYED_PARTITIONS_MAX).collect();
         if self.passes.len() < PASSES_MAX {
-            let room = SURVEYED_PARTITIONS_MAX - batch.len();
+            let capacity = SURVEYED_PARTITIONS_MAX - batch.len();
             let urgent = self.urgent.iter().filter(|partition| is_ready(**partition));
-            let urgent: Vec<_> = urgent.take(room).copied().collect();
+            let urgent: Vec<_> = urgent.take(capacity).copied().collect();
             for partition in urgent {
                 self.urgent.remove(&partition);
                 if !self.passes.contains_key(&partition) {
@@ -251,8 +251,8 @@ impl Pair {
                 }
             }
             if now >= self.slice_at {
-                let room = SURVEYED_PARTITIONS_MAX - batch.len();
-                let slice = self.next_slice(now, room.min(SLICE_PARTITIONS));
+                let capacity = SURVEYED_PARTITIONS_MAX - batch.len();
+                let slice = self.next_slice(now, capacity.min(SLICE_PARTITIONS));
                 batch.extend(slice.into_iter().filter(|p| !self.passes.contains_key(p) && is_ready(*p)));
             }
         }

@@ -187,7 +187,7 @@ fn what_another_replica_has_made_is_left_to_it_and_looked_at_again_later() {
 }
 
 #[test]
-fn what_found_no_room_is_not_agreed_upon_and_compared_again_soon() {
+fn what_did_not_fit_is_not_agreed_upon_and_compared_again_soon() {
     let mut story = Story::marked(1);
     story.digests();
     story.differ(&[0], (7, 8));

@@ -215,7 +215,7 @@ fn item_lines(store: &StoreStats, lines: &mut Lines) {
         ("evicted_unfetched", store.evicted_unfetched),
         ("evicted_active", store.evicted_active),
         ("evictions", store.evictions),
-        ("reclaimed", store.reclaimed_for_room),
+        ("reclaimed", store.reclaimed_by_eviction),
         ("crawler_reclaimed", store.crawler_reclaimed),
         ("crawler_items_checked", store.crawler_items_checked),
         ("lrutail_reflocked", 0),
@@ -223,7 +223,7 @@ fn item_lines(store: &StoreStats, lines: &mut Lines) {
         ("moves_to_warm", store.moves_to_main),
         ("moves_within_lru", store.moves - store.moves_to_main),
         // The write that needs the room removes the items.
-        ("direct_reclaims", store.evictions + store.reclaimed_for_room),
+        ("direct_reclaims", store.evictions + store.reclaimed_by_eviction),
         ("lru_bumps_dropped", 0),
     ] {
         put(lines, name, count);

@@ -54,7 +54,7 @@ pub(crate) enum Next {
 }
 
 /// The most bytes that a value adds to a footer.
-pub(super) fn room_for(key_len: usize) -> usize {
+pub(super) fn bytes_per_value(key_len: usize) -> usize {
     STUB_BYTES + key_len + END_BYTES
 }
 

@@ -41,7 +41,7 @@ pub(crate) struct Segment {
 struct Open {
     number: u64,
     offset: usize,
-    room: usize,
+    remaining: usize,
 }
 
 /// A segment that goes.
@@ -76,7 +76,7 @@ impl Space {
     }
 
     /// Bytes of a segment for values and their part of the footer.
-    pub(super) fn room(&self) -> usize {
+    pub(super) fn capacity(&self) -> usize {
         self.segment_bytes - HEAD_BYTES - END_BYTES
     }
 
@@ -108,16 +108,16 @@ impl Space {
 
     /// Segment and offset for `len` bytes, with `footer` bytes more in the footer. `None` if no slot is free.
     pub(super) fn take(&mut self, stream: Stream, len: usize, footer: usize, now_s: u32) -> Option<(u64, u32)> {
-        if self.open.get(&stream).is_none_or(|open| open.room < len + footer) {
+        if self.open.get(&stream).is_none_or(|open| open.remaining < len + footer) {
             let slot = *self.free.range(..self.slots_end).next().filter(|_| self.next < DiskAddr::SEGMENTS_END)?;
             self.free.remove(&slot);
-            self.open.insert(stream, Open { number: self.next, offset: HEAD_BYTES, room: self.room() });
+            self.open.insert(stream, Open { number: self.next, offset: HEAD_BYTES, remaining: self.capacity() });
             self.inherit(self.next, slot, stream, now_s);
         }
         let open = self.open.get_mut(&stream).expect("it was opened");
         let segment = self.segments.get_mut(&open.number).expect("an open segment is there");
         (segment.live, segment.used_at_s) = (segment.live + len, now_s);
-        (open.offset, open.room) = (open.offset + len, open.room - len - footer);
+        (open.offset, open.remaining) = (open.offset + len, open.remaining - len - footer);
         Some((open.number, (open.offset - len) as u32))
     }
 

@@ -116,7 +116,7 @@ impl DiskTier {
     /// Whether it would take a value now: asked before the value is copied.
     pub(crate) fn admits(&self, stream: Stream, key_len: usize, value_len: usize) -> bool {
         let State { space, stats, .. } = &mut *self.lock();
-        if value_len + TRAILER_BYTES + footer::room_for(key_len) > space.room() || stats.failing > 0 {
+        if value_len + TRAILER_BYTES + footer::bytes_per_value(key_len) > space.capacity() || stats.failing > 0 {
             return false;
         }
         let (is_worth_it, is_behind) =
@@ -131,7 +131,8 @@ impl DiskTier {
         let mut state = self.lock();
         let State { space, stats, waiting, .. } = &mut *state;
         let (key_len, value_len) = (stub.key.len(), stub.item.value.len());
-        let Some((segment, offset)) = space.take(stream, value_len + TRAILER_BYTES, footer::room_for(key_len), now_s)
+        let Some((segment, offset)) =
+            space.take(stream, value_len + TRAILER_BYTES, footer::bytes_per_value(key_len), now_s)
         else {
             // A full disk is not a slow one.
             stats.refused += u64::from(stats.full == 0);
@@ -167,7 +168,7 @@ impl DiskTier {
     pub(crate) fn stats(&self) -> DiskStats {
         let state = self.lock();
         let used = state.space.segments.len();
-        let live = state.space.segments.values().map(|segment| segment.live.min(state.space.room()) as u64);
+        let live = state.space.segments.values().map(|segment| segment.live.min(state.space.capacity()) as u64);
         DiskStats {
             capacity_bytes: self.config.file_bytes(),
             segments: self.config.segments.into(),

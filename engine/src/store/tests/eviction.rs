@@ -138,7 +138,7 @@ fn dead_items_go_before_live_ones() {
 }
 
 #[test]
-fn without_eviction_a_full_store_refuses_and_a_delete_or_an_expiry_makes_room() {
+fn without_eviction_a_full_store_refuses_and_a_delete_or_an_expiry_frees_memory() {
     let store = Store::new(StoreConfig { evict: false, ..config_of(1 << 20) });
     let (mut held, last) = (0, Expiry::at(at(5).seconds() as u32));
     loop {
@@ -158,8 +158,8 @@ fn without_eviction_a_full_store_refuses_and_a_delete_or_an_expiry_makes_room() 
     for name in ["1", "2", "4"] {
         assert_eq!(store.apply(at(2), &key(name), None, &tombstone(at(2))), Applied::Stored);
     }
-    let found_room = (0..10).take_while(|n| put(at(3), &format!("new-{n}")) == Updated::Put).count();
-    assert!((2..=3).contains(&found_room), "{found_room}");
+    let stored = (0..10).take_while(|n| put(at(3), &format!("new-{n}")) == Updated::Put).count();
+    assert!((2..=3).contains(&stored), "{stored}");
     assert_eq!(put(at(6), "newer"), Updated::Put, "in place of an expired item");
     check_sound(&store, at(6));
 }
@@ -239,7 +239,7 @@ fn an_item_costs_few_bytes_beside_key_and_value() {
 }
 
 #[test]
-fn promises_of_all_partitions_need_no_room() {
+fn promises_of_all_partitions_need_no_memory() {
     let store = store_of(1);
     let before = store.stats().used_bytes;
     for partition in Partition::all() {

@@ -63,7 +63,7 @@ fn small_values_get_the_share_back_that_was_lent() {
 }
 
 #[test]
-fn what_was_deleted_makes_room_wherever_it_was() {
+fn what_was_deleted_frees_memory_for_any_shard() {
     let (store, block) = (store_with(true), Bytes::from(vec![b'v'; 4 * MIB]));
     for number in 0..30_000 {
         store.apply(at(number), &key(&format!("small-{number}")), None, &item(at(number), &[b'v'; 1500]));

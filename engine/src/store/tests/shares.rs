@@ -85,7 +85,7 @@ fn memory_that_a_namespace_does_not_use_is_lent() {
 }
 
 #[test]
-fn a_namespace_above_its_maximum_makes_room_in_itself() {
+fn a_namespace_above_its_maximum_evicts_its_own_items() {
     let store = store_with(16 * MIB, &[Share { min: 0, max: 4 * MIB }]);
     for number in 0..40_000 {
         read_through(&store, at(0), &format!("a:{number}"), 1000);

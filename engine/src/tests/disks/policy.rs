@@ -11,7 +11,7 @@ use crate::store::Share;
 use crate::tests::settings;
 
 #[test]
-fn what_memory_has_no_room_for_is_written_once_however_often_it_comes_back() {
+fn an_evicted_value_is_written_once_however_often_it_comes_back() {
     let mut run = Run::new();
     run.fill("k", 0..1500);
     for _ in 0..3 {
@@ -55,7 +55,7 @@ fn values_that_nobody_reads_push_out_none_that_are_read_until_these_are_idle() {
 }
 
 #[test]
-fn a_segment_that_is_mostly_dead_makes_room_without_a_loss() {
+fn a_segment_that_is_mostly_dead_is_freed_without_a_loss() {
     let mut run = Run::new();
     for round in 0..20 {
         for number in 0..40 {
@@ -134,7 +134,7 @@ fn a_disk_that_takes_no_writes_is_still_read_and_written_again_later() {
 }
 
 #[test]
-fn a_full_file_system_makes_the_disk_as_small_as_its_room() {
+fn a_full_file_system_shrinks_the_disk_to_the_available_space() {
     let mut run = Run::new();
     *run.file.fails.lock() = Some((CONFIG.file_bytes() / 2, ErrorKind::StorageFull));
     run.fill("first", 0..1500);

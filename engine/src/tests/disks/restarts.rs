@@ -58,7 +58,7 @@ fn a_flush_that_is_to_come_outlasts_the_stop() {
 }
 
 #[test]
-fn after_a_crash_a_node_that_is_alone_is_empty_and_has_all_room() {
+fn after_a_crash_a_single_node_is_empty_and_all_space_is_free() {
     let mut run = Run::on(Run::on(stopped()).file);
     assert_eq!((run.found.is_trusted, run.hits("k", 0..1000)), (false, 0));
     run.fill("new", 0..1700);

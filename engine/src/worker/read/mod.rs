@@ -151,7 +151,7 @@ impl<M> Reads<M> {
         let Some(gather) = gathers.get_mut(id) else { return };
         let mut reader = Reader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
         let mut disputed = Vec::new();
-        let mut load_room =
+        let mut load_budget =
             if shared.store.has_disks() { LOADED_BYTES_MIN.max(shared.store.limit_bytes() / 8) } else { 0 };
         for index in 0..gather.reads.len() {
             if index % WARMED_MAX == 0 {
@@ -159,11 +159,11 @@ impl<M> Reads<M> {
             }
             let (read_id, read) = (KeyReadId { gather: id, index: index as u32 }, &mut gather.reads[index]);
             read.hedge_at = hedge_at;
-            if load_room > 0
+            if load_budget > 0
                 && let Some(away) = shared.store.away(ctx.now.cluster, &read.key)
                 && ctx.loads.start(away, &read.key, Waiter::Read(read_id), ctx.effects)
             {
-                (read.progress, load_room) = (Progress::Loading, load_room.saturating_sub(away.value_len()));
+                (read.progress, load_budget) = (Progress::Loading, load_budget.saturating_sub(away.value_len()));
                 continue;
             }
             match reader.begin(read_id, read, level, counters) {

@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn deadlines_of_answered_calls_take_no_room_behind_one_that_waits() {
+    fn deadlines_of_answered_calls_do_not_pile_up_behind_an_open_one() {
         let (slot, peer) = (Slot::new(1).unwrap(), SocketAddr::from(([127, 0, 0, 1], 1)));
         let mut calls = calls_of(0);
         let call = || Call { slot, peer, purpose: Purpose::Replicate(1) };

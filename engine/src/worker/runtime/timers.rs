@@ -40,7 +40,7 @@ const BUCKETS: usize = 1 << LEVEL_BITS;
 const LEVELS: usize = 3;
 
 /// Each bucket has room for this many entries from the start, so that no request pays for growing it.
-const ROOM: usize = 16;
+const BUCKET_CAPACITY: usize = 16;
 
 /// Cancelled entries are removed from a bucket with more than this many.
 const SWEPT_ABOVE: usize = 32;
@@ -67,7 +67,7 @@ impl Bucket {
     }
 
     fn new() -> Self {
-        Self { entries: Vec::with_capacity(ROOM), standing: 0, earliest: Mono(u64::MAX) }
+        Self { entries: Vec::with_capacity(BUCKET_CAPACITY), standing: 0, earliest: Mono(u64::MAX) }
     }
 
     /// Drops cancelled entries and counts the rest.
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_cancelled_wakes_nobody_and_takes_no_room() {
+    fn cancelled_timers_cause_no_wakeup_and_take_no_memory() {
         let mut world = World::new();
         for id in 0..100_000 {
             world.set(id, 100_000);

@@ -75,7 +75,7 @@ pub(crate) struct Replaying {
 /// A token bucket of bytes. It is negative while the last entry is not paid for.
 #[derive(Clone, Copy, Debug, Default)]
 struct Pace {
-    room: i64,
+    bytes: i64,
     filled_at: Option<Mono>,
 }
 
@@ -88,7 +88,7 @@ impl Pace {
         // At a low rate a short moment earns less than one byte. It must not be lost.
         if more > 0 {
             self.filled_at = Some(now);
-            self.room = (self.room + more).min(worth(BURST));
+            self.bytes = (self.bytes + more).min(worth(BURST));
         }
     }
 }
@@ -98,7 +98,7 @@ impl Pace {
 pub(crate) struct Replays {
     replaying: BTreeMap<(ReplayKind, Slot), Replaying>,
     /// Bytes of repairs that may go out now.
-    repair_room: i64,
+    repair_budget: i64,
     /// Entries whose key must be confirmed through its leader.
     pub(crate) to_confirm: VecDeque<Missed>,
 }
@@ -107,7 +107,7 @@ impl Replays {
     pub(crate) fn on_timer(&mut self, ctx: &mut Context<'_>) {
         let mut every = REPLAY_QUIET;
         let in_a_round = (REPAIR_BYTES_A_SECOND as u128 * REPLAY_EVERY.as_millis() / 1000) as i64;
-        self.repair_room = (self.repair_room + in_a_round).min(in_a_round);
+        self.repair_budget = (self.repair_budget + in_a_round).min(in_a_round);
         for kind in [ReplayKind::Hint, ReplayKind::Repair] {
             let targets: Vec<Slot> = queue(kind, ctx.shared).lock().targets().collect();
             for target in targets {
@@ -131,12 +131,12 @@ impl Replays {
         let replaying = self.replaying.entry((kind, target)).or_default();
         let rate = ctx.shared.settings().hint_rate_bytes;
         replaying.pace.fill(ctx.mono(), rate);
-        let room = in_flight_max(kind).saturating_sub(replaying.keys.len());
-        if room == 0 || self.must_wait(kind, target) {
-            return room.max(1);
+        let capacity = in_flight_max(kind).saturating_sub(replaying.keys.len());
+        if capacity == 0 || self.must_wait(kind, target) {
+            return capacity.max(1);
         }
         let after = self.replaying.get(&(kind, target)).and_then(|replaying| replaying.after.as_ref());
-        let batch = queue(kind, ctx.shared).lock().batch(target, after, room);
+        let batch = queue(kind, ctx.shared).lock().batch(target, after, capacity);
         let (found, mut loading) = (batch.len(), 0);
         for Hint { key, version, inherited } in batch {
             if self.must_wait(kind, target) || loading > REPLAY_BYTES_IN_FLIGHT {
@@ -159,8 +159,8 @@ impl Replays {
     /// Whether a limit of bytes or of entries in flight is reached.
     fn must_wait(&self, kind: ReplayKind, target: Slot) -> bool {
         let Some(replaying) = self.replaying.get(&(kind, target)) else { return false };
-        let room = if kind == ReplayKind::Hint { replaying.pace.room } else { self.repair_room };
-        replaying.bytes > REPLAY_BYTES_IN_FLIGHT || room <= 0
+        let budget = if kind == ReplayKind::Hint { replaying.pace.bytes } else { self.repair_budget };
+        replaying.bytes > REPLAY_BYTES_IN_FLIGHT || budget <= 0
     }
 
     /// Sends what a replica has missed. `from_disk` is the key's entry, if its value was just read from disk.
@@ -186,7 +186,7 @@ impl Replays {
         };
         // These bytes count in both cases: a confirmation also sends the value to all homes.
         let bytes = missed.key.len() + held.as_ref().map_or(0, Entry::value_len);
-        self.replaying.entry((missed.kind, missed.target)).or_default().pace.room -= bytes as i64;
+        self.replaying.entry((missed.kind, missed.target)).or_default().pace.bytes -= bytes as i64;
         let promised = ctx.shared.store.promised(partition);
         let entry = match (held.filter(|entry| entry.version >= missed.version), missed.kind) {
             (Some(entry), _) if promised > entry.version.ballot => {
@@ -224,7 +224,7 @@ impl Replays {
         let replaying = self.replaying.entry((missed.kind, missed.target)).or_default();
         replaying.bytes += value_bytes;
         if missed.kind == ReplayKind::Repair {
-            self.repair_room -= bytes as i64;
+            self.repair_budget -= bytes as i64;
             ctx.counters.repairs_sent.increment();
             ctx.counters.repair_bytes.add(bytes as u64);
         }
@@ -326,8 +326,8 @@ mod tests {
             let mut now = Mono(0);
             while now < Mono(5_000_000) {
                 pace.fill(now, rate);
-                while pace.room > 0 {
-                    pace.room -= 1_000;
+                while pace.bytes > 0 {
+                    pace.bytes -= 1_000;
                     sent += 1_000;
                 }
                 now = Mono(now.0 + every_us);

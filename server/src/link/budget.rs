@@ -22,7 +22,7 @@ const UNIT_BYTES: usize = 64 * 1024;
 
 /// The process's room.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct LinkBudget {
     /// For messages that come in fragments: their whole length, from when they may go on until they are handed over.
     incoming: Arc<Semaphore>,
     incoming_bytes_max: usize,
@@ -39,7 +39,7 @@ pub(crate) struct Room {
 /// Bytes that one thread has to send to each peer, as its loop has told last.
 pub(super) type PeerQueues = Mutex<BTreeMap<SocketAddr, usize>>;
 
-impl Room {
+impl LinkBudget {
     /// For a node with these `-I` and `-m`.
     pub(crate) fn new(item_bytes_max: usize, memory_limit_bytes: usize) -> Self {
         let largest = item_bytes_max.saturating_add(BESIDE_ITEM_BYTES);
@@ -119,36 +119,36 @@ mod tests {
     #[test]
     fn the_largest_item_always_fits_alone() {
         for (item, memory) in [(10 * 1024, 64 * MIB), (128 * MIB, 256 * MIB), (ITEM_BYTES_MAX, 2 * ITEM_BYTES_MAX)] {
-            let room = Room::new(item, memory);
+            let budget = LinkBudget::new(item, memory);
             let largest = item + BESIDE_ITEM_BYTES;
-            assert!(!room.never_fits(largest) && room.never_fits(largest.max(memory / 8) + 1));
-            let taken = room.take_now(largest).expect("nothing is taken");
-            assert!(room.take_now(memory / 8 + 1).is_none());
+            assert!(!budget.never_fits(largest) && budget.never_fits(largest.max(memory / 8) + 1));
+            let taken = budget.take_now(largest).expect("nothing is taken");
+            assert!(budget.take_now(memory / 8 + 1).is_none());
             drop(taken);
-            assert!(room.take_now(largest).is_some());
+            assert!(budget.take_now(largest).is_some());
         }
     }
 
     #[test]
     fn what_threads_have_to_send_is_summed_by_peer() {
-        let room = Room::new(MIB, 8 * MIB);
+        let budget = LinkBudget::new(MIB, 8 * MIB);
         let [a, b] = [1, 2].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-        let (one, other) = (room.add_queues(), room.add_queues());
+        let (one, other) = (budget.add_queues(), budget.add_queues());
         *one.lock() = BTreeMap::from([(a, 5), (b, 7)]);
         *other.lock() = BTreeMap::from([(b, 1)]);
-        assert_eq!(room.queued(), BTreeMap::from([(a, 5), (b, 8)]));
+        assert_eq!(budget.queued(), BTreeMap::from([(a, 5), (b, 8)]));
         one.lock().clear();
-        assert_eq!(room.queued(), BTreeMap::from([(b, 1)]));
+        assert_eq!(budget.queued(), BTreeMap::from([(b, 1)]));
     }
 
     #[test]
     fn one_reply_may_pass_the_limit() {
-        let room = Room::new(MIB, 8 * MIB);
-        room.add_reply(2 * MIB);
-        assert!(!room.is_full_of_replies());
-        room.add_reply(1);
-        assert!(room.is_full_of_replies());
-        room.end_reply(2 * MIB);
-        assert!(!room.is_full_of_replies());
+        let budget = LinkBudget::new(MIB, 8 * MIB);
+        budget.add_reply(2 * MIB);
+        assert!(!budget.is_full_of_replies());
+        budget.add_reply(1);
+        assert!(budget.is_full_of_replies());
+        budget.end_reply(2 * MIB);
+        assert!(!budget.is_full_of_replies());
     }
 }

@@ -46,7 +46,7 @@ pub(super) struct Need {
 impl Shard {
     /// Drops records until a write has what it needs, and some more towards the next one. `None` if it cannot have it;
     /// else whether any record is gone or somewhere else.
-    pub(super) fn make_room(&mut self, moment: Moment, need: &Need) -> Option<bool> {
+    pub(super) fn reserve_space(&mut self, moment: Moment, need: &Need) -> Option<bool> {
         let for_tombstone = need.queue == Queue::TOMBSTONES;
         self.largest = self.largest.max(need.len);
         let quota = if self.evicts { WORK_FACTOR * need.len + WORK_BYTES_MIN } else { SEARCH_BYTES_MAX };
