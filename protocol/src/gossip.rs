@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn the_later_life_wins_and_the_order_is_total() {
+    fn the_later_generation_wins_and_the_order_is_total() {
         let (old, new) = (id("a", 1), id("a", 2));
         assert!(new.win_addr_conflict(&old) && !old.win_addr_conflict(&new));
         let elsewhere = NodeId { peer: SocketAddr::from(([10, 0, 0, 2], 7946)), ..old.clone() };

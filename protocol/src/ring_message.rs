@@ -17,12 +17,12 @@ pub struct RingBallot {
     /// The proposer's slot in the config that decides.
     pub slot: u16,
     /// The proposer's life.
-    pub life: u64,
+    pub generation: u64,
 }
 
 /// The latest life known of each member, the sender's own included: a start later than another has a higher number.
 /// (The crash vector of Michael et al., "Recovering Shared Objects Without Stable Storage", 2017.)
-pub type Lives = Vec<(Slot, u64)>;
+pub type Generations = Vec<(Slot, u64)>;
 
 /// What nodes say about their ring.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -67,7 +67,7 @@ pub enum RingMessage {
         /// The ring to be.
         ring: RingId,
         /// The life that consents: only it may vote without asking, see [`RingMessage::Founded`].
-        life: u64,
+        generation: u64,
         /// What the sender would take of the ring.
         share: Share,
     },
@@ -76,7 +76,7 @@ pub enum RingMessage {
         /// The config, of epoch 1.
         config: RingConfig,
         /// The lives that consented.
-        lives: Lives,
+        generations: Generations,
     },
     /// About the config that follows the one of this epoch.
     Vote {
@@ -117,7 +117,7 @@ pub enum VoteStep {
         /// What the voter accepted last.
         accepted: Option<(RingBallot, RingConfig)>,
         /// The lives it knows.
-        lives: Lives,
+        generations: Generations,
     },
     /// Phase 2a.
     Accept {
@@ -131,14 +131,14 @@ pub enum VoteStep {
         /// Which proposal.
         ballot: RingBallot,
         /// The lives it knows.
-        lives: Lives,
+        generations: Generations,
     },
     /// No: this higher proposal was promised.
     Outbid(RingBallot),
     /// I have lost my memory, what is yours?
     Recover {
         /// The sender's life.
-        life: u64,
+        generation: u64,
     },
     /// Answer to [`VoteStep::Recover`].
     Memory {
@@ -151,6 +151,6 @@ pub enum VoteStep {
         /// What it accepted last.
         accepted: Option<(RingBallot, RingConfig)>,
         /// The lives it knows.
-        lives: Lives,
+        generations: Generations,
     },
 }

@@ -241,7 +241,9 @@ impl Joining {
         let settings = self.shared.settings();
         let (name, cluster) = (&settings.name, &settings.cluster);
         Finding::Wrong(match resident {
-            Resident::Node(node, life) if node == *name && life == settings.generation => return Finding::Own,
+            Resident::Node(node, generation) if node == *name && generation == settings.generation => {
+                return Finding::Own;
+            }
             Resident::Node(node, _) if node == *name => format!("the node at {at} is also called {node} (--name)"),
             Resident::Node(node, _) if self.is_here(&node) => return Finding::Well,
             Resident::Node(node, _) => {

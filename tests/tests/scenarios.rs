@@ -335,7 +335,7 @@ fn a_node_that_comes_back_with_another_weight_has_its_share_and_nothing_is_lost(
 }
 
 #[test]
-fn flush_all_through_any_node_empties_all_and_what_comes_after_lives() {
+fn flush_all_through_any_node_empties_all_and_what_comes_after_stays() {
     for_seeds(10, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         write_keys(&mut cluster, 30);

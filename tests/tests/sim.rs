@@ -3,13 +3,13 @@
 
 use memring_tests::check::evictable::Memory;
 use memring_tests::sim::faults::KINDS;
-use memring_tests::sim::lives::{
-    contest_through_splits, lease_through_faults, live_through_faults, live_through_faults_with,
-};
 use memring_tests::sim::namesakes::{self, one_name_twice};
 use memring_tests::sim::on_disks::{self, live_on_bad_disks, live_on_disks};
 use memring_tests::sim::planned_stops::{self, stop_and_return};
 use memring_tests::sim::prefix_flushes::{self, flush_prefixes_through_faults};
+use memring_tests::sim::runs::{
+    contest_through_splits, lease_through_faults, live_through_faults, live_through_faults_with,
+};
 use memring_tests::sim::seeds::{live, must_have_met, number};
 use memring_tests::sim::{neighbours, splits};
 

@@ -30,7 +30,7 @@ pub const FOLLOW_ABOVE_MS: u64 = 100;
 
 /// How long a reading counts. Idle nodes ping two peers a second in turn, so in a cluster of two hundred most are heard
 /// in time.
-const READING_LIFE: Duration = Duration::from_secs(60);
+const SAMPLE_TTL: Duration = Duration::from_secs(60);
 
 /// How long a starting node listens for more clocks after the first.
 const LISTEN_FOR: Duration = Duration::from_millis(300);
@@ -199,7 +199,7 @@ impl Clocks {
 }
 
 fn is_fresh(reading: &Reading, now: Mono) -> bool {
-    now.since(reading.at) < READING_LIFE
+    now.since(reading.at) < SAMPLE_TTL
 }
 
 /// Of two in the middle the later one.

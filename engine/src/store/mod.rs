@@ -103,7 +103,7 @@ use self::shard::WriteError;
 pub use self::shards::Store;
 pub use self::shares::Share;
 pub use self::stats::StoreStats;
-pub use self::tombstones::TOMBSTONE_LIFE_MS;
+pub use self::tombstones::TOMBSTONE_TTL_MS;
 pub use self::walk::{Hole, Known};
 pub use self::warm::WARMED_MAX;
 

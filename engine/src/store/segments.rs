@@ -43,7 +43,7 @@ pub(super) struct Segment {
     /// Where the first record begins that begins here; [`NONE`] if none does. Before it is the rest of an older one.
     pub(super) first: u32,
     /// How often it was taken for a queue: offsets in it are good for one time.
-    pub(super) life: u32,
+    pub(super) generation: u32,
     /// Which queue it belongs to.
     pub(super) queue: Queue,
     /// Whether reads of its records raise their frequency.
@@ -62,7 +62,7 @@ impl Segment {
             older: NONE,
             used: 0,
             first: NONE,
-            life: 0,
+            generation: 0,
             queue: Queue::TOMBSTONES,
             counts_reads: true,
             floor: Stamp::ZERO,
@@ -197,8 +197,8 @@ impl Segments {
         let number = self.free.pop().expect("room was made");
         let segment = self.get_mut(number);
         assert!(segment.expiries.is_none(), "a free segment holds nothing");
-        let (memory, life) = (segment.memory.take(), segment.life.wrapping_add(1));
-        *segment = Segment { memory, life, queue, floor, ..Segment::vacant() };
+        let (memory, generation) = (segment.memory.take(), segment.generation.wrapping_add(1));
+        *segment = Segment { memory, generation, queue, floor, ..Segment::vacant() };
         number
     }
 

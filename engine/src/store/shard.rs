@@ -94,7 +94,7 @@ pub(super) enum WriteError {
 pub(super) struct Cursor {
     pub(super) segment: u32,
     /// The life of the segment that the offset is of.
-    pub(super) life: u32,
+    pub(super) generation: u32,
     pub(super) offset: u32,
 }
 

@@ -14,7 +14,7 @@ const WORTH_SHARE: usize = 32;
 const CLEANED_BYTES_MAX: usize = 128 << 10;
 
 /// Seconds after which what is known of hot keys counts half.
-const HOT_LIFE_S: u32 = 60;
+const HOT_DECAY_S: u32 = 60;
 
 /// What one tidying of a shard came to.
 pub(super) struct Tidied {
@@ -43,8 +43,8 @@ impl Shard {
     /// Looks at up to `places_max` places, segments and records, from where the last sweep stopped, up to the last one.
     pub(super) fn sweep(&mut self, moment: Moment, examined_max: usize) -> Swept {
         let mut swept = Swept::default();
-        let Cursor { segment: mut number, life, mut offset } = self.sweep_from;
-        if offset > 0 && self.segments.get(number).life != life {
+        let Cursor { segment: mut number, generation, mut offset } = self.sweep_from;
+        if offset > 0 && self.segments.get(number).generation != generation {
             offset = 0;
         }
         while number < self.segments.end() && swept.examined < examined_max {
@@ -67,7 +67,7 @@ impl Shard {
         self.sweep_from = if swept.finished {
             Cursor::default()
         } else {
-            Cursor { segment: number, life: self.segments.get(number).life, offset }
+            Cursor { segment: number, generation: self.segments.get(number).generation, offset }
         };
         swept
     }
@@ -95,7 +95,7 @@ impl Shard {
         self.clean_stubs(moment);
         self.report_usage();
         if second_of(moment.now) >= self.hot_age_at_s {
-            self.hot_age_at_s = second_of(moment.now) + HOT_LIFE_S;
+            self.hot_age_at_s = second_of(moment.now) + HOT_DECAY_S;
             self.hot.age();
         }
         Tidied { segments: (number - from) as usize, bytes, removed: swept.removed, finished }

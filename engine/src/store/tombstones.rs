@@ -13,7 +13,7 @@ use super::shards::Store;
 
 /// How long, in milliseconds, a tombstone is kept, by the stamp of its version: 10 minutes, far longer than any message
 /// is under way, so that a late write cannot bring back what was deleted.
-pub const TOMBSTONE_LIFE_MS: u64 = 10 * 60 * 1000;
+pub const TOMBSTONE_TTL_MS: u64 = 10 * 60 * 1000;
 
 /// The part of a shard's memory that tombstones may take: 2 %.
 const TOMBSTONES_SHARE: usize = 50;
@@ -123,7 +123,7 @@ impl Shard {
     /// Whether a tombstone has been kept for long enough, and no replica can have missed it.
     pub(super) fn is_outlived(&self, tombstone: Record<'_>, moment: Moment) -> bool {
         let age_ms = moment.now.0.saturating_sub(tombstone.stamp().unix_ms());
-        age_ms > TOMBSTONE_LIFE_MS && self.is_settled(tombstone)
+        age_ms > TOMBSTONE_TTL_MS && self.is_settled(tombstone)
     }
 
     /// Removes the oldest tombstones that have been kept for long enough, [`OLD_TOMBSTONES_MAX`] at most.

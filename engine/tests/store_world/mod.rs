@@ -13,7 +13,7 @@ mod writes;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use memring_engine::store::{Change, Missing, Store, StoreConfig, StoreStats, TOMBSTONE_LIFE_MS};
+use memring_engine::store::{Change, Missing, Store, StoreConfig, StoreStats, TOMBSTONE_TTL_MS};
 use memring_protocol::entry::{Body, UnixMillis};
 use memring_protocol::flush::FlushState;
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot, Stamp};
@@ -270,7 +270,7 @@ impl World {
         assert!(quiet && flow.tombstones_dropped == 0, "a sweep changed {flow:?}");
         let is_old = |record: &model::Record| {
             let age = now.0.saturating_sub(record.entry.version.stamp.unix_ms());
-            !record.is_item() && age > TOMBSTONE_LIFE_MS
+            !record.is_item() && age > TOMBSTONE_TTL_MS
         };
         if entries_max == usize::MAX {
             self.model.forget_dead(now, |_, _| true);

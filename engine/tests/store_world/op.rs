@@ -177,7 +177,7 @@ impl Op {
     }
 }
 
-fn what(class: u8, wide: usize, life: u8, rare: u8) -> What {
+fn what(class: u8, wide: usize, ttl: u8, rare: u8) -> What {
     if class % 16 == 15 && rare >= 128 {
         return What::Tombstone;
     }
@@ -190,12 +190,12 @@ fn what(class: u8, wide: usize, life: u8, rare: u8) -> What {
         15 if rare < 32 => ITEM_BYTES_MAX - 260 + wide % 270,
         _ => 2000 + wide % 20_000,
     };
-    What::Item { len, flags: [0, 1, u32::MAX][usize::from(life / 8) % 3], seconds: seconds(life) }
+    What::Item { len, flags: [0, 1, u32::MAX][usize::from(ttl / 8) % 3], seconds: seconds(ttl) }
 }
 
 /// Mostly for ever, sometimes a few seconds, now and then over at once.
-fn seconds(life: u8) -> Option<i64> {
-    match life % 8 {
+fn seconds(ttl: u8) -> Option<i64> {
+    match ttl % 8 {
         0 => Some(-1),
         1 | 2 => Some(1),
         3 => Some(4),

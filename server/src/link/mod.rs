@@ -70,7 +70,7 @@ const REDIAL_PAUSE_MIN: Duration = Duration::from_millis(100);
 const REDIAL_PAUSE_MAX: Duration = Duration::from_millis(400);
 
 /// A link that lived for so long was no failure.
-const LINK_LIFE_MIN: Duration = Duration::from_secs(1);
+const STABLE_LINK_MIN: Duration = Duration::from_secs(1);
 
 /// How long after its last failed dial a peer's pause is remembered: addresses that are gone must not pile up.
 const PAUSE_MEMORY: Duration = Duration::from_secs(60);
@@ -206,7 +206,7 @@ impl Links {
 
     /// A link that was up at `since` has ended.
     fn link_ended(&self, peer: SocketAddr, since: Mono, now: Mono) {
-        if now.since(since) >= LINK_LIFE_MIN {
+        if now.since(since) >= STABLE_LINK_MIN {
             self.pauses.borrow_mut().remove(&peer);
         } else {
             self.dial_failed(peer, now);

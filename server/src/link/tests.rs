@@ -25,7 +25,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
 use super::handshake::handshake;
-use super::{Caller, LINK_LIFE_MIN, LinkBudget, Links, PAUSE_MEMORY, REDIAL_PAUSE_MIN, send, serve};
+use super::{Caller, LinkBudget, Links, PAUSE_MEMORY, REDIAL_PAUSE_MIN, STABLE_LINK_MIN, send, serve};
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::event_loop::{EventLoop, Surroundings, Wiring};
@@ -298,7 +298,7 @@ fn a_peer_that_cannot_be_dialled_is_left_alone_for_a_while() {
     assert!(waits(&links) >= Some(200_000), "a link that ends at once is a failure like others");
     let chances: BTreeSet<_> = (0..20).map(|_| links.dial_failed(peer, now)).map(|()| waits(&links)).collect();
     assert!(chances.len() > 15, "no two threads come back together: {chances:?}");
-    links.link_ended(peer, now, now.after(LINK_LIFE_MIN));
+    links.link_ended(peer, now, now.after(STABLE_LINK_MIN));
     assert_eq!(waits(&links), None);
     links.dial_failed(peer, now);
     assert!(!links.is_paused(peer, now.after(REDIAL_PAUSE_MIN)));

@@ -131,7 +131,7 @@ impl Running {
 }
 
 struct SimHost {
-    life: u64,
+    generation: u64,
     running: Option<Running>,
     paused: bool,
     /// Frozen: what reaches it is lost, not only late.
@@ -143,23 +143,23 @@ struct SimHost {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Thread {
     node: usize,
-    life: u64,
+    generation: u64,
     thread: usize,
 }
 
 enum Event {
-    Wake { node: usize, life: u64 },
-    Frame { link: LinkId, from: Thread, ring: Option<LinkRing>, to: usize, to_life: u64, bytes: BytesMut },
+    Wake { node: usize, generation: u64 },
+    Frame { link: LinkId, from: Thread, ring: Option<LinkRing>, to: usize, to_generation: u64, bytes: BytesMut },
     Answer { to: Thread, from: usize, bytes: BytesMut },
     Packet { from: usize, to: usize, bytes: Vec<u8> },
     Lost { to: Thread, peer: usize },
-    Join { node: usize, life: u64 },
-    Clock { node: usize, life: u64 },
-    HintDisk { node: usize, life: u64, answer: DiskAnswer },
+    Join { node: usize, generation: u64 },
+    Clock { node: usize, generation: u64 },
+    HintDisk { node: usize, generation: u64, answer: DiskAnswer },
     DiskRead { to: Thread, read: DiskRead, loaded: Loaded },
-    Depart { node: usize, life: u64 },
-    End { node: usize, life: u64 },
-    GiveWay { node: usize, life: u64 },
+    Depart { node: usize, generation: u64 },
+    End { node: usize, generation: u64 },
+    GiveWay { node: usize, generation: u64 },
     Pressure,
 }
 
@@ -240,7 +240,7 @@ fn node_at(address: SocketAddr) -> Option<usize> {
 impl Cluster {
     /// A cluster of which no node runs yet.
     pub fn new(options: ClusterOptions, seed: u64) -> Self {
-        let host = || SimHost { life: 0, running: None, paused: false, frozen: false, wakes_us: u64::MAX };
+        let host = || SimHost { generation: 0, running: None, paused: false, frozen: false, wakes_us: u64::MAX };
         Self {
             now_us: 0,
             sequence: 0,
@@ -339,7 +339,7 @@ impl Cluster {
         let now_us = self.now_us;
         let host = &mut self.hosts[node];
         assert!(host.running.is_none(), "node {node} runs already");
-        host.life += 1;
+        host.generation += 1;
         (host.paused, host.frozen) = (false, false);
         host.wakes_us = u64::MAX;
         let settings = self.settings(node);
@@ -354,11 +354,11 @@ impl Cluster {
         self.data_dirs[node].load(&shared);
         let control = Control::new(Arc::clone(&shared));
         host.running = Some(Running { shared, values, control, workers, started_us: now_us, time, drift_ppm });
-        let life = host.life;
-        self.push(CLOCK_READ_US, Event::Clock { node, life });
+        let generation = host.generation;
+        self.push(CLOCK_READ_US, Event::Clock { node, generation });
         let until_names = (self.options.names_after.as_micros() as u64).saturating_sub(self.now_us);
         let until_look = if until_names == 0 { 0 } else { until_names + self.random.random_range(0..LOOK_UP_EVERY_US) };
-        self.push(until_look, Event::Join { node, life });
+        self.push(until_look, Event::Join { node, generation });
         self.wake(node, now_us);
     }
 
@@ -424,8 +424,8 @@ impl Cluster {
 
     /// Ends a node that was told to stop: what it would lose goes to its disk first, if it has one.
     pub fn shut_down(&mut self, node: usize) {
-        let life = self.hosts[node].life;
-        self.on_thread(Thread { node, life, thread: CONTROL }, |machine, now, effects| {
+        let generation = self.hosts[node].generation;
+        self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
             if let Machine::Control(control) = machine {
                 control.save_hints(now, effects);
             }
@@ -465,9 +465,13 @@ impl Cluster {
 
     /// Gives it back: none of its own links has outlived that.
     pub fn thaw(&mut self, node: usize) {
-        let life = self.hosts[node].life;
-        let threads: Vec<Thread> =
-            self.links.keys().copied().filter(|thread| (thread.node, thread.life) == (node, life)).collect();
+        let generation = self.hosts[node].generation;
+        let threads: Vec<Thread> = self
+            .links
+            .keys()
+            .copied()
+            .filter(|thread| (thread.node, thread.generation) == (node, generation))
+            .collect();
         for to in threads {
             for peer in (0..self.hosts.len()).filter(|peer| *peer != node) {
                 self.push(0, Event::Lost { to, peer });
@@ -490,8 +494,8 @@ impl Cluster {
 
     /// Tells a node that it will be stopped: it says so to the others.
     pub fn stop(&mut self, node: usize) {
-        let life = self.hosts[node].life;
-        self.on_thread(Thread { node, life, thread: CONTROL }, |machine, now, effects| {
+        let generation = self.hosts[node].generation;
+        self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
             if let Machine::Control(control) = machine {
                 control.stop(now, effects);
             }
@@ -501,45 +505,48 @@ impl Cluster {
     /// Tells a node to stop as SIGTERM does: it goes on until its copies are safe, for so long at most, says goodbye, and
     /// ends.
     pub fn terminate(&mut self, node: usize, wait: Duration) {
-        let life = self.hosts[node].life;
-        self.on_thread(Thread { node, life, thread: CONTROL }, |machine, now, effects| {
+        let generation = self.hosts[node].generation;
+        self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
             if let Machine::Control(control) = machine {
                 control.depart(now, wait, effects);
             }
         });
-        self.push(0, Event::Depart { node, life });
+        self.push(0, Event::Depart { node, generation });
     }
 
-    fn on_depart(&mut self, node: usize, life: u64) {
-        if self.hosts[node].life != life || !self.is_running(node) {
+    fn on_depart(&mut self, node: usize, generation: u64) {
+        if self.hosts[node].generation != generation || !self.is_running(node) {
             return;
         }
         if !self.shared(node).is_some_and(|shared| shared.may_stop()) {
-            return self.push(STOP_POLL_US, Event::Depart { node, life });
+            return self.push(STOP_POLL_US, Event::Depart { node, generation });
         }
-        self.on_thread(Thread { node, life, thread: CONTROL }, |machine, now, effects| {
+        self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
             if let Machine::Control(control) = machine {
                 control.stop(now, effects);
             }
         });
-        self.push(FAREWELL_US, Event::End { node, life });
+        self.push(FAREWELL_US, Event::End { node, generation });
     }
 
     /// Gives a node the result of a lookup of its `--join`, unless it is paused.
     pub fn set_join(&mut self, node: usize, list: &JoinList) {
         if self.is_up(node) {
-            self.on_thread(Thread { node, life: self.hosts[node].life, thread: CONTROL }, |machine, now, effects| {
-                if let Machine::Control(control) = machine {
-                    control.set_join(now, list, effects);
-                }
-            });
+            self.on_thread(
+                Thread { node, generation: self.hosts[node].generation, thread: CONTROL },
+                |machine, now, effects| {
+                    if let Machine::Control(control) = machine {
+                        control.set_join(now, list, effects);
+                    }
+                },
+            );
         }
     }
 
     /// Asks a node to leave the ring.
     pub fn drain(&mut self, node: usize) {
-        let life = self.hosts[node].life;
-        self.on_thread(Thread { node, life, thread: CONTROL }, |machine, now, effects| {
+        let generation = self.hosts[node].generation;
+        self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
             if let Machine::Control(control) = machine {
                 control.drain(now, effects);
             }
@@ -552,8 +559,8 @@ impl Cluster {
         node: usize,
         call: impl FnOnce(&mut Control, Now, &mut Vec<Effect>) -> T,
     ) -> Option<T> {
-        let (life, mut result) = (self.hosts[node].life, None);
-        self.on_thread(Thread { node, life, thread: CONTROL }, |machine, now, effects| {
+        let (generation, mut result) = (self.hosts[node].generation, None);
+        self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
             if let Machine::Control(control) = machine {
                 result = Some(call(control, now, effects));
             }
@@ -655,10 +662,10 @@ impl Cluster {
     /// Resets all links between two nodes: each avoids the other until it has heard from it again.
     pub fn reset_links(&mut self, one: usize, other: usize) {
         for (node, peer) in [(one, other), (other, one)] {
-            let life = self.hosts[node].life;
+            let generation = self.hosts[node].generation;
             let threads = std::iter::once(CONTROL).chain(0..self.options.workers);
             for thread in threads {
-                self.happen(Event::Lost { to: Thread { node, life, thread }, peer });
+                self.happen(Event::Lost { to: Thread { node, generation, thread }, peer });
             }
         }
     }
@@ -859,11 +866,11 @@ impl Cluster {
             return;
         }
         match event {
-            Event::Wake { node, life } => self.on_wake(node, life),
-            Event::Join { node, life } => self.on_join(node, life),
-            Event::Clock { node, life } => self.on_clock(node, life),
-            Event::HintDisk { node, life, answer } => {
-                self.on_thread(Thread { node, life, thread: CONTROL }, |machine, now, effects| {
+            Event::Wake { node, generation } => self.on_wake(node, generation),
+            Event::Join { node, generation } => self.on_join(node, generation),
+            Event::Clock { node, generation } => self.on_clock(node, generation),
+            Event::HintDisk { node, generation, answer } => {
+                self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
                     if let Machine::Control(control) = machine {
                         control.on_hint_disk(now, answer, effects);
                     }
@@ -875,19 +882,19 @@ impl Cluster {
                     Machine::Worker(node) => node.on_disk_read(now, read, &loaded, effects),
                 });
             }
-            Event::Depart { node, life } => self.on_depart(node, life),
-            Event::End { node, life } if self.hosts[node].life == life => self.shut_down(node),
-            Event::GiveWay { node, life } if self.hosts[node].life == life => {
+            Event::Depart { node, generation } => self.on_depart(node, generation),
+            Event::End { node, generation } if self.hosts[node].generation == generation => self.shut_down(node),
+            Event::GiveWay { node, generation } if self.hosts[node].generation == generation => {
                 self.gave_way.push((node, self.now_us));
                 self.crash(node);
             }
             Event::End { .. } | Event::GiveWay { .. } | Event::Pressure => {}
-            Event::Frame { link, from, ring, to, to_life, bytes } => {
-                self.on_frame(link, (from, ring), to, to_life, bytes)
+            Event::Frame { link, from, ring, to, to_generation, bytes } => {
+                self.on_frame(link, (from, ring), to, to_generation, bytes)
             }
             Event::Answer { to, from, bytes } => self.on_answer(to, from, bytes),
             Event::Packet { from, to, bytes } => {
-                let thread = Thread { node: to, life: self.hosts[to].life, thread: CONTROL };
+                let thread = Thread { node: to, generation: self.hosts[to].generation, thread: CONTROL };
                 let from = self.address_of(from);
                 self.on_thread(thread, |machine, now, effects| {
                     if let Machine::Control(control) = machine {
@@ -905,13 +912,13 @@ impl Cluster {
         }
     }
 
-    fn on_wake(&mut self, node: usize, life: u64) {
-        if self.hosts[node].life != life || self.hosts[node].wakes_us > self.now_us {
+    fn on_wake(&mut self, node: usize, generation: u64) {
+        if self.hosts[node].generation != generation || self.hosts[node].wakes_us > self.now_us {
             return;
         }
         self.hosts[node].wakes_us = u64::MAX;
         for thread in std::iter::once(CONTROL).chain(0..self.options.workers) {
-            self.on_thread(Thread { node, life, thread }, |machine, now, effects| match machine {
+            self.on_thread(Thread { node, generation, thread }, |machine, now, effects| match machine {
                 Machine::Control(control) => {
                     if control.next_deadline().is_some_and(|at| at <= now.mono) {
                         control.on_timer(now, effects);
@@ -926,24 +933,24 @@ impl Cluster {
         }
     }
 
-    fn on_join(&mut self, node: usize, life: u64) {
+    fn on_join(&mut self, node: usize, generation: u64) {
         let all: Vec<SocketAddr> = (0..self.hosts.len()).map(|node| self.address_of(node)).collect();
-        self.on_thread(Thread { node, life, thread: CONTROL }, |machine, now, effects| {
+        self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
             if let Machine::Control(control) = machine {
                 control.join(now, &all, effects);
             }
         });
     }
 
-    fn on_clock(&mut self, node: usize, life: u64) {
+    fn on_clock(&mut self, node: usize, generation: u64) {
         let own = OwnClock { wall: self.wall_clock(node), suspended: Duration::ZERO };
-        self.on_thread(Thread { node, life, thread: CONTROL }, |machine, now, effects| {
+        self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
             if let Machine::Control(control) = machine {
                 control.read_clock(now, own, effects);
             }
         });
-        if self.hosts[node].life == life {
-            self.push(CLOCK_READ_US, Event::Clock { node, life });
+        if self.hosts[node].generation == generation {
+            self.push(CLOCK_READ_US, Event::Clock { node, generation });
         }
     }
 
@@ -952,10 +959,10 @@ impl Cluster {
         link: LinkId,
         (from, ring): (Thread, Option<LinkRing>),
         to: usize,
-        to_life: u64,
+        to_generation: u64,
         mut bytes: BytesMut,
     ) {
-        if self.hosts[to].life != to_life || self.hosts[to].running.is_none() {
+        if self.hosts[to].generation != to_generation || self.hosts[to].running.is_none() {
             // The connection died with the process.
             return;
         }
@@ -967,16 +974,20 @@ impl Cluster {
             if let (Some(arrivals), Some(entry)) = (&mut self.arrivals, &replicate.entry) {
                 *arrivals.entry((replicate.key.to_key(), entry.version, to)).or_default() += 1;
             }
-            return self.on_thread(Thread { node: to, life: to_life, thread }, |machine, now, effects| match machine {
-                Machine::Control(_) => panic!("a control thread replicates nothing"),
-                Machine::Worker(node) => node.on_peer_replicate(now, link, id, &replicate, effects),
+            return self.on_thread(Thread { node: to, generation: to_generation, thread }, |machine, now, effects| {
+                match machine {
+                    Machine::Control(_) => panic!("a control thread replicates nothing"),
+                    Machine::Worker(node) => node.on_peer_replicate(now, link, id, &replicate, effects),
+                }
             });
         }
         if let Ok(Some((BorrowedMessage::Compare(id, compare), _))) = frame::decode_borrowed(&bytes) {
             let header = (compare.epoch, compare.noticed);
-            return self.on_thread(Thread { node: to, life: to_life, thread }, |machine, now, effects| match machine {
-                Machine::Control(_) => panic!("a control thread reads nothing"),
-                Machine::Worker(node) => node.on_peer_compare(now, link, id, header, compare.holdings(), effects),
+            return self.on_thread(Thread { node: to, generation: to_generation, thread }, |machine, now, effects| {
+                match machine {
+                    Machine::Control(_) => panic!("a control thread reads nothing"),
+                    Machine::Worker(node) => node.on_peer_compare(now, link, id, header, compare.holdings(), effects),
+                }
             });
         }
         let Ok(Some(Message::Request(id, request))) = frame::decode(&mut bytes) else {
@@ -989,7 +1000,7 @@ impl Cluster {
             let refused = Message::Reply(id, Reply::Control(ControlReply::Refused(Refusal::Busy)));
             return self.answer(to, link, &encode(&refused, Ends::Seconds));
         }
-        self.on_thread(Thread { node: to, life: to_life, thread }, |machine, now, effects| match machine {
+        self.on_thread(Thread { node: to, generation: to_generation, thread }, |machine, now, effects| match machine {
             Machine::Control(control) => control.on_peer_request(now, link, id, request, effects),
             Machine::Worker(node) => node.on_peer_request(now, link, id, request, effects),
         });
@@ -1027,8 +1038,8 @@ impl Cluster {
             let delay = self.network.delay();
             self.push(delay, Event::Lost { to: from, peer: node });
         }
-        let life = self.hosts[node].life;
-        self.on_thread(Thread { node, life, thread: CONTROL }, |machine, now, effects| {
+        let generation = self.hosts[node].generation;
+        self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
             if let Machine::Control(control) = machine {
                 control.on_unknown_process(now, at, effects);
             }
@@ -1056,7 +1067,7 @@ impl Cluster {
     fn on_thread(&mut self, thread: Thread, action: impl FnOnce(Machine<'_>, Now, &mut Vec<Effect>)) {
         let now = self.node_now(thread.node);
         let host = &mut self.hosts[thread.node];
-        let Some(running) = host.running.as_mut().filter(|_| host.life == thread.life) else { return };
+        let Some(running) = host.running.as_mut().filter(|_| host.generation == thread.generation) else { return };
         let mut effects = Vec::new();
         match thread.thread {
             CONTROL => action(Machine::Control(&mut running.control), now, &mut effects),
@@ -1075,8 +1086,8 @@ impl Cluster {
     }
 
     fn perform(&mut self, node: usize, thread: usize, effects: Vec<Effect>) {
-        let life = self.hosts[node].life;
-        let from = Thread { node, life, thread };
+        let generation = self.hosts[node].generation;
+        let from = Thread { node, generation, thread };
         for effect in effects {
             match effect {
                 Effect::Respond(ticket, _) if ticket.connection == pressure::UNANSWERED => {}
@@ -1103,7 +1114,7 @@ impl Cluster {
                 Effect::HintDisk(call) => {
                     let disk = self.disks[node].as_mut().expect("a node that was told of no disk asks nothing of it");
                     let (takes, answer) = disk.perform(call);
-                    self.push(takes, Event::HintDisk { node, life, answer });
+                    self.push(takes, Event::HintDisk { node, generation, answer });
                 }
                 Effect::ReadDisk(read) => {
                     let disk = self.hosts[node].running.as_mut().and_then(|running| running.values.as_mut());
@@ -1118,7 +1129,7 @@ impl Cluster {
                 Effect::Event(event) => panic!("nobody watches, and yet: {event:?}"),
                 Effect::End(_) => {
                     let takes = self.random.random_range(0..5_000);
-                    self.push(takes, Event::GiveWay { node, life });
+                    self.push(takes, Event::GiveWay { node, generation });
                 }
                 Effect::Packet(to, bytes) => {
                     self.gossip = (self.gossip.0 + 1, self.gossip.1 + bytes.len() as u64);
@@ -1163,7 +1174,7 @@ impl Cluster {
             }
             return;
         }
-        let to_life = self.hosts[to].life;
+        let to_generation = self.hosts[to].generation;
         let ring = self.shared(from.node).map(|shared| shared.whereabouts().own_ring());
         match fate {
             Fate::Arrives(mut delays) => {
@@ -1176,7 +1187,7 @@ impl Cluster {
                     let bytes = encode(message, self.expiry_precision(from.node, to));
                     self.sent_bytes += bytes.len() as u64;
                     self.sent_frames += 1;
-                    self.push(delay, Event::Frame { link, from, ring, to, to_life, bytes });
+                    self.push(delay, Event::Frame { link, from, ring, to, to_generation, bytes });
                 }
             }
             Fate::Vanishes => {}
@@ -1209,8 +1220,8 @@ impl Cluster {
     fn wake(&mut self, node: usize, at_us: u64) {
         let at_us = at_us.max(self.now_us);
         self.hosts[node].wakes_us = at_us;
-        let life = self.hosts[node].life;
-        self.push(at_us - self.now_us, Event::Wake { node, life });
+        let generation = self.hosts[node].generation;
+        self.push(at_us - self.now_us, Event::Wake { node, generation });
     }
 
     fn push(&mut self, delay_us: u64, event: Event) {

@@ -13,9 +13,9 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
-use super::lives::{Clients, Ending, Report, conclude};
 use super::network::{Met, Weather};
 use super::pressure::{Pressure, memory_of};
+use super::runs::{Clients, Ending, Report, conclude};
 
 /// A cluster of which every node is a home of half the keys.
 const SIX: usize = 6;

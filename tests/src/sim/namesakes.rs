@@ -9,9 +9,9 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
-use super::lives::{Clients, Ending, Report, conclude};
 use super::network::{Met, Weather};
 use super::pressure::{Pressure, memory_of};
+use super::runs::{Clients, Ending, Report, conclude};
 use crate::check::checks::Violation;
 
 /// How long a name may have two processes that run, or none, after all else is well.
@@ -84,13 +84,13 @@ pub fn one_name_twice(seed: u64) -> Report {
     scene.cluster.network.heal();
     scene.cluster.network.weather = Weather::fair();
     let mut violations = scene.settle();
-    let lives_on = if scene.cluster.is_running(first) { first } else { second };
-    let ending: Vec<usize> = all.iter().map(|node| if *node == first { lives_on } else { *node }).collect();
+    let survivor = if scene.cluster.is_running(first) { first } else { second };
+    let ending: Vec<usize> = all.iter().map(|node| if *node == first { survivor } else { *node }).collect();
     scene.until_whole(&ending, story);
     // The very same that a case of real nodes does: one other member at a time is away.
     scene.lose_each_for_a_while(&ending);
     scene.until_whole(&ending, story);
-    let which = if lives_on == first { "the first lives on" } else { "the second lives on" };
+    let which = if survivor == first { "the first lives on" } else { "the second lives on" };
     let met = Met::from([(story.kind(), 1), (which, 1)]);
     let past = format!("{story:?} of {first}, trouble {trouble}");
     let ending = Ending { members: ending, with_tombstones: true, past, met };

@@ -12,9 +12,9 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
-use super::lives::Report;
 use super::network::{Met, Weather};
 use super::pressure::{Pressure, memory_of};
+use super::runs::Report;
 use crate::check::checks::Violation;
 
 /// What a long run of seeds has met.

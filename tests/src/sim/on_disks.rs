@@ -6,9 +6,9 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
-use super::lives::{Clients, Ending, Report, begin, check_bounds, conclude, live, print_violations};
 use super::network::Met;
 use super::pressure::{Pressure, memory_of};
+use super::runs::{Clients, Ending, Report, begin, check_bounds, conclude, live, print_violations};
 use super::value_disk::DiskFault;
 use super::workload::Workload;
 use crate::check::checks::{Outcome, check_monotonic, check_registers};

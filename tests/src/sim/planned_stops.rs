@@ -14,9 +14,9 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
-use super::lives::Report;
 use super::network::{Met, Weather};
 use super::pressure::{Pressure, memory_of};
+use super::runs::Report;
 use crate::check::checks::Violation;
 use crate::check::evictable::Memory;
 

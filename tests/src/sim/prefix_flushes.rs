@@ -10,8 +10,8 @@ use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
 use super::faults::Troubles;
-use super::lives::{Ending, Report, check_bounds, print_violations};
 use super::pressure::Pressure;
+use super::runs::{Ending, Report, check_bounds, print_violations};
 use crate::check::checks::Violation;
 use crate::check::evictable::Memory;
 use crate::check::flushes::{Kind, Operation, check_flushes};

@@ -11,8 +11,8 @@ use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
 use super::events::Scene;
-use super::lives::Report;
 use super::pressure::{Pressure, memory_of};
+use super::runs::Report;
 
 /// `--stop-wait`. No stop in these scenarios may take so long.
 const STOP_WAIT: Duration = Duration::from_secs(120);

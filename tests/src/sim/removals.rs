@@ -17,9 +17,9 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
-use super::lives::{self, Clients, Ending, Report, conclude};
 use super::network::{Met, Weather};
 use super::pressure::{Pressure, memory_of};
+use super::runs::{self, Clients, Ending, Report, conclude};
 use crate::check::checks::Violation;
 use crate::check::evictable::Memory;
 
@@ -78,7 +78,7 @@ pub fn are_the_ring(cluster: &Cluster, nodes: &[usize]) -> bool {
 /// One seed: one of the three operations.
 pub fn operate_through_faults(seed: u64) -> Report {
     let mut random = StdRng::seed_from_u64(seed ^ 0x7265_6d6f_7665);
-    let (mut cluster, mut troubles) = lives::begin(&mut random, seed, memory_of(seed), None);
+    let (mut cluster, mut troubles) = runs::begin(&mut random, seed, memory_of(seed), None);
     let mut clients = Clients::new(seed, memory_of(seed));
     clients.workload.create_counters(&mut cluster);
     clients.run(&mut cluster, Duration::from_millis(300));

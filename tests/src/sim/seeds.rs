@@ -5,8 +5,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::lives::Report;
 use super::network::Met;
+use super::runs::Report;
 use super::trace;
 
 /// The number that an environment variable says.

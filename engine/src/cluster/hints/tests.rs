@@ -333,14 +333,14 @@ fn what_could_not_be_written_is_named_and_the_next_goes_to_a_segment_of_its_own(
 
 #[test]
 fn of_a_changed_segment_what_is_before_the_change_is_given_and_the_rest_named() {
-    for in_this_life in [true, false] {
+    for in_this_run in [true, false] {
         let mut world = World::new(0, 1 << 20);
         (0..20).for_each(|number| assert!(world.keep(1, number, 5)));
         world.settle_disk();
         let (id, file) = world.files.iter_mut().next().unwrap();
         let (id, middle) = (*id, file.len() / 2);
         file[middle] ^= 0x40;
-        if !in_this_life {
+        if !in_this_run {
             world.restart();
         }
         let given = world.deliver(1).len();
@@ -348,7 +348,7 @@ fn of_a_changed_segment_what_is_before_the_change_is_given_and_the_rest_named() 
         assert!(
             matches!(world.trouble[..], [(bad, SegmentError::ChangedAt(at))] if bad == id && at as usize <= middle)
         );
-        assert_eq!((world.hints.bad_segments(), !world.hints.take_lost().is_empty()), (1, in_this_life));
+        assert_eq!((world.hints.bad_segments(), !world.hints.take_lost().is_empty()), (1, in_this_run));
         world.assert_empty();
     }
 }

@@ -150,8 +150,8 @@ impl Membership {
     }
 
     fn weigh_holder(&mut self, now: Mono, holder: &NodeId, remarks: Remarks, out: &mut Vec<MembershipEffect>) {
-        let is_earlier_life = !holder.is_rival_of(&self.me) && self.claim.owns_address;
-        if is_earlier_life || remarks.has(Remarks::GOODBYE) {
+        let is_earlier_generation = !holder.is_rival_of(&self.me) && self.claim.owns_address;
+        if is_earlier_generation || remarks.has(Remarks::GOODBYE) {
             return self.outlast(now, holder, out);
         }
         self.contest(now, holder, out);

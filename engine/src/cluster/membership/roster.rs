@@ -118,13 +118,13 @@ impl Roster {
         }
         known.incarnation = incarnation;
         known.liveness = liveness;
-        let is_new_life = known.id != *id;
-        if is_new_life {
+        let is_new_generation = known.id != *id;
+        if is_new_generation {
             known.heard_at.take_if(|_| known.id.is_rival_of(id));
             known.id = id.clone();
         }
         let state = known.state();
-        if !is_new && !is_new_life && known.reported == state {
+        if !is_new && !is_new_generation && known.reported == state {
             return None;
         }
         known.reported = state;

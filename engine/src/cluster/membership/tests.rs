@@ -358,18 +358,19 @@ fn a_restart_at_another_address_replaces_the_old_process() {
         let mut world = World::new(3, seed, lossless());
         world.run_until(at(20.0));
         // Quicker than detection, slower than detection, and with a clock that has been set back.
-        for (life, (pause, generation)) in [(0.5, 5_000), (15.0, 9_000_000), (1.0, 400_000)].into_iter().enumerate() {
+        for (restart, (pause, generation)) in [(0.5, 5_000), (15.0, 9_000_000), (1.0, 400_000)].into_iter().enumerate()
+        {
             world.nodes[2].machine = None;
             world.run_until(world.now.after(Duration::from_secs_f64(pause)));
-            let moved = address(100 + life as u16);
+            let moved = address(100 + restart as u16);
             world.start(2, generation, moved);
             world.run_until(world.now.after(Duration::from_secs(10)));
-            assert!(world.is_whole(), "life {life}, seed {seed}");
+            assert!(world.is_whole(), "life {restart}, seed {seed}");
             let machine = world.nodes[2].machine.as_ref().expect("started");
             for node in 0..2 {
                 let members = world.nodes[node].machine.as_ref().expect("lives").members();
                 let seen = members.map(|member| member.id).find(|id| id.name == name(2));
-                assert_eq!(seen.as_ref(), Some(machine.me()), "life {life}, seed {seed}");
+                assert_eq!(seen.as_ref(), Some(machine.me()), "life {restart}, seed {seed}");
             }
         }
     }
@@ -598,9 +599,9 @@ fn hostile_packets_do_no_harm_beyond_their_limits() {
     let mut out = Vec::new();
     let mut now = Mono(0);
     let (mut changes, mut sends, mut most_rumours) = (0_u64, 0_u64, 0);
-    let lives = 3_000;
+    let generations = 3_000;
     for case in 0..cases(20_000) {
-        if case % lives == 0 {
+        if case % generations == 0 {
             machine = fresh();
         }
         let bytes = match case % 8 {

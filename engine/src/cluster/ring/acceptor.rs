@@ -72,7 +72,7 @@ pub(super) struct Recovery {
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Memory {
     /// The life that answered.
-    pub(super) life: u64,
+    pub(super) generation: u64,
     /// What it remembers; `None` when it may not vote itself.
     pub(super) acceptor: Option<Acceptor>,
 }
@@ -84,8 +84,8 @@ impl Recovery {
     }
 
     /// Whether this voter has given a valid answer.
-    pub(super) fn has(&self, voter: &NodeName, lives: &BTreeMap<NodeName, u64>) -> bool {
-        self.memories.get(voter).is_some_and(|memory| memory.acceptor.is_some() && is_alive(memory, voter, lives))
+    pub(super) fn has(&self, voter: &NodeName, generations: &BTreeMap<NodeName, u64>) -> bool {
+        self.memories.get(voter).is_some_and(|memory| memory.acceptor.is_some() && is_alive(memory, voter, generations))
     }
 
     /// The memory to go on with, once it surely holds everything that an earlier life's votes helped to decide.
@@ -93,12 +93,12 @@ impl Recovery {
     /// A decision has a majority M of the V voters, so at least M - 1 besides this one, and any V - M + 1 others meet
     /// them. Answers of lives that are over do not count. If everybody answers and too few remember, more failed at
     /// once than the ring can survive, and what remains is the truth.
-    pub(super) fn verdict(&self, others: &[NodeName], lives: &BTreeMap<NodeName, u64>) -> Option<Acceptor> {
+    pub(super) fn verdict(&self, others: &[NodeName], generations: &BTreeMap<NodeName, u64>) -> Option<Acceptor> {
         let voters = others.len() + 1;
         let needed = voters - majority(voters) + 1;
         let answers: Vec<&Memory> = others
             .iter()
-            .filter_map(|voter| self.memories.get(voter).filter(|memory| is_alive(memory, voter, lives)))
+            .filter_map(|voter| self.memories.get(voter).filter(|memory| is_alive(memory, voter, generations)))
             .collect();
         let remembered = answers.iter().filter_map(|memory| memory.acceptor.as_ref());
         if remembered.clone().count() < needed && answers.len() < others.len() {
@@ -110,8 +110,8 @@ impl Recovery {
     }
 }
 
-fn is_alive(memory: &Memory, voter: &NodeName, lives: &BTreeMap<NodeName, u64>) -> bool {
-    lives.get(voter).is_none_or(|latest| memory.life >= *latest)
+fn is_alive(memory: &Memory, voter: &NodeName, generations: &BTreeMap<NodeName, u64>) -> bool {
+    generations.get(voter).is_none_or(|latest| memory.generation >= *latest)
 }
 
 /// More than half.

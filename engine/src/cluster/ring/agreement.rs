@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId, Share};
-use memring_protocol::ring_message::{Lives, RingBallot, RingMessage, VoteStep};
+use memring_protocol::ring_message::{Generations, RingBallot, RingMessage, VoteStep};
 use memring_protocol::version::SLOTS_MAX;
 
 use super::acceptor::{Acceptor, VotingRight};
@@ -133,11 +133,11 @@ impl RingKeeper {
         let Some(ring) = &mut self.ring else { return };
         let Some(slot) = ring.config.member_named(&self.own.name).map(|member| member.slot.number()) else { return };
         ring.round = ring.round.max(ring.acceptor.promised.round).saturating_add(1);
-        let ballot = RingBallot { round: ring.round, slot, life: self.life };
+        let ballot = RingBallot { round: ring.round, slot, generation: self.generation };
         let mut proposal = Proposal::new(ballot, now.after(RESEND_PERIOD), now.after(ATTEMPT_TIME));
         if let VotingRight::Voting { .. } = ring.voting_right {
             let Ok(accepted) = ring.acceptor.prepare(ballot) else { return };
-            proposal.promise(self.own.name.clone(), self.life, accepted);
+            proposal.promise(self.own.name.clone(), self.generation, accepted);
         }
         ring.proposal = Some(proposal);
         self.send_proposal(out);
@@ -165,7 +165,7 @@ impl RingKeeper {
             None => VoteStep::Prepare(ballot),
             Some(config) => VoteStep::Accept { ballot, config: config.clone() },
         };
-        let missing = ring.voters().into_iter().filter(|name| !proposal.has(name, &ring.lives));
+        let missing = ring.voters().into_iter().filter(|name| !proposal.has(name, &ring.generations));
         let message = cancel::message(&ring.config, self.cancels(ring), step);
         out.extend(missing.filter(|name| *name != self.own.name).map(|name| send(&name, message.clone())));
     }
@@ -175,11 +175,11 @@ impl RingKeeper {
         let cancels = self.ring.as_ref().is_some_and(|ring| self.cancels(ring));
         let carried = |ring: &Ring| {
             let proposal = ring.proposal.as_ref()?;
-            let promises = || ring.voters().iter().filter(|voter| proposal.has(voter, &ring.lives)).count();
+            let promises = || ring.voters().iter().filter(|voter| proposal.has(voter, &ring.generations)).count();
             if cancels && proposal.value.is_none() && !cancel::is_allowed(&ring.config, promises()) {
                 return None;
             }
-            proposal.is_carried(&ring.voters(), &ring.lives).then(|| proposal.clone())
+            proposal.is_carried(&ring.voters(), &ring.generations).then(|| proposal.clone())
         };
         while let Some(proposal) = self.ring.as_ref().and_then(carried) {
             let Some(decided) = &proposal.value else {
@@ -208,7 +208,7 @@ impl RingKeeper {
         if let VotingRight::Voting { .. } = ring.voting_right
             && ring.acceptor.accept(proposal.ballot, &value).is_ok()
         {
-            proposal.accept(self.own.name.clone(), self.life);
+            proposal.accept(self.own.name.clone(), self.generation);
         }
         ring.proposal = Some(proposal);
         self.send_proposal(out);
@@ -231,26 +231,28 @@ impl RingKeeper {
         match step {
             VoteStep::Prepare(ballot) => self.on_prepare(from, ballot, out),
             VoteStep::Accept { ballot, config } => self.on_accept(from, ballot, &config, out),
-            VoteStep::Promise { ballot, accepted, lives } => {
-                self.note_lives(&lives);
+            VoteStep::Promise { ballot, accepted, generations } => {
+                self.note_generations(&generations);
                 let accepted = accepted.filter(|(_, config)| self.is_next(config));
-                self.with_proposal(ballot, from, &lives, |proposal, life| {
+                self.with_proposal(ballot, from, &generations, |proposal, generation| {
                     if proposal.value.is_none() {
-                        proposal.promise(from.clone(), life, accepted);
+                        proposal.promise(from.clone(), generation, accepted);
                     }
                 });
             }
-            VoteStep::Accepted { ballot, lives } => {
-                self.note_lives(&lives);
-                self.with_proposal(ballot, from, &lives, |proposal, life| proposal.accept(from.clone(), life));
+            VoteStep::Accepted { ballot, generations } => {
+                self.note_generations(&generations);
+                self.with_proposal(ballot, from, &generations, |proposal, generation| {
+                    proposal.accept(from.clone(), generation)
+                });
             }
             VoteStep::Outbid(promised) => self.on_outbid(now, promised),
-            VoteStep::Recover { life } => self.on_recover(from, life, out),
-            VoteStep::Memory { generation: requester, may_vote, promised, accepted, lives } => {
-                self.note_lives(&lives);
+            VoteStep::Recover { generation } => self.on_recover(from, generation, out),
+            VoteStep::Memory { generation: requester, may_vote, promised, accepted, generations } => {
+                self.note_generations(&generations);
                 let accepted = accepted.filter(|(_, config)| self.is_next(config));
                 let memory = may_vote.then_some(Acceptor { promised, accepted });
-                self.on_memory(from, requester, memory, &lives);
+                self.on_memory(from, requester, memory, &generations);
             }
         }
     }
@@ -267,7 +269,7 @@ impl RingKeeper {
             return;
         }
         let step = match ring.acceptor.prepare(ballot) {
-            Ok(accepted) => VoteStep::Promise { ballot, accepted, lives: ring.lives_by_slot() },
+            Ok(accepted) => VoteStep::Promise { ballot, accepted, generations: ring.generations_by_slot() },
             Err(promised) => VoteStep::Outbid(promised),
         };
         out.push(vote(ring, from, step));
@@ -280,7 +282,7 @@ impl RingKeeper {
             return;
         }
         let step = match ring.acceptor.accept(ballot, config) {
-            Ok(()) => VoteStep::Accepted { ballot, lives: ring.lives_by_slot() },
+            Ok(()) => VoteStep::Accepted { ballot, generations: ring.generations_by_slot() },
             Err(promised) => VoteStep::Outbid(promised),
         };
         out.push(vote(ring, from, step));
@@ -299,15 +301,15 @@ impl RingKeeper {
         &mut self,
         ballot: RingBallot,
         from: &NodeName,
-        lives: &Lives,
+        generations: &Generations,
         take: impl FnOnce(&mut Proposal, u64),
     ) {
         let Some(ring) = &mut self.ring else { return };
         let slot = ring.config.member_named(from).map(|member| member.slot);
-        let life = lives.iter().find(|(of, _)| Some(*of) == slot).map(|(_, life)| *life);
+        let generation = generations.iter().find(|(of, _)| Some(*of) == slot).map(|(_, generation)| *generation);
         let proposal = ring.proposal.as_mut().filter(|proposal| proposal.ballot == ballot);
-        if let (Some(proposal), Some(life)) = (proposal, life) {
-            take(proposal, life);
+        if let (Some(proposal), Some(generation)) = (proposal, generation) {
+            take(proposal, generation);
         }
     }
 }

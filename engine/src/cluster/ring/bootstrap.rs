@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use memring_protocol::level::majority;
 use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId, RingMember, Share, Standing};
-use memring_protocol::ring_message::{Lives, RingMessage};
+use memring_protocol::ring_message::{Generations, RingMessage};
 use memring_protocol::version::{SLOTS_MAX, Slot};
 use rand::Rng;
 
@@ -68,7 +68,7 @@ struct Founding {
 /// A joiner that has consented.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Consenter {
-    pub(super) life: u64,
+    pub(super) generation: u64,
     pub(super) share: Share,
 }
 
@@ -131,7 +131,7 @@ impl RingKeeper {
     /// Leaves the ring without its consent, to join another one. The votes of this node are forgotten, so it counts as restarted.
     pub fn forget_ring(&mut self, now: Mono) {
         (self.ring, self.seek) = (None, Some(Seek::new(now, now)));
-        self.life = self.life.saturating_add(1);
+        self.generation = self.generation.saturating_add(1);
         self.rivals.clear();
     }
 
@@ -240,7 +240,7 @@ impl RingKeeper {
         seek.founding = None;
         seek.consent = Some((from.clone(), now.after(CONSENT_TIME)));
         let share = self.own.share.clone();
-        out.push(send(from, RingMessage::FoundConsent { ring, life: self.life, share }));
+        out.push(send(from, RingMessage::FoundConsent { ring, generation: self.generation, share }));
     }
 
     pub(super) fn on_found_consent(
@@ -280,7 +280,8 @@ impl RingKeeper {
         (ring_id, mut founders): (Option<RingId>, BTreeMap<NodeName, Consenter>),
         out: &mut Vec<RingEffect>,
     ) {
-        founders.insert(self.own.name.clone(), Consenter { life: self.life, share: self.own.share.clone() });
+        founders
+            .insert(self.own.name.clone(), Consenter { generation: self.generation, share: self.own.share.clone() });
         let numbered = (0..SLOTS_MAX).filter_map(Slot::new).zip(&founders);
         let members = numbered.map(|(slot, (name, founder))| RingMember {
             name: name.clone(),
@@ -297,10 +298,11 @@ impl RingKeeper {
             members: members.collect(),
         };
         debug_assert_eq!(config.check(), Ok(()));
-        let lives: Lives = config.members.iter().map(|member| (member.slot, founders[&member.name].life)).collect();
+        let generations: Generations =
+            config.members.iter().map(|member| (member.slot, founders[&member.name].generation)).collect();
         self.adopt(now, config.clone(), out);
-        self.vote_as_founder(&lives);
-        self.announce(now, RingMessage::Founded { config, lives }, out);
+        self.vote_as_founder(&generations);
+        self.announce(now, RingMessage::Founded { config, generations }, out);
     }
 
     pub(super) fn on_founded(
@@ -308,26 +310,27 @@ impl RingKeeper {
         now: Mono,
         from: &NodeName,
         config: RingConfig,
-        lives: &Lives,
+        generations: &Generations,
         out: &mut Vec<RingEffect>,
     ) {
         let founded = (config.ring_id, config.epoch);
         self.on_config(now, from, config, out);
         let is_there = self.ring.as_ref().is_some_and(|ring| (ring.config.ring_id, ring.config.epoch) == founded);
         if is_there && founded.1 == Epoch(1) {
-            self.vote_as_founder(lives);
+            self.vote_as_founder(generations);
         }
     }
 
     /// A founder may vote at once if its present life has consented: no earlier life can have voted in this ring.
-    fn vote_as_founder(&mut self, lives: &Lives) {
+    fn vote_as_founder(&mut self, generations: &Generations) {
         let Some(ring) = &mut self.ring else { return };
         let own_slot = ring.config.member_named(&self.own.name).map(|member| member.slot);
-        let consented = lives.iter().any(|(slot, life)| Some(*slot) == own_slot && *life == self.life);
+        let consented =
+            generations.iter().any(|(slot, generation)| Some(*slot) == own_slot && *generation == self.generation);
         if consented && matches!(ring.voting_right, VotingRight::Recovering(_)) {
             ring.voting_right = VotingRight::Voting { for_good: true };
             ring.recover_at = None;
         }
-        self.note_lives(lives);
+        self.note_generations(generations);
     }
 }

@@ -132,7 +132,7 @@ struct Seen {
 pub struct RingKeeper {
     own: KeeperConfig,
     /// The number of this life in votes. [`RingKeeper::note_lives`] says when it differs from the generation.
-    life: u64,
+    generation: u64,
     random: StdRng,
     /// Whether it must not found a ring, nor consent to one.
     founding_held: bool,
@@ -165,7 +165,7 @@ impl RingKeeper {
         let (replicas, vnodes) = (config.replicas.max(1), config.vnodes.max(1));
         let config = KeeperConfig { share, replicas, vnodes, ..config };
         let mut keeper = Self {
-            life: config.generation,
+            generation: config.generation,
             random: StdRng::seed_from_u64(seed),
             founding_held: false,
             visible: BTreeMap::new(),
@@ -231,10 +231,10 @@ impl RingKeeper {
             RingMessage::Join { cluster, share } => self.on_join(now, from, &cluster, share, out),
             RingMessage::OtherCluster { cluster } => self.on_other_cluster(from, &cluster, out),
             RingMessage::FoundProposal { cluster, ring } => self.on_found_proposal(now, from, &cluster, ring, out),
-            RingMessage::FoundConsent { ring, life, share } => {
-                self.on_found_consent(now, from, ring, bootstrap::Consenter { life, share }, out);
+            RingMessage::FoundConsent { ring, generation, share } => {
+                self.on_found_consent(now, from, ring, bootstrap::Consenter { generation, share }, out);
             }
-            RingMessage::Founded { config, lives } => self.on_founded(now, from, config, &lives, out),
+            RingMessage::Founded { config, generations } => self.on_founded(now, from, config, &generations, out),
             RingMessage::Vote { ring, epoch, step } | RingMessage::CancelVote { ring, epoch, step } => {
                 self.on_vote(now, from, ring, epoch, step, out)
             }

@@ -28,13 +28,13 @@ pub(super) struct Proposal {
 
 #[derive(Clone, PartialEq, Debug)]
 struct Vote {
-    life: u64,
+    generation: u64,
     accepted: Option<(RingBallot, RingConfig)>,
 }
 
 impl Vote {
-    fn counts(&self, voter: &NodeName, lives: &BTreeMap<NodeName, u64>) -> bool {
-        lives.get(voter).is_none_or(|latest| self.life >= *latest)
+    fn counts(&self, voter: &NodeName, generations: &BTreeMap<NodeName, u64>) -> bool {
+        generations.get(voter).is_none_or(|latest| self.generation >= *latest)
     }
 }
 
@@ -46,23 +46,23 @@ impl Proposal {
     }
 
     /// A promise of one of the voters.
-    pub(super) fn promise(&mut self, from: NodeName, life: u64, accepted: Option<(RingBallot, RingConfig)>) {
-        self.promises.insert(from, Vote { life, accepted });
+    pub(super) fn promise(&mut self, from: NodeName, generation: u64, accepted: Option<(RingBallot, RingConfig)>) {
+        self.promises.insert(from, Vote { generation, accepted });
     }
 
     /// An acceptance of one of the voters.
-    pub(super) fn accept(&mut self, from: NodeName, life: u64) {
-        self.accepts.insert(from, Vote { life, accepted: None });
+    pub(super) fn accept(&mut self, from: NodeName, generation: u64) {
+        self.accepts.insert(from, Vote { generation, accepted: None });
     }
 
     /// Whether a voter's vote in this phase has arrived.
-    pub(super) fn has(&self, voter: &NodeName, lives: &BTreeMap<NodeName, u64>) -> bool {
-        self.votes().get(voter).is_some_and(|vote| vote.counts(voter, lives))
+    pub(super) fn has(&self, voter: &NodeName, generations: &BTreeMap<NodeName, u64>) -> bool {
+        self.votes().get(voter).is_some_and(|vote| vote.counts(voter, generations))
     }
 
     /// Whether this phase has its majority.
-    pub(super) fn is_carried(&self, voters: &[NodeName], lives: &BTreeMap<NodeName, u64>) -> bool {
-        voters.iter().filter(|voter| self.has(voter, lives)).count() >= majority(voters.len())
+    pub(super) fn is_carried(&self, voters: &[NodeName], generations: &BTreeMap<NodeName, u64>) -> bool {
+        voters.iter().filter(|voter| self.has(voter, generations)).count() >= majority(voters.len())
     }
 
     /// The value that the promises oblige the proposer to propose.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use memring_protocol::level::majority;
 use memring_protocol::ring::{Epoch, LABEL_BYTES_MAX, NodeName, RingConfig, RingId, Standing};
-use memring_protocol::ring_message::{Lives, RingMessage};
+use memring_protocol::ring_message::{Generations, RingMessage};
 use memring_protocol::version::Slot;
 
 use super::acceptor::{Acceptor, Recovery, VotingRight};
@@ -40,7 +40,7 @@ pub(super) struct Ring {
     /// Slots that the last config had and this one has not.
     pub(super) freed: Vec<Slot>,
     /// The latest known life of each member that has reported one.
-    pub(super) lives: BTreeMap<NodeName, u64>,
+    pub(super) generations: BTreeMap<NodeName, u64>,
     pub(super) acceptor: Acceptor,
     pub(super) voting_right: VotingRight,
     /// When to ask again for forgotten votes.
@@ -76,7 +76,7 @@ impl Ring {
         Self {
             config,
             freed: Vec::new(),
-            lives: BTreeMap::new(),
+            generations: BTreeMap::new(),
             acceptor: Acceptor::default(),
             voting_right: VotingRight::None,
             recover_at: None,
@@ -100,9 +100,9 @@ impl Ring {
     }
 
     /// The lives known, by slot.
-    pub(super) fn lives_by_slot(&self) -> Lives {
-        let slot = |(name, life): (&NodeName, &u64)| Some((self.config.member_named(name)?.slot, *life));
-        self.lives.iter().filter_map(slot).collect()
+    pub(super) fn generations_by_slot(&self) -> Generations {
+        let slot = |(name, generation): (&NodeName, &u64)| Some((self.config.member_named(name)?.slot, *generation));
+        self.generations.iter().filter_map(slot).collect()
     }
 
     /// The members that decide the next config.
@@ -219,7 +219,7 @@ impl RingKeeper {
                 let gone = |slot: &Slot| config.member(*slot).is_none();
                 ring.freed = old.config.members.iter().map(|member| member.slot).filter(gone).collect();
                 let stays = |name: &NodeName| config.member_named(name).is_some();
-                ring.lives = old.lives.into_iter().filter(|(name, _)| stays(name)).collect();
+                ring.generations = old.generations.into_iter().filter(|(name, _)| stays(name)).collect();
                 ring.joins = old.joins.into_iter().filter(|(name, _)| !stays(name)).collect();
                 ring.removals = old.removals.into_iter().filter(stays).collect();
                 ring.absent = old.absent;
@@ -229,7 +229,7 @@ impl RingKeeper {
         };
         let standing = config.member_named(&self.own.name).map(|member| &member.standing);
         if standing.is_some() {
-            ring.lives.insert(self.own.name.clone(), self.life);
+            ring.generations.insert(self.own.name.clone(), self.generation);
         }
         ring.voting_right = match standing {
             None | Some(Standing::Joining) => VotingRight::None,

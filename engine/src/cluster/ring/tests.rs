@@ -431,7 +431,7 @@ fn a_restarted_member_votes_only_when_it_knows_what_it_forgot() {
     world.run(10 * SECOND);
     assert!(world.is_one_ring(&["n1", "n3"]) || world.keeper("n3").config() == world.keeper("n1").config());
     assert!(!world.may_vote("n3"));
-    let step = VoteStep::Prepare(RingBallot { round: 99, slot: 0, life: 1 });
+    let step = VoteStep::Prepare(RingBallot { round: 99, slot: 0, generation: 1 });
     let ring = world.keeper("n3").config().expect("adopted").ring_id;
     let (mut out, message) = (Vec::new(), RingMessage::Vote { ring, epoch: Epoch(1), step });
     let now = Mono(world.now);

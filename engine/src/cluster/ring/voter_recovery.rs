@@ -4,7 +4,7 @@
 //! Must not know proposals: `acceptor` judges the answers.
 
 use memring_protocol::ring::NodeName;
-use memring_protocol::ring_message::{Lives, VoteStep};
+use memring_protocol::ring_message::{Generations, VoteStep};
 
 use super::acceptor::{Acceptor, Memory, VotingRight};
 use super::agreement::{RESEND_PERIOD, vote};
@@ -14,15 +14,15 @@ use crate::now::Mono;
 impl RingKeeper {
     /// Notes members' lives. A higher life of this very node means that its clock was set back between two starts. It
     /// counts on from there, because otherwise nobody would count its votes.
-    pub(super) fn note_lives(&mut self, lives: &Lives) {
+    pub(super) fn note_generations(&mut self, generations: &Generations) {
         let Some(ring) = &mut self.ring else { return };
-        for (slot, life) in lives {
+        for (slot, generation) in generations {
             let Some(name) = ring.config.member(*slot).map(|member| member.name.clone()) else { continue };
-            let known = ring.lives.entry(name.clone()).or_insert(*life);
-            *known = (*known).max(*life);
-            if name == self.own.name && *known > self.life {
-                self.life = known.saturating_add(1);
-                *known = self.life;
+            let known = ring.generations.entry(name.clone()).or_insert(*generation);
+            *known = (*known).max(*generation);
+            if name == self.own.name && *known > self.generation {
+                self.generation = known.saturating_add(1);
+                *known = self.generation;
                 ring.proposal = None;
             }
         }
@@ -35,33 +35,43 @@ impl RingKeeper {
             ring.recover_at = None;
             return;
         };
-        let step = VoteStep::Recover { life: self.life };
+        let step = VoteStep::Recover { generation: self.generation };
         let others = ring.voters().into_iter().filter(|name| *name != self.own.name);
-        let missing: Vec<NodeName> = others.filter(|name| !recovery.has(name, &ring.lives)).collect();
+        let missing: Vec<NodeName> = others.filter(|name| !recovery.has(name, &ring.generations)).collect();
         out.extend(missing.iter().map(|name| vote(ring, name, step.clone())));
         ring.recover_at = Some(now.after(RESEND_PERIOD));
         self.regain_franchise();
     }
 
-    pub(super) fn on_recover(&mut self, from: &NodeName, life: u64, out: &mut Vec<RingEffect>) {
+    pub(super) fn on_recover(&mut self, from: &NodeName, generation: u64, out: &mut Vec<RingEffect>) {
         let Some(ring) = &mut self.ring else { return };
         // Before the answer: from now on nodes that count our votes know that this voter's earlier votes are void.
-        let known = ring.lives.entry(from.clone()).or_insert(life);
-        *known = (*known).max(life);
+        let known = ring.generations.entry(from.clone()).or_insert(generation);
+        *known = (*known).max(generation);
         let Acceptor { promised, accepted } = ring.acceptor.clone();
         let may_vote = matches!(ring.voting_right, VotingRight::Voting { .. });
-        let lives = ring.lives_by_slot();
-        out.push(vote(ring, from, VoteStep::Memory { generation: life, may_vote, promised, accepted, lives }));
+        let generations = ring.generations_by_slot();
+        out.push(vote(
+            ring,
+            from,
+            VoteStep::Memory { generation: generation, may_vote, promised, accepted, generations },
+        ));
     }
 
-    pub(super) fn on_memory(&mut self, from: &NodeName, requester: u64, acceptor: Option<Acceptor>, lives: &Lives) {
+    pub(super) fn on_memory(
+        &mut self,
+        from: &NodeName,
+        requester: u64,
+        acceptor: Option<Acceptor>,
+        generations: &Generations,
+    ) {
         let Some(ring) = &mut self.ring else { return };
         let slot = ring.config.member_named(from).map(|member| member.slot);
-        let life = lives.iter().find(|(of, _)| Some(*of) == slot).map(|(_, life)| *life);
-        if let (VotingRight::Recovering(recovery), Some(life), true) =
-            (&mut ring.voting_right, life, requester == self.life)
+        let generation = generations.iter().find(|(of, _)| Some(*of) == slot).map(|(_, generation)| *generation);
+        if let (VotingRight::Recovering(recovery), Some(generation), true) =
+            (&mut ring.voting_right, generation, requester == self.generation)
         {
-            recovery.note(from.clone(), Memory { life, acceptor });
+            recovery.note(from.clone(), Memory { generation, acceptor });
             self.regain_franchise();
         }
     }
@@ -70,7 +80,7 @@ impl RingKeeper {
         let Some(ring) = &mut self.ring else { return };
         let others: Vec<NodeName> = ring.voters().into_iter().filter(|name| *name != self.own.name).collect();
         let VotingRight::Recovering(recovery) = &ring.voting_right else { return };
-        if let Some(acceptor) = recovery.verdict(&others, &ring.lives) {
+        if let Some(acceptor) = recovery.verdict(&others, &ring.generations) {
             ring.voting_right = VotingRight::Voting { for_good: acceptor.accepted.is_none() };
             ring.acceptor = acceptor;
             ring.recover_at = None;

@@ -9,7 +9,7 @@ use memring_protocol::key::{Key, Partition};
 use memring_protocol::version::{Ballot, Stamp, Version};
 
 use super::{at, ballot, check_sound, config_of, item, item_of, key, store_of, tombstone, value_of, version_at};
-use crate::store::{Applied, Change, MEMORY_LIMIT_MIN_BYTES, Store, StoreConfig, TOMBSTONE_LIFE_MS, Updated};
+use crate::store::{Applied, Change, MEMORY_LIMIT_MIN_BYTES, Store, StoreConfig, TOMBSTONE_TTL_MS, Updated};
 
 #[test]
 fn an_item_comes_back_with_all_that_was_stored() {
@@ -367,10 +367,10 @@ fn a_sweep_reclaims_a_bit_at_a_time_and_goes_on_where_it_stopped() {
 }
 
 #[test]
-fn a_sweep_drops_tombstones_after_their_life() {
+fn a_sweep_drops_tombstones_after_their_ttl() {
     let store = store_of(1 << 20);
     store.apply(at(0), &key("a"), None, &tombstone(at(0)));
-    let last = UnixMillis(at(0).0 + TOMBSTONE_LIFE_MS);
+    let last = UnixMillis(at(0).0 + TOMBSTONE_TTL_MS);
     assert_eq!((store.sweep(last, 10), store.stats().tombstones), (0, 1));
     assert_eq!((store.sweep(UnixMillis(last.0 + 1), 10), store.stats().tombstones), (1, 0));
     assert_eq!(store.digest(key("a").partition()), 0);

@@ -15,7 +15,7 @@ use proptest::test_runner::TestCaseError;
 use proptest::{prop_assert_eq, prop_oneof, proptest};
 
 use super::{at, ballot, check_sound, config_of, key};
-use crate::store::{Applied, Change, Store, StoreConfig, TOMBSTONE_LIFE_MS, Updated};
+use crate::store::{Applied, Change, Store, StoreConfig, TOMBSTONE_TTL_MS, Updated};
 
 /// Key and value of an item in these stories.
 const ITEM_BYTES_MAX: usize = 64;
@@ -73,7 +73,7 @@ fn call() -> impl Strategy<Value = Call> {
         1 => (0..4000u64, 0..8000u64).prop_map(|(age_ms, over_ms)| Call::Paced { age_ms, over_ms }),
         1 => Just(Call::Sweep),
         2 => (key(), 0..300usize).prop_map(|(key, limit)| Call::Page { key, limit }),
-        4 => prop_oneof![9 => 0..2500u64, 1 => 0..2 * TOMBSTONE_LIFE_MS].prop_map(|ms| Call::Advance { ms }),
+        4 => prop_oneof![9 => 0..2500u64, 1 => 0..2 * TOMBSTONE_TTL_MS].prop_map(|ms| Call::Advance { ms }),
     ]
 }
 
@@ -206,7 +206,7 @@ impl Model {
     fn sweep(&mut self, now: UnixMillis) -> usize {
         let is_over = |model: &Self, key: &Key, entry: &Entry| {
             let age = now.0.saturating_sub(entry.version.stamp.unix_ms());
-            model.is_dead(now, key, entry) || (entry.body == Body::Tombstone && age > TOMBSTONE_LIFE_MS)
+            model.is_dead(now, key, entry) || (entry.body == Body::Tombstone && age > TOMBSTONE_TTL_MS)
         };
         let over: Vec<_> =
             self.held.iter().filter(|(key, entry)| is_over(self, key, entry)).map(|(key, _)| key.clone()).collect();

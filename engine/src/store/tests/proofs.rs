@@ -3,7 +3,7 @@
 use memring_protocol::entry::{Body, Expiry, UnixMillis, WallAhead};
 use memring_protocol::version::Stamp;
 
-use super::super::{Applied, TOMBSTONE_LIFE_MS};
+use super::super::{Applied, TOMBSTONE_TTL_MS};
 use super::{at, check_sound, item, item_of, key, store_of, tombstone, version_at};
 
 /// The last stamp of a moment.
@@ -12,7 +12,7 @@ fn upto(now: UnixMillis) -> Stamp {
 }
 
 fn later(now: UnixMillis) -> UnixMillis {
-    UnixMillis(now.0 + TOMBSTONE_LIFE_MS + 1)
+    UnixMillis(now.0 + TOMBSTONE_TTL_MS + 1)
 }
 
 /// Looks through everything.

@@ -29,7 +29,7 @@ fn small(settings: Settings, bytes: &[u8]) -> Run {
 }
 
 #[test]
-fn a_planned_stop_keeps_what_lives_and_nothing_else() {
+fn a_planned_stop_keeps_live_items_and_nothing_else() {
     let mut run = Run::new();
     run.fill("flushed", 0..300);
     run.request("flush_all");

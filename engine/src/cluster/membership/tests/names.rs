@@ -15,7 +15,7 @@ impl World {
         twin
     }
 
-    fn lives(&self, node: usize) -> bool {
+    fn generations(&self, node: usize) -> bool {
         self.nodes[node].machine.is_some()
     }
 
@@ -37,10 +37,10 @@ fn a_second_process_of_a_name_gives_way_and_nobody_notices() {
         world.run_until(at(20.0));
         let (renewed, changes) = (world.nodes[2].renewed, world.nodes[0].log.len());
         // Whatever its clock says.
-        for (life, generation) in [1, 9_000_000].into_iter().enumerate() {
-            let twin = world.add_twin(2, generation, address(50 + life as u16));
+        for (number, generation) in [1, 9_000_000].into_iter().enumerate() {
+            let twin = world.add_twin(2, generation, address(50 + number as u16));
             world.run_until(world.now.after(Duration::from_secs(4)));
-            assert!(!world.lives(twin) && world.lives(2), "seed {seed}, loss {loss}");
+            assert!(!world.generations(twin) && world.generations(2), "seed {seed}, loss {loss}");
             assert_eq!(world.holder(0, 2), Some(address(3)), "seed {seed}, loss {loss}");
         }
         if loss == 0.0 {
@@ -62,7 +62,7 @@ fn who_is_silent_for_three_seconds_loses_its_name_and_gives_way_when_it_wakes() 
         assert_eq!([0, 1].map(|node| world.holder(node, 2)), [Some(address(50)); 2], "seed {seed}");
         std::mem::swap(&mut world.nodes[2].machine, &mut sleeper);
         world.run_until(at(25.0));
-        assert!(world.lives(twin) && !world.lives(2), "seed {seed}");
+        assert!(world.generations(twin) && !world.generations(2), "seed {seed}");
         world.run_until(at(40.0));
         assert_eq!([0, 1].map(|node| world.holder(node, 2)), [Some(address(50)); 2], "seed {seed}");
         assert_eq!(world.state(1, 2), Some(MemberState::Alive), "seed {seed}");
@@ -70,7 +70,7 @@ fn who_is_silent_for_three_seconds_loses_its_name_and_gives_way_when_it_wakes() 
 }
 
 #[test]
-fn of_two_that_start_together_one_lives_on() {
+fn of_two_that_start_together_one_survives() {
     for seed in 0..SEEDS_OF_LONG {
         let mut world = World::new(3, seed, lossless());
         world.run_until(at(20.0));
@@ -80,8 +80,8 @@ fn of_two_that_start_together_one_lives_on() {
         world.run_until(Mono(world.now.0 + apart));
         let second = world.add_twin(2, 9_000_000, address(51));
         world.run_until(at(40.0));
-        assert!(world.lives(first) != world.lives(second), "seed {seed}");
-        let left = if world.lives(first) { address(50) } else { address(51) };
+        assert!(world.generations(first) != world.generations(second), "seed {seed}");
+        let left = if world.generations(first) { address(50) } else { address(51) };
         assert_eq!([0, 1].map(|node| world.holder(node, 2)), [Some(left); 2], "seed {seed}");
     }
 }
@@ -112,7 +112,7 @@ fn a_process_that_others_hear_keeps_its_name_though_the_newcomer_does_not_hear_i
         world.run_until(at(20.0));
         let twin = world.add_twin(2, 9_000_000, address(50));
         world.run_until(at(23.0));
-        assert!(!world.lives(twin) && world.lives(2), "seed {seed}");
+        assert!(!world.generations(twin) && world.generations(2), "seed {seed}");
         assert_eq!(world.holder(0, 2), Some(address(3)), "seed {seed}");
     }
 }

@@ -14,7 +14,7 @@ use super::{SECOND, config, name, ring_of, share};
 use crate::now::Mono;
 
 fn ballot(round: u64) -> RingBallot {
-    RingBallot { round, slot: 0, life: 1 }
+    RingBallot { round, slot: 0, generation: 1 }
 }
 
 pub(super) fn visible(names: &[&str]) -> Vec<VisibleNode> {
@@ -43,22 +43,22 @@ fn answers(keeper: &mut RingKeeper, at: u64, from: &str, message: RingMessage) -
 /// The first config of a ring of three, and the lives of its founders.
 fn three() -> (RingConfig, Vec<(Slot, u64)>) {
     let config = (**ring_of(1, &["n1", "n2", "n3"]).keeper("n1").config().expect("a ring")).clone();
-    let lives = config.members.iter().map(|member| (member.slot, 1)).collect();
-    (config, lives)
+    let generations = config.members.iter().map(|member| (member.slot, 1)).collect();
+    (config, generations)
 }
 
 #[test]
-fn a_vote_of_a_life_that_is_over_does_not_count() {
+fn a_vote_of_a_superseded_generation_does_not_count() {
     let voters = ["n1", "n2", "n3"].map(name);
     let mut proposal = Proposal::new(ballot(1), Mono(0), Mono(0));
     proposal.promise(name("n1"), 1, None);
     proposal.promise(name("n2"), 1, None);
-    let mut lives: BTreeMap<NodeName, u64> = voters.iter().map(|voter| (voter.clone(), 1)).collect();
-    assert!(proposal.is_carried(&voters, &lives));
-    lives.insert(name("n2"), 2);
-    assert!(!proposal.is_carried(&voters, &lives), "n2 has restarted: somebody else's promise is needed");
+    let mut generations: BTreeMap<NodeName, u64> = voters.iter().map(|voter| (voter.clone(), 1)).collect();
+    assert!(proposal.is_carried(&voters, &generations));
+    generations.insert(name("n2"), 2);
+    assert!(!proposal.is_carried(&voters, &generations), "n2 has restarted: somebody else's promise is needed");
     proposal.promise(name("n2"), 2, None);
-    assert!(proposal.is_carried(&voters, &lives));
+    assert!(proposal.is_carried(&voters, &generations));
 }
 
 #[test]
@@ -66,40 +66,40 @@ fn a_restarted_voter_queries_all_but_a_minority_of_one_less() {
     let others = ["n2", "n3", "n4", "n5"].map(name);
     let remembers = |round| {
         let acceptor = Acceptor { promised: ballot(round), accepted: None };
-        Memory { life: 1, acceptor: Some(acceptor) }
+        Memory { generation: 1, acceptor: Some(acceptor) }
     };
-    let mut lives: BTreeMap<NodeName, u64> = others.iter().map(|voter| (voter.clone(), 1)).collect();
+    let mut generations: BTreeMap<NodeName, u64> = others.iter().map(|voter| (voter.clone(), 1)).collect();
     let mut recovery = Recovery::default();
     recovery.note(name("n2"), remembers(3));
     recovery.note(name("n3"), remembers(7));
-    assert_eq!(recovery.verdict(&others, &lives), None, "two of five others may all have missed a decision");
-    recovery.note(name("n4"), Memory { life: 1, acceptor: None });
-    assert_eq!(recovery.verdict(&others, &lives), None, "n4 has forgotten itself");
+    assert_eq!(recovery.verdict(&others, &generations), None, "two of five others may all have missed a decision");
+    recovery.note(name("n4"), Memory { generation: 1, acceptor: None });
+    assert_eq!(recovery.verdict(&others, &generations), None, "n4 has forgotten itself");
     let mut all = recovery.clone();
-    all.note(name("n5"), Memory { life: 1, acceptor: None });
-    let rest = all.verdict(&others, &lives).expect("nobody else can be asked: what is left is the truth");
+    all.note(name("n5"), Memory { generation: 1, acceptor: None });
+    let rest = all.verdict(&others, &generations).expect("nobody else can be asked: what is left is the truth");
     assert_eq!(rest.promised, ballot(7));
     recovery.note(name("n5"), remembers(5));
-    assert_eq!(recovery.verdict(&others, &lives).map(|acceptor| acceptor.promised), Some(ballot(7)));
-    lives.insert(name("n3"), 2);
-    assert_eq!(recovery.verdict(&others, &lives), None, "the n3 that answered has forgotten since");
+    assert_eq!(recovery.verdict(&others, &generations).map(|acceptor| acceptor.promised), Some(ballot(7)));
+    generations.insert(name("n3"), 2);
+    assert_eq!(recovery.verdict(&others, &generations), None, "the n3 that answered has forgotten since");
 }
 
 /// If something was accepted, it may be decided, and an earlier life may have voted on what follows it.
 #[test]
 fn a_voter_recovers_again_when_it_may_have_voted_further_on() {
-    let (first, mut lives) = three();
+    let (first, mut generations) = three();
     let second = change::after(&first, &Move::Leave(name("n2")), &[]).expect("possible");
     let mut again = joiner("n3", &["n1", "n2"]);
     let mut fresh = joiner("n3", &["n1", "n2"]);
     for (keeper, accepted) in [(&mut again, Some((ballot(1), second.clone()))), (&mut fresh, None)] {
         answers(keeper, SECOND, "n1", RingMessage::Config(first.clone()));
         keeper.on_timer(Mono(SECOND), &mut Vec::new());
-        lives.iter_mut().for_each(|(_, life)| *life = 1);
+        generations.iter_mut().for_each(|(_, generation)| *generation = 1);
         for other in ["n1", "n2"] {
             assert!(!votes(keeper, &first));
-            let (accepted, lives) = (accepted.clone(), lives.clone());
-            let step = VoteStep::Memory { generation: 1, may_vote: true, promised: ballot(1), accepted, lives };
+            let (accepted, generations) = (accepted.clone(), generations.clone());
+            let step = VoteStep::Memory { generation: 1, may_vote: true, promised: ballot(1), accepted, generations };
             answers(keeper, SECOND, other, RingMessage::Vote { ring: first.ring_id, epoch: Epoch(1), step });
         }
         assert!(votes(keeper, &first));
@@ -155,18 +155,19 @@ fn a_founder_drops_its_attempt_when_it_consents_to_another() {
     let (ring, share) = (requested.expect("n5 asks n6"), share(100));
     let proposal = RingMessage::FoundProposal { cluster: "memring".to_owned(), ring: RingId(1) };
     assert_eq!(answers(&mut keeper, SECOND, "n3", proposal).len(), 1);
-    answers(&mut keeper, SECOND, "n6", RingMessage::FoundConsent { ring, life: 1, share });
+    answers(&mut keeper, SECOND, "n6", RingMessage::FoundConsent { ring, generation: 1, share });
     assert_eq!(keeper.config(), None);
 }
 
 #[test]
-fn a_founder_votes_at_once_only_in_the_life_that_consented() {
-    let (config, lives) = three();
-    for (life, may_vote) in [(1, true), (2, false)] {
+fn a_founder_votes_at_once_only_in_the_generation_that_consented() {
+    let (config, generations) = three();
+    for (generation, may_vote) in [(1, true), (2, false)] {
         let mut keeper = joiner("n3", &["n1", "n2"]);
         let slot = config.member_named(&name("n3")).expect("a member").slot;
-        let lives = lives.iter().map(|&(of, one)| (of, if of == slot { life } else { one })).collect();
-        answers(&mut keeper, SECOND, "n1", RingMessage::Founded { config: config.clone(), lives });
+        let generations =
+            generations.iter().map(|&(of, one)| (of, if of == slot { generation } else { one })).collect();
+        answers(&mut keeper, SECOND, "n1", RingMessage::Founded { config: config.clone(), generations });
         assert_eq!(votes(&mut keeper, &config), may_vote);
     }
 }
@@ -214,7 +215,7 @@ fn a_config_makes_exactly_one_move() {
 /// Nothing a peer can send makes a keeper panic or adopt a config that does not hold together.
 #[test]
 fn malformed_configs_are_ignored() {
-    let (first, lives) = three();
+    let (first, generations) = three();
     let mut keeper = joiner("n3", &["n1", "n2"]);
     let mut unsorted = first.clone();
     unsorted.members.swap(0, 1);
@@ -222,7 +223,7 @@ fn malformed_configs_are_ignored() {
     let zero = RingConfig { epoch: Epoch(0), ..first.clone() };
     for bad in [unsorted, empty, zero] {
         answers(&mut keeper, SECOND, "n1", RingMessage::Config(bad.clone()));
-        answers(&mut keeper, SECOND, "n1", RingMessage::Founded { config: bad, lives: lives.clone() });
+        answers(&mut keeper, SECOND, "n1", RingMessage::Founded { config: bad, generations: generations.clone() });
         assert_eq!(keeper.config(), None);
     }
 }
