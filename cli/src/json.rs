@@ -24,7 +24,7 @@ pub(crate) fn put_bytes(object: &mut Map<String, Value>, name: &str, bytes: &[u8
 }
 
 /// A number, if the text is just how a number is written, else the text: a version or a leading zero stays as it is.
-pub(crate) fn figure(text: &str) -> Value {
+pub(crate) fn number_or_string(text: &str) -> Value {
     let number = if let Ok(number) = text.parse::<u64>() {
         Some(Number::from(number))
     } else if let Ok(number) = text.parse::<i64>() {
@@ -104,7 +104,7 @@ mod tests {
             ("", "\"\""),
             ("on", "\"on\""),
         ] {
-            assert_eq!(figure(text).to_string(), shown, "{text}");
+            assert_eq!(number_or_string(text).to_string(), shown, "{text}");
         }
     }
 }

@@ -78,7 +78,8 @@ async fn dump(matches: &ArgMatches, arguments: &str, wants_json: bool) -> Result
 }
 
 fn as_json(stats: &[(String, String)]) -> String {
-    let object: Map<String, Value> = stats.iter().map(|(name, value)| (name.clone(), json::figure(value))).collect();
+    let object: Map<String, Value> =
+        stats.iter().map(|(name, value)| (name.clone(), json::number_or_string(value))).collect();
     format!("{}\n", Value::Object(object))
 }
 

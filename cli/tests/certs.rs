@@ -7,7 +7,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use memring_tls::{Facts, Keyring, MinVersion, PeerConfigs, PeerNames, SecureStream, ServerFiles, Session, Verify};
+use memring_tls::{
+    CertificateInfo, Keyring, MinVersion, PeerConfigs, PeerNames, SecureStream, ServerFiles, Session, Verify,
+};
 use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
@@ -53,7 +55,7 @@ fn a_folder_has_all_that_nodes_and_clients_need() {
         assert_eq!(mode, if name.ends_with(".crt") { 0o644 } else { 0o600 }, "{name}");
     }
     assert!(peers(&folder, "n1", "n1", "prod").is_ok() && peers(&folder, "n1", "n2", "prod").is_err());
-    let facts = |name: &str| Facts::read(&folder.join(format!("{name}.crt"))).expect("a certificate");
+    let facts = |name: &str| CertificateInfo::read(&folder.join(format!("{name}.crt"))).expect("a certificate");
     assert_eq!(
         facts("n1").names,
         ["n1.prod.memring", "prod.memring", "n1", "localhost", "127.0.0.1", "::1", "10.0.0.1"]
@@ -152,7 +154,7 @@ struct Cluster {
 impl Cluster {
     fn now(&self, node: usize) -> (Vec<String>, i64) {
         let keys = Keyring::read(&self.folder.join("gossip.keys")).expect("keys").names();
-        (keys, Facts::read(&self.folder.join(format!("n{node}.crt"))).expect("a certificate").expires)
+        (keys, CertificateInfo::read(&self.folder.join(format!("n{node}.crt"))).expect("a certificate").expires)
     }
 
     fn ring(&self) -> String {

@@ -48,7 +48,7 @@ impl Client {
         self.line()
     }
 
-    fn figures<const N: usize>(&mut self, names: [&str; N]) -> [usize; N] {
+    fn stats<const N: usize>(&mut self, names: [&str; N]) -> [usize; N] {
         self.stream.get_mut().write_all(b"stats\r\n").expect("sent");
         let mut found = [0; N];
         loop {
@@ -88,7 +88,7 @@ fn values_of_megabytes_fill_the_memory_and_stay_within_it() {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             let bytes = VALUE_BYTES.start + (seed >> 33) as usize % VALUE_BYTES.len();
             assert_eq!(client.set(key, bytes), "STORED", "{written} bytes written to {megabytes} MB");
-            let [evictions, held] = client.figures(["evictions", "bytes"]);
+            let [evictions, held] = client.stats(["evictions", "bytes"]);
             if evictions > 0 {
                 at_first_eviction.get_or_insert(written);
                 held_least = held_least.min(held);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use memring_tls::{Facts, Validity};
+use memring_tls::{CertificateInfo, Validity};
 
 use crate::certificates::{Authority, ended, for_days};
 use crate::guarded::{CLUSTER, Node, names, serve, serve_plain, sign, write_key};
@@ -23,7 +23,7 @@ fn has_warned(node: &Node, why: &str) -> bool {
 }
 
 fn uses_its_file(node: &Node, files: &Authority) -> bool {
-    node.tls_stat("cert_expires") as i64 == Facts::read(&files.path("n1.crt")).expect("a certificate").expires
+    node.tls_stat("cert_expires") as i64 == CertificateInfo::read(&files.path("n1.crt")).expect("a certificate").expires
 }
 
 fn stats(node: &Node, command: &str) -> BTreeMap<String, String> {

@@ -111,8 +111,8 @@ fn stat(node: &Node, name: &str) -> u64 {
     let (mut stream, mut stats) = (TcpStream::connect(&node.address).expect("it listens"), String::new());
     stream.write_all(b"stats\r\nquit\r\n").expect("sent");
     stream.read_to_string(&mut stats).expect("an answer");
-    let figure = stats.lines().find_map(|line| line.strip_prefix(&format!("STAT {name} ")));
-    figure.expect("it has this figure").parse().expect("a number")
+    let value = stats.lines().find_map(|line| line.strip_prefix(&format!("STAT {name} ")));
+    value.expect("it has this figure").parse().expect("a number")
 }
 
 /// What a node has sent and received on its open TCP connections, as the kernel counts it.

@@ -10,7 +10,7 @@ use memring_protocol::binary::{
     plain,
 };
 use memring_protocol::key::KEY_BYTES_MAX;
-use memring_protocol::text::{Command, ErrorReply, MetaCode, MetaFacts, Response, TextLimits, meta_line};
+use memring_protocol::text::{Command, ErrorReply, MetaCode, MetaReplyFields, Response, TextLimits, meta_line};
 
 /// Small, so that short inputs reach them.
 const LIMITS: TextLimits = TextLimits { item_bytes_max: 300, get_line_bytes_max: 20 * 1024 };
@@ -81,10 +81,10 @@ fn check_answers(frame: &[u8], command: &Command<'_>) {
     let asked = Asked::of(frame).expect("its header is there");
     let line = match command {
         Command::MetaSet { request, .. } | Command::MetaDelete(request) | Command::MetaArithmetic { request, .. } => {
-            let facts = MetaFacts { token: Some(7), ..MetaFacts::default() };
+            let facts = MetaReplyFields { token: Some(7), ..MetaReplyFields::default() };
             meta_line(MetaCode::Value(2), &request.echo(), &facts)
         }
-        _ => meta_line(MetaCode::Miss, &Default::default(), &MetaFacts::default()),
+        _ => meta_line(MetaCode::Miss, &Default::default(), &MetaReplyFields::default()),
     };
     let responses = [
         Response::Values { with_cas: true, values: Vec::new() },

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};
 
 use libfuzzer_sys::fuzz_target;
-use memring_tls::{Authority, Facts, Validity};
+use memring_tls::{Authority, CertificateInfo, Validity};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
@@ -37,7 +37,7 @@ fuzz_target!(|bytes: &[u8]| {
 });
 
 fn check(certificate: &[u8]) {
-    let Some(facts) = Facts::of(&CertificateDer::from(certificate)) else { return };
+    let Some(facts) = CertificateInfo::of(&CertificateDer::from(certificate)) else { return };
     assert!(facts.names.len() <= certificate.len(), "more names than bytes");
     // Each byte that is no text takes three.
     assert!(facts.names.iter().all(|name| name.len() <= 3 * certificate.len()), "a name is longer than all");

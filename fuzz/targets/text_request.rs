@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
 use memring_protocol::key::KEY_BYTES_MAX;
 use memring_protocol::text::{
-    Command, Keys, LineScanner, LoginStep, MetaCode, MetaFacts, MetaKey, MetaRequest, Step, TextLimits,
+    Command, Keys, LineScanner, LoginStep, MetaCode, MetaKey, MetaReplyFields, MetaRequest, Step, TextLimits,
     encode_arithmetic, encode_delete, encode_flush_all, encode_flush_over, encode_flush_prefix, encode_get,
     encode_get_and_touch, encode_quit, encode_stats, encode_store, encode_touch, encode_verbosity, encode_version,
     is_sendable_key, is_sendable_line, meta_line, parse, parse_login,
@@ -136,7 +136,7 @@ fn check_keys(command: &Command<'_>) {
 fn check_meta(request: &MetaRequest<'_>) {
     check_meta_key(request.key());
     let key = request.key().to_key();
-    let facts = MetaFacts {
+    let facts = MetaReplyFields {
         key: key.as_bytes(),
         size: Some(1),
         ttl: Some(-1),
@@ -146,7 +146,7 @@ fn check_meta(request: &MetaRequest<'_>) {
         idle: Some(1),
         fetched: Some(true),
         lost: true,
-        ..MetaFacts::default()
+        ..MetaReplyFields::default()
     };
     let line = meta_line(MetaCode::Value(1), &request.echo(), &facts);
     assert!(line.ends_with(b" Z\r\n"), "{}", line.escape_ascii());

@@ -245,8 +245,8 @@ struct StatusJson {
 pub(crate) fn status_text(findings: Arc<Findings>, context: Arc<ServerContext>) -> StatusText {
     Arc::new(move |shared, status| {
         let cluster = ClusterView { waiting: findings.waiting(shared), ..status.cluster };
-        context.facts.publish_stats(shared);
-        let recent = context.recent.growth(&stat_lines(shared, context.facts.clock.now().cluster, ""));
+        context.resources.publish_stats(shared);
+        let recent = context.recent.growth(&stat_lines(shared, context.resources.clock.now().cluster, ""));
         serde_json::to_string(&StatusJson { status: StatusView { cluster, ..status }, recent }).ok()
     })
 }

@@ -24,7 +24,7 @@ use crate::watch::Watchers;
 
 /// Shared by the workers and the control thread.
 pub(crate) struct ServerContext {
-    pub(crate) facts: FactSources,
+    pub(crate) resources: FactSources,
     /// Those who may log in; `None` lets everyone do everything.
     pub(crate) auth: Option<Auth>,
     pub(crate) failures: Failures,
@@ -51,18 +51,18 @@ impl ServerContext {
     pub(crate) fn new(
         config: &Config,
         shared: Arc<Shared>,
-        facts: FactSources,
+        resources: FactSources,
         stops: mpsc::Sender<Stop>,
         security: Arc<Security>,
         disks: Option<ValueDisks>,
     ) -> Self {
         let timeout = |seconds: u32| (seconds > 0).then(|| Duration::from_secs(seconds.into()));
         let (request_timeout, idle_timeout) = (timeout(config.request_timeout_s), timeout(config.idle_timeout_s));
-        let watchers = Arc::new(Watchers::new(Arc::clone(&shared), facts.clock));
+        let watchers = Arc::new(Watchers::new(Arc::clone(&shared), resources.clock));
         let auth = config.auth_file.as_ref().map(Auth::new);
         let failures = Failures::new();
         Self {
-            facts,
+            resources,
             auth,
             failures,
             request_timeout,

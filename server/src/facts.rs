@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use memring_engine::state::{ProcessFacts, Shared};
+use memring_engine::state::{ProcessStats, Shared};
 use memring_protocol::entry::WallAhead;
 
 use crate::backlog::Backlog;
@@ -18,7 +18,7 @@ use crate::rates::Rates;
 use crate::security::Security;
 
 /// How often the engine is told without being asked.
-const FACTS_EVERY: Duration = Duration::from_secs(1);
+const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the facts are gathered from.
 pub(crate) struct FactSources {
@@ -39,18 +39,18 @@ pub(crate) struct FactSources {
 impl FactSources {
     /// Tells the engine how things are now: before `stats` is answered, so that its figures are those of this moment.
     pub(crate) fn publish_stats(&self, shared: &Shared) {
-        shared.set_process_facts(self.gather(shared.wall_ahead()));
+        shared.set_process_stats(self.gather(shared.wall_ahead()));
     }
 
     /// Tells the engine again and again, for ever.
     pub(crate) async fn publish_stats_periodically(&self, shared: &Shared) {
         loop {
             self.publish_stats(shared);
-            tokio::time::sleep(FACTS_EVERY).await;
+            tokio::time::sleep(PUBLISH_INTERVAL).await;
         }
     }
 
-    fn gather(&self, ahead: WallAhead) -> ProcessFacts {
+    fn gather(&self, ahead: WallAhead) -> ProcessStats {
         let now = self.clock.now();
         let cpu = process::cpu_time();
         let (read, written) = self
@@ -59,7 +59,7 @@ impl FactSources {
             .map(|traffic| traffic.bytes())
             .fold((0, 0), |(read, written), bytes| (read + bytes.0, written + bytes.1));
         let connections = &self.connections;
-        ProcessFacts {
+        ProcessStats {
             pid: std::process::id(),
             uptime_s: now.mono.0 / 1_000_000,
             rusage_user_us: cpu.user_us,

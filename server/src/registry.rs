@@ -136,14 +136,14 @@ impl Entry {
         let state = STATES.get(usize::from(self.state.load(Ordering::Relaxed))).map_or("", |&(_, name)| name);
         let silent_s = seconds(now).saturating_sub(seconds(self.last_command()));
         let listen = self.to.as_ref().map(|to| ("listen_addr", to.to_string()));
-        let facts = [
+        let fields = [
             Some(("addr", self.from.to_string())),
             listen,
             Some(("state", state.to_owned())),
             Some(("secs_since_last_cmd", silent_s.to_string())),
             self.is_binary.load(Ordering::Relaxed).then(|| ("protocol", "binary".to_owned())),
         ];
-        facts.into_iter().flatten().map(|(name, value)| (format!("{}:{name}", self.number), value))
+        fields.into_iter().flatten().map(|(name, value)| (format!("{}:{name}", self.number), value))
     }
 }
 

@@ -96,7 +96,7 @@ impl Reloader {
         self.memory_limit_bytes = allowed;
         let context = Arc::clone(&self.context);
         tokio::task::spawn_local(async move {
-            while !context.shared.shrink(context.facts.clock.now().cluster) {
+            while !context.shared.shrink(context.resources.clock.now().cluster) {
                 tokio::time::sleep(SHRINK_PAUSE).await;
             }
         });
@@ -138,7 +138,7 @@ impl Reloader {
     fn apply_limits(&mut self, wanted: Vec<Limit>, report: &mut Report) {
         let changes = limit_changes(&self.limits, &wanted);
         if !changes.is_empty() {
-            self.context.facts.rates.replace(&wanted);
+            self.context.resources.rates.replace(&wanted);
             self.limits = wanted;
             report.applied(&changes);
         }

@@ -182,7 +182,7 @@ async fn run(
     listens();
     tokio::task::spawn_local(acceptor::accept_peers(peers, PeerDoor::new(&process.shared, dealer, &control, guard)));
     control::keep_working(&control, calls);
-    process.keep_facts_current();
+    process.spawn_stats_publisher();
     if !config.join.is_empty() {
         tokio::task::spawn_local(joining.run());
     }
@@ -221,7 +221,7 @@ impl Process {
         let connections = Arc::new(Connections::limited(config.conn_limit_per_address));
         let traffic: Vec<_> = (0..workers).map(|_| Arc::new(Traffic::default())).collect();
         let link_budget = Arc::new(LinkBudget::new(config.item_bytes_max, config.memory_limit_bytes));
-        let facts = FactSources {
+        let resources = FactSources {
             clock,
             link_budget: Arc::clone(&link_budget),
             connections: Arc::clone(&connections),
@@ -234,7 +234,7 @@ impl Process {
             security: Arc::clone(&security),
         };
         let timed = if config.metrics { workers } else { 0 };
-        let context = Arc::new(ServerContext::new(config, Arc::clone(&shared), facts, stops, security, disks));
+        let context = Arc::new(ServerContext::new(config, Arc::clone(&shared), resources, stops, security, disks));
         Ok(Self {
             link_budget,
             clock,
@@ -259,9 +259,9 @@ impl Process {
         self.remotes.borrow().iter().for_each(|remote| remote.call());
     }
 
-    fn keep_facts_current(&self) {
+    fn spawn_stats_publisher(&self) {
         let context = Arc::clone(&self.context);
-        tokio::task::spawn_local(async move { context.facts.publish_stats_periodically(&context.shared).await });
+        tokio::task::spawn_local(async move { context.resources.publish_stats_periodically(&context.shared).await });
     }
 
     fn admin(&self, config: &Config, control: control::ControlHandle) -> Admin {
@@ -307,7 +307,7 @@ impl Process {
                 dealer: Rc::clone(dealer),
                 connections: Arc::clone(&self.connections),
                 clock: self.clock,
-                conn_limit: self.context.facts.conn_limit,
+                conn_limit: self.context.resources.conn_limit,
                 phase: self.phase.subscribe(),
                 guard: Rc::clone(guard),
                 refuses_all: config.refuses_all_clients(listener.tls()),

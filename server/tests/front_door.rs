@@ -134,7 +134,7 @@ fn connections_are_listed() {
 }
 
 #[test]
-fn figures_are_those_of_the_moment() {
+fn statistics_are_current() {
     let node = OneNode::start(Config::default());
     let mut client = node.connect();
     let mut check = |expected: &[&str]| {

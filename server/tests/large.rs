@@ -43,7 +43,7 @@ fn set(line: &str, value: &[u8]) -> Vec<u8> {
 }
 
 /// The figure of this name.
-fn figure(node: &OneNode, name: &str) -> u64 {
+fn statistic(node: &OneNode, name: &str) -> u64 {
     let lines = node.connect().stats("stats\r\n");
     let line = lines.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     line.and_then(|value| value.parse().ok()).unwrap_or_else(|| panic!("no figure {name}"))
@@ -84,7 +84,7 @@ fn every_command_takes_large_values() {
     });
     client.check("delete k\r\nget k\r\n", "DELETED\r\nEND\r\n");
     client.check(set("set k 0 0 70000", &value(3, 70_001)), BAD_CHUNK);
-    assert_eq!((figure(&node, "large_bytes_in"), figure(&node, "large_bytes_out")), (0, 0));
+    assert_eq!((statistic(&node, "large_bytes_in"), statistic(&node, "large_bytes_out")), (0, 0));
 }
 
 #[test]
@@ -96,10 +96,10 @@ fn a_value_that_does_not_come_whole_is_never_seen() {
         let mut other = node.connect();
         other.0.write_all(format!("set k 0 0 {MIB}\r\n").as_bytes()).expect("sent");
         other.0.write_all(&value(1, MIB / 2)).expect("sent");
-        until(|| figure(&node, "large_bytes_in") == MIB as u64);
+        until(|| statistic(&node, "large_bytes_in") == MIB as u64);
         client.check("get k\r\n", hit("k", b"old"));
         other.0.shutdown(ends).expect("ended");
-        until(|| figure(&node, "large_bytes_in") == 0);
+        until(|| statistic(&node, "large_bytes_in") == 0);
         client.check("get k\r\n", hit("k", b"old"));
     }
 }
@@ -111,7 +111,7 @@ fn values_beyond_the_budget_wait_in_order() {
     let mut sender = node.connect();
     let large = value(1, 600_000);
     sender.0.write_all(&set("set k 0 0 600000", &large)[..300_000]).expect("sent");
-    until(|| figure(&node, "large_bytes_in") == 600_000);
+    until(|| statistic(&node, "large_bytes_in") == 600_000);
     let waits = ["one", "two", "three"].map(|key| {
         let mut client = node.connect();
         client.check(format!("set {key} 0 0 3\r\nold\r\n"), "STORED\r\n");
@@ -131,10 +131,10 @@ fn values_beyond_the_budget_wait_in_order() {
         drop(gone);
         let mut other = node.connect();
         other.check("get one\r\n", hit("one", b"old"));
-        assert_eq!(figure(&node, "large_bytes_in"), 600_000);
+        assert_eq!(statistic(&node, "large_bytes_in"), 600_000);
         sender.check(&set("set k 0 0 600000", &large)[300_000..], "STORED\r\n");
     });
-    assert_eq!((figure(&node, "store_no_memory"), figure(&node, "large_bytes_in")), (0, 0));
+    assert_eq!((statistic(&node, "store_no_memory"), statistic(&node, "large_bytes_in")), (0, 0));
 }
 
 #[test]
@@ -143,13 +143,13 @@ fn who_sends_a_large_value_too_slowly_does_not_hold_up_others() {
     let (mut slow, mut client) = (node.connect(), node.connect());
     let large = value(1, 600_000);
     slow.0.write_all(b"set k 0 0 600000\r\n").expect("sent");
-    until(|| figure(&node, "large_bytes_in") == 600_000);
+    until(|| statistic(&node, "large_bytes_in") == 600_000);
     thread::scope(|threads| {
         threads.spawn(move || until(|| slow.0.write_all(b"a few bytes").is_err()));
         client.0.set_read_timeout(Some(LONG_TIMEOUT)).expect("a timeout");
         client.check(set("set k 0 0 600000", &large), "STORED\r\n");
     });
-    assert_eq!(figure(&node, "slow_senders_closed"), 1);
+    assert_eq!(statistic(&node, "slow_senders_closed"), 1);
 }
 
 #[test]
@@ -159,12 +159,12 @@ fn a_reader_ends_with_the_bytes_that_it_began_with() {
     let old = value(1, 8 * MIB);
     client.check(set(&format!("set k 0 0 {}", old.len()), &old), "STORED\r\n");
     slow.0.write_all(b"get k\r\nget k\r\n").expect("sent");
-    until(|| figure(&node, "large_bytes_out") > 0);
+    until(|| statistic(&node, "large_bytes_out") > 0);
     client.check("set k 0 0 3\r\nnew\r\n", "STORED\r\n");
     client.check("get k\r\n", hit("k", b"new"));
     slow.check("", hit("k", &old));
     slow.check("", hit("k", b"new"));
-    until(|| figure(&node, "large_bytes_out") == 0);
+    until(|| statistic(&node, "large_bytes_out") == 0);
 }
 
 #[test]
@@ -182,13 +182,13 @@ fn clients_that_stand_still_are_closed() {
     reader.0.write_all(b"get k\r\n").expect("sent");
     let mut sender = slow_client(&node);
     sender.0.write_all(&set("version\r\nset k 0 0 100000", &value(2, 100_000))[..90_000]).expect("sent");
-    until(|| figure(&node, "large_bytes_in") == 100_000);
+    until(|| statistic(&node, "large_bytes_in") == 100_000);
     let mut answer = String::new();
     sender.0.read_to_string(&mut answer).expect("the end");
     assert_eq!(answer, "VERSION 1.6.45\r\n");
-    until(|| figure(&node, "slow_readers_closed") == 1);
-    assert_eq!(figure(&node, "slow_senders_closed"), 1);
-    assert_eq!((figure(&node, "large_bytes_in"), figure(&node, "large_bytes_out")), (0, 0));
+    until(|| statistic(&node, "slow_readers_closed") == 1);
+    assert_eq!(statistic(&node, "slow_senders_closed"), 1);
+    assert_eq!((statistic(&node, "large_bytes_in"), statistic(&node, "large_bytes_out")), (0, 0));
     // Of the value only what was under way already.
     let mut answer = Vec::new();
     let _ = reader.0.read_to_end(&mut answer);

@@ -21,7 +21,7 @@ fn clients_that_do_not_read_are_bounded_together_and_closed() {
     let node = OneNode::start(Config { memory_limit_bytes: 64 << 20, ..Config::default() });
     let mut client = node.connect();
     client.check(format!("set k 0 0 10000\r\n{}\r\n", "v".repeat(10_000)), "STORED\r\n");
-    let figure = |name: &str| {
+    let statistic = |name: &str| {
         let lines = node.connect().stats("stats\r\n");
         let found = lines.iter().find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok());
         found.unwrap_or_else(|| panic!("no {name}"))
@@ -38,21 +38,21 @@ fn clients_that_do_not_read_are_bounded_together_and_closed() {
                     ErrorKind::WouldBlock | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe
                 ));
             }
-            most = most.max(figure("unsent_reply_bytes"));
+            most = most.max(statistic("unsent_reply_bytes"));
             slow
         })
         .collect();
     // The node may not have come to all that was sent yet. Too much waits for a second at least: this sees it.
     until(|| {
-        most = most.max(figure("unsent_reply_bytes"));
+        most = most.max(statistic("unsent_reply_bytes"));
         most > 60 << 20
     });
     until(|| {
-        most = most.max(figure("unsent_reply_bytes"));
-        figure("slow_readers_closed") > 0 && figure("unsent_reply_bytes") <= 64 << 20
+        most = most.max(statistic("unsent_reply_bytes"));
+        statistic("slow_readers_closed") > 0 && statistic("unsent_reply_bytes") <= 64 << 20
     });
     assert!(most <= UNSENT_MAX, "{most} bytes waited for clients");
     client.check("get k\r\n", format!("VALUE k 0 10000\r\n{}\r\nEND\r\n", "v".repeat(10_000)));
     drop(slow);
-    until(|| figure("unsent_reply_bytes") == 0);
+    until(|| statistic("unsent_reply_bytes") == 0);
 }

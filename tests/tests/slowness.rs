@@ -239,7 +239,7 @@ fn a_key_whose_only_replica_is_silent_is_missed_at_once() {
 
 #[test]
 fn a_node_ten_times_slower_than_the_others_is_queried_last_and_counts_as_alive() {
-    let figures = for_seeds(20, |seed| {
+    let results = for_seeds(20, |seed| {
         let mut cluster = Cluster::started(options(5), seed);
         let slow = seed as usize % 5;
         let others: Vec<usize> = (0..5).filter(|node| *node != slow).collect();
@@ -263,8 +263,8 @@ fn a_node_ten_times_slower_than_the_others_is_queried_last_and_counts_as_alive()
             load.end(&mut cluster).into_iter().partition(|ended| ended.begun_us >= begun_us);
         (percentile(&before, 99), percentile(&known, 99), slowest(&known))
     });
-    let worst = |of: fn(&(Duration, Duration, Duration)) -> Duration| figures.iter().map(of).max();
-    let [before, known, slowest] = [worst(|figure| figure.0), worst(|figure| figure.1), worst(|figure| figure.2)];
+    let worst = |of: fn(&(Duration, Duration, Duration)) -> Duration| results.iter().map(of).max();
+    let [before, known, slowest] = [worst(|result| result.0), worst(|result| result.1), worst(|result| result.2)];
     println!("sim: reads beside a slow node: p99 {before:?} at first, then {known:?}, at most {slowest:?}");
     assert!(slowest < Some(ms(8)), "nobody waits for it any more");
 }

@@ -30,14 +30,14 @@ const DAY_S: i64 = 24 * 60 * 60;
 
 /// The names and the expiry of a certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Facts {
+pub struct CertificateInfo {
     /// The names and addresses that it is for.
     pub names: Vec<String>,
     /// When it ends, in Unix seconds.
     pub expires: i64,
 }
 
-impl Facts {
+impl CertificateInfo {
     /// Of the first certificate of a file.
     pub fn read(path: &Path) -> Result<Self, TlsError> {
         let certificates = files::certificates(path)?;
@@ -189,7 +189,7 @@ mod tests {
     fn what_is_no_certificate_is_none() {
         for bytes in [&[][..], &[0x30], &[0x30, 0x80], &[0x30, 0x84, 0xff, 0xff, 0xff, 0xff], &[0x30, 0x02, 0x30, 0x00]]
         {
-            assert_eq!(Facts::of(&CertificateDer::from(bytes)), None, "{bytes:?}");
+            assert_eq!(CertificateInfo::of(&CertificateDer::from(bytes)), None, "{bytes:?}");
         }
     }
 }

@@ -43,7 +43,7 @@ pub use rustls::{ClientConfig, ServerConfig};
 
 #[cfg(feature = "authority")]
 pub use self::authority::{Authority, Signed, Validity};
-pub use self::certificate::Facts;
+pub use self::certificate::CertificateInfo;
 pub use self::client::{ClientFiles, client_config, cluster_config, own_node_config, server_name};
 pub use self::error::TlsError;
 pub use self::files::text_of;
@@ -60,7 +60,7 @@ pub const TLS_HANDSHAKE: u8 = 0x16;
 
 /// When the certificate in a file ends, in seconds since 1970.
 pub fn certificate_ends(path: &Path) -> Option<u64> {
-    Facts::read(path).ok().and_then(|facts| facts.expires.try_into().ok())
+    CertificateInfo::read(path).ok().and_then(|info| info.expires.try_into().ok())
 }
 
 /// Bytes that nobody can guess.

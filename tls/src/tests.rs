@@ -271,14 +271,14 @@ fn a_certificate_has_names_and_an_expiry() {
     let names = ["n1.prod.memring", "prod.memring", "10.0.0.1", "::1"];
     let validity = Validity { now: UNIX_EPOCH + Duration::from_secs(1_800_000_000), lasts: Duration::from_secs(60) };
     let (cert, key) = folder.sign("n1", &names, validity);
-    let facts = Facts::read(&cert).expect("a certificate");
+    let facts = CertificateInfo::read(&cert).expect("a certificate");
     assert_eq!((facts.expires, facts.names), (1_800_000_060, names.map(str::to_owned).to_vec()));
-    assert_eq!(Facts::read(&folder.path("ca.crt")).expect("a certificate").names, [""; 0]);
-    assert!(Facts::read(&key).is_err());
+    assert_eq!(CertificateInfo::read(&folder.path("ca.crt")).expect("a certificate").names, [""; 0]);
+    assert!(CertificateInfo::read(&key).is_err());
     // Cut anywhere, it is none, or tells the same.
     let whole = files::certificates(&cert).expect("a certificate").swap_remove(0);
     for length in 0..whole.len() {
-        assert_eq!(Facts::of(&whole[..length].into()), None, "{length}");
+        assert_eq!(CertificateInfo::of(&whole[..length].into()), None, "{length}");
     }
 }
 

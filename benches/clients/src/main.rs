@@ -189,9 +189,9 @@ fn key(number: usize) -> String {
 /// Of each figure by itself.
 fn median(rates: Vec<Rate>) -> Rate {
     let middle = |of: fn(&Rate) -> f64| {
-        let mut figures: Vec<f64> = rates.iter().map(of).collect();
-        figures.sort_by(f64::total_cmp);
-        figures[figures.len() / 2]
+        let mut values: Vec<f64> = rates.iter().map(of).collect();
+        values.sort_by(f64::total_cmp);
+        values[values.len() / 2]
     };
     Rate { a_second: middle(|rate| rate.a_second), processor_us: middle(|rate| rate.processor_us) }
 }

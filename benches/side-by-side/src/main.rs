@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_for_people_has_what_changes_the_figures_and_no_path() {
+    fn a_command_for_people_has_what_changes_the_results_and_no_path() {
         let line = "speed --memring /a --rounds 9 --memcached /b --only GET --write /page --quick";
         let found = order(line).expect("an order");
         assert_eq!(command(&found), "scripts/side-by-side.sh speed --quick --rounds 9 --only 'GET'");

@@ -186,12 +186,12 @@ impl Tables<'_> {
         notes
     }
 
-    fn of_load<T>(&self, at: usize, figure: impl Fn(&Aged) -> T) -> Vec<Option<T>> {
-        self.columns.iter().map(|column| column.aged[at].as_ref().ok().map(&figure)).collect()
+    fn of_load<T>(&self, at: usize, value: impl Fn(&Aged) -> T) -> Vec<Option<T>> {
+        self.columns.iter().map(|column| column.aged[at].as_ref().ok().map(&value)).collect()
     }
 
-    fn of_flip<T>(&self, figure: impl Fn(&Flipped) -> T) -> Vec<Option<T>> {
-        let seen = |column: &'_ Column| column.flipped.as_ref().and_then(|flipped| flipped.as_ref().ok().map(&figure));
+    fn of_flip<T>(&self, value: impl Fn(&Flipped) -> T) -> Vec<Option<T>> {
+        let seen = |column: &'_ Column| column.flipped.as_ref().and_then(|flipped| flipped.as_ref().ok().map(&value));
         self.columns.iter().map(seen).collect()
     }
 }
@@ -222,13 +222,13 @@ fn refusal(name: &str, which: &str, refused: u64) -> String {
 /// Whether a figure reaches a bar.
 type Bar = (f64, fn(f64, f64) -> bool);
 
-fn with_bar(name: String, figures: &[Option<f64>], digits: usize, bar: Option<Bar>) -> Vec<String> {
+fn with_bar(name: String, values: &[Option<f64>], digits: usize, bar: Option<Bar>) -> Vec<String> {
     let mut row = vec![name];
-    row.extend(figures.iter().map(|figure| figure.map_or("-".to_owned(), |figure| format!("{figure:.digits$}"))));
-    let (limit, outcome) = match (bar, figures.first().copied().flatten()) {
+    row.extend(values.iter().map(|value| value.map_or("-".to_owned(), |value| format!("{value:.digits$}"))));
+    let (limit, outcome) = match (bar, values.first().copied().flatten()) {
         (None, _) => ("-".to_owned(), "-"),
         (Some((limit, _)), None) => (format!("{limit:.digits$}"), "-"),
-        (Some((limit, is_reached)), Some(figure)) => (format!("{limit:.digits$}"), verdict(is_reached(figure, limit))),
+        (Some((limit, is_reached)), Some(value)) => (format!("{limit:.digits$}"), verdict(is_reached(value, limit))),
     };
     row.extend([limit, outcome.to_owned()]);
     row
@@ -247,7 +247,7 @@ mod tests {
     use super::with_bar;
 
     #[test]
-    fn a_row_holds_memrings_figure_against_the_bar() {
+    fn a_row_holds_memrings_result_against_the_bar() {
         let at_least = Some((0.75, (|share, bar| share >= bar) as fn(f64, f64) -> bool));
         let row = with_bar("100 B".to_owned(), &[Some(0.7512), Some(0.68), None], 3, at_least);
         assert_eq!(row, ["100 B", "0.751", "0.680", "-", "0.750", "ok"]);

@@ -48,18 +48,18 @@ struct Bars {
 
 impl Bars {
     /// A figure that may be so much at most.
-    fn at_most(&mut self, name: &str, figure: f64, bar: f64) {
-        self.report(name, figure, bar, figure <= bar);
+    fn at_most(&mut self, name: &str, value: f64, bar: f64) {
+        self.report(name, value, bar, value <= bar);
     }
 
     /// A figure that must be so much at least.
-    fn at_least(&mut self, name: &str, figure: f64, bar: f64) {
-        self.report(name, figure, bar, figure >= bar);
+    fn at_least(&mut self, name: &str, value: f64, bar: f64) {
+        self.report(name, value, bar, value >= bar);
     }
 
-    fn report(&mut self, name: &str, figure: f64, bar: f64, is_met: bool) {
+    fn report(&mut self, name: &str, value: f64, bar: f64, is_met: bool) {
         let verdict = if is_met { "met" } else { "MISSED" };
-        println!("bar: {name}: {figure:.3} (bar {bar:.3}): {verdict}");
+        println!("bar: {name}: {value:.3} (bar {bar:.3}): {verdict}");
         self.missed += u32::from(!is_met);
     }
 }

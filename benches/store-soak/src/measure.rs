@@ -155,9 +155,9 @@ pub(crate) fn micros(duration: Duration) -> f64 {
 }
 
 /// The middle one of an odd number of figures.
-pub(crate) fn median(mut figures: Vec<f64>) -> f64 {
-    figures.sort_by(f64::total_cmp);
-    figures[figures.len() / 2]
+pub(crate) fn median(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values[values.len() / 2]
 }
 
 fn bucket(nanos: u64) -> usize {

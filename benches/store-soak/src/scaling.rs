@@ -66,11 +66,11 @@ pub(crate) fn run(memory_bytes: usize, bars: &mut Bars) {
     }
     let pairs = |above: &[f64], below: &[f64]| median(above.iter().zip(below).map(|(a, b)| a / b).collect());
     println!("scaling: gets and sets of 1 KB, {} to 1, medians of {ROUNDS} rounds", CYCLE - 1);
-    for (name, figures) in [("one thread", &alone), ("two threads, one store", &together), ("two stores", &apart)] {
+    for (name, values) in [("one thread", &alone), ("two threads, one store", &together), ("two stores", &apart)] {
         println!(
             "  {name}: {:.0} thousand/s, {:.2} of one thread",
-            median(figures.clone()) / 1e3,
-            pairs(figures, &alone)
+            median(values.clone()) / 1e3,
+            pairs(values, &alone)
         );
     }
     bars.at_least("one store with two threads, of two stores", pairs(&together, &apart), RATIO_MIN);

@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_can_go_to_files() {
+    fn results_can_go_to_files() {
         let plan = |words| plan(words).expect("a plan");
         assert_eq!(plan("--plot a.svg --plot b.PNG").plots, [Path::new("a.svg"), Path::new("b.PNG")]);
         assert_eq!(

@@ -8,7 +8,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use memring_tls::{Authority, Facts, Signed, Validity};
+use memring_tls::{Authority, CertificateInfo, Signed, Validity};
 
 /// How long a CA lasts.
 const CA_LASTS: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
@@ -26,7 +26,7 @@ pub(super) struct Folder(PathBuf);
 pub(super) struct Known {
     /// Of the file, without `.crt`.
     pub(super) name: String,
-    pub(super) facts: Facts,
+    pub(super) info: CertificateInfo,
 }
 
 impl Folder {
@@ -77,12 +77,12 @@ impl Folder {
         let lasts = Duration::from_secs(u64::from(days) * 24 * 60 * 60);
         let signed = authority.sign(names, validity(lasts)).map_err(|error| format!("{name}: {error}"))?;
         self.write(name, &signed)?;
-        self.facts(name).map(|facts| facts.expires)
+        self.cert_info(name).map(|info| info.expires)
     }
 
     /// What a certificate says.
-    pub(super) fn facts(&self, name: &str) -> Result<Facts, String> {
-        Facts::read(&self.path(&format!("{name}.crt"))).map_err(|error| error.to_string())
+    pub(super) fn cert_info(&self, name: &str) -> Result<CertificateInfo, String> {
+        CertificateInfo::read(&self.path(&format!("{name}.crt"))).map_err(|error| error.to_string())
     }
 
     /// Whether there is a certificate or a key of this name.
@@ -98,7 +98,7 @@ impl Folder {
             let name = entry.map_err(unreadable)?.file_name();
             let name = name.to_str().and_then(|name| name.strip_suffix(".crt"));
             if let Some(name) = name.filter(|name| *name != CA && self.path(&format!("{name}.key")).exists()) {
-                found.push(Known { name: name.to_owned(), facts: self.facts(name)? });
+                found.push(Known { name: name.to_owned(), info: self.cert_info(name)? });
             }
         }
         found.sort_by(|one, other| one.name.cmp(&other.name));

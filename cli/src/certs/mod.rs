@@ -184,14 +184,14 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
         wanted.push((file, names));
     }
     let (authority, is_new) = folder.authority()?;
-    let ends = folder.facts(folder::CA)?.expires;
+    let ends = folder.cert_info(folder::CA)?.expires;
     print_file(&folder, "ca.crt", &format!("{}, ends on {}", if is_new { "new" } else { "kept" }, day(ends)));
     for (file, names) in wanted {
         let shown = format!("{file}.crt");
         if folder.has(&file) {
-            let facts = folder.facts(&file)?;
+            let info = folder.cert_info(&file)?;
             let missing: Vec<&str> =
-                names.iter().filter(|name| !facts.names.contains(name)).map(String::as_str).collect();
+                names.iter().filter(|name| !info.names.contains(name)).map(String::as_str).collect();
             if !missing.is_empty() {
                 let why = format!(
                     "{shown} exists, and is not for {} (memring certs renew --host adds names)",
@@ -199,7 +199,7 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
                 );
                 return Err(Failure::Failed(why));
             }
-            print_file(&folder, &shown, &format!("kept, ends on {}", day(facts.expires)));
+            print_file(&folder, &shown, &format!("kept, ends on {}", day(info.expires)));
         } else {
             let expires = folder.sign(&authority, &file, &names, days_of(matches))?;
             print_file(&folder, &shown, &format!("new, ends on {}", day(expires)));
@@ -219,7 +219,7 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
 /// The cluster of the certificates that are there.
 fn cluster_of(folder: &Folder) -> Option<String> {
     let known = folder.signed().ok()?;
-    let names = known.iter().flat_map(|known| &known.facts.names);
+    let names = known.iter().flat_map(|known| &known.info.names);
     // Of `NODE.CLUSTER.memring` and `CLUSTER.memring`, the second.
     names.filter_map(|name| name.strip_suffix(".memring")).min_by_key(|name| name.len()).map(str::to_owned)
 }
@@ -267,8 +267,8 @@ fn renew_all(folder: &Folder, wanted: &[String], hosts: &[String], days: u32) ->
     }
     let (authority, _) = folder.authority()?;
     for mut known in known.into_iter().filter(|known| wanted.is_empty() || wanted.contains(&known.name)) {
-        add(&mut known.facts.names, hosts);
-        let expires = folder.sign(&authority, &known.name, &known.facts.names, days)?;
+        add(&mut known.info.names, hosts);
+        let expires = folder.sign(&authority, &known.name, &known.info.names, days)?;
         print_file(folder, &format!("{}.crt", known.name), &format!("renewed, ends on {}", day(expires)));
     }
     Ok(())
@@ -300,12 +300,12 @@ fn shown(keys: &Keys) -> String {
 
 fn show(matches: &ArgMatches) -> Result<(), String> {
     let folder = Folder::existing(&folder_of(matches))?;
-    let (ca, known) = (folder.facts(folder::CA)?, folder.signed()?);
+    let (ca, known) = (folder.cert_info(folder::CA)?, folder.signed()?);
     let keys = if folder.path(keys::FILE).exists() { Some(Keys::read(&folder)?) } else { None };
     if json::is_wanted(matches) {
         let certificates: Vec<_> = known
             .iter()
-            .map(|known| json!({ "name": known.name, "expires": known.facts.expires, "names": known.facts.names }))
+            .map(|known| json!({ "name": known.name, "expires": known.info.expires, "names": known.info.names }))
             .collect();
         let keys = keys.map(|keys| keys.names()).unwrap_or_default();
         say(&format!("{}\n", json!({ "ca_expires": ca.expires, "certificates": certificates, "gossip_keys": keys })));
@@ -313,11 +313,11 @@ fn show(matches: &ArgMatches) -> Result<(), String> {
     }
     print_file(&folder, "ca.crt", &format!("ends on {}", day(ca.expires)));
     for known in known {
-        let names = known.facts.names.join(", ");
+        let names = known.info.names.join(", ");
         print_file(
             &folder,
             &format!("{}.crt", known.name),
-            &format!("ends on {}, for {names}", day(known.facts.expires)),
+            &format!("ends on {}, for {names}", day(known.info.expires)),
         );
     }
     if let Some(keys) = keys {

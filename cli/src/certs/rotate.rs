@@ -155,8 +155,8 @@ impl Rotation {
     /// Whether a node has its certificate of the folder.
     fn is_own(&self, node: &str, loaded: &LoadedKeys) -> bool {
         let files = [node, super::EVERY_NODE_FILE].into_iter().filter(|name| *name != folder::CA);
-        let facts = files.filter_map(|name| self.folder.facts(name).ok()).next();
-        facts.is_some_and(|facts| loaded.expires == Some(facts.expires))
+        let info = files.filter_map(|name| self.folder.cert_info(name).ok()).next();
+        info.is_some_and(|info| loaded.expires == Some(info.expires))
     }
 
     /// Nodes that can open nothing of what the folder's keys seal would be lost to the others. Returns those that have their

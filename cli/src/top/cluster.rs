@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::figures::plain;
+use super::format::plain;
 use super::node::{Node, Row};
 use super::query::{About, Group, PollQuery, PollResponse, Trouble};
 use super::sources::Sources;
@@ -41,8 +41,8 @@ pub(super) struct Totals {
 
 impl Totals {
     fn of(rows: &[Row]) -> Self {
-        let count = |figure: fn(&Row) -> Option<u64>| rows.iter().filter_map(figure).fold(0, u64::saturating_add);
-        let speed = |figure: fn(&Row) -> Option<f64>| rows.iter().filter_map(figure).reduce(|sum, next| sum + next);
+        let count = |stat: fn(&Row) -> Option<u64>| rows.iter().filter_map(stat).fold(0, u64::saturating_add);
+        let speed = |stat: fn(&Row) -> Option<f64>| rows.iter().filter_map(stat).reduce(|sum, next| sum + next);
         let (hits, misses) = (speed(|row| row.hits_per_s), speed(|row| row.misses_per_s));
         let gets = hits.unwrap_or_default() + misses.unwrap_or_default();
         Self {

@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 
 use ratatui::text::Span;
 
-use super::figures::{bytes, count, micros, natural, percent};
+use super::format::{bytes, count, micros, natural, percent};
 use super::node::Row;
 
 /// See the top of the file.
@@ -117,7 +117,7 @@ impl Column {
     /// The order of two nodes: words from A on, figures from the highest, and what is unknown last in any case.
     pub(super) fn compare(self, left: &Row, right: &Row, is_reversed: bool) -> Ordering {
         let text = |of: fn(&Row) -> &str| natural(of(left), of(right));
-        let figure = |of: fn(&Row) -> Option<f64>| match (of(left), of(right)) {
+        let numeric = |of: fn(&Row) -> Option<f64>| match (of(left), of(right)) {
             (Some(left), Some(right)) => Ok(right.total_cmp(&left)),
             (left, right) => Err(right.is_some().cmp(&left.is_some())),
         };
@@ -125,15 +125,15 @@ impl Column {
             Self::Name => Ok(text(|row| &row.name)),
             Self::State => Ok(text(|row| &row.state)),
             Self::Zone => Ok(text(|row| &row.zone)),
-            Self::Items => figure(|row| row.items.map(|items| items as f64)),
+            Self::Items => numeric(|row| row.items.map(|items| items as f64)),
             // By what is used of the limit: that is what runs out.
-            Self::Memory => figure(|row| Some(row.bytes? as f64 / row.limit_bytes?.max(1) as f64)),
-            Self::Disk => figure(|row| Some(row.disk_bytes? as f64 / row.disk_limit_bytes?.max(1) as f64)),
-            Self::Operations => figure(|row| row.operations_per_s),
-            Self::Hits => figure(|row| row.hits_per_s),
-            Self::HitRate => figure(|row| row.hit_rate),
-            Self::P99 => figure(|row| row.p99_us.map(|us| us as f64)),
-            Self::Evictions => figure(|row| row.evictions_per_s),
+            Self::Memory => numeric(|row| Some(row.bytes? as f64 / row.limit_bytes?.max(1) as f64)),
+            Self::Disk => numeric(|row| Some(row.disk_bytes? as f64 / row.disk_limit_bytes?.max(1) as f64)),
+            Self::Operations => numeric(|row| row.operations_per_s),
+            Self::Hits => numeric(|row| row.hits_per_s),
+            Self::HitRate => numeric(|row| row.hit_rate),
+            Self::P99 => numeric(|row| row.p99_us.map(|us| us as f64)),
+            Self::Evictions => numeric(|row| row.evictions_per_s),
         };
         let order = match order {
             Ok(order) if is_reversed => order.reverse(),

@@ -11,7 +11,7 @@ use ratatui::widgets::{RenderDirection, Sparkline, Widget};
 
 use super::cluster::Totals;
 use super::columns::{Column, Fit, cut};
-use super::figures::{bytes, count, percent, spaced_micros};
+use super::format::{bytes, count, percent, spaced_micros};
 use super::model::{Model, PARTS, Page};
 use super::node::{Node, Row};
 use super::page::summary;

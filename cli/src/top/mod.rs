@@ -14,7 +14,7 @@ mod cluster;
 mod columns;
 mod draw;
 mod events;
-mod figures;
+mod format;
 mod model;
 mod node;
 mod page;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::figures::plain;
+use super::format::plain;
 use super::query::{Group, Kind, Reply, Trouble};
-use super::sample::{Sample, Series, Speed, Stats, figure};
+use super::sample::{Sample, Series, Speed, Stats, parse_stat};
 use super::view::Member;
 
 /// By then all members know that one has failed. If they still see a node alive that does not answer here, the way to it is
@@ -202,8 +202,8 @@ impl Node {
     /// How much a count has grown by the second.
     pub(super) fn growth(&self, name: &str) -> Option<f64> {
         let (earlier, passed) = self.earlier.as_ref()?;
-        let now = figure(self.stats(Group::Counts)?, name)?;
-        let grown = now.checked_sub(figure(earlier, name)?)?;
+        let now = parse_stat(self.stats(Group::Counts)?, name)?;
+        let grown = now.checked_sub(parse_stat(earlier, name)?)?;
         (grown > 0 && !passed.is_zero()).then(|| grown as f64 / passed.as_secs_f64())
     }
 
@@ -231,7 +231,7 @@ impl Node {
             hits_per_s: speed.map(|speed| speed.hits),
             misses_per_s: speed.map(|speed| speed.misses),
             hit_rate: speed.as_ref().and_then(Speed::hit_rate),
-            p99_us: latency.and_then(|stats| figure(stats, "p99_us")),
+            p99_us: latency.and_then(|stats| parse_stat(stats, "p99_us")),
             evictions_per_s: speed.and_then(|speed| speed.evictions),
             trouble: self.trouble(),
         }

@@ -7,11 +7,11 @@ use std::time::Duration;
 use percent_encoding::percent_decode_str;
 
 use super::columns::Column;
-use super::figures::{age, count, micros, plain, spaced_micros};
+use super::format::{age, count, micros, plain, spaced_micros};
 use super::model::Part;
 use super::node::{Node, Row};
 use super::query::Group;
-use super::sample::{Stats, figure};
+use super::sample::{Stats, parse_stat};
 
 /// Before there is an answer.
 const WAITING: &str = "…";
@@ -54,9 +54,10 @@ pub(super) fn refused(group: Group, words: &str) -> String {
 
 /// What stands above the parts, a piece each.
 pub(super) fn summary(node: &Node, row: &Row) -> Vec<String> {
-    let count_of = |name| figure(node.stats(Group::Counts)?, name);
+    let count_of = |name| parse_stat(node.stats(Group::Counts)?, name);
     let cell = |(name, column): (&str, Column)| format!("{name} {}", column.cell(row));
-    let time = |(shown, name)| Some(format!("{shown} {}", spaced_micros(figure(node.stats(Group::Latency)?, name)?)));
+    let time =
+        |(shown, name)| Some(format!("{shown} {}", spaced_micros(parse_stat(node.stats(Group::Latency)?, name)?)));
     let mut pieces = Vec::new();
     pieces.extend(node.address().map(|(address, _)| plain(address.as_bytes())));
     pieces.extend(Some(format!("zone {}", row.zone)).filter(|_| !row.zone.is_empty()));
@@ -95,7 +96,7 @@ fn hot_keys(stats: &Stats) -> Vec<String> {
 
 fn slow(node: &Node, stats: &Stats) -> Vec<String> {
     // By the node's clock: this computer's may differ.
-    let now = node.stats(Group::Counts).and_then(|stats| figure(stats, "time"));
+    let now = node.stats(Group::Counts).and_then(|stats| parse_stat(stats, "time"));
     let lines = stats.iter().map(|(_, line)| {
         let at = field(line, "at").and_then(|at| at.split('.').next()?.parse::<u64>().ok());
         let ago = now.zip(at).map(|(now, at)| age(Duration::from_secs(now.saturating_sub(at))));

@@ -15,7 +15,7 @@ pub(super) type Stats = Vec<(String, String)>;
 const SHORTEST: Duration = Duration::from_millis(20);
 
 /// The figure of this name.
-pub(super) fn figure(stats: &[(String, String)], wanted: &str) -> Option<u64> {
+pub(super) fn parse_stat(stats: &[(String, String)], wanted: &str) -> Option<u64> {
     stats.iter().find(|(name, _)| name == wanted)?.1.parse().ok()
 }
 
@@ -31,9 +31,9 @@ pub(super) struct Sample {
 impl Sample {
     /// What a node says of itself; `None` if that is no memcached's answer.
     pub(super) fn of(stats: &[(String, String)], at: Duration) -> Option<Self> {
-        let count = |name| figure(stats, name).unwrap_or_default();
+        let count = |name| parse_stat(stats, name).unwrap_or_default();
         let load = Load {
-            items: figure(stats, "curr_items")?,
+            items: parse_stat(stats, "curr_items")?,
             bytes: count("bytes"),
             limit_bytes: count("limit_maxbytes"),
             get_hits: count("get_hits"),
@@ -43,7 +43,7 @@ impl Sample {
             disk_limit_bytes: count("extstore_limit_maxbytes"),
             disks_failing: count("disks_failing"),
         };
-        Some(Self { at, load, evictions: figure(stats, "evictions") })
+        Some(Self { at, load, evictions: parse_stat(stats, "evictions") })
     }
 }
 

@@ -3,7 +3,7 @@
 use memring_server::{UsageReport, UsageRow};
 
 use super::cluster::Cluster;
-use super::figures::{bytes, count, percent, plain};
+use super::format::{bytes, count, percent, plain};
 use super::page::refused;
 use super::query::Group;
 

@@ -4,7 +4,7 @@
 
 use serde::Deserialize;
 
-use super::figures::plain;
+use super::format::plain;
 
 /// More members than a ring can have: each has a number of 10 bits.
 const MEMBERS_MAX: usize = 1024;

@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::{Buf, BytesMut};
 use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId, RingMember, Share, Standing};
 use memring_protocol::text::{
-    Command, MemberHealth, MemberState, MetaCode, MetaFacts, RingDescription, Step, StoreVerb, TextLimits, meta_line,
-    parse, ring_text,
+    Command, MemberHealth, MemberState, MetaCode, MetaReplyFields, RingDescription, Step, StoreVerb, TextLimits,
+    meta_line, parse, ring_text,
 };
 use memring_protocol::version::Slot;
 use memring_tls::{SecureStream, ServerConfig, Session};
@@ -208,7 +208,7 @@ impl State {
                 let Some((flags, value)) = self.items.get(key.as_bytes()) else {
                     return out.extend_from_slice(b"EN\r\n");
                 };
-                let facts = MetaFacts { key: key.as_bytes(), flags: Some(*flags), ..MetaFacts::default() };
+                let facts = MetaReplyFields { key: key.as_bytes(), flags: Some(*flags), ..MetaReplyFields::default() };
                 out.extend_from_slice(&meta_line(MetaCode::Value(value.len()), &request.echo(), &facts));
                 out.extend_from_slice(value);
                 out.extend_from_slice(b"\r\n");

@@ -6,12 +6,12 @@
 pub(crate) mod discovery;
 mod dump;
 mod explain;
-mod figures;
+mod node_stats;
 pub(crate) mod stats;
 mod view;
 
 pub use self::dump::{DumpCursor, dump};
 pub use self::explain::{Explanation, MemberAnswer, ReplicaRow, explain};
-pub use self::figures::{Figures, HintFigures, PeerFigures, figures, hot_keys, reads_and_store_stats};
+pub use self::node_stats::{HintStats, NodeStats, PeerStats, hot_keys, node_stats, reads_and_store_stats};
 pub use self::stats::{NamespaceRow, VERSION, stat_lines};
 pub use self::view::{ClusterView, MemberLoad, MemberRow, OPERATIONS, StatusText, StatusView, cluster_view};

@@ -53,13 +53,13 @@ pub use self::levels::{LevelsView, NamespaceView};
 use self::list_version::AdvertisedList;
 pub use self::live_levels::Levels;
 use self::live_levels::LiveLevels;
-pub use self::namespaces::NamespaceFigures;
 pub(crate) use self::namespaces::NamespaceReads;
+pub use self::namespaces::NamespaceReport;
 use self::namespaces::{Entitled, NamespaceSets};
 use self::peers::Peers;
 pub use self::portion::Portion;
 use self::prefix_support::PrefixSupport;
-pub use self::process::ProcessFacts;
+pub use self::process::ProcessStats;
 use self::saved_copies::SavedCopies;
 pub use self::settings::{Namespace, Repeated, Settings, TlsSettings, Unmet};
 use self::standings::Standings;
@@ -131,9 +131,9 @@ pub struct Shared {
     pub(crate) heard: SharedMap<String, Heard>,
     /// The last list of nodes that clients were told.
     pub(crate) advertised_list: Mutex<AdvertisedList>,
-    pub(crate) process: ArcSwap<ProcessFacts>,
+    pub(crate) process: ArcSwap<ProcessStats>,
     /// The facts at the last `stats reset`: their counts start there.
-    pub(crate) process_at_reset: ArcSwap<ProcessFacts>,
+    pub(crate) process_at_reset: ArcSwap<ProcessStats>,
     pub(crate) details: Details,
     pub(crate) failed_writes: FailedWrites,
     pub(crate) dropped_keys: DroppedKeys,
@@ -277,8 +277,8 @@ impl Shared {
     }
 
     /// Takes in the server's figures of the process, for `stats`.
-    pub fn set_process_facts(&self, facts: ProcessFacts) {
-        self.process.store(Arc::new(facts));
+    pub fn set_process_stats(&self, stats: ProcessStats) {
+        self.process.store(Arc::new(stats));
     }
 
     /// Logs the first value that is too large, because memcached's limit is higher.

@@ -77,7 +77,7 @@ impl NamespaceSets {
 
 /// The figures of one namespace.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct NamespaceFigures {
+pub struct NamespaceReport {
     /// Its prefix; `None` for keys without a namespace.
     pub prefix: Option<Vec<u8>>,
     /// Keys that were found.
@@ -124,14 +124,14 @@ impl Shared {
 
     /// The figures of all namespaces, those of the keys without one first. `total` are the node's hits and misses, for a node
     /// without namespaces.
-    pub(crate) fn namespace_figures(&self, total: (u64, u64)) -> Vec<NamespaceFigures> {
+    pub(crate) fn namespace_reports(&self, total: (u64, u64)) -> Vec<NamespaceReport> {
         let namespaces = &self.settings().namespaces;
         let (held, shares) = (self.store.namespace_stats(), self.shares());
         let of = |number: usize| {
             let (hits, misses) = if namespaces.is_empty() { total } else { self.namespace_reads.sums(number) };
             let prefix = number.checked_sub(1).map(|index| namespaces[index].prefix.clone());
             let share = number.checked_sub(1).map_or(Share::NONE, |index| shares[index]);
-            NamespaceFigures { prefix, hits, misses, held: held[number], share }
+            NamespaceReport { prefix, hits, misses, held: held[number], share }
         };
         // If two have the same prefix, one of them gets all keys.
         let is_used = |number: &usize| *number == 0 || self.namespace_number(&namespaces[number - 1].prefix) == *number;

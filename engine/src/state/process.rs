@@ -2,7 +2,7 @@
 
 /// The figures.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ProcessFacts {
+pub struct ProcessStats {
     /// The process's number.
     pub pid: u32,
     /// Seconds since its start.

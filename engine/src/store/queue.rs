@@ -98,10 +98,10 @@ impl Logs {
 
     /// A sum over those of items in memory. With one pool there is no loop: every write asks for some.
     #[inline(always)]
-    pub(super) fn sum_of_items(&self, figure: impl Fn(&Log) -> usize) -> usize {
+    pub(super) fn sum_of_items(&self, measure: impl Fn(&Log) -> usize) -> usize {
         let [_, _, small, main] = &self.first;
-        let sum = figure(small) + figure(main);
-        if self.more.is_empty() { sum } else { sum + self.more.iter().map(figure).sum::<usize>() }
+        let sum = measure(small) + measure(main);
+        if self.more.is_empty() { sum } else { sum + self.more.iter().map(measure).sum::<usize>() }
     }
 }
 

@@ -2,9 +2,9 @@
 
 mod disks;
 mod events;
-mod figures;
 mod lists;
 mod moves;
+mod node_stats;
 mod replicas;
 mod stats;
 

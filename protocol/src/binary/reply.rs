@@ -140,9 +140,9 @@ impl BinaryResponder {
     /// What a meta command answers: a code, and the cas token among what follows.
     fn put_meta(&self, line: &[u8], value: Option<&Bytes>, out: &mut BytesMut) {
         let line = line.trim_ascii_end();
-        let (code, facts) = line.split_at(line.len().min(2));
+        let (code, flags) = line.split_at(line.len().min(2));
         let number = |digits: &[u8]| std::str::from_utf8(digits).ok().and_then(|digits| digits.parse::<u64>().ok());
-        let cas = meta_fact(facts, b'c').and_then(number).unwrap_or_default();
+        let cas = meta_fact(flags, b'c').and_then(number).unwrap_or_default();
         match (code, self.opcode) {
             (b"NF", _) => self.put_status(Status::NotFound, out),
             (b"EX", _) => self.put_status(Status::Exists, out),

@@ -31,7 +31,7 @@ pub enum MetaCode {
 
 /// What an answer can tell. Times are in seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct MetaFacts<'a> {
+pub struct MetaReplyFields<'a> {
     /// `k`: the key as stored.
     pub key: &'a [u8],
     /// Whether the key is shown in base64; as the request sent it if `None`.
@@ -61,16 +61,16 @@ pub struct MetaFacts<'a> {
 }
 
 /// Spells an answer line.
-pub fn meta_line(code: MetaCode, echo: &Echo, facts: &MetaFacts<'_>) -> MetaLine {
+pub fn meta_line(code: MetaCode, echo: &Echo, fields: &MetaReplyFields<'_>) -> MetaLine {
     let mut line = MetaLine::new();
     let words = echo.words.split(|&byte| byte == b' ').filter(|word| !word.is_empty());
-    spell(code, words, echo.is_base64, facts, |bytes| line.extend_from_slice(bytes));
+    spell(code, words, echo.is_base64, fields, |bytes| line.extend_from_slice(bytes));
     line
 }
 
 /// Spells an answer line straight behind what is in `out`.
-pub fn put_meta_line(code: MetaCode, request: &MetaRequest<'_>, facts: &MetaFacts<'_>, out: &mut BytesMut) {
-    spell(code, request.echoed(), request.key().is_base64(), facts, |bytes| out.put_slice(bytes));
+pub fn put_meta_line(code: MetaCode, request: &MetaRequest<'_>, fields: &MetaReplyFields<'_>, out: &mut BytesMut) {
+    spell(code, request.echoed(), request.key().is_base64(), fields, |bytes| out.put_slice(bytes));
 }
 
 #[inline]
@@ -78,7 +78,7 @@ fn spell<'a>(
     code: MetaCode,
     echoed: impl Iterator<Item = &'a [u8]>,
     is_base64: bool,
-    facts: &MetaFacts<'_>,
+    fields: &MetaReplyFields<'_>,
     mut line: impl FnMut(&[u8]),
 ) {
     let mut number = itoa::Buffer::new();
@@ -87,7 +87,7 @@ fn spell<'a>(
         line(b" ");
         line(number.format(bytes).as_bytes());
     }
-    let mut ttl = facts.ttl;
+    let mut ttl = fields.ttl;
     for word in echoed {
         let mut put = |text: Option<&str>| {
             if let Some(text) = text {
@@ -96,22 +96,22 @@ fn spell<'a>(
             }
         };
         match word[0] {
-            b'T' => ttl = facts.ttl_touched,
-            b'N' => ttl = facts.ttl_created.or(ttl),
-            b's' => put(facts.size.map(|size| number.format(size))),
+            b'T' => ttl = fields.ttl_touched,
+            b'N' => ttl = fields.ttl_created.or(ttl),
+            b's' => put(fields.size.map(|size| number.format(size))),
             b't' => put(ttl.map(|ttl| number.format(ttl))),
-            b'c' => put(facts.token.map(|token| number.format(token))),
-            b'f' => put(facts.flags.map(|flags| number.format(flags))),
-            b'l' => put(facts.idle.map(|idle| number.format(idle))),
-            b'h' => put(facts.fetched.map(|fetched| if fetched { "1" } else { "0" })),
-            b'k' => put_key(facts.key, facts.binary_key.unwrap_or(is_base64), &mut line),
+            b'c' => put(fields.token.map(|token| number.format(token))),
+            b'f' => put(fields.flags.map(|flags| number.format(flags))),
+            b'l' => put(fields.idle.map(|idle| number.format(idle))),
+            b'h' => put(fields.fetched.map(|fetched| if fetched { "1" } else { "0" })),
+            b'k' => put_key(fields.key, fields.binary_key.unwrap_or(is_base64), &mut line),
             _ => {
                 line(b" ");
                 line(word);
             }
         }
     }
-    for (letter, holds) in [(b'Z', facts.lost), (b'X', facts.stale), (b'W', facts.won)] {
+    for (letter, holds) in [(b'Z', fields.lost), (b'X', fields.stale), (b'W', fields.won)] {
         if holds {
             line(&[b' ', letter]);
         }

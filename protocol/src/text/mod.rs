@@ -49,7 +49,7 @@ pub use error_reply::ErrorReply;
 pub use keys::Keys;
 pub use login::{LoginStep, parse_login};
 pub use meta::{Echo, MetaKey, MetaRequest};
-pub use meta_reply::{MetaCode, MetaFacts, MetaLine, meta_line, miss_line, put_meta_line};
+pub use meta_reply::{MetaCode, MetaLine, MetaReplyFields, meta_line, miss_line, put_meta_line};
 pub use parse::{AwaitedBlock, LineScanner, Step, TextLimits, awaited_block, parse};
 pub use plain::plain_key;
 pub use reply::{REPLY_LINE_BYTES_MAX, ReplyLine, ReplyStep, meta_fact, parse_reply};

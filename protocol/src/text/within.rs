@@ -188,8 +188,8 @@ fn line_without(line: &[u8], prefix: &[u8]) -> MetaLine {
 /// Of `ME <key> …`; `None` if it is another text. Its key is in base64 if it does not begin as it must.
 fn debug_line_without(line: &[u8], prefix: &[u8]) -> Option<Bytes> {
     let rest = line.strip_prefix(b"ME ")?;
-    let (key, facts) = rest.split_at(memchr::memchr(b' ', rest)?);
-    Some([b"ME ", &key_without(key, !key.starts_with(prefix), prefix)[..], facts].concat().into())
+    let (key, fields) = rest.split_at(memchr::memchr(b' ', rest)?);
+    Some([b"ME ", &key_without(key, !key.starts_with(prefix), prefix)[..], fields].concat().into())
 }
 
 /// Of a key as it is shown.

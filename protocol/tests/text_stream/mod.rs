@@ -7,8 +7,8 @@ use std::fmt::Write;
 
 use memring_protocol::key::KEY_BYTES_MAX;
 use memring_protocol::text::{
-    Command, Crawler, Direction, ErrorReply, LineScanner, MetaCode, MetaFacts, MetaKey, MetaRequest, ShutdownMode,
-    Step, StoreVerb, TextLimits, WatchKinds, meta_line, parse,
+    Command, Crawler, Direction, ErrorReply, LineScanner, MetaCode, MetaKey, MetaReplyFields, MetaRequest,
+    ShutdownMode, Step, StoreVerb, TextLimits, WatchKinds, meta_line, parse,
 };
 
 /// The bytes received so far, and what they said.
@@ -245,7 +245,7 @@ fn write_meta(name: &str, request: &MetaRequest<'_>, out: &mut String) -> std::f
     if let Some(level) = request.level() {
         write!(out, " L{level}")?;
     }
-    let facts = MetaFacts {
+    let facts = MetaReplyFields {
         key: b"key",
         binary_key: None,
         size: Some(1),
@@ -255,7 +255,7 @@ fn write_meta(name: &str, request: &MetaRequest<'_>, out: &mut String) -> std::f
         flags: Some(5),
         idle: Some(6),
         fetched: Some(true),
-        ..MetaFacts::default()
+        ..MetaReplyFields::default()
     };
     let answer = meta_line(MetaCode::Done, &request.echo(), &facts);
     let echoed = answer.strip_prefix(b"HD").and_then(|line| line.strip_suffix(b"\r\n")).expect("one line");

@@ -48,7 +48,7 @@ async fn fetch_report(admin: &Admin, member: &MemberRow) -> Result<Report, Strin
 /// Anybody may read the admin port, so the report has only the lines that the rules need.
 fn own_report(admin: &Admin, cluster: &ClusterView) -> Report {
     let (shared, context, now) = (&admin.shared, &admin.metrics.context, admin.clock.now().cluster);
-    context.facts.publish_stats(shared);
+    context.resources.publish_stats(shared);
     let stats = stat_lines(shared, now, "");
     let member = |row: &MemberRow| Member {
         name: row.name.clone(),

@@ -165,9 +165,9 @@ pub(super) async fn sample_members(admin: Arc<Admin>) {
 
 fn view(admin: &Admin, wish: Wish) -> NodeView {
     let (shared, context, now) = (&admin.shared, &admin.metrics.context, admin.clock.now());
-    context.facts.publish_stats(shared);
-    let figures = report::figures(shared, now.cluster);
-    let namespaces = figures.namespaces.iter().map(|namespace| NamespaceView {
+    context.resources.publish_stats(shared);
+    let stats = report::node_stats(shared, now.cluster);
+    let namespaces = stats.namespaces.iter().map(|namespace| NamespaceView {
         prefix: namespace.prefix.as_deref().map(readable),
         hits: namespace.hits,
         misses: namespace.misses,
@@ -187,19 +187,19 @@ fn view(admin: &Admin, wish: Wish) -> NodeView {
         name: shared.settings().name.to_string(),
         version: env!("CARGO_PKG_VERSION"),
         at_ms: now.cluster.0,
-        uptime_s: figures.process.uptime_s,
-        is_ready: figures.is_ready,
-        drain: figures.drain.clone(),
+        uptime_s: stats.process.uptime_s,
+        is_ready: stats.is_ready,
+        drain: stats.drain.clone(),
         read_back_percent: admin.reading_back.percent(),
-        items: figures.store.curr_items,
-        memory_bytes: figures.store.used_bytes,
-        memory_limit_bytes: figures.store.limit_maxbytes,
-        connections: figures.process.curr_connections,
-        hints: figures.hints.count.0 + figures.hints.count.1,
-        hint_bytes: figures.hints.bytes.0 + figures.hints.bytes.1,
-        oldest_hint_ms: figures.hints.oldest_age_ms,
-        repairs: figures.repairs.0,
-        partitions: figures.partitions,
+        items: stats.store.curr_items,
+        memory_bytes: stats.store.used_bytes,
+        memory_limit_bytes: stats.store.limit_maxbytes,
+        connections: stats.process.curr_connections,
+        hints: stats.hints.count.0 + stats.hints.count.1,
+        hint_bytes: stats.hints.bytes.0 + stats.hints.bytes.1,
+        oldest_hint_ms: stats.hints.oldest_age_ms,
+        repairs: stats.repairs.0,
+        partitions: stats.partitions,
         namespaces: namespaces.collect(),
         bounds_us: BOUNDS_US,
         steps: context.history.since(wish.since),

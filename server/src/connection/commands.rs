@@ -286,7 +286,7 @@ impl Connection {
         };
         if matches!(request, WorkerRequest::Command(Command::Stats { .. })) {
             let context = &self.thread.surroundings.context;
-            context.facts.publish_stats(&context.shared);
+            context.resources.publish_stats(&context.shared);
         }
         let submit = |ticket, node: &mut Node, now, fx: &mut Vec<Effect>| {
             match request {

@@ -59,7 +59,7 @@ impl Connection {
             BINARY_REQUEST if allowed != "ascii" => {
                 self.mode = Mode::Binary;
                 self.entry().speaks_binary();
-                self.thread.surroundings.context.facts.connections.spoke_binary.increment();
+                self.thread.surroundings.context.resources.connections.spoke_binary.increment();
                 self.mailbox.replies.borrow_mut().speak_binary();
                 return None;
             }
@@ -76,7 +76,7 @@ impl Connection {
             _ if allowed == "binary" && !input.bytes().starts_with(TEXT_GREETING) => refuse("text"),
             _ => {
                 self.mode = Mode::Commands;
-                self.thread.surroundings.context.facts.connections.spoke_text.increment();
+                self.thread.surroundings.context.resources.connections.spoke_text.increment();
                 return None;
             }
         }
@@ -171,7 +171,7 @@ impl Connection {
             Some(at) if now.mono < at => return true,
             Some(_) => self.login_at = None,
             None if self.thread.surroundings.context.failures.slow_down(now.mono, self.entry().from().address()) => {
-                self.thread.surroundings.context.facts.connections.delayed_logins.increment();
+                self.thread.surroundings.context.resources.connections.delayed_logins.increment();
                 self.login_at = Some(now.mono.after(LOGIN_WAIT));
                 return true;
             }
@@ -183,7 +183,7 @@ impl Connection {
     /// Checks a login and gives the client the user's rights. Returns whether it has succeeded.
     pub(super) fn log_in(&mut self, now: Now, user: &[u8], realm: Option<&str>, proof: Proof<'_>) -> bool {
         let context = &self.thread.surroundings.context;
-        let connections = &context.facts.connections;
+        let connections = &context.resources.connections;
         connections.logins.increment();
         let accounts = context.auth.as_ref().map(Auth::accounts);
         let found = accounts.as_ref().and_then(|accounts| accounts.authenticate(user, realm, proof));
@@ -204,7 +204,7 @@ impl Connection {
     /// From now on the client may do what these rights allow, and the limits that it is under.
     pub(super) fn take_rights(&mut self, user: Option<&[u8]>, rights: Rights) {
         let now = self.thread.reactor.now().mono;
-        let shares = self.thread.surroundings.context.facts.rates.shares(now, user, self.entry().from().address());
+        let shares = self.thread.surroundings.context.resources.rates.shares(now, user, self.entry().from().address());
         self.user = user.map(Into::into);
         self.guard = Guard::of(rights, shares, self.admission.prefix.clone());
         self.filter_replies();
@@ -230,7 +230,7 @@ impl Connection {
     pub(super) fn connections(&self, now: Now) -> Response {
         self.entry().commanded(now.mono);
         self.entry().is_now(State::Command);
-        let lines = self.thread.surroundings.context.facts.connections.registry.lines(now.mono);
+        let lines = self.thread.surroundings.context.resources.connections.registry.lines(now.mono);
         Response::Stats(lines.into_iter().map(|(name, value)| (Cow::Owned(name), value)).collect())
     }
 

@@ -34,7 +34,7 @@ impl Connection {
         }
         let (needed, value_len) = (block.consumed + block.swallow, block.value_len);
         let clients = &self.thread.surroundings;
-        let large = &clients.context.facts.large;
+        let large = &clients.context.resources.large;
         let reservation = match &mut self.queueing {
             Some(queueing) => queueing.poll(now.mono),
             None => match large.receive(value_len) {

@@ -228,7 +228,7 @@ impl Connection {
             sasl: None,
             heard: thread.reactor.now().mono,
             taken: None,
-            owed: Owed::none(&clients.context.facts.backlog),
+            owed: Owed::none(&clients.context.resources.backlog),
             farewell: None,
             takes_input: true,
             is_resting: false,
@@ -342,7 +342,7 @@ impl Connection {
     }
 
     fn advance_at(&mut self, now: Now, input: &mut Input) -> Stall {
-        let allowance = self.thread.surroundings.context.facts.backlog.allowance(SLICE_OUTPUT_BYTES);
+        let allowance = self.thread.surroundings.context.resources.backlog.allowance(SLICE_OUTPUT_BYTES);
         self.mailbox.replies.borrow_mut().allow(allowance);
         loop {
             if self.mailbox.replies.borrow().is_full() {

@@ -105,7 +105,7 @@ impl Clients {
             traffic,
             stopwatch,
             suspects: Suspects::new(Arc::clone(&context.slow)),
-            limits_generation: Cell::new(context.facts.rates.generation()),
+            limits_generation: Cell::new(context.resources.rates.generation()),
             context,
             worker,
         }
@@ -121,7 +121,7 @@ impl Clients {
 
     /// Has every connection look up its rate limits again, if they were replaced.
     pub(crate) fn notice_new_limits(&self) {
-        let generation = self.context.facts.rates.generation();
+        let generation = self.context.resources.rates.generation();
         if self.limits_generation.replace(generation) == generation {
             return;
         }
@@ -134,7 +134,10 @@ impl Clients {
     /// Makes the mailbox of the connection of this number.
     pub(super) fn enter(&self, id: u64, waker: Rc<LocalWaker>) -> Rc<Mailbox> {
         let mailbox = Rc::new(Mailbox {
-            replies: RefCell::new(Replies::new(Arc::clone(&self.context.facts.large), Rc::clone(&self.spare_output))),
+            replies: RefCell::new(Replies::new(
+                Arc::clone(&self.context.resources.large),
+                Rc::clone(&self.spare_output),
+            )),
             waker,
             notice: Cell::new(Notice::None),
         });

@@ -57,7 +57,7 @@ impl Connection {
         let slow_block = input.block_begun().filter(|_| may_read).map(|(begun, bytes)| {
             let seconds = (bytes / CROWDED_BLOCK_BYTES_A_SECOND) as u64;
             let due = begun.after(STALL_TIMEOUT + Duration::from_secs(seconds));
-            let is_awaited = self.thread.surroundings.context.facts.large.is_awaited();
+            let is_awaited = self.thread.surroundings.context.resources.large.is_awaited();
             if is_awaited { due } else { due.max(now.mono.after(CROWDED_BLOCK_LOOKS)) }
         });
         let reading = (unsent > 0).then(|| now.mono.after(OVERLOAD_TIMEOUT));
@@ -78,7 +78,7 @@ impl Connection {
         if !self.ends_for(now, timeout)? {
             return Ok(());
         }
-        let connections = &self.thread.surroundings.context.facts.connections;
+        let connections = &self.thread.surroundings.context.resources.connections;
         self.ending = true;
         self.reason = CloseReason::IdleTimeout;
         match timeout {
@@ -99,7 +99,7 @@ impl Connection {
     fn ends_for(&mut self, now: Now, timeout: Timeout) -> io::Result<bool> {
         Ok(match timeout {
             Timeout::Idle | Timeout::Block => true,
-            Timeout::SlowBlock => self.thread.surroundings.context.facts.large.is_awaited(),
+            Timeout::SlowBlock => self.thread.surroundings.context.resources.large.is_awaited(),
             Timeout::Request => self.is_overdue(now),
             Timeout::BlockBudget | Timeout::Login => false,
             Timeout::Reading => self.is_in_the_way(now) && !self.is_taken(now)?,
@@ -108,9 +108,9 @@ impl Connection {
 
     /// Whether what waits for the client takes room that others may need.
     fn is_in_the_way(&self, now: Now) -> bool {
-        let facts = &self.thread.surroundings.context.facts;
+        let resources = &self.thread.surroundings.context.resources;
         let stands_still = |taken: Mono| now.mono.since(taken) >= STALL_TIMEOUT;
-        let holds_budget = || self.mailbox.replies.borrow().sends_pinned() && facts.large.is_send_budget_low();
-        facts.backlog.is_over() || self.crowds_requests() || self.taken.is_some_and(stands_still) && holds_budget()
+        let holds_budget = || self.mailbox.replies.borrow().sends_pinned() && resources.large.is_send_budget_low();
+        resources.backlog.is_over() || self.crowds_requests() || self.taken.is_some_and(stands_still) && holds_budget()
     }
 }

@@ -30,7 +30,7 @@ impl Connection {
             return;
         }
         let last_command = self.entry().last_command();
-        let inbox = &self.thread.surroundings.context.facts.inbox;
+        let inbox = &self.thread.surroundings.context.resources.inbox;
         let unfinished =
             self.unfinished.get_or_insert_with(|| Box::new(Unfinished { began: now.mono, held: Owed::none(inbox) }));
         // What was unfinished then has become a command since, or waits for others.
@@ -54,13 +54,13 @@ impl Connection {
         self.unfinished.as_ref().is_some_and(|unfinished| {
             let taken = now.mono.since(unfinished.began);
             context.request_timeout.is_some_and(|timeout| taken >= timeout)
-                || taken >= OVERLOAD_TIMEOUT && unfinished.holds_much() && context.facts.inbox.is_over()
+                || taken >= OVERLOAD_TIMEOUT && unfinished.holds_much() && context.resources.inbox.is_over()
         })
     }
 
     /// Whether it holds much of what is too much in all.
     pub(super) fn crowds_requests(&self) -> bool {
-        let inbox = &self.thread.surroundings.context.facts.inbox;
+        let inbox = &self.thread.surroundings.context.resources.inbox;
         self.unfinished.as_ref().is_some_and(|unfinished| unfinished.holds_much()) && inbox.is_over()
     }
 }

@@ -167,12 +167,12 @@ pub(super) fn collect(stats: impl Fn(&str) -> Lines, families: &mut Families) {
     families.add_one(("memcached_up", Gauge, "Always 1."), Value::Whole(1));
     let version = version.map(|version| (vec![("version", Cow::Owned(version))], Value::Whole(1)));
     families.add(("memcached_version", Gauge, "Always 1. The label is the compatible memcached release."), version);
-    let general = figures(lines);
+    let general = parse_stats(lines);
     add_rows(GENERAL, &general, families);
     add_rows(EXTSTORE, &general, families);
     let commands = commands_of(&general, COMMANDS, &["cas_hits", "cas_misses", "cas_badval"], None);
     families.add(("memcached_commands_total", Counter, "Client commands, by result."), commands);
-    let settings = figures(stats("settings"));
+    let settings = parse_stats(stats("settings"));
     add_rows(SETTINGS, &settings, families);
     if settings.get("lru_crawler") == Some(&Value::Whole(1)) {
         add_rows(CRAWLER, &settings, families);
@@ -187,11 +187,11 @@ pub(super) fn collect(stats: impl Fn(&str) -> Lines, families: &mut Families) {
 }
 
 /// What is a number, yes or no.
-fn figures(lines: Lines) -> Stats {
-    lines.into_iter().filter_map(|(name, value)| Some((name.into_owned(), figure(&value)?))).collect()
+fn parse_stats(lines: Lines) -> Stats {
+    lines.into_iter().filter_map(|(name, value)| Some((name.into_owned(), parse_value(&value)?))).collect()
 }
 
-fn figure(text: &str) -> Option<Value> {
+fn parse_value(text: &str) -> Option<Value> {
     match text {
         "yes" => return Some(Value::Whole(1)),
         "no" => return Some(Value::Whole(0)),
@@ -206,7 +206,7 @@ fn by_class(lines: Lines, prefix: Option<&str>) -> BTreeMap<String, Stats> {
     for (name, value) in lines {
         let name = prefix.and_then(|prefix| name.strip_prefix(prefix)?.strip_prefix(':')).unwrap_or(&name);
         let (class, name) = name.split_once(':').unwrap_or(("", name));
-        if let Some(value) = figure(&value) {
+        if let Some(value) = parse_value(&value) {
             classes.entry(class.to_owned()).or_default().insert(name.to_owned(), value);
         }
     }

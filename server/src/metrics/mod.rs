@@ -24,7 +24,7 @@ use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use memring_engine::now::Now;
-use memring_engine::report::{self, Figures};
+use memring_engine::report::{self, NodeStats};
 
 use self::families::Families;
 use crate::context::ServerContext;
@@ -47,7 +47,7 @@ pub(crate) struct Metrics {
 
 /// All that is told besides statistics.
 struct Scene {
-    figures: Figures,
+    stats: NodeStats,
     latencies: Vec<Summed>,
     /// Requests of clients that wait for other nodes.
     in_flight: u64,
@@ -101,22 +101,22 @@ impl Metrics {
 
     fn gather(&self, now: Now) -> Families {
         let shared = &self.context.shared;
-        self.context.facts.publish_stats(shared);
+        self.context.resources.publish_stats(shared);
         let scene = Scene {
-            figures: report::figures(shared, now.cluster),
+            stats: report::node_stats(shared, now.cluster),
             latencies: Latencies::sums(&self.latencies),
-            in_flight: self.context.facts.traffic.iter().map(|traffic| traffic.in_flight()).sum(),
-            queued: self.context.facts.link_budget.queued(),
-            unsent_replies_bytes_max: self.context.facts.backlog.limit_bytes() as u64,
-            unfinished_requests_bytes_max: self.context.facts.inbox.limit_bytes() as u64,
-            limited: self.context.facts.rates.refused().collect(),
+            in_flight: self.context.resources.traffic.iter().map(|traffic| traffic.in_flight()).sum(),
+            queued: self.context.resources.link_budget.queued(),
+            unsent_replies_bytes_max: self.context.resources.backlog.limit_bytes() as u64,
+            unfinished_requests_bytes_max: self.context.resources.inbox.limit_bytes() as u64,
+            limited: self.context.resources.rates.refused().collect(),
             resident_bytes: process::resident_bytes(),
             group_limit_bytes: cgroup::limit_bytes().unwrap_or(0),
             log_lines_left_out: log::left_out(),
             exemplars: self.context.exemplars.all(),
             spoke: (
-                self.context.facts.connections.spoke_text.value(),
-                self.context.facts.connections.spoke_binary.value(),
+                self.context.resources.connections.spoke_text.value(),
+                self.context.resources.connections.spoke_binary.value(),
             ),
             spans: (self.context.spans.sent.value(), self.context.spans.dropped.value()),
         };

@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use Kind::{Counter, Gauge};
-use memring_engine::state::NamespaceFigures;
+use memring_engine::state::NamespaceReport;
 use memring_engine::store::Share;
 
 use super::families::{Families, Kind};
@@ -15,7 +15,7 @@ use super::own::{label, whole};
 const NO_NAMESPACE: &str = "default";
 
 /// Tells all of them.
-pub(super) fn collect(namespaces: &[NamespaceFigures], families: &mut Families) {
+pub(super) fn collect(namespaces: &[NamespaceReport], families: &mut Families) {
     let gets = namespaces.iter().flat_map(|namespace| {
         let name = prefix(namespace);
         [("hit", namespace.hits), ("miss", namespace.misses)].map(|(outcome, count)| {
@@ -25,8 +25,8 @@ pub(super) fn collect(namespaces: &[NamespaceFigures], families: &mut Families) 
         })
     });
     families.add(("memring_namespace_gets_total", Counter, "Keys read, by configured key prefix."), gets);
-    let of = |figure: fn(&NamespaceFigures) -> u64| {
-        namespaces.iter().map(move |namespace| (label("prefix", prefix(namespace)), whole(figure(namespace))))
+    let of = |value: fn(&NamespaceReport) -> u64| {
+        namespaces.iter().map(move |namespace| (label("prefix", prefix(namespace)), whole(value(namespace))))
     };
     families.add(
         ("memring_namespace_bytes", Gauge, "Bytes of the items held, by configured key prefix."),
@@ -68,7 +68,7 @@ pub(super) fn collect(namespaces: &[NamespaceFigures], families: &mut Families) 
 }
 
 /// How a namespace is called in labels.
-fn prefix(namespace: &NamespaceFigures) -> String {
+fn prefix(namespace: &NamespaceReport) -> String {
     let name = namespace.prefix.as_ref().map(|prefix| format!("{}*", prefix.escape_ascii()));
     name.unwrap_or_else(|| NO_NAMESPACE.to_owned())
 }

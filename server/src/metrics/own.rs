@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use Kind::{Counter, Gauge, Histogram};
-use memring_engine::report::{Figures, PeerFigures};
+use memring_engine::report::{NodeStats, PeerStats};
 use memring_engine::state::Settings;
 
 use super::Scene;
@@ -20,12 +20,12 @@ use crate::stopwatch::{BOUNDS_US, Summed};
 pub(super) fn collect(scene: &Scene, settings: &Settings, families: &mut Families) {
     collect_node(scene, settings, families);
     collect_requests(scene, families);
-    collect_counters(&scene.figures, families);
-    collect_hints(&scene.figures, families);
-    collect_ring(&scene.figures, families);
-    collect_store(&scene.figures, families);
+    collect_counters(&scene.stats, families);
+    collect_hints(&scene.stats, families);
+    collect_ring(&scene.stats, families);
+    collect_store(&scene.stats, families);
     collect_memory(scene, families);
-    disks::collect(scene.figures.disks, families);
+    disks::collect(scene.stats.disks, families);
     collect_peers(scene, families);
     collect_clients(scene, families);
 }
@@ -48,7 +48,7 @@ fn one_of<'a>(name: &'static str, all: &'a [&'static str], is: &'a str) -> impl 
 }
 
 fn collect_node(scene: &Scene, settings: &Settings, families: &mut Families) {
-    let figures = &scene.figures;
+    let stats = &scene.stats;
     let version = label("version", env!("CARGO_PKG_VERSION"));
     families.add(("memring_build_info", Gauge, "Always 1. The label is the release."), [(version, whole(1u64))]);
     let mut who = label("name", settings.name.to_string());
@@ -56,11 +56,11 @@ fn collect_node(scene: &Scene, settings: &Settings, families: &mut Families) {
     families.add(("memring_node_info", Gauge, "Always 1. The labels identify the node."), [(who, whole(1u64))]);
     families.add_one(
         ("memring_ready", Gauge, "1 if the node is in a ring and is not stopping."),
-        whole(u64::from(figures.is_ready)),
+        whole(u64::from(stats.is_ready)),
     );
     families.add_one(
         ("memring_clock_offset_seconds", Gauge, "Cluster time minus the node's own clock."),
-        Value::Number(figures.clock_offset_ms as f64 / 1e3),
+        Value::Number(stats.clock_offset_ms as f64 / 1e3),
     );
     families.add_one(
         (
@@ -98,7 +98,7 @@ fn collect_requests(scene: &Scene, families: &mut Families) {
         ("memring_requests_in_flight", Gauge, "Client requests that wait for other nodes."),
         whole(scene.in_flight),
     );
-    namespaces::collect(&scene.figures.namespaces, families);
+    namespaces::collect(&scene.stats.namespaces, families);
 }
 
 fn histogram(sum: &Summed, exemplars: &BTreeMap<BucketKey, Exemplar>) -> (Labels, Value) {
@@ -114,8 +114,8 @@ fn histogram(sum: &Summed, exemplars: &BTreeMap<BucketKey, Exemplar>) -> (Labels
     (labels, Value::Histogram { sum: sum.sum_us as f64 / 1e6, buckets, exemplars })
 }
 
-fn collect_counters(figures: &Figures, families: &mut Families) {
-    let counters = &figures.counters;
+fn collect_counters(stats: &NodeStats, families: &mut Families) {
+    let counters = &stats.counters;
     let hops = [
         ("read", &counters.hops_read),
         ("compare", &counters.hops_compare),
@@ -171,16 +171,16 @@ fn collect_counters(figures: &Figures, families: &mut Families) {
     }
     families.add_one(
         ("memring_repairs_queued", Gauge, "Entries that wait to be sent to replicas that lack them."),
-        whole(figures.repairs.0),
+        whole(stats.repairs.0),
     );
     families.add_one(
         ("memring_repairs_pending", Gauge, "Partitions that differ or may differ between replicas."),
-        whole(figures.repairs_pending),
+        whole(stats.repairs_pending),
     );
 }
 
-fn collect_hints(figures: &Figures, families: &mut Families) {
-    let hints = &figures.hints;
+fn collect_hints(stats: &NodeStats, families: &mut Families) {
+    let hints = &stats.hints;
     let by_tier =
         |(memory, disk): (u64, u64)| [(label("place", "memory"), whole(memory)), (label("place", "disk"), whole(disk))];
     families.add(("memring_hints", Gauge, "Hints kept for other replicas."), by_tier(hints.count));
@@ -200,22 +200,22 @@ fn collect_hints(figures: &Figures, families: &mut Families) {
     );
 }
 
-fn collect_ring(figures: &Figures, families: &mut Families) {
-    families.add_one(("memring_ring_epoch", Gauge, "Ring config version. 0 means no ring."), whole(figures.epoch));
+fn collect_ring(stats: &NodeStats, families: &mut Families) {
+    families.add_one(("memring_ring_epoch", Gauge, "Ring config version. 0 means no ring."), whole(stats.epoch));
     families.add_one(
         ("memring_other_rings", Gauge, "Other rings that --join leads to. Above 0, the cluster is split."),
-        whole(figures.other_rings),
+        whole(stats.other_rings),
     );
     families.add_one(
         ("memring_foreign_packets_total", Counter, "Gossip packets of other rings that were ignored."),
-        whole(figures.counters.foreign_packets.value()),
+        whole(stats.counters.foreign_packets.value()),
     );
-    families.add_one(("memring_replicas", Gauge, "Copies of each item. 0 means no ring."), whole(figures.replicas));
-    let members = figures.members.iter().map(|(state, count)| (label("state", *state), whole(*count)));
+    families.add_one(("memring_replicas", Gauge, "Copies of each item. 0 means no ring."), whole(stats.replicas));
+    let members = stats.members.iter().map(|(state, count)| (label("state", *state), whole(*count)));
     families.add(("memring_members", Gauge, "Ring members, as this node sees them."), members);
     families.add_one(
         ("memring_majority_lost", Gauge, "1 while this node sees no majority of the ring's members."),
-        whole(u8::from(figures.is_in_minority)),
+        whole(u8::from(stats.is_in_minority)),
     );
     families.add_one(
         (
@@ -223,27 +223,27 @@ fn collect_ring(figures: &Figures, families: &mut Families) {
             Gauge,
             "Partitions with too few replicas up for this node's write level.",
         ),
-        whole(figures.partitions_without_quorum),
+        whole(stats.partitions_without_quorum),
     );
-    let (synced, recovering) = figures.partitions;
+    let (synced, recovering) = stats.partitions;
     let partitions = [(label("state", "synced"), whole(synced)), (label("state", "recovering"), whole(recovering))];
     families.add(("memring_partitions", Gauge, "Partitions that this node holds a copy of."), partitions);
-    families.add_one(("memring_partitions_led", Gauge, "Partitions led by this node."), whole(figures.partitions_led));
-    let drain = figures.drain.state.as_str();
+    families.add_one(("memring_partitions_led", Gauge, "Partitions led by this node."), whole(stats.partitions_led));
+    let drain = stats.drain.state.as_str();
     let states = one_of("state", &["none", "draining", "drained"], drain);
     families.add(("memring_drain_state", Gauge, "1 for the node's current drain state."), states);
     families.add_one(
         ("memring_drain_partitions", Gauge, "Partitions that a drain hands over in total."),
-        whole(figures.drain.partitions_total),
+        whole(stats.drain.partitions_total),
     );
     families.add_one(
         ("memring_drain_partitions_left", Gauge, "Partitions that a drain still has to hand over."),
-        whole(figures.drain.partitions_left),
+        whole(stats.drain.partitions_left),
     );
 }
 
-fn collect_store(figures: &Figures, families: &mut Families) {
-    let store = &figures.store;
+fn collect_store(stats: &NodeStats, families: &mut Families) {
+    let store = &stats.store;
     let main = store.evictions.saturating_sub(store.evictions_small);
     let evictions = [(label("queue", "small"), whole(store.evictions_small)), (label("queue", "main"), whole(main))];
     families.add(("memring_evictions_total", Counter, "Live items evicted."), evictions);
@@ -263,7 +263,7 @@ fn collect_store(figures: &Figures, families: &mut Families) {
 }
 
 fn collect_memory(scene: &Scene, families: &mut Families) {
-    let Figures { store, process, hints, repairs, .. } = &scene.figures;
+    let NodeStats { store, process, hints, repairs, .. } = &scene.stats;
     let queued: usize = scene.queued.values().sum();
     let parts = [
         ("store", store.used_bytes),
@@ -293,17 +293,16 @@ fn collect_memory(scene: &Scene, families: &mut Families) {
 }
 
 fn collect_peers(scene: &Scene, families: &mut Families) {
-    let peers = &scene.figures.peers;
-    let each = |value: fn(&PeerFigures) -> Value| {
-        peers.iter().map(move |peer| (label("peer", peer.name.clone()), value(peer)))
-    };
+    let peers = &scene.stats.peers;
+    let each =
+        |value: fn(&PeerStats) -> Value| peers.iter().map(move |peer| (label("peer", peer.name.clone()), value(peer)));
     let queued = peers.iter().map(|peer| {
         let bytes = peer.address.and_then(|address| scene.queued.get(&address)).copied().unwrap_or(0);
         (label("peer", peer.name.clone()), whole(bytes))
     });
     families.add(("memring_peer_queue_bytes", Gauge, "Bytes that wait to be sent to a peer."), queued);
     let breakers = peers.iter().flat_map(|peer| {
-        one_of("state", &PeerFigures::BREAKERS, peer.breaker).map(move |(state, value)| {
+        one_of("state", &PeerStats::BREAKERS, peer.breaker).map(move |(state, value)| {
             let mut labels = label("peer", peer.name.clone());
             labels.extend(state);
             (labels, value)
@@ -321,16 +320,16 @@ fn collect_peers(scene: &Scene, families: &mut Families) {
     );
     families.add_one(
         ("memring_peer_breaker_trips_total", Counter, "Times that this node began to avoid a peer."),
-        whole(scene.figures.breaker_trips),
+        whole(scene.stats.breaker_trips),
     );
     families.add_one(
         ("memring_links_given_up_total", Counter, "Links to peers closed because too much data waited."),
-        whole(scene.figures.process.links_given_up),
+        whole(scene.stats.process.links_given_up),
     );
 }
 
 fn collect_clients(scene: &Scene, families: &mut Families) {
-    let process = &scene.figures.process;
+    let process = &scene.stats.process;
     let spoke = [("ascii", scene.spoke.0), ("binary", scene.spoke.1)];
     families.add(
         ("memring_connections_opened_total", Counter, "Client connections that have sent something, by protocol."),

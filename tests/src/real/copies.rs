@@ -67,8 +67,8 @@ fn listing(node: SocketAddr) -> Result<Listing, String> {
     let row = |line: &String| {
         let mut words = line.split(' ');
         let key = words.next()?.to_owned();
-        let facts: Vec<&str> = words.filter(|word| names.iter().any(|name| word.starts_with(name))).collect();
-        (facts.len() == names.len()).then(|| (key, facts.join(" ")))
+        let fields: Vec<&str> = words.filter(|word| names.iter().any(|name| word.starts_with(name))).collect();
+        (fields.len() == names.len()).then(|| (key, fields.join(" ")))
     };
     // It begins with OK.
     lines.iter().skip(1).map(|line| row(line).ok_or_else(|| format!("{node} lists {line:?}"))).collect()

@@ -69,8 +69,8 @@ pub fn exchange_addresses(seed: u64) -> Report {
     }
     for host in world.hosts().into_iter().flatten() {
         let Some(shared) = world.cluster.shared(host) else { continue };
-        let figures = memring_engine::report::figures(shared, world.cluster.cluster_time(host));
-        *world.report.met.entry(KINDS[3]).or_default() += figures.counters.foreign_packets.value();
+        let stats = memring_engine::report::node_stats(shared, world.cluster.cluster_time(host));
+        *world.report.met.entry(KINDS[3]).or_default() += stats.counters.foreign_packets.value();
     }
     world.report.violations.iter().for_each(|violation| eprintln!("seed {seed}: {}", violation.0));
     world.report

@@ -75,7 +75,7 @@ impl Seen {
             self.columns.get(at).map_or("-".to_owned(), |samples| text(samples, yardstick))
         };
         let mut cells = vec![self.name.clone(), self.generator.to_owned()];
-        cells.extend((0..columns).map(|at| shown(at, |samples, _| figures(samples))));
+        cells.extend((0..columns).map(|at| shown(at, |samples, _| summary(samples))));
         cells.extend((2..columns).map(|at| shown(at, cpu_ratio)));
         let kops = ratio(ours, yardstick, Sample::kops).median;
         let cpu = ratio(ours, yardstick, Sample::micros_each).median;
@@ -87,8 +87,8 @@ impl Seen {
     }
 }
 
-fn figures(samples: &Samples) -> String {
-    let middle = |figure: fn(&Sample) -> f64| median(samples.iter().map(figure));
+fn summary(samples: &Samples) -> String {
+    let middle = |value: fn(&Sample) -> f64| median(samples.iter().map(value));
     let (micros, kops, busy) = (middle(Sample::micros_each), middle(Sample::kops), middle(Sample::busy));
     format!("{micros:.2}, {kops:.1}, {:.0} %", 100.0 * busy)
 }
@@ -104,7 +104,7 @@ mod tests {
     use crate::speed::rounds::Sample;
 
     #[test]
-    fn a_row_shows_figures_ratios_and_whether_the_bar_is_reached() {
+    fn a_row_shows_results_ratios_and_whether_the_bar_is_reached() {
         let sample = |cpu_seconds| Sample { operations: 100_000, seconds: 1.0, cpu_seconds, generator_seconds: 0.0 };
         let columns = vec![vec![sample(0.4), sample(0.5), sample(0.6)], vec![sample(0.5); 3]];
         let row = Seen { name: "GET".to_owned(), generator: OWN_GENERATOR, bar: 0.95, columns };

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_read_are_found_among_the_figures_of_io() {
+    fn bytes_read_are_found_in_the_io_file() {
         assert_eq!(read_in("rchar: 4096\nwchar: 7\n"), Some(4096));
         assert_eq!(read_in("wchar: 7\n"), None);
     }

@@ -97,16 +97,16 @@ fn measure(plan: &Plan, target: &Target, workload: &Workload, seed: u64) -> Resu
 }
 
 /// The middle one, or the mean of the two in the middle. There is at least one.
-pub(crate) fn median(figures: impl Iterator<Item = f64>) -> f64 {
-    let mut figures: Vec<f64> = figures.collect();
-    figures.sort_by(f64::total_cmp);
-    let middle = figures.len() / 2;
-    if figures.len() % 2 == 1 { figures[middle] } else { (figures[middle - 1] + figures[middle]) / 2.0 }
+pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
+    let mut values: Vec<f64> = values.collect();
+    values.sort_by(f64::total_cmp);
+    let middle = values.len() / 2;
+    if values.len() % 2 == 1 { values[middle] } else { (values[middle - 1] + values[middle]) / 2.0 }
 }
 
 /// A figure of one target over the same figure of another, round by round.
-pub(crate) fn ratio(ours: &[Sample], theirs: &[Sample], figure: impl Fn(&Sample) -> f64) -> Ratio {
-    let ratios: Vec<f64> = ours.iter().zip(theirs).map(|(ours, theirs)| figure(ours) / figure(theirs)).collect();
+pub(crate) fn ratio(ours: &[Sample], theirs: &[Sample], value: impl Fn(&Sample) -> f64) -> Ratio {
+    let ratios: Vec<f64> = ours.iter().zip(theirs).map(|(ours, theirs)| value(ours) / value(theirs)).collect();
     Ratio {
         median: median(ratios.iter().copied()),
         least: ratios.iter().copied().fold(f64::INFINITY, f64::min),

@@ -8,7 +8,7 @@
 //! svg      Picture -> text                pixels    Picture -> PNG, with the letters of font
 //! ```
 
-mod figure;
+mod chart;
 mod font;
 mod heat_map;
 mod picture;
@@ -22,7 +22,7 @@ use std::process::ExitCode;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
-pub(super) use self::figure::Run;
+pub(super) use self::chart::Run;
 use super::output::Output;
 use crate::outcome::{self, Failure};
 
@@ -83,7 +83,7 @@ impl Plots {
         if self.0.is_empty() {
             return Ok(());
         }
-        let picture = figure::of(runs);
+        let picture = chart::of(runs);
         for (format, output) in self.0 {
             match format {
                 Format::Svg => output.write(svg::write(&picture).as_bytes())?,
@@ -101,7 +101,7 @@ pub(super) fn command() -> Command {
             Arg::new("run")
                 .value_name("RUN.json")
                 .required(true)
-                .num_args(1..=figure::RUNS_MAX)
+                .num_args(1..=chart::RUNS_MAX)
                 .value_parser(value_parser!(PathBuf))
                 .help("Results of memring bench --json; the picture shows the names of the files"),
         )

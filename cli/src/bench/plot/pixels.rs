@@ -115,12 +115,12 @@ fn distance((x, y): (f64, f64), ends: &[(f64, f64)]) -> f64 {
 mod tests {
     use std::io::Cursor;
 
-    use super::super::figure;
+    use super::super::chart;
     use super::*;
 
     #[test]
     fn a_picture_is_a_png_with_the_colours_of_its_runs() {
-        let picture = figure::of(&[figure::tests::run("a"), figure::tests::run("b")]);
+        let picture = chart::of(&[chart::tests::run("a"), chart::tests::run("b")]);
         let png = write(&picture).expect("written");
         let mut reader = png::Decoder::new(Cursor::new(png)).read_info().expect("a PNG");
         let mut pixels = vec![0; reader.output_buffer_size().expect("small")];

@@ -20,7 +20,7 @@ const POINTS_MAX: usize = 1000;
 const SECONDS_MAX: f64 = 200_000.0;
 
 /// The largest figure: far above a minute in microseconds, and above what a network carries in a second.
-const FIGURE_MAX: f64 = 1e10;
+const VALUE_MAX: f64 = 1e10;
 
 /// U+FEFF in UTF-8, as some editors begin a file.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -77,8 +77,8 @@ fn parse(text: &[u8]) -> Result<Report, String> {
 /// Whether the figures are of a size that loads have.
 fn is_in_range(report: &Report) -> bool {
     let felt = report.felt();
-    let figures = [report.seconds, report.operations_per_second, felt.p50, felt.p99, felt.p99_9, felt.max];
-    report.seconds <= SECONDS_MAX && figures.iter().all(|figure| (0.0..=FIGURE_MAX).contains(figure))
+    let values = [report.seconds, report.operations_per_second, felt.p50, felt.p99, felt.p99_9, felt.max];
+    report.seconds <= SECONDS_MAX && values.iter().all(|value| (0.0..=VALUE_MAX).contains(value))
 }
 
 fn is_sound(HeatMap { column_ms, rows_us, columns }: &HeatMap) -> bool {
@@ -96,7 +96,7 @@ fn is_curve(points: &[(f64, f64)]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::figure;
+    use super::super::chart;
     use super::*;
 
     fn text_of(run: &Run) -> String {
@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn a_result_is_read_as_it_was_written_and_named_after_its_file() {
         let folder = tempfile::tempdir().expect("a folder");
-        let (run, path) = (figure::tests::run("before"), folder.path().join("before.json"));
+        let (run, path) = (chart::tests::run("before"), folder.path().join("before.json"));
         for text in [text_of(&run), format!("\u{feff}{}\r\n", text_of(&run).trim_end())] {
             std::fs::write(&path, text).expect("written");
             assert_eq!(read(&[&path]), Ok(vec![run.clone()]));
@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn what_cannot_be_drawn_has_its_reason() {
-        let good = text_of(&figure::tests::run("a"));
+        let good = text_of(&chart::tests::run("a"));
         let mut older: serde_json::Value = serde_json::from_str(&good).expect("JSON");
         let fields = older.as_object_mut().expect("an object");
         assert!(fields.remove("heat_map").is_some() && fields.remove("percentiles").is_some());
@@ -139,7 +139,7 @@ mod tests {
             let why = parse(&text).expect_err(reason);
             assert!(why.starts_with(reason), "{why}");
         }
-        for (figure, other) in [
+        for (value, other) in [
             ("[48,64,96,128,512,1024]", "[]"),
             ("[48,64,", "[64,48,"),
             ("[50.0,61.5]", "[500.0,61.5]"),
@@ -147,8 +147,8 @@ mod tests {
             ("\"seconds\":10.0", "\"seconds\":1e300"),
             ("[8,1]", "[8,18446744073709551615]"),
         ] {
-            assert!(good.contains(figure), "{figure} in {good}");
-            let why = parse(good.replace(figure, other).as_bytes()).map(|_| ());
+            assert!(good.contains(value), "{value} in {good}");
+            let why = parse(good.replace(value, other).as_bytes()).map(|_| ());
             assert_eq!(why, Err("damaged: its figures cannot be drawn".to_owned()), "{other}");
         }
     }

@@ -118,13 +118,13 @@ fn rounds() -> impl Iterator<Item = f64> + Clone {
 
 /// A latency for people, with three digits.
 pub(super) fn latency(us: f64) -> String {
-    let (figure, unit) = match us {
+    let (value, unit) = match us {
         us if us < 999.5 => (us, "µs"),
         us if us < 999_500.0 => (us / 1e3, "ms"),
         us => (us / 1e6, "s"),
     };
-    let digits = if figure >= 99.95 { 0 } else { 1 };
-    let text = format!("{figure:.digits$}");
+    let digits = if value >= 99.95 { 0 } else { 1 };
+    let text = format!("{value:.digits$}");
     format!("{} {unit}", text.trim_end_matches(".0"))
 }
 
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn latencies_lie_between_round_figures() {
+    fn latencies_lie_between_round_values() {
         let scale = Latency::over([61.0, 1900.0].into_iter());
         assert_eq!(texts(&scale.marks()), ["50 µs", "100 µs", "200 µs", "500 µs", "1 ms", "2 ms"]);
         assert_eq!((scale.at(50.0), scale.at(2000.0), scale.at(0.0), scale.at(1e12)), (0.0, 1.0, 0.0, 1.0));

@@ -195,7 +195,7 @@ fn lossless() -> Loss {
     Box::new(|_, _, _| 0.0)
 }
 
-fn print_figures(story: &str, mut times: Vec<Duration>) {
+fn print_stats(story: &str, mut times: Vec<Duration>) {
     times.sort_unstable();
     let (p50, max) = (times[times.len() / 2], times[times.len() - 1]);
     println!("{story}: p50 {:.2} s, max {:.2} s of {}", p50.as_secs_f64(), max.as_secs_f64(), times.len());
@@ -228,14 +228,14 @@ fn pairs(count: usize) -> impl Iterator<Item = (usize, usize)> {
 fn a_crash_among_three_is_known_to_all_within_four_seconds() {
     let times: Vec<Duration> = (0..SEEDS).map(|seed| detection(3, seed, 0.0)).collect();
     assert!(times.iter().all(|time| *time <= Duration::from_secs(4)), "{times:?}");
-    print_figures("crash of one in 3, known to all", times);
+    print_stats("crash of one in 3, known to all", times);
 }
 
 #[test]
 fn a_crash_is_known_in_clusters_of_other_sizes_and_with_loss() {
     for (count, loss) in [(2, 0.0), (5, 0.0), (10, 0.0), (3, 0.05), (5, 0.05)] {
         let times: Vec<Duration> = (0..SEEDS_OF_LONG).map(|seed| detection(count, seed, loss)).collect();
-        print_figures(&format!("crash of one in {count}, loss {loss}"), times);
+        print_stats(&format!("crash of one in {count}, loss {loss}"), times);
     }
 }
 
@@ -264,7 +264,7 @@ fn an_isolated_node_judges_nobody_and_comes_back_after_the_cut() {
             assert_eq!(world.verdicts(node, of), 0, "node {node} on {of}, after the heal, seed {seed}");
         }
     }
-    print_figures("30 s of isolation: whole again after the heal", times);
+    print_stats("30 s of isolation: whole again after the heal", times);
 }
 
 #[test]
@@ -312,7 +312,7 @@ fn two_halves_find_each_other_again() {
         }
         times.push(world.now.since(at(60.0)));
     }
-    print_figures("2 | 3 for 40 s: whole again after the heal", times);
+    print_stats("2 | 3 for 40 s: whole again after the heal", times);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::Lines;
-use crate::state::{NamespaceFigures, Shared};
+use crate::state::{NamespaceReport, Shared};
 use crate::store::Share;
 
 /// How the names of counts begin that nodes tell each other.
@@ -27,17 +27,17 @@ pub struct NamespaceRow {
     pub counts: BTreeMap<String, u64>,
 }
 
-fn figures(shared: &Shared) -> Vec<NamespaceFigures> {
+fn namespace_stats(shared: &Shared) -> Vec<NamespaceReport> {
     let sums = shared.counters.sums();
-    shared.namespace_figures((sums.get_hits.value(), sums.get_misses.value()))
+    shared.namespace_reports((sums.get_hits.value(), sums.get_misses.value()))
 }
 
-fn prefix_of(namespace: &NamespaceFigures) -> String {
+fn prefix_of(namespace: &NamespaceReport) -> String {
     namespace.prefix.as_ref().map_or_else(String::new, |prefix| prefix.escape_ascii().to_string())
 }
 
 /// A share is there only where one is given.
-fn counts_of(namespace: &NamespaceFigures) -> impl Iterator<Item = (&'static str, u64)> + use<> {
+fn counts_of(namespace: &NamespaceReport) -> impl Iterator<Item = (&'static str, u64)> + use<> {
     let (held, share) = (namespace.held, namespace.share);
     let min = (share.min != Share::NONE.min).then_some(("memory_min", share.min as u64));
     let max = (share.max != Share::NONE.max).then_some(("memory_max", share.max as u64));
@@ -54,7 +54,7 @@ fn counts_of(namespace: &NamespaceFigures) -> impl Iterator<Item = (&'static str
 
 /// `stats namespaces`: numbered from 0, the keys without a namespace, on, as `stats items` numbers its classes.
 pub(super) fn lines(shared: &Shared) -> Lines {
-    let stats = figures(shared);
+    let stats = namespace_stats(shared);
     let lines = stats.iter().enumerate().flat_map(|(number, namespace)| {
         let prefix = Some(prefix_of(namespace)).filter(|prefix| !prefix.is_empty());
         let name = move |what: &str| Cow::Owned(format!("{number}:{what}"));
@@ -69,7 +69,7 @@ pub(crate) fn counts(shared: &Shared) -> Vec<(String, u64)> {
     if shared.settings().namespaces.is_empty() {
         return Vec::new();
     }
-    let stats = figures(shared);
+    let stats = namespace_stats(shared);
     let named = stats.iter().flat_map(|namespace| {
         let prefix = prefix_of(namespace);
         counts_of(namespace).map(move |(what, count)| (format!("{MARK}{what}:{prefix}"), count))

@@ -103,9 +103,9 @@ fn bytes_on_disk_are_reported_by_namespace() {
         let mut run = Run::with(settings, CONFIG, File::of(Vec::new(), CONFIG));
         // The second time leaves dead values there.
         (0..2).for_each(|_| run.fill("b", 0..500));
-        let (figures, all) = (run.alone.shared.namespace_figures((0, 0)), run.stats().live_bytes);
+        let (stats, all) = (run.alone.shared.namespace_reports((0, 0)), run.stats().live_bytes);
         assert!((200..500).contains(&(all as usize / VALUE_BYTES)), "{all}");
-        let reported: Vec<_> = figures.iter().map(|namespace| namespace.held.disk_bytes).collect();
+        let reported: Vec<_> = stats.iter().map(|namespace| namespace.held.disk_bytes).collect();
         assert_eq!(reported, parts.iter().map(|part| part * all).collect::<Vec<_>>());
     }
 }

@@ -6,7 +6,7 @@ use bytes::{BufMut, BytesMut};
 use memring_protocol::entry::{Expiry, Marks};
 use memring_protocol::key::KeyRef;
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
-use memring_protocol::text::{MetaCode, MetaFacts, MetaRequest, Response, VALUE_OVERHEAD, put_meta_line};
+use memring_protocol::text::{MetaCode, MetaReplyFields, MetaRequest, Response, VALUE_OVERHEAD, put_meta_line};
 
 use super::{Alone, AnswerStatus, Answered, NewValue, Unset, is_only_copy};
 use crate::store::{ItemView, Look};
@@ -41,7 +41,7 @@ impl Alone<'_> {
                 return None;
             }
             let seen = item.seen();
-            let facts = MetaFacts {
+            let fields = MetaReplyFields {
                 key: key.as_bytes(),
                 binary_key: Some(marks.has(Marks::BINARY_KEY)),
                 size: Some(value_len),
@@ -50,15 +50,15 @@ impl Alone<'_> {
                 flags: Some(item.flags()),
                 idle: Some(seen.idle_s),
                 fetched: Some(seen.fetched),
-                ..MetaFacts::default()
+                ..MetaReplyFields::default()
             };
             if request.wants_value() {
                 out.reserve(VALUE_OVERHEAD + 2 * key.len() + value_len);
-                put_meta_line(MetaCode::Value(value_len), request, &facts, out);
+                put_meta_line(MetaCode::Value(value_len), request, &fields, out);
                 item.copy_value(out);
                 out.put_slice(b"\r\n");
             } else {
-                put_meta_line(MetaCode::Done, request, &facts, out);
+                put_meta_line(MetaCode::Done, request, &fields, out);
             }
             Some(value_len)
         };
@@ -75,8 +75,8 @@ impl Alone<'_> {
                 self.tally.count_reads(false, 0, 1);
                 self.tally.count_in_namespace(key.as_bytes(), false);
                 if !request.is_quiet() {
-                    let facts = MetaFacts { key: key.as_bytes(), ..MetaFacts::default() };
-                    put_meta_line(MetaCode::Miss, request, &facts, out);
+                    let fields = MetaReplyFields { key: key.as_bytes(), ..MetaReplyFields::default() };
+                    put_meta_line(MetaCode::Miss, request, &fields, out);
                 }
                 Some(Answered { status: AnswerStatus::Miss, level: Some(level) })
             }
@@ -100,8 +100,8 @@ impl Alone<'_> {
             Ok(_) if request.is_quiet() => {}
             Ok(token) => {
                 let (size, token) = (Some(value.len()), Some(token));
-                let facts = MetaFacts { key: key.as_bytes(), size, token, ..MetaFacts::default() };
-                put_meta_line(MetaCode::Done, request, &facts, out);
+                let fields = MetaReplyFields { key: key.as_bytes(), size, token, ..MetaReplyFields::default() };
+                put_meta_line(MetaCode::Done, request, &fields, out);
             }
             Err(Unset::Declined) => return None,
             Err(Unset::Refused(error)) => {

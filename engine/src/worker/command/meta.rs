@@ -9,7 +9,7 @@ use memring_protocol::key::Key;
 use memring_protocol::message::{
     Count, Fetch, Fetched, Invalidate, Mutation, NewValue, Outcome, Remove, Step, Store, StoreMode,
 };
-use memring_protocol::text::{Direction, Echo, MetaCode, MetaFacts, MetaKey, MetaRequest, Response, meta_line};
+use memring_protocol::text::{Direction, Echo, MetaCode, MetaKey, MetaReplyFields, MetaRequest, Response, meta_line};
 
 use super::call::{Kind, MetaCall};
 use super::meta_answers::{debug_response, hit_response, respond};
@@ -227,7 +227,7 @@ impl Commands {
         let response = match (call.kind, fetched) {
             (Kind::Debug, Some(fetched)) => debug_response(ctx.cluster(), key, &fetched),
             (Kind::Debug, None) => {
-                Response::Meta(meta_line(MetaCode::Miss, &Echo::default(), &MetaFacts::default()), None)
+                Response::Meta(meta_line(MetaCode::Miss, &Echo::default(), &MetaReplyFields::default()), None)
             }
             (_, Some(fetched)) => {
                 if call.touched.is_some() {
@@ -246,8 +246,8 @@ impl Commands {
                 if call.quiet {
                     Response::Hidden
                 } else {
-                    let facts = MetaFacts { key: key.as_bytes(), ..MetaFacts::default() };
-                    Response::Meta(meta_line(MetaCode::Miss, &call.echo, &facts), None)
+                    let fields = MetaReplyFields { key: key.as_bytes(), ..MetaReplyFields::default() };
+                    Response::Meta(meta_line(MetaCode::Miss, &call.echo, &fields), None)
                 }
             }
         };

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use memring_protocol::entry::{Expiry, Marks, UnixMillis};
 use memring_protocol::key::{KEY_BYTES_MAX, Key};
 use memring_protocol::message::{Fetched, Mutation, Outcome};
-use memring_protocol::text::{ErrorReply, MetaCode, MetaFacts, Response, meta_line, put_key_as_sent};
+use memring_protocol::text::{ErrorReply, MetaCode, MetaReplyFields, Response, meta_line, put_key_as_sent};
 
 use super::call::{Kind, MetaCall};
 
@@ -19,7 +19,7 @@ pub(crate) fn ttl(expiry: Expiry, now: UnixMillis) -> i64 {
 pub(super) fn hit_response(now: UnixMillis, key: &Key, call: &MetaCall, fetched: Fetched) -> Response {
     let Fetched { item, seen, before, won, created } = fetched;
     let seen = call.seen.unwrap_or(seen);
-    let facts = MetaFacts {
+    let fields = MetaReplyFields {
         key: key.as_bytes(),
         binary_key: Some(item.marks.has(Marks::BINARY_KEY)),
         size: Some(item.value.len()),
@@ -36,18 +36,18 @@ pub(super) fn hit_response(now: UnixMillis, key: &Key, call: &MetaCall, fetched:
     };
     let sends_value = call.wants_value && call.known != Some(item.cas);
     if sends_value {
-        Response::Meta(meta_line(MetaCode::Value(item.value.len()), &call.echo, &facts), Some(item.value))
+        Response::Meta(meta_line(MetaCode::Value(item.value.len()), &call.echo, &fields), Some(item.value))
     } else {
-        Response::Meta(meta_line(MetaCode::Done, &call.echo, &facts), None)
+        Response::Meta(meta_line(MetaCode::Done, &call.echo, &fields), None)
     }
 }
 
 /// The answer to ms, md and ma.
 pub(super) fn respond(now: UnixMillis, key: &Key, call: &MetaCall, mutation: &Mutation, outcome: &Outcome) -> Response {
-    let mut facts = MetaFacts { key: key.as_bytes(), ..MetaFacts::default() };
+    let mut fields = MetaReplyFields { key: key.as_bytes(), ..MetaReplyFields::default() };
     if let Kind::Set(bytes) = call.kind {
-        facts.size = Some(bytes);
-        facts.token = Some(0);
+        fields.size = Some(bytes);
+        fields.token = Some(0);
     }
     let numbered = |number: u64| {
         let value = call.wants_value.then(|| Bytes::from(number.to_string()));
@@ -59,21 +59,21 @@ pub(super) fn respond(now: UnixMillis, key: &Key, call: &MetaCall, mutation: &Mu
     };
     let (code, value) = match outcome {
         Outcome::Stored { token, .. } if let Some((number, _)) = created => {
-            facts.token = Some(*token);
-            facts.ttl = Some(ttl(Expiry::NEVER, now));
-            facts.ttl_touched = call.touched.map(|expiry| ttl(expiry, now));
-            facts.ttl_created = call.vivified.map(|expiry| ttl(expiry, now));
+            fields.token = Some(*token);
+            fields.ttl = Some(ttl(Expiry::NEVER, now));
+            fields.ttl_touched = call.touched.map(|expiry| ttl(expiry, now));
+            fields.ttl_created = call.vivified.map(|expiry| ttl(expiry, now));
             numbered(number)
         }
         Outcome::Stored { token, bytes } => {
-            facts.size = Some(*bytes as usize);
-            facts.token = Some(*token);
+            fields.size = Some(*bytes as usize);
+            fields.token = Some(*token);
             (MetaCode::Done, None)
         }
         Outcome::Number(counted) => {
-            facts.token = Some(counted.token);
-            facts.ttl = Some(ttl(counted.before, now));
-            facts.ttl_touched = call.touched.map(|expiry| ttl(expiry, now));
+            fields.token = Some(counted.token);
+            fields.ttl = Some(ttl(counted.before, now));
+            fields.ttl_touched = call.touched.map(|expiry| ttl(expiry, now));
             numbered(counted.number)
         }
         Outcome::Deleted | Outcome::Touched | Outcome::Item(_) | Outcome::Miss => (MetaCode::Done, None),
@@ -87,7 +87,7 @@ pub(super) fn respond(now: UnixMillis, key: &Key, call: &MetaCall, mutation: &Mu
     if call.quiet && matches!(code, MetaCode::Done | MetaCode::Value(_)) {
         return Response::Hidden;
     }
-    Response::Meta(meta_line(code, &call.echo, &facts), value)
+    Response::Meta(meta_line(code, &call.echo, &fields), value)
 }
 
 /// `ME <key> exp= la= cas= fetch= cls= size=`
@@ -96,7 +96,7 @@ pub(super) fn debug_response(now: UnixMillis, key: &Key, fetched: &Fetched) -> R
     let mut shown = Vec::with_capacity(KEY_BYTES_MAX);
     put_key_as_sent(key.as_bytes(), item.marks.has(Marks::BINARY_KEY), &mut shown);
     let size = crate::store::item_size(key.len(), item.value.len());
-    let facts = format!(
+    let fields = format!(
         " exp={} la={} cas={} fetch={} cls={} size={size}\r\n",
         ttl(item.expiry, now),
         seen.idle_s,
@@ -104,5 +104,5 @@ pub(super) fn debug_response(now: UnixMillis, key: &Key, fetched: &Fetched) -> R
         if seen.fetched { "yes" } else { "no" },
         crate::store::class_of(size),
     );
-    Response::Text([b"ME ", &shown[..], facts.as_bytes()].concat().into())
+    Response::Text([b"ME ", &shown[..], fields.as_bytes()].concat().into())
 }

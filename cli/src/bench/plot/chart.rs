@@ -46,7 +46,7 @@ pub(in super::super) struct Run {
 }
 
 /// Draws from the top to the bottom.
-struct Figure<'a> {
+struct Chart<'a> {
     runs: &'a [Run],
     font: Font,
     latency: Latency,
@@ -58,16 +58,16 @@ struct Figure<'a> {
 pub(super) fn of(runs: &[Run]) -> Picture {
     let latencies = runs.iter().flat_map(|run| run.report.percentiles.iter().map(|(_, us)| *us));
     let latency = Latency::over(latencies);
-    let mut figure = Figure { runs, font: Font::new(), latency, shapes: Vec::new(), y: EDGE };
-    figure.table();
-    figure.percentiles();
-    figure.heat_maps();
+    let mut chart = Chart { runs, font: Font::new(), latency, shapes: Vec::new(), y: EDGE };
+    chart.table();
+    chart.percentiles();
+    chart.heat_maps();
     let names: Vec<&str> = runs.iter().map(|run| run.name.as_str()).collect();
     let title = format!("Latency of {}: percentiles, and over time", names.join(" and "));
-    Picture { width: WIDTH as u32, height: (figure.y + EDGE) as u32, title, shapes: figure.shapes }
+    Picture { width: WIDTH as u32, height: (chart.y + EDGE) as u32, title, shapes: chart.shapes }
 }
 
-impl Figure<'_> {
+impl Chart<'_> {
     fn text(&mut self, x: f64, y: f64, anchor: Anchor, ink: Ink, text: impl Into<String>) {
         self.shapes.push(Shape::Text { x, y, anchor, ink, text: text.into() });
     }
@@ -88,9 +88,9 @@ impl Figure<'_> {
             self.text(EDGE + 32.0, self.y, Anchor::Start, Ink::Text, name);
             let (report, felt) = (&run.report, run.report.felt());
             let latencies = [felt.p50, felt.p99, felt.p99_9, felt.max].map(scale::latency);
-            let figures = [grouped(report.operations_per_second)].into_iter().chain(latencies);
-            for ((x, _), figure) in COLUMNS.iter().zip(figures.chain([grouped(report.errors_total as f64)])) {
-                self.text(*x, self.y, Anchor::End, Ink::Text, figure);
+            let cells = [grouped(report.operations_per_second)].into_iter().chain(latencies);
+            for ((x, _), cell) in COLUMNS.iter().zip(cells.chain([grouped(report.errors_total as f64)])) {
+                self.text(*x, self.y, Anchor::End, Ink::Text, cell);
             }
             if !is_same_load {
                 self.load(&loads[at]);
@@ -276,7 +276,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_run_has_its_figures_and_both_plots_their_marks() {
+    fn a_run_has_its_numbers_and_both_plots_their_ticks() {
         let picture = of(&[run("one")]);
         let texts = texts(&picture);
         for text in ["one", "12,346", "61.5 µs", "900 µs", "1 ms", "90 %", "100 µs", "10 s", "Latency over time"] {

@@ -5,7 +5,7 @@ use memring_protocol::level::Level;
 
 use super::*;
 use crate::report;
-use crate::state::{DrainState, Namespace, NamespaceFigures, Portion};
+use crate::state::{DrainState, Namespace, NamespaceReport, Portion};
 use crate::worker::{AnswerStatus, Answered};
 
 fn with_namespaces(prefixes: &[(&str, Option<Level>)]) -> Alone {
@@ -39,10 +39,10 @@ impl Alone {
     }
 
     fn reads(&self) -> Vec<(Option<String>, u64, u64)> {
-        let describe = |NamespaceFigures { prefix, hits, misses, .. }: NamespaceFigures| {
+        let describe = |NamespaceReport { prefix, hits, misses, .. }: NamespaceReport| {
             (prefix.map(|prefix| String::from_utf8(prefix).expect("text")), hits, misses)
         };
-        report::figures(&self.shared, self.now.cluster).namespaces.into_iter().map(describe).collect()
+        report::node_stats(&self.shared, self.now.cluster).namespaces.into_iter().map(describe).collect()
     }
 }
 
@@ -50,21 +50,21 @@ impl Alone {
 fn a_single_node_reports_that_it_has_all_partitions() {
     let mut alone = Alone::founded();
     alone.request("set a 0 0 1\r\nx\r\n");
-    let figures = report::figures(&alone.shared, alone.now.cluster);
-    let alive: Vec<_> = figures.members.iter().filter(|(_, count)| *count > 0).collect();
-    assert_eq!((figures.members.len(), alive), (6, vec![&("alive", 1)]));
-    assert_eq!((figures.partitions, figures.replicas, figures.is_ready), ((16_384, 0), 1, true));
-    assert_eq!((figures.drain.state, figures.peers.len()), (DrainState::None, 0));
-    assert!(figures.epoch > 0 && figures.store.curr_items == 1 && figures.repairs.2 > 0);
-    assert_eq!((figures.hints.count, figures.hints.oldest_age_ms), ((0, 0), 0));
-    assert!(figures.hints.limit_bytes.0 > 0 && figures.hints.limit_bytes.1 == 0);
+    let stats = report::node_stats(&alone.shared, alone.now.cluster);
+    let alive: Vec<_> = stats.members.iter().filter(|(_, count)| *count > 0).collect();
+    assert_eq!((stats.members.len(), alive), (6, vec![&("alive", 1)]));
+    assert_eq!((stats.partitions, stats.replicas, stats.is_ready), ((16_384, 0), 1, true));
+    assert_eq!((stats.drain.state, stats.peers.len()), (DrainState::None, 0));
+    assert!(stats.epoch > 0 && stats.store.curr_items == 1 && stats.repairs.2 > 0);
+    assert_eq!((stats.hints.count, stats.hints.oldest_age_ms), ((0, 0), 0));
+    assert!(stats.hints.limit_bytes.0 > 0 && stats.hints.limit_bytes.1 == 0);
 }
 
 #[test]
 fn before_there_is_a_ring_there_is_nothing_to_report() {
-    let figures = report::figures(&Shared::new(settings()), START);
-    assert_eq!((figures.epoch, figures.replicas, figures.partitions, figures.partitions_led), (0, 0, (0, 0), 0));
-    assert!(!figures.is_ready && figures.members.iter().all(|(_, count)| *count == 0));
+    let stats = report::node_stats(&Shared::new(settings()), START);
+    assert_eq!((stats.epoch, stats.replicas, stats.partitions, stats.partitions_led), (0, 0, (0, 0), 0));
+    assert!(!stats.is_ready && stats.members.iter().all(|(_, count)| *count == 0));
 }
 
 #[test]
@@ -179,17 +179,17 @@ fn what_each_namespace_holds_is_reported_with_its_share() {
     };
     alone.shared.reload_shares(&again(["a:", "ab:"]));
     // Of no namespace, then the two.
-    let reported = report::figures(&alone.shared, alone.now.cluster).namespaces;
+    let reported = report::node_stats(&alone.shared, alone.now.cluster).namespaces;
     let items: Vec<u64> = reported.iter().map(|namespace| namespace.held.items).collect();
     assert_eq!(items, [4000, 12_000, 4000]);
     assert!(reported[1].held.bytes > reported[0].held.bytes * 29 / 10, "{reported:?}");
-    let shares = |reported: &[NamespaceFigures]| {
+    let shares = |reported: &[NamespaceReport]| {
         reported.iter().map(|reported| (reported.share.min, reported.share.max)).collect::<Vec<_>>()
     };
     assert_eq!(shares(&reported), [(0, usize::MAX), (16 << 20, usize::MAX), (0, 1 << 20)]);
 
     assert_eq!(alone.request("cache_memlimit 16\r\n").0, Response::Ok);
     alone.shared.reload_shares(&again(["a:", "new:"]));
-    let reported = report::figures(&alone.shared, alone.now.cluster).namespaces;
+    let reported = report::node_stats(&alone.shared, alone.now.cluster).namespaces;
     assert_eq!(shares(&reported), [(0, usize::MAX), (8 << 20, usize::MAX), (0, usize::MAX)]);
 }

@@ -11,7 +11,7 @@ use memring_protocol::version::Slot;
 
 use super::cluster_view;
 use crate::cluster::health::Trust;
-use crate::state::{Counters, DrainView, NamespaceFigures, ProcessFacts, REPAIR_QUEUE_BYTES_MAX, Shared, Topology};
+use crate::state::{Counters, DrainView, NamespaceReport, ProcessStats, REPAIR_QUEUE_BYTES_MAX, Shared, Topology};
 use crate::store::{DiskStats, HotKey, StoreStats};
 
 /// The states that a member can be in: those of [`MemberRow::state`](super::MemberRow::state).
@@ -19,7 +19,7 @@ const MEMBER_STATES: [&str; 6] = ["alive", "suspect", "failed", "joining", "leav
 
 /// All figures of one moment. Parts of them may be slightly apart.
 #[derive(Debug)]
-pub struct Figures {
+pub struct NodeStats {
     /// What clients' commands and the cluster came to.
     pub counters: Counters,
     /// The store.
@@ -27,9 +27,9 @@ pub struct Figures {
     /// Disks for values, if there are any.
     pub disks: Option<DiskStats>,
     /// The process, as the server last reported it.
-    pub process: ProcessFacts,
+    pub process: ProcessStats,
     /// Writes kept for homes that have missed them.
-    pub hints: HintFigures,
+    pub hints: HintStats,
     /// The entries that wait to go to homes that lack them, their bytes, and the limit for these.
     pub repairs: (usize, usize, usize),
     /// Partitions that wait for a comparison with a reason, or that differ.
@@ -55,18 +55,18 @@ pub struct Figures {
     /// Whether clients may use it.
     pub is_ready: bool,
     /// The other members, by name.
-    pub peers: Vec<PeerFigures>,
+    pub peers: Vec<PeerStats>,
     /// How often it began to avoid a peer.
     pub breaker_trips: u64,
     /// Reads by namespace.
-    pub namespaces: Vec<NamespaceFigures>,
+    pub namespaces: Vec<NamespaceReport>,
     /// How far the cluster's wall clock is ahead of this node's own, in milliseconds.
     pub clock_offset_ms: i64,
 }
 
 /// Hints, in memory and on disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct HintFigures {
+pub struct HintStats {
     /// Their number, in memory and on disk.
     pub count: (u64, u64),
     /// Their bytes, in memory and on disk.
@@ -83,7 +83,7 @@ pub struct HintFigures {
 
 /// What this node's own traffic shows of another member.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct PeerFigures {
+pub struct PeerStats {
     /// Its name.
     pub name: String,
     /// Its address for peers, if gossip has told it.
@@ -98,7 +98,7 @@ pub struct PeerFigures {
     pub replies_took_us: u64,
 }
 
-impl PeerFigures {
+impl PeerStats {
     /// The states that [`PeerFigures::breaker`] can have.
     pub const BREAKERS: [&str; 3] = ["closed", "doubted", "silent"];
 }
@@ -115,22 +115,22 @@ pub fn reads_and_store_stats(shared: &Shared) -> (u64, u64, StoreStats) {
 }
 
 /// The present figures.
-pub fn figures(shared: &Shared, now: UnixMillis) -> Figures {
+pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
     let topology = shared.topology();
     let counters = shared.counters.sums();
     let total = (counters.get_hits.value(), counters.get_misses.value());
     let other_rings = shared.other_rings.lock().len();
-    let (partitions, partitions_led) = partition_figures(shared, &topology);
+    let (partitions, partitions_led) = partition_counts(shared, &topology);
     let availability = topology.me().map(|_| shared.availability());
     let repairs = shared.repairs.lock();
     let repairs = (repairs.len(), repairs.bytes(), REPAIR_QUEUE_BYTES_MAX);
-    Figures {
-        namespaces: shared.namespace_figures(total),
+    NodeStats {
+        namespaces: shared.namespace_reports(total),
         counters,
         store: shared.store.stats(),
         disks: shared.store.disk_stats(),
         process: **shared.process.load(),
-        hints: hint_figures(shared, now),
+        hints: hint_stats(shared, now),
         repairs,
         repairs_pending: shared.repairs_pending.load(Ordering::Relaxed),
         epoch: topology.epoch().0,
@@ -138,21 +138,21 @@ pub fn figures(shared: &Shared, now: UnixMillis) -> Figures {
         replicas: topology.layout().map_or(0, |layout| layout.config.replicas),
         is_in_minority: availability.as_ref().is_some_and(|availability| !availability.has_majority),
         partitions_without_quorum: availability.map_or(0, |availability| availability.partitions_without_quorum),
-        members: member_figures(shared),
+        members: member_counts(shared),
         partitions,
         partitions_led,
         drain: shared.drain_view(),
         is_ready: shared.is_ready(),
-        peers: peer_figures(shared, &topology),
+        peers: all_peer_stats(shared, &topology),
         breaker_trips: shared.peers.trips.load(Ordering::Relaxed),
         clock_offset_ms: shared.clock_offset_ms.load(Ordering::Relaxed),
     }
 }
 
-fn hint_figures(shared: &Shared, now: UnixMillis) -> HintFigures {
+fn hint_stats(shared: &Shared, now: UnixMillis) -> HintStats {
     let hints = shared.hints.lock();
     let (memory, disk) = hints.limits();
-    HintFigures {
+    HintStats {
         count: (hints.len() as u64, hints.on_disk_len()),
         bytes: (hints.bytes() as u64, hints.disk_bytes()),
         limit_bytes: (memory as u64, disk),
@@ -163,7 +163,7 @@ fn hint_figures(shared: &Shared, now: UnixMillis) -> HintFigures {
 }
 
 /// The partitions of this node with complete and with incomplete copies, and those that it leads.
-fn partition_figures(shared: &Shared, topology: &Topology) -> ((usize, usize), usize) {
+fn partition_counts(shared: &Shared, topology: &Topology) -> ((usize, usize), usize) {
     let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return ((0, 0), 0) };
     let mine = Partition::all().filter(|partition| layout.replicas(*partition).contains(&me));
     let (mut synced, mut recovering, mut led) = (0, 0, 0);
@@ -178,26 +178,26 @@ fn partition_figures(shared: &Shared, topology: &Topology) -> ((usize, usize), u
     ((synced, recovering), led)
 }
 
-fn member_figures(shared: &Shared) -> Vec<(&'static str, usize)> {
+fn member_counts(shared: &Shared) -> Vec<(&'static str, usize)> {
     let members = cluster_view(shared).members;
     let in_state = |state: &'static str| members.iter().filter(|member| member.state == state).count();
     MEMBER_STATES.iter().map(|state| (*state, in_state(state))).collect()
 }
 
-fn peer_figures(shared: &Shared, topology: &Topology) -> Vec<PeerFigures> {
+fn all_peer_stats(shared: &Shared, topology: &Topology) -> Vec<PeerStats> {
     let members = topology.layout().map_or(&[][..], |layout| &layout.config.members[..]);
     let others = members.iter().filter(|member| Some(member.slot) != topology.me());
-    others.map(|member| figures_of(shared, topology, member.name.to_string(), member.slot)).collect()
+    others.map(|member| peer_stats(shared, topology, member.name.to_string(), member.slot)).collect()
 }
 
-fn figures_of(shared: &Shared, topology: &Topology, name: String, slot: Slot) -> PeerFigures {
+fn peer_stats(shared: &Shared, topology: &Topology, name: String, slot: Slot) -> PeerStats {
     let address = topology.peer(slot).map(|peer| peer.address);
-    let [closed, doubted, silent] = PeerFigures::BREAKERS;
+    let [closed, doubted, silent] = PeerStats::BREAKERS;
     let breaker = match address.map(|address| shared.peers.trust_of(address)) {
         Some(Trust::Doubted) => doubted,
         Some(Trust::Silent) => silent,
         Some(Trust::Trusted) | None => closed,
     };
     let (replies, replies_took_us) = shared.peers.paces(slot);
-    PeerFigures { name, address, breaker, is_slow: shared.is_slow(topology, slot), replies, replies_took_us }
+    PeerStats { name, address, breaker, is_slow: shared.is_slow(topology, slot), replies, replies_took_us }
 }
