@@ -6,7 +6,7 @@ use std::hint::black_box;
 
 use memring_benches::{KEYS, key_bytes, keys, quick};
 use memring_protocol::key::Key;
-use memring_protocol::ring::{Epoch, NodeName, Placement, RingConfig, RingId, RingMember, Share, Standing};
+use memring_protocol::ring::{Epoch, MemberStatus, NodeName, Placement, RingConfig, RingId, RingMember, Share};
 use memring_protocol::version::Slot;
 
 fn main() {
@@ -35,7 +35,7 @@ fn config_of(nodes: u16) -> RingConfig {
         name: NodeName::new(&format!("node-{number:03}")).expect("a legal name"),
         slot: Slot::new(number).expect("few nodes"),
         share: Share { zone: String::new(), weight: 100 },
-        standing: Standing::Active,
+        standing: MemberStatus::Active,
     });
     RingConfig {
         ring_id: RingId(1),

@@ -85,5 +85,5 @@ pub use topology::{Hash, Ring, Server, Topology};
 
 pub use memring_protocol::key::{Partition, Token};
 pub use memring_protocol::level::Level;
-pub use memring_protocol::ring::{RingMember, Standing};
+pub use memring_protocol::ring::{MemberStatus, RingMember};
 pub use memring_protocol::text::{Direction, MemberHealth, MemberState, RingDescription, StoreVerb, read_ring_text};

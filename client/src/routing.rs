@@ -78,7 +78,7 @@ impl Route {
 
 #[cfg(test)]
 mod tests {
-    use memring_protocol::ring::Standing;
+    use memring_protocol::ring::MemberStatus;
     use memring_protocol::text::MemberState;
 
     use super::*;
@@ -86,7 +86,7 @@ mod tests {
 
     /// Five nodes, n0 to n4, in the zones a, b, c, a, b.
     fn five(adjust: impl FnOnce(&mut memring_protocol::text::RingDescription)) -> Topology {
-        let zones = ["a", "b", "c", "a", "b"].map(|zone| (zone, Standing::Active));
+        let zones = ["a", "b", "c", "a", "b"].map(|zone| (zone, MemberStatus::Active));
         let mut ring = describe(1, &zones);
         adjust(&mut ring);
         Topology::of_ring(Ring::of(ring, None))

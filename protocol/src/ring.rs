@@ -99,7 +99,7 @@ pub enum MemberState {
 
 /// How far a member's move into, within or out of the ring has come.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub enum Standing {
+pub enum MemberStatus {
     /// Coming: owns partitions only in the next placement, has no vote.
     Joining,
     /// In.
@@ -139,7 +139,7 @@ pub struct RingMember {
     /// What it takes of the ring.
     pub share: Share,
     /// Whether it is coming, in, changing or going.
-    pub standing: Standing,
+    pub standing: MemberStatus,
 }
 
 /// The longest name of a zone or a cluster, in bytes: a full domain name fits, a thousand of them fit a control message.
@@ -175,9 +175,9 @@ impl RingConfig {
     pub fn check(&self) -> Result<(), RingConfigError> {
         let mut slots: Vec<Slot> = self.members.iter().map(|member| member.slot).collect();
         slots.sort_unstable();
-        let movers = self.members.iter().filter(|member| member.standing != Standing::Active).count();
+        let movers = self.members.iter().filter(|member| member.standing != MemberStatus::Active).count();
         let shares = |member: &RingMember| match &member.standing {
-            Standing::Changing(next) => member.share.is_legal() && next.is_legal(),
+            MemberStatus::Changing(next) => member.share.is_legal() && next.is_legal(),
             _ => member.share.is_legal(),
         };
         let faults = [
@@ -209,19 +209,19 @@ impl RingConfig {
 
     /// Those who decide the next config: everyone but joiners.
     pub fn voters(&self) -> impl Iterator<Item = &RingMember> {
-        self.members.iter().filter(|member| member.standing != Standing::Joining)
+        self.members.iter().filter(|member| member.standing != MemberStatus::Joining)
     }
 
     /// The number of replicas that the ring is changing to.
     pub fn next_replicas(&self) -> Option<u8> {
         self.members.iter().find_map(|member| match member.standing {
-            Standing::ChangingReplicas(next) => Some(next),
+            MemberStatus::ChangingReplicas(next) => Some(next),
             _ => None,
         })
     }
 
     /// Whether a member is coming, changing or going, so that the current and the next placement differ.
     pub fn is_in_transition(&self) -> bool {
-        self.members.iter().any(|member| member.standing != Standing::Active)
+        self.members.iter().any(|member| member.standing != MemberStatus::Active)
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use memring_protocol::key::Key;
-use memring_protocol::ring::{MemberState, Placement, Standing};
+use memring_protocol::ring::{MemberState, MemberStatus, Placement};
 use memring_protocol::text::{Response, RingDescription, read_ring_text};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
@@ -58,7 +58,7 @@ fn a_client_that_gets_the_ring_finds_the_replicas_that_do_not_forward() {
     let reported = reported_ring(&mut cluster, 0);
     assert_eq!(reported, reported_ring(&mut cluster, 4), "all tell the same while all are well");
     assert_eq!(reported.config.members.len(), 5);
-    assert!(reported.config.members.iter().all(|member| member.standing == Standing::Active));
+    assert!(reported.config.members.iter().all(|member| member.standing == MemberStatus::Active));
     assert!(
         reported
             .members

@@ -4,7 +4,7 @@
 
 use std::fmt::Write as _;
 
-use memring_client::{MemberHealth, MemberState, Partition, Ring, RingMember, Standing};
+use memring_client::{MemberHealth, MemberState, MemberStatus, Partition, Ring, RingMember};
 use serde::Serialize;
 
 use super::Paint;
@@ -32,7 +32,8 @@ struct Share {
     name: String,
     zone: String,
     weight: f64,
-    standing: &'static str,
+    #[serde(rename = "standing")]
+    status: &'static str,
     state: String,
     #[serde(skip)]
     known: MemberState,
@@ -66,7 +67,7 @@ impl Evenness {
             }
         }
         let (all_copies, all_first) = (copies.iter().sum::<usize>(), first.iter().sum::<usize>());
-        let owns = |member: &RingMember| member.standing != Standing::Joining;
+        let owns = |member: &RingMember| member.standing != MemberStatus::Joining;
         let weights: f64 =
             config.members.iter().filter(|member| owns(member)).map(|member| f64::from(member.share.weight)).sum();
         let share = |(member, health): (&RingMember, &MemberHealth)| {
@@ -76,7 +77,7 @@ impl Evenness {
                 name: member.name.to_string(),
                 zone: member.share.zone.clone(),
                 weight: f64::from(member.share.weight) / 100.0,
-                standing: standing(&member.standing),
+                status: status_name(&member.standing),
                 state: health.state.to_string(),
                 known: health.state,
                 synced: f64::from(health.synced_permille) / 1000.0,
@@ -89,7 +90,7 @@ impl Evenness {
         };
         let members: Vec<Share> = ring.members().map(share).collect();
         let spread = |of_fair: fn(&Share) -> f64| {
-            Spread::of(&members.iter().filter(|share| share.standing != "joining").map(of_fair).collect::<Vec<_>>())
+            Spread::of(&members.iter().filter(|share| share.status != "joining").map(of_fair).collect::<Vec<_>>())
         };
         Self {
             cluster: config.cluster.clone(),
@@ -138,7 +139,7 @@ impl Evenness {
             let state = paint.state(share.known, &format!("{:10}", share.state));
             let of_fair = |of_fair: f64| {
                 let text = format!("{:>5.1} %", of_fair * 100.0);
-                if share.standing != "joining" && (of_fair - 1.0).abs() > ODD { paint.yellow(&text) } else { text }
+                if share.status != "joining" && (of_fair - 1.0).abs() > ODD { paint.yellow(&text) } else { text }
             };
             writeln!(
                 out,
@@ -146,7 +147,7 @@ impl Evenness {
                 share.name,
                 if share.zone.is_empty() { "-" } else { &share.zone },
                 share.weight,
-                share.standing,
+                share.status,
                 share.copies,
                 of_fair(share.of_fair_copies),
                 share.first,
@@ -176,12 +177,12 @@ impl Spread {
     }
 }
 
-pub(super) fn standing(standing: &Standing) -> &'static str {
-    match standing {
-        Standing::Joining => "joining",
-        Standing::Active | Standing::ChangingReplicas(_) => "active",
-        Standing::Leaving => "leaving",
-        Standing::Changing(_) => "changing",
+pub(super) fn status_name(status_name: &MemberStatus) -> &'static str {
+    match status_name {
+        MemberStatus::Joining => "joining",
+        MemberStatus::Active | MemberStatus::ChangingReplicas(_) => "active",
+        MemberStatus::Leaving => "leaving",
+        MemberStatus::Changing(_) => "changing",
     }
 }
 
@@ -215,7 +216,7 @@ mod tests {
         assert_eq!(evenness.members.iter().map(|share| share.copies).sum::<usize>(), 3 * 16_384);
         assert_eq!(evenness.members.iter().map(|share| share.first).sum::<usize>(), 16_384);
         let joiner = &evenness.members[4];
-        assert_eq!((joiner.copies, joiner.of_fair_copies, joiner.standing), (0, 0.0, "joining"));
+        assert_eq!((joiner.copies, joiner.of_fair_copies, joiner.status), (0, 0.0, "joining"));
         assert!(evenness.is_moving && evenness.of_fair_first.min > 0.8, "{evenness:?}");
         assert!(evenness.of_fair_first.max < 1.25 && evenness.of_fair_first.stddev > 0.0, "{evenness:?}");
 

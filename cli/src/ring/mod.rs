@@ -113,9 +113,9 @@ mod tests {
         let mut text = format!("1\nring id=00000000000000ab epoch=7 replicas={replicas} vnodes=256 cluster=memring\n");
         for (number, member) in members.iter().enumerate() {
             let words: Vec<&str> = member.split(' ').collect();
-            let [name, zone, weight, standing, state, synced] = words[..] else { panic!("{member}") };
+            let [name, zone, weight, status, state, synced] = words[..] else { panic!("{member}") };
             text += &format!(
-                "member name={name} slot={} zone={} weight={weight} standing={standing} client=10.0.0.{number}:11211 \
+                "member name={name} slot={} zone={} weight={weight} standing={status} client=10.0.0.{number}:11211 \
                  state={state} synced={synced}\n",
                 number + 1,
                 zone.trim_matches('-'),

@@ -166,7 +166,7 @@ fn is_outdated(old: &Topology, new: &Topology) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use memring_protocol::ring::{RingId, Standing};
+    use memring_protocol::ring::{MemberStatus, RingId};
 
     use super::*;
     use crate::topology::{Hash, Ring, ring_tests::describe};
@@ -174,7 +174,7 @@ mod tests {
     #[test]
     fn the_ring_of_a_node_that_lags_is_ignored() {
         let ring = |epoch, id| {
-            let mut described = describe(epoch, &[("", Standing::Active)]);
+            let mut described = describe(epoch, &[("", MemberStatus::Active)]);
             described.config.ring_id = RingId(id);
             Topology::of_ring(Ring::of(described, None))
         };

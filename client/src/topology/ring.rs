@@ -121,14 +121,14 @@ impl Ring {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use memring_protocol::ring::{Epoch, NodeName, RingId, Share, Standing};
+    use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingId, Share};
     use memring_protocol::text::MemberState;
 
     use super::*;
     use crate::topology::Topology;
 
     /// A ring of N = 3 of members with these zones and standings, named `n0` …, at `10.0.0.<number>:11211`, all well.
-    pub(crate) fn describe(epoch: u64, members: &[(&str, Standing)]) -> RingDescription {
+    pub(crate) fn describe(epoch: u64, members: &[(&str, MemberStatus)]) -> RingDescription {
         let config = RingConfig {
             ring_id: RingId(1),
             epoch: Epoch(epoch),
@@ -138,12 +138,12 @@ pub(crate) mod tests {
             members: members
                 .iter()
                 .enumerate()
-                .map(|(number, (zone, standing))| RingMember {
+                .map(|(number, (zone, status))| RingMember {
                     name: NodeName::new(&format!("n{number}")).expect("a name"),
                     // Slots need not be in the order of names.
                     slot: Slot::new(100 - number as u16).expect("a slot"),
                     share: Share { zone: (*zone).to_owned(), weight: 100 },
-                    standing: standing.clone(),
+                    standing: status.clone(),
                 })
                 .collect(),
         };
@@ -159,7 +159,12 @@ pub(crate) mod tests {
     fn replicas_are_those_of_the_servers_own_placement() {
         let ring = describe(
             1,
-            &[("", Standing::Active), ("", Standing::Active), ("", Standing::Active), ("", Standing::Active)],
+            &[
+                ("", MemberStatus::Active),
+                ("", MemberStatus::Active),
+                ("", MemberStatus::Active),
+                ("", MemberStatus::Active),
+            ],
         );
         let placement = Placement::current(&ring.config);
         let topology = Topology::of_ring(Ring::of(ring.clone(), None));
@@ -181,8 +186,8 @@ pub(crate) mod tests {
 
     #[test]
     fn while_a_member_joins_replicas_that_stay_come_before_those_that_go() {
-        let active = ("", Standing::Active);
-        let ring = describe(2, &[active.clone(), active.clone(), active, ("", Standing::Joining)]);
+        let active = ("", MemberStatus::Active);
+        let ring = describe(2, &[active.clone(), active.clone(), active, ("", MemberStatus::Joining)]);
         let next = Placement::next(&ring.config);
         let topology = Topology::of_ring(Ring::of(ring.clone(), None));
         let mut moving = 0;
@@ -203,7 +208,7 @@ pub(crate) mod tests {
 
     #[test]
     fn a_ring_that_differs_in_health_alone_is_not_placed_anew() {
-        let active = ("", Standing::Active);
+        let active = ("", MemberStatus::Active);
         let members = [active.clone(), active.clone(), active];
         let before = Ring::of(describe(3, &members), None);
         let mut sick = describe(3, &members);

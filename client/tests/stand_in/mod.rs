@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId, RingMember, Share, Standing};
+use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingId, RingMember, Share};
 use memring_protocol::text::{
     Command, MemberHealth, MemberState, MetaCode, MetaReplyFields, RingDescription, Step, StoreVerb, TextLimits,
     meta_line, parse, ring_text,
@@ -257,7 +257,7 @@ pub(crate) fn ring_of(epoch: u64, addresses: &[SocketAddr]) -> String {
         name: NodeName::new(&format!("n{number}")).unwrap(),
         slot: Slot::new(number as u16).unwrap(),
         share: Share { zone: String::new(), weight: 100 },
-        standing: Standing::Active,
+        standing: MemberStatus::Active,
     };
     let config = RingConfig {
         ring_id: RingId(1),

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use memring_protocol::key::{PARTITIONS, Partition};
 use memring_protocol::level::{Level, majority};
-use memring_protocol::ring::{NodeName, RingConfig, RingMember, Standing};
+use memring_protocol::ring::{MemberStatus, NodeName, RingConfig, RingMember};
 use memring_protocol::version::Slot;
 use serde::Serialize;
 
@@ -131,7 +131,7 @@ impl Census<'_> {
         };
         let minority = (!has_majority).then(|| "without a majority no node can join or leave".to_owned());
         let voters = self.config.voters().count();
-        let has_successor = |member: &RingMember| voters > 1 || member.standing == Standing::Joining;
+        let has_successor = |member: &RingMember| voters > 1 || member.standing == MemberStatus::Joining;
         let may_stop = |member: &&RingMember| has_successor(member) && !indispensable.contains(&member.slot);
         let safe_to_stop: Vec<_> =
             members.iter().filter(is_up).filter(may_stop).map(|member| member.name.clone()).collect();
@@ -223,7 +223,7 @@ mod tests {
             name: NodeName::new(&format!("n{}", number + 1)).unwrap(),
             slot: Slot::new(number as u16).unwrap(),
             share: Share { zone: zones.get(number..=number).unwrap_or_default().to_owned(), weight: 100 },
-            standing: Standing::Active,
+            standing: MemberStatus::Active,
         };
         let (cluster, members) = (String::new(), (0..states.len()).map(member).collect());
         let config = RingConfig { ring_id: RingId(1), epoch: Epoch(1), cluster, replicas, vnodes: 64, members };

@@ -25,7 +25,7 @@ use memring_protocol::message::{FetchedPartition, Refusal};
 use memring_protocol::version::{EvictionMark, Slot};
 
 use self::partition_map::PartitionMap;
-pub use self::progress::SourceStanding;
+pub use self::progress::SourceStatus;
 use self::progress::{Given, Progress, Source};
 use super::succession::Cover;
 use super::witness::Witnesses;
@@ -299,26 +299,26 @@ impl Recovery {
     }
 
     /// The saved copies that will not get their cover. `single_copies` is as for [`Cover::needed`].
-    pub fn uncovered(&self, single_copies: bool, standing: impl Fn(Slot) -> SourceStanding) -> Vec<Partition> {
+    pub fn uncovered(&self, single_copies: bool, status: impl Fn(Slot) -> SourceStatus) -> Vec<Partition> {
         let is_uncovered = |progress: &Progress| {
             progress.cover.as_ref().is_some_and(|cover| progress.complete().count() < cover.needed(single_copies))
-                && !progress.awaits(SourceStanding::Reachable, &standing)
-                && !progress.awaits(SourceStanding::Away, &standing)
+                && !progress.awaits(SourceStatus::Reachable, &status)
+                && !progress.awaits(SourceStatus::Away, &status)
         };
         self.pending.iter().filter(|(_, progress)| is_uncovered(progress)).map(|(partition, _)| partition).collect()
     }
 
     /// Takes out the partitions whose copies are complete now.
-    pub fn settle(&mut self, single_copies: bool, standing: impl Fn(Slot) -> SourceStanding) -> Vec<Recovered> {
+    pub fn settle(&mut self, single_copies: bool, status: impl Fn(Slot) -> SourceStatus) -> Vec<Recovered> {
         let mut recovered = Vec::new();
         self.pending.retain(|partition, progress| {
             let complete = progress.complete().count();
             let (done, needed, witnesses) = match progress.cover.as_ref().map(|cover| cover.needed(single_copies)) {
                 // The saved copy is a witness itself: the store refuses what its restored mark covers.
                 Some(needed) => {
-                    (complete >= needed && !progress.awaits(SourceStanding::Reachable, &standing), needed, needed)
+                    (complete >= needed && !progress.awaits(SourceStatus::Reachable, &status), needed, needed)
                 }
-                None => (progress.is_copied(&standing), progress.needed, progress.witnesses),
+                None => (progress.is_copied(&status), progress.needed, progress.witnesses),
             };
             if done {
                 let copies = progress.complete().map(|source| source.copy.clone()).collect();
@@ -376,8 +376,8 @@ mod tests {
         Recovered { partition: partition(), refounded, sources, witnesses }
     }
 
-    fn reachable(_: Slot) -> SourceStanding {
-        SourceStanding::Reachable
+    fn reachable(_: Slot) -> SourceStatus {
+        SourceStatus::Reachable
     }
 
     #[test]
@@ -419,7 +419,7 @@ mod tests {
         assert_eq!(recovery.settle(false, reachable), [recovered_from(1, false)]);
         recovery.begin(partition(), &[slot(1)], 1, true);
         page(&mut recovery, 1, Err(Refusal::Recovering), None);
-        assert_eq!(recovery.settle(false, |_| SourceStanding::Gone).len(), 1, "it is gone for good");
+        assert_eq!(recovery.settle(false, |_| SourceStatus::Gone).len(), 1, "it is gone for good");
     }
 
     #[test]
@@ -437,8 +437,8 @@ mod tests {
     fn a_replica_that_is_away_is_waited_for_until_it_is_gone() {
         let mut recovery = recovery_of_three();
         page(&mut recovery, 1, Ok(()), None);
-        assert_eq!(recovery.settle(false, |_| SourceStanding::Away), []);
-        let recovered = recovery.settle(false, |_| SourceStanding::Gone);
+        assert_eq!(recovery.settle(false, |_| SourceStatus::Away), []);
+        let recovered = recovery.settle(false, |_| SourceStatus::Gone);
         assert_eq!(recovered, [recovered_from(1, true)]);
     }
 

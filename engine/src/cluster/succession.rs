@@ -125,7 +125,7 @@ impl Succession {
 
 #[cfg(test)]
 mod tests {
-    use memring_protocol::ring::{Epoch, RingId, RingMember, Share, Standing};
+    use memring_protocol::ring::{Epoch, MemberStatus, RingId, RingMember, Share};
 
     use super::*;
 
@@ -142,7 +142,7 @@ mod tests {
             name: name(*number),
             slot: slot(index),
             share: Share { zone: String::new(), weight: 100 },
-            standing: Standing::Active,
+            standing: MemberStatus::Active,
         };
         let (cluster, members) = ("memring".to_owned(), members.iter().enumerate().map(member).collect());
         RingConfig { ring_id: RingId(id), epoch: Epoch(epoch), cluster, replicas: 3, vnodes: 4, members }
@@ -178,7 +178,7 @@ mod tests {
     #[test]
     fn a_move_that_may_have_ended_unseen_needs_the_replicas_of_both_placements() {
         let (mut old, new) = (ring(1, 4, &[1, 2, 3, 4]), ring(2, 1, &[1, 2, 3, 4]));
-        old.members[3].standing = Standing::Leaving;
+        old.members[3].standing = MemberStatus::Leaving;
         let most_needed = |back: &[(u16, &RingConfig)]| {
             let succession = Succession::in_new_ring(&old, &new, &stops(back)).unwrap();
             Partition::all().filter_map(|of| Some(succession.cover(of, slot(0))?.needed(true))).max()

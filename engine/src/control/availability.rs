@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use memring_protocol::level::Level;
-use memring_protocol::ring::{Epoch, MemberState, NodeName, RingId, RingMember, Standing};
+use memring_protocol::ring::{Epoch, MemberState, MemberStatus, NodeName, RingId, RingMember};
 use memring_protocol::version::Slot;
 
 use crate::cluster::availability::{Availability, Census, Presence, Severity};
@@ -113,7 +113,7 @@ fn presence(
         Some((MemberState::Suspect, _)) if shared.is_down(&shared.topology(), member.slot) => Presence::Down,
         None if !is_me && !is_new => Presence::Down,
         Some((_, true)) => Presence::Stopping,
-        _ if member.standing == Standing::Leaving => Presence::Stopping,
+        _ if member.standing == MemberStatus::Leaving => Presence::Stopping,
         _ if is_synced => Presence::Ready,
         _ => Presence::Copying,
     }

@@ -19,7 +19,7 @@ use std::time::Duration;
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::message::{List, Refusal, Request, Survey, SurveyReply, SurveyRequest, Surveyed};
-use memring_protocol::ring::{MemberState, RingMember, Standing};
+use memring_protocol::ring::{MemberState, MemberStatus, RingMember};
 use memring_protocol::version::{Slot, Stamp};
 
 use super::machine::{CallKind, Control, Departing};
@@ -124,7 +124,7 @@ impl Control {
         let others = self.others(&topology, layout, me, &mut departing.seen_up);
         let must_leave = layout.replicas() == 1 || (!is_announcing && self.leaves_ring_of_two(layout, me));
         let lends = departing.is_leaving || (must_leave && !others.staying.is_empty());
-        let moves_itself = layout.config.member(me).is_some_and(|member| member.standing != Standing::Active);
+        let moves_itself = layout.config.member(me).is_some_and(|member| member.standing != MemberStatus::Active);
         if lends && !departing.is_leaving && (moves_itself || !layout.config.is_in_transition()) {
             departing.is_leaving = true;
             let reason = match layout.replicas() {
@@ -190,7 +190,9 @@ impl Control {
         let stopping: BTreeSet<_> =
             self.membership.members().filter(|member| member.is_stopping).map(|member| member.id.name).collect();
         let (mut staying, mut outlasting, mut going, mut has_failed) = (BTreeSet::new(), BTreeSet::new(), 1, false);
-        for RingMember { name, slot, standing, .. } in layout.config.members.iter().filter(|member| member.slot != me) {
+        for RingMember { name, slot, standing: status, .. } in
+            layout.config.members.iter().filter(|member| member.slot != me)
+        {
             if self.shared.is_down(topology, *slot) {
                 let has_stopped = topology.peer(*slot).is_some_and(|peer| peer.state == MemberState::Restarting);
                 has_failed |= !has_stopped;
@@ -198,7 +200,7 @@ impl Control {
                 continue;
             }
             seen_up.insert(*slot);
-            if *standing == Standing::Leaving {
+            if *status == MemberStatus::Leaving {
                 going += 1;
             } else if stopping.contains(name) {
                 going += 1;
@@ -221,7 +223,7 @@ impl Control {
             }
             if !lends {
                 let others: Slots = replicas.iter().copied().filter(|slot| staying.contains(slot)).collect();
-                let is_held = self.shared.standings.is_synced(partition);
+                let is_held = self.shared.roles.is_synced(partition);
                 return is_held.then(|| Claim::of_stop(partition, replicas.len(), others));
             }
             match layout.next_replicas(partition) {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use memring_protocol::version::Slot;
 
 use super::machine::Control;
-use crate::cluster::hints::{DiskAnswer, Standing};
+use crate::cluster::hints::{DiskAnswer, DiskContext};
 use crate::effect::Effect;
 use crate::now::Now;
 
@@ -45,12 +45,12 @@ impl Control {
             _ => BTreeSet::new(),
         };
         let age_max = self.shared.settings().remove_after;
-        let standing = Standing { config, me: topology.me(), now: now.cluster, age_max, wanted: &wanted };
+        let ctx = DiskContext { config, me: topology.me(), now: now.cluster, age_max, wanted: &wanted };
         let mut hints = self.shared.hints.lock();
         if self.saves_hints {
             hints.save();
         }
-        let (calls, lost) = (hints.poll_disk(&standing), hints.take_lost());
+        let (calls, lost) = (hints.poll_disk(&ctx), hints.take_lost());
         drop(hints);
         self.shared.suspects.lock().extend(lost);
         effects.extend(calls.into_iter().map(Effect::HintDisk));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use memring_protocol::key::Partition;
 use memring_protocol::message::{RecoveryRequest, Request};
-use memring_protocol::ring::{Epoch, RingConfig, Standing};
+use memring_protocol::ring::{Epoch, MemberStatus, RingConfig};
 
 use super::machine::{CallKind, Control};
 use super::ring_log;
@@ -91,14 +91,14 @@ impl Control {
 
     fn note_ownership(&mut self, layout: &Layout, partition: Partition, owned: bool) {
         let before = std::mem::replace(&mut self.owned[partition.index()], owned);
-        let standings = &self.shared.standings;
+        let statuses = &self.shared.roles;
         if !owned {
             self.recovery.forget(partition);
             self.returning.forget(partition);
             if before {
-                standings.set_synced(partition, false);
+                statuses.set_synced(partition, false);
                 // The promises go with the copy. If the partition comes back, its old term must not go on.
-                standings.forget(partition);
+                statuses.forget(partition);
                 self.shared.store.clear_partition(partition);
                 self.was_complete[partition.index()] = false;
             }
@@ -108,7 +108,7 @@ impl Control {
         // If a member leaves and nobody takes its place, its copy may be one of the majority that holds a write, and
         // from then on one copy fewer exists. So the remaining homes compare theirs first. They count meanwhile.
         let dwindles = layout.next_replicas(partition).is_some_and(|next| next.len() < replicas.len());
-        let whole = standings.is_synced(partition);
+        let whole = statuses.is_synced(partition);
         if dwindles || !whole {
             let me = self.shared.topology().me();
             let sources: Slots = replicas.iter().copied().filter(|slot| Some(*slot) != me).collect();
@@ -136,7 +136,7 @@ impl Control {
         let Some(layout) = self.shared.topology().layout().cloned() else { return };
         for partition in Partition::all() {
             if self.owned[partition.index()] {
-                self.shared.standings.set_synced(partition, false);
+                self.shared.roles.set_synced(partition, false);
                 self.recovery.forget(partition);
                 self.note_ownership(&layout, partition, true);
                 self.recovery.distrust(partition);
@@ -153,7 +153,7 @@ fn uneven_zones(config: &RingConfig) -> Option<String> {
     for member in config
         .members
         .iter()
-        .filter(|member| matches!(member.standing, Standing::Active | Standing::ChangingReplicas(_)))
+        .filter(|member| matches!(member.standing, MemberStatus::Active | MemberStatus::ChangingReplicas(_)))
     {
         *zones.entry(&member.share.zone).or_default() += member.share.weight;
     }
@@ -185,7 +185,7 @@ mod tests {
                 name: NodeName::new(&format!("n{number}")).expect("a legal name"),
                 slot: Slot::new(number as u16).expect("few nodes"),
                 share: Share { zone: (*zone).to_owned(), weight: *weight },
-                standing: Standing::Active,
+                standing: MemberStatus::Active,
             });
             let (ring_id, cluster) = (RingId(1), "memring".to_owned());
             let members = members.collect();

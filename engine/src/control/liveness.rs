@@ -10,7 +10,7 @@ use memring_protocol::ring::MemberState;
 use memring_protocol::version::Slot;
 
 use super::machine::Control;
-use crate::cluster::recovery::SourceStanding;
+use crate::cluster::recovery::SourceStatus;
 use crate::cluster::ring::VisibleNode;
 use crate::cluster::rounds::HURRIED_EVERY;
 use crate::now::{Mono, Now};
@@ -153,12 +153,12 @@ impl Control {
     }
 
     /// Whether a home can serve as a source of copies.
-    pub(super) fn source_standing(&self, now: Now, slot: Slot) -> SourceStanding {
+    pub(super) fn source_status(&self, now: Now, slot: Slot) -> SourceStatus {
         let topology = self.shared.topology();
         if self.shared.is_usable(&topology, slot) {
-            return SourceStanding::Reachable;
+            return SourceStatus::Reachable;
         }
         let is_gone = self.is_long_gone(now, slot) && self.has_counted_majority(now);
-        if is_gone { SourceStanding::Gone } else { SourceStanding::Away }
+        if is_gone { SourceStatus::Gone } else { SourceStatus::Away }
     }
 }

@@ -24,7 +24,7 @@ use crate::cluster::departure::OtherCopies;
 use crate::cluster::health::PeerHealth;
 use crate::cluster::membership::{JoinList, Membership, MembershipConfig, Merge};
 use crate::cluster::pace::Pace;
-use crate::cluster::recovery::{Recovery, SourceStanding};
+use crate::cluster::recovery::{Recovery, SourceStatus};
 use crate::cluster::repair::Repair;
 use crate::cluster::ring::{KeeperConfig, RingKeeper};
 use crate::cluster::rounds::Rounds;
@@ -223,7 +223,7 @@ pub struct Control {
     /// Whether anything has arrived since the copies were last checked.
     pub(super) recovery_moved: bool,
     /// The state of the sources at that time.
-    pub(super) judged_standings: BTreeMap<Slot, SourceStanding>,
+    pub(super) last_statuses: BTreeMap<Slot, SourceStatus>,
     /// When this process woke from a long sleep, until enough members have answered it.
     pub(super) woke_at: Option<Mono>,
     pub(super) repair: Repair,
@@ -287,7 +287,7 @@ impl Control {
             returning: Returning::new(saved, shared.restored.load(Ordering::Relaxed)),
             is_sealed: false,
             recovery_moved: false,
-            judged_standings: BTreeMap::new(),
+            last_statuses: BTreeMap::new(),
             woke_at: None,
             repair: Repair::default(),
             comparing: Comparing::default(),

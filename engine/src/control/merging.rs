@@ -112,8 +112,8 @@ impl Control {
         shared.synced_permille.store(0, Ordering::Relaxed);
         shared.contact.forget();
         for partition in Partition::all() {
-            shared.standings.set_synced(partition, false);
-            shared.standings.forget(partition);
+            shared.roles.set_synced(partition, false);
+            shared.roles.forget(partition);
             shared.store.clear_partition(partition);
         }
         let slots: Vec<Slot> = config.iter().flat_map(|config| &config.members).map(|member| member.slot).collect();
@@ -128,7 +128,7 @@ impl Control {
         (self.recovery, self.repair, self.comparing) = (Recovery::default(), Repair::default(), Comparing::default());
         self.calls.clear();
         self.absent_since.clear();
-        self.judged_standings.clear();
+        self.last_statuses.clear();
         (self.reported_epoch, self.time.held) = (Epoch(0), None);
     }
 }

@@ -14,7 +14,7 @@ use memring_protocol::ring::Epoch;
 use memring_protocol::version::{EvictionMark, Slot, Stamp};
 
 use super::machine::{CallKind, Control, Fetching, PendingFetch};
-use crate::cluster::recovery::{Recovered, SourceStanding};
+use crate::cluster::recovery::{Recovered, SourceStatus};
 use crate::effect::Effect;
 use crate::now::Now;
 
@@ -158,16 +158,15 @@ impl Control {
         if self.recovery.is_empty() {
             self.counts_majority = false;
         } else if !self.returning.is_inquiring()
-            && let Some(standings) = self.changed_standings(now)
+            && let Some(statuses) = self.changed_statuses(now)
         {
-            let (single_copies, standing) =
-                (self.returning.knows_single_copies(), |slot| standing_in(&standings, slot));
+            let (single_copies, status) = (self.returning.knows_single_copies(), |slot| status_in(&statuses, slot));
             if self.returning.has_candidates() {
-                self.recovery.uncovered(single_copies, standing).into_iter().for_each(|of| self.give_up_saved(of));
+                self.recovery.uncovered(single_copies, status).into_iter().for_each(|of| self.give_up_saved(of));
             }
-            let recovered = self.recovery.settle(single_copies, standing);
+            let recovered = self.recovery.settle(single_copies, status);
             recovered.iter().for_each(|recovered| self.complete(now, epoch, recovered));
-            self.judged_standings = standings;
+            self.last_statuses = statuses;
             if !recovered.is_empty() {
                 self.count_synced();
             }
@@ -188,13 +187,13 @@ impl Control {
             self.shared.store.inherit_eviction_mark(partition, mark, &|token, version| witnesses.prove(token, version));
         }
         self.was_complete[partition.index()] = true;
-        if !self.shared.standings.is_synced(partition) && self.returning.on_complete(now.cluster, partition) {
+        if !self.shared.roles.is_synced(partition) && self.returning.on_complete(now.cluster, partition) {
             self.fetching.log.on_kept();
         }
         // Before the copy gets its new number: a home that sees the number compares with what is known of the copy.
         self.repair.copied(partition);
         let latest = self.shared.clock.latest();
-        self.shared.standings.set_copied(partition, latest.0);
+        self.shared.roles.set_copied(partition, latest.0);
         self.shared.store.distrust_settled(partition, latest);
         // In a new ring nobody has any data, so nothing is lost.
         let lost = recovered.refounded && (recovered.sources > 0 || epoch > Epoch(1));
@@ -202,13 +201,13 @@ impl Control {
     }
 
     /// The state of the sources, if it or the copies have changed.
-    fn changed_standings(&mut self, now: Now) -> Option<BTreeMap<Slot, SourceStanding>> {
+    fn changed_statuses(&mut self, now: Now) -> Option<BTreeMap<Slot, SourceStatus>> {
         let topology = Arc::clone(&self.shared.topology());
         let members = || topology.layout().into_iter().flat_map(|layout| &layout.config.members);
         self.counts_majority = members().any(|member| self.is_long_gone(now, member.slot));
-        let standings = members().map(|member| (member.slot, self.source_standing(now, member.slot))).collect();
-        let news = std::mem::take(&mut self.recovery_moved) || standings != self.judged_standings;
-        news.then_some(standings)
+        let statuses = members().map(|member| (member.slot, self.source_status(now, member.slot))).collect();
+        let news = std::mem::take(&mut self.recovery_moved) || statuses != self.last_statuses;
+        news.then_some(statuses)
     }
 
     pub(super) fn count_synced(&mut self) {
@@ -221,6 +220,6 @@ impl Control {
 }
 
 /// A home that has left the ring gives nothing. The next config names other sources.
-fn standing_in(standings: &BTreeMap<Slot, SourceStanding>, slot: Slot) -> SourceStanding {
-    standings.get(&slot).copied().unwrap_or(SourceStanding::Away)
+fn status_in(statuses: &BTreeMap<Slot, SourceStatus>, slot: Slot) -> SourceStatus {
+    statuses.get(&slot).copied().unwrap_or(SourceStatus::Away)
 }

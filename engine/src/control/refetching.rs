@@ -94,7 +94,7 @@ impl Control {
         request: &DeltaRequest,
         effects: &mut Vec<Effect>,
     ) {
-        let offer = |of| self.returning.offer(of, self.shared.standings.is_synced(of), request.saved);
+        let offer = |of| self.returning.offer(of, self.shared.roles.is_synced(of), request.saved);
         let mut page = delta::answer(&self.shared, &self.shared.topology(), now.cluster, request, &offer);
         if let Some(delta) = &mut page.0.delta {
             delta.acknowledges_single_copies = self.acknowledges_single_copies();

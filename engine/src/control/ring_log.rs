@@ -1,6 +1,6 @@
 //! Describes a new ring config for the log: what has changed, in an operator's words.
 
-use memring_protocol::ring::{NodeName, RingConfig, RingMember, Standing};
+use memring_protocol::ring::{MemberStatus, NodeName, RingConfig, RingMember};
 
 /// What `new` changes. `old` is the config that this node had before, which may be several epochs older.
 pub(super) fn describe(old: Option<&RingConfig>, new: &RingConfig, me: &NodeName) -> String {
@@ -12,23 +12,25 @@ pub(super) fn describe(old: Option<&RingConfig>, new: &RingConfig, me: &NodeName
         |member: &RingMember| if member.name == *me { "this node".to_owned() } else { member.name.to_string() };
     let gone = old.members.iter().filter(|member| new.member_named(&member.name).is_none());
     let gone = gone.map(|member| match member.standing {
-        Standing::Joining => format!("{} went away before it had joined the ring", subject(member)),
+        MemberStatus::Joining => format!("{} went away before it had joined the ring", subject(member)),
         _ => format!("{} has left the ring", subject(member)),
     });
     let changed = new.members.iter().filter_map(|member| {
         let (before, who, replicas) = (old.member_named(&member.name), subject(member), new.replicas);
         Some(match (before.map(|before| &before.standing), &member.standing) {
             (Some(before), now) if before == now => return None,
-            (_, Standing::Joining) => format!("{who} is joining the ring, and copies its share"),
-            (_, Standing::Leaving) => format!("{who} is leaving the ring, and the others copy its share"),
-            (_, Standing::Changing(_)) => format!("{who} is changing its weight or zone"),
-            (_, Standing::ChangingReplicas(next)) => format!("changing the number of copies from {replicas} to {next}"),
-            (None | Some(Standing::Joining), _) => format!("{who} has joined the ring"),
-            (Some(Standing::Leaving), _) => format!("{who} stays in the ring"),
-            (Some(Standing::Changing(share)), _) if *share == member.share => {
+            (_, MemberStatus::Joining) => format!("{who} is joining the ring, and copies its share"),
+            (_, MemberStatus::Leaving) => format!("{who} is leaving the ring, and the others copy its share"),
+            (_, MemberStatus::Changing(_)) => format!("{who} is changing its weight or zone"),
+            (_, MemberStatus::ChangingReplicas(next)) => {
+                format!("changing the number of copies from {replicas} to {next}")
+            }
+            (None | Some(MemberStatus::Joining), _) => format!("{who} has joined the ring"),
+            (Some(MemberStatus::Leaving), _) => format!("{who} stays in the ring"),
+            (Some(MemberStatus::Changing(share)), _) if *share == member.share => {
                 format!("{who} has its new weight or zone")
             }
-            (Some(Standing::ChangingReplicas(next)), _) if *next == replicas => {
+            (Some(MemberStatus::ChangingReplicas(next)), _) if *next == replicas => {
                 format!("the number of copies is now {next}")
             }
             (Some(_), _) => "the change is postponed, because a member is away".to_owned(),
@@ -40,20 +42,20 @@ pub(super) fn describe(old: Option<&RingConfig>, new: &RingConfig, me: &NodeName
 
 #[cfg(test)]
 mod tests {
-    use memring_protocol::ring::Standing::{Active, ChangingReplicas, Joining, Leaving};
+    use memring_protocol::ring::MemberStatus::{Active, ChangingReplicas, Joining, Leaving};
     use memring_protocol::ring::{Epoch, RingId, Share};
     use memring_protocol::version::Slot;
 
     use super::*;
 
-    fn config(replicas: u8, standings: &[Standing]) -> RingConfig {
-        let member = |(number, standing): (u16, &Standing)| RingMember {
+    fn config(replicas: u8, statuses: &[MemberStatus]) -> RingConfig {
+        let member = |(number, status): (u16, &MemberStatus)| RingMember {
             name: NodeName::new(&format!("n{number}")).unwrap(),
             slot: Slot::new(number).unwrap(),
             share: Share { zone: String::new(), weight: 100 },
-            standing: standing.clone(),
+            standing: status.clone(),
         };
-        let (cluster, members) = (String::new(), (1..).zip(standings).map(member).collect());
+        let (cluster, members) = (String::new(), (1..).zip(statuses).map(member).collect());
         RingConfig { ring_id: RingId(1), epoch: Epoch(1), cluster, replicas, vnodes: 1, members }
     }
 

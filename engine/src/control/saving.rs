@@ -24,7 +24,7 @@ impl Control {
         let topology = Arc::clone(&self.shared.topology());
         let layout = topology.layout().filter(|layout| topology.me().is_some() && layout.config.members.len() > 1)?;
         self.is_sealed = true;
-        let partitions: Vec<_> = Partition::all().filter(|of| self.shared.standings.is_synced(*of)).collect();
+        let partitions: Vec<_> = Partition::all().filter(|of| self.shared.roles.is_synced(*of)).collect();
         let margin = CLOCK_MARGIN.min(self.shared.settings().refound_after / 4);
         let isolated = now.mono.since(self.in_company_at);
         let provenance = Provenance {

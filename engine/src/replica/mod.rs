@@ -305,7 +305,7 @@ fn fetch_partition(
         // This copy may count again in a moment. Nobody must declare the partition lost because of this answer.
         return refused(Refusal::Busy);
     }
-    if !shared.standings.is_synced(partition) {
+    if !shared.roles.is_synced(partition) {
         return refused(Refusal::Recovering);
     }
     // Read the promise before the digest: a later write under this ballot also goes to the home that fetches.

@@ -59,7 +59,7 @@ fn stands(shared: &Shared, topology: &Topology, sender: Sender, partition: Parti
     if !topology.layout().is_some_and(|layout| layout.replicas(partition).contains(&sender.slot)) {
         return Err(Refusal::NotReplica);
     }
-    if shared.standings.is_synced(partition) { Ok(()) } else { Err(Refusal::Recovering) }
+    if shared.roles.is_synced(partition) { Ok(()) } else { Err(Refusal::Recovering) }
 }
 
 fn digest(shared: &Shared, topology: &Topology, sender: Sender, agreed: &Agreed) -> Result<CopyDigest, Refusal> {
@@ -72,7 +72,7 @@ fn digest(shared: &Shared, topology: &Topology, sender: Sender, agreed: &Agreed)
     }
     // Read the number first. If the copy is made anew in between, the answer has its old number, and the other home
     // asks again.
-    let copy = shared.standings.copy(partition);
+    let copy = shared.roles.copy(partition);
     Ok(CopyDigest { digest: shared.store.digest(partition), copy })
 }
 

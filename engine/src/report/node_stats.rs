@@ -168,12 +168,12 @@ fn partition_counts(shared: &Shared, topology: &Topology) -> ((usize, usize), us
     let mine = Partition::all().filter(|partition| layout.replicas(*partition).contains(&me));
     let (mut synced, mut recovering, mut led) = (0, 0, 0);
     for partition in mine {
-        if shared.standings.is_synced(partition) {
+        if shared.roles.is_synced(partition) {
             synced += 1
         } else {
             recovering += 1
         }
-        led += usize::from(shared.standings.lead(partition).is_some());
+        led += usize::from(shared.roles.lead(partition).is_some());
     }
     ((synced, recovering), led)
 }

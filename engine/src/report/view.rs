@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use memring_protocol::key::PARTITIONS;
-use memring_protocol::ring::{MemberState, Standing};
+use memring_protocol::ring::{MemberState, MemberStatus};
 use serde::Serialize;
 
 use super::stats::NamespaceRow;
@@ -214,12 +214,12 @@ fn row(shared: &Shared, topology: &Topology, member: &memring_protocol::ring::Ri
     }
 }
 
-fn state_name(standing: &Standing, state: MemberState) -> &'static str {
-    match (state, standing) {
+fn state_name(status: &MemberStatus, state: MemberState) -> &'static str {
+    match (state, status) {
         (MemberState::Failed | MemberState::Unknown, _) => "failed",
         (MemberState::Restarting, _) => "restarting",
-        (_, Standing::Joining) => "joining",
-        (_, Standing::Leaving) => "leaving",
+        (_, MemberStatus::Joining) => "joining",
+        (_, MemberStatus::Leaving) => "leaving",
         (MemberState::Suspect, _) => "suspect",
         (MemberState::Alive, _) => "alive",
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use memring_protocol::ring::{RingMember, Standing};
+use memring_protocol::ring::{MemberStatus, RingMember};
 
 use super::{Layout, Shared};
 use crate::cluster::availability::Availability;
@@ -27,7 +27,7 @@ impl Shared {
     pub fn is_settled(&self) -> bool {
         let topology = self.topology();
         let member = topology.layout().zip(topology.me()).and_then(|(layout, me)| layout.config.member(me));
-        member.is_some_and(|member| matches!(member.standing, Standing::Active | Standing::ChangingReplicas(_)))
+        member.is_some_and(|member| matches!(member.standing, MemberStatus::Active | MemberStatus::ChangingReplicas(_)))
             && self.is_synced()
     }
 

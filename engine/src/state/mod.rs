@@ -20,11 +20,11 @@ mod portion;
 mod prefix_support;
 mod prefixes;
 mod process;
+pub(crate) mod roles;
 pub mod saved;
 mod saved_copies;
 mod settings;
 pub mod snapshot;
-pub(crate) mod standings;
 pub(crate) mod topology;
 mod wall;
 mod wanted;
@@ -60,9 +60,9 @@ use self::peers::Peers;
 pub use self::portion::Portion;
 use self::prefix_support::PrefixSupport;
 pub use self::process::ProcessStats;
+use self::roles::PartitionRoles;
 use self::saved_copies::SavedCopies;
 pub use self::settings::{Namespace, Repeated, Settings, TlsSettings, Unmet};
-use self::standings::Standings;
 use self::topology::TopologyView;
 pub use self::topology::{Layout, Topology};
 use self::wanted::Wanted;
@@ -101,7 +101,7 @@ pub struct Shared {
     allowed_single_copies: AtomicBool,
     pub(crate) store: Store,
     pub(crate) clock: HybridClock,
-    pub(crate) standings: Standings,
+    pub(crate) roles: PartitionRoles,
     pub(crate) contact: Contact,
     pub(crate) prefix_support: PrefixSupport,
     pub(crate) wanted: Wanted,
@@ -184,7 +184,7 @@ impl Shared {
             levels: LiveLevels::new(settings.levels()),
             allowed_single_copies: AtomicBool::new(false),
             clock: HybridClock::default(),
-            standings: Standings::new(),
+            roles: PartitionRoles::new(),
             contact: Contact::new(),
             prefix_support: PrefixSupport::default(),
             wanted: Wanted::new(),

@@ -14,7 +14,7 @@ use memring_protocol::ring::MemberState;
 use memring_protocol::version::{SLOTS_MAX, Slot};
 use parking_lot::Mutex;
 
-use super::standings::Writer;
+use super::roles::Writer;
 use super::topology::Topology;
 use super::{Shared, SharedMap};
 use crate::cluster::health::Trust;

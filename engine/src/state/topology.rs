@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Cache};
 use memring_protocol::key::Partition;
-use memring_protocol::ring::{Epoch, MemberState, NodeName, Placement, RingConfig, RingMember, Standing};
+use memring_protocol::ring::{Epoch, MemberState, MemberStatus, NodeName, Placement, RingConfig, RingMember};
 use memring_protocol::version::Slot;
 
 use crate::cluster::quorum::Slots;
@@ -64,7 +64,7 @@ impl Layout {
 
     /// Whether the move under way is a member's leave in a ring with one copy. Only that move is never taken back.
     pub fn is_leave(&self) -> bool {
-        self.config.replicas == 1 && self.config.members.iter().any(|member| member.standing == Standing::Leaving)
+        self.config.replicas == 1 && self.config.members.iter().any(|member| member.standing == MemberStatus::Leaving)
     }
 
     /// Current and next homes, each once.

@@ -181,7 +181,7 @@ impl Shared {
     /// Whether this node's copy of a partition is complete, and counts.
     #[inline]
     pub(crate) fn is_counted(&self, topology: &Topology, partition: Partition) -> bool {
-        !topology.has_slept() && self.standings.is_synced(partition)
+        !topology.has_slept() && self.roles.is_synced(partition)
     }
 }
 

@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use memring_protocol::entry::{Body, Entry, EntryRef};
 use memring_protocol::key::Key;
 use memring_protocol::message::{Acknowledgement, Refusal, ReplicateRef};
-use memring_protocol::ring::{Epoch, MemberState, NodeName, RingConfig, RingMember, Share, Standing};
+use memring_protocol::ring::{Epoch, MemberState, MemberStatus, NodeName, RingConfig, RingMember, Share};
 use memring_protocol::text::{Step, parse};
 use memring_protocol::version::{Slot, Stamp, Version};
 
@@ -24,7 +24,7 @@ fn with_joiner() -> (Alone, RingConfig) {
         name: NodeName::new("n2").expect("legal"),
         slot: Slot::new(1).expect("legal"),
         share: Share { zone: String::new(), weight: 100 },
-        standing: Standing::Joining,
+        standing: MemberStatus::Joining,
     };
     let members = config.members.iter().cloned().chain([joiner]).collect();
     let next = RingConfig { epoch: Epoch(config.epoch.0 + 1), members, ..(**config).clone() };

@@ -6,7 +6,7 @@
 
 use std::fmt::Write as _;
 
-use super::{NodeName, RingConfig, Share, Standing};
+use super::{MemberStatus, NodeName, RingConfig, Share};
 use crate::key::{PARTITIONS, Partition, Token};
 use crate::version::Slot;
 
@@ -25,16 +25,16 @@ pub struct Placement {
 impl Placement {
     /// Where the copies are now: joiners own nothing yet, those who leave own still.
     pub fn current(config: &RingConfig) -> Self {
-        let stay = config.members.iter().filter(|member| member.standing != Standing::Joining);
+        let stay = config.members.iter().filter(|member| member.standing != MemberStatus::Joining);
         let owners = stay.map(|member| Owner { name: &member.name, slot: member.slot, share: &member.share });
         Self::of(config, config.replicas, owners.collect())
     }
 
     /// Where the copies will be when the move in progress is complete; the same as now when there is none.
     pub fn next(config: &RingConfig) -> Self {
-        let stay = config.members.iter().filter(|member| member.standing != Standing::Leaving);
+        let stay = config.members.iter().filter(|member| member.standing != MemberStatus::Leaving);
         let owners = stay.map(|member| {
-            let share = if let Standing::Changing(next) = &member.standing { next } else { &member.share };
+            let share = if let MemberStatus::Changing(next) = &member.standing { next } else { &member.share };
             Owner { name: &member.name, slot: member.slot, share }
         });
         Self::of(config, config.next_replicas().unwrap_or(config.replicas), owners.collect())
@@ -192,7 +192,7 @@ mod tests {
             name: NodeName::new(name).expect("a legal name"),
             slot: Slot::new(slot as u16).expect("few nodes"),
             share: Share { zone: zone.to_owned(), weight },
-            standing: Standing::Active,
+            standing: MemberStatus::Active,
         });
         let (ring_id, cluster) = (RingId(1), "memring".to_owned());
         RingConfig { ring_id, epoch: Epoch(1), cluster, replicas, vnodes, members: members.collect() }
@@ -274,8 +274,8 @@ mod tests {
     #[test]
     fn a_joiner_owns_only_next_and_a_leaver_only_now() {
         let mut config = config(2, 32, &[("n1", "", 100), ("n2", "", 100), ("n3", "", 100), ("n4", "", 100)]);
-        config.members[2].standing = Standing::Joining;
-        config.members[3].standing = Standing::Leaving;
+        config.members[2].standing = MemberStatus::Joining;
+        config.members[3].standing = MemberStatus::Leaving;
         let owns = |placement: &Placement, slot| {
             let slot = Slot::new(slot).expect("small");
             Partition::all().any(|partition| placement.replicas_of(partition).contains(&slot))
@@ -292,7 +292,7 @@ mod tests {
         let zone = |zone: &str, weight| Share { zone: zone.to_owned(), weight };
         let before = config(2, 32, &[("n1", "a", 100), ("n2", "a", 100), ("n3", "b", 100), ("n4", "b", 100)]);
         let mut changing = before.clone();
-        changing.members[2].standing = Standing::Changing(zone("a", 250));
+        changing.members[2].standing = MemberStatus::Changing(zone("a", 250));
         let mut after = before.clone();
         after.members[2].share = zone("a", 250);
         assert!(Placement::current(&changing) == Placement::current(&before));
@@ -300,7 +300,7 @@ mod tests {
         assert!(Placement::next(&changing) != Placement::current(&changing));
         assert_eq!(changing.check(), Ok(()));
         for bad in [zone("a", 0), zone("a", u32::MAX), zone(&"z".repeat(254), 100)] {
-            changing.members[2].standing = Standing::Changing(bad);
+            changing.members[2].standing = MemberStatus::Changing(bad);
             assert!(changing.check().is_err());
         }
     }
@@ -310,7 +310,7 @@ mod tests {
         let nodes = [("n1", "a", 100), ("n2", "a", 100), ("n3", "b", 100), ("n4", "", 100), ("n5", "b", 40)];
         for replicas in 1..5 {
             let mut growing = config(replicas, 32, &nodes);
-            growing.members[0].standing = Standing::ChangingReplicas(replicas + 1);
+            growing.members[0].standing = MemberStatus::ChangingReplicas(replicas + 1);
             assert_eq!(growing.check(), Ok(()));
             let (current, next) = (Placement::current(&growing), Placement::next(&growing));
             assert!(next == Placement::current(&config(replicas + 1, 32, &nodes)));
@@ -319,7 +319,7 @@ mod tests {
                     .all(|partition| next.replicas_of(partition).starts_with(current.replicas_of(partition)))
             );
             for bad in [0, replicas, replicas + 2] {
-                growing.members[0].standing = Standing::ChangingReplicas(bad);
+                growing.members[0].standing = MemberStatus::ChangingReplicas(bad);
                 assert!(growing.check().is_err(), "{replicas} to {bad}");
             }
         }

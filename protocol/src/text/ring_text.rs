@@ -20,7 +20,7 @@ use std::str::FromStr;
 use bytes::{BufMut, BytesMut};
 
 use super::uri::{put_uri_encoded, uri_decoded};
-use crate::ring::{Epoch, MemberState, NodeName, RingConfig, RingConfigError, RingId, RingMember, Share, Standing};
+use crate::ring::{Epoch, MemberState, MemberStatus, NodeName, RingConfig, RingConfigError, RingId, RingMember, Share};
 use crate::version::{SLOTS_MAX, Slot};
 
 /// The version of the form.
@@ -96,12 +96,12 @@ pub fn ring_text(ring: Option<&RingDescription>) -> String {
         let (zone, slot) = (encoded(&share.zone), slot.number());
         let _ = write!(text, "member name={name} slot={slot} zone={zone} weight={} standing=", share.weight);
         let _ = match standing {
-            Standing::Joining => write!(text, "joining"),
-            Standing::Active => write!(text, "active"),
-            Standing::Leaving => write!(text, "leaving"),
+            MemberStatus::Joining => write!(text, "joining"),
+            MemberStatus::Active => write!(text, "active"),
+            MemberStatus::Leaving => write!(text, "leaving"),
             // Earlier clients ignore an unknown word, but refuse an unknown standing.
-            Standing::ChangingReplicas(next) => write!(text, "active next_replicas={next}"),
-            Standing::Changing(next) => {
+            MemberStatus::ChangingReplicas(next) => write!(text, "active next_replicas={next}"),
+            MemberStatus::Changing(next) => {
                 write!(text, "changing next_zone={} next_weight={}", encoded(&next.zone), next.weight)
             }
         };
@@ -168,14 +168,14 @@ fn read_member(words: Words<'_>) -> Result<(RingMember, MemberHealth), RingTextE
     let name = words.find("name").and_then(|name| NodeName::new(name).ok());
     let slot = Slot::new(words.parsed("slot")?).ok_or(RingTextError::Malformed("slot"))?;
     let standing = match words.find("standing") {
-        Some("joining") => Standing::Joining,
+        Some("joining") => MemberStatus::Joining,
         Some("active") if words.find("next_replicas").is_some() => {
-            Standing::ChangingReplicas(words.parsed("next_replicas")?)
+            MemberStatus::ChangingReplicas(words.parsed("next_replicas")?)
         }
-        Some("active") => Standing::Active,
-        Some("leaving") => Standing::Leaving,
+        Some("active") => MemberStatus::Active,
+        Some("leaving") => MemberStatus::Leaving,
         Some("changing") => {
-            Standing::Changing(Share { zone: words.label("next_zone")?, weight: words.parsed("next_weight")? })
+            MemberStatus::Changing(Share { zone: words.label("next_zone")?, weight: words.parsed("next_weight")? })
         }
         _ => return Err(RingTextError::Malformed("standing")),
     };
@@ -213,7 +213,7 @@ impl<'a> Words<'a> {
 mod tests {
     use super::*;
 
-    fn member(name: &str, slot: u16, zone: &str, standing: Standing) -> RingMember {
+    fn member(name: &str, slot: u16, zone: &str, standing: MemberStatus) -> RingMember {
         let (name, slot) = (NodeName::new(name).expect("a name"), Slot::new(slot).expect("a slot"));
         RingMember { name, slot, share: Share { zone: zone.to_owned(), weight: 100 }, standing }
     }
@@ -227,9 +227,9 @@ mod tests {
             replicas: 3,
             vnodes: 256,
             members: vec![
-                member("a=1", 0, "", Standing::Active),
-                member("b", 5, "ü,b", Standing::Changing(next)),
-                member("c", 2, "b", Standing::Active),
+                member("a=1", 0, "", MemberStatus::Active),
+                member("b", 5, "ü,b", MemberStatus::Changing(next)),
+                member("c", 2, "b", MemberStatus::Active),
             ],
         };
         let health =
@@ -257,9 +257,9 @@ mod tests {
         assert_eq!(read_ring_text(text.as_bytes()), Ok(Some(ring())));
         assert_eq!(read_ring_text(ring_text(None).as_bytes()), Ok(None));
         for (word, standing) in [
-            ("joining", Standing::Joining),
-            ("leaving", Standing::Leaving),
-            ("active next_replicas=2", Standing::ChangingReplicas(2)),
+            ("joining", MemberStatus::Joining),
+            ("leaving", MemberStatus::Leaving),
+            ("active next_replicas=2", MemberStatus::ChangingReplicas(2)),
         ] {
             let mut described = ring();
             described.config.members[1].standing = standing;
@@ -318,7 +318,7 @@ mod tests {
             let name = format!("{number:0>width$}", width = crate::ring::NODE_NAME_BYTES_MAX);
             let zone = "\u{1}".repeat(crate::ring::LABEL_BYTES_MAX);
             let next = Share { zone: zone.clone(), weight: 100 };
-            member(&name, number, &zone, if number == 0 { Standing::Changing(next) } else { Standing::Active })
+            member(&name, number, &zone, if number == 0 { MemberStatus::Changing(next) } else { MemberStatus::Active })
         };
         described.config.members = (0..SLOTS_MAX).map(of).collect();
         described.members = vec![health; SLOTS_MAX.into()];

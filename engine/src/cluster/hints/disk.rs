@@ -44,7 +44,7 @@ pub enum DiskAnswer {
 
 /// The state of the ring for the next calls.
 #[derive(Clone, Copy, Debug)]
-pub struct Standing<'a> {
+pub struct DiskContext<'a> {
     /// The members; `None` without a ring.
     pub config: Option<&'a RingConfig>,
     /// This node.

@@ -14,7 +14,7 @@ use memring_protocol::key::{Key, Partition};
 use memring_protocol::ring::RingConfig;
 use memring_protocol::version::{Slot, Version};
 
-use super::disk::{DiskCall, Standing};
+use super::disk::{DiskCall, DiskContext};
 use super::segment::{
     Found, Front, HEADER_BYTES_MAX, Header, SegmentError, SegmentId, read_record, record_bytes, write_record,
 };
@@ -114,7 +114,7 @@ impl HintLog {
     }
 
     /// What to do next.
-    pub(super) fn poll(&mut self, standing: &Standing<'_>) -> Vec<DiskCall> {
+    pub(super) fn poll(&mut self, ctx: &DiskContext<'_>) -> Vec<DiskCall> {
         let mut calls = Vec::new();
         if !std::mem::replace(&mut self.has_requested_list, true) {
             calls.push(DiskCall::List);
@@ -125,11 +125,11 @@ impl HintLog {
             self.scanning = true;
             calls.push(DiskCall::Scan(id));
         }
-        if let Some(config) = standing.config {
-            self.assign_inherited(config, standing.me);
-            self.drop_outdated(config, standing);
-            self.write(config, standing.now, &mut calls);
-            self.read(standing.wanted, &mut calls);
+        if let Some(config) = ctx.config {
+            self.assign_inherited(config, ctx.me);
+            self.drop_outdated(config, ctx);
+            self.write(config, ctx.now, &mut calls);
+            self.read(ctx.wanted, &mut calls);
         }
         for (id, bytes) in self.removals.drain(..) {
             self.removing.insert(id, bytes);
@@ -153,15 +153,15 @@ impl HintLog {
     }
 
     /// Drops segments for members that have left, and segments that are too old. Repair finds the latter's writes.
-    fn drop_outdated(&mut self, config: &RingConfig, standing: &Standing<'_>) {
+    fn drop_outdated(&mut self, config: &RingConfig, ctx: &DiskContext<'_>) {
         let gone: Vec<Slot> = self.targets.keys().copied().filter(|slot| config.member(*slot).is_none()).collect();
         gone.into_iter().for_each(|slot| self.forget(slot));
-        let Some(age_max) = standing.age_max else { return };
+        let Some(age_max) = ctx.age_max else { return };
         let age_max_ms = u64::try_from(age_max.as_millis()).unwrap_or(u64::MAX);
         for (slot, log) in &mut self.targets {
             let busy = [log.reading, log.writing.as_ref().map(|writing| writing.segment)];
             let is_old = |id: &SegmentId, segment: &mut Segment| {
-                standing.now.0.saturating_sub(segment.made.0) > age_max_ms && !busy.contains(&Some(*id))
+                ctx.now.0.saturating_sub(segment.made.0) > age_max_ms && !busy.contains(&Some(*id))
             };
             for (id, segment) in log.segments.extract_if(.., is_old) {
                 self.lost.extend(segment.partitions.iter().map(|partition| (*slot, partition)));

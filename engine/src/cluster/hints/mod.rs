@@ -24,7 +24,7 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::version::{Slot, Version};
 
-pub use self::disk::{DiskAnswer, DiskCall, Standing};
+pub use self::disk::{DiskAnswer, DiskCall, DiskContext};
 pub use self::log::UNWRITTEN_BYTES_MAX;
 use self::log::{Batch, HintLog};
 pub use self::segment::{
@@ -252,14 +252,14 @@ impl Hints {
     }
 
     /// What to do on disk next. `standing` names the targets that can be given hints.
-    pub fn poll_disk(&mut self, standing: &Standing<'_>) -> Vec<DiskCall> {
+    pub fn poll_disk(&mut self, ctx: &DiskContext<'_>) -> Vec<DiskCall> {
         let Some(log) = &mut self.log else { return Vec::new() };
         let read_bytes = |slot: &Slot| self.by_target.get(slot).map_or(0, |waiting| waiting.read_bytes);
         let all_read_bytes: usize = self.by_target.keys().map(read_bytes).sum();
         let has_capacity =
             |slot: &&Slot| read_bytes(slot) < READ_BYTES_WANTED && all_read_bytes < ALL_READ_BYTES_WANTED;
-        let wanted: BTreeSet<Slot> = standing.wanted.iter().filter(has_capacity).copied().collect();
-        log.poll(&Standing { wanted: &wanted, ..*standing })
+        let wanted: BTreeSet<Slot> = ctx.wanted.iter().filter(has_capacity).copied().collect();
+        log.poll(&DiskContext { wanted: &wanted, ..*ctx })
     }
 
     /// The result of a call from [`Hints::poll_disk`]. Returns the segment if it is damaged.

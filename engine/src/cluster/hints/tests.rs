@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use memring_protocol::entry::UnixMillis;
-use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId, RingMember, Share, Standing as MemberStanding};
+use memring_protocol::ring::{Epoch, MemberStatus as MemberStanding, NodeName, RingConfig, RingId, RingMember, Share};
 use memring_protocol::version::{Ballot, Stamp};
 use proptest::prelude::*;
 
@@ -138,7 +138,7 @@ impl World {
     }
 
     fn calls(&mut self) -> Vec<DiskCall> {
-        self.hints.poll_disk(&Standing {
+        self.hints.poll_disk(&DiskContext {
             config: Some(&self.ring),
             me: Some(slot(0)),
             now: self.now,

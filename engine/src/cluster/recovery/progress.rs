@@ -67,8 +67,8 @@ impl Progress {
     }
 
     /// Whether a source in this state has more to give.
-    pub(super) fn awaits(&self, wanted: SourceStanding, standing: &impl Fn(Slot) -> SourceStanding) -> bool {
-        self.sources.iter().any(|source| matches!(source.given, Given::Upto(_)) && standing(source.slot) == wanted)
+    pub(super) fn awaits(&self, wanted: SourceStatus, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
+        self.sources.iter().any(|source| matches!(source.given, Given::Upto(_)) && status_of(source.slot) == wanted)
     }
 
     /// The sources that have given all and that count.
@@ -78,24 +78,24 @@ impl Progress {
     }
 
     /// Whether a copy that started empty is complete, or as complete as it will get.
-    pub(super) fn is_copied(&self, standing: &impl Fn(Slot) -> SourceStanding) -> bool {
+    pub(super) fn is_copied(&self, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
         let none_to_come = self.sources.iter().all(|source| {
             let has_answered = match source.given {
                 Given::All => true,
                 Given::Nothing => !self.is_to_come,
                 Given::Upto(_) => false,
             };
-            has_answered || standing(source.slot) == SourceStanding::Gone
+            has_answered || status_of(source.slot) == SourceStatus::Gone
         });
         // An entry that one source has evicted may need every other source as its witness.
-        let awaits_witness = self.tokens() > 0 && self.awaits(SourceStanding::Reachable, standing);
+        let awaits_witness = self.tokens() > 0 && self.awaits(SourceStatus::Reachable, status_of);
         (self.complete().count() >= self.needed && !awaits_witness) || none_to_come
     }
 }
 
 /// The state of a source, as this node sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SourceStanding {
+pub enum SourceStatus {
     /// It can be asked.
     Reachable,
     /// It cannot be asked now, but is expected back.

@@ -13,7 +13,7 @@ use super::acceptor::{Acceptor, VotingRight};
 use super::cancel;
 use super::change::{self, Move};
 use super::proposal::Proposal;
-use super::standing::Ring;
+use super::state::Ring;
 use super::{RingEffect, RingKeeper, send};
 use crate::now::Mono;
 

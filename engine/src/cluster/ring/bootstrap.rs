@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use memring_protocol::level::majority;
-use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId, RingMember, Share, Standing};
+use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingId, RingMember, Share};
 use memring_protocol::ring_message::{Generations, RingMessage};
 use memring_protocol::version::{SLOTS_MAX, Slot};
 use rand::Rng;
@@ -287,7 +287,7 @@ impl RingKeeper {
             name: name.clone(),
             slot,
             share: founder.share.clone(),
-            standing: Standing::Active,
+            standing: MemberStatus::Active,
         });
         let config = RingConfig {
             ring_id: ring_id.unwrap_or_else(|| RingId(self.random.next_u64())),

@@ -4,12 +4,12 @@
 //! So every vote about it is a [`RingMessage::CancelVote`], which they refuse; Paxos tolerates lost messages. If the leave cannot
 //! be taken back, the others complete it, and the member joins again.
 
-use memring_protocol::ring::{NodeName, RingConfig, Standing};
+use memring_protocol::ring::{MemberStatus, NodeName, RingConfig};
 use memring_protocol::ring_message::{RingMessage, VoteStep};
 
 /// Whether this member is leaving.
 pub(super) fn is_leaving(config: &RingConfig, name: &NodeName) -> bool {
-    config.member_named(name).is_some_and(|member| member.standing == Standing::Leaving)
+    config.member_named(name).is_some_and(|member| member.standing == MemberStatus::Leaving)
 }
 
 /// Whether the leave in `config` may be taken back by a proposal that `promises` voters have promised.

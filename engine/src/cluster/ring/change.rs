@@ -2,7 +2,7 @@
 //!
 //! Pure functions of configs. Must not know who wants a move or how members agree on it.
 
-use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingMember, Share, Standing};
+use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingMember, Share};
 use memring_protocol::version::{SLOTS_MAX, Slot};
 
 /// One move.
@@ -24,7 +24,7 @@ pub(super) enum Move {
 
 /// The member that is joining, changing or leaving.
 pub(super) fn mover(config: &RingConfig) -> Option<&RingMember> {
-    config.members.iter().find(|member| member.standing != Standing::Active)
+    config.members.iter().find(|member| member.standing != MemberStatus::Active)
 }
 
 /// The config after a move; `None` if the move is not possible now. A newcomer gets the lowest free slot that is not in
@@ -37,28 +37,28 @@ pub(super) fn after(config: &RingConfig, change: &Move, freed: &[Slot]) -> Optio
             let index = config.members.binary_search_by(|member| member.name.cmp(name)).err()?;
             let slot = free_slot(config, freed)?;
             let (name, share) = (name.clone(), share.clone());
-            next.members.insert(index, RingMember { name, slot, share, standing: Standing::Joining });
+            next.members.insert(index, RingMember { name, slot, share, standing: MemberStatus::Joining });
         }
         (Move::Change(name, share), None) => {
             let member = next.members.iter_mut().find(|member| member.name == *name && member.share != *share)?;
-            member.standing = Standing::Changing(share.clone());
+            member.standing = MemberStatus::Changing(share.clone());
         }
         (Move::Replicas(name, replicas), None) => {
             next.members.iter_mut().find(|member| member.name == *name)?.standing =
-                Standing::ChangingReplicas(*replicas);
+                MemberStatus::ChangingReplicas(*replicas);
         }
         (Move::Leave(name), None) if config.members.len() > 1 => {
-            next.members.iter_mut().find(|member| member.name == *name)?.standing = Standing::Leaving;
+            next.members.iter_mut().find(|member| member.name == *name)?.standing = MemberStatus::Leaving;
         }
-        (Move::Complete, Some(Standing::Leaving)) | (Move::Abort, Some(Standing::Joining)) => {
+        (Move::Complete, Some(MemberStatus::Leaving)) | (Move::Abort, Some(MemberStatus::Joining)) => {
             next.members.retain(|member| Some(&member.name) != moving.map(|moving| &moving.name));
         }
         (Move::Complete | Move::Abort, Some(_)) => {
-            let member = next.members.iter_mut().find(|member| member.standing != Standing::Active)?;
-            let was = std::mem::replace(&mut member.standing, Standing::Active);
+            let member = next.members.iter_mut().find(|member| member.standing != MemberStatus::Active)?;
+            let was = std::mem::replace(&mut member.standing, MemberStatus::Active);
             match (was, change) {
-                (Standing::Changing(share), Move::Complete) => member.share = share,
-                (Standing::ChangingReplicas(replicas), Move::Complete) => next.replicas = replicas,
+                (MemberStatus::Changing(share), Move::Complete) => member.share = share,
+                (MemberStatus::ChangingReplicas(replicas), Move::Complete) => next.replicas = replicas,
                 _ => {}
             }
         }
@@ -71,12 +71,12 @@ pub(super) fn after(config: &RingConfig, change: &Move, freed: &[Slot]) -> Optio
 pub(super) fn is_step(config: &RingConfig, next: &RingConfig) -> bool {
     let newcomer = next.members.iter().find(|member| config.member_named(&member.name).is_none());
     let mut moves = vec![Move::Complete, Move::Abort];
-    moves.extend(mover(next).and_then(|RingMember { name, share, standing, .. }| match standing {
-        Standing::Joining => Some(Move::Join(name.clone(), share.clone())),
-        Standing::Changing(share) => Some(Move::Change(name.clone(), share.clone())),
-        Standing::Leaving => Some(Move::Leave(name.clone())),
-        Standing::ChangingReplicas(replicas) => Some(Move::Replicas(name.clone(), *replicas)),
-        Standing::Active => None,
+    moves.extend(mover(next).and_then(|RingMember { name, share, standing: status, .. }| match status {
+        MemberStatus::Joining => Some(Move::Join(name.clone(), share.clone())),
+        MemberStatus::Changing(share) => Some(Move::Change(name.clone(), share.clone())),
+        MemberStatus::Leaving => Some(Move::Leave(name.clone())),
+        MemberStatus::ChangingReplicas(replicas) => Some(Move::Replicas(name.clone(), *replicas)),
+        MemberStatus::Active => None,
     }));
     let same_but_for_slot = |mut made: RingConfig| {
         if let Some((made, proposed)) = newcomer.and_then(|newcomer| {

@@ -24,7 +24,7 @@ mod next_move;
 mod operator;
 mod proposal;
 mod replica_count;
-mod standing;
+mod state;
 mod successor;
 #[cfg(test)]
 mod tests;
@@ -43,7 +43,7 @@ use rand::{Rng, SeedableRng};
 
 use self::bootstrap::Seek;
 use self::replica_count::ReplicaCount;
-use self::standing::Ring;
+use self::state::Ring;
 pub use self::successor::inherits_copies;
 pub use self::waiting::Waiting;
 use crate::now::Mono;

@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use memring_protocol::ring::{NodeName, RingConfig, RingId, RingMember, Standing};
+use memring_protocol::ring::{MemberStatus, NodeName, RingConfig, RingId, RingMember};
 use memring_protocol::ring_message::RingMessage;
 
 use super::change::{self, Move};
-use super::standing::{Ring, WATCH_GAP_MAX};
+use super::state::{Ring, WATCH_GAP_MAX};
 use super::{RingEffect, RingKeeper, send};
 use crate::now::Mono;
 
@@ -69,22 +69,22 @@ impl RingKeeper {
     /// Completes the move in progress or takes it back, if it is time for either.
     fn end_of_move(&self, now: Mono, ring: &Ring, mover: &RingMember) -> Option<Move> {
         let is_away = |name: &NodeName, time| ring.absent.get(name).is_some_and(|since| now.since(*since) >= time);
-        let needs_all = matches!(mover.standing, Standing::ChangingReplicas(_));
+        let needs_all = matches!(mover.standing, MemberStatus::ChangingReplicas(_));
         let is_needed = |name: &NodeName| needs_all || *name == mover.name;
         let has_given_up = |name: &NodeName| {
             (*name == self.own.name && self.leaving) || ring.removals.contains(name) || is_away(name, ABORT_AFTER)
         };
         let mut names = ring.config.members.iter().map(|member| &member.name);
-        if mover.standing != Standing::Leaving && names.any(|name| is_needed(name) && has_given_up(name)) {
+        if mover.standing != MemberStatus::Leaving && names.any(|name| is_needed(name) && has_given_up(name)) {
             return Some(Move::Abort);
         }
         // A stopped member compares all its copies when it returns. Waiting for it helps only if it would get copies from a member
         // that is about to go.
-        let skips_stopped = mover.standing == Standing::Joining || ring.absent.contains_key(&mover.name);
+        let skips_stopped = mover.standing == MemberStatus::Joining || ring.absent.contains_key(&mover.name);
         let is_skipped = |name: &NodeName| {
             !is_needed(name) && (is_away(name, UNSYNCED_AFTER) || (skips_stopped && self.stopped.contains(name)))
         };
-        let mut staying = ring.config.members.iter().filter(|member| member.standing != Standing::Leaving);
+        let mut staying = ring.config.members.iter().filter(|member| member.standing != MemberStatus::Leaving);
         let is_done = staying.all(|member| ring.synced.contains(&member.name) || is_skipped(&member.name));
         (is_done && self.collectors().contains(&self.own.name)).then_some(Move::Complete)
     }

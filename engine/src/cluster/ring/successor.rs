@@ -5,7 +5,7 @@
 //! wire format needs nothing new. Earlier releases see an unrelated ring.
 
 use memring_protocol::key::Token;
-use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId, RingMember, Standing};
+use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingId, RingMember};
 
 /// A successor starts at a multiple of this epoch, at least this far ahead. Requests between nodes carry the epoch but not the
 /// ring id, so the two rings must not use the same numbers.
@@ -22,7 +22,7 @@ pub(super) fn first_config(config: &RingConfig, incarnation: impl Fn(&NodeName) 
         let Some(incarnation) = incarnation(&member.name) else { continue };
         salt.extend(member.slot.number().to_le_bytes());
         salt.extend(incarnation.to_le_bytes());
-        members.push(RingMember { standing: Standing::Active, ..member.clone() });
+        members.push(RingMember { standing: MemberStatus::Active, ..member.clone() });
     }
     let epoch = Epoch((config.epoch.0 / EPOCH_GAP + 2).saturating_mul(EPOCH_GAP));
     RingConfig { ring_id: successor_id(config.ring_id, Token::of(&salt).0 as u32), epoch, members, ..config.clone() }

@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId, Share, Standing};
+use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingId, Share};
 use memring_protocol::ring_message::{RingBallot, RingMessage, VoteStep};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -179,7 +179,7 @@ impl World {
                 RingEffect::Adopted(config) => {
                     self.check(Arc::clone(&config));
                     let owns_next =
-                        config.member_named(node).is_some_and(|member| member.standing != Standing::Leaving);
+                        config.member_named(node).is_some_and(|member| member.standing != MemberStatus::Leaving);
                     if config.is_in_transition() && owns_next {
                         self.copy_later(node, config.epoch);
                     }

@@ -196,7 +196,7 @@ impl Reader<'_, '_> {
         let needed = self.shared.read_level(self.ctx.topology, key.as_bytes()).needed(replicas.len());
         // If one copy is enough, there is nothing to compare, and this node has already declined to answer the get
         // alone.
-        if needed < 2 || !self.shared.standings.is_synced(key.partition()) {
+        if needed < 2 || !self.shared.roles.is_synced(key.partition()) {
             return false;
         }
         let Some((version, found)) = self.put_block(key) else { return false };

@@ -16,7 +16,7 @@ use crate::cluster::quorum::Slots;
 use crate::cluster::read::{ReadOp, ReadStep};
 use crate::now::{Mono, Now};
 use crate::replica::{self, How};
-use crate::state::standings::Writer;
+use crate::state::roles::Writer;
 use crate::state::{Counters, Shared, Topology};
 use crate::store::Missing;
 use crate::worker::runtime::purpose::KeyReadId;
@@ -118,7 +118,7 @@ impl Reader<'_> {
             counters.reads_forwarded.increment();
         }
         let next = layout.and_then(|layout| layout.next_replicas(partition));
-        let writer = if needed == 1 { shared.standings.writer(partition) } else { None };
+        let writer = if needed == 1 { shared.roles.writer(partition) } else { None };
         if writer.is_some_and(|writer| writer.is_ahead(now.mono)) {
             // Another home may answer sooner, but may lack the last write.
             read.hedge_at = now.mono.after(HEDGE_AFTER_MAX);

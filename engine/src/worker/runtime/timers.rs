@@ -56,24 +56,24 @@ struct Entry {
 struct Bucket {
     entries: Vec<Entry>,
     /// At least as many as are not cancelled.
-    standing: usize,
+    live: usize,
     /// No entry is due before this.
     earliest: Mono,
 }
 
 impl Bucket {
     fn is_mostly_cancelled(&self) -> bool {
-        self.entries.len() >= SWEPT_ABOVE && self.standing <= self.entries.len() / 2
+        self.entries.len() >= SWEPT_ABOVE && self.live <= self.entries.len() / 2
     }
 
     fn new() -> Self {
-        Self { entries: Vec::with_capacity(BUCKET_CAPACITY), standing: 0, earliest: Mono(u64::MAX) }
+        Self { entries: Vec::with_capacity(BUCKET_CAPACITY), live: 0, earliest: Mono(u64::MAX) }
     }
 
     /// Drops cancelled entries and counts the rest.
     fn sweep(&mut self, stands: impl Fn(Mono, Timer) -> bool) {
         self.entries.retain(|entry| stands(entry.at, entry.timer));
-        self.standing = self.entries.len();
+        self.live = self.entries.len();
         self.earliest = self.entries.iter().map(|entry| entry.at).min().unwrap_or(Mono(u64::MAX));
     }
 
@@ -83,7 +83,7 @@ impl Bucket {
         if self.entries.capacity() > 16 * SWEPT_ABOVE {
             self.entries = Vec::new();
         }
-        (self.standing, self.earliest) = (0, Mono(u64::MAX));
+        (self.live, self.earliest) = (0, Mono(u64::MAX));
     }
 }
 
@@ -123,7 +123,7 @@ impl Timers {
         let bucket = &mut self.buckets[level * BUCKETS + index];
         self.is_crowded |= bucket.entries.len() == bucket.entries.capacity() && bucket.is_mostly_cancelled();
         bucket.entries.push(Entry { at, timer });
-        bucket.standing += 1;
+        bucket.live += 1;
         bucket.earliest = bucket.earliest.min(at);
         self.occupied[level] |= 1 << index;
         at
@@ -141,7 +141,7 @@ impl Timers {
         self.is_crowded = false;
         for (number, bucket) in self.buckets.iter_mut().enumerate().filter(|(_, bucket)| bucket.is_mostly_cancelled()) {
             bucket.sweep(&stands);
-            bucket.entries.shrink_to(SWEPT_ABOVE.max(2 * bucket.standing));
+            bucket.entries.shrink_to(SWEPT_ABOVE.max(2 * bucket.live));
             if bucket.entries.is_empty() {
                 self.occupied[number / BUCKETS] &= !(1 << (number % BUCKETS));
             }
@@ -155,8 +155,8 @@ impl Timers {
         }
         let (level, index) = self.bucket_of(at);
         let bucket = &mut self.buckets[level * BUCKETS + index];
-        bucket.standing = bucket.standing.saturating_sub(1);
-        if bucket.standing == 0 {
+        bucket.live = bucket.live.saturating_sub(1);
+        if bucket.live == 0 {
             bucket.clear();
             self.occupied[level] &= !(1 << index);
         }
@@ -354,7 +354,7 @@ mod tests {
         let noted = &world.noted;
         let stands = |at, timer| matches!(timer, Timer::Write(id) if noted.get(&id) == Some(&at));
         let timers = world.timers.as_mut().expect("made with the world");
-        timers.buckets.iter_mut().for_each(|bucket| bucket.standing = bucket.standing.min(1));
+        timers.buckets.iter_mut().for_each(|bucket| bucket.live = bucket.live.min(1));
         timers.sweep(stands);
         assert_eq!(timers.next_deadline(), Some(Mono(90_000_000)));
     }

@@ -16,7 +16,7 @@ use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 use super::order::Order;
 use crate::cluster::look::{Look, OwnCopy};
 use crate::cluster::mutation::{Change, Put, is_blind, is_unordered_at_one, mutate, with_token};
-use crate::state::standings::Lead;
+use crate::state::roles::Lead;
 use crate::store::{self, Held, Updated};
 use crate::worker::runtime::context::Context;
 
@@ -58,7 +58,7 @@ impl Lookup {
     }
 
     fn own_copy(&self, ctx: &Context<'_>, key: &Key, version: Option<Version>, eviction_mark: EvictionMark) -> OwnCopy {
-        let was_quiet = ctx.shared.standings.changes_begun(key.partition()) == self.changes_ended;
+        let was_quiet = ctx.shared.roles.changes_begun(key.partition()) == self.changes_ended;
         OwnCopy { version, eviction_mark, was_quiet }
     }
 }
@@ -112,7 +112,7 @@ pub(crate) fn apply_order(ctx: &Context<'_>, order: &Order, lead: Lead) -> Appli
             if must_stay_absent && change == Change::Keep { (Change::Delete, true) } else { (change, false) };
         let floor = held.version().max(found.map(|entry| entry.version)).unwrap_or_default().stamp;
         if matches!(change, Change::Put(_) | Change::Delete) {
-            shared.standings.begin_change(partition);
+            shared.roles.begin_change(partition);
         }
         let noticed = change == Change::Notice;
         let version = |stamp| Version { ballot: lead.ballot, stamp };
@@ -143,7 +143,7 @@ pub(crate) fn apply_order(ctx: &Context<'_>, order: &Order, lead: Lead) -> Appli
         (Updated::OutOfMemory, applied) => (Outcome::OutOfMemory, applied),
     };
     if matches!(applied, Applied::Changed(..)) {
-        shared.standings.end_change(partition);
+        shared.roles.end_change(partition);
     }
     Applied::Unchanged(outcome, None)
 }

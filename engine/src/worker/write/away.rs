@@ -8,7 +8,7 @@ use memring_protocol::message::{Acknowledgement, Mutation, Outcome, Refusal, Rep
 use memring_protocol::version::{Slot, Version};
 
 use super::order::{Order, Orders, Stage};
-use crate::state::standings::Lead;
+use crate::state::roles::Lead;
 use crate::store::Applied;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::loads::Waiter;
@@ -82,9 +82,9 @@ fn touch(ctx: &Context<'_>, order: &Order, lead: Lead) -> Option<(Version, Versi
         return None;
     }
     let to = Version { ballot: lead.ballot, stamp: shared.clock.stamp(now, ctx.topology.me()?, from.stamp) };
-    shared.standings.begin_change(request.key.partition());
+    shared.roles.begin_change(request.key.partition());
     if shared.store.touch(now, &request.key, from, to, expiry) != Some(Applied::Stored) {
-        shared.standings.end_change(request.key.partition());
+        shared.roles.end_change(request.key.partition());
         return None;
     }
     ctx.tally.count_order(request.key.len(), &request.mutation, Some(value_len), &Outcome::Touched);

@@ -205,7 +205,7 @@ impl<P> Writes<P> {
                 if Some(from) == ctx.topology.me() {
                     return self.end(write, WriteEnd::Done(outcome));
                 }
-                ctx.shared.standings.note_written(write.key.partition(), from, ctx.mono());
+                ctx.shared.roles.note_written(write.key.partition(), from, ctx.mono());
                 self.end_elsewhere(ctx, write, from, outcome);
             }
             WriteReply::Redirect(slot) => self.on_redirect(ctx, id, from, slot),
@@ -243,7 +243,7 @@ impl<P> Writes<P> {
     /// `from` names `holder` as the leader. If this node cannot reach `holder`, `from` must take over.
     fn on_redirect(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, holder: Slot) {
         let Some(write) = self.writes.get_mut(id) else { return };
-        ctx.shared.standings.set_writer(write.key.partition(), holder);
+        ctx.shared.roles.set_writer(write.key.partition(), holder);
         write.sent_to = None;
         if ctx.shared.is_usable(ctx.topology, holder) && !write.tried.contains(&holder) {
             write.takeover = false;

@@ -171,7 +171,7 @@ impl Orders {
             return self.await_touch(ctx, partition, id);
         }
         for _ in 0..2 {
-            let Some(lead) = ctx.shared.standings.lead(partition) else { break };
+            let Some(lead) = ctx.shared.roles.lead(partition) else { break };
             let Some(order) = self.orders.get(id) else { return };
             if lead.ballot <= order.request.above {
                 break;
@@ -180,7 +180,7 @@ impl Orders {
                 return self.refuse(ctx, id, Refusal::Fenced(lead.ballot));
             }
             match apply_order(ctx, order, lead) {
-                Applied::Deposed => ctx.shared.standings.end_lead(partition, lead.ballot),
+                Applied::Deposed => ctx.shared.roles.end_lead(partition, lead.ballot),
                 Applied::Away => return self.on_away(ctx, id, lead),
                 Applied::Look => return self.start_look(ctx, id, lead.ballot),
                 Applied::Changed(outcome, entry) => return self.spread_change(ctx, id, lead.ballot, outcome, entry),
@@ -261,7 +261,7 @@ impl Orders {
         let Some(order) = self.orders.get_mut(id) else { return };
         let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else { return };
         let key = order.request.key.clone();
-        let changes_ended = ctx.shared.standings.changes_ended(key.partition());
+        let changes_ended = ctx.shared.roles.changes_ended(key.partition());
         let look = Look::new(layout.replicas(key.partition()), me);
         let epoch = ctx.topology.epoch();
         order.stage = Stage::Look(Box::new(Lookup { ballot, epoch, look, changes_ended }));

@@ -173,7 +173,7 @@ impl Replays {
             return self.end(ctx, &missed, true);
         }
         let is_mine = ctx.topology.me().is_some_and(is_replica);
-        if missed.inherited && is_mine && !ctx.shared.standings.is_synced(partition) {
+        if missed.inherited && is_mine && !ctx.shared.roles.is_synced(partition) {
             // This node's own copy is incomplete: the hint waits until it says more.
             return self.end(ctx, &missed, false);
         }

@@ -272,7 +272,7 @@ impl Orders {
         if !*answered && let verdict @ (Verdict::Reached | Verdict::Impossible) = quorum.verdict() {
             *answered = true;
             if *changed && fence.is_some() {
-                ctx.shared.standings.end_change(partition);
+                ctx.shared.roles.end_change(partition);
             }
             reply = Some(match verdict {
                 Verdict::Reached => WriteReply::Done(outcome.clone()),
@@ -322,7 +322,7 @@ impl Orders {
             self.orders.discard(id, ctx);
         } else if overdue {
             if spread.changed && spread.fence.is_some() {
-                ctx.shared.standings.end_change(order.request.key.partition());
+                ctx.shared.roles.end_change(order.request.key.partition());
             }
             let reply = in_doubt(&spread.quorum);
             self.orders.discard(id, ctx);

@@ -17,7 +17,7 @@ use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot};
 
 use super::order::Orders;
 use crate::cluster::quorum::{Quorum, Verdict};
-use crate::state::standings::Lead;
+use crate::state::roles::Lead;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
@@ -59,7 +59,7 @@ impl Orders {
             return true;
         }
         let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else { return false };
-        if !ctx.shared.standings.claim_takeover(partition, above) {
+        if !ctx.shared.roles.claim_takeover(partition, above) {
             return false;
         }
         // The round follows the clock. So a new term is above earlier ones even if all nodes have forgotten them.
@@ -127,7 +127,7 @@ impl Orders {
             Verdict::Pending if !outbid => {}
             Verdict::Reached if !outbid => {
                 let lead = Lead { ballot: takeover.ballot, whole: takeover.whole };
-                ctx.shared.standings.set_lead(partition, lead);
+                ctx.shared.roles.set_lead(partition, lead);
                 ctx.counters.takeovers.increment();
                 self.end_takeover(ctx, partition, Duration::ZERO);
             }
@@ -139,7 +139,7 @@ impl Orders {
     /// Too many homes are down for any takeover: the orders that wait are answered at once.
     fn give_up_takeover(&mut self, ctx: &mut Context<'_>, partition: Partition) {
         let Some(takeover) = self.takeovers.remove(&partition) else { return };
-        ctx.shared.standings.end_takeover(partition);
+        ctx.shared.roles.end_takeover(partition);
         for waiting in takeover.waiting {
             if let Some(order) = self.orders.close(waiting, ctx) {
                 let needed = takeover.quorum.needed().min(usize::from(u8::MAX)) as u8;
@@ -151,7 +151,7 @@ impl Orders {
     /// The takeover is over: the orders that wait go on, now or after `wait`.
     fn end_takeover(&mut self, ctx: &mut Context<'_>, partition: Partition, wait: Duration) {
         let Some(takeover) = self.takeovers.remove(&partition) else { return };
-        ctx.shared.standings.end_takeover(partition);
+        ctx.shared.roles.end_takeover(partition);
         for waiting in takeover.waiting {
             if wait.is_zero() {
                 self.advance(ctx, waiting);

@@ -24,7 +24,7 @@ impl<P> Writes<P> {
         let holder = if mine {
             ctx.shared.store.promised(partition).holder()
         } else {
-            ctx.shared.standings.writer(partition).map(|writer| writer.slot)
+            ctx.shared.roles.writer(partition).map(|writer| writer.slot)
         };
         let holder = holder.filter(|slot| replicas.contains(slot));
         // Only writes that need no term avoid a slow home. Moving a term puts writes in flight in doubt, and nodes

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use memring_protocol::gossip::{Envelope, Origin, Packet};
-use memring_protocol::ring::{Epoch, RingConfig, RingId, RingMember, Share, Standing};
+use memring_protocol::ring::{Epoch, MemberStatus, RingConfig, RingId, RingMember, Share};
 use memring_protocol::version::Slot;
 
 use super::super::{Flush, JoinKind, JoinList, Membership, MembershipConfig, MembershipEffect};
@@ -25,7 +25,7 @@ fn config(ring: u64, members: &[usize]) -> Arc<RingConfig> {
         name: name(*node),
         slot: Slot::new(*node as u16).expect("few nodes"),
         share: Share { zone: String::new(), weight: 100 },
-        standing: Standing::Active,
+        standing: MemberStatus::Active,
     };
     let (cluster, members) = ("test".to_owned(), members.iter().map(member).collect());
     Arc::new(RingConfig { ring_id: RingId(ring), epoch: Epoch(2), cluster, replicas: 3, vnodes: 8, members })

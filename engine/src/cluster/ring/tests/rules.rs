@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId, Standing};
+use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingId};
 use memring_protocol::ring_message::{RingBallot, RingMessage, VoteStep};
 use memring_protocol::version::Slot;
 
@@ -204,7 +204,7 @@ fn a_config_makes_exactly_one_move() {
     assert!(!change::is_step(&first, &at_once), "nothing would have been copied");
 
     let mut two = coming.clone();
-    two.members[1].standing = Standing::Leaving;
+    two.members[1].standing = MemberStatus::Leaving;
     assert!(!change::is_step(&first, &two));
     let mut other = first.clone();
     (other.epoch, other.replicas) = (Epoch(2), 9);

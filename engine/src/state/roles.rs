@@ -22,7 +22,7 @@ pub(crate) struct Lead {
 
 /// This node's role in each partition.
 #[derive(Debug)]
-pub(crate) struct Standings {
+pub(crate) struct PartitionRoles {
     synced: Box<[AtomicBool]>,
     copies: Box<[AtomicU64]>,
     lead: Box<[AtomicU64]>,
@@ -70,7 +70,7 @@ const NO_WRITER: u64 = u16::MAX as u64;
 /// writes of a partition.
 const AHEAD_FOR: Duration = Duration::from_millis(250);
 
-impl Standings {
+impl PartitionRoles {
     pub(super) fn new() -> Self {
         let flags = || (0..PARTITIONS).map(|_| AtomicBool::new(false)).collect();
         let numbers = || (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect();
@@ -192,16 +192,16 @@ mod tests {
 
     #[test]
     fn a_partition_that_was_just_taken_over_is_not_taken_over_again() {
-        let (standings, partition) = (Standings::new(), Partition::all().next().expect("there are partitions"));
+        let (roles, partition) = (PartitionRoles::new(), Partition::all().next().expect("there are partitions"));
         let (first, later) = (Ballot(1 << 20), Ballot(2 << 20));
-        assert!(standings.claim_takeover(partition, Ballot::NONE));
-        assert!(!standings.claim_takeover(partition, Ballot::NONE), "another thread is at it");
-        standings.set_lead(partition, Lead { ballot: first, whole: true });
-        standings.end_takeover(partition);
-        assert!(!standings.claim_takeover(partition, Ballot::NONE), "another thread has done it");
-        assert!(standings.claim_takeover(partition, first), "a later term is asked for");
-        standings.end_takeover(partition);
-        standings.end_lead(partition, first);
-        assert!(standings.claim_takeover(partition, later));
+        assert!(roles.claim_takeover(partition, Ballot::NONE));
+        assert!(!roles.claim_takeover(partition, Ballot::NONE), "another thread is at it");
+        roles.set_lead(partition, Lead { ballot: first, whole: true });
+        roles.end_takeover(partition);
+        assert!(!roles.claim_takeover(partition, Ballot::NONE), "another thread has done it");
+        assert!(roles.claim_takeover(partition, first), "a later term is asked for");
+        roles.end_takeover(partition);
+        roles.end_lead(partition, first);
+        assert!(roles.claim_takeover(partition, later));
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use memring_protocol::level::majority;
-use memring_protocol::ring::{Epoch, LABEL_BYTES_MAX, NodeName, RingConfig, RingId, Standing};
+use memring_protocol::ring::{Epoch, LABEL_BYTES_MAX, MemberStatus, NodeName, RingConfig, RingId};
 use memring_protocol::ring_message::{Generations, RingMessage};
 use memring_protocol::version::Slot;
 
@@ -227,12 +227,12 @@ impl RingKeeper {
                 old.voting_right == VotingRight::Voting { for_good: true }
             }
         };
-        let standing = config.member_named(&self.own.name).map(|member| &member.standing);
-        if standing.is_some() {
+        let status = config.member_named(&self.own.name).map(|member| &member.standing);
+        if status.is_some() {
             ring.generations.insert(self.own.name.clone(), self.generation);
         }
-        ring.voting_right = match standing {
-            None | Some(Standing::Joining) => VotingRight::None,
+        ring.voting_right = match status {
+            None | Some(MemberStatus::Joining) => VotingRight::None,
             Some(_) if was_voting_for_good => VotingRight::Voting { for_good: true },
             Some(_) => {
                 ring.recover_at = Some(now);
@@ -240,7 +240,7 @@ impl RingKeeper {
             }
         };
         self.ring = Some(ring);
-        self.seek = match (standing, self.leaving) {
+        self.seek = match (status, self.leaving) {
             (None, false) => self.seek.take().or_else(|| Some(Seek::new(now, now))).map(Seek::heard_of_a_ring),
             _ => None,
         };
