@@ -155,7 +155,7 @@ impl<'a> Tracer<'a> {
             Request::Popular(items) => format!("note {} popular items", items.len()),
             Request::Explain(key) => format!("explain {}", self.keys([key.as_bytes()].into_iter())),
             Request::Prefixes(request) => format!("merge {} flushed prefixes", request.table.len()),
-            Request::Survey(_) => "survey".to_owned(),
+            Request::AntiEntropy(_) => "survey".to_owned(),
             Request::Control(control) => match control {
                 ControlRequest::Ping(_) => "ping".to_owned(),
                 ControlRequest::Prepare { proposals, .. } => format!("promise {} terms", proposals.len()),
@@ -230,7 +230,7 @@ fn answer(reply: &Reply) -> String {
         Reply::Write(other) => format!("{other:?}"),
         Reply::Replicate(said) => acknowledged(*said),
         Reply::Fetch(page) => format!("{} entries", page.entries.len()),
-        Reply::Survey(_) => "survey".to_owned(),
+        Reply::AntiEntropy(_) => "survey".to_owned(),
         Reply::Explain(_) => "report on a key".to_owned(),
         Reply::Control(ControlReply::Refused(refusal)) => format!("refused: {refusal:?}"),
         Reply::Prefixes(reply) => format!("{} flushed prefixes", reply.table.len()),

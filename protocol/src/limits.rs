@@ -19,7 +19,7 @@ pub const KNOWN_ENTRIES_MAX: usize = 1024;
 pub const FINGERPRINTS_MAX: usize = 4096;
 
 /// Partitions in one survey of digests: a sixteenth of all, some 20 KB.
-pub const SURVEYED_PARTITIONS_MAX: usize = 1024;
+pub const DIGEST_PARTITIONS_MAX: usize = 1024;
 
 /// Items in one report of popularity: 72 KB.
 pub const POPULAR_ITEMS_MAX: usize = 8192;
@@ -28,7 +28,7 @@ pub const POPULAR_ITEMS_MAX: usize = 8192;
 pub const BUCKETS: usize = 64;
 
 /// Partitions in one survey of buckets: some 40 KB.
-pub const SURVEYED_BUCKETS_MAX: usize = 64;
+pub const BUCKET_PARTITIONS_MAX: usize = 64;
 
 /// Partitions in one survey of entries.
 pub const LISTED_PARTITIONS_MAX: usize = 256;

@@ -14,11 +14,11 @@ use memring_protocol::key::{Key, Partition, Token};
 use memring_protocol::key_report::{KeyCopy, KeyEvent, KeyEventKind, KeyReport, UntrackedLoss};
 use memring_protocol::limits::WHOLE_BYTES_MAX;
 use memring_protocol::message::{
-    Acknowledgement, Agreed, CompareRequest, ControlReply, ControlRequest, CopyDigest, Count, Counted, Difference,
-    Fetch, FetchReply, FetchRequest, FetchWant, Fetched, FetchedPartition, Holdings, Invalidate, List, Message,
-    Mutation, NewValue, NodeStatus, Outcome, PartitionState, PrefixReply, PrefixRequest, PromiseReply, ReadRequest,
-    ReadResult, RefetchRequest, Refusal, Remove, Replicate, Reply, Request, RequestId, Resend, Step, Store, StoreMode,
-    Survey, SurveyReply, SurveyRequest, Surveyed, TouchRequest, Want, WriteReply, WriteRequest,
+    Acknowledgement, Agreed, AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, CompareRequest,
+    ControlReply, ControlRequest, CopyDigest, Count, Counted, Difference, Fetch, FetchReply, FetchRequest, FetchWant,
+    Fetched, FetchedPartition, Holdings, Invalidate, List, Message, Mutation, NewValue, NodeStatus, Outcome,
+    PartitionState, PrefixReply, PrefixRequest, PromiseReply, ReadRequest, ReadResult, RefetchRequest, Refusal, Remove,
+    Replicate, Reply, Request, RequestId, Resend, Step, Store, StoreMode, TouchRequest, Want, WriteReply, WriteRequest,
 };
 use memring_protocol::popularity::Popularity;
 use memring_protocol::prefix_flush::PrefixTable;
@@ -246,9 +246,10 @@ fn replies_have_these_bytes() {
 }
 
 #[test]
-fn surveys_have_these_bytes() {
+fn anti_entropy_messages_have_these_bytes() {
     let sender = Slot::new(3).expect("legal");
-    let request_for = |what| Request::Survey(SurveyRequest { epoch: Epoch(9), sender, latest: Stamp(6), what });
+    let request_for =
+        |what| Request::AntiEntropy(AntiEntropyRequest { epoch: Epoch(9), sender, latest: Stamp(6), what });
     let list = List {
         partition: partition(),
         buckets: 1,
@@ -261,26 +262,26 @@ fn surveys_have_these_bytes() {
         entries: vec![(7, version())],
     };
     let agreed = Agreed { partition: partition(), upto: Stamp(5) };
-    check_request(request_for(Survey::Digests(vec![agreed])), "09000000010a0000 0903060001fb341205");
-    check_request(request_for(Survey::Buckets(vec![partition()])), "08000000010a0000 0903060101fb3412");
+    check_request(request_for(AntiEntropyQuery::Digests(vec![agreed])), "09000000010a0000 0903060001fb341205");
+    check_request(request_for(AntiEntropyQuery::Buckets(vec![partition()])), "08000000010a0000 0903060101fb3412");
     check_request(
-        request_for(Survey::Lists(vec![list])),
+        request_for(AntiEntropyQuery::Lists(vec![list])),
         "17000000010a0000 0903060201fb3412010203040805010107fb0001fb0302",
     );
-    check_request(request_for(Survey::Start(vec![partition()])), "08000000010a0000 0903060301fb3412");
-    let say = |found| Reply::Survey(SurveyReply { latest: Stamp(6), found });
+    check_request(request_for(AntiEntropyQuery::Start(vec![partition()])), "08000000010a0000 0903060301fb3412");
+    let say = |found| Reply::AntiEntropy(AntiEntropyReply { latest: Stamp(6), found });
     let digests = vec![Ok(CopyDigest { digest: 5, copy: 7 }), Err(Refusal::Busy)];
-    check_reply(say(Surveyed::Digests(digests)), "08000000018a0000 0600020005070103");
+    check_reply(say(AntiEntropyResult::Digests(digests)), "08000000018a0000 0600020005070103");
     check_reply(
-        say(Surveyed::Buckets(vec![Ok(vec![1, 2]), Err(Refusal::Recovering)])),
+        say(AntiEntropyResult::Buckets(vec![Ok(vec![1, 2]), Err(Refusal::Recovering)])),
         "09000000018a0000 060102000201020100",
     );
     let difference = Difference { lacks: vec![1], gives: 2, young: 3, left: 4, whole: true };
     check_reply(
-        say(Surveyed::Lists(vec![Ok(difference), Err(Refusal::NotReplica)])),
+        say(AntiEntropyResult::Lists(vec![Ok(difference), Err(Refusal::NotReplica)])),
         "0c000000018a0000 060202000101020304010102",
     );
-    check_reply(say(Surveyed::Noted), "02000000018a0000 0603");
+    check_reply(say(AntiEntropyResult::Noted), "02000000018a0000 0603");
 }
 
 #[test]

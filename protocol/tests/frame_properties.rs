@@ -12,13 +12,13 @@ use memring_protocol::frame::{
 };
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::limits::{
-    BUCKETS, FETCH_PARTITIONS_MAX, FRAME_BYTES_MAX, LISTED_ENTRIES_MAX, LISTED_PARTITIONS_MAX, PREPARE_PARTITIONS_MAX,
-    READ_KEYS_MAX, SURVEYED_BUCKETS_MAX, SURVEYED_PARTITIONS_MAX,
+    BUCKET_PARTITIONS_MAX, BUCKETS, DIGEST_PARTITIONS_MAX, FETCH_PARTITIONS_MAX, FRAME_BYTES_MAX, LISTED_ENTRIES_MAX,
+    LISTED_PARTITIONS_MAX, PREPARE_PARTITIONS_MAX, READ_KEYS_MAX,
 };
 use memring_protocol::message::{
-    Agreed, ControlReply, ControlRequest, Difference, FetchReply, FetchRequest, FetchWant, FetchedPartition, List,
-    Message, Mutation, NewValue, PromiseReply, ReadRequest, ReadResult, Refusal, Reply, Request, RequestId, Store,
-    Survey, SurveyReply, SurveyRequest, Surveyed, Want, WriteRequest,
+    Agreed, AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, ControlReply, ControlRequest,
+    Difference, FetchReply, FetchRequest, FetchWant, FetchedPartition, List, Message, Mutation, NewValue, PromiseReply,
+    ReadRequest, ReadResult, Refusal, Reply, Request, RequestId, Store, Want, WriteRequest,
 };
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
@@ -162,9 +162,9 @@ fn lists_of_partitions_stop_at_their_limit_in_both_directions() {
 }
 
 #[test]
-fn lists_of_surveys_stop_at_their_limit_in_both_directions() {
+fn anti_entropy_lists_stop_at_their_limit_in_both_directions() {
     let (partition, sender) = (Partition::new(1).expect("legal"), Slot::new(1).expect("legal"));
-    let request_for = |what| SurveyRequest { epoch: Epoch(1), sender, latest: Stamp(1), what };
+    let request_for = |what| AntiEntropyRequest { epoch: Epoch(1), sender, latest: Stamp(1), what };
     let list = |entries| List {
         partition,
         buckets: 1,
@@ -176,31 +176,31 @@ fn lists_of_surveys_stop_at_their_limit_in_both_directions() {
         all: false,
         entries: vec![(1, Version::default()); entries],
     };
-    type MakeQuery<'a> = &'a dyn Fn(usize) -> Survey;
+    type MakeQuery<'a> = &'a dyn Fn(usize) -> AntiEntropyQuery;
     let agreed = Agreed { partition, upto: Stamp(1) };
     let queries: [(MakeQuery<'_>, usize); 5] = [
-        (&|count| Survey::Digests(vec![agreed; count]), SURVEYED_PARTITIONS_MAX),
-        (&|count| Survey::Buckets(vec![partition; count]), SURVEYED_BUCKETS_MAX),
-        (&|count| Survey::Start(vec![partition; count]), SURVEYED_PARTITIONS_MAX),
-        (&|count| Survey::Lists(vec![list(1); count]), LISTED_PARTITIONS_MAX),
-        (&|count| Survey::Lists(vec![list(count - 1), list(1)]), LISTED_ENTRIES_MAX),
+        (&|count| AntiEntropyQuery::Digests(vec![agreed; count]), DIGEST_PARTITIONS_MAX),
+        (&|count| AntiEntropyQuery::Buckets(vec![partition; count]), BUCKET_PARTITIONS_MAX),
+        (&|count| AntiEntropyQuery::Start(vec![partition; count]), DIGEST_PARTITIONS_MAX),
+        (&|count| AntiEntropyQuery::Lists(vec![list(1); count]), LISTED_PARTITIONS_MAX),
+        (&|count| AntiEntropyQuery::Lists(vec![list(count - 1), list(1)]), LISTED_ENTRIES_MAX),
     ];
     for (what, max) in queries {
-        let message = |count| request(Request::Survey(request_for(what(count))));
+        let message = |count| request(Request::AntiEntropy(request_for(what(count))));
         check_list(&message, max, (0x0a, coded(&request_for(what(max + 1)))));
     }
-    let say = |found| SurveyReply { latest: Stamp(1), found };
-    type Say<'a> = &'a dyn Fn(usize) -> Surveyed;
+    let say = |found| AntiEntropyReply { latest: Stamp(1), found };
+    type Say<'a> = &'a dyn Fn(usize) -> AntiEntropyResult;
     let lacking = |count| Ok(Difference { lacks: vec![1; count], ..Difference::default() });
     let says: [(Say<'_>, usize); 5] = [
-        (&|count| Surveyed::Digests(vec![Err(Refusal::Busy); count]), SURVEYED_PARTITIONS_MAX),
-        (&|count| Surveyed::Buckets(vec![Err(Refusal::Busy); count]), SURVEYED_BUCKETS_MAX),
-        (&|count| Surveyed::Buckets(vec![Ok(vec![1; count])]), BUCKETS),
-        (&|count| Surveyed::Lists(vec![lacking(1); count]), LISTED_PARTITIONS_MAX),
-        (&|count| Surveyed::Lists(vec![lacking(count - 1), lacking(1)]), LISTED_ENTRIES_MAX),
+        (&|count| AntiEntropyResult::Digests(vec![Err(Refusal::Busy); count]), DIGEST_PARTITIONS_MAX),
+        (&|count| AntiEntropyResult::Buckets(vec![Err(Refusal::Busy); count]), BUCKET_PARTITIONS_MAX),
+        (&|count| AntiEntropyResult::Buckets(vec![Ok(vec![1; count])]), BUCKETS),
+        (&|count| AntiEntropyResult::Lists(vec![lacking(1); count]), LISTED_PARTITIONS_MAX),
+        (&|count| AntiEntropyResult::Lists(vec![lacking(count - 1), lacking(1)]), LISTED_ENTRIES_MAX),
     ];
     for (found, max) in says {
-        let message = |count| reply(Reply::Survey(say(found(count))));
+        let message = |count| reply(Reply::AntiEntropy(say(found(count))));
         check_list(&message, max, (0x8a, coded(&say(found(max + 1)))));
     }
 }

@@ -18,7 +18,9 @@ use std::time::Duration;
 
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
-use memring_protocol::message::{List, Refusal, Request, Survey, SurveyReply, SurveyRequest, Surveyed};
+use memring_protocol::message::{
+    AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, List, Refusal, Request,
+};
 use memring_protocol::ring::{MemberState, MemberStatus, RingMember};
 use memring_protocol::version::{Slot, Stamp};
 
@@ -253,18 +255,25 @@ impl Control {
                 continue;
             };
             let (epoch, latest) = (topology.epoch(), self.shared.clock.latest());
-            let what = Survey::Lists(partitions.iter().map(|partition| list_of_nothing(*partition)).collect());
-            let request = SurveyRequest { epoch, sender: me, latest, what };
+            let what =
+                AntiEntropyQuery::Lists(partitions.iter().map(|partition| list_of_nothing(*partition)).collect());
+            let request = AntiEntropyRequest { epoch, sender: me, latest, what };
             self.copy_queries.insert(slot, (epoch, partitions));
-            self.call(now, peer.address, CallKind::Copies(slot), Request::Survey(request), effects);
+            self.call(now, peer.address, CallKind::Copies(slot), Request::AntiEntropy(request), effects);
         }
     }
 
     /// The answer of a home; `None` if it is lost or of the wrong kind.
-    pub(super) fn on_copies(&mut self, now: Now, from: Slot, reply: Option<SurveyReply>, effects: &mut Vec<Effect>) {
+    pub(super) fn on_copies(
+        &mut self,
+        now: Now,
+        from: Slot,
+        reply: Option<AntiEntropyReply>,
+        effects: &mut Vec<Effect>,
+    ) {
         let Some((epoch, partitions)) = self.copy_queries.remove(&from) else { return };
         let Some(departing) = &mut self.departing else { return };
-        let Some(SurveyReply { latest, found: Surveyed::Lists(found) }) = reply else {
+        let Some(AntiEntropyReply { latest, found: AntiEntropyResult::Lists(found) }) = reply else {
             return departing.copies.on_lost(now.mono, from);
         };
         self.shared.clock.observe(latest);

@@ -30,8 +30,8 @@ use crate::cluster::ring::{KeeperConfig, RingKeeper};
 use crate::cluster::rounds::Rounds;
 use crate::effect::Effect;
 use crate::now::{ClusterTime, Mono, Now};
+use crate::replica::anti_entropy::Listed;
 use crate::replica::pages::Pages;
-use crate::replica::survey::Listed;
 use crate::state::peers::CALL_TIMEOUT;
 use crate::state::{Settings, Shared};
 
@@ -137,7 +137,7 @@ pub(super) struct Fetching {
 
 /// A question to a home that has no answer yet.
 #[derive(Debug)]
-pub(super) enum Surveying {
+pub(super) enum PendingQuery {
     Digests(Vec<Partition>),
     Buckets(Vec<Partition>),
     Lists(Vec<Listed>),
@@ -147,7 +147,7 @@ pub(super) enum Surveying {
 #[derive(Debug, Default)]
 pub(super) struct Comparing {
     /// The open question to each home.
-    pub(super) surveys: BTreeMap<Slot, Surveying>,
+    pub(super) queries: BTreeMap<Slot, PendingQuery>,
     /// The homes that could be compared with at the last tick.
     pub(super) comparable: BTreeSet<Slot>,
     /// Homes that ask in their pair with this node, and that missed a write while they were away. They must compare
@@ -195,7 +195,7 @@ pub(super) enum CallKind {
     },
     Fetch(Slot, PendingFetch),
     LastStop(NodeName),
-    Survey(Slot),
+    AntiEntropy(Slot),
     Copies(Slot),
     Start,
     Popular,

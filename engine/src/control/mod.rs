@@ -180,11 +180,15 @@ impl Control {
                 self.returning.on_last_stop(name, *stop);
             }
             (CallKind::LastStop(name), _) => self.returning.on_last_stop(name, LastStop::Unknown),
-            (CallKind::Copies(slot), Some(Reply::Survey(reply))) => self.on_copies(now, slot, Some(reply), effects),
+            (CallKind::Copies(slot), Some(Reply::AntiEntropy(reply))) => {
+                self.on_copies(now, slot, Some(reply), effects)
+            }
             (CallKind::Copies(slot), _) => self.on_copies(now, slot, None, effects),
-            (CallKind::Survey(slot), Some(Reply::Survey(reply))) => self.on_surveyed(now, slot, Some(reply), effects),
-            (CallKind::Survey(slot), Some(_)) => self.on_surveyed(now, slot, None, effects),
-            (CallKind::Survey(slot), None) => self.on_survey_lost(now, slot),
+            (CallKind::AntiEntropy(slot), Some(Reply::AntiEntropy(reply))) => {
+                self.on_repair_reply(now, slot, Some(reply), effects)
+            }
+            (CallKind::AntiEntropy(slot), Some(_)) => self.on_repair_reply(now, slot, None, effects),
+            (CallKind::AntiEntropy(slot), None) => self.on_repair_query_lost(now, slot),
             (
                 CallKind::Ping { .. }
                 | CallKind::Prefixes { .. }
@@ -213,7 +217,7 @@ impl Control {
         for call in lost {
             match call.kind {
                 CallKind::Fetch(slot, _) => self.recovery.on_lost(now.mono, slot),
-                CallKind::Survey(slot) => self.on_survey_lost(now, slot),
+                CallKind::AntiEntropy(slot) => self.on_repair_query_lost(now, slot),
                 CallKind::Copies(slot) => self.on_copies(now, slot, None, effects),
                 CallKind::Ping { .. }
                 | CallKind::Prefixes { .. }

@@ -9,15 +9,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use memring_protocol::key::Partition;
-use memring_protocol::limits::{BUCKETS, SURVEYED_PARTITIONS_MAX};
-use memring_protocol::message::{Request, Survey, SurveyReply, SurveyRequest, Surveyed};
+use memring_protocol::limits::{BUCKETS, DIGEST_PARTITIONS_MAX};
+use memring_protocol::message::{AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, Request};
 use memring_protocol::version::Slot;
 
-use super::machine::{CallKind, Control, Surveying};
+use super::machine::{CallKind, Control, PendingQuery};
 use crate::cluster::repair::{Pair, Question};
 use crate::effect::Effect;
 use crate::now::Now;
-use crate::replica::survey::{Listed, can_queue_repairs, lists, owe};
+use crate::replica::anti_entropy::{Listed, can_queue_repairs, lists, owe};
 use crate::state::Layout;
 
 impl Control {
@@ -34,7 +34,7 @@ impl Control {
         }
         self.comparing.comparable = usable.clone();
         for slot in usable {
-            self.survey(now, slot, effects);
+            self.send_repair_query(now, slot, effects);
         }
         self.shared.repairs_pending.store(self.repair.pending(), Ordering::Relaxed);
     }
@@ -55,41 +55,49 @@ impl Control {
             }
         }
         drop(agreements);
-        self.comparing.surveys.retain(|slot, _| shared.contains_key(slot));
+        self.comparing.queries.retain(|slot, _| shared.contains_key(slot));
         self.repair.share(now.mono, shared);
     }
 
     /// Asks a home the next question, if it is time.
-    fn survey(&mut self, now: Now, slot: Slot, effects: &mut Vec<Effect>) {
+    fn send_repair_query(&mut self, now: Now, slot: Slot, effects: &mut Vec<Effect>) {
         let topology = Arc::clone(&self.shared.topology());
         let (Some(peer), Some(me)) = (topology.peer(slot), topology.me()) else { return };
         let shared = Arc::clone(&self.shared);
         let is_ready = |partition| shared.roles.is_synced(partition) && !shared.owes(slot, partition);
         let Some(pair) = self.repair.pair(slot) else { return };
         let Some(question) = pair.question(now.mono, can_queue_repairs(&shared), is_ready) else { return };
-        let (what, surveying) = match question {
+        let (what, pending) = match question {
             Question::Digests(agreed) => {
                 let partitions = agreed.iter().map(|agreed| agreed.partition).collect();
-                (Survey::Digests(agreed), Surveying::Digests(partitions))
+                (AntiEntropyQuery::Digests(agreed), PendingQuery::Digests(partitions))
             }
-            Question::Buckets(partitions) => (Survey::Buckets(partitions.clone()), Surveying::Buckets(partitions)),
+            Question::Buckets(partitions) => {
+                (AntiEntropyQuery::Buckets(partitions.clone()), PendingQuery::Buckets(partitions))
+            }
             Question::Lists(wanted) => {
                 let (lists, listed) = lists(&shared, now.cluster, &wanted);
                 pair.listed(now.mono, lists.iter().map(|list| list.entries.len()).sum());
-                (Survey::Lists(lists), Surveying::Lists(listed))
+                (AntiEntropyQuery::Lists(lists), PendingQuery::Lists(listed))
             }
         };
-        self.comparing.surveys.insert(slot, surveying);
-        let request = SurveyRequest { epoch: topology.epoch(), sender: me, latest: shared.clock.latest(), what };
-        self.call(now, peer.address, CallKind::Survey(slot), Request::Survey(request), effects);
+        self.comparing.queries.insert(slot, pending);
+        let request = AntiEntropyRequest { epoch: topology.epoch(), sender: me, latest: shared.clock.latest(), what };
+        self.call(now, peer.address, CallKind::AntiEntropy(slot), Request::AntiEntropy(request), effects);
     }
 
     /// The answer of a home; `None` if the home does not know the question.
-    pub(super) fn on_surveyed(&mut self, now: Now, from: Slot, reply: Option<SurveyReply>, effects: &mut Vec<Effect>) {
-        let (Some(pair), Some(pending)) = (self.repair.pair(from), self.comparing.surveys.remove(&from)) else {
+    pub(super) fn on_repair_reply(
+        &mut self,
+        now: Now,
+        from: Slot,
+        reply: Option<AntiEntropyReply>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let (Some(pair), Some(pending)) = (self.repair.pair(from), self.comparing.queries.remove(&from)) else {
             return;
         };
-        let Some(SurveyReply { latest, found }) = reply else { return pair.on_refused(now.mono) };
+        let Some(AntiEntropyReply { latest, found }) = reply else { return pair.on_refused(now.mono) };
         self.shared.clock.observe(latest);
         pair.on_answer(now.mono, latest);
         let store = &self.shared.store;
@@ -98,14 +106,14 @@ impl Control {
             self.shared.agree(partition, from, pair.agreed(partition).unwrap_or_default());
         };
         match (pending, found) {
-            (Surveying::Digests(partitions), Surveyed::Digests(digests)) => {
+            (PendingQuery::Digests(partitions), AntiEntropyResult::Digests(digests)) => {
                 counters.partitions_compared.add(digests.iter().flatten().count() as u64);
                 for (partition, theirs) in partitions.into_iter().zip(digests) {
                     pair.on_digest(now.mono, partition, store.digest(partition), theirs);
                     agree(pair, partition);
                 }
             }
-            (Surveying::Buckets(partitions), Surveyed::Buckets(buckets)) => {
+            (PendingQuery::Buckets(partitions), AntiEntropyResult::Buckets(buckets)) => {
                 for (partition, theirs) in partitions.into_iter().zip(buckets) {
                     let mine = store.bucket_digests(now.cluster, partition);
                     let theirs = theirs.map(|theirs| <[u64; BUCKETS]>::try_from(theirs).unwrap_or([0; BUCKETS]));
@@ -114,7 +122,7 @@ impl Control {
                     agree(pair, partition);
                 }
             }
-            (Surveying::Lists(listed), Surveyed::Lists(differences)) => {
+            (PendingQuery::Lists(listed), AntiEntropyResult::Lists(differences)) => {
                 let topology = self.shared.topology();
                 for (Listed { partition, next, all }, difference) in listed.into_iter().zip(differences) {
                     let lacks = difference.as_ref().map_or(&[][..], |difference| &difference.lacks);
@@ -125,12 +133,12 @@ impl Control {
             }
             _ => {}
         }
-        self.survey(now, from, effects);
+        self.send_repair_query(now, from, effects);
     }
 
     /// A question was lost.
-    pub(super) fn on_survey_lost(&mut self, now: Now, from: Slot) {
-        self.comparing.surveys.remove(&from);
+    pub(super) fn on_repair_query_lost(&mut self, now: Now, from: Slot) {
+        self.comparing.queries.remove(&from);
         if let Some(pair) = self.repair.pair(from) {
             pair.on_lost(now.mono);
         }
@@ -161,10 +169,10 @@ impl Control {
                 }
                 continue;
             };
-            for partitions in partitions.chunks(SURVEYED_PARTITIONS_MAX) {
+            for partitions in partitions.chunks(DIGEST_PARTITIONS_MAX) {
                 let (epoch, latest) = (topology.epoch(), self.shared.clock.latest());
-                let what = Survey::Start(partitions.to_vec());
-                let request = Request::Survey(SurveyRequest { epoch, sender: me, latest, what });
+                let what = AntiEntropyQuery::Start(partitions.to_vec());
+                let request = Request::AntiEntropy(AntiEntropyRequest { epoch, sender: me, latest, what });
                 self.call(now, peer.address, CallKind::Start, request, effects);
             }
         }

@@ -4,11 +4,11 @@
 //! node finds old questions in its sockets. Answering one costs microseconds, less than finding out who still waits.
 //! Must not wait for anyone: writes go to the leader.
 
+pub(crate) mod anti_entropy;
 pub(crate) mod compare;
 pub(crate) mod delta;
 pub(crate) mod pages;
 pub(crate) mod plausible;
-pub(crate) mod survey;
 
 use memring_protocol::entry::{Entry, EntryRef, Seen, UnixMillis};
 use memring_protocol::key::{Key, KeyRef, Partition};
@@ -75,7 +75,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
         }
         Request::Explain(key) => Some(Reply::Explain(Box::new(shared.key_report(topology, now, &key)))),
         Request::Prefixes(request) => Some(Reply::Prefixes(shared.answer_prefix_request(&request))),
-        Request::Survey(survey) => Some(Reply::Survey(survey::answer(shared, topology, now, survey))),
+        Request::AntiEntropy(request) => Some(Reply::AntiEntropy(anti_entropy::answer(shared, topology, now, request))),
         Request::Control(ControlRequest::Prepare { epoch, proposals }) => {
             let promise =
                 |(partition, ballot): &(Partition, Ballot)| promise(shared, topology, epoch, *partition, *ballot);

@@ -6,8 +6,8 @@
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::flush::FlushState;
 use memring_protocol::message::{
-    Acknowledgement, ControlReply, ControlRequest, PromiseReply, ReadResult, Refusal, ReplicateRef, Reply, Request,
-    Survey, Want, WriteReply,
+    Acknowledgement, AntiEntropyQuery, ControlReply, ControlRequest, PromiseReply, ReadResult, Refusal, ReplicateRef,
+    Reply, Request, Want, WriteReply,
 };
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::version::{Ballot, EvictionMark, STAMP_EPOCH_UNIX_MS, Stamp, Version};
@@ -92,16 +92,16 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
         Request::Control(ControlRequest::FlushCommit(flush)) => horizon.flush(*flush),
         Request::Control(ControlRequest::Ping(status)) => horizon.flush(status.flush),
         Request::Prefixes(request) => horizon.prefixes(&request.table),
-        Request::Survey(survey) => {
-            let is_plausible = match &survey.what {
-                Survey::Lists(lists) => {
+        Request::AntiEntropy(request) => {
+            let is_plausible = match &request.what {
+                AntiEntropyQuery::Lists(lists) => {
                     lists.iter().flat_map(|list| &list.entries).all(|(_, version)| horizon.version(*version))
                 }
                 // Tombstones below an agreed stamp may be dropped, so the stamp must be right.
-                Survey::Digests(agreed) => agreed.iter().all(|agreed| horizon.stamp(agreed.upto)),
-                Survey::Buckets(_) | Survey::Start(_) => true,
+                AntiEntropyQuery::Digests(agreed) => agreed.iter().all(|agreed| horizon.stamp(agreed.upto)),
+                AntiEntropyQuery::Buckets(_) | AntiEntropyQuery::Start(_) => true,
             };
-            horizon.stamp(survey.latest) && is_plausible
+            horizon.stamp(request.latest) && is_plausible
         }
         Request::Control(ControlRequest::FlushProbe | ControlRequest::Ring { .. } | ControlRequest::Stats)
         // These versions are only compared, and not stored.
@@ -154,7 +154,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
         Reply::Prefixes(reply) => {
             horizon.prefixes(&reply.table) && horizon.flush(reply.flush) && horizon.stamp(reply.latest)
         }
-        Reply::Survey(surveyed) => horizon.stamp(surveyed.latest),
+        Reply::AntiEntropy(reply) => horizon.stamp(reply.latest),
         Reply::Write(WriteReply::Refused(refusal)) => horizon.refusal(*refusal),
         Reply::Control(
             ControlReply::Done | ControlReply::Refused(_) | ControlReply::Stats(_) | ControlReply::Working,
@@ -169,7 +169,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
 #[cfg(test)]
 mod tests {
     use memring_protocol::key::Partition;
-    use memring_protocol::message::{Agreed, SurveyRequest};
+    use memring_protocol::message::{Agreed, AntiEntropyRequest};
     use memring_protocol::ring::Epoch;
     use memring_protocol::version::Slot;
 
@@ -199,9 +199,9 @@ mod tests {
             assert_eq!(is_plausible_reply(now, &Reply::Control(ControlReply::FlushStamp(stamp))), plausible);
             assert_eq!(is_plausible_stamp(now, stamp), plausible);
             let agreed = vec![Agreed { partition: Partition::new(1).unwrap(), upto: stamp }];
-            let what = Survey::Digests(agreed);
-            let survey = SurveyRequest { epoch: Epoch(1), sender: slot, latest: Stamp::ZERO, what };
-            assert_eq!(is_plausible_request(now, &Request::Survey(survey)), plausible);
+            let what = AntiEntropyQuery::Digests(agreed);
+            let request = AntiEntropyRequest { epoch: Epoch(1), sender: slot, latest: Stamp::ZERO, what };
+            assert_eq!(is_plausible_request(now, &Request::AntiEntropy(request)), plausible);
         }
     }
 }

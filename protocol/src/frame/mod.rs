@@ -44,6 +44,7 @@
 //! its own.
 
 mod acknowledgements;
+mod anti_entropy;
 mod borrowed;
 mod compare;
 mod context;
@@ -61,7 +62,6 @@ mod reader;
 mod recovery;
 mod replicate;
 mod streams;
-mod survey;
 mod valueless;
 mod write;
 
@@ -273,7 +273,7 @@ fn put_body(message: &Message, writer: &mut Writer<'_>) -> Result<(), FrameError
             Request::Popular(items) => popularity::put_items(items, writer),
             Request::Explain(key) => explain::put_request(key, writer),
             Request::Prefixes(request) => prefixes::put_request(request, writer),
-            Request::Survey(request) => survey::put_request(request, writer),
+            Request::AntiEntropy(request) => anti_entropy::put_request(request, writer),
             Request::Control(request) => control::put_request(request, writer),
         },
         Message::Reply(_, reply) => match reply {
@@ -288,7 +288,7 @@ fn put_body(message: &Message, writer: &mut Writer<'_>) -> Result<(), FrameError
                 Ok(())
             }
             Reply::Fetch(reply) => fetch::put_reply(reply, writer),
-            Reply::Survey(reply) => survey::put_reply(reply, writer),
+            Reply::AntiEntropy(reply) => anti_entropy::put_reply(reply, writer),
             Reply::Explain(report) => explain::put_reply(report, writer),
             Reply::Prefixes(reply) => prefixes::put_reply(reply, writer),
             Reply::Control(reply) => control::put_reply(reply, writer),
@@ -314,7 +314,7 @@ fn take_body(kind: Kind, id: RequestId, reader: &mut Reader<'_>) -> Result<Messa
         Kind::ControlRequest | Kind::CancelVoteRequest | Kind::WantsReplicasRequest => {
             request(Request::Control(control::take_request(reader)?))
         }
-        Kind::SurveyRequest => request(Request::Survey(survey::take_request(reader)?)),
+        Kind::AntiEntropyRequest => request(Request::AntiEntropy(anti_entropy::take_request(reader)?)),
         Kind::ReadReply | Kind::ExactReadReply => reply(Reply::Read(read::take_reply(reader)?)),
         Kind::CompareReply => reply(Reply::Compare(reader.truth()?)),
         Kind::WriteReply | Kind::ExactWriteReply => reply(Reply::Write(write::take_reply(reader)?)),
@@ -322,7 +322,7 @@ fn take_body(kind: Kind, id: RequestId, reader: &mut Reader<'_>) -> Result<Messa
         Kind::FetchReply | Kind::ExactFetchReply => reply(Reply::Fetch(fetch::take_reply(reader)?)),
         Kind::ControlReply | Kind::ExactControlReply => reply(Reply::Control(control::take_reply(reader)?)),
         Kind::PrefixReply => reply(Reply::Prefixes(prefixes::take_reply(reader)?)),
-        Kind::SurveyReply => reply(Reply::Survey(survey::take_reply(reader)?)),
+        Kind::AntiEntropyReply => reply(Reply::AntiEntropy(anti_entropy::take_reply(reader)?)),
         Kind::ExplainReply => reply(Reply::Explain(explain::take_reply(reader)?)),
     })
 }

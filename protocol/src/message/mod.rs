@@ -4,17 +4,20 @@
 //! worker (or the control thread) of one node to another node; the side that dialled sends requests and one-way
 //! messages, the other side sends replies.
 
+mod anti_entropy;
 mod compare;
 mod eviction;
 mod fetch;
 mod mutation;
 mod prefixes;
 mod recovery;
-mod survey;
 mod valueless;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::anti_entropy::{
+    Agreed, AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, CopyDigest, Difference, List,
+};
 pub use self::compare::{CompareRequest, Holding, Holdings};
 pub use self::eviction::Resend;
 pub use self::fetch::{FetchReply, FetchRequest, FetchWant, FetchedPartition, PartitionState};
@@ -23,7 +26,6 @@ pub use self::mutation::{
 };
 pub use self::prefixes::{PrefixReply, PrefixRequest};
 pub use self::recovery::{Delta, DeltaRequest, DeltaWant, Finding, HeldEntries, LastStop, Provenance, RecoveryRequest};
-pub use self::survey::{Agreed, CopyDigest, Difference, List, Survey, SurveyReply, SurveyRequest, Surveyed};
 pub use self::valueless::{RefetchRequest, TouchRequest};
 
 use crate::entry::{Entry, EntryRef, Seen, UnixMillis};
@@ -68,7 +70,7 @@ pub enum Request {
     /// Give this item another expiry: sent by a leader that has its value on disk. Answered as a replicate is.
     Touch(Box<TouchRequest>),
     /// Where do our copies differ?
-    Survey(SurveyRequest),
+    AntiEntropy(AntiEntropyRequest),
     /// These items are read here: do not evict them as unread. Answered by [`ControlReply::Done`].
     Popular(PopularItems),
     /// What do you know about this key? It changes nothing.
@@ -93,7 +95,7 @@ pub enum Reply {
     /// A page of entries.
     Fetch(FetchReply),
     /// Where copies differ.
-    Survey(SurveyReply),
+    AntiEntropy(AntiEntropyReply),
     /// What is known about the key.
     Explain(Box<KeyReport>),
     /// The node's prefix flushes.

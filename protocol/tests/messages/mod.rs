@@ -10,11 +10,11 @@ use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::frame::{Ends, HEADER_BYTES, encode_whole};
 use memring_protocol::key::{KEY_BYTES_MAX, Key, PARTITIONS, Partition, Token};
 use memring_protocol::message::{
-    Acknowledgement, Agreed, CompareRequest, ControlReply, ControlRequest, CopyDigest, Count, Counted, Difference,
-    Fetch, FetchReply, FetchRequest, FetchWant, Fetched, FetchedPartition, Holdings, Invalidate, List, Message,
-    Mutation, NewValue, NodeStatus, Outcome, PartitionState, PrefixReply, PrefixRequest, PromiseReply, ReadRequest,
-    ReadResult, RefetchRequest, Refusal, Remove, Replicate, Reply, Request, RequestId, Resend, Step, Store, StoreMode,
-    Survey, SurveyReply, SurveyRequest, Surveyed, TouchRequest, Want, WriteReply, WriteRequest,
+    Acknowledgement, Agreed, AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, CompareRequest,
+    ControlReply, ControlRequest, CopyDigest, Count, Counted, Difference, Fetch, FetchReply, FetchRequest, FetchWant,
+    Fetched, FetchedPartition, Holdings, Invalidate, List, Message, Mutation, NewValue, NodeStatus, Outcome,
+    PartitionState, PrefixReply, PrefixRequest, PromiseReply, ReadRequest, ReadResult, RefetchRequest, Refusal, Remove,
+    Replicate, Reply, Request, RequestId, Resend, Step, Store, StoreMode, TouchRequest, Want, WriteReply, WriteRequest,
 };
 use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::prefix_flush::PrefixTable;
@@ -73,7 +73,7 @@ fn request() -> BoxedStrategy<Request> {
         (epoch(), key(), version(), version(), expiry()).prop_map(|(epoch, key, from, to, expiry)| Request::Touch(
             Box::new(TouchRequest { epoch, key, from, to, expiry })
         )),
-        survey_request().prop_map(Request::Survey),
+        anti_entropy_request().prop_map(Request::AntiEntropy),
         popular_items().prop_map(Request::Popular),
         key().prop_map(Request::Explain),
         (prefix_table(), any::<u64>())
@@ -93,7 +93,7 @@ fn reply() -> BoxedStrategy<Reply> {
         write_reply().prop_map(Reply::Write),
         acknowledgement().prop_map(Reply::Replicate),
         fetch_reply().prop_map(Reply::Fetch),
-        survey_reply().prop_map(Reply::Survey),
+        anti_entropy_reply().prop_map(Reply::AntiEntropy),
         control_reply().prop_map(Reply::Control),
     ]
     .boxed()
@@ -321,7 +321,7 @@ fn fetch_reply() -> BoxedStrategy<FetchReply> {
         .boxed()
 }
 
-fn survey_request() -> BoxedStrategy<SurveyRequest> {
+fn anti_entropy_request() -> BoxedStrategy<AntiEntropyRequest> {
     let agreed = (partition(), stamp()).prop_map(|(partition, upto)| Agreed { partition, upto });
     let entries = || vec((any::<u64>(), version()), 0..LIST_MAX);
     let list = (partition(), any::<[u64; 3]>(), [stamp(), stamp(), stamp()], any::<bool>(), entries()).prop_map(
@@ -338,17 +338,17 @@ fn survey_request() -> BoxedStrategy<SurveyRequest> {
         },
     );
     let what = prop_oneof![
-        vec(agreed, 0..LIST_MAX).prop_map(Survey::Digests),
-        vec(partition(), 0..LIST_MAX).prop_map(Survey::Buckets),
-        vec(list, 0..LIST_MAX).prop_map(Survey::Lists),
-        vec(partition(), 0..LIST_MAX).prop_map(Survey::Start),
+        vec(agreed, 0..LIST_MAX).prop_map(AntiEntropyQuery::Digests),
+        vec(partition(), 0..LIST_MAX).prop_map(AntiEntropyQuery::Buckets),
+        vec(list, 0..LIST_MAX).prop_map(AntiEntropyQuery::Lists),
+        vec(partition(), 0..LIST_MAX).prop_map(AntiEntropyQuery::Start),
     ];
     (epoch(), slot(), stamp(), what)
-        .prop_map(|(epoch, sender, latest, what)| SurveyRequest { epoch, sender, latest, what })
+        .prop_map(|(epoch, sender, latest, what)| AntiEntropyRequest { epoch, sender, latest, what })
         .boxed()
 }
 
-fn survey_reply() -> BoxedStrategy<SurveyReply> {
+fn anti_entropy_reply() -> BoxedStrategy<AntiEntropyReply> {
     let digest = any::<(u64, u64)>().prop_map(|(digest, copy)| CopyDigest { digest, copy });
     let digest = prop_oneof![digest.prop_map(Ok), refusal().prop_map(Err)];
     let buckets = prop_oneof![vec(any::<u64>(), 0..LIST_MAX).prop_map(Ok), refusal().prop_map(Err)];
@@ -356,12 +356,12 @@ fn survey_reply() -> BoxedStrategy<SurveyReply> {
         .prop_map(|(lacks, [gives, young, left], whole)| Difference { lacks, gives, young, left, whole });
     let difference = prop_oneof![difference.prop_map(Ok), refusal().prop_map(Err)];
     let found = prop_oneof![
-        vec(digest, 0..LIST_MAX).prop_map(Surveyed::Digests),
-        vec(buckets, 0..LIST_MAX).prop_map(Surveyed::Buckets),
-        vec(difference, 0..LIST_MAX).prop_map(Surveyed::Lists),
-        Just(Surveyed::Noted),
+        vec(digest, 0..LIST_MAX).prop_map(AntiEntropyResult::Digests),
+        vec(buckets, 0..LIST_MAX).prop_map(AntiEntropyResult::Buckets),
+        vec(difference, 0..LIST_MAX).prop_map(AntiEntropyResult::Lists),
+        Just(AntiEntropyResult::Noted),
     ];
-    (stamp(), found).prop_map(|(latest, found)| SurveyReply { latest, found }).boxed()
+    (stamp(), found).prop_map(|(latest, found)| AntiEntropyReply { latest, found }).boxed()
 }
 
 fn control_request() -> BoxedStrategy<ControlRequest> {

@@ -90,7 +90,7 @@ fn restricted<'a>(pass: &Pass, incoming: Incoming<'a>) -> Result<Incoming<'a>, L
     match incoming {
         _ if pass.admission() == Admission::Refused => Err(LinkEnd::Replaced),
         Incoming::Message(Message::Request(_, Request::Control(ControlRequest::Ring { .. }))) => Ok(incoming),
-        Incoming::Message(Message::Request(id, Request::Control(_) | Request::Fetch(_) | Request::Survey(_))) => {
+        Incoming::Message(Message::Request(id, Request::Control(_) | Request::Fetch(_) | Request::AntiEntropy(_))) => {
             // Ring messages may follow on the same link.
             Ok(Incoming::Refusable(id))
         }

@@ -264,7 +264,7 @@ fn name_of(request: &Request) -> &'static str {
         Request::Touch(_) => "touch",
         Request::Popular(_) => "popular",
         Request::Explain(_) => "explain",
-        Request::Survey(_) => "survey",
+        Request::AntiEntropy(_) => "survey",
         Request::Control(_) | Request::Prefixes(_) => "control",
     }
 }
@@ -277,7 +277,7 @@ fn name_of_answer(reply: &Reply) -> &'static str {
         Reply::Write(_) => "write",
         Reply::Replicate(_) => REPLICATE,
         Reply::Fetch(_) => "fetch",
-        Reply::Survey(_) => "survey",
+        Reply::AntiEntropy(_) => "survey",
         Reply::Explain(_) => "explain",
         Reply::Control(_) | Reply::Prefixes(_) => "control",
     }

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use memring_protocol::key::Partition;
-use memring_protocol::limits::{LISTED_PARTITIONS_MAX, SURVEYED_BUCKETS_MAX, SURVEYED_PARTITIONS_MAX};
+use memring_protocol::limits::{BUCKET_PARTITIONS_MAX, DIGEST_PARTITIONS_MAX, LISTED_PARTITIONS_MAX};
 use memring_protocol::message::Agreed;
 use memring_protocol::version::Stamp;
 
@@ -229,7 +229,7 @@ impl Pair {
 
     fn buckets(&self) -> Option<Question> {
         let unlooked = self.passes.iter().filter(|(_, pass)| pass.stage == Stage::Buckets);
-        let partitions: Vec<_> = unlooked.map(|(partition, _)| *partition).take(SURVEYED_BUCKETS_MAX).collect();
+        let partitions: Vec<_> = unlooked.map(|(partition, _)| *partition).take(BUCKET_PARTITIONS_MAX).collect();
         (!partitions.is_empty()).then_some(Question::Buckets(partitions))
     }
 
@@ -239,9 +239,9 @@ impl Pair {
             _ => None,
         };
         let mut batch: BTreeSet<Partition> =
-            self.passes.iter().filter_map(delivered).take(SURVEYED_PARTITIONS_MAX).collect();
+            self.passes.iter().filter_map(delivered).take(DIGEST_PARTITIONS_MAX).collect();
         if self.passes.len() < PASSES_MAX {
-            let capacity = SURVEYED_PARTITIONS_MAX - batch.len();
+            let capacity = DIGEST_PARTITIONS_MAX - batch.len();
             let urgent = self.urgent.iter().filter(|partition| is_ready(**partition));
             let urgent: Vec<_> = urgent.take(capacity).copied().collect();
             for partition in urgent {
@@ -251,7 +251,7 @@ impl Pair {
                 }
             }
             if now >= self.slice_at {
-                let capacity = SURVEYED_PARTITIONS_MAX - batch.len();
+                let capacity = DIGEST_PARTITIONS_MAX - batch.len();
                 let slice = self.next_slice(now, capacity.min(SLICE_PARTITIONS));
                 batch.extend(slice.into_iter().filter(|p| !self.passes.contains_key(p) && is_ready(*p)));
             }

@@ -144,7 +144,7 @@ impl Space {
     /// The segment that has to go now, if any; and decides where unread values stay out. `shares` are those of the pools, in
     /// bytes of this disk. A segment with fewer live bytes than `sparse_below` goes before all others.
     pub(crate) fn next_victim(&mut self, shares: &[Share], sparse_below: usize, now_s: u32) -> Option<Victim> {
-        let (pools, sparse) = self.survey(shares.len(), sparse_below, now_s);
+        let (pools, sparse) = self.usage(shares.len(), sparse_below, now_s);
         let free = self.free.range(..self.slots_end).take(FREE_MIN + 1).count();
         let excess = |pool: usize, more: usize| (pools[pool].bytes + more).saturating_sub(shares[pool].max);
         let rank = |pool: &usize| (excess(*pool, 0), pools[*pool].bytes as i64 - shares[*pool].min as i64);
@@ -175,7 +175,7 @@ impl Space {
     }
 
     /// What each pool has, and the emptiest of the sparse segments.
-    fn survey(&self, pools: usize, sparse_below: usize, now_s: u32) -> (Vec<Pool>, Option<u64>) {
+    fn usage(&self, pools: usize, sparse_below: usize, now_s: u32) -> (Vec<Pool>, Option<u64>) {
         let mut pools = vec![Pool::default(); pools];
         let mut sparse = (sparse_below.max(1), None);
         for (&number, segment) in &self.segments {

@@ -7,7 +7,8 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::LISTED_ENTRIES_MAX;
 use memring_protocol::message::{
-    Agreed, CopyDigest, Difference, List, Refusal, Survey, SurveyReply, SurveyRequest, Surveyed,
+    Agreed, AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, CopyDigest, Difference, List,
+    Refusal,
 };
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Slot, Version};
@@ -29,28 +30,33 @@ struct Sender {
 }
 
 /// This home's answer to another home that compares.
-pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: SurveyRequest) -> SurveyReply {
+pub(crate) fn answer(
+    shared: &Shared,
+    topology: &Topology,
+    now: UnixMillis,
+    request: AntiEntropyRequest,
+) -> AntiEntropyReply {
     shared.clock.observe(request.latest);
     let sender = Sender { slot: request.sender, epoch: request.epoch };
     let found = match request.what {
-        Survey::Digests(agreements) => {
-            Surveyed::Digests(agreements.iter().map(|agreed| digest(shared, topology, sender, agreed)).collect())
-        }
-        Survey::Buckets(partitions) => {
-            Surveyed::Buckets(partitions.iter().map(|of| buckets(shared, topology, now, sender, *of)).collect())
-        }
-        Survey::Lists(lists) => {
-            Surveyed::Lists(lists.iter().map(|list| survey_list(shared, topology, now, sender, list)).collect())
-        }
-        Survey::Start(partitions) => {
+        AntiEntropyQuery::Digests(agreements) => AntiEntropyResult::Digests(
+            agreements.iter().map(|agreed| digest(shared, topology, sender, agreed)).collect(),
+        ),
+        AntiEntropyQuery::Buckets(partitions) => AntiEntropyResult::Buckets(
+            partitions.iter().map(|of| buckets(shared, topology, now, sender, *of)).collect(),
+        ),
+        AntiEntropyQuery::Lists(lists) => AntiEntropyResult::Lists(
+            lists.iter().map(|list| compare_list(shared, topology, now, sender, list)).collect(),
+        ),
+        AntiEntropyQuery::Start(partitions) => {
             let mut suspects = shared.suspects.lock();
             let shared_partitions = partitions.into_iter().filter(|of| stands(shared, topology, sender, *of).is_ok());
             suspects.extend(shared_partitions.map(|partition| (sender.slot, partition)));
-            Surveyed::Noted
+            AntiEntropyResult::Noted
         }
     };
     // Read last: later stamps are above it.
-    SurveyReply { latest: shared.clock.latest(), found }
+    AntiEntropyReply { latest: shared.clock.latest(), found }
 }
 
 /// Whether both nodes are homes of the partition, and this one's copy is complete.
@@ -87,7 +93,7 @@ fn buckets(
     Ok(shared.store.bucket_digests(now, partition).to_vec())
 }
 
-fn survey_list(
+fn compare_list(
     shared: &Shared,
     topology: &Topology,
     now: UnixMillis,

@@ -13,7 +13,7 @@ use crate::version::{Slot, Stamp, Version};
 
 /// [`super::Request::Survey`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct SurveyRequest {
+pub struct AntiEntropyRequest {
     /// The sender's ring config.
     pub epoch: Epoch,
     /// Who asks: a home of every partition that is named.
@@ -22,12 +22,12 @@ pub struct SurveyRequest {
     /// that afterwards.
     pub latest: Stamp,
     /// What is to be compared.
-    pub what: Survey,
+    pub what: AntiEntropyQuery,
 }
 
 /// How closely copies are to be compared.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Survey {
+pub enum AntiEntropyQuery {
     /// By partition: at most [`crate::limits::SURVEYED_PARTITIONS_MAX`].
     Digests(Vec<Agreed>),
     /// By bucket: at most [`crate::limits::SURVEYED_BUCKETS_MAX`] partitions.
@@ -74,16 +74,16 @@ pub struct List {
 
 /// The answer to a [`SurveyRequest`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct SurveyReply {
+pub struct AntiEntropyReply {
     /// See [`SurveyRequest::latest`].
     pub latest: Stamp,
     /// What was found, in the order asked.
-    pub found: Surveyed,
+    pub found: AntiEntropyResult,
 }
 
 /// The answers to the kinds of [`Survey`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Surveyed {
+pub enum AntiEntropyResult {
     /// To [`Survey::Digests`].
     Digests(Vec<Result<CopyDigest, Refusal>>),
     /// To [`Survey::Buckets`]: [`crate::limits::BUCKETS`] digests of each.

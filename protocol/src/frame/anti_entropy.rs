@@ -1,0 +1,61 @@
+//! Bodies of surveys: `codec`'s bytes, with the limits that it cannot know.
+//!
+//! Must not know what a difference means.
+
+use super::FrameError;
+use super::fields::{Writer, check_count};
+use super::reader::Reader;
+use crate::codec;
+use crate::limits::{BUCKET_PARTITIONS_MAX, BUCKETS, DIGEST_PARTITIONS_MAX, LISTED_ENTRIES_MAX, LISTED_PARTITIONS_MAX};
+use crate::message::{AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult};
+
+pub(super) fn put_request(request: &AntiEntropyRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
+    check_request(&request.what)?;
+    Ok(codec::encode(request, writer.behind())?)
+}
+
+pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<AntiEntropyRequest, FrameError> {
+    let request: AntiEntropyRequest = codec::decode(reader.rest())?;
+    check_request(&request.what)?;
+    Ok(request)
+}
+
+pub(super) fn put_reply(reply: &AntiEntropyReply, writer: &mut Writer<'_>) -> Result<(), FrameError> {
+    check_reply(&reply.found)?;
+    Ok(codec::encode(reply, writer.behind())?)
+}
+
+pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<AntiEntropyReply, FrameError> {
+    let reply: AntiEntropyReply = codec::decode(reader.rest())?;
+    check_reply(&reply.found)?;
+    Ok(reply)
+}
+
+fn check_request(what: &AntiEntropyQuery) -> Result<(), FrameError> {
+    match what {
+        AntiEntropyQuery::Digests(partitions) => check_count("digests", partitions.len(), DIGEST_PARTITIONS_MAX),
+        AntiEntropyQuery::Buckets(partitions) => check_count("buckets", partitions.len(), BUCKET_PARTITIONS_MAX),
+        AntiEntropyQuery::Lists(lists) => {
+            check_count("lists", lists.len(), LISTED_PARTITIONS_MAX)?;
+            let entries = lists.iter().map(|list| list.entries.len()).sum();
+            check_count("listed entries", entries, LISTED_ENTRIES_MAX)
+        }
+        AntiEntropyQuery::Start(partitions) => check_count("partitions", partitions.len(), DIGEST_PARTITIONS_MAX),
+    }
+}
+
+fn check_reply(found: &AntiEntropyResult) -> Result<(), FrameError> {
+    match found {
+        AntiEntropyResult::Digests(digests) => check_count("digests", digests.len(), DIGEST_PARTITIONS_MAX),
+        AntiEntropyResult::Buckets(buckets) => {
+            check_count("buckets", buckets.len(), BUCKET_PARTITIONS_MAX)?;
+            buckets.iter().flatten().try_for_each(|digests| check_count("digests of buckets", digests.len(), BUCKETS))
+        }
+        AntiEntropyResult::Lists(lists) => {
+            check_count("lists", lists.len(), LISTED_PARTITIONS_MAX)?;
+            let lacking = lists.iter().flatten().map(|difference| difference.lacks.len()).sum();
+            check_count("lacking entries", lacking, LISTED_ENTRIES_MAX)
+        }
+        AntiEntropyResult::Noted => Ok(()),
+    }
+}
