@@ -13,7 +13,7 @@ use memring_engine::now::Now;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::context::ServerContext;
-use crate::event_loop::{EventLoop, Surroundings};
+use crate::event_loop::{EffectHandler, EventLoop};
 use crate::hint_disk::HintDisk;
 use crate::security::gossip::Gossip;
 
@@ -49,7 +49,7 @@ impl Outside {
     }
 }
 
-impl Surroundings for Outside {
+impl EffectHandler for Outside {
     fn perform(&self, _now: Now, effect: Effect) {
         match effect {
             Effect::Packet(to, packet) => {
@@ -128,7 +128,7 @@ async fn keep_turning(thread: Rc<ControlLoop>) {
 
 /// Hands packets to the engine for ever.
 async fn receive_packets(thread: Rc<ControlLoop>) {
-    let udp = Rc::clone(&thread.surroundings.udp);
+    let udp = Rc::clone(&thread.handler.udp);
     let mut packet = vec![0; PACKET_BYTES_MAX];
     loop {
         match udp.recv_from(&mut packet).await {

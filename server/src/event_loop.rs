@@ -39,14 +39,14 @@ use crate::usage::RequestSampler;
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// Performs the effects that only this kind of thread has.
-pub(crate) trait Surroundings: 'static {
+pub(crate) trait EffectHandler: 'static {
     fn perform(&self, now: Now, effect: Effect);
 }
 
 /// A machine with what performs its effects.
 pub(crate) struct EventLoop<M, S> {
     machine: RefCell<M>,
-    pub(crate) surroundings: S,
+    pub(crate) handler: S,
     pub(crate) links: Links,
     pub(crate) clock: Clock,
     pub(crate) reactor: Reactor,
@@ -70,12 +70,12 @@ pub(crate) struct Wiring {
     pub(crate) heartbeat: Arc<AtomicU64>,
 }
 
-impl<M: Machine, S: Surroundings> EventLoop<M, S> {
-    pub(crate) fn new(machine: M, surroundings: S, wiring: Wiring) -> Rc<Self> {
+impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
+    pub(crate) fn new(machine: M, handler: S, wiring: Wiring) -> Rc<Self> {
         let Wiring { clock, links, poller, tracer, heartbeat } = wiring;
         Rc::new(Self {
             machine: RefCell::new(machine),
-            surroundings,
+            handler,
             links,
             clock,
             reactor: Reactor::new(poller, clock),
@@ -142,7 +142,7 @@ impl<M: Machine, S: Surroundings> EventLoop<M, S> {
                 }
                 Effect::Time(time) => self.clock.set_time(time),
                 Effect::Acknowledge(link, id, said) => self.links.acknowledge(link, id, said),
-                other => self.surroundings.perform(now, other),
+                other => self.handler.perform(now, other),
             }
         }
     }
@@ -221,7 +221,7 @@ impl<M: Machine, S: Surroundings> EventLoop<M, S> {
     }
 }
 
-impl<S: Surroundings> EventLoop<Node, S> {
+impl<S: EffectHandler> EventLoop<Node, S> {
     /// [`Node::answer_together`]: has no effects and sets no timers.
     pub(crate) fn answer_together<'c>(
         &self,

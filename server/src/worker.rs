@@ -90,11 +90,11 @@ impl Worker {
             if thread.reactor.remote().take_called() {
                 self.take_some(thread);
                 self.take_read(thread);
-                thread.surroundings.notice_new_limits();
+                thread.handler.notice_new_limits();
                 match *self.phase.borrow_and_update() {
                     Phase::Serving => {}
                     // Those too that were on their way here.
-                    Phase::Finishing => thread.surroundings.stop(),
+                    Phase::Finishing => thread.handler.stop(),
                     Phase::Ended => return Ok(()),
                 }
             }

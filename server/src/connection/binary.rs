@@ -25,13 +25,13 @@ impl Connection {
         if bytes.len() < self.needed && self.queueing.is_none() {
             return Some(Stall::Input);
         }
-        if self.thread.surroundings.context.auth.is_some() && is_login(bytes) {
+        if self.thread.handler.context.auth.is_some() && is_login(bytes) {
             let is_idle = self.mailbox.replies.borrow().is_idle();
             return if is_idle { self.advance_sasl(now, input) } else { Some(Stall::InFlight) };
         }
         self.mailbox.replies.borrow_mut().set_next_request(BinaryResponder::of(bytes));
         let (mut words, mut ends_batch) = (Words::new(), false);
-        let done = match parse(bytes, &self.thread.surroundings.limits, &mut words) {
+        let done = match parse(bytes, &self.thread.handler.limits, &mut words) {
             BinaryStep::Incomplete { needed } => {
                 self.needed = needed;
                 if is_awaited(needed, bytes.len()) { self.expect_block(now, input) } else { Err(Stall::Input) }
@@ -127,7 +127,7 @@ impl Connection {
     /// The request with a large value that has come, in the terms of the text protocol.
     pub(super) fn whole_request<'a>(&self, frame: &'a [u8], words: &'a mut Words) -> Step<'a> {
         self.mailbox.replies.borrow_mut().set_next_request(BinaryResponder::of(frame));
-        match parse(frame, &self.thread.surroundings.limits, words) {
+        match parse(frame, &self.thread.handler.limits, words) {
             BinaryStep::Command { consumed, command } => Step::Command { consumed, command },
             _ => Step::Close,
         }

@@ -24,7 +24,7 @@ impl Connection {
             self.reason = CloseReason::Error;
         }
         if TlsError::of(error).is_some() {
-            self.thread.surroundings.context.security.protocol_errors.increment();
+            self.thread.handler.context.security.protocol_errors.increment();
         }
         let from = self.entry().from();
         tracing::debug!(connection = self.id, %from, %error, "connection broken");
@@ -44,7 +44,7 @@ impl Connection {
         }
         if let Some(stop) = self.farewell {
             // A full queue holds reasons enough.
-            let _ = self.thread.surroundings.context.stops.try_send(stop);
+            let _ = self.thread.handler.context.stops.try_send(stop);
         }
         self.socket.end_writing()?;
         self.socket.drain(DRAIN_BYTES_MAX);

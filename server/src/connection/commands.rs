@@ -95,7 +95,7 @@ impl Connection {
         let (mut commands, mut ends) = (Ahead::<Command<'_>>::new(), Ahead::<usize>::new());
         let mut end = 0;
         while commands.len() < commands.inline_size()
-            && let Step::Command { consumed, command } = parse(&bytes[end..], &self.thread.surroundings.limits)
+            && let Step::Command { consumed, command } = parse(&bytes[end..], &self.thread.handler.limits)
         {
             end += consumed;
             commands.push(command);
@@ -117,7 +117,7 @@ impl Connection {
         if bytes.len() < self.needed && self.queueing.is_none() {
             return Some(Stall::Input);
         }
-        let limits = &self.thread.surroundings.limits;
+        let limits = &self.thread.handler.limits;
         // memcached sends what it owes at an mn.
         let mut ends_batch = false;
         let mut longer = Vec::new();
@@ -156,7 +156,7 @@ impl Connection {
             }
             // The command and its exptime.
             Step::Command { consumed, command: Command::GetAndTouch { ref keys, .. } } if self.is_long(keys) => {
-                let at_once = self.thread.surroundings.get_keys_max;
+                let at_once = self.thread.handler.get_keys_max;
                 self.long_get = Some(Box::new(LongGet::new(&input.split(consumed), 2, at_once)));
                 return self.note_command(now, false);
             }
@@ -209,12 +209,12 @@ impl Connection {
 
     /// Whether the items of so many keys may come to more than the output's limit.
     fn is_long(&self, keys: &Keys<'_>) -> bool {
-        keys.count() > self.thread.surroundings.get_keys_max
+        keys.count() > self.thread.handler.get_keys_max
     }
 
     /// How many keys to ask for at once where so many have too large values.
     fn fewer_than(&self, keys: usize) -> usize {
-        (keys / 4).max(self.thread.surroundings.get_keys_max)
+        (keys / 4).max(self.thread.handler.get_keys_max)
     }
 
     /// Has the node answer here and now, if it can alone.
@@ -251,7 +251,7 @@ impl Connection {
 
     /// Runs the next keys of a long get; which part of it they were.
     fn advance_long_get(&mut self, now: Now, long_get: &mut LongGet) -> Result<Part, Stall> {
-        let clients = &self.thread.surroundings;
+        let clients = &self.thread.handler;
         loop {
             let (batch, mut longer) = (long_get.next_batch(), Vec::new());
             let Step::Command { command, .. } = self.whole_keys(batch.step(&clients.limits), &mut longer) else {
@@ -285,7 +285,7 @@ impl Connection {
             WorkerRequest::Unkept { key, .. } => footprint::of_meta(key, true),
         };
         if matches!(request, WorkerRequest::Command(Command::Stats { .. })) {
-            let context = &self.thread.surroundings.context;
+            let context = &self.thread.handler.context;
             context.resources.publish_stats(&context.shared);
         }
         let submit = |ticket, node: &mut Node, now, fx: &mut Vec<Effect>| {
@@ -338,7 +338,7 @@ impl Connection {
             return Err(Stall::InFlight);
         }
         drop(replies);
-        let clients = &self.thread.surroundings;
+        let clients = &self.thread.handler;
         let timed = command.filter(|_| clients.stopwatch.is_on());
         let (begun, label) = (Cell::new(false), Cell::new(None));
         self.thread.call_at(

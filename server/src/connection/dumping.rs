@@ -41,7 +41,7 @@ pub(super) struct Dump {
 impl Connection {
     /// Begins a dump, unless the client has not waited for the answers to what it said before.
     pub(super) fn start_dump(&mut self, form: Form, classes: Option<Classes>) -> Result<(), Stall> {
-        let shared = &self.thread.surroundings.context.shared;
+        let shared = &self.thread.handler.context.shared;
         let refusal = match classes {
             _ if !shared.is_crawler_enabled() => ErrorReply::CrawlerDisabled,
             _ if !shared.settings().dump_enabled => form.disabled(),
@@ -70,7 +70,7 @@ impl Connection {
         if replies.unsent() >= DUMP_AHEAD_BYTES {
             return Stall::Yield;
         }
-        let shared = &self.thread.surroundings.context.shared;
+        let shared = &self.thread.handler.context.shared;
         let (mut page, ahead) = (Vec::new(), shared.wall_ahead());
         let (listings, next) = report::dump(shared, now, dump.cursor, DUMP_PAGE_ITEMS);
         for listing in listings.iter().filter(|listing| dump.classes.has(listing.class())) {

@@ -59,7 +59,7 @@ impl Connection {
             BINARY_REQUEST if allowed != "ascii" => {
                 self.mode = Mode::Binary;
                 self.entry().speaks_binary();
-                self.thread.surroundings.context.resources.connections.spoke_binary.increment();
+                self.thread.handler.context.resources.connections.spoke_binary.increment();
                 self.mailbox.replies.borrow_mut().speak_binary();
                 return None;
             }
@@ -76,7 +76,7 @@ impl Connection {
             _ if allowed == "binary" && !input.bytes().starts_with(TEXT_GREETING) => refuse("text"),
             _ => {
                 self.mode = Mode::Commands;
-                self.thread.surroundings.context.resources.connections.spoke_text.increment();
+                self.thread.handler.context.resources.connections.spoke_text.increment();
                 return None;
             }
         }
@@ -86,7 +86,7 @@ impl Connection {
     }
 
     fn allowed_protocol(&self) -> &'static str {
-        self.admission.protocol.unwrap_or(self.thread.surroundings.context.shared.settings().repeated.protocol)
+        self.admission.protocol.unwrap_or(self.thread.handler.context.shared.settings().repeated.protocol)
     }
 
     /// Closes a client that speaks something else.
@@ -170,8 +170,8 @@ impl Connection {
         match self.login_at {
             Some(at) if now.mono < at => return true,
             Some(_) => self.login_at = None,
-            None if self.thread.surroundings.context.failures.slow_down(now.mono, self.entry().from().address()) => {
-                self.thread.surroundings.context.resources.connections.delayed_logins.increment();
+            None if self.thread.handler.context.failures.slow_down(now.mono, self.entry().from().address()) => {
+                self.thread.handler.context.resources.connections.delayed_logins.increment();
                 self.login_at = Some(now.mono.after(LOGIN_WAIT));
                 return true;
             }
@@ -182,7 +182,7 @@ impl Connection {
 
     /// Checks a login and gives the client the user's rights. Returns whether it has succeeded.
     pub(super) fn log_in(&mut self, now: Now, user: &[u8], realm: Option<&str>, proof: Proof<'_>) -> bool {
-        let context = &self.thread.surroundings.context;
+        let context = &self.thread.handler.context;
         let connections = &context.resources.connections;
         connections.logins.increment();
         let accounts = context.auth.as_ref().map(Auth::accounts);
@@ -204,7 +204,7 @@ impl Connection {
     /// From now on the client may do what these rights allow, and the limits that it is under.
     pub(super) fn take_rights(&mut self, user: Option<&[u8]>, rights: Rights) {
         let now = self.thread.reactor.now().mono;
-        let shares = self.thread.surroundings.context.resources.rates.shares(now, user, self.entry().from().address());
+        let shares = self.thread.handler.context.resources.rates.shares(now, user, self.entry().from().address());
         self.user = user.map(Into::into);
         self.guard = Guard::of(rights, shares, self.admission.prefix.clone());
         self.filter_replies();
@@ -230,22 +230,22 @@ impl Connection {
     pub(super) fn connections(&self, now: Now) -> Response {
         self.entry().commanded(now.mono);
         self.entry().is_now(State::Command);
-        let lines = self.thread.surroundings.context.resources.connections.registry.lines(now.mono);
+        let lines = self.thread.handler.context.resources.connections.registry.lines(now.mono);
         Response::Stats(lines.into_iter().map(|(name, value)| (Cow::Owned(name), value)).collect())
     }
 
     fn stats_reply(&self, lines: impl FnOnce(&ServerContext) -> Vec<(Cow<'static, str>, String)>) -> Response {
-        Response::Stats(lines(&self.thread.surroundings.context))
+        Response::Stats(lines(&self.thread.handler.context))
     }
 
     /// `stats tls`.
     fn tls_stats(&self) -> Response {
-        let lines = self.thread.surroundings.context.security.lines();
+        let lines = self.thread.handler.context.security.lines();
         Response::Stats(lines.into_iter().map(|(name, value)| (Cow::Borrowed(name), value)).collect())
     }
 
     fn refresh_certificates(&self) -> Response {
-        let security = &self.thread.surroundings.context.security;
+        let security = &self.thread.handler.context.security;
         match security.options().clients() {
             // As memcached answers that was built without TLS.
             None => Response::Failed(ErrorReply::Unknown),
@@ -260,7 +260,7 @@ impl Connection {
             return Err(Stall::InFlight);
         }
         let refusal = match mode {
-            _ if !self.thread.surroundings.context.shared.settings().shutdown_enabled => ErrorReply::ShutdownDisabled,
+            _ if !self.thread.handler.context.shared.settings().shutdown_enabled => ErrorReply::ShutdownDisabled,
             None => ErrorReply::InvalidShutdownMode,
             Some(mode) => {
                 self.farewell = Some(Stop::Shutdown { graceful: mode == ShutdownMode::Graceful });
@@ -281,8 +281,8 @@ impl Connection {
 
     /// Notes that bytes have come, if they are data: a large value on a slow line is no idleness.
     pub(super) fn hear_data(&mut self, input: &Input) {
-        let counts = self.thread.surroundings.context.idle_timeout.is_some()
-            && (input.swallows() || input.lacks_data(self.needed));
+        let counts =
+            self.thread.handler.context.idle_timeout.is_some() && (input.swallows() || input.lacks_data(self.needed));
         if counts || input.has_block() {
             self.heard = self.thread.reactor.now().mono;
         }

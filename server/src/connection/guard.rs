@@ -183,7 +183,7 @@ impl Connection {
             Some(denial) => {
                 // Whoever asks for a list of nodes asks whether there is one.
                 if demand.access != Access::ListNodes {
-                    self.thread.surroundings.context.resources.connections.denied.increment();
+                    self.thread.handler.context.resources.connections.denied.increment();
                 }
                 (Some(denial), Payers::new())
             }

@@ -33,7 +33,7 @@ impl Connection {
             return Ok((block.consumed, block.swallow));
         }
         let (needed, value_len) = (block.consumed + block.swallow, block.value_len);
-        let clients = &self.thread.surroundings;
+        let clients = &self.thread.handler;
         let large = &clients.context.resources.large;
         let reservation = match &mut self.queueing {
             Some(queueing) => queueing.poll(now.mono),
@@ -68,7 +68,7 @@ impl Connection {
         let (mut words, mut longer) = (Words::new(), Vec::new());
         let step = match self.is_binary() {
             true => self.whole_request(&frame, &mut words),
-            false => parse(&frame, &self.thread.surroundings.limits),
+            false => parse(&frame, &self.thread.handler.limits),
         };
         match self.whole_keys(step, &mut longer) {
             Step::Command { command, .. } => {

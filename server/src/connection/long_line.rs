@@ -93,7 +93,7 @@ impl Connection {
         }
         let command = Bytes::from([line.name, words, b"\r\n"].concat());
         let mut longer = Vec::new();
-        let mut step = self.whole_keys(parse(&command, &self.thread.surroundings.limits), &mut longer);
+        let mut step = self.whole_keys(parse(&command, &self.thread.handler.limits), &mut longer);
         if let Some(guard) = &self.guard {
             guard.look_anew();
             self.judge(now, guard, &mut step);

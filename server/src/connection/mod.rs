@@ -207,7 +207,7 @@ impl Task for Client {
 impl Connection {
     fn new(thread: Rc<WorkerLoop>, socket: Socket, waker: Rc<LocalWaker>, admission: Admission) -> Self {
         socket.begin();
-        let (clients, id) = (&thread.surroundings, admission.entry().number());
+        let (clients, id) = (&thread.handler, admission.entry().number());
         clients.context.watchers.publish_opened(id, admission.entry().from());
         Self {
             socket,
@@ -248,7 +248,7 @@ impl Connection {
     }
 
     fn leave(&self) {
-        let clients = &self.thread.surroundings;
+        let clients = &self.thread.handler;
         clients.context.watchers.publish_closed(self.id, self.entry().from(), self.close_reason());
         clients.leave(self.id);
     }
@@ -290,9 +290,9 @@ impl Connection {
     }
 
     fn read(&mut self, input: &mut Input) -> io::Result<()> {
-        match input.read(&mut self.socket, self.needed, &self.thread.surroundings.spare)? {
+        match input.read(&mut self.socket, self.needed, &self.thread.handler.spare)? {
             Arrived::Bytes(count) => {
-                self.thread.surroundings.traffic.count_read(count);
+                self.thread.handler.traffic.count_read(count);
                 self.hear_data(input);
             }
             Arrived::Nothing => {}
@@ -324,7 +324,7 @@ impl Connection {
             // One client with much to say must not starve this thread's others.
             return Ok(Next::Again);
         }
-        input.rest(&self.thread.surroundings.spare);
+        input.rest(&self.thread.handler.spare);
         self.mailbox.replies.borrow_mut().rest();
         self.note_unfinished(now, stall, input);
         self.entry().is_now(self.state(stall, unsent, input));
@@ -335,14 +335,14 @@ impl Connection {
 
     /// Runs every whole command that may start.
     fn advance(&mut self, now: Now, input: &mut Input) -> Stall {
-        self.thread.surroundings.stopwatch.begin_slice(now.mono);
+        self.thread.handler.stopwatch.begin_slice(now.mono);
         let stall = self.advance_at(now, input);
-        self.thread.surroundings.stopwatch.end_slice(|| self.thread.reactor.read_clock().mono);
+        self.thread.handler.stopwatch.end_slice(|| self.thread.reactor.read_clock().mono);
         stall
     }
 
     fn advance_at(&mut self, now: Now, input: &mut Input) -> Stall {
-        let allowance = self.thread.surroundings.context.resources.backlog.allowance(SLICE_OUTPUT_BYTES);
+        let allowance = self.thread.handler.context.resources.backlog.allowance(SLICE_OUTPUT_BYTES);
         self.mailbox.replies.borrow_mut().allow(allowance);
         loop {
             if self.mailbox.replies.borrow().is_full() {

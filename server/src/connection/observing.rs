@@ -25,7 +25,7 @@ impl Connection {
         reply_bytes_max: usize,
         out: &mut BytesMut,
     ) -> usize {
-        let (thread, stopwatch) = (&self.thread, &self.thread.surroundings.stopwatch);
+        let (thread, stopwatch) = (&self.thread, &self.thread.handler.stopwatch);
         if thread.sampler.observes(commands.len()) {
             return self.answer_observed(now, commands, known, reply_bytes_max, out);
         }
@@ -46,7 +46,7 @@ impl Connection {
         reply_bytes_max: usize,
         out: &mut BytesMut,
     ) -> usize {
-        let (thread, stopwatch) = (&self.thread, &self.thread.surroundings.stopwatch);
+        let (thread, stopwatch) = (&self.thread, &self.thread.handler.stopwatch);
         let commands = &commands[..commands.len().min(thread.sampler.gap_left().max(1))];
         if thread.tracer.as_ref().is_some_and(|tracer| tracer.picks_one_of(commands)) {
             return 0;
@@ -91,7 +91,7 @@ impl Connection {
         }
         if let Some(mut sample) = self.next_sample(now, Some(command)) {
             count_hits(&mut sample);
-            self.thread.surroundings.context.usage.add(now.mono, &sample);
+            self.thread.handler.context.usage.add(now.mono, &sample);
         }
     }
 
@@ -121,7 +121,7 @@ impl Connection {
             tracer.begin(now.mono, ticket, command, || (self.timed(command, node), key()));
         }
         if let Some(sample) = self.next_sample(now, command) {
-            self.thread.sampler.await_response(ticket, sample, &self.thread.surroundings.context.usage);
+            self.thread.sampler.await_response(ticket, sample, &self.thread.handler.context.usage);
         }
     }
 

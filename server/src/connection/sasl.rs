@@ -113,7 +113,7 @@ impl Connection {
 
     /// Counts a failed login that has tried no password, and therefore slows nobody down.
     fn refuse_sasl(&self) -> Reply {
-        let connections = &self.thread.surroundings.context.resources.connections;
+        let connections = &self.thread.handler.context.resources.connections;
         connections.logins.increment();
         connections.failed_logins.increment();
         reply(Status::AuthError)

@@ -40,7 +40,7 @@ impl Connection {
         if !self.thread.reactor.is_crowded() {
             return false;
         }
-        self.ahead = plain_key(input.bytes()).map(|key| self.thread.surroundings.ahead.add(key));
+        self.ahead = plain_key(input.bytes()).map(|key| self.thread.handler.ahead.add(key));
         self.is_resting = self.ahead.is_some();
         self.is_resting
     }
@@ -55,7 +55,7 @@ impl Connection {
         if self.is_binary() {
             return self.answer_binary_at_once(now, input);
         }
-        let clients = &self.thread.surroundings;
+        let clients = &self.thread.handler;
         let bytes = input.bytes();
         let Step::Command { consumed, command } = parse(bytes, &clients.limits) else { return Ok(None) };
         if consumed < bytes.len() {
@@ -73,7 +73,7 @@ impl Connection {
 
     /// The same by the binary protocol.
     fn answer_binary_at_once(&mut self, now: Now, input: &mut Input) -> io::Result<Option<Next>> {
-        let (bytes, clients) = (input.bytes(), &self.thread.surroundings);
+        let (bytes, clients) = (input.bytes(), &self.thread.handler);
         let Some(request) = plain(bytes) else { return Ok(None) };
         let mut reply = clients.spare_output.take();
         clients.stopwatch.begin_slice(now.mono);
@@ -102,7 +102,7 @@ impl Connection {
         input.consume(consumed, 0);
         self.hear_command(now);
         let sent = if reply.is_empty() { 0 } else { self.socket.write(&reply)?.unwrap_or(0) };
-        let clients = &self.thread.surroundings;
+        let clients = &self.thread.handler;
         if sent < reply.len() {
             clients.traffic.count_written(sent);
             reply.advance(sent);
@@ -122,7 +122,7 @@ impl Connection {
     }
 
     fn answer_now(&self, now: Now, command: &Command<'_>, known: Option<KeyRef<'_>>, reply: &mut BytesMut) -> bool {
-        let stopwatch = &self.thread.surroundings.stopwatch;
+        let stopwatch = &self.thread.handler.stopwatch;
         stopwatch.begin_slice(now.mono);
         let answered = self.answer_locally(now, slice::from_ref(command), known, OUTPUT_BYTES_MAX, reply);
         stopwatch.end_slice(|| self.thread.reactor.read_clock().mono);

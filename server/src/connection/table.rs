@@ -20,7 +20,7 @@ use super::received::Received;
 use super::replies::{OUTPUT_BYTES_MAX, Replies, SPARE_OUTPUT_BYTES_MAX};
 use super::spare::SpareBuffers;
 use crate::context::ServerContext;
-use crate::event_loop::Surroundings;
+use crate::event_loop::EffectHandler;
 use crate::gauges::Traffic;
 use crate::inspect::Suspects;
 use crate::reactor::LocalWaker;
@@ -153,7 +153,7 @@ impl Clients {
     }
 }
 
-impl Surroundings for Clients {
+impl EffectHandler for Clients {
     fn perform(&self, now: Now, effect: Effect) {
         match effect {
             Effect::Respond(ticket, response) => {

@@ -44,7 +44,7 @@ pub(super) enum Timeout {
 impl Connection {
     /// What the client will have let pass next, and when. It may be silent only where it is its turn.
     pub(super) fn next_timeout(&self, now: Now, unsent: usize, input: &Input) -> Option<(Mono, Timeout)> {
-        let idle_timeout = self.thread.surroundings.context.idle_timeout;
+        let idle_timeout = self.thread.handler.context.idle_timeout;
         // Nearly always: it is spared what follows.
         let waits = self.queueing.is_some() || self.login_at.is_some() || self.unfinished.is_some();
         if idle_timeout.is_none() && unsent == 0 && !input.has_block() && !waits {
@@ -57,7 +57,7 @@ impl Connection {
         let slow_block = input.block_begun().filter(|_| may_read).map(|(begun, bytes)| {
             let seconds = (bytes / CROWDED_BLOCK_BYTES_A_SECOND) as u64;
             let due = begun.after(STALL_TIMEOUT + Duration::from_secs(seconds));
-            let is_awaited = self.thread.surroundings.context.resources.large.is_awaited();
+            let is_awaited = self.thread.handler.context.resources.large.is_awaited();
             if is_awaited { due } else { due.max(now.mono.after(CROWDED_BLOCK_LOOKS)) }
         });
         let reading = (unsent > 0).then(|| now.mono.after(OVERLOAD_TIMEOUT));
@@ -78,7 +78,7 @@ impl Connection {
         if !self.ends_for(now, timeout)? {
             return Ok(());
         }
-        let connections = &self.thread.surroundings.context.resources.connections;
+        let connections = &self.thread.handler.context.resources.connections;
         self.ending = true;
         self.reason = CloseReason::IdleTimeout;
         match timeout {
@@ -99,7 +99,7 @@ impl Connection {
     fn ends_for(&mut self, now: Now, timeout: Timeout) -> io::Result<bool> {
         Ok(match timeout {
             Timeout::Idle | Timeout::Block => true,
-            Timeout::SlowBlock => self.thread.surroundings.context.resources.large.is_awaited(),
+            Timeout::SlowBlock => self.thread.handler.context.resources.large.is_awaited(),
             Timeout::Request => self.is_overdue(now),
             Timeout::BlockBudget | Timeout::Login => false,
             Timeout::Reading => self.is_in_the_way(now) && !self.is_taken(now)?,
@@ -108,7 +108,7 @@ impl Connection {
 
     /// Whether what waits for the client takes room that others may need.
     fn is_in_the_way(&self, now: Now) -> bool {
-        let resources = &self.thread.surroundings.context.resources;
+        let resources = &self.thread.handler.context.resources;
         let stands_still = |taken: Mono| now.mono.since(taken) >= STALL_TIMEOUT;
         let holds_budget = || self.mailbox.replies.borrow().sends_pinned() && resources.large.is_send_budget_low();
         resources.backlog.is_over() || self.crowds_requests() || self.taken.is_some_and(stands_still) && holds_budget()

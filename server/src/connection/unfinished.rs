@@ -30,7 +30,7 @@ impl Connection {
             return;
         }
         let last_command = self.entry().last_command();
-        let inbox = &self.thread.surroundings.context.resources.inbox;
+        let inbox = &self.thread.handler.context.resources.inbox;
         let unfinished =
             self.unfinished.get_or_insert_with(|| Box::new(Unfinished { began: now.mono, held: Owed::none(inbox) }));
         // What was unfinished then has become a command since, or waits for others.
@@ -43,14 +43,14 @@ impl Connection {
     /// When it is to be looked at again whether the request takes too long.
     pub(super) fn request_is_due(&self, now: Now) -> Option<Mono> {
         let unfinished = self.unfinished.as_ref()?;
-        let at = self.thread.surroundings.context.request_timeout.map(|timeout| unfinished.began.after(timeout));
+        let at = self.thread.handler.context.request_timeout.map(|timeout| unfinished.began.after(timeout));
         let look = unfinished.holds_much().then(|| now.mono.after(LOOK_EVERY));
         at.into_iter().chain(look).min()
     }
 
     /// Whether it does.
     pub(super) fn is_overdue(&self, now: Now) -> bool {
-        let context = &self.thread.surroundings.context;
+        let context = &self.thread.handler.context;
         self.unfinished.as_ref().is_some_and(|unfinished| {
             let taken = now.mono.since(unfinished.began);
             context.request_timeout.is_some_and(|timeout| taken >= timeout)
@@ -60,7 +60,7 @@ impl Connection {
 
     /// Whether it holds much of what is too much in all.
     pub(super) fn crowds_requests(&self) -> bool {
-        let inbox = &self.thread.surroundings.context.resources.inbox;
+        let inbox = &self.thread.handler.context.resources.inbox;
         self.unfinished.as_ref().is_some_and(|unfinished| unfinished.holds_much()) && inbox.is_over()
     }
 }

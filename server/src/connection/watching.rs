@@ -35,7 +35,7 @@ pub(super) struct Listener {
 impl Connection {
     /// `watch`: begins once all earlier replies are sent, unless the client has not waited for those.
     pub(super) fn start_watch(&mut self, kinds: WatchKinds) -> Result<(), Stall> {
-        let enabled = self.thread.surroundings.context.shared.settings().watch_enabled;
+        let enabled = self.thread.handler.context.shared.settings().watch_enabled;
         let refusal = match () {
             () if !enabled => ErrorReply::WatchDisabled,
             () if self.batched => ErrorReply::PipelinedWatch,
@@ -51,7 +51,7 @@ impl Connection {
 
     /// Begins to watch, unless there are too many watchers: then the client is told, and may say something else.
     pub(super) fn watch(&mut self, now: Now, kinds: WatchKinds) -> io::Result<Next> {
-        let Some(watching) = self.thread.surroundings.context.watchers.enter(kinds, self.mailbox.waker.remote()) else {
+        let Some(watching) = self.thread.handler.context.watchers.enter(kinds, self.mailbox.waker.remote()) else {
             self.mode = Mode::Commands;
             self.mailbox.replies.borrow_mut().reject(ErrorReply::TooManyWatchers);
             return Ok(Next::Again);
@@ -99,7 +99,7 @@ impl Connection {
                 return Ok(false);
             }
             let Some(count) = self.socket.write(&listener.lines)? else { return Ok(false) };
-            self.thread.surroundings.traffic.count_written(count);
+            self.thread.handler.traffic.count_written(count);
             listener.lines.advance(count);
         }
         Ok(true)
@@ -108,7 +108,7 @@ impl Connection {
     /// Drops what the client says; false if it will say no more.
     fn ignore_input(&mut self) -> io::Result<bool> {
         match self.socket.read(&mut [0; IGNORED_BYTES])? {
-            Arrived::Bytes(count) => self.thread.surroundings.traffic.count_read(count),
+            Arrived::Bytes(count) => self.thread.handler.traffic.count_read(count),
             Arrived::Nothing => {}
             Arrived::End => return Ok(false),
         }

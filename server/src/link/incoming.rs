@@ -16,7 +16,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::exchange::{Exchange, Incoming, LinkEnd, Side};
 use super::outbox::Outbox;
 use super::tune;
-use crate::event_loop::{EventLoop, Surroundings};
+use crate::event_loop::{EffectHandler, EventLoop};
 use crate::machine::Machine;
 use crate::reactor::{Next, Readiness, Stream, Task};
 
@@ -42,7 +42,7 @@ struct IncomingLink<M, S> {
 }
 
 /// Serves a link whose preamble has passed, until it ends. `input` is what came behind the preamble; `permit` counts the link.
-pub(crate) fn serve<M: Machine, S: Surroundings>(
+pub(crate) fn serve<M: Machine, S: EffectHandler>(
     thread: &Rc<EventLoop<M, S>>,
     stream: std::net::TcpStream,
     Caller { features, pass, session }: Caller,
@@ -69,7 +69,7 @@ pub(crate) fn serve<M: Machine, S: Surroundings>(
     }
 }
 
-impl<M: Machine, S: Surroundings> Task for IncomingLink<M, S> {
+impl<M: Machine, S: EffectHandler> Task for IncomingLink<M, S> {
     fn run(&mut self, now: Now, ready: Readiness) -> Next {
         let Self { thread, link, pass, outbox, exchange, .. } = self;
         let mut deliver = |incoming: Incoming<'_>| {
@@ -98,7 +98,7 @@ fn restricted<'a>(pass: &Pass, incoming: Incoming<'a>) -> Result<Incoming<'a>, L
     }
 }
 
-fn deliver<M: Machine, S: Surroundings>(
+fn deliver<M: Machine, S: EffectHandler>(
     thread: &Rc<EventLoop<M, S>>,
     link: LinkId,
     outbox: &Outbox,

@@ -16,14 +16,14 @@ use super::exchange::{Exchange, Incoming, LinkEnd, Side};
 use super::handshake::with_ring;
 use super::outbox::Outbox;
 use super::{DIAL_TIMEOUT, HANDSHAKE_TIMEOUT, LINK_QUEUE_BYTES_MAX, tune};
-use crate::event_loop::{EventLoop, Surroundings};
+use crate::event_loop::{EffectHandler, EventLoop};
 use crate::machine::Machine;
 use crate::reactor::{Next, Readiness, Socket, Stream, Task};
 
 /// Queues a request for a peer by `push`, dialling first if there is no link. False if a dial has just failed. Whatever is queued
 /// on a link that ends is lost, and so is what comes behind [`LINK_QUEUE_BYTES_MAX`] that the peer has let pile up: that
 /// ends the link.
-pub(crate) fn send<M: Machine, S: Surroundings>(
+pub(crate) fn send<M: Machine, S: EffectHandler>(
     thread: &Rc<EventLoop<M, S>>,
     peer: SocketAddr,
     push: impl FnOnce(&Outbox),
@@ -79,7 +79,7 @@ enum State {
     },
 }
 
-fn dial<M: Machine, S: Surroundings>(thread: &Rc<EventLoop<M, S>>, peer: SocketAddr) -> io::Result<Rc<Outbox>> {
+fn dial<M: Machine, S: EffectHandler>(thread: &Rc<EventLoop<M, S>>, peer: SocketAddr) -> io::Result<Rc<Outbox>> {
     let (links, mut dialled) = (&thread.links, None);
     let session = links.security.dial(peer).transpose().map_err(io::Error::other)?;
     thread.reactor.enter(Stream::Tcp(TcpStream::connect(peer)?.into()), |socket, waker| {
@@ -97,7 +97,7 @@ fn dial<M: Machine, S: Surroundings>(thread: &Rc<EventLoop<M, S>>, peer: SocketA
     dialled.ok_or_else(|| io::ErrorKind::Other.into())
 }
 
-impl<M: Machine, S: Surroundings> Task for OutgoingLink<M, S> {
+impl<M: Machine, S: EffectHandler> Task for OutgoingLink<M, S> {
     fn run(&mut self, now: Now, ready: Readiness) -> Next {
         self.poll(now, ready).unwrap_or_else(|end| {
             let links = &self.thread.links;
@@ -118,7 +118,7 @@ impl<M: Machine, S: Surroundings> Task for OutgoingLink<M, S> {
     }
 }
 
-impl<M: Machine, S: Surroundings> OutgoingLink<M, S> {
+impl<M: Machine, S: EffectHandler> OutgoingLink<M, S> {
     fn poll(&mut self, now: Now, ready: Readiness) -> Result<Next, LinkEnd> {
         let Self { thread, peer, outbox, state, rings_left } = self;
         if *rings_left != thread.links.whereabouts.rings_left() {
@@ -154,7 +154,7 @@ impl<M: Machine, S: Surroundings> OutgoingLink<M, S> {
     }
 }
 
-fn deliver<M: Machine, S: Surroundings>(
+fn deliver<M: Machine, S: EffectHandler>(
     thread: &Rc<EventLoop<M, S>>,
     peer: SocketAddr,
     now: Now,

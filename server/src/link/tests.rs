@@ -28,7 +28,7 @@ use super::handshake::handshake;
 use super::{Caller, LinkBudget, Links, PAUSE_MEMORY, REDIAL_PAUSE_MIN, STABLE_LINK_MIN, send, serve};
 use crate::clock::Clock;
 use crate::config::Config;
-use crate::event_loop::{EventLoop, Surroundings, Wiring};
+use crate::event_loop::{EffectHandler, EventLoop, Wiring};
 use crate::machine::Machine;
 use crate::reactor::Poller;
 use crate::security::Security;
@@ -111,7 +111,7 @@ const ITEM_MAX: usize = 32 * 1024 * 1024;
 
 struct Nobody;
 
-impl Surroundings for Nobody {
+impl EffectHandler for Nobody {
     fn perform(&self, _now: Now, _effect: Effect) {}
 }
 
