@@ -6,8 +6,8 @@
 //! It waits by epoll, or has a ring: then io_uring waits, receives and sends, and epoll is left with calls from other
 //! threads. Must not know what tasks do.
 
+mod registration;
 mod sealed;
-mod seat;
 mod socket;
 mod tasks;
 mod waking;
@@ -24,8 +24,8 @@ use memring_uring::{Happened, Ring};
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 
+use self::registration::Registration;
 use self::sealed::Scratch;
-use self::seat::Seat;
 pub(crate) use self::socket::{Arrived, Readiness, Socket, Stream};
 use self::tasks::Tasks;
 use self::waking::Woken;
@@ -157,7 +157,7 @@ impl Reactor {
         let waker = self.tasks.borrow_mut().reserve(|index| LocalWaker::new(index, &self.woken, &self.remote));
         let index = waker.index();
         let socket = if let Some(ring) = self.ring.get() {
-            Socket::seated(Seat::take(ring, index, &stream), stream)
+            Socket::registered(Registration::take(ring, index, &stream), stream)
         } else {
             let interests = Interest::READABLE | Interest::WRITABLE;
             let source = &mut SourceFd(&stream.as_fd().as_raw_fd());

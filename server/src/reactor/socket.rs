@@ -14,8 +14,8 @@ use memring_uring::Written;
 use mio::event::Event;
 use socket2::SockRef;
 
+use super::registration::Registration;
 use super::sealed::{Scratch, Sealed};
-use super::seat::Seat;
 
 /// What a socket is ready for, as far as is known.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -87,7 +87,7 @@ impl Stream {
 /// See the top of the file.
 pub(crate) struct Socket {
     /// If io_uring works for it. Given up before the socket is closed.
-    seat: Option<Seat>,
+    registration: Option<Registration>,
     stream: Stream,
     ready: Readiness,
     /// If it is secure: taken out while the plain socket below works for it.
@@ -97,12 +97,12 @@ pub(crate) struct Socket {
 impl Socket {
     /// One that is ready for anything, as far as is known.
     pub(crate) fn new(stream: Stream) -> Self {
-        Self { seat: None, stream, ready: Readiness::WRITE, sealed: None }
+        Self { registration: None, stream, ready: Readiness::WRITE, sealed: None }
     }
 
     /// One that a ring works for.
-    pub(super) fn seated(seat: Seat, stream: Stream) -> Self {
-        Self { seat: Some(seat), ..Self::new(stream) }
+    pub(super) fn registered(registration: Registration, stream: Stream) -> Self {
+        Self { registration: Some(registration), ..Self::new(stream) }
     }
 
     /// The same with TLS over it.
@@ -190,7 +190,7 @@ impl Socket {
 
     /// Whether the other side takes nothing any more, as far as is known: TCP learns it from the answer to what is sent.
     pub(crate) fn is_gone(&self) -> bool {
-        self.ready.has(Readiness::GONE) || self.seat.as_ref().is_some_and(Seat::is_broken)
+        self.ready.has(Readiness::GONE) || self.registration.as_ref().is_some_and(Registration::is_broken)
     }
 
     /// Reads once into a buffer that is not empty.
@@ -200,8 +200,8 @@ impl Socket {
         if self.sealed.is_some() {
             return self.read_by_tls(buffer);
         }
-        if let Some(seat) = &self.seat {
-            let (read, has_more) = seat.read(buffer)?;
+        if let Some(registration) = &self.registration {
+            let (read, has_more) = registration.read(buffer)?;
             if !has_more {
                 self.ready = self.ready.without(Readiness::READ);
             }
@@ -231,8 +231,8 @@ impl Socket {
         if self.sealed.is_some() {
             return self.by_tls(|sealed, socket| sealed.read_behind(socket, buffer, most));
         }
-        if let Some(seat) = &self.seat {
-            match seat.take_rest(buffer, most) {
+        if let Some(registration) = &self.registration {
+            match registration.take_rest(buffer, most) {
                 Some(0) => {}
                 Some(count) => return Ok(Arrived::Bytes(count)),
                 None => return self.nothing_read(ErrorKind::WouldBlock.into()),
@@ -247,7 +247,7 @@ impl Socket {
         match read {
             Err(error) => {
                 if error.kind() == ErrorKind::WouldBlock {
-                    self.seat.iter().for_each(Seat::await_readable);
+                    self.registration.iter().for_each(Registration::await_readable);
                 }
                 match self.nothing_read(error)? {
                     // What was read before the error is there.
@@ -277,7 +277,7 @@ impl Socket {
         if self.sealed.is_some() {
             return self.write_by_tls(bytes);
         }
-        match self.seat.as_ref().map(|seat| seat.write(bytes)) {
+        match self.registration.as_ref().map(|registration| registration.write(bytes)) {
             Some(Written::All) => return Ok(Some(bytes.len())),
             Some(Written::Later) => return Ok(self.not_written()),
             Some(Written::Declined) | None => {}
@@ -313,7 +313,7 @@ impl Socket {
             match write(&mut self.stream) {
                 Ok(count) => return Ok(Some(count)),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    self.seat.iter().for_each(Seat::await_writable);
+                    self.registration.iter().for_each(Registration::await_writable);
                     return Ok(self.not_written());
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -329,7 +329,8 @@ impl Socket {
 
     /// Whether the system has all that was written. If not, the socket becomes writable when it does.
     pub(crate) fn is_flushed(&self) -> bool {
-        self.seat.as_ref().is_none_or(Seat::is_flushed) && self.session().is_none_or(|tls| tls.outgoing().is_empty())
+        self.registration.as_ref().is_none_or(Registration::is_flushed)
+            && self.session().is_none_or(|tls| tls.outgoing().is_empty())
     }
 
     /// Drops what has come, up to so many bytes, on a connection that nobody reads any more.
@@ -354,7 +355,7 @@ impl Socket {
 
     /// The connection is there: it can be read from now on.
     pub(crate) fn begin(&self) {
-        self.seat.iter().for_each(Seat::begin);
+        self.registration.iter().for_each(Registration::begin);
     }
 
     /// Whether a connection that was begun is there; if not, the socket becomes writable when it is. An error if it will not be.
@@ -363,7 +364,7 @@ impl Socket {
         if is_connected {
             self.begin();
         } else {
-            self.seat.iter().for_each(Seat::await_writable);
+            self.registration.iter().for_each(Registration::await_writable);
         }
         Ok(is_connected)
     }

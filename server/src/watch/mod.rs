@@ -53,12 +53,12 @@ pub(crate) struct Watchers {
 struct Table {
     /// The number of the last line, or of the last watcher that came.
     gid: u64,
-    seats: Vec<Seat>,
+    registrations: Vec<Registration>,
     /// Kept for its memory.
     line: BytesMut,
 }
 
-struct Seat {
+struct Registration {
     gid: u64,
     kinds: WatchKinds,
     buffer: BytesMut,
@@ -77,13 +77,13 @@ impl Watchers {
     /// Adds a watcher, with its `OK` in its buffer; `None` if there are too many. One that may be gone makes way.
     pub(crate) fn enter(self: &Arc<Self>, kinds: WatchKinds, waker: Waker) -> Option<Watching> {
         let mut table = self.table.lock();
-        if table.seats.len() >= WATCHERS_MAX {
-            let silent = table.seats.iter().position(|seat| seat.is_silent)?;
-            table.seats.remove(silent);
+        if table.registrations.len() >= WATCHERS_MAX {
+            let silent = table.registrations.iter().position(|watcher| watcher.is_silent)?;
+            table.registrations.remove(silent);
         }
         table.gid += 1;
         let (gid, buffer) = (table.gid, BytesMut::from("OK\r\n"));
-        table.seats.push(Seat { gid, kinds, buffer, skipped: 0, waker, is_silent: false });
+        table.registrations.push(Registration { gid, kinds, buffer, skipped: 0, waker, is_silent: false });
         self.set_watched(&table);
         Some(Watching { watchers: Arc::clone(self), gid })
     }
@@ -107,8 +107,8 @@ impl Watchers {
         match event {
             Event::EvictionsMissed(count) => {
                 let mut table = self.table.lock();
-                for seat in table.seats.iter_mut().filter(|seat| seat.kinds.has(event.kind())) {
-                    seat.skipped += count;
+                for watcher in table.registrations.iter_mut().filter(|watcher| watcher.kinds.has(event.kind())) {
+                    watcher.skipped += count;
                 }
             }
             event => self.put_line(event.kind(), |line| line::put_event(event, line)),
@@ -117,27 +117,27 @@ impl Watchers {
 
     fn put_line(&self, kind: WatchKinds, put: impl FnOnce(&mut BytesMut)) {
         let mut table = self.table.lock();
-        let Table { gid, seats, line } = &mut *table;
-        if !seats.iter().any(|seat| seat.kinds.has(kind)) {
+        let Table { gid, registrations, line } = &mut *table;
+        if !registrations.iter().any(|watcher| watcher.kinds.has(kind)) {
             return;
         }
         *gid += 1;
         line.clear();
         line::put_start(self.clock.unix_us(), *gid, line);
         put(line);
-        for seat in seats.iter_mut().filter(|seat| seat.kinds.has(kind)) {
-            seat.offer(line);
+        for watcher in registrations.iter_mut().filter(|watcher| watcher.kinds.has(kind)) {
+            watcher.offer(line);
         }
     }
 
     /// Called with the table locked, so that of two changes the later one holds.
     fn set_watched(&self, table: &Table) {
-        let kinds = table.seats.iter().fold(WatchKinds::NONE, |kinds, seat| kinds.with(seat.kinds));
+        let kinds = table.registrations.iter().fold(WatchKinds::NONE, |kinds, watcher| kinds.with(watcher.kinds));
         self.shared.set_watched(kinds);
     }
 }
 
-impl Seat {
+impl Registration {
     fn offer(&mut self, line: &[u8]) {
         if self.buffer.len() + line.len() + SKIPPED_LINE_BYTES > WATCH_BUFFER_BYTES_MAX {
             self.skipped += 1;
@@ -165,28 +165,32 @@ impl Watching {
             return;
         }
         let mut table = self.watchers.table.lock();
-        let Some(seat) = table.seats.iter_mut().find(|seat| seat.gid == self.gid) else { return };
-        let count = seat.buffer.len().min(WATCH_WRITE_BYTES);
-        out.extend_from_slice(&seat.buffer[..count]);
-        seat.buffer.advance(count);
+        let Some(watcher) = table.registrations.iter_mut().find(|watcher| watcher.gid == self.gid) else { return };
+        let count = watcher.buffer.len().min(WATCH_WRITE_BYTES);
+        out.extend_from_slice(&watcher.buffer[..count]);
+        watcher.buffer.advance(count);
     }
 
     /// Notes that the client has ended its side.
     pub(crate) fn fall_silent(&self) {
         let mut table = self.watchers.table.lock();
-        table.seats.iter_mut().filter(|seat| seat.gid == self.gid).for_each(|seat| seat.is_silent = true);
+        table
+            .registrations
+            .iter_mut()
+            .filter(|watcher| watcher.gid == self.gid)
+            .for_each(|watcher| watcher.is_silent = true);
     }
 
     /// Whether another has taken its place.
     pub(crate) fn is_over(&self) -> bool {
-        !self.watchers.table.lock().seats.iter().any(|seat| seat.gid == self.gid)
+        !self.watchers.table.lock().registrations.iter().any(|watcher| watcher.gid == self.gid)
     }
 }
 
 impl Drop for Watching {
     fn drop(&mut self) {
         let mut table = self.watchers.table.lock();
-        table.seats.retain(|seat| seat.gid != self.gid);
+        table.registrations.retain(|watcher| watcher.gid != self.gid);
         self.watchers.set_watched(&table);
     }
 }

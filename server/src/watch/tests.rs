@@ -94,13 +94,13 @@ fn a_watcher_that_does_not_read_costs_its_buffer_and_learns_what_it_missed() {
 #[test]
 fn the_number_of_watchers_is_limited() {
     let (_shared, watchers) = watchers();
-    let mut seats: Vec<_> =
+    let mut handles: Vec<_> =
         (0..WATCHERS_MAX).map(|_| watchers.enter(WatchKinds::NONE, Waker::noop().clone()).expect("room")).collect();
     assert!(watchers.enter(WatchKinds::NONE, Waker::noop().clone()).is_none());
-    seats.pop();
-    seats.push(watchers.enter(WatchKinds::NONE, Waker::noop().clone()).expect("room"));
-    seats[7].fall_silent();
+    handles.pop();
+    handles.push(watchers.enter(WatchKinds::NONE, Waker::noop().clone()).expect("room"));
+    handles[7].fall_silent();
     let newest = watchers.enter(WatchKinds::NONE, Waker::noop().clone()).expect("room: one may be gone");
     assert!(watchers.enter(WatchKinds::NONE, Waker::noop().clone()).is_none());
-    assert!(seats[7].is_over() && !seats[8].is_over() && !newest.is_over());
+    assert!(handles[7].is_over() && !handles[8].is_over() && !newest.is_over());
 }

@@ -85,8 +85,8 @@ impl Cluster {
                 Networking::Apart(namespaces) => namespaces.inside(number),
                 _ => Vec::new(),
             };
-            let seat = Seat { client, peer, known: known[number], port };
-            nodes.push(seat.node(number, command, programs[number], &join, more, logs));
+            let addresses = NodeAddresses { client, peer, known: known[number], port };
+            nodes.push(addresses.node(number, command, programs[number], &join, more, logs));
         }
         let peer_ports = ports.iter().map(|port| port + 1).collect();
         Ok(Self { nodes, logs: logs.to_owned(), peer_ports })
@@ -100,8 +100,8 @@ impl Cluster {
         let port = ports.find(is_free).ok_or("no free ports found")?;
         let join: Vec<String> = self.peer_ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         let here = IpAddr::from(Ipv4Addr::LOCALHOST);
-        let seat = Seat { client: here, peer: here, known: here, port };
-        self.nodes.push(seat.node(self.nodes.len(), Vec::new(), program, &join, more, &self.logs));
+        let addresses = NodeAddresses { client: here, peer: here, known: here, port };
+        self.nodes.push(addresses.node(self.nodes.len(), Vec::new(), program, &join, more, &self.logs));
         self.peer_ports.push(port + 1);
         Ok(self.nodes.last_mut().expect("it was just added"))
     }
@@ -132,7 +132,7 @@ impl Cluster {
 }
 
 /// Where a node listens.
-struct Seat {
+struct NodeAddresses {
     client: IpAddr,
     peer: IpAddr,
     /// Where the others think it is.
@@ -141,7 +141,7 @@ struct Seat {
     port: u16,
 }
 
-impl Seat {
+impl NodeAddresses {
     /// A node of this program, started by `command`, which may be empty.
     fn node(
         &self,

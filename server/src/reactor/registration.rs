@@ -11,12 +11,12 @@ use memring_uring::{Ring, Written};
 use super::Stream;
 
 /// See the top of the file. The place is given up when dropped, which must be before the socket is closed.
-pub(super) struct Seat {
+pub(super) struct Registration {
     ring: Rc<RefCell<Ring>>,
     index: usize,
 }
 
-impl Seat {
+impl Registration {
     pub(super) fn take(ring: &Rc<RefCell<Ring>>, index: usize, stream: &Stream) -> Self {
         ring.borrow_mut().enter(index, stream);
         Self { ring: Rc::clone(ring), index }
@@ -60,7 +60,7 @@ impl Seat {
     }
 }
 
-impl Drop for Seat {
+impl Drop for Registration {
     fn drop(&mut self) {
         self.ring.borrow_mut().leave(self.index);
     }
