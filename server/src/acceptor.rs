@@ -36,18 +36,18 @@ const TOO_MANY: &[u8] = b"ERROR Too many open connections\r\n";
 
 /// Hands sockets to workers in turn.
 pub(crate) struct Dealer {
-    workers: Vec<Door>,
+    workers: Vec<WorkerHandle>,
     next: Cell<usize>,
 }
 
 /// How a worker gets sockets.
-pub(crate) struct Door {
+pub(crate) struct WorkerHandle {
     pub(crate) handoffs: mpsc::Sender<Handoff>,
     pub(crate) remote: Arc<Remote>,
 }
 
 impl Dealer {
-    pub(crate) fn new(workers: Vec<Door>) -> Self {
+    pub(crate) fn new(workers: Vec<WorkerHandle>) -> Self {
         Self { workers, next: Cell::new(0) }
     }
 
@@ -55,7 +55,7 @@ impl Dealer {
     fn deal(&self, handoff: Handoff) {
         let index = self.next.get();
         self.next.set((index + 1) % self.workers.len());
-        let Door { handoffs, remote } = &self.workers[index];
+        let WorkerHandle { handoffs, remote } = &self.workers[index];
         if handoffs.try_send(handoff).is_err() {
             tracing::warn!(worker = index, "the worker is overloaded; closing a new connection");
         }
@@ -154,7 +154,7 @@ impl Reception {
 }
 
 /// Whom peers' links go to, and which are taken.
-pub(crate) struct PeerDoor {
+pub(crate) struct PeerAcceptor {
     cluster: String,
     /// What nodes of other clusters are told.
     refusal: Bytes,
@@ -164,7 +164,7 @@ pub(crate) struct PeerDoor {
     guard: Rc<Guard>,
 }
 
-impl PeerDoor {
+impl PeerAcceptor {
     pub(crate) fn new(shared: &Shared, dealer: Rc<Dealer>, control: &Rc<ControlLoop>, guard: Rc<Guard>) -> Self {
         let (settings, whereabouts) = (shared.settings(), Arc::clone(shared.whereabouts()));
         let (cluster, refusal) = (settings.cluster.clone(), refusal(settings));
@@ -173,7 +173,7 @@ impl PeerDoor {
 }
 
 /// Accepts peers for ever.
-pub(crate) async fn accept_peers(listener: TcpListener, context: PeerDoor) {
+pub(crate) async fn accept_peers(listener: TcpListener, context: PeerAcceptor) {
     let context = Rc::new(context);
     let permits = Arc::new(Semaphore::new(PEER_LINKS_MAX));
     loop {
@@ -186,7 +186,7 @@ pub(crate) async fn accept_peers(listener: TcpListener, context: PeerDoor) {
     }
 }
 
-async fn greet(stream: TcpStream, permit: OwnedSemaphorePermit, context: Rc<PeerDoor>) {
+async fn greet(stream: TcpStream, permit: OwnedSemaphorePermit, context: Rc<PeerAcceptor>) {
     let from = stream.peer_addr().ok();
     let first = match first_byte(&stream).await {
         Ok(Some(first)) => first,
@@ -239,7 +239,7 @@ async fn greet(stream: TcpStream, permit: OwnedSemaphorePermit, context: Rc<Peer
     }
 }
 
-fn refuse(context: &PeerDoor, from: Option<SocketAddr>, why: &dyn std::fmt::Display) {
+fn refuse(context: &PeerAcceptor, from: Option<SocketAddr>, why: &dyn std::fmt::Display) {
     if let Some(from) = from {
         context.guard.security.refuse_peer(from, why);
     }

@@ -39,7 +39,7 @@ use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
 use crate::acceptor::Guard;
-use crate::admin_door::{AdminDoor, Visitor};
+use crate::admin_door::{AdminListener, Visitor};
 use crate::attending::Progress;
 use crate::clock::Clock;
 use crate::context::ServerContext;
@@ -136,8 +136,8 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<Guard>)
         .fallback(not_found)
         .with_state(admin)
         .layer(middleware::from_fn_with_state(security, admit));
-    let door = AdminDoor::open(listener, guard);
-    if let Err(error) = axum::serve(door, routes.into_make_service_with_connect_info::<Visitor>()).await {
+    let admin_listener = AdminListener::open(listener, guard);
+    if let Err(error) = axum::serve(admin_listener, routes.into_make_service_with_connect_info::<Visitor>()).await {
         tracing::error!(%error, "the admin port has stopped");
     }
 }

@@ -59,18 +59,18 @@ impl Visitor {
     }
 }
 
-impl Connected<IncomingStream<'_, AdminDoor>> for Visitor {
-    fn connect_info(stream: IncomingStream<'_, AdminDoor>) -> Self {
+impl Connected<IncomingStream<'_, AdminListener>> for Visitor {
+    fn connect_info(stream: IncomingStream<'_, AdminListener>) -> Self {
         stream.remote_addr().clone()
     }
 }
 
 /// See the top of the file.
-pub(crate) struct AdminDoor {
+pub(crate) struct AdminListener {
     visitors: mpsc::Receiver<(IdleTimeoutStream, Visitor)>,
 }
 
-impl AdminDoor {
+impl AdminListener {
     /// Takes who comes from now on.
     pub(crate) fn open(listener: TcpListener, guard: Rc<Guard>) -> Self {
         let (inside, visitors) = mpsc::channel(CONNECTIONS_MAX);
@@ -124,7 +124,7 @@ async fn greet(mut stream: TcpStream, guard: &Guard) -> io::Result<(HttpStream, 
     Ok((HttpStream::Secure(Box::new(SecureStream::of(TcpStream::from_std(stream)?, session))), visitor))
 }
 
-impl Listener for AdminDoor {
+impl Listener for AdminListener {
     type Io = IdleTimeoutStream;
     type Addr = Visitor;
 

@@ -27,7 +27,7 @@ pub(crate) fn say_hello(
         if config.security.clients().is_some() { "https" } else { "http" },
         admin,
     );
-    warn_of_open_doors(config, settings, peers);
+    warn_of_open_ports(config, settings, peers);
     for unknown in unknown_variables() {
         tracing::warn!("{unknown}");
     }
@@ -42,7 +42,7 @@ pub(crate) fn say_hello(
 }
 
 /// A port that other hosts reach, and at which anybody is believed.
-fn warn_of_open_doors(config: &Config, settings: &Settings, peers: SocketAddr) {
+fn warn_of_open_ports(config: &Config, settings: &Settings, peers: SocketAddr) {
     let security = &config.security;
     let has_open_clients = settings.serves_other_hosts && security.clients().is_none() && config.auth_file.is_none();
     let has_open_peers = !peers.ip().is_loopback() && security.peers().is_none();

@@ -27,7 +27,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use self::identity::Identity;
 pub use self::preflight::check_start;
 use self::workers::{control_loop, start_workers};
-use crate::acceptor::{self, Dealer, Guard, PeerDoor, Reception};
+use crate::acceptor::{self, Dealer, Guard, PeerAcceptor, Reception};
 use crate::admin::{self, Admin};
 use crate::attending::Progress;
 use crate::backlog::Backlog;
@@ -98,8 +98,8 @@ pub fn serve_and_notify(config: &Config, listens: impl FnOnce()) -> ExitCode {
     };
     let outcome = threads::runtime().map_err(|error| format!("cannot start: {error}")).and_then(|runtime| {
         // Closed last: to give the memory of many items back takes a while, in which nobody is to be refused.
-        let mut doors = Vec::new();
-        let outcome = runtime.block_on(run(config, identity, data_dir, listens, &mut doors));
+        let mut listeners = Vec::new();
+        let outcome = runtime.block_on(run(config, identity, data_dir, listens, &mut listeners));
         // A name that is being looked up must not hold the process.
         runtime.shutdown_background();
         outcome
@@ -136,14 +136,14 @@ struct Process {
 }
 
 /// Where clients come in.
-type Doors = Vec<Rc<ClientListener>>;
+type Listeners = Vec<Rc<ClientListener>>;
 
 async fn run(
     config: &Config,
     identity: Identity,
     dir: Option<DataDir>,
     listens: impl FnOnce(),
-    doors: &mut Doors,
+    listeners: &mut Listeners,
 ) -> Result<(), String> {
     let (stops, stop_requests) = mpsc::channel(STOPS_MAX);
     let mut signals = Signals::new(config.until_stdin_closes, stop_requests)
@@ -176,11 +176,14 @@ async fn run(
     }
     tokio::task::spawn_local(control::receive_values(Rc::clone(&control), Arc::clone(&process.context)));
     let dealer = Rc::new(Dealer::new(workers));
-    doors.extend(clients.into_iter().map(Rc::new));
-    process.accept_clients(config, doors, &dealer, &guard);
+    listeners.extend(clients.into_iter().map(Rc::new));
+    process.accept_clients(config, listeners, &dealer, &guard);
     let joining = Joining::new(config, &control, &process.shared, &process.findings, &peers, &security)?;
     listens();
-    tokio::task::spawn_local(acceptor::accept_peers(peers, PeerDoor::new(&process.shared, dealer, &control, guard)));
+    tokio::task::spawn_local(acceptor::accept_peers(
+        peers,
+        PeerAcceptor::new(&process.shared, dealer, &control, guard),
+    ));
     control::keep_working(&control, calls);
     process.spawn_stats_publisher();
     if !config.join.is_empty() {

@@ -546,11 +546,11 @@ fn only_the_outer_crates_may_use_what_is_not_deterministic() {
 }
 
 #[test]
-fn bincode_has_one_door() {
+fn bincode_is_used_in_one_file() {
     let mut violations = Vec::new();
     for source in rust_sources() {
-        let is_door = source.path == "protocol/src/codec.rs" || source.path == "tests/tests/tidy.rs";
-        for (number, line) in source.code_lines().filter(|(_, line)| !is_door && has_word(line, "bincode")) {
+        let is_allowed = source.path == "protocol/src/codec.rs" || source.path == "tests/tests/tidy.rs";
+        for (number, line) in source.code_lines().filter(|(_, line)| !is_allowed && has_word(line, "bincode")) {
             violations.push(format!(
                 "{}:{number}: bincode outside protocol/src/codec.rs: {}",
                 source.path,

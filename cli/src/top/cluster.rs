@@ -19,7 +19,7 @@ const ALWAYS: [Group; 2] = [Group::Counts, Group::Latency];
 /// What besides of the one that is looked into.
 const WITHIN: [Group; 2] = [Group::HotKeys, Group::Slow];
 /// What besides at an address where another node may answer: it has the name.
-const BEHIND_DOOR: [Group; 1] = [Group::Settings];
+const IDENTITY: [Group; 1] = [Group::Settings];
 
 /// All nodes together.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
@@ -147,9 +147,9 @@ impl Cluster {
         }
         for (name, node) in self.nodes.iter_mut().filter(|(_, node)| node.is_due && !node.is_pending) {
             node.is_due = false;
-            let Some((address, is_door)) = node.address() else { continue };
+            let Some((address, is_seed)) = node.address() else { continue };
             let within = WITHIN.into_iter().filter(|_| self.within.as_ref() == Some(name));
-            let groups = ALWAYS.into_iter().chain(within).chain(BEHIND_DOOR.into_iter().filter(|_| is_door));
+            let groups = ALWAYS.into_iter().chain(within).chain(IDENTITY.into_iter().filter(|_| is_seed));
             let groups = groups.chain(self.polls_usage.then_some(Group::Usage));
             let about = About::Node(name.clone(), groups.filter(|group| !node.refuses(*group)).collect());
             queries.push(PollQuery { about, address: address.to_owned() });
@@ -202,7 +202,7 @@ impl Cluster {
         self.sources.on_answer(view.members.iter().filter_map(|member| member.client.clone()));
         self.set_members(view.members.iter().cloned(), now);
         if let Some(node) = self.nodes.get_mut(&view.node) {
-            node.door = Some(server.to_owned());
+            node.seed_address = Some(server.to_owned());
         }
         self.view = Some(view);
     }

@@ -60,7 +60,7 @@ enum Reach {
 pub(super) struct Node {
     pub(super) member: Member,
     /// The server that told of the cluster, if this is the node behind it: another way to it.
-    pub(super) door: Option<String>,
+    pub(super) seed_address: Option<String>,
     /// It is to be asked, as soon as it has answered the last question.
     pub(super) is_due: bool,
     pub(super) is_pending: bool,
@@ -83,9 +83,9 @@ impl Node {
 
     /// Where it can be asked, and whether somebody else might answer there.
     fn ways(&self) -> Vec<(&str, bool)> {
-        let door = self.door.iter().filter(|door| self.member.client.as_ref() != Some(*door));
+        let seed = self.seed_address.iter().filter(|seed| self.member.client.as_ref() != Some(*seed));
         let client = self.member.client.iter().map(|client| (client.as_str(), false));
-        client.chain(door.map(|door| (door.as_str(), true))).collect()
+        client.chain(seed.map(|seed| (seed.as_str(), true))).collect()
     }
 
     /// The way that is tried now.

@@ -13,7 +13,7 @@ use rustix::io::Errno;
 use tokio::sync::mpsc;
 
 use super::Process;
-use crate::acceptor::Door;
+use crate::acceptor::WorkerHandle;
 use crate::clock::Clock;
 use crate::config::Io;
 use crate::control::{ControlLoop, Outside};
@@ -26,7 +26,7 @@ use crate::worker::{HANDOFFS_MAX, Worker};
 use crate::{admin, threads};
 
 /// How workers get sockets, and when they end.
-pub(super) type Workers = (Vec<Door>, Vec<JoinHandle<io::Result<()>>>);
+pub(super) type Workers = (Vec<WorkerHandle>, Vec<JoinHandle<io::Result<()>>>);
 
 /// Whether workers are to use io_uring: a container may be forbidden to.
 pub(super) fn may_use_ring(io: Io, clock: Clock) -> Result<bool, String> {
@@ -81,7 +81,7 @@ pub(super) fn start_workers(process: &Process, io: Io, traces: Option<&Traces>) 
     let by_ring = may_use_ring(io, process.clock)?;
     let (ring_setup, ring_setups) = sync_channel(process.shared.settings().workers.into());
     let failed = |error: io::Error| format!("cannot start a worker: {error}");
-    let (mut doors, mut handles) = (Vec::new(), Vec::new());
+    let (mut worker_handles, mut handles) = (Vec::new(), Vec::new());
     for number in 0..process.shared.settings().workers {
         let index = usize::from(number);
         let (sender, handoffs) = mpsc::channel(HANDOFFS_MAX);
@@ -115,12 +115,12 @@ pub(super) fn start_workers(process: &Process, io: Io, traces: Option<&Traces>) 
             let links = Links::new(preamble, security, link_budget, seed).following(worker.shared.whereabouts());
             worker.run(Wiring { clock, links, poller, tracer, heartbeat })
         };
-        doors.push(Door { handoffs: sender, remote });
+        worker_handles.push(WorkerHandle { handoffs: sender, remote });
         handles.push(threads::spawn(format!("worker-{number}"), work).map_err(failed)?);
     }
     drop(ring_setup);
     check_rings(io, &ring_setups)?;
-    Ok((doors, handles))
+    Ok((worker_handles, handles))
 }
 
 /// The control thread's own loop.
