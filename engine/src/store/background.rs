@@ -65,7 +65,7 @@ impl Store {
         let moment = self.moment(now);
         let first = self.tidy_from.load(Ordering::Relaxed);
         let (mut segments, mut bytes, mut removed) = (0, 0, 0);
-        let was_short = self.commons.take_shortage();
+        let was_short = self.shared_pool.take_shortage();
         for step in 0..self.shards.len() {
             let at = (first + step) % self.shards.len();
             self.tidy_from.store(at, Ordering::Relaxed);
@@ -88,7 +88,7 @@ impl Store {
                 self.laps.fetch_add(1, Ordering::Relaxed);
             }
         }
-        if self.commons.owed() > 0 {
+        if self.shared_pool.owed() > 0 {
             self.settle(moment, None);
         }
         removed

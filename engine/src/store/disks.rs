@@ -66,7 +66,7 @@ impl Store {
     /// The share of each pool, as the same part of a disk that it is of the memory.
     pub(crate) fn disk_shares(&self, tier: &DiskTier) -> Vec<Share> {
         let Some(shares) = &self.shares else { return vec![Share::NONE] };
-        let (from, to) = (self.commons.limit_bytes(), tier.config.file_bytes() as usize);
+        let (from, to) = (self.shared_pool.limit_bytes(), tier.config.file_bytes() as usize);
         (0..shares.count()).map(|namespace| shares.of(namespace).scaled(from, to)).collect()
     }
 
@@ -126,7 +126,7 @@ impl Store {
 
     /// More values of a disk than this could not have stubs.
     pub(crate) fn leftovers_max(&self, tier: &DiskTier) -> usize {
-        let all = (self.commons.limit_bytes() / STUBS_SHARE / (2 * FIXED_BYTES)) as u128;
+        let all = (self.shared_pool.limit_bytes() / STUBS_SHARE / (2 * FIXED_BYTES)) as u128;
         self.disks.get().map_or(0, |disks| all * u128::from(tier.config.file_bytes()) / u128::from(disks.file_bytes()))
             as usize
     }

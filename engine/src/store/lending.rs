@@ -7,20 +7,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::commons::Commons;
 use super::config::StoreConfig;
 use super::log::Tail;
 use super::reserve::{Need, SLACK_SEGMENTS};
 use super::shard::Shard;
+use super::shared_pool::SharedPool;
 
 /// Segments, beside those that are kept free, that a budget grows and shrinks by: so that it seldom does.
 const STEP_SEGMENTS: usize = 4;
 
 impl Shard {
     /// One of `shards` equal shards of a store whose limit is that of its commons, with some room to begin with.
-    pub(super) fn funded(config: &StoreConfig, commons: &Arc<Commons>, shards: usize) -> Self {
-        let mut shard = Self::new(config, commons, shards);
-        shard.budget = shard.commons.take_free(shard.used().min(shard.share));
+    pub(super) fn funded(config: &StoreConfig, shared_pool: &Arc<SharedPool>, shards: usize) -> Self {
+        let mut shard = Self::new(config, shared_pool, shards);
+        shard.budget = shard.shared_pool.take_free(shard.used().min(shard.share));
         shard.affords(2 * STEP_SEGMENTS * shard.segments.size());
         shard
     }
@@ -42,7 +42,7 @@ impl Shard {
     pub(super) fn affords(&mut self, bytes: usize) -> bool {
         let wanted = self.used() + bytes;
         if wanted > self.budget && wanted <= self.share + self.lent() {
-            self.budget += self.commons.take_free(wanted - self.budget);
+            self.budget += self.shared_pool.take_free(wanted - self.budget);
         }
         wanted <= self.budget
     }
@@ -62,7 +62,7 @@ impl Shard {
         let step = STEP_SEGMENTS * self.segments.size();
         let kept = self.used() + self.headroom() + step;
         if self.budget > kept + step {
-            self.commons.give(self.budget - kept);
+            self.shared_pool.give(self.budget - kept);
             self.budget = kept;
         }
     }
@@ -71,7 +71,7 @@ impl Shard {
     pub(super) fn lower_budget(&mut self, budget: usize) {
         let budget = budget.max(self.used());
         if budget < self.budget {
-            self.commons.give(self.budget - budget);
+            self.shared_pool.give(self.budget - budget);
             self.budget = budget;
         }
     }
@@ -90,15 +90,15 @@ impl Shard {
     fn claim(&mut self, wanted: usize, need: &Need) {
         let wanted = wanted + STEP_SEGMENTS * self.segments.size();
         let most = wanted.min(self.share + self.lent() + need.large);
-        self.budget += self.commons.take_free(most.saturating_sub(self.budget));
+        self.budget += self.shared_pool.take_free(most.saturating_sub(self.budget));
         if !self.evicts || self.budget >= most {
             return;
         }
         let alone = self.overhead() + need.extra + need.large + need.len + self.headroom();
-        let limit = self.commons.limit_bytes();
+        let limit = self.shared_pool.limit_bytes();
         let own = if self.share == limit || alone > limit / 2 {
             self.share
-        } else if need.large > 0 && self.commons.note_shortage() {
+        } else if need.large > 0 && self.shared_pool.note_shortage() {
             // Before anything here goes for it, all are asked for what they do not use.
             most
         } else {
@@ -107,7 +107,7 @@ impl Shard {
         };
         let entitled = most.min(own);
         if entitled > self.budget {
-            self.owes |= self.commons.take(entitled - self.budget);
+            self.owes |= self.shared_pool.take(entitled - self.budget);
             self.budget = entitled;
         }
     }

@@ -28,7 +28,7 @@ impl Store {
                 return false;
             }
         }
-        self.commons.set_limit(limit_bytes);
+        self.shared_pool.set_limit(limit_bytes);
         // Writes keep to what is used until a lower limit is carried out.
         for shard in &self.shards {
             let mut shard = shard.lock();
@@ -40,7 +40,7 @@ impl Store {
 
     /// The memory limit, in bytes.
     pub fn limit_bytes(&self) -> usize {
-        self.commons.limit_bytes()
+        self.shared_pool.limit_bytes()
     }
 
     /// Goes towards a limit that was lowered: drops up to `records_max` records of each shard that is over its share. True
@@ -49,7 +49,7 @@ impl Store {
         let moment = self.moment(now);
         let mut fits = true;
         for shard in &self.shards {
-            let excess = self.commons.excess();
+            let excess = self.shared_pool.excess();
             if excess == 0 {
                 return true;
             }

@@ -47,17 +47,17 @@ impl Store {
         // Two that settle the same debt would have twice as much dropped.
         let _settling = self.settling.lock();
         for shard in &self.shards {
-            if self.commons.owed() == 0 {
+            if self.shared_pool.owed() == 0 {
                 return;
             }
             shard.lock().give_unused();
         }
         let mut left = true;
-        while self.commons.owed() > 0 && left {
+        while self.shared_pool.owed() > 0 && left {
             let held = |(at, shard): (usize, &Padded)| (if Some(at) == taker { 0 } else { shard.lock().budget }, at);
             let mut budgets: Vec<_> = self.shards.iter().enumerate().map(held).collect();
             budgets.sort_unstable_by(|a, b| b.cmp(a));
-            let level = level_below(&budgets, self.commons.owed());
+            let level = level_below(&budgets, self.shared_pool.owed());
             let highest = budgets.iter().take_while(|(budget, _)| *budget > level);
             left = highest.fold(false, |left, &(_, at)| self.give_way(moment, at, level) || left);
         }
@@ -68,7 +68,7 @@ impl Store {
 
     /// Has a shard go towards a lower budget, as far as something is owed. Whether it could go on.
     fn give_way(&self, moment: Moment, at: usize, budget: usize) -> bool {
-        let owed = self.commons.owed();
+        let owed = self.shared_pool.owed();
         if owed == 0 {
             return false;
         }

@@ -10,7 +10,6 @@ use memring_protocol::key::KeyRef;
 use memring_protocol::version::Stamp;
 
 use super::classes::Classes;
-use super::commons::Commons;
 use super::config::StoreConfig;
 use super::disk::Disks;
 use super::flush::{Floors, FlushRegister};
@@ -27,6 +26,7 @@ use super::queue::{Logs, Queue};
 use super::record::{Record, second_of};
 use super::removals::Removals;
 use super::segments::{EXPIRIES_BYTES, Segments};
+use super::shared_pool::SharedPool;
 use super::stats::StoreStats;
 use super::sync::Mutex;
 use super::terms::Terms;
@@ -125,7 +125,7 @@ pub(super) struct Shard {
     /// The segment that the next tidying starts from.
     pub(super) tidy_from: u32,
     /// What all shards share.
-    pub(super) commons: Arc<Commons>,
+    pub(super) shared_pool: Arc<SharedPool>,
     /// Bytes that this shard may use now: so many of the commons are its own.
     pub(super) budget: usize,
     /// Its equal share of the limit, to which its budget may always grow.
@@ -149,8 +149,8 @@ pub(super) struct Shard {
 
 impl Shard {
     /// One of `shards` equal shards of a store whose limit is that of its commons.
-    pub(super) fn new(config: &StoreConfig, commons: &Arc<Commons>, shards: usize) -> Self {
-        let memory_bytes = commons.limit_bytes();
+    pub(super) fn new(config: &StoreConfig, shared_pool: &Arc<SharedPool>, shards: usize) -> Self {
+        let memory_bytes = shared_pool.limit_bytes();
         let share = memory_bytes / shards;
         let (index, hot) = (Index::new(shards, memory_bytes, config.hash_seed), HotKeys::new());
         let removals = Removals::new(share);
@@ -174,7 +174,7 @@ impl Shard {
             evictions: Evictions::default(),
             sweep_from: Cursor::default(),
             tidy_from: 0,
-            commons: Arc::clone(commons),
+            shared_pool: Arc::clone(shared_pool),
             budget: 0,
             share,
             owes: false,

@@ -5,12 +5,12 @@ use std::sync::{Arc, OnceLock};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Partition;
 
-use super::commons::Commons;
 use super::config::{MEMORY_LIMIT_MIN_BYTES, StoreConfig};
 use super::disk::Disks;
 use super::flush::FlushRegister;
 use super::namespaces::Namespaces;
 use super::shard::{Moment, Shard};
+use super::shared_pool::SharedPool;
 use super::shares::Shares;
 use super::sync::{AtomicBool, AtomicU64, AtomicUsize, Mutex, MutexGuard, Ordering};
 
@@ -43,7 +43,7 @@ impl std::ops::Deref for Padded {
 pub struct Store {
     pub(super) shards: Box<[Padded]>,
     pub(super) flush: FlushRegister,
-    pub(super) commons: Arc<Commons>,
+    pub(super) shared_pool: Arc<SharedPool>,
     /// What each namespace is entitled to, if there are any.
     pub(super) shares: Option<Arc<Shares>>,
     /// Held while shards give way to another.
@@ -74,10 +74,10 @@ impl Store {
         let share_min = SHARD_BYTES.max(config.item_bytes_max.saturating_mul(LARGEST_ITEMS));
         let useful = usize::from(config.threads.max(1)).next_power_of_two() * SHARDS_A_THREAD;
         let count = 1 << (limit_bytes / share_min).clamp(1, useful.min(SHARDS_MAX)).ilog2();
-        let commons = Arc::new(Commons::new(limit_bytes));
+        let shared_pool = Arc::new(SharedPool::new(limit_bytes));
         let shares = (!prefixes.is_empty()).then(|| Arc::new(Shares::new(prefixes)));
         let shard = || {
-            let mut shard = Shard::funded(&config, &commons, count);
+            let mut shard = Shard::funded(&config, &shared_pool, count);
             if let Some(shares) = &shares {
                 shard.name(Namespaces::new(shares));
             }
@@ -87,7 +87,7 @@ impl Store {
             shards: std::iter::repeat_with(shard).take(count).collect(),
             shares,
             flush: FlushRegister::new(),
-            commons,
+            shared_pool,
             settling: Mutex::new(()),
             sweep_from: AtomicUsize::new(0),
             tidy_from: AtomicUsize::new(0),

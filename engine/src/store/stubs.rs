@@ -157,7 +157,7 @@ impl Shard {
         let Some(namespaces) = &self.namespaces else { return false };
         let (namespace, all) = (namespaces.shares.namespace_of(key), self.keys());
         namespaces.stats[namespace].items
-            < namespaces.shares.of(namespace).scaled(self.commons.limit_bytes(), all).min as u64
+            < namespaces.shares.of(namespace).scaled(self.shared_pool.limit_bytes(), all).min as u64
     }
 
     /// Evicts an item whose value is on disk.

@@ -8,7 +8,7 @@
 use super::sync::{AtomicBool, AtomicUsize, Mutex, Ordering};
 
 /// See the top of the file. Locked last, and for a few additions.
-pub(super) struct Commons {
+pub(super) struct SharedPool {
     limit_bytes: AtomicUsize,
     ledger: Mutex<Ledger>,
     /// Whether a large value has found too little since all were last asked for what they do not use.
@@ -25,7 +25,7 @@ struct Ledger {
     excess: usize,
 }
 
-impl Commons {
+impl SharedPool {
     pub(super) fn new(limit_bytes: usize) -> Self {
         let ledger = Ledger { free: limit_bytes, owed: 0, excess: 0 };
         Self { limit_bytes: AtomicUsize::new(limit_bytes), ledger: Mutex::new(ledger), short: AtomicBool::new(false) }
@@ -107,18 +107,18 @@ mod tests {
 
     #[test]
     fn what_is_given_back_pays_what_is_owed_then_what_exceeds_the_limit() {
-        let commons = Commons::new(100);
-        assert!(!commons.take(70));
-        assert_eq!((commons.take_free(40), commons.take_free(1)), (30, 0));
-        assert!(commons.take(20));
-        commons.set_limit(90);
-        assert_eq!((commons.owed(), commons.excess()), (20, 10));
-        commons.give(25);
-        assert_eq!((commons.owed(), commons.excess()), (0, 5));
-        commons.set_limit(100);
-        assert_eq!((commons.excess(), commons.take_free(100), commons.limit_bytes()), (0, 5, 100));
-        commons.give(100);
-        commons.set_limit(40);
-        assert_eq!((commons.excess(), commons.take_free(100)), (0, 40));
+        let shared_pool = SharedPool::new(100);
+        assert!(!shared_pool.take(70));
+        assert_eq!((shared_pool.take_free(40), shared_pool.take_free(1)), (30, 0));
+        assert!(shared_pool.take(20));
+        shared_pool.set_limit(90);
+        assert_eq!((shared_pool.owed(), shared_pool.excess()), (20, 10));
+        shared_pool.give(25);
+        assert_eq!((shared_pool.owed(), shared_pool.excess()), (0, 5));
+        shared_pool.set_limit(100);
+        assert_eq!((shared_pool.excess(), shared_pool.take_free(100), shared_pool.limit_bytes()), (0, 5, 100));
+        shared_pool.give(100);
+        shared_pool.set_limit(40);
+        assert_eq!((shared_pool.excess(), shared_pool.take_free(100)), (0, 40));
     }
 }
