@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use memring_engine::state::{Admission, Shared, Whereabouts};
+use memring_engine::state::{Admission, PeerAddresses, Shared};
 use memring_protocol::frame::Preamble;
 use memring_tls::{SecureStream, Session, TLS_HANDSHAKE, TlsError};
 use tokio::net::{TcpListener, TcpStream};
@@ -158,7 +158,7 @@ pub(crate) struct PeerAcceptor {
     cluster: String,
     /// What nodes of other clusters are told.
     refusal: Bytes,
-    whereabouts: Arc<Whereabouts>,
+    addresses: Arc<PeerAddresses>,
     dealer: Rc<Dealer>,
     control: Rc<ControlLoop>,
     guard: Rc<Guard>,
@@ -166,9 +166,9 @@ pub(crate) struct PeerAcceptor {
 
 impl PeerAcceptor {
     pub(crate) fn new(shared: &Shared, dealer: Rc<Dealer>, control: &Rc<ControlLoop>, guard: Rc<Guard>) -> Self {
-        let (settings, whereabouts) = (shared.settings(), Arc::clone(shared.whereabouts()));
+        let (settings, addresses) = (shared.settings(), Arc::clone(shared.addresses()));
         let (cluster, refusal) = (settings.cluster.clone(), refusal(settings));
-        Self { cluster, refusal, whereabouts, dealer, control: Rc::clone(control), guard }
+        Self { cluster, refusal, addresses, dealer, control: Rc::clone(control), guard }
     }
 }
 
@@ -222,16 +222,16 @@ async fn greet(stream: TcpStream, permit: OwnedSemaphorePermit, context: Rc<Peer
     if let Err(error) = context.guard.security.check_peer(session.as_ref(), &sender) {
         return refuse(&context, from, &format_args!("it says that it is {sender}, but {error}"));
     }
-    if context.whereabouts.admits_ring(&sender, address, ring) == Admission::Refused {
+    if context.addresses.admits_ring(&sender, address, ring) == Admission::Refused {
         tracing::debug!(%sender, ?address, "refused a peer connection from another ring");
         return;
     }
-    if let Some(address) = address.filter(|_| !context.whereabouts.admits(&sender, address)) {
+    if let Some(address) = address.filter(|_| !context.addresses.admits(&sender, address)) {
         tracing::debug!(%sender, %address, "refused a peer connection: another process has the same node name");
         context.control.call(|control, now, fx| control.on_unknown_process(now, address, fx));
         return;
     }
-    let caller = Caller { features, pass: context.whereabouts.pass(sender, address).in_ring(ring), session };
+    let caller = Caller { features, pass: context.addresses.pass(sender, address).in_ring(ring), session };
     match stream.into_std() {
         Ok(stream) if features & CONTROL_LINK != 0 => link::serve(&context.control, stream, caller, input, permit),
         Ok(stream) => context.dealer.deal(Handoff::Peer(stream, caller, input, permit)),

@@ -33,7 +33,7 @@ use crate::attending::Progress;
 use crate::backlog::Backlog;
 use crate::client_socket::ClientListener;
 use crate::clock::Clock;
-use crate::config::{Config, Whereabouts};
+use crate::config::{BoundAddresses, Config};
 use crate::context::{Auth, ServerContext};
 use crate::control::{self, Outside};
 use crate::data_dir::DataDir;
@@ -213,7 +213,7 @@ async fn run(
 }
 
 impl Process {
-    fn new(config: &Config, identity: Identity, at: Whereabouts, stops: mpsc::Sender<Stop>) -> Result<Self, String> {
+    fn new(config: &Config, identity: Identity, at: BoundAddresses, stops: mpsc::Sender<Stop>) -> Result<Self, String> {
         let Identity { clock, name, security } = identity;
         let workers = config.threads.unwrap_or_else(threads::cores).max(1);
         let shared = Shared::new(config.settings(name, at, clock.wall_at_start().0, random_seed(), workers));

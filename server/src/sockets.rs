@@ -15,7 +15,7 @@ use tokio::net::{TcpListener, UnixListener, lookup_host};
 
 use self::overlap::Wanted;
 use crate::client_socket::{ClientListener, KeyPrefix, SocketFile};
-use crate::config::{Config, ListenAddress, ListenTls, Whereabouts};
+use crate::config::{BoundAddresses, Config, ListenAddress, ListenTls};
 use crate::gossip_socket::GossipSocket;
 use crate::own_address::own_address;
 
@@ -37,7 +37,7 @@ pub(crate) struct Sockets {
     pub(crate) admin: TcpListener,
     /// Where peers and admin are.
     pub(crate) local_addresses: [SocketAddr; 2],
-    pub(crate) at: Whereabouts,
+    pub(crate) at: BoundAddresses,
 }
 
 /// Has its address, and does not listen yet: who connects is refused, and tries again.
@@ -183,7 +183,7 @@ pub(crate) async fn bind(config: &Config) -> Result<Sockets, String> {
     let admin = admin.listen(BACKLOG)?;
     let gossip = GossipSocket::bind(peers.address).await;
     let gossip = gossip.map_err(|error| cannot_listen(peers.address, "peer-port, UDP", &error))?;
-    let at = Whereabouts {
+    let at = BoundAddresses {
         peer: SocketAddr::new(advertised, config.advertise.peer.as_ref().and_then(|at| at.port).unwrap_or(peer_port)),
         client_port: advertised_addresses.first().map_or(0, SocketAddr::port),
         advertised_client_port: port_at(advertised, &advertised_addresses),

@@ -22,7 +22,7 @@ impl Control {
     /// Updates the topology's liveness. Returns the nodes that the ring keeper must see.
     pub(super) fn refresh_members(&mut self, now: Now) -> Vec<VisibleNode> {
         let members: Vec<_> = self.membership.members().collect();
-        self.note_whereabouts(&members);
+        self.publish_addresses(&members);
         let stopped = members.iter().filter(|member| member.state == MemberState::Restarting);
         self.keeper.note_stopped(stopped.map(|member| member.id.name.clone()).collect());
         let topology = self.shared.topology();

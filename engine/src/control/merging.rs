@@ -49,7 +49,7 @@ impl Control {
         }
         self.membership.follow_ring(self.keeper.config());
         let (ring, predecessor) = self.membership.ring_ids();
-        self.shared.whereabouts().set_ring(LinkRing { ring, predecessor });
+        self.shared.addresses().set_ring(LinkRing { ring, predecessor });
     }
 
     /// Runs at each tick.

@@ -58,11 +58,11 @@ impl Control {
     }
 
     /// Runs before any thread uses the new addresses, and before a new process at one of them gets an answer.
-    pub(super) fn note_whereabouts(&self, members: &[MemberView]) {
+    pub(super) fn publish_addresses(&self, members: &[MemberView]) {
         let own = self.membership.me();
         let others = members.iter().map(|member| (member.id.name.clone(), member.id.peer));
         let addresses: BTreeMap<_, _> = others.chain([(own.name.clone(), own.peer)]).collect();
-        self.shared.whereabouts().set(addresses);
+        self.shared.addresses().set(addresses);
     }
 
     /// Runs at each tick. After a long sleep this process counts again once a majority of the ring has answered it. If

@@ -2,6 +2,7 @@
 //!
 //! A thread holds at most one of these locks at a time, and calls nothing else while it holds it.
 
+pub(crate) mod addresses;
 mod availability;
 pub(crate) mod contact;
 pub(crate) mod counters;
@@ -28,7 +29,6 @@ pub mod snapshot;
 pub(crate) mod topology;
 mod wall;
 mod wanted;
-pub(crate) mod whereabouts;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,6 +43,8 @@ use memring_protocol::text::WatchKinds;
 use memring_protocol::version::{Slot, Stamp, Version};
 use parking_lot::Mutex;
 
+use self::addresses::ALWAYS;
+pub use self::addresses::{Admission, Pass, PeerAddresses};
 use self::contact::Contact;
 use self::counters::CounterSets;
 pub use self::counters::{Counter, Counters};
@@ -66,8 +68,6 @@ pub use self::settings::{Namespace, Repeated, Settings, TlsSettings, Unmet};
 use self::topology::TopologyView;
 pub use self::topology::{Layout, Topology};
 use self::wanted::Wanted;
-use self::whereabouts::ALWAYS;
-pub use self::whereabouts::{Admission, Pass, Whereabouts};
 use crate::clock::HybridClock;
 use crate::cluster::availability::Availability;
 use crate::cluster::hints::Hints;
@@ -122,7 +122,7 @@ pub struct Shared {
     mark: AtomicU64,
     /// What each namespace is entitled to, as it was last read.
     shares: Mutex<Vec<Entitled>>,
-    whereabouts: Arc<Whereabouts>,
+    addresses: Arc<PeerAddresses>,
     /// Until when this process counts as awake, on the monotonic clock.
     pub(crate) awake_until: AtomicU64,
     /// What this node's own traffic says of its peers.
@@ -200,7 +200,7 @@ impl Shared {
             namespace_reads: NamespaceSets::new(settings.namespaces.len()),
             topology: Arc::default(),
             mark: AtomicU64::new(0),
-            whereabouts: Arc::default(),
+            addresses: Arc::default(),
             awake_until: AtomicU64::new(ALWAYS),
             peers: Peers::default(),
             heard: SharedMap::default(),
@@ -238,8 +238,8 @@ impl Shared {
     }
 
     /// Which process has which name.
-    pub fn whereabouts(&self) -> &Arc<Whereabouts> {
-        &self.whereabouts
+    pub fn addresses(&self) -> &Arc<PeerAddresses> {
+        &self.addresses
     }
 
     /// The current view.

@@ -8,7 +8,7 @@ use memring_protocol::key::{Key, KeyRef};
 use memring_protocol::version::{Ballot, Version};
 
 use super::changes::Applied;
-use super::disk::{DiskRead, OnDisk, Whereabouts};
+use super::disk::{DiskRead, OnDisk, ValueLocation};
 use super::record::second_of;
 use super::shard::{Moment, Shard};
 use super::shards::Store;
@@ -21,9 +21,9 @@ impl Store {
         self.with_shard(now, key.partition(), |shard, moment| {
             let (addr, at) = shard.stub_of(moment, &key)?;
             match shard.disks().with(at).find(at, Some(second_of(now))) {
-                Whereabouts::There => return Some(shard.read_of(addr, at)),
-                Whereabouts::Here(value) => shard.bring_back(moment, &key, addr, at, &value),
-                Whereabouts::Nowhere => shard.drop_stub(moment, addr),
+                ValueLocation::There => return Some(shard.read_of(addr, at)),
+                ValueLocation::Here(value) => shard.bring_back(moment, &key, addr, at, &value),
+                ValueLocation::Nowhere => shard.drop_stub(moment, addr),
             }
             None
         })
@@ -124,8 +124,8 @@ impl Shard {
     pub(super) fn where_away(&self, addr: u32) -> Option<Result<Bytes, DiskRead>> {
         let at = self.record(addr).disk().filter(|_| self.record(addr).is_away())?;
         Some(match self.disks().with(at).find(at, None) {
-            Whereabouts::Here(value) => Ok(value),
-            Whereabouts::There | Whereabouts::Nowhere => Err(self.read_of(addr, at)),
+            ValueLocation::Here(value) => Ok(value),
+            ValueLocation::There | ValueLocation::Nowhere => Err(self.read_of(addr, at)),
         })
     }
 

@@ -61,7 +61,7 @@ pub use self::receiver::TraceReceiver;
 pub use self::reread::Sources;
 pub(crate) use self::reread::{Change, Reread, reread};
 pub use self::security::SecurityOptions;
-pub use self::settings::Whereabouts;
+pub use self::settings::BoundAddresses;
 pub use self::units::{bytes, duration};
 pub use self::user::SystemUser;
 pub use self::variables::unknown_variables;

@@ -10,7 +10,7 @@ use super::Config;
 
 /// What is known only once the node has its sockets.
 #[derive(Clone, Copy, Debug)]
-pub struct Whereabouts {
+pub struct BoundAddresses {
     /// Where peers reach it.
     pub peer: SocketAddr,
     /// The client port.
@@ -31,7 +31,7 @@ impl Config {
     }
 
     /// What the engine is told.
-    pub fn settings(&self, name: NodeName, at: Whereabouts, generation: u64, seed: u64, workers: u16) -> Settings {
+    pub fn settings(&self, name: NodeName, at: BoundAddresses, generation: u64, seed: u64, workers: u16) -> Settings {
         Settings {
             name,
             cluster: self.cluster_name.clone(),

@@ -31,7 +31,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use memring_engine::effect::LinkId;
 use memring_engine::now::Mono;
-use memring_engine::state::Whereabouts;
+use memring_engine::state::PeerAddresses;
 use memring_protocol::message::{Acknowledgement, Message, RequestId};
 use socket2::TcpKeepalive;
 
@@ -97,7 +97,7 @@ const READ_BYTES: usize = 64 * 1024;
 /// A thread's links.
 pub(crate) struct Links {
     preamble: Bytes,
-    whereabouts: Arc<Whereabouts>,
+    addresses: Arc<PeerAddresses>,
     security: Arc<Security>,
     /// What is read, until the link has it: one link reads at a time.
     arriving: RefCell<Vec<u8>>,
@@ -123,7 +123,7 @@ impl Links {
     pub(crate) fn new(preamble: Bytes, security: Arc<Security>, budget: Arc<LinkBudget>, seed: u64) -> Self {
         Self {
             preamble,
-            whereabouts: Arc::default(),
+            addresses: Arc::default(),
             security,
             arriving: RefCell::default(),
             queues: budget.add_queues(),
@@ -138,8 +138,8 @@ impl Links {
     }
 
     /// Makes the links that this thread dials name the node's ring, and end when the node leaves it.
-    pub(crate) fn following(self, whereabouts: &Arc<Whereabouts>) -> Self {
-        Self { whereabouts: Arc::clone(whereabouts), ..self }
+    pub(crate) fn following(self, addresses: &Arc<PeerAddresses>) -> Self {
+        Self { addresses: Arc::clone(addresses), ..self }
     }
 
     /// Reads once, behind what is in `input`.

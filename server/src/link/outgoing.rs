@@ -83,8 +83,8 @@ fn dial<M: Machine, S: EffectHandler>(thread: &Rc<EventLoop<M, S>>, peer: Socket
     let (links, mut dialled) = (&thread.links, None);
     let session = links.security.dial(peer).transpose().map_err(io::Error::other)?;
     thread.reactor.enter(Stream::Tcp(TcpStream::connect(peer)?.into()), |socket, waker| {
-        let rings_left = links.whereabouts.rings_left();
-        let preamble = with_ring(&links.preamble, links.whereabouts.own_ring());
+        let rings_left = links.addresses.rings_left();
+        let preamble = with_ring(&links.preamble, links.addresses.own_ring());
         let outbox = Rc::new(Outbox::for_requests(&preamble, &links.budget, waker));
         dialled = Some(Rc::clone(&outbox));
         let socket = match session {
@@ -121,7 +121,7 @@ impl<M: Machine, S: EffectHandler> Task for OutgoingLink<M, S> {
 impl<M: Machine, S: EffectHandler> OutgoingLink<M, S> {
     fn poll(&mut self, now: Now, ready: Readiness) -> Result<Next, LinkEnd> {
         let Self { thread, peer, outbox, state, rings_left } = self;
-        if *rings_left != thread.links.whereabouts.rings_left() {
+        if *rings_left != thread.links.addresses.rings_left() {
             return Err(LinkEnd::Replaced);
         }
         if let State::Dialling { socket, until } = state {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use memring_engine::effect::{Effect, LinkId};
 use memring_engine::now::{Mono, Now};
-use memring_engine::state::Whereabouts;
+use memring_engine::state::PeerAddresses;
 use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, Seen};
 use memring_protocol::frame::{ACKNOWLEDGEMENTS, FRAGMENTS, HEADER_BYTES, Preamble, encode, encode_preamble};
 use memring_protocol::key::Key;
@@ -146,7 +146,7 @@ fn machine_with(budget: &Arc<LinkBudget>, features: Option<u64>) -> (Rc<EventLoo
 
 fn caller(features: u64) -> Caller {
     let name = NodeName::new("n1").expect("legal");
-    Caller { features, pass: Arc::<Whereabouts>::default().pass(name, None), session: None }
+    Caller { features, pass: Arc::<PeerAddresses>::default().pass(name, None), session: None }
 }
 
 fn request(id: u64) -> Message {

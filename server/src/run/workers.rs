@@ -112,7 +112,7 @@ pub(super) fn start_workers(process: &Process, io: Io, traces: Option<&Traces>) 
         // Another seed than that of the links: what comes by chance is to have nothing in common.
         let tracer = traces.map(|traces| traces.tracer(!seed));
         let work = move || {
-            let links = Links::new(preamble, security, link_budget, seed).following(worker.shared.whereabouts());
+            let links = Links::new(preamble, security, link_budget, seed).following(worker.shared.addresses());
             worker.run(Wiring { clock, links, poller, tracer, heartbeat })
         };
         worker_handles.push(WorkerHandle { handoffs: sender, remote });
@@ -133,7 +133,7 @@ pub(super) fn control_loop(process: &Process, outside: Outside) -> Result<Rc<Con
             Arc::clone(&process.link_budget),
             process.shared.settings().seed,
         )
-        .following(process.shared.whereabouts()),
+        .following(process.shared.addresses()),
         poller: Poller::new().map_err(|error| format!("cannot wait for sockets: {error}"))?,
         tracer: None,
         heartbeat: Arc::clone(process.heartbeats.last().expect("one for each worker, then the control thread's")),

@@ -12,12 +12,12 @@ use memring_protocol::text::WatchKinds;
 
 use super::{WATCH_BUFFER_BYTES_MAX, WATCHERS_MAX, Watchers, Watching};
 use crate::clock::Clock;
-use crate::config::{Config, Whereabouts};
+use crate::config::{BoundAddresses, Config};
 
 fn watchers() -> (Arc<Shared>, Arc<Watchers>) {
     let name = NodeName::new("n1").expect("legal");
     let address = "127.0.0.1:1".parse().expect("an address");
-    let addresses = Whereabouts {
+    let addresses = BoundAddresses {
         peer: address,
         client_port: 2,
         advertised_client_port: 2,

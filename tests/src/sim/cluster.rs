@@ -1009,9 +1009,7 @@ impl Cluster {
     /// Whether a node takes a frame from a link that names this ring. If it takes none, it ends the link.
     fn admits_ring(&mut self, node: usize, from: Thread, ring: Option<LinkRing>, frame: &BytesMut) -> bool {
         let (name, at) = (self.name(from.node), self.address_of(from.node));
-        match self
-            .shared(node)
-            .map_or(Admission::Full, |shared| shared.whereabouts().admits_ring(&name, Some(at), ring))
+        match self.shared(node).map_or(Admission::Full, |shared| shared.addresses().admits_ring(&name, Some(at), ring))
         {
             Admission::Full => true,
             Admission::RingMessages => matches!(
@@ -1031,7 +1029,7 @@ impl Cluster {
     /// Whether a node takes the link of this thread's process; if not, it ends the link, as the server does.
     fn admits(&mut self, node: usize, from: Thread) -> bool {
         let (name, at) = (self.name(from.node), self.address_of(from.node));
-        if self.shared(node).is_none_or(|shared| shared.whereabouts().admits(&name, Some(at))) {
+        if self.shared(node).is_none_or(|shared| shared.addresses().admits(&name, Some(at))) {
             return true;
         }
         if self.network.hears(node, from.node) {
@@ -1175,7 +1173,7 @@ impl Cluster {
             return;
         }
         let to_generation = self.hosts[to].generation;
-        let ring = self.shared(from.node).map(|shared| shared.whereabouts().own_ring());
+        let ring = self.shared(from.node).map(|shared| shared.addresses().own_ring());
         match fate {
             Fate::Arrives(mut delays) => {
                 if matches!(message, Message::Request(_, Request::Write(_))) {

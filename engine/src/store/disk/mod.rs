@@ -20,4 +20,4 @@ pub(crate) use self::left::Left;
 pub(crate) use self::space::{HEAD_BYTES, Stream, Victim};
 pub use self::stats::DiskStats;
 pub use self::tier::{DiskConfig, DiskTier};
-pub(crate) use self::tier::{Disks, Reason, Whereabouts};
+pub(crate) use self::tier::{Disks, Reason, ValueLocation};

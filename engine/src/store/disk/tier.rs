@@ -59,7 +59,7 @@ impl DiskConfig {
 }
 
 /// Where a value is.
-pub(crate) enum Whereabouts {
+pub(crate) enum ValueLocation {
     /// In memory still.
     Here(Bytes),
     /// On the disk.
@@ -157,11 +157,11 @@ impl DiskTier {
     }
 
     /// Finds a value; `read_at_s`: for a client.
-    pub(crate) fn find(&self, at: OnDisk, read_at_s: Option<u32>) -> Whereabouts {
+    pub(crate) fn find(&self, at: OnDisk, read_at_s: Option<u32>) -> ValueLocation {
         let mut state = self.lock();
-        let Some(segment) = state.space.segments.get_mut(&at.addr.segment()) else { return Whereabouts::Nowhere };
+        let Some(segment) = state.space.segments.get_mut(&at.addr.segment()) else { return ValueLocation::Nowhere };
         segment.used_at_s = read_at_s.unwrap_or(segment.used_at_s);
-        state.waiting.get(&at.addr).map_or(Whereabouts::There, |stub| Whereabouts::Here(stub.item.value.clone()))
+        state.waiting.get(&at.addr).map_or(ValueLocation::There, |stub| ValueLocation::Here(stub.item.value.clone()))
     }
 
     /// What it holds and has done, but for [`DiskStats::items`].

@@ -37,7 +37,7 @@ pub(crate) const ALWAYS: u64 = u64::MAX;
 
 /// Shared by the threads of one process.
 #[derive(Debug, Default)]
-pub struct Whereabouts {
+pub struct PeerAddresses {
     changes: AtomicU64,
     addresses: Mutex<BTreeMap<NodeName, SocketAddr>>,
     ring: Mutex<LinkRing>,
@@ -56,7 +56,7 @@ pub enum Admission {
     Refused,
 }
 
-impl Whereabouts {
+impl PeerAddresses {
     /// Judges the ring that a link names. Nodes of earlier releases name none, and are believed.
     pub fn admits_ring(&self, name: &NodeName, address: Option<SocketAddr>, theirs: Option<LinkRing>) -> Admission {
         let Some(theirs) = theirs else { return Admission::Full };
@@ -99,7 +99,7 @@ impl Whereabouts {
     /// The pass for the link of an admitted process.
     pub fn pass(self: &Arc<Self>, name: NodeName, address: Option<SocketAddr>) -> Pass {
         let rings_left = self.rings_left();
-        Pass { whereabouts: Arc::clone(self), name, address, ring: None, rings_left, looked_at: Cell::new(None) }
+        Pass { addresses: Arc::clone(self), name, address, ring: None, rings_left, looked_at: Cell::new(None) }
     }
 
     pub(crate) fn set(&self, addresses: BTreeMap<NodeName, SocketAddr>) {
@@ -114,7 +114,7 @@ impl Whereabouts {
 /// Allows a link as long as its process has its name.
 #[derive(Debug)]
 pub struct Pass {
-    whereabouts: Arc<Whereabouts>,
+    addresses: Arc<PeerAddresses>,
     name: NodeName,
     address: Option<SocketAddr>,
     ring: Option<LinkRing>,
@@ -135,17 +135,17 @@ impl Pass {
     pub fn admission(&self) -> Admission {
         // A link that began without a ring belongs to the first ring of both sides.
         let has_no_ring = self.ring.is_some_and(|theirs| theirs.ring.is_none());
-        let is_outdated = has_no_ring && self.rings_left != self.whereabouts.rings_left();
-        if is_outdated || !self.whereabouts.admits(&self.name, self.address) {
+        let is_outdated = has_no_ring && self.rings_left != self.addresses.rings_left();
+        if is_outdated || !self.addresses.admits(&self.name, self.address) {
             return Admission::Refused;
         }
-        self.whereabouts.admits_ring(&self.name, self.address, self.ring)
+        self.addresses.admits_ring(&self.name, self.address, self.ring)
     }
 
     /// Whether the process still has its name, and is in this node's ring.
     #[inline]
     pub fn holds(&self) -> bool {
-        let changes = self.whereabouts.changes.load(Ordering::Acquire);
+        let changes = self.addresses.changes.load(Ordering::Acquire);
         self.looked_at.get() == Some(changes) || self.look(changes)
     }
 
@@ -193,16 +193,16 @@ mod tests {
     fn a_link_goes_on_until_its_name_is_anothers() {
         let name = |text: &str| NodeName::new(text).expect("legal");
         let at = |port: u16| SocketAddr::from(([10, 0, 0, 1], port));
-        let whereabouts = Arc::new(Whereabouts::default());
-        let pass = |port: Option<u16>| whereabouts.pass(name("n2"), port.map(at));
+        let addresses = Arc::new(PeerAddresses::default());
+        let pass = |port: Option<u16>| addresses.pass(name("n2"), port.map(at));
         let (first, second, unsaid) = (pass(Some(1)), pass(Some(2)), pass(None));
         let hold = || [&first, &second, &unsaid].map(Pass::holds);
         assert_eq!(hold(), [true; 3], "nobody is known");
-        whereabouts.set(BTreeMap::from([(name("n2"), at(1)), (name("n3"), at(3))]));
+        addresses.set(BTreeMap::from([(name("n2"), at(1)), (name("n3"), at(3))]));
         assert_eq!(hold(), [true, false, true]);
-        whereabouts.set(BTreeMap::from([(name("n2"), at(2))]));
+        addresses.set(BTreeMap::from([(name("n2"), at(2))]));
         assert_eq!(hold(), [false, true, true]);
-        whereabouts.set(BTreeMap::new());
+        addresses.set(BTreeMap::new());
         assert_eq!(hold(), [true; 3]);
     }
 
@@ -215,17 +215,17 @@ mod tests {
             predecessor: before.map(RingId),
         };
         let (name, at) = (NodeName::new("n2").expect("legal"), SocketAddr::from(([10, 0, 0, 1], 1)));
-        let whereabouts = Arc::new(Whereabouts::default());
+        let addresses = Arc::new(PeerAddresses::default());
         let rings = [None, Some(ring(None, None)), Some(ring(Some(1), None)), Some(ring(Some(2), Some(1)))];
-        let passes = rings.map(|ring| whereabouts.pass(name.clone(), Some(at)).in_ring(ring));
+        let passes = rings.map(|ring| addresses.pass(name.clone(), Some(at)).in_ring(ring));
         let admitted = || passes.each_ref().map(Pass::admission);
         assert_eq!(admitted(), [Full, Full, Refused, Refused], "a new process at an address that a ring still uses");
-        whereabouts.set(BTreeMap::from([(name.clone(), at)]));
-        whereabouts.set_ring(ring(Some(1), None));
+        addresses.set(BTreeMap::from([(name.clone(), at)]));
+        addresses.set_ring(ring(Some(1), None));
         assert_eq!(admitted(), [Full, Full, Full, RingMessages]);
         assert_eq!(passes.each_ref().map(Pass::holds), [true, true, true, false]);
-        whereabouts.set_ring(ring(Some(2), Some(1)));
+        addresses.set_ring(ring(Some(2), Some(1)));
         assert_eq!(passes.each_ref().map(Pass::holds), [true, false, false, true]);
-        assert_eq!(whereabouts.rings_left(), 1);
+        assert_eq!(addresses.rings_left(), 1);
     }
 }
