@@ -33,9 +33,9 @@ impl Control {
         let is_saved = wants.first().is_some_and(|(partition, _)| self.returning.cover(*partition).is_some());
         wants.retain(|(partition, _)| self.returning.cover(*partition).is_some() == is_saved);
         let attempts = wants.iter().map(|(partition, _)| (*partition, self.recovery.attempt(*partition))).collect();
-        let has_leftovers = |(partition, _): &(Partition, u64)| !store.leftovers(*partition, Token(0), 1).is_empty();
+        let has_unverified = |(partition, _): &(Partition, u64)| !store.unverified(*partition, Token(0), 1).is_empty();
         let is_older = self.fetching.no_deltas_until.get(&to).is_some_and(|until| *until > now.mono);
-        if is_older || (!is_saved && wants.iter().any(has_leftovers)) {
+        if is_older || (!is_saved && wants.iter().any(has_unverified)) {
             let want = |(partition, cursor)| FetchWant { partition, digest: store.digest(partition), cursor };
             let wants: Vec<FetchWant> = wants.into_iter().map(want).collect();
             let (request, known) = self.naming_known(now, to, FetchRequest { epoch, wants: wants.clone() });
@@ -121,7 +121,7 @@ impl Control {
         while let (Some(want), None) = (fetch.wants.get(covered), until) {
             let (first, capacity) = (Token(want.cursor), KNOWN_ENTRIES_MAX - known.len());
             let mut held = store.versions(now.cluster, want.partition, u64::MAX, first, capacity + 1).entries;
-            held.extend(store.leftovers(want.partition, first, capacity + 1));
+            held.extend(store.unverified(want.partition, first, capacity + 1));
             held.sort_unstable();
             until = held.get(capacity).map(|(token, _)| token.0);
             // A list that ends where it begins would end no page.
@@ -170,9 +170,9 @@ impl Control {
     }
 
     /// Runs at each tick: forgets the values of an earlier run that nobody will name any more.
-    pub(super) fn drop_leftovers(&self) {
+    pub(super) fn drop_unverified(&self) {
         if self.shared.topology().me().is_some() {
-            self.shared.store.drop_leftovers(DROPPED_A_TICK, |partition| self.recovery.awaits(partition));
+            self.shared.store.drop_unverified(DROPPED_A_TICK, |partition| self.recovery.awaits(partition));
         }
     }
 }

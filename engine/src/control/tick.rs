@@ -48,7 +48,7 @@ impl Control {
         self.inquire(now, effects);
         self.fetch(now, effects);
         self.settle_recovery(now, effects);
-        self.drop_leftovers();
+        self.drop_unverified();
         self.repair(now, effects);
         let is_read = self.report_popularity(now, effects);
         self.tend_hints(now, effects);

@@ -76,7 +76,7 @@ impl DiskWriter {
             footer.stubs.truncate(match closed {
                 Some(closed) if closed.run == closed_by => usize::MAX,
                 Some(_) => 0,
-                None => store.leftovers_max(&self.tier) - found.count,
+                None => store.unverified_max(&self.tier) - found.count,
             });
             let stream = footer.stubs.first().map(|stub| Stream { pool: store.pool_of(&stub.key), proven });
             let now_s = now.cluster.seconds() as u32;
@@ -87,10 +87,10 @@ impl DiskWriter {
             found.count += footer.stubs.len();
             match closed {
                 Some(_) => self.shared.restore_stubs(now.cluster, footer.stubs),
-                None => store.add_leftovers(&footer.stubs),
+                None => store.add_unverified(&footer.stubs),
             }
         }
-        store.sort_leftovers();
+        store.sort_unverified();
         self.tier.lock().stats.damaged += found.damaged;
         self.tier.lock().space.use_slots(slots);
         Some(found)

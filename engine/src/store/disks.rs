@@ -125,49 +125,50 @@ impl Store {
     }
 
     /// More values of a disk than this could not have stubs.
-    pub(crate) fn leftovers_max(&self, tier: &DiskTier) -> usize {
+    pub(crate) fn unverified_max(&self, tier: &DiskTier) -> usize {
         let all = (self.shared_pool.limit_bytes() / STUBS_SHARE / (2 * FIXED_BYTES)) as u128;
         self.disks.get().map_or(0, |disks| all * u128::from(tier.config.file_bytes()) / u128::from(disks.file_bytes()))
             as usize
     }
 
     /// Notes values of an earlier run. Call [`Store::sort_leftovers`] after the last.
-    pub(crate) fn add_leftovers(&self, stubs: &[Stub]) {
+    pub(crate) fn add_unverified(&self, stubs: &[Stub]) {
         let Some(disks) = self.disks.get() else { return };
         for Stub { key, version, at, .. } in stubs {
             let left = Left { token: Token::of(key), version: *version, at: *at };
             disks.with(*at).lock().space.hold(*at);
-            disks.leftovers.lock().add(left);
+            disks.unverified.lock().add(left);
         }
     }
 
-    pub(crate) fn sort_leftovers(&self) {
-        self.disks.get().inspect(|disks| disks.leftovers.lock().sort());
+    pub(crate) fn sort_unverified(&self) {
+        self.disks.get().inspect(|disks| disks.unverified.lock().sort());
     }
 
     /// Token and version of the first values of a partition that an earlier run has left, from a token on, in order.
-    pub(crate) fn leftovers(&self, partition: Partition, first: Token, count: usize) -> Vec<(Token, Version)> {
+    pub(crate) fn unverified(&self, partition: Partition, first: Token, count: usize) -> Vec<(Token, Version)> {
         let Some(disks) = self.disks.get() else { return Vec::new() };
-        let leftovers = disks.leftovers.lock();
-        let kept = leftovers.of(partition, first).iter().filter(|left| disks.with(left.at).lock().space.keeps(left.at));
+        let unverified = disks.unverified.lock();
+        let kept =
+            unverified.of(partition, first).iter().filter(|left| disks.with(left.at).lock().space.keeps(left.at));
         kept.take(count).map(|left| (left.token, left.version)).collect()
     }
 
     /// Another home holds this entry, given without its value: so that value of an earlier run counts. False if it has gone.
     pub(crate) fn adopt(&self, now: UnixMillis, key: &Key, entry: &Entry) -> bool {
         let (Some(disks), token) = (self.disks.get(), key.digest().token()) else { return false };
-        let leftovers = disks.leftovers.lock();
-        let mut of_key = leftovers.of(key.partition(), token).iter().take_while(|left| left.token == token);
+        let unverified = disks.unverified.lock();
+        let mut of_key = unverified.of(key.partition(), token).iter().take_while(|left| left.token == token);
         let left = of_key.find(|left| left.version == entry.version && disks.with(left.at).lock().space.keeps(left.at));
         left.inspect(|left| self.restore_stub(now, &key.into(), entry, left.at)).is_some()
     }
 
     /// Forgets about so many values of an earlier run, of partitions that are not awaited.
-    pub(crate) fn drop_leftovers(&self, count: usize, is_awaited: impl Fn(Partition) -> bool) {
+    pub(crate) fn drop_unverified(&self, count: usize, is_awaited: impl Fn(Partition) -> bool) {
         let Some(disks) = self.disks.get() else { return };
-        let (mut leftovers, mut from, mut dropped) = (disks.leftovers.lock(), Token(0).partition(), 0);
+        let (mut unverified, mut from, mut dropped) = (disks.unverified.lock(), Token(0).partition(), 0);
         while dropped < count
-            && let Some(list) = leftovers.take(from, &is_awaited)
+            && let Some(list) = unverified.take(from, &is_awaited)
         {
             list.iter().for_each(|left| disks.with(left.at).lock().space.release(left.at));
             (from, dropped) = (list[0].token.partition(), dropped + list.len());

@@ -20,7 +20,7 @@ const READ_BYTES: usize = 16 * 1024;
 
 /// Up to this much of an unfinished command is copied out of the large buffer: a client that sends one byte a minute
 /// costs this.
-pub(super) const LEFTOVER_BYTES_MAX: usize = 2 * 1024;
+pub(super) const PARTIAL_BYTES_MAX: usize = 2 * 1024;
 
 /// What is kept of read buffers for the next connections.
 pub(super) const SPARE_INPUT_BYTES_MAX: usize = 32 * READ_BYTES;
@@ -165,11 +165,11 @@ impl Input {
     /// Gives the large buffer back before a wait.
     #[inline(always)]
     pub(super) fn rest(&mut self, spare: &SpareBuffers<Received>) {
-        if self.received.len() > LEFTOVER_BYTES_MAX || self.received.capacity() <= LEFTOVER_BYTES_MAX {
+        if self.received.len() > PARTIAL_BYTES_MAX || self.received.capacity() <= PARTIAL_BYTES_MAX {
             return;
         }
-        let leftover = if self.received.len() == 0 { Received::default() } else { self.received.fitted() };
-        spare.put(std::mem::replace(&mut self.received, leftover));
+        let partial = if self.received.len() == 0 { Received::default() } else { self.received.fitted() };
+        spare.put(std::mem::replace(&mut self.received, partial));
     }
 }
 

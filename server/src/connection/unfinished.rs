@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use memring_engine::now::{Mono, Now};
 
-use super::input::{Input, LEFTOVER_BYTES_MAX};
+use super::input::{Input, PARTIAL_BYTES_MAX};
 use super::{Connection, Mode, Stall};
 use crate::backlog::{OVERLOAD_TIMEOUT, Owed};
 
@@ -68,6 +68,6 @@ impl Connection {
 impl Unfinished {
     /// So little is kept of others that all connections together cannot fill the room.
     fn holds_much(&self) -> bool {
-        self.held.bytes() > LEFTOVER_BYTES_MAX
+        self.held.bytes() > PARTIAL_BYTES_MAX
     }
 }

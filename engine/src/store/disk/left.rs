@@ -20,12 +20,12 @@ pub(crate) struct Left {
 
 /// All of them.
 #[derive(Default)]
-pub(crate) struct Leftovers {
+pub(crate) struct UnverifiedValues {
     /// Each list in order, once [`Leftovers::sort`] was called.
     partitions: BTreeMap<Partition, Vec<Left>>,
 }
 
-impl Leftovers {
+impl UnverifiedValues {
     pub(crate) fn add(&mut self, left: Left) {
         self.partitions.entry(left.token.partition()).or_default().push(left);
     }

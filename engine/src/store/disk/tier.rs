@@ -11,7 +11,7 @@ use memring_protocol::key::{PARTITIONS, Partition};
 
 use super::address::{DiskAddr, OFFSET_BITS, OnDisk, Stub, TRAILER_BYTES};
 use super::footer;
-use super::left::Leftovers;
+use super::left::UnverifiedValues;
 use super::space::{HEAD_BYTES, Space, Stream};
 use super::stats::DiskStats;
 use crate::store::sync::{Mutex, MutexGuard};
@@ -204,7 +204,7 @@ impl State {
 /// All disks of a store.
 pub(crate) struct Disks {
     pub(crate) tiers: Vec<Arc<DiskTier>>,
-    pub(crate) leftovers: Mutex<Leftovers>,
+    pub(crate) unverified: Mutex<UnverifiedValues>,
 }
 
 impl Disks {
@@ -219,7 +219,7 @@ impl Disks {
             };
             Arc::new(DiskTier { number, config: *config, state: Mutex::new(state), call: OnceLock::new() })
         };
-        Self { tiers: (0..).zip(configs).map(tier).collect(), leftovers: Mutex::new(Leftovers::default()) }
+        Self { tiers: (0..).zip(configs).map(tier).collect(), unverified: Mutex::new(UnverifiedValues::default()) }
     }
 
     /// The disk that a value is on.
