@@ -76,7 +76,7 @@ impl Machine {
     }
 
     /// Stages a fault of writes, and ends it while the node is stopped.
-    fn mend_writes(fault: &str, remedy: Remedy, next_file: &str) -> Prescribed {
+    fn repair_writes(fault: &str, remedy: Remedy, next_file: &str) -> Prescribed {
         let machine = Self::new();
         let node = machine.start_with_disk("values");
         machine.set(fault, true);
@@ -100,11 +100,11 @@ pub(super) fn a_wrong_clock_is_set() -> Prescribed {
 }
 
 pub(super) fn a_full_file_system_gets_space() -> Prescribed {
-    Machine::mend_writes("disk-full", Remedy::FreeDiskSpace, "values")
+    Machine::repair_writes("disk-full", Remedy::FreeDiskSpace, "values")
 }
 
 pub(super) fn a_failing_disk_is_replaced() -> Prescribed {
-    Machine::mend_writes("disk-failing", Remedy::ReplaceDisk, "other-values")
+    Machine::repair_writes("disk-failing", Remedy::ReplaceDisk, "other-values")
 }
 
 pub(super) fn a_slow_disk_is_replaced() -> Prescribed {

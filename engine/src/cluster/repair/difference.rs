@@ -66,11 +66,11 @@ impl Differing {
     }
 
     /// Mends an entry that is not too young and was never there.
-    fn judge(&mut self, upto: Stamp, version: Version, gone: Stamp, mend: impl FnOnce(&mut Self)) {
+    fn judge(&mut self, upto: Stamp, version: Version, gone: Stamp, repair: impl FnOnce(&mut Self)) {
         if version.stamp > upto {
             self.young += 1;
         } else if version.stamp > gone {
-            mend(self);
+            repair(self);
         }
     }
 }
