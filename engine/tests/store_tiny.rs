@@ -14,12 +14,12 @@ use proptest::prelude::{Just, ProptestConfig, Strategy, any};
 use proptest::{prop_assert, prop_assert_eq, prop_oneof, proptest};
 
 use store_world::World;
-use store_world::op::{OP_BYTES, OPS_MAX, Story};
+use store_world::op::{OP_BYTES, OPS_MAX, Scenario};
 
-fn story(ops_max: usize) -> impl Strategy<Value = Story> {
+fn scenario(ops_max: usize) -> impl Strategy<Value = Scenario> {
     (any::<u8>(), vec(any::<[u8; OP_BYTES]>(), 1..ops_max)).prop_map(|(setting, rows)| {
         let bytes: Vec<u8> = std::iter::once(setting).chain(rows.into_iter().flatten()).collect();
-        Story::decode(&bytes)
+        Scenario::decode(&bytes)
     })
 }
 
@@ -35,9 +35,9 @@ fn config(cases: u32) -> ProptestConfig {
 proptest! {
     #![proptest_config(config(256))]
     #[test]
-    fn a_tiny_store_answers_as_a_map_that_follows_its_evictions(story in story(OPS_MAX)) {
-        let mut world = World::new(story.setting);
-        story.ops.iter().for_each(|op| world.step(op));
+    fn a_tiny_store_answers_as_a_map_that_follows_its_evictions(scenario in scenario(OPS_MAX)) {
+        let mut world = World::new(scenario.setting);
+        scenario.ops.iter().for_each(|op| world.step(op));
         world.check_all();
     }
 }

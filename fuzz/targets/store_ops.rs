@@ -12,11 +12,11 @@ use libfuzzer_sys::fuzz_target;
 mod store_world;
 
 use store_world::World;
-use store_world::op::Story;
+use store_world::op::Scenario;
 
 thread_local! {
     /// The calls so far.
-    static STORY: RefCell<Story> = RefCell::default();
+    static SCENARIO: RefCell<Scenario> = RefCell::default();
 }
 
 /// What is done once, before libFuzzer takes the time of an input.
@@ -24,7 +24,7 @@ fn prepare() {
     // Prints the story before libFuzzer's own hook ends the process.
     let hook = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
-        STORY.with_borrow(|story| eprintln!("{story:?}"));
+        SCENARIO.with_borrow(|scenario| eprintln!("{scenario:?}"));
         hook(panic);
     }));
     // The first world that holds anything searches for its keys, which takes seconds under the sanitizer.
@@ -32,11 +32,11 @@ fn prepare() {
 }
 
 fuzz_target!(init: prepare(), |bytes: &[u8]| {
-    let Story { setting, ops } = Story::decode(bytes);
-    STORY.set(Story { setting, ops: Vec::new() });
+    let Scenario { setting, ops } = Scenario::decode(bytes);
+    SCENARIO.set(Scenario { setting, ops: Vec::new() });
     let mut world = World::new(setting);
     for op in ops {
-        STORY.with_borrow_mut(|story| story.ops.push(op.clone()));
+        SCENARIO.with_borrow_mut(|scenario| scenario.ops.push(op.clone()));
         world.step(&op);
     }
     world.check_all();

@@ -13,9 +13,9 @@ fn knob(name: &str, otherwise: &str) -> String {
 
 /// Runs a story of the program, in a folder that goes with it if it ends well.
 #[track_caller]
-fn run_scenario(name: &str, binary: &str, story: impl FnOnce(&str, &Path) -> Result<(), String>) {
+fn run_scenario(name: &str, binary: &str, scenario: impl FnOnce(&str, &Path) -> Result<(), String>) {
     let logs: PathBuf = std::env::temp_dir().join(format!("memring-client-{name}-{}", std::process::id()));
-    if let Err(why) = story(binary, &logs) {
+    if let Err(why) = scenario(binary, &logs) {
         panic!("{name}: {why}; logs in {}", logs.display());
     }
     let _ = std::fs::remove_dir_all(logs);

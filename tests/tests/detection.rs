@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
+use memring_tests::sim::measurements::{for_seeds, percentiles, seeds};
 use memring_tests::sim::network::Weather;
-use memring_tests::sim::stories::{for_seeds, percentiles, seeds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 fn seconds(count: u64) -> Duration {

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use memring_protocol::key::Key;
 use memring_protocol::text::Response;
+use memring_tests::sim::measurements::for_seeds;
 use memring_tests::sim::meta::MetaAnswer;
 use memring_tests::sim::pressure::neighbour;
-use memring_tests::sim::stories::for_seeds;
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const ALL: [usize; 3] = [0, 1, 2];

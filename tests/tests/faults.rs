@@ -11,19 +11,19 @@ fn knob(name: &str, otherwise: &str) -> String {
 
 /// Runs one scenario with full and with free memory: only the latter shows that nothing is lost.
 #[track_caller]
-fn run_scenario(story: &str) {
-    run(story, &[]);
-    run(story, &["--free-memory"]);
+fn run_scenario(scenario: &str) {
+    run(scenario, &[]);
+    run(scenario, &["--free-memory"]);
 }
 
 /// Its lines are figures for people.
 #[track_caller]
-fn run(story: &str, options: &[&str]) {
+fn run(scenario: &str, options: &[&str]) {
     let binary = knob("MEMRING_BIN", concat!(env!("CARGO_MANIFEST_DIR"), "/../target/release/memring"));
     let mut command = Command::new(env!("CARGO_BIN_EXE_faults"));
     command.args(["--binary", &binary, "--seed", &knob("FAULT_SEED", "1"), "--writes", &knob("WRITES", "100000")]);
-    let status = command.args(["--seconds", &knob("SECONDS_A_FAULT", "5"), story]).args(options).status();
-    assert!(status.expect("the program of the stories starts").success(), "{story} {options:?}: see above");
+    let status = command.args(["--seconds", &knob("SECONDS_A_FAULT", "5"), scenario]).args(options).status();
+    assert!(status.expect("the program of the stories starts").success(), "{scenario} {options:?}: see above");
 }
 
 #[test]

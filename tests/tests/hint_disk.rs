@@ -47,8 +47,8 @@ fn stop(cluster: &mut Cluster, node: usize) {
     cluster.shut_down(node);
 }
 
-fn for_seeds(story: impl Fn(u64)) {
-    (0..6).for_each(story);
+fn for_seeds(scenario: impl Fn(u64)) {
+    (0..6).for_each(scenario);
 }
 
 #[test]

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use memring_protocol::text::Response;
-use memring_tests::sim::stories::for_seeds;
+use memring_tests::sim::measurements::for_seeds;
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 fn seconds(count: u64) -> Duration {

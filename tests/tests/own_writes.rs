@@ -8,7 +8,7 @@ use std::time::Duration;
 use memring_engine::state::Settings;
 use memring_protocol::level::Level;
 use memring_protocol::text::Response;
-use memring_tests::sim::stories::for_seeds;
+use memring_tests::sim::measurements::for_seeds;
 use memring_tests::sim::{Cluster, ClusterOptions};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

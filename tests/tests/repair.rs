@@ -16,9 +16,9 @@ fn seconds(count: u64) -> Duration {
 }
 
 /// The inner loop runs a few seeds; `SIM_SEEDS`, set to whatever number, asks for ten times as many.
-fn for_seeds(count: u64, story: impl Fn(u64)) {
+fn for_seeds(count: u64, scenario: impl Fn(u64)) {
     let count = if std::env::var_os("SIM_SEEDS").is_some() { count * 10 } else { count };
-    (0..count).for_each(story);
+    (0..count).for_each(scenario);
 }
 
 /// Three nodes that keep no hints: what a home misses, only comparing can tell.

@@ -23,11 +23,11 @@ fn millis(count: u64) -> Duration {
 }
 
 /// The inner loop tells each story with one seed; `SIM_SEEDS`, set to whatever number, asks for some more.
-fn for_seeds(story: impl Fn(u64)) {
+fn for_seeds(scenario: impl Fn(u64)) {
     let count = if std::env::var_os("SIM_SEEDS").is_some() { 6 } else { 1 };
     for seed in 0..count {
         println!("seed {seed}");
-        story(seed);
+        scenario(seed);
     }
 }
 

@@ -81,13 +81,13 @@ fn is_in_doubt(answer: &Option<Response>) -> bool {
 }
 
 /// The story for each of a few seeds, and for each of its keys with the key's homes, in a cluster of its own or a whole one.
-fn for_keys(options: &ClusterOptions, story: impl Fn(&mut Cluster, &str, [usize; 3])) {
+fn for_keys(options: &ClusterOptions, scenario: impl Fn(&mut Cluster, &str, [usize; 3])) {
     for seed in 0..often(2) as u64 {
         let mut cluster = Cluster::started(options.clone(), seed);
         for number in 0..often(KEYS) {
             let key = format!("key-{number}");
             let replicas = cluster.replicas_of(0, &key).try_into().expect("three homes");
-            story(&mut cluster, &key, replicas);
+            scenario(&mut cluster, &key, replicas);
             cluster.network.heal();
             whole(&mut cluster, &(0..options.nodes).collect::<Vec<_>>());
             // Peers that fall silent again and again are let back ever later: each story begins with a clean slate.

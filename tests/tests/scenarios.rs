@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::BytesMut;
 use memring_engine::state::Settings;
 use memring_protocol::text::{Command, Response, StoreVerb};
+use memring_tests::sim::measurements::{for_seeds, seeds};
 use memring_tests::sim::meta::MetaAnswer;
 use memring_tests::sim::network::Weather;
-use memring_tests::sim::stories::{for_seeds, seeds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const ALL: [usize; 3] = [0, 1, 2];

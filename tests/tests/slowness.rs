@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use memring_protocol::text::Response;
+use memring_tests::sim::measurements::for_seeds;
 use memring_tests::sim::network::Weather;
-use memring_tests::sim::stories::for_seeds;
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const KEYS: u64 = 200;

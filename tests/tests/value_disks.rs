@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use memring_protocol::key::Token;
 use memring_protocol::text::Response;
+use memring_tests::sim::measurements::for_seeds;
 use memring_tests::sim::meta::MetaAnswer;
-use memring_tests::sim::stories::for_seeds;
 use memring_tests::sim::value_disk::{DiskFault, ValueFile};
 use memring_tests::sim::{Cluster, ClusterOptions};
 

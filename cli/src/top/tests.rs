@@ -13,7 +13,7 @@ use super::query::{About, Group, Kind, PollQuery, PollResponse, Reply, Trouble};
 use super::sample::tests::stats;
 
 /// A cluster of three as it answers, and the time.
-struct Story {
+struct Scenario {
     model: Model,
     now: Duration,
     sent: Vec<PollQuery>,
@@ -25,7 +25,7 @@ struct Story {
     size: (u16, u16),
 }
 
-impl Story {
+impl Scenario {
     fn new() -> Self {
         let cluster = Cluster::new(&["n1:1".to_owned()], Duration::from_secs(1));
         Self {
@@ -126,7 +126,7 @@ impl Story {
 
 #[test]
 fn a_cluster_is_a_table_with_its_totals() {
-    let story = Story::new().after(3);
+    let scenario = Scenario::new().after(3);
     let table = "memory 3M/192M  items 36  evictions/s 0  max p99 200 µs\n\
         \n\
         NAME▲  STATE  ZONE  ITEMS      MEMORY  OPS/S  HITS/S   HIT%    P99  EVICT/S\n\
@@ -137,92 +137,92 @@ fn a_cluster_is_a_table_with_its_totals() {
         \n\
         q quit  ? help  Enter look inside  u usage  ←→ sort  r reverse\n";
     let history = format!("{:78}██\n{:78}▄▄\n", "ops/s    6k", "hits  50.0%");
-    assert_eq!(story.drawn(80, 12), format!("prod: 3 of 3 nodes alive\n{history}{table}"));
+    assert_eq!(scenario.drawn(80, 12), format!("prod: 3 of 3 nodes alive\n{history}{table}"));
 }
 
 #[test]
 fn a_node_that_dies_has_failed_before_the_others_know() {
-    let state = |story: &Story| story.model.rows()[0].state.clone();
-    let mut story = Story::new().after(3);
-    story.alive[0] = false;
-    let mut story = story.after(1);
-    assert_eq!(state(&story), "failed");
-    let text = story.drawn(80, 24);
+    let state = |scenario: &Scenario| scenario.model.rows()[0].state.clone();
+    let mut scenario = Scenario::new().after(3);
+    scenario.alive[0] = false;
+    let mut scenario = scenario.after(1);
+    assert_eq!(state(&scenario), "failed");
+    let text = scenario.drawn(80, 24);
     assert!(
         text.contains("prod: 2 of 3 nodes alive; n1 is down\n") && text.contains("n1: connection refused"),
         "{text}"
     );
     let next = PollQuery { about: About::Cluster, address: "n2:1".to_owned() };
-    assert_eq!(story.sent.last(), Some(&next));
-    story.states[0] = "suspect";
-    story = story.after(1);
-    assert_eq!(state(&story), "failed");
-    story.states[0] = "alive";
+    assert_eq!(scenario.sent.last(), Some(&next));
+    scenario.states[0] = "suspect";
+    scenario = scenario.after(1);
+    assert_eq!(state(&scenario), "failed");
+    scenario.states[0] = "alive";
     // Others still see it after all that time: it is the way to it that has failed.
-    story = story.after(6);
-    assert_eq!(state(&story), "unreachable");
-    story.states[0] = "failed";
-    story = story.after(1);
-    assert_eq!(state(&story), "failed");
-    (story.alive[0], story.states[0]) = (true, "alive");
-    story = story.after(2);
-    assert!(story.drawn(80, 24).contains("prod: 3 of 3 nodes alive"));
+    scenario = scenario.after(6);
+    assert_eq!(state(&scenario), "unreachable");
+    scenario.states[0] = "failed";
+    scenario = scenario.after(1);
+    assert_eq!(state(&scenario), "failed");
+    (scenario.alive[0], scenario.states[0]) = (true, "alive");
+    scenario = scenario.after(2);
+    assert!(scenario.drawn(80, 24).contains("prod: 3 of 3 nodes alive"));
 }
 
 #[test]
 fn a_node_that_only_its_peers_reach_is_alive() {
-    let mut story = Story::new();
-    story.alive[1] = false;
-    let mut story = story.after(3);
-    let text = story.drawn(80, 24);
+    let mut scenario = Scenario::new();
+    scenario.alive[1] = false;
+    let mut scenario = scenario.after(3);
+    let text = scenario.drawn(80, 24);
     assert!(text.contains("prod: 3 of 3 nodes alive") && text.contains("\nn2    unreachable z "), "{text}");
     // Nobody says so any more.
-    story.alive = [false; 3];
-    let text = story.after(1).drawn(80, 24);
+    scenario.alive = [false; 3];
+    let text = scenario.after(1).drawn(80, 24);
     assert!(text.contains("prod: 0 of 3 nodes alive") && text.contains("\nn2     failed  z "), "{text}");
 }
 
 #[test]
 fn when_nobody_answers_all_are_queried_again_each_round() {
-    let mut story = Story::new().after(1);
-    story.alive = [false; 3];
-    story.sent.clear();
-    let mut story = story.after(2);
-    let sent = story.sent.iter().filter(|query| query.about == About::Cluster).count();
+    let mut scenario = Scenario::new().after(1);
+    scenario.alive = [false; 3];
+    scenario.sent.clear();
+    let mut scenario = scenario.after(2);
+    let sent = scenario.sent.iter().filter(|query| query.about == About::Cluster).count();
     assert_eq!(sent, 2 * 3);
-    let text = story.drawn(80, 24);
+    let text = scenario.drawn(80, 24);
     assert!(text.contains("prod: 0 of 3 nodes alive\nn1:1: connection refused; n2:1: connection refused;"), "{text}");
     let smallest = "0 of 3 nodes alive\nn1:1: connection\nNAME▲ STATE  OPS/S\nn1    failed     -\nq quit  ? help\n";
-    assert_eq!(story.drawn(20, 5), smallest);
-    story.alive[2] = true;
-    let text = story.after(1).drawn(80, 24);
+    assert_eq!(scenario.drawn(20, 5), smallest);
+    scenario.alive[2] = true;
+    let text = scenario.after(1).drawn(80, 24);
     assert!(text.contains("prod: 1 of 3 nodes alive; n1, n2 are down\nops/s"), "{text}");
 }
 
 #[test]
 fn the_page_of_a_node_has_all_that_it_reports() {
-    let mut story = Story::new().after(2);
-    assert_eq!(story.press(Press::Enter), Wish::Stay);
-    let text = story.drawn(80, 24);
+    let mut scenario = Scenario::new().after(2);
+    assert_eq!(scenario.press(Press::Enter), Wish::Stay);
+    let text = scenario.drawn(80, 24);
     assert!(text.starts_with("n1: alive\nn1:1  zone z  memory 1M/64M  items 12  ops/s "), "{text}");
     assert!(text.contains("[Hot keys] Slow Statistics\nREADS KEY\n  12k foo bar\n"), "{text}");
-    story.press(Press::Right);
-    assert!(story.drawn(80, 24).contains("100s  15ms get    hit    slow\\nkey\n"));
-    story.press(Press::Right);
-    let mut story = story.after(1);
-    let text = story.drawn(80, 24);
+    scenario.press(Press::Right);
+    assert!(scenario.drawn(80, 24).contains("100s  15ms get    hit    slow\\nkey\n"));
+    scenario.press(Press::Right);
+    let mut scenario = scenario.after(1);
+    let text = scenario.drawn(80, 24);
     let line = text.lines().find(|line| line.ends_with(" cmd_get"));
     assert_eq!(line.map(|line| line.split_whitespace().collect()), Some(vec!["3000", "1k", "cmd_get"]), "{text}");
-    story.press(Press::Back);
-    story.press(Press::Move(1));
-    story.press(Press::Enter);
-    story.press(Press::Right);
-    let text = story.drawn(80, 24);
+    scenario.press(Press::Back);
+    scenario.press(Press::Move(1));
+    scenario.press(Press::Enter);
+    scenario.press(Press::Right);
+    let text = scenario.drawn(80, 24);
     assert!(text.contains("The node refuses \"stats slow\": command not allowed for this user\n"), "{text}");
-    story.press(Press::Back);
-    story.press(Press::Last);
-    story.press(Press::Enter);
-    let text = story.drawn(80, 24);
+    scenario.press(Press::Back);
+    scenario.press(Press::Last);
+    scenario.press(Press::Enter);
+    let text = scenario.drawn(80, 24);
     assert!(text.starts_with("n3: alive\n") && text.contains("This node does not know \"stats hotkeys\"."), "{text}");
 }
 
@@ -230,9 +230,9 @@ fn the_page_of_a_node_has_all_that_it_reports() {
 fn the_usage_of_all_nodes_is_summed_while_it_is_shown() {
     let polls_usage =
         |query: &PollQuery| matches!(&query.about, About::Node(_, groups) if groups.contains(&Group::Usage));
-    let mut story = Story::new().after(2);
-    assert!(!story.sent.iter().any(polls_usage));
-    story.press(Press::Usage);
+    let mut scenario = Scenario::new().after(2);
+    assert!(!scenario.sent.iter().any(polls_usage));
+    scenario.press(Press::Usage);
     let lines = [
         "Usage in the last 30 s, sampled",
         "n3: This node does not know \"stats usage\".",
@@ -245,79 +245,79 @@ fn the_usage_of_all_nodes_is_summed_while_it_is_shown() {
         r"  600      2K 25.0% 11\u{1b}:",
         USAGE_KEYS,
     ];
-    assert_eq!(story.drawn(80, 10).lines().collect::<Vec<_>>(), lines);
-    story.press(Press::Back);
-    story.sent.clear();
-    let story = story.after(1);
-    assert!(story.drawn(80, 10).contains("NAME▲") && !story.sent.iter().any(polls_usage));
+    assert_eq!(scenario.drawn(80, 10).lines().collect::<Vec<_>>(), lines);
+    scenario.press(Press::Back);
+    scenario.sent.clear();
+    let scenario = scenario.after(1);
+    assert!(scenario.drawn(80, 10).contains("NAME▲") && !scenario.sent.iter().any(polls_usage));
 }
 
 #[test]
 fn the_smallest_screen_shows_what_matters() {
-    let mut story = Story::new().after(3);
-    story.size = (20, 5);
+    let mut scenario = Scenario::new().after(3);
+    scenario.size = (20, 5);
     let table = "3 of 3 nodes alive\nNAME▲ STATE OPS/S\nn1    alive    1k\nn2    alive    2k\nq quit  ? help\n";
-    assert_eq!(story.drawn(20, 5), table);
-    story.press(Press::Enter);
-    story.press(Press::Left);
+    assert_eq!(scenario.drawn(20, 5), table);
+    scenario.press(Press::Enter);
+    scenario.press(Press::Left);
     let page = "n1: alive\n[Statistics]\n     VALUE PER S NA…\n        12       cu…\nq quit  ? help\n";
-    assert_eq!(story.drawn(20, 5), page);
+    assert_eq!(scenario.drawn(20, 5), page);
     // The last line can be reached, and no line below it.
-    story.press(Press::Last);
-    assert!(story.drawn(20, 5).contains("\n1766553700       ti…\n"));
-    story.press(Press::Move(1));
-    story.press(Press::Move(-1));
-    assert!(story.drawn(20, 5).contains("\n         0       ev…\n"));
+    scenario.press(Press::Last);
+    assert!(scenario.drawn(20, 5).contains("\n1766553700       ti…\n"));
+    scenario.press(Press::Move(1));
+    scenario.press(Press::Move(-1));
+    assert!(scenario.drawn(20, 5).contains("\n         0       ev…\n"));
 }
 
 #[test]
 fn a_key_does_nothing_to_the_terminal() {
-    let mut story = Story { hot_key: "%1B%5B2J%C2%9B%E2%80%AEx%FF", ..Story::new() }.after(1);
-    story.press(Press::Enter);
-    let text = story.drawn(80, 24);
+    let mut scenario = Scenario { hot_key: "%1B%5B2J%C2%9B%E2%80%AEx%FF", ..Scenario::new() }.after(1);
+    scenario.press(Press::Enter);
+    let text = scenario.drawn(80, 24);
     assert!(text.contains(r"12k \u{1b}[2J\u{9b}\u{202e}x\xff"), "{text}");
 }
 
 #[test]
 fn the_chosen_node_stays_chosen_wherever_it_moves() {
-    let mut story = Story::new().after(3);
-    let name = |story: &Story| {
-        let rows = story.model.rows();
-        rows[story.model.chosen(&rows)].name.clone()
+    let mut scenario = Scenario::new().after(3);
+    let name = |scenario: &Scenario| {
+        let rows = scenario.model.rows();
+        rows[scenario.model.chosen(&rows)].name.clone()
     };
-    story.press(Press::Move(1));
-    assert_eq!(name(&story), "n2");
-    story.press(Press::Reverse);
-    story.press(Press::Move(-1));
-    assert_eq!(name(&story), "n3");
+    scenario.press(Press::Move(1));
+    assert_eq!(name(&scenario), "n2");
+    scenario.press(Press::Reverse);
+    scenario.press(Press::Move(-1));
+    assert_eq!(name(&scenario), "n3");
     // By operations a second: the third is the busiest.
-    (0..5).for_each(|_| assert_eq!(story.press(Press::Right), Wish::Stay));
-    let names: Vec<String> = story.model.rows().into_iter().map(|row| row.name).collect();
-    assert_eq!((names.join(" ").as_str(), name(&story).as_str()), ("n3 n2 n1", "n3"));
-    story.press(Press::Move(-5));
-    story.press(Press::Move(50));
-    assert_eq!(name(&story), "n1");
-    assert_eq!((story.press(Press::Suspend), story.press(Press::Leave)), (Wish::Suspend, Wish::Leave));
+    (0..5).for_each(|_| assert_eq!(scenario.press(Press::Right), Wish::Stay));
+    let names: Vec<String> = scenario.model.rows().into_iter().map(|row| row.name).collect();
+    assert_eq!((names.join(" ").as_str(), name(&scenario).as_str()), ("n3 n2 n1", "n3"));
+    scenario.press(Press::Move(-5));
+    scenario.press(Press::Move(50));
+    assert_eq!(name(&scenario), "n1");
+    assert_eq!((scenario.press(Press::Suspend), scenario.press(Press::Leave)), (Wish::Suspend, Wish::Leave));
 }
 
 #[test]
 fn every_size_can_be_drawn() {
-    let mut story = Story::new();
+    let mut scenario = Scenario::new();
     for step in 0..7 {
         for (columns, lines) in (0..50).flat_map(|columns| (0..30).map(move |lines| (columns, lines))) {
-            let text = story.drawn(columns, lines);
+            let text = scenario.drawn(columns, lines);
             // Nothing else is on the line of the keys.
             let last = text.lines().last().unwrap_or_default();
             let has_keys = [TABLE_KEYS, PAGE_KEYS, USAGE_KEYS, HELP_KEYS].iter().any(|keys| keys.starts_with(last));
             assert!(has_keys || lines < 4 || columns < 6, "{columns} x {lines}:\n{text}");
         }
         match step {
-            0 => story = story.after(2),
-            1 => story.alive = [false, true, false],
-            2 => story = story.after(1),
-            3 => assert_eq!(story.press(Press::Enter), Wish::Stay),
-            4 => assert_eq!(story.press(Press::Usage), Wish::Stay),
-            _ => assert_eq!(story.press(Press::Help), Wish::Stay),
+            0 => scenario = scenario.after(2),
+            1 => scenario.alive = [false, true, false],
+            2 => scenario = scenario.after(1),
+            3 => assert_eq!(scenario.press(Press::Enter), Wish::Stay),
+            4 => assert_eq!(scenario.press(Press::Usage), Wish::Stay),
+            _ => assert_eq!(scenario.press(Press::Help), Wish::Stay),
         }
     }
 }

@@ -22,7 +22,7 @@ const STEP: Duration = Duration::from_millis(20);
 const STEPS_OF_NEWS: usize = 100;
 
 /// Nodes that only seem to be there.
-struct Play {
+struct Simulation {
     now: Mono,
     nodes: Vec<Membership>,
     /// With who sent it.
@@ -33,12 +33,12 @@ struct Play {
     envelope: Envelope,
 }
 
-impl Play {
+impl Simulation {
     /// They know each other, and the second one has refuted as many suspicions.
     fn new(ids: &[NodeId], cluster: &str, refuted: u16) -> Self {
         let node = |id: &NodeId| Membership::new(id.clone(), cluster, MembershipConfig::default(), id.generation);
         let nodes = ids.iter().map(node).collect();
-        let mut play = Self {
+        let mut simulation = Self {
             now: Mono(0),
             nodes,
             under_way: VecDeque::new(),
@@ -47,15 +47,15 @@ impl Play {
             envelope: Envelope::new(cluster),
         };
         for index in 1..ids.len() {
-            play.act(index, |node, now, out| node.announce(now, ids[0].peer, out));
+            simulation.act(index, |node, now, out| node.announce(now, ids[0].peer, out));
         }
-        play.until(|nodes| nodes.iter().all(|node| node.members().filter(is_alive).count() == 2));
+        simulation.until(|nodes| nodes.iter().all(|node| node.members().filter(is_alive).count() == 2));
         let suspicion = Packet::Doubt { of: ids[1].clone(), incarnation: refuted };
         let suspicion = Envelope::new(cluster).seal(&suspicion);
-        play.act(1, |node, now, out| node.on_packet(now, ids[0].peer, &suspicion, out));
-        (0..STEPS_OF_NEWS).for_each(|_| play.step());
-        play.said.clear();
-        play
+        simulation.act(1, |node, now, out| node.on_packet(now, ids[0].peer, &suspicion, out));
+        (0..STEPS_OF_NEWS).for_each(|_| simulation.step());
+        simulation.said.clear();
+        simulation
     }
 
     fn act(&mut self, index: usize, act: impl FnOnce(&mut Membership, Mono, &mut Vec<MembershipEffect>)) {
@@ -98,20 +98,20 @@ fn is_alive(member: &MemberView) -> bool {
 
 /// The second of these nodes says goodbye. What is said of it is only news if it is newer than what it has refuted.
 pub(crate) fn leave(ids: &[NodeId], cluster: &str, refuted: u16) -> Vec<Forged> {
-    let mut play = Play::new(ids, cluster, refuted);
-    play.act(1, Membership::leave);
-    play.said
+    let mut simulation = Simulation::new(ids, cluster, refuted);
+    simulation.act(1, Membership::leave);
+    simulation.said
 }
 
 /// The others say that the second of these nodes does not answer, and then that it has failed.
 pub(crate) fn accuse(ids: &[NodeId], cluster: &str, refuted: u16) -> Vec<Forged> {
-    let mut play = Play::new(ids, cluster, refuted);
+    let mut simulation = Simulation::new(ids, cluster, refuted);
     let accused = ids[1].peer;
-    play.silent = Some(accused);
-    play.until(|nodes| {
+    simulation.silent = Some(accused);
+    simulation.until(|nodes| {
         let mut others = nodes.iter().filter(|node| node.me().peer != accused);
         others.all(|node| node.members().any(|member| member.id.peer == accused && member.state == MemberState::Failed))
     });
-    play.said.retain(|(to, _)| *to != accused);
-    play.said
+    simulation.said.retain(|(to, _)| *to != accused);
+    simulation.said
 }

@@ -215,14 +215,14 @@ fn resize(class: u8, wide: usize) -> i32 {
 
 /// Calls in order, one a line when printed.
 #[derive(Clone, Default)]
-pub(crate) struct Story {
+pub(crate) struct Scenario {
     /// What kind of store it is told of.
     pub setting: u8,
     /// The calls.
     pub ops: Vec<Op>,
 }
 
-impl Story {
+impl Scenario {
     /// The first byte is the setting; what is left over at the end is not read.
     pub(crate) fn decode(bytes: &[u8]) -> Self {
         let (setting, rest) = bytes.split_first().map_or((0, bytes), |(first, rest)| (*first, rest));
@@ -231,7 +231,7 @@ impl Story {
     }
 }
 
-impl fmt::Debug for Story {
+impl fmt::Debug for Scenario {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(formatter, "setting {}", self.setting)?;
         for (at, op) in self.ops.iter().enumerate() {

@@ -194,9 +194,9 @@ async fn answer_next(listener: &TcpListener, budget: &Arc<LinkBudget>, features:
 
 type Served = (Rc<RefCell<Notes>>, Rc<EventLoop<Echo, Nobody>>);
 
-fn on_one_thread(story: impl Future<Output = ()>) {
+fn on_one_thread(scenario: impl Future<Output = ()>) {
     let runtime = threads::runtime().expect("a runtime");
-    runtime.block_on(async { tokio::time::timeout(Duration::from_secs(10), story).await.expect("in time") });
+    runtime.block_on(async { tokio::time::timeout(Duration::from_secs(10), scenario).await.expect("in time") });
 }
 
 async fn until(condition: impl Fn() -> bool) {

@@ -46,7 +46,7 @@ pub(crate) struct Metrics {
 }
 
 /// All that is told besides statistics.
-struct Scene {
+struct ScrapeValues {
     stats: NodeStats,
     latencies: Vec<Summed>,
     /// Requests of clients that wait for other nodes.
@@ -102,7 +102,7 @@ impl Metrics {
     fn gather(&self, now: Now) -> Families {
         let shared = &self.context.shared;
         self.context.resources.publish_stats(shared);
-        let scene = Scene {
+        let scrape = ScrapeValues {
             stats: report::node_stats(shared, now.cluster),
             latencies: Latencies::sums(&self.latencies),
             in_flight: self.context.resources.traffic.iter().map(|traffic| traffic.in_flight()).sum(),
@@ -122,7 +122,7 @@ impl Metrics {
         };
         let mut families = Families::default();
         exporter::collect(|arguments| report::stat_lines(shared, now.cluster, arguments), &mut families);
-        own::collect(&scene, shared.settings(), &mut families);
+        own::collect(&scrape, shared.settings(), &mut families);
         security::collect(&self.context.security, &mut families);
         families
     }

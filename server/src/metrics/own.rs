@@ -10,24 +10,24 @@ use Kind::{Counter, Gauge, Histogram};
 use memring_engine::report::{NodeStats, PeerStats};
 use memring_engine::state::Settings;
 
-use super::Scene;
+use super::ScrapeValues;
 use super::families::{Families, Kind, Labels, Value};
 use super::{disks, namespaces};
 use crate::spans::{BucketKey, Exemplar};
 use crate::stopwatch::{BOUNDS_US, Summed};
 
 /// Tells all of them.
-pub(super) fn collect(scene: &Scene, settings: &Settings, families: &mut Families) {
-    collect_node(scene, settings, families);
-    collect_requests(scene, families);
-    collect_counters(&scene.stats, families);
-    collect_hints(&scene.stats, families);
-    collect_ring(&scene.stats, families);
-    collect_store(&scene.stats, families);
-    collect_memory(scene, families);
-    disks::collect(scene.stats.disks, families);
-    collect_peers(scene, families);
-    collect_clients(scene, families);
+pub(super) fn collect(scrape: &ScrapeValues, settings: &Settings, families: &mut Families) {
+    collect_node(scrape, settings, families);
+    collect_requests(scrape, families);
+    collect_counters(&scrape.stats, families);
+    collect_hints(&scrape.stats, families);
+    collect_ring(&scrape.stats, families);
+    collect_store(&scrape.stats, families);
+    collect_memory(scrape, families);
+    disks::collect(scrape.stats.disks, families);
+    collect_peers(scrape, families);
+    collect_clients(scrape, families);
 }
 
 pub(super) fn label(name: &'static str, value: impl Into<Cow<'static, str>>) -> Labels {
@@ -47,8 +47,8 @@ fn one_of<'a>(name: &'static str, all: &'a [&'static str], is: &'a str) -> impl 
     all.iter().map(move |state| (label(name, *state), whole(u64::from(*state == is))))
 }
 
-fn collect_node(scene: &Scene, settings: &Settings, families: &mut Families) {
-    let stats = &scene.stats;
+fn collect_node(scrape: &ScrapeValues, settings: &Settings, families: &mut Families) {
+    let stats = &scrape.stats;
     let version = label("version", env!("CARGO_PKG_VERSION"));
     families.add(("memring_build_info", Gauge, "Always 1. The label is the release."), [(version, whole(1u64))]);
     let mut who = label("name", settings.name.to_string());
@@ -68,11 +68,11 @@ fn collect_node(scene: &Scene, settings: &Settings, families: &mut Families) {
             Counter,
             "Log lines suppressed because one place in the code logged too many.",
         ),
-        whole(scene.log_lines_left_out),
+        whole(scrape.log_lines_left_out),
     );
     families.add_one(
         ("process_resident_memory_bytes", Gauge, "Resident memory of the process."),
-        whole(scene.resident_bytes),
+        whole(scrape.resident_bytes),
     );
     families.add_one(
         (
@@ -80,25 +80,25 @@ fn collect_node(scene: &Scene, settings: &Settings, families: &mut Families) {
             Gauge,
             "Memory limit of the process's control group. 0 means no limit.",
         ),
-        whole(scene.group_limit_bytes),
+        whole(scrape.group_limit_bytes),
     );
 }
 
-fn collect_requests(scene: &Scene, families: &mut Families) {
+fn collect_requests(scrape: &ScrapeValues, families: &mut Families) {
     families.add(
         ("memring_request_duration_seconds", Histogram, "Duration of client commands."),
-        scene.latencies.iter().map(|sum| histogram(sum, &scene.exemplars)),
+        scrape.latencies.iter().map(|sum| histogram(sum, &scrape.exemplars)),
     );
-    let spans = [("sent", scene.spans.0), ("dropped", scene.spans.1)];
+    let spans = [("sent", scrape.spans.0), ("dropped", scrape.spans.1)];
     families.add(
         ("memring_trace_spans_total", Counter, "Parts of traces, by whether the receiver has taken them."),
         spans.map(|(outcome, count)| (label("outcome", outcome), whole(count))),
     );
     families.add_one(
         ("memring_requests_in_flight", Gauge, "Client requests that wait for other nodes."),
-        whole(scene.in_flight),
+        whole(scrape.in_flight),
     );
-    namespaces::collect(&scene.stats.namespaces, families);
+    namespaces::collect(&scrape.stats.namespaces, families);
 }
 
 fn histogram(sum: &Summed, exemplars: &BTreeMap<BucketKey, Exemplar>) -> (Labels, Value) {
@@ -262,9 +262,9 @@ fn collect_store(stats: &NodeStats, families: &mut Families) {
     );
 }
 
-fn collect_memory(scene: &Scene, families: &mut Families) {
-    let NodeStats { store, process, hints, repairs, .. } = &scene.stats;
-    let queued: usize = scene.queued.values().sum();
+fn collect_memory(scrape: &ScrapeValues, families: &mut Families) {
+    let NodeStats { store, process, hints, repairs, .. } = &scrape.stats;
+    let queued: usize = scrape.queued.values().sum();
     let parts = [
         ("store", store.used_bytes),
         ("hints", hints.bytes.0),
@@ -283,8 +283,8 @@ fn collect_memory(scene: &Scene, families: &mut Families) {
         ("store", store.limit_maxbytes),
         ("hints", hints.limit_bytes.0),
         ("repairs", repairs.2 as u64),
-        ("unsent_replies", scene.unsent_replies_bytes_max),
-        ("unfinished_requests", scene.unfinished_requests_bytes_max),
+        ("unsent_replies", scrape.unsent_replies_bytes_max),
+        ("unfinished_requests", scrape.unfinished_requests_bytes_max),
     ];
     families.add(
         ("memring_memory_limit_bytes", Gauge, "Memory limits, by use."),
@@ -292,12 +292,12 @@ fn collect_memory(scene: &Scene, families: &mut Families) {
     );
 }
 
-fn collect_peers(scene: &Scene, families: &mut Families) {
-    let peers = &scene.stats.peers;
+fn collect_peers(scrape: &ScrapeValues, families: &mut Families) {
+    let peers = &scrape.stats.peers;
     let each =
         |value: fn(&PeerStats) -> Value| peers.iter().map(move |peer| (label("peer", peer.name.clone()), value(peer)));
     let queued = peers.iter().map(|peer| {
-        let bytes = peer.address.and_then(|address| scene.queued.get(&address)).copied().unwrap_or(0);
+        let bytes = peer.address.and_then(|address| scrape.queued.get(&address)).copied().unwrap_or(0);
         (label("peer", peer.name.clone()), whole(bytes))
     });
     families.add(("memring_peer_queue_bytes", Gauge, "Bytes that wait to be sent to a peer."), queued);
@@ -320,17 +320,17 @@ fn collect_peers(scene: &Scene, families: &mut Families) {
     );
     families.add_one(
         ("memring_peer_breaker_trips_total", Counter, "Times that this node began to avoid a peer."),
-        whole(scene.stats.breaker_trips),
+        whole(scrape.stats.breaker_trips),
     );
     families.add_one(
         ("memring_links_given_up_total", Counter, "Links to peers closed because too much data waited."),
-        whole(scene.stats.process.links_given_up),
+        whole(scrape.stats.process.links_given_up),
     );
 }
 
-fn collect_clients(scene: &Scene, families: &mut Families) {
-    let process = &scene.stats.process;
-    let spoke = [("ascii", scene.spoke.0), ("binary", scene.spoke.1)];
+fn collect_clients(scrape: &ScrapeValues, families: &mut Families) {
+    let process = &scrape.stats.process;
+    let spoke = [("ascii", scrape.spoke.0), ("binary", scrape.spoke.1)];
     families.add(
         ("memring_connections_opened_total", Counter, "Client connections that have sent something, by protocol."),
         spoke.map(|(protocol, count)| (label("protocol", protocol), whole(count))),
@@ -366,7 +366,7 @@ fn collect_clients(scene: &Scene, families: &mut Families) {
         ("memring_commands_denied_total", Counter, "Commands refused because of the user's role or key prefix."),
         whole(process.commands_denied),
     );
-    let limited = scene.limited.iter().flat_map(|(limit, reads, writes)| {
+    let limited = scrape.limited.iter().flat_map(|(limit, reads, writes)| {
         [("read", reads), ("write", writes)].map(|(kind, count)| {
             let mut labels = label("limit", limit.clone());
             labels.extend(label("kind", kind));

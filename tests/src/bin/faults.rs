@@ -19,12 +19,12 @@ use memring_tests::real::namespaces::{Namespaces, Owned};
 use memring_tests::real::own_writes;
 use memring_tests::real::reconfiguration;
 use memring_tests::real::restarts;
+use memring_tests::real::scenarios::{self, Options};
 use memring_tests::real::securing;
-use memring_tests::real::stories::{self, Options};
 use memring_tests::real::upgrade;
 
 /// The stories in their order, and whether each needs namespaces.
-const STORIES: [(&str, bool); 13] = [
+const SCENARIOS: [(&str, bool); 13] = [
     ("calm", false),
     ("weak", false),
     ("own", false),
@@ -45,7 +45,7 @@ const BY_DEFAULT: std::ops::Range<usize> = 1..12;
 
 struct Arguments {
     options: Options,
-    stories: Vec<String>,
+    scenarios: Vec<String>,
     /// The process that has made the namespaces in which this one is.
     inside: Option<u32>,
 }
@@ -74,7 +74,7 @@ fn arguments() -> Result<Arguments, String> {
         memory: Memory::Full,
         logs,
     };
-    let mut found = Arguments { options, stories: Vec::new(), inside: None };
+    let mut found = Arguments { options, scenarios: Vec::new(), inside: None };
     while let Some(word) = words.next() {
         let mut value = || words.next().ok_or_else(|| format!("{word} needs a value"));
         let number = |text: String| text.parse::<u64>().map_err(|_| format!("{word}: {text} is no number"));
@@ -92,7 +92,7 @@ fn arguments() -> Result<Arguments, String> {
             "--writes" => found.options.writes = number(value()?)?,
             "--seconds" => found.options.fault = Duration::from_secs(number(value()?)?),
             "--inside" => found.inside = Some(number(value()?)? as u32),
-            story if STORIES.iter().any(|(name, _)| *name == story) => found.stories.push(word),
+            scenario if SCENARIOS.iter().any(|(name, _)| *name == scenario) => found.scenarios.push(word),
             _ => {
                 let known = "calm, weak, own, kills, restarts, replace, copies, disks, tls, minority, partitions, relay or upgrade";
                 return Err(format!("{word} is no story: {known}"));
@@ -102,27 +102,29 @@ fn arguments() -> Result<Arguments, String> {
     if found.options.binary.is_empty() {
         return Err("--binary PATH names the program memring".to_owned());
     }
-    if found.stories.is_empty() {
-        found.stories = STORIES[BY_DEFAULT].iter().map(|(name, _)| (*name).to_owned()).collect();
+    if found.scenarios.is_empty() {
+        found.scenarios = SCENARIOS[BY_DEFAULT].iter().map(|(name, _)| (*name).to_owned()).collect();
     }
     Ok(found)
 }
 
 /// How many stories went wrong.
 fn run(arguments: &Arguments) -> Result<usize, String> {
-    let Arguments { options, stories, inside } = arguments;
+    let Arguments { options, scenarios, inside } = arguments;
     if inside.is_none() {
         println!("faults: seed {}, logs in {}", options.seed, options.logs.display());
     }
     let mut wrong = 0;
-    for (story, needs_namespaces) in STORIES.iter().filter(|(story, _)| stories.iter().any(|name| name == story)) {
+    for (scenario, needs_namespaces) in
+        SCENARIOS.iter().filter(|(scenario, _)| scenarios.iter().any(|name| name == scenario))
+    {
         let outcome = match (needs_namespaces, inside) {
-            (false, _) => run_scenario(story, options, None),
-            (true, Some(made_by)) => run_scenario(story, options, Some(&Namespaces::made_by(*made_by))),
-            (true, None) => run_in_namespaces(story, options),
+            (false, _) => run_scenario(scenario, options, None),
+            (true, Some(made_by)) => run_scenario(scenario, options, Some(&Namespaces::made_by(*made_by))),
+            (true, None) => run_in_namespaces(scenario, options),
         };
         if let Err(why) = outcome {
-            println!("{story}: FAILED: {why}");
+            println!("{scenario}: FAILED: {why}");
             wrong += 1;
         }
     }
@@ -134,10 +136,10 @@ fn run(arguments: &Arguments) -> Result<usize, String> {
     Ok(wrong)
 }
 
-fn run_scenario(story: &str, options: &Options, namespaces: Option<&Namespaces>) -> Result<(), String> {
-    match (story, namespaces) {
-        ("calm", _) => stories::calm(options),
-        ("weak", _) => stories::weak(options),
+fn run_scenario(scenario: &str, options: &Options, namespaces: Option<&Namespaces>) -> Result<(), String> {
+    match (scenario, namespaces) {
+        ("calm", _) => scenarios::calm(options),
+        ("weak", _) => scenarios::weak(options),
         ("own", _) => own_writes::own_writes(options),
         ("kills", _) => kills::kills(options),
         ("upgrade", _) => upgrade::upgrade(options),
@@ -146,15 +148,15 @@ fn run_scenario(story: &str, options: &Options, namespaces: Option<&Namespaces>)
         ("replace", _) => reconfiguration::replace(options),
         ("copies", _) => reconfiguration::copies(options),
         ("tls", _) => securing::securing(options),
-        ("relay", _) => stories::relayed(options),
-        ("minority", Some(namespaces)) => stories::minority(options, namespaces),
-        (_, Some(namespaces)) => stories::partitions(options, namespaces),
+        ("relay", _) => scenarios::relayed(options),
+        ("minority", Some(namespaces)) => scenarios::minority(options, namespaces),
+        (_, Some(namespaces)) => scenarios::partitions(options, namespaces),
         _ => Err("needs namespaces".to_owned()),
     }
 }
 
 /// In a copy of this program: all its threads, and what it starts, are in the hub.
-fn run_in_namespaces(story: &str, options: &Options) -> Result<(), String> {
+fn run_in_namespaces(scenario: &str, options: &Options) -> Result<(), String> {
     let made = Owned::make().map_err(|why| format!("needs root, iproute2 and nftables ({why})"))?;
     let own = std::env::current_exe().map_err(|error| error.to_string())?;
     // Caught so that an interrupted run still removes its namespaces; the copy is interrupted by itself.
@@ -163,7 +165,7 @@ fn run_in_namespaces(story: &str, options: &Options) -> Result<(), String> {
     let _entered = runtime.enter();
     let _interrupt = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::interrupt());
     let mut command = made.in_hub();
-    command.arg(own).args(["--binary", &options.binary, "--inside", &std::process::id().to_string(), story]);
+    command.arg(own).args(["--binary", &options.binary, "--inside", &std::process::id().to_string(), scenario]);
     command.args(["--logs", &options.logs.to_string_lossy(), "--seed", &options.seed.to_string()]);
     command.args(["--seconds", &options.fault.as_secs().to_string()]);
     if options.memory == Memory::Free {

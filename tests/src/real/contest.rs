@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::clock::{now_us, pause};
-use super::scene::{Scene, Unmet};
+use super::context::{ClientContext, Unmet};
 use super::wire::{Ends, Reply, Wire};
 use crate::check::key_order::{Action, Operation, Outcome};
 use crate::sim::contest::{classic, meta, meta_outcome, mixed};
@@ -66,13 +66,13 @@ impl Contest {
     }
 
     /// The history of one rival, who works until the scene is over.
-    pub fn work(&self, scene: &Scene, rival: usize) -> Vec<Operation> {
-        let mut random = StdRng::seed_from_u64(scene.seed ^ 0x7269_7600 ^ rival as u64);
-        let mut wires: Vec<Option<Wire>> = scene.clients.iter().map(|_| None).collect();
+    pub fn work(&self, ctx: &ClientContext, rival: usize) -> Vec<Operation> {
+        let mut random = StdRng::seed_from_u64(ctx.seed ^ 0x7269_7600 ^ rival as u64);
+        let mut wires: Vec<Option<Wire>> = ctx.clients.iter().map(|_| None).collect();
         let mut history = Vec::new();
-        while !scene.is_over() {
+        while !ctx.is_over() {
             let node = random.random_range(0..wires.len());
-            let Ok(mut wire) = wires[node].take().map_or_else(|| Wire::connect(scene.clients[node]), Ok) else {
+            let Ok(mut wire) = wires[node].take().map_or_else(|| Wire::connect(ctx.clients[node]), Ok) else {
                 pause(RETRY_AFTER);
                 continue;
             };
@@ -85,7 +85,7 @@ impl Contest {
             }
             // `mg` touches, too.
             let may_miss = matches!(action, Action::Read | Action::ReadAndTouch | Action::Touch);
-            if may_miss && outcome == Outcome::Missing && scene.unmet == Unmet::Miss {
+            if may_miss && outcome == Outcome::Missing && ctx.unmet == Unmet::Miss {
                 outcome = Outcome::InDoubt;
             }
             let ended_us = if outcome == Outcome::InDoubt { u64::MAX } else { now_us() };

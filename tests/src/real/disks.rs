@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use super::clock::{Deadline, now_us, pause};
 use super::cluster::{Cluster, NODES, Networking};
+use super::context::Unmet;
 use super::history::Findings;
 use super::registers::{Seen, key_name};
-use super::scene::Unmet;
-use super::stories::Options;
+use super::scenarios::Options;
 use super::wire::{Ends, Wire};
 use crate::check::checks::{Action, Operation, Outcome};
 use crate::check::evictable::Memory;
@@ -42,12 +42,12 @@ pub fn disks(options: &Options) -> Result<(), String> {
     for node in &mut cluster.nodes {
         node.set_overrides(vec!["--disk".to_owned(), format!("{}.values:512m", logs.join(&node.name).display())]);
     }
-    let outcome = play(&mut cluster).map_err(|error| format!("{error}; logs: {}", logs.display()));
+    let outcome = run_scenario(&mut cluster).map_err(|error| format!("{error}; logs: {}", logs.display()));
     cluster.nodes.iter().for_each(|node| drop(std::fs::remove_file(logs.join(&node.name).with_extension("values"))));
     outcome
 }
 
-fn play(cluster: &mut Cluster) -> Result<(), Box<dyn std::error::Error>> {
+fn run_scenario(cluster: &mut Cluster) -> Result<(), Box<dyn std::error::Error>> {
     cluster.start()?;
     let mut client = Client { nodes: cluster.clients(), seen: Seen::default() };
     client.run(0, (0..KEYS).map(|key| (key, Action::Write(1))))?;

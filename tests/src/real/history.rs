@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use super::context::Unmet;
 use super::registers::{COUNTERS, REGISTERS, Seen, key_name};
-use super::scene::Unmet;
 use crate::check::checks::{Action, Operation, Outcome, Violation, check_counter, check_monotonic, check_registers};
 use crate::check::evictable::Memory;
 use crate::check::key_order::{Operation as Contested, check_keys};

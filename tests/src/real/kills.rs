@@ -8,10 +8,10 @@ use rand::rngs::StdRng;
 
 use super::clock::{Deadline, now_us, pause, seconds_since};
 use super::cluster::{Cluster, NODES, Networking};
+use super::context::Unmet;
 use super::copies::create_counters;
 use super::gauges::Gauges;
-use super::scene::Unmet;
-use super::stories::{Options, between, conclude, play, print_speed};
+use super::scenarios::{Options, between, conclude, print_speed, with_clients};
 
 /// A loop of kills has so many at least, …
 const KILLS_MIN: u64 = 5;
@@ -82,16 +82,16 @@ impl Strikes {
 /// Nodes at the defaults, killed and started again one after the other, and stopped for a while in between.
 pub fn kills(options: &Options) -> Result<(), String> {
     let mut cluster = options.cluster("kills", Networking::Loopback, Unmet::Miss)?;
-    let scene = options.scene(&cluster, Unmet::Miss).paced(KILLS_WRITES_PER_S);
-    create_counters(scene.clients[0])?;
+    let ctx = options.context(&cluster, Unmet::Miss).paced(KILLS_WRITES_PER_S);
+    create_counters(ctx.clients[0])?;
     let kills_min = KILLS_MIN.max(options.writes / WRITES_A_KILL);
     let (mut random, mut gauges, begin_us) = (options.random("kills"), Gauges::of(&cluster), now_us());
     let mut strikes = Strikes::default();
-    let (tale, ()) = play(&scene, || {
+    let (tale, ()) = with_clients(&ctx, || {
         let deadline = Deadline::after(RUN_MAX);
-        while scene.acknowledged.load(Ordering::Relaxed) < options.writes || strikes.kills < kills_min {
+        while ctx.acknowledged.load(Ordering::Relaxed) < options.writes || strikes.kills < kills_min {
             if deadline.is_over() {
-                return Err(format!("only {} writes", scene.acknowledged.load(Ordering::Relaxed)));
+                return Err(format!("only {} writes", ctx.acknowledged.load(Ordering::Relaxed)));
             }
             gauges.watch(&cluster, between(&mut random, 300, 1500));
             strikes.freeze(&cluster, &mut random)?;
@@ -100,12 +100,12 @@ pub fn kills(options: &Options) -> Result<(), String> {
         }
         Ok(())
     })?;
-    print_speed("kills", &scene, seconds_since(begin_us));
+    print_speed("kills", &ctx, seconds_since(begin_us));
     let Strikes { kills, freezes, longest_return_s, .. } = strikes;
     println!(
         "kills: {kills} kills, {} of them of a node that was coming back, {} with another one frozen; {freezes} nodes frozen alone",
         strikes.again, strikes.beside
     );
     println!("kills: a node was whole again {longest_return_s:.1} s after its start at most");
-    conclude("kills", &mut cluster, &scene, tale, gauges)
+    conclude("kills", &mut cluster, &ctx, tale, gauges)
 }

@@ -20,6 +20,7 @@
 pub mod clock;
 pub mod cluster;
 pub mod contest;
+pub mod context;
 pub mod copies;
 pub mod disks;
 pub mod gauges;
@@ -35,9 +36,8 @@ pub mod reconfiguration;
 pub mod registers;
 pub mod relay;
 pub mod restarts;
-pub mod scene;
+pub mod scenarios;
 pub mod securing;
-pub mod stories;
 pub mod straight;
 pub mod upgrade;
 pub mod wire;

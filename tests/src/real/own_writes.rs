@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use super::clock::{now_us, seconds_since};
 use super::cluster::{Cluster, NODES, Networking};
-use super::stories::Options;
+use super::scenarios::Options;
 use super::wire::{Ends, Reply, Wire};
 
 /// More nodes than a ring needs: most know a key's homes and are none.

@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::clock::pause;
 use super::cluster::{Cluster, NODES};
-use super::scene::Scene;
+use super::context::ClientContext;
 use super::wire::{Ends, Wire};
 
 /// `-m` of each node, in megabytes. The registers of the other clients take four.
@@ -36,9 +36,9 @@ pub(super) fn fill(node: SocketAddr) -> std::io::Result<()> {
 }
 
 /// Reads keys of the working set and stores those that it misses, until the scene is over. Errors are part of the faults.
-pub(super) fn keep_full(scene: &Scene) {
-    let (mut random, value) = (StdRng::seed_from_u64(scene.seed), "x".repeat(VALUE_BYTES));
-    for node in scene.clients.iter().cycle().take_while(|_| !scene.is_over()) {
+pub(super) fn keep_full(ctx: &ClientContext) {
+    let (mut random, value) = (StdRng::seed_from_u64(ctx.seed), "x".repeat(VALUE_BYTES));
+    for node in ctx.clients.iter().cycle().take_while(|_| !ctx.is_over()) {
         pause(REQUEST_EVERY);
         let Ok(mut wire) = Wire::connect(*node) else { continue };
         let mut fetch = || {

@@ -15,7 +15,7 @@ use rand::{RngExt, SeedableRng};
 use super::clock::{now_us, pause, seconds_since, wait_for};
 use super::cluster::{Cluster, NODES, Networking};
 use super::node::Node;
-use super::stories::Options;
+use super::scenarios::Options;
 use super::wire::{Ends, Wire};
 
 const HOT_KEYS: usize = 2000;

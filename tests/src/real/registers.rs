@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::clock::{now_us, pause};
-use super::scene::Scene;
+use super::context::ClientContext;
 use super::wire::{Ends, Reply, Wire};
 use crate::check::checks::{Action, Operation, Outcome};
 use crate::check::evictable::Memory;
@@ -65,7 +65,7 @@ struct PlannedOp {
 
 /// One client.
 pub struct Client<'a> {
-    scene: &'a Scene,
+    ctx: &'a ClientContext,
     number: usize,
     random: StdRng,
     node: usize,
@@ -77,17 +77,17 @@ pub struct Client<'a> {
 
 impl<'a> Client<'a> {
     /// Client number so and so of [`CLIENTS`].
-    pub fn new(scene: &'a Scene, number: usize) -> Self {
-        let random = StdRng::seed_from_u64(scene.seed ^ 0x7265_6700 ^ number as u64);
+    pub fn new(ctx: &'a ClientContext, number: usize) -> Self {
+        let random = StdRng::seed_from_u64(ctx.seed ^ 0x7265_6700 ^ number as u64);
         let (node, written) = (number, vec![(0, false); REGISTERS.div_ceil(CLIENTS)]);
-        Self { scene, number, random, node, wire: None, written, seen: Seen::default() }
+        Self { ctx, number, random, node, wire: None, written, seen: Seen::default() }
     }
 
     /// Works until the scene is over.
     pub fn work(mut self) -> Seen {
         let (mut pipelines, mut writes) = (0, 0);
-        while !self.scene.is_over() {
-            if self.scene.is_ahead(writes, CLIENTS as u64) {
+        while !self.ctx.is_over() {
+            if self.ctx.is_ahead(writes, CLIENTS as u64) {
                 pause(AHEAD_FOR);
                 continue;
             }
@@ -95,8 +95,8 @@ impl<'a> Client<'a> {
             if pipelines % PIPELINES_A_NODE == 0 {
                 self.move_on();
             }
-            let node = self.node % self.scene.clients.len();
-            let mut wire = match self.wire.take().map_or_else(|| Wire::connect(self.scene.clients[node]), Ok) {
+            let node = self.node % self.ctx.clients.len();
+            let mut wire = match self.wire.take().map_or_else(|| Wire::connect(self.ctx.clients[node]), Ok) {
                 Ok(wire) => wire,
                 Err(_) => {
                     pause(RETRY_AFTER);
@@ -150,7 +150,7 @@ impl<'a> Client<'a> {
 
     fn any_key(&mut self) -> usize {
         match self.random.random_range(0..10) {
-            0..5 => self.scene.written_lately(self.random.random_range(0..usize::MAX)),
+            0..5 => self.ctx.written_lately(self.random.random_range(0..usize::MAX)),
             5..8 => self.random.random_range(0..HOT),
             _ => self.random.random_range(0..REGISTERS),
         }
@@ -185,11 +185,11 @@ impl<'a> Client<'a> {
     fn note(&mut self, one: PlannedOp, node: usize, begun_us: u64, outcome: Outcome) {
         let is_known = !matches!(outcome, Outcome::InDoubt | Outcome::Unread);
         if matches!(one.action, Action::Write(_) | Action::Delete(_)) {
-            let count = if is_known { &self.scene.acknowledged } else { &self.scene.in_doubt };
+            let count = if is_known { &self.ctx.acknowledged } else { &self.ctx.in_doubt };
             count.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             self.written[one.key / CLIENTS].1 = is_known && matches!(one.action, Action::Write(_));
             if is_known {
-                self.scene.note_written(one.key);
+                self.ctx.note_written(one.key);
             }
         }
         let ended_us = if is_known { now_us() } else { u64::MAX };
@@ -209,7 +209,7 @@ impl<'a> Client<'a> {
             }),
             (Action::Write(_), "STORED" | "HD", _) | (Action::Delete(_), "DELETED" | "HD", _) => Outcome::Acknowledged,
             (Action::Delete(number), "NOT_FOUND" | "NF", _) => {
-                if self.written[one.key / CLIENTS].1 && self.scene.memory == Memory::Free {
+                if self.written[one.key / CLIENTS].1 && self.ctx.memory == Memory::Free {
                     let name = key_name(one.key);
                     self.seen.odd.push(format!("{name}: delete {number} was told {word} of what was stored before"));
                 }
@@ -217,7 +217,7 @@ impl<'a> Client<'a> {
             }
             (Action::Increment, number, _) if number == "HD" || number.parse::<u64>().is_ok() => Outcome::Acknowledged,
             // The counter was evicted.
-            (Action::Increment, "NOT_FOUND" | "NF", _) if self.scene.memory == Memory::Full => Outcome::InDoubt,
+            (Action::Increment, "NOT_FOUND" | "NF", _) if self.ctx.memory == Memory::Full => Outcome::InDoubt,
             _ => {
                 self.seen.odd.push(format!("{}: {:?} was answered {:?}", key_name(one.key), one.action, reply.line));
                 Outcome::InDoubt

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::clock::{now_us, pause, seconds_since, wait_for};
 use super::cluster::{Cluster, NODES, Networking};
-use super::stories::Options;
+use super::scenarios::Options;
 use super::wire::{Ends, Wire};
 
 /// Items of [`VALUE_BYTES`].

@@ -16,7 +16,7 @@ use tokio::runtime::Runtime;
 
 use super::clock::{now_us, seconds_since, wait_for};
 use super::cluster::{Cluster, NODES, Networking, sees_all_whole};
-use super::stories::Options;
+use super::scenarios::Options;
 use crate::check::evictable::Memory;
 
 /// Values that are there from the start.

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use super::clock::{now_us, seconds_since};
 use super::cluster::{NODES, Networking};
+use super::context::Unmet;
 use super::copies::create_counters;
 use super::gauges::Gauges;
-use super::scene::Unmet;
-use super::stories::{Options, conclude, play, print_speed};
+use super::scenarios::{Options, conclude, print_speed, with_clients};
 
 /// Writes a second, so that the history can be searched.
 const WRITES_PER_S: u64 = 10_000;
@@ -36,10 +36,10 @@ pub fn upgrade(options: &Options) -> Result<(), String> {
 fn replace(options: &Options, name: &str, (from, to): (&str, &str), order: &[usize]) -> Result<(), String> {
     let all_from = Options { binary: from.to_owned(), older: None, ..options.clone() };
     let mut cluster = all_from.cluster(name, Networking::Loopback, Unmet::Miss)?;
-    let scene = options.scene(&cluster, Unmet::Miss).paced(WRITES_PER_S);
-    create_counters(scene.clients[0])?;
+    let ctx = options.context(&cluster, Unmet::Miss).paced(WRITES_PER_S);
+    create_counters(ctx.clients[0])?;
     let (mut gauges, begin_us) = (Gauges::of(&cluster), now_us());
-    let (tale, ()) = play(&scene, || {
+    let (tale, ()) = with_clients(&ctx, || {
         for node in order {
             gauges.watch(&cluster, MIXED_FOR);
             gauges.look_last(&cluster, *node);
@@ -51,8 +51,8 @@ fn replace(options: &Options, name: &str, (from, to): (&str, &str), order: &[usi
         gauges.watch(&cluster, MIXED_FOR);
         Ok(())
     })?;
-    print_speed(name, &scene, seconds_since(begin_us));
-    conclude(name, &mut cluster, &scene, tale, gauges)
+    print_speed(name, &ctx, seconds_since(begin_us));
+    conclude(name, &mut cluster, &ctx, tale, gauges)
 }
 
 fn version(program: &str) -> Result<String, String> {

@@ -157,15 +157,15 @@ fn live_through_events(nodes: usize, count: usize, seed: u64) -> Report {
     let events: Vec<Event> = (0..count).map(|_| EVENTS[random.random_range(0..EVENTS.len())]).collect();
     // Tombstones are forgotten after ten minutes.
     let with_tombstones = !events.contains(&Event::Outage);
-    let mut scene = Scene::new(nodes, &events, random, seed);
+    let mut run = EventRun::new(nodes, &events, random, seed);
     for event in events {
-        scene.pass(Duration::from_millis(500));
-        scene.plan_trouble();
-        scene.happen(event);
-        scene.until_whole();
-        scene.end_trouble();
+        run.pass(Duration::from_millis(500));
+        run.plan_trouble();
+        run.happen(event);
+        run.until_whole();
+        run.end_trouble();
     }
-    scene.conclude(seed, with_tombstones)
+    run.conclude(seed, with_tombstones)
 }
 
 fn removed_soon(settings: &mut Settings) {
@@ -173,7 +173,7 @@ fn removed_soon(settings: &mut Settings) {
 }
 
 /// A cluster with its clients, and what is wrong with it.
-pub(super) struct Scene {
+pub(super) struct EventRun {
     pub(super) cluster: Cluster,
     clients: Clients,
     pub(super) random: StdRng,
@@ -185,7 +185,7 @@ pub(super) struct Scene {
     met: Met,
 }
 
-impl Scene {
+impl EventRun {
     /// A whole ring with clients. Where nodes are to join, they are there but do not run yet.
     fn new(nodes: usize, events: &[Event], mut random: StdRng, seed: u64) -> Self {
         let joiners = if events.contains(&Event::ScaleOut) { 1 + nodes / 15 } else { 0 };
@@ -210,7 +210,7 @@ impl Scene {
     /// Starts these members of a cluster, and its clients.
     pub(super) fn started(mut cluster: Cluster, members: BTreeSet<usize>, random: StdRng, seed: u64) -> Self {
         members.iter().for_each(|node| cluster.start(*node));
-        let mut scene = Self {
+        let mut run = Self {
             cluster,
             clients: Clients::new(seed, memory_of(seed)),
             random,
@@ -220,11 +220,11 @@ impl Scene {
             past: Vec::new(),
             met: Met::new(),
         };
-        let all = scene.all();
-        assert!(scene.cluster.run_until(WHOLE_WITHIN, |cluster| cluster.is_whole(&all)), "no whole ring at the start");
-        Pressure::begin(&mut scene.cluster);
-        scene.clients.workload.create_counters(&mut scene.cluster);
-        scene
+        let all = run.all();
+        assert!(run.cluster.run_until(WHOLE_WITHIN, |cluster| cluster.is_whole(&all)), "no whole ring at the start");
+        Pressure::begin(&mut run.cluster);
+        run.clients.workload.create_counters(&mut run.cluster);
+        run
     }
 
     /// Checks all that the clients have seen, and what the nodes hold.

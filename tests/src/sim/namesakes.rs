@@ -25,7 +25,7 @@ const RESTARTS_AFTER: Duration = Duration::from_secs(1);
 
 /// How a name comes to have two processes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Story {
+enum DuplicateCause {
     /// The second one starts beside one that is well; a supervisor starts it again each time it ends.
     Beside,
     /// The holder is stopped for longer than it takes to lose the name, and wakes.
@@ -42,16 +42,23 @@ enum Story {
     Isolated,
 }
 
-const STORIES: [Story; 7] =
-    [Story::Beside, Story::Woken, Story::Thawed, Story::Dozed, Story::Together, Story::Deaf, Story::Isolated];
+const CAUSES: [DuplicateCause; 7] = [
+    DuplicateCause::Beside,
+    DuplicateCause::Woken,
+    DuplicateCause::Thawed,
+    DuplicateCause::Dozed,
+    DuplicateCause::Together,
+    DuplicateCause::Deaf,
+    DuplicateCause::Isolated,
+];
 
 /// What a long run of seeds has met.
 pub const KINDS: [&str; 9] =
     ["beside", "woken", "thawed", "dozed", "together", "deaf", "isolated", "the first lives on", "the second lives on"];
 
-impl Story {
+impl DuplicateCause {
     fn kind(self) -> &'static str {
-        KINDS[STORIES.iter().position(|story| *story == self).expect("one of them")]
+        KINDS[CAUSES.iter().position(|cause| *cause == self).expect("one of them")]
     }
 }
 
@@ -73,34 +80,34 @@ pub fn one_name_twice(seed: u64) -> Report {
     clients.workload.create_counters(&mut cluster);
     // Clocks of machines that are cloned differ.
     cluster.skew_ms[second] = [0, 0, -60_000, 60_000][random.random_range(0..4)];
-    let mut scene = Scene { cluster, clients, random, first, second };
-    scene.pass(500);
-    let story = STORIES[scene.random.random_range(0..STORIES.len())];
-    let trouble = scene.random.random_range(0..4);
+    let mut run = DuplicateNameRun { cluster, clients, random, first, second };
+    run.pass(500);
+    let cause = CAUSES[run.random.random_range(0..CAUSES.len())];
+    let trouble = run.random.random_range(0..4);
     if trouble == 0 {
-        scene.cluster.network.weather = Weather::foul();
+        run.cluster.network.weather = Weather::foul();
     }
-    scene.start_duplicate(story);
-    scene.cluster.network.heal();
-    scene.cluster.network.weather = Weather::fair();
-    let mut violations = scene.settle();
-    let survivor = if scene.cluster.is_running(first) { first } else { second };
+    run.start_duplicate(cause);
+    run.cluster.network.heal();
+    run.cluster.network.weather = Weather::fair();
+    let mut violations = run.settle();
+    let survivor = if run.cluster.is_running(first) { first } else { second };
     let ending: Vec<usize> = all.iter().map(|node| if *node == first { survivor } else { *node }).collect();
-    scene.until_whole(&ending, story);
+    run.until_whole(&ending, cause);
     // The very same that a case of real nodes does: one other member at a time is away.
-    scene.lose_each_for_a_while(&ending);
-    scene.until_whole(&ending, story);
+    run.lose_each_for_a_while(&ending);
+    run.until_whole(&ending, cause);
     let which = if survivor == first { "the first lives on" } else { "the second lives on" };
-    let met = Met::from([(story.kind(), 1), (which, 1)]);
-    let past = format!("{story:?} of {first}, trouble {trouble}");
+    let met = Met::from([(cause.kind(), 1), (which, 1)]);
+    let past = format!("{cause:?} of {first}, trouble {trouble}");
     let ending = Ending { members: ending, with_tombstones: true, past, met };
-    let mut report = conclude(seed, &mut scene.cluster, &ending, &mut scene.clients);
+    let mut report = conclude(seed, &mut run.cluster, &ending, &mut run.clients);
     violations.iter().for_each(|violation| eprintln!("seed {seed}: {}, {}", violation.0, ending.past));
     report.violations.append(&mut violations);
     report
 }
 
-struct Scene {
+struct DuplicateNameRun {
     cluster: Cluster,
     clients: Clients,
     random: StdRng,
@@ -108,7 +115,7 @@ struct Scene {
     second: usize,
 }
 
-impl Scene {
+impl DuplicateNameRun {
     fn pass(&mut self, ms: u64) {
         self.clients.run(&mut self.cluster, Duration::from_millis(ms));
     }
@@ -118,10 +125,10 @@ impl Scene {
         self.pass(ms);
     }
 
-    fn start_duplicate(&mut self, story: Story) {
+    fn start_duplicate(&mut self, cause: DuplicateCause) {
         let (first, second) = (self.first, self.second);
-        match story {
-            Story::Beside => {
+        match cause {
+            DuplicateCause::Beside => {
                 for _ in 0..self.random.random_range(1..5) {
                     self.cluster.start(second);
                     self.pass(RESTARTS_AFTER.as_millis() as u64);
@@ -131,8 +138,8 @@ impl Scene {
                     }
                 }
             }
-            Story::Woken | Story::Thawed | Story::Dozed => {
-                let is_frozen = story == Story::Thawed;
+            DuplicateCause::Woken | DuplicateCause::Thawed | DuplicateCause::Dozed => {
+                let is_frozen = cause == DuplicateCause::Thawed;
                 if is_frozen {
                     self.cluster.freeze(first)
                 } else {
@@ -140,7 +147,7 @@ impl Scene {
                 }
                 self.pass_some(0..2_000);
                 self.cluster.start(second);
-                let asleep = if story == Story::Dozed { 2_500..3_500 } else { 3_500..9_000 };
+                let asleep = if cause == DuplicateCause::Dozed { 2_500..3_500 } else { 3_500..9_000 };
                 self.pass_some(asleep);
                 if is_frozen {
                     self.cluster.thaw(first)
@@ -149,7 +156,7 @@ impl Scene {
                 }
                 self.pass_some(0..3_000);
             }
-            Story::Together => {
+            DuplicateCause::Together => {
                 self.cluster.crash(first);
                 self.pass_some(0..4_000);
                 self.cluster.start(first);
@@ -159,7 +166,7 @@ impl Scene {
                 self.cluster.start(second);
                 self.pass_some(0..5_000);
             }
-            Story::Deaf => {
+            DuplicateCause::Deaf => {
                 match self.random.random_range(0..3) {
                     0 => self.cluster.network.cut(first, second),
                     1 => self.cluster.network.cut(second, first),
@@ -168,7 +175,7 @@ impl Scene {
                 self.cluster.start(second);
                 self.pass_some(500..9_000);
             }
-            Story::Isolated => {
+            DuplicateCause::Isolated => {
                 let others: Vec<usize> = (0..self.cluster.size()).filter(|node| *node != first).collect();
                 self.cluster.network.split(&[first], &others);
                 self.cluster.unreachable.insert(first);
@@ -181,8 +188,8 @@ impl Scene {
 
     /// Until one of the two is left, and stays.
     fn settle(&mut self) -> Vec<Violation> {
-        let left = |cluster: &Cluster, scene: (usize, usize)| {
-            [scene.0, scene.1].into_iter().filter(|node| cluster.is_running(*node)).count()
+        let left = |cluster: &Cluster, pair: (usize, usize)| {
+            [pair.0, pair.1].into_iter().filter(|node| cluster.is_running(*node)).count()
         };
         let (both, until) = ((self.first, self.second), self.cluster.now_us() + SETTLED_WITHIN.as_micros() as u64);
         while left(&self.cluster, both) != 1 && self.cluster.now_us() < until {
@@ -193,12 +200,12 @@ impl Scene {
         if left == 1 { Vec::new() } else { vec![Violation(format!("{left} processes of one name run"))] }
     }
 
-    fn until_whole(&mut self, members: &[usize], story: Story) {
+    fn until_whole(&mut self, members: &[usize], cause: DuplicateCause) {
         let until = self.cluster.now_us() + WHOLE_WITHIN.as_micros() as u64;
         while !self.cluster.is_whole(members) {
             self.pass(100);
             let views: Vec<_> = members.iter().map(|node| self.cluster.view(*node)).collect();
-            assert!(self.cluster.now_us() < until, "not whole in time after {story:?} of {}: {views:#?}", self.first);
+            assert!(self.cluster.now_us() < until, "not whole in time after {cause:?} of {}: {views:#?}", self.first);
         }
     }
 

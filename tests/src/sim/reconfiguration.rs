@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
-use super::events::Scene;
+use super::events::EventRun;
 use super::pressure::{Pressure, memory_of};
 use super::runs::Report;
 
@@ -50,73 +50,73 @@ pub fn replace_all(seed: u64) -> Report {
     let mut random = StdRng::seed_from_u64(seed ^ 0x7265_706c_6163);
     let (size, replicas) = [(3, 3), (3, 3), (3, 2), (2, 3)][random.random_range(0..4)];
     let order = ORDERS[seed as usize % ORDERS.len()];
-    let mut scene = Scene::started(prepared(2 * size, size, replicas, seed), (0..size).collect(), random, seed);
-    scene.note(order, format!("{order}: {size} nodes, {replicas} replicas"));
-    scene.plan_trouble();
+    let mut run = EventRun::started(prepared(2 * size, size, replicas, seed), (0..size).collect(), random, seed);
+    run.note(order, format!("{order}: {size} nodes, {replicas} replicas"));
+    run.plan_trouble();
     if order == ORDERS[2] {
-        (size..2 * size).for_each(|new| add(&mut scene, new));
-        until_admitted(&mut scene);
-        stop(&mut scene, &Vec::from_iter(0..size));
+        (size..2 * size).for_each(|new| add(&mut run, new));
+        until_admitted(&mut run);
+        stop(&mut run, &Vec::from_iter(0..size));
     }
     for old in (0..size).filter(|_| order != ORDERS[2]) {
         if order == ORDERS[0] {
-            add(&mut scene, size + old);
-            let pause = scene.random.random_range(500..3_000);
-            scene.pass(Duration::from_millis(pause));
-            stop(&mut scene, &[old]);
+            add(&mut run, size + old);
+            let pause = run.random.random_range(500..3_000);
+            run.pass(Duration::from_millis(pause));
+            stop(&mut run, &[old]);
         } else {
-            stop(&mut scene, &[old]);
-            add(&mut scene, size + old);
-            until_admitted(&mut scene);
+            stop(&mut run, &[old]);
+            add(&mut run, size + old);
+            until_admitted(&mut run);
         }
     }
-    scene.end_trouble();
-    until_admitted(&mut scene);
+    run.end_trouble();
+    until_admitted(&mut run);
     // The last old node is still a member, and its restart is an ordinary one.
-    let listed = scene.cluster.view(size).expect("a new node runs").members;
+    let listed = run.cluster.view(size).expect("a new node runs").members;
     let returning = (0..size).filter(|old| listed.iter().any(|member| member.name == format!("n{}", old + 1)));
-    returning.for_each(|old| add(&mut scene, old));
-    scene.until_whole();
-    scene.conclude(seed, true)
+    returning.for_each(|old| add(&mut run, old));
+    run.until_whole();
+    run.conclude(seed, true)
 }
 
-fn add(scene: &mut Scene, node: usize) {
-    scene.members.insert(node);
-    scene.start(node);
+fn add(run: &mut EventRun, node: usize) {
+    run.members.insert(node);
+    run.start(node);
 }
 
 /// Sends SIGTERM to these nodes at once, and waits until they have ended.
-fn stop(scene: &mut Scene, nodes: &[usize]) {
+fn stop(run: &mut EventRun, nodes: &[usize]) {
     // A frozen process takes no signal.
-    if nodes.iter().any(|node| scene.is_troubled(*node)) {
-        scene.end_trouble();
+    if nodes.iter().any(|node| run.is_troubled(*node)) {
+        run.end_trouble();
     }
     for node in nodes {
-        scene.log_step("stop", *node);
-        scene.members.remove(node);
-        scene.cluster.terminate(*node, STOP_WAIT);
+        run.log_step("stop", *node);
+        run.members.remove(node);
+        run.cluster.terminate(*node, STOP_WAIT);
     }
-    until(scene, "the stop", |cluster| nodes.iter().all(|node| !cluster.is_running(*node)));
+    until(run, "the stop", |cluster| nodes.iter().all(|node| !cluster.is_running(*node)));
 }
 
 /// Waits until all running nodes are members with all their copies, and each of them can write every key.
-fn until_admitted(scene: &mut Scene) {
-    let members = scene.all();
+fn until_admitted(run: &mut EventRun) {
+    let members = run.all();
     let can_write = |cluster: &Cluster, node: usize| {
         let shared = cluster.shared(node).expect("a member runs");
         // A quorum of two replicas needs the stopped one.
         let has_quorum = shared.availability().level != Severity::Down || cluster.options().replicas == 2;
         shared.is_settled() && has_quorum && shared.availability().has_majority
     };
-    until(scene, "a quorum", |cluster| members.iter().all(|node| can_write(cluster, *node)));
+    until(run, "a quorum", |cluster| members.iter().all(|node| can_write(cluster, *node)));
 }
 
-fn until(scene: &mut Scene, what: &str, is_done: impl Fn(&Cluster) -> bool) {
-    let deadline = scene.cluster.now_us() + (STOP_WAIT / 2).as_micros() as u64;
-    while !is_done(&scene.cluster) {
-        let views = || (0..scene.cluster.size()).filter_map(|node| scene.cluster.view(node)).collect::<Vec<_>>();
-        assert!(scene.cluster.now_us() < deadline, "waited in vain for {what} after {:?}: {:#?}", scene.past, views());
-        scene.pass(POLL);
+fn until(run: &mut EventRun, what: &str, is_done: impl Fn(&Cluster) -> bool) {
+    let deadline = run.cluster.now_us() + (STOP_WAIT / 2).as_micros() as u64;
+    while !is_done(&run.cluster) {
+        let views = || (0..run.cluster.size()).filter_map(|node| run.cluster.view(node)).collect::<Vec<_>>();
+        assert!(run.cluster.now_us() < deadline, "waited in vain for {what} after {:?}: {:#?}", run.past, views());
+        run.pass(POLL);
     }
 }
 
@@ -130,37 +130,37 @@ pub fn change_replicas(seed: u64) -> Report {
     // The first name founds the ring.
     cluster.given_replicas[0] = Some(from);
     let crashes = from.min(to) > 1 && random.random_bool(0.4);
-    let mut scene = Scene::started(cluster, (0..size).collect(), random, seed);
-    scene.note(CHANGES[usize::from(to < from)], format!("{size} nodes, {from} to {to} replicas"));
+    let mut run = EventRun::started(cluster, (0..size).collect(), random, seed);
+    run.note(CHANGES[usize::from(to < from)], format!("{size} nodes, {from} to {to} replicas"));
     if from.abs_diff(to) > 1 {
-        scene.note(CHANGES[2], String::new());
+        run.note(CHANGES[2], String::new());
     }
-    scene.pass(Duration::from_secs(2));
-    assert_eq!(replicas(&scene.cluster, 1), (from, None), "one member has not asked for the change");
-    stop(&mut scene, &[0]);
-    scene.cluster.given_replicas[0] = Some(to);
-    add(&mut scene, 0);
-    until(&mut scene, "the start of the change", |cluster| replicas(cluster, 1) != (from, None));
-    scene.plan_trouble_within(Duration::from_millis(400));
+    run.pass(Duration::from_secs(2));
+    assert_eq!(replicas(&run.cluster, 1), (from, None), "one member has not asked for the change");
+    stop(&mut run, &[0]);
+    run.cluster.given_replicas[0] = Some(to);
+    add(&mut run, 0);
+    until(&mut run, "the start of the change", |cluster| replicas(cluster, 1) != (from, None));
+    run.plan_trouble_within(Duration::from_millis(400));
     if crashes {
-        until(&mut scene, "the first node's copies", |cluster| has_restored(cluster, 0));
-        let node = scene.victim();
-        scene.note(CHANGES[3], format!("crash {node}"));
-        scene.cluster.crash(node);
-        let away = scene.random.random_range(300..13_000);
-        scene.pass(Duration::from_millis(away));
-        scene.start(node);
+        until(&mut run, "the first node's copies", |cluster| has_restored(cluster, 0));
+        let node = run.victim();
+        run.note(CHANGES[3], format!("crash {node}"));
+        run.cluster.crash(node);
+        let away = run.random.random_range(300..13_000);
+        run.pass(Duration::from_millis(away));
+        run.start(node);
     }
-    until(&mut scene, "the change", |cluster| {
+    until(&mut run, "the change", |cluster| {
         (0..size).all(|node| replicas(cluster, node) == (to, None) && cluster.is_whole(&Vec::from_iter(0..size)))
     });
-    scene.pass(Duration::from_secs(1));
-    scene.end_trouble();
+    run.pass(Duration::from_secs(1));
+    run.end_trouble();
     // With one replica, a key cannot be read until the link to its node is connected again.
-    scene.pass(Duration::from_secs(3));
-    scene.until_whole();
-    assert_eq!(scene.cluster.replicas_of(0, "key").len(), usize::from(to));
-    scene.conclude(seed, true)
+    run.pass(Duration::from_secs(3));
+    run.until_whole();
+    assert_eq!(run.cluster.replicas_of(0, "key").len(), usize::from(to));
+    run.conclude(seed, true)
 }
 
 /// The ring's number of replicas, and the one that it is changing to.

@@ -89,17 +89,17 @@ pub fn operate_through_faults(seed: u64) -> Report {
     let mut nodes = ending.members.clone();
     nodes.shuffle(&mut random);
     let (configs, violations) = (BTreeMap::new(), Vec::new());
-    let mut scene = Scene { seed, cluster, clients: Some(clients), random, ending, configs, violations };
+    let mut run = RemovalRun { seed, cluster, clients: Some(clients), random, ending, configs, violations };
     // Seeds come in pairs, with full and with free memory.
     match seed / 2 % 3 {
-        0 => scene.remove_one(&nodes),
-        1 => scene.force(&nodes),
-        _ => scene.cancel(&nodes),
+        0 => run.remove_one(&nodes),
+        1 => run.force(&nodes),
+        _ => run.cancel(&nodes),
     }
-    scene.cluster.network.weather = Weather::fair();
-    scene.wait("the ring is whole", |cluster| are_the_ring(cluster, &nodes));
-    scene.pass(500);
-    let Scene { mut cluster, clients, ending, mut violations, .. } = scene;
+    run.cluster.network.weather = Weather::fair();
+    run.wait("the ring is whole", |cluster| are_the_ring(cluster, &nodes));
+    run.pass(500);
+    let RemovalRun { mut cluster, clients, ending, mut violations, .. } = run;
     violations.iter().for_each(|violation| eprintln!("seed {seed}: {}", violation.0));
     let mut report = match clients {
         Some(mut clients) => conclude(seed, &mut cluster, &ending, &mut clients),
@@ -109,7 +109,7 @@ pub fn operate_through_faults(seed: u64) -> Report {
     report
 }
 
-struct Scene {
+struct RemovalRun {
     seed: u64,
     cluster: Cluster,
     /// `None` once their keys may be lost.
@@ -121,7 +121,7 @@ struct Scene {
     violations: Vec<Violation>,
 }
 
-impl Scene {
+impl RemovalRun {
     /// A member crashes or is cut off, is removed, and returns.
     fn remove_one(&mut self, nodes: &[usize]) {
         let (victim, rest) = (nodes[0], &nodes[1..]);

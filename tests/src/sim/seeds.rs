@@ -21,7 +21,7 @@ const PROGRESS_EVERY: u64 = 500;
 
 /// Lives through so many seeds on all cores; with `SIM_SEED` through that one. Prints one line, which begins with `name`,
 /// and gives back what the seeds met.
-pub fn live(name: &str, count: u64, story: fn(u64) -> Report) -> Met {
+pub fn live(name: &str, count: u64, scenario: fn(u64) -> Report) -> Met {
     let from = number("SIM_FROM").unwrap_or(0).min(count);
     let (first, count) = number("SIM_SEED").map_or((from, count - from), |seed| (seed, 1));
     let next = AtomicU64::new(first);
@@ -36,7 +36,7 @@ pub fn live(name: &str, count: u64, story: fn(u64) -> Report) -> Met {
             if seed > first && (seed - first).is_multiple_of(PROGRESS_EVERY) {
                 eprintln!("{name}: {} of {count} seeds begun", seed - first);
             }
-            match std::panic::catch_unwind(|| trace::traced(|| story(seed))) {
+            match std::panic::catch_unwind(|| trace::traced(|| scenario(seed))) {
                 Ok(report) if report.violations.is_empty() => {
                     let more = [report.done, report.failed, report.searched, report.unjudged];
                     sums.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);

@@ -85,11 +85,11 @@ impl Write for Lines {
 
 /// Lives through a story, and tells it if that is wanted.
 #[expect(clippy::disallowed_methods, reason = "a test's own knob")]
-pub(super) fn traced<R>(story: impl FnOnce() -> R) -> R {
-    let Ok(wanted) = std::env::var("SIM_TRACE") else { return story() };
+pub(super) fn traced<R>(scenario: impl FnOnce() -> R) -> R {
+    let Ok(wanted) = std::env::var("SIM_TRACE") else { return scenario() };
     let key = (wanted != "all").then(|| format!("#{:016x}", Token::of(wanted.as_bytes()).0));
     let lines = tracing_subscriber::fmt().with_max_level(LevelFilter::TRACE).with_timer(SimulatedTime);
     let lines = lines.with_ansi(false).with_target(false).with_level(false);
     let lines = lines.with_writer(move || Lines(key.clone())).finish();
-    tracing::subscriber::with_default(lines, story)
+    tracing::subscriber::with_default(lines, scenario)
 }

@@ -9,17 +9,17 @@ use super::*;
 /// So long at most for what is to happen at once.
 const SOON: Duration = Duration::from_secs(5);
 
-struct Story {
+struct Scenario {
     ring: Ring,
     /// Wakes the ring as other descriptors do.
     other: UnixStream,
     _watched: UnixStream,
 }
 
-fn story() -> Option<Story> {
+fn scenario() -> Option<Scenario> {
     let (watched, other) = UnixStream::pair().expect("two sockets");
     match Ring::new(&watched) {
-        Ok(ring) => Some(Story { ring, other, _watched: watched }),
+        Ok(ring) => Some(Scenario { ring, other, _watched: watched }),
         Err(error) => {
             eprintln!("io_uring is not to be had here: {error}");
             None
@@ -27,7 +27,7 @@ fn story() -> Option<Story> {
     }
 }
 
-impl Story {
+impl Scenario {
     /// A socket of this number, and its other end.
     fn socket(&mut self, index: usize) -> (UnixStream, UnixStream) {
         let (ours, theirs) = UnixStream::pair().expect("two sockets");
@@ -80,32 +80,32 @@ impl Story {
 
 #[test]
 fn what_arrives_is_read_in_parts_and_then_the_end() {
-    let Some(mut story) = story() else { return };
-    let (_ours, mut client) = story.socket(3);
-    assert_eq!(story.read(3, 10), None);
+    let Some(mut scenario) = scenario() else { return };
+    let (_ours, mut client) = scenario.socket(3);
+    assert_eq!(scenario.read(3, 10), None);
     client.write_all(b"hello").expect("sent");
-    assert_eq!(story.next(), Happened::Readable(3));
-    assert_eq!(story.read(3, 3), Some(b"hel".to_vec()));
+    assert_eq!(scenario.next(), Happened::Readable(3));
+    assert_eq!(scenario.read(3, 3), Some(b"hel".to_vec()));
     // It waits elsewhere now, and is the same.
-    story.ring.hold(3);
-    assert!(story.ring.is_readable(3));
-    assert_eq!((story.read(3, 10), story.read(3, 10)), (Some(b"lo".to_vec()), None));
+    scenario.ring.hold(3);
+    assert!(scenario.ring.is_readable(3));
+    assert_eq!((scenario.read(3, 10), scenario.read(3, 10)), (Some(b"lo".to_vec()), None));
     client.shutdown(Shutdown::Write).expect("ended");
-    assert_eq!(story.next(), Happened::Readable(3));
-    assert_eq!((story.read(3, 10), story.read(3, 10)), (Some(vec![]), Some(vec![])));
+    assert_eq!(scenario.next(), Happened::Readable(3));
+    assert_eq!((scenario.read(3, 10), scenario.read(3, 10)), (Some(vec![]), Some(vec![])));
 }
 
 #[test]
 fn more_sockets_than_buffers_are_all_heard() {
-    let Some(mut story) = story() else { return };
-    let mut sockets: Vec<_> = (0..300).map(|index| story.socket(index)).collect();
+    let Some(mut scenario) = scenario() else { return };
+    let mut sockets: Vec<_> = (0..300).map(|index| scenario.socket(index)).collect();
     for (index, (_, client)) in sockets.iter_mut().enumerate() {
         client.write_all(&(index as u32).to_le_bytes()).expect("sent");
     }
     let mut heard = vec![false; sockets.len()];
     while heard.contains(&false) {
-        let Happened::Readable(index) = story.next() else { panic!("something else has happened") };
-        assert_eq!(story.read(index, 100), Some((index as u32).to_le_bytes().to_vec()));
+        let Happened::Readable(index) = scenario.next() else { panic!("something else has happened") };
+        assert_eq!(scenario.read(index, 100), Some((index as u32).to_le_bytes().to_vec()));
         heard[index] = true;
     }
 }
@@ -114,15 +114,15 @@ fn more_sockets_than_buffers_are_all_heard() {
 fn busy_sockets_share_the_buffers_fairly_and_a_read_costs_two_completions_at_most() {
     const SOCKETS: usize = 3 * BUFFERS as usize + 7;
     const ITERATIONS: usize = 40;
-    let Some(mut story) = story() else { return };
-    let mut sockets: Vec<_> = (0..SOCKETS).map(|index| story.socket(index)).collect();
+    let Some(mut scenario) = scenario() else { return };
+    let mut sockets: Vec<_> = (0..SOCKETS).map(|index| scenario.socket(index)).collect();
     sockets.iter_mut().for_each(|(_, client)| client.write_all(b"x").expect("sent"));
     let (mut reads, mut completions) = ([0; SOCKETS], 0);
     for _ in 0..ITERATIONS {
-        completions += story.wait_for_all();
-        while let Some(Happened::Readable(index)) = story.ring.take_next() {
+        completions += scenario.wait_for_all();
+        while let Some(Happened::Readable(index)) = scenario.ring.take_next() {
             sockets[index].1.write_all(b"x").expect("sent");
-            assert_eq!(story.read(index, 10), Some(b"x".to_vec()));
+            assert_eq!(scenario.read(index, 10), Some(b"x".to_vec()));
             reads[index] += 1;
         }
     }
@@ -134,84 +134,84 @@ fn busy_sockets_share_the_buffers_fairly_and_a_read_costs_two_completions_at_mos
 
 #[test]
 fn a_socket_that_closes_while_it_waits_for_a_buffer_leaves_nothing_to_its_successor() {
-    let Some(mut story) = story() else { return };
-    let mut sockets: Vec<_> = (0..=usize::from(BUFFERS)).map(|index| story.socket(index)).collect();
+    let Some(mut scenario) = scenario() else { return };
+    let mut sockets: Vec<_> = (0..=usize::from(BUFFERS)).map(|index| scenario.socket(index)).collect();
     sockets.iter_mut().for_each(|(_, client)| client.write_all(b"x").expect("sent"));
-    story.wait_for_all();
-    while let Some(Happened::Readable(index)) = story.ring.take_next() {
-        story.read(index, 10);
+    scenario.wait_for_all();
+    while let Some(Happened::Readable(index)) = scenario.ring.take_next() {
+        scenario.read(index, 10);
     }
-    let index = story.ring.ends.iter().position(|end| end.receive == Receive::Queued).expect("one has no buffer");
-    assert_eq!(story.ring.take_rest(index, &mut Vec::new(), 10), None, "its owner must not read past the ring");
-    story.ring.leave(index);
-    sockets[index] = story.socket(index);
+    let index = scenario.ring.ends.iter().position(|end| end.receive == Receive::Queued).expect("one has no buffer");
+    assert_eq!(scenario.ring.take_rest(index, &mut Vec::new(), 10), None, "its owner must not read past the ring");
+    scenario.ring.leave(index);
+    sockets[index] = scenario.socket(index);
     // A second receive would take the second byte, and replace the first.
     for byte in [b"1", b"2"] {
         sockets[index].1.write_all(byte).expect("sent");
-        story.wait_for_all();
+        scenario.wait_for_all();
     }
     for byte in [b"1", b"2"] {
-        assert_eq!(story.next(), Happened::Readable(index));
-        assert_eq!(story.read(index, 10), Some(byte.to_vec()));
+        assert_eq!(scenario.next(), Happened::Readable(index));
+        assert_eq!(scenario.read(index, 10), Some(byte.to_vec()));
     }
 }
 
 #[test]
 fn a_client_that_does_not_read_holds_up_its_own_writes_alone() {
-    let Some(mut story) = story() else { return };
-    let ((_slow, mut client), (_quick, mut other)) = (story.socket(0), story.socket(1));
+    let Some(mut scenario) = scenario() else { return };
+    let ((_slow, mut client), (_quick, mut other)) = (scenario.socket(0), scenario.socket(1));
     let (piece, mut sent) = (vec![b'x'; WRITE_BYTES_MAX], 0);
-    assert_eq!(story.ring.write(0, &vec![0; WRITE_BYTES_MAX + 1]), Written::Declined);
-    while story.ring.write(0, &piece) == Written::All {
+    assert_eq!(scenario.ring.write(0, &vec![0; WRITE_BYTES_MAX + 1]), Written::Declined);
+    while scenario.ring.write(0, &piece) == Written::All {
         sent += piece.len();
-        story.ring.wait(Duration::ZERO).expect("a wait");
-        assert_eq!(story.ring.take_next(), None);
+        scenario.ring.wait(Duration::ZERO).expect("a wait");
+        assert_eq!(scenario.ring.take_next(), None);
     }
-    assert!(!story.ring.is_flushed(0) && story.ring.write(1, b"hello") == Written::All);
-    story.ring.wait(Duration::ZERO).expect("a wait");
+    assert!(!scenario.ring.is_flushed(0) && scenario.ring.write(1, b"hello") == Written::All);
+    scenario.ring.wait(Duration::ZERO).expect("a wait");
     let mut heard = [0; 5];
     other.read_exact(&mut heard).expect("an answer");
     assert_eq!(&heard, b"hello");
-    story.drain(&mut client, sent);
-    assert_eq!(story.next(), Happened::Writable(0));
-    assert!(story.ring.is_flushed(0));
+    scenario.drain(&mut client, sent);
+    assert_eq!(scenario.next(), Happened::Writable(0));
+    assert!(scenario.ring.is_flushed(0));
 }
 
 #[test]
 fn a_socket_that_is_closed_gives_back_what_it_had() {
-    let Some(mut story) = story() else { return };
+    let Some(mut scenario) = scenario() else { return };
     for _ in 0..1000 {
-        let (ours, mut client) = story.socket(0);
+        let (ours, mut client) = scenario.socket(0);
         client.write_all(b"unread").expect("sent");
-        assert_eq!(story.next(), Happened::Readable(0));
-        while story.ring.write(0, &[0; WRITE_BYTES_MAX]) == Written::All {
-            story.ring.wait(Duration::ZERO).expect("a wait");
-            assert_eq!(story.ring.take_next(), None);
+        assert_eq!(scenario.next(), Happened::Readable(0));
+        while scenario.ring.write(0, &[0; WRITE_BYTES_MAX]) == Written::All {
+            scenario.ring.wait(Duration::ZERO).expect("a wait");
+            assert_eq!(scenario.ring.take_next(), None);
         }
-        story.ring.await_readable(0);
-        story.ring.await_writable(0);
-        story.ring.leave(0);
+        scenario.ring.await_readable(0);
+        scenario.ring.await_writable(0);
+        scenario.ring.leave(0);
         drop(ours);
         // What had left is there, and then the end: nobody holds the socket any more.
-        story.drain(&mut client, usize::MAX);
+        scenario.drain(&mut client, usize::MAX);
     }
-    let (_ours, mut client) = story.socket(0);
-    assert_eq!(story.ring.write(0, b"hello"), Written::All);
-    story.ring.wait(Duration::ZERO).expect("a wait");
-    story.drain(&mut client, 5);
-    while story.ring.take_next().is_some() {}
-    assert!(story.ring.left.is_empty());
+    let (_ours, mut client) = scenario.socket(0);
+    assert_eq!(scenario.ring.write(0, b"hello"), Written::All);
+    scenario.ring.wait(Duration::ZERO).expect("a wait");
+    scenario.drain(&mut client, 5);
+    while scenario.ring.take_next().is_some() {}
+    assert!(scenario.ring.left.is_empty());
 }
 
 #[test]
 fn other_descriptors_wake_the_ring_and_nothing_does_for_ever() {
-    let Some(mut story) = story() else { return };
+    let Some(mut scenario) = scenario() else { return };
     for _ in 0..3 {
-        story.other.write_all(b"x").expect("sent");
-        assert_eq!(story.next(), Happened::Others);
+        scenario.other.write_all(b"x").expect("sent");
+        assert_eq!(scenario.next(), Happened::Others);
     }
-    story.ring.wait(Duration::from_millis(5)).expect("a wait that ends");
-    assert_eq!(story.ring.take_next(), None);
+    scenario.ring.wait(Duration::from_millis(5)).expect("a wait that ends");
+    assert_eq!(scenario.ring.take_next(), None);
 }
 
 /// One of some numbers, by chance that is the same each time (SplitMix64: Steele, Lea and Flood, 2014).
@@ -237,24 +237,24 @@ fn counting(from: usize, len: usize) -> Vec<u8> {
 }
 
 impl Talk {
-    fn begin(story: &mut Story, index: usize) -> Self {
-        let (ours, theirs) = story.socket(index);
+    fn begin(scenario: &mut Scenario, index: usize) -> Self {
+        let (ours, theirs) = scenario.socket(index);
         theirs.set_nonblocking(true).expect("a socket that does not wait");
         Self { ours, theirs, said: 0, read: 0, written: 0, heard: 0 }
     }
 
-    fn step(&mut self, story: &mut Story, index: usize, chance: &mut u64) {
+    fn step(&mut self, scenario: &mut Scenario, index: usize, chance: &mut u64) {
         let len = 1 + below(chance, 40_000) as usize;
         match below(chance, 4) {
             0 => self.said += self.theirs.write(&counting(self.said, len)).unwrap_or(0),
             1 => {
-                let bytes = story.read(index, len).unwrap_or_default();
+                let bytes = scenario.read(index, len).unwrap_or_default();
                 assert_eq!(bytes, counting(self.read, bytes.len()));
                 self.read += bytes.len();
             }
             2 => {
                 let len = len.min(WRITE_BYTES_MAX);
-                if story.ring.write(index, &counting(self.written, len)) == Written::All {
+                if scenario.ring.write(index, &counting(self.written, len)) == Written::All {
                     self.written += len;
                 }
             }
@@ -270,24 +270,24 @@ impl Talk {
 
 #[test]
 fn no_byte_is_lost_or_moved_whatever_clients_do() {
-    let Some(mut story) = story() else { return };
+    let Some(mut scenario) = scenario() else { return };
     let chance = &mut 1;
-    let mut talks: Vec<Talk> = (0..150).map(|index| Talk::begin(&mut story, index)).collect();
+    let mut talks: Vec<Talk> = (0..150).map(|index| Talk::begin(&mut scenario, index)).collect();
     for _ in 0..40_000 {
         let index = below(chance, talks.len() as u64) as usize;
-        talks[index].step(&mut story, index, chance);
+        talks[index].step(&mut scenario, index, chance);
         if below(chance, 8) == 0 {
-            story.ring.wait(Duration::ZERO).expect("a wait");
-            while let Some(happened) = story.ring.take_next() {
+            scenario.ring.wait(Duration::ZERO).expect("a wait");
+            while let Some(happened) = scenario.ring.take_next() {
                 // As a server does with what its owner did not read.
                 if let Happened::Readable(index) = happened {
-                    story.ring.hold(index);
+                    scenario.ring.hold(index);
                 }
             }
         }
         if below(chance, 500) == 0 {
-            story.ring.leave(index);
-            talks[index] = Talk::begin(&mut story, index);
+            scenario.ring.leave(index);
+            talks[index] = Talk::begin(&mut scenario, index);
         }
     }
     assert!(talks.iter().any(|talk| talk.read > 100_000 && talk.heard > 100_000));

@@ -195,10 +195,10 @@ fn lossless() -> Loss {
     Box::new(|_, _, _| 0.0)
 }
 
-fn print_stats(story: &str, mut times: Vec<Duration>) {
+fn print_stats(scenario: &str, mut times: Vec<Duration>) {
     times.sort_unstable();
     let (p50, max) = (times[times.len() / 2], times[times.len() - 1]);
-    println!("{story}: p50 {:.2} s, max {:.2} s of {}", p50.as_secs_f64(), max.as_secs_f64(), times.len());
+    println!("{scenario}: p50 {:.2} s, max {:.2} s of {}", p50.as_secs_f64(), max.as_secs_f64(), times.len());
 }
 
 /// How long after a crash of the last of `count` nodes every other knows of it.
@@ -458,15 +458,15 @@ fn clusters_with_other_names_do_not_meet() {
 }
 
 #[test]
-fn one_seed_gives_one_story() {
-    let story = |seed| {
+fn one_seed_gives_one_scenario() {
+    let scenario = |seed| {
         let mut world = World::new(4, seed, Box::new(|_, _, _| 0.2));
         world.run_until(at(60.0));
         let log = world.nodes.iter().flat_map(|node| &node.log);
         (world.sent, log.map(|learned| (learned.at, learned.id.clone(), learned.state)).collect::<Vec<_>>())
     };
-    assert_eq!(story(7), story(7));
-    assert_ne!(story(7), story(8));
+    assert_eq!(scenario(7), scenario(7));
+    assert_ne!(scenario(7), scenario(8));
 }
 
 #[test]

@@ -22,14 +22,14 @@ fn theirs(digest: u64) -> Result<CopyDigest, Refusal> {
 }
 
 /// A pair that shares these partitions, and the moment.
-struct Story {
+struct Scenario {
     pair: Pair,
     now: Mono,
     /// What the other home says its latest stamp is: it rises with time.
     latest: u64,
 }
 
-impl Story {
+impl Scenario {
     fn new(partitions: u16) -> Self {
         let mut pair = Pair::default();
         pair.share(Mono(0), &(0..partitions).map(partition).collect());
@@ -38,11 +38,11 @@ impl Story {
 
     /// A pair that was equal once, and is to compare everything.
     fn marked(partitions: u16) -> Self {
-        let mut story = Self::new(partitions);
-        let all: Vec<u16> = story.digests().into_iter().map(|(number, _)| number).collect();
-        story.differ(&all, (1, 1));
-        story.pair.mark_all();
-        story
+        let mut scenario = Self::new(partitions);
+        let all: Vec<u16> = scenario.digests().into_iter().map(|(number, _)| number).collect();
+        scenario.differ(&all, (1, 1));
+        scenario.pair.mark_all();
+        scenario
     }
 
     fn wait(&mut self, time: Duration) {
@@ -106,150 +106,152 @@ fn whole() -> Difference {
 
 #[test]
 fn a_stamp_settles_before_anything_is_judged_by_it() {
-    let mut story = Story::new(1);
-    assert_eq!(story.digests(), [(0, 0)]);
-    story.differ(&[0], (7, 8));
-    assert_eq!(story.reach_lists(0), (0, 0, false), "nothing is old enough yet");
-    story.found(0, Difference { young: 3, ..whole() }, NOTHING);
-    story.wait(SETTLED_AFTER);
-    assert_eq!(story.digests(), [(0, 0)]);
-    story.differ(&[0], (7, 8));
-    let (agreed, upto, _) = story.reach_lists(0);
+    let mut scenario = Scenario::new(1);
+    assert_eq!(scenario.digests(), [(0, 0)]);
+    scenario.differ(&[0], (7, 8));
+    assert_eq!(scenario.reach_lists(0), (0, 0, false), "nothing is old enough yet");
+    scenario.found(0, Difference { young: 3, ..whole() }, NOTHING);
+    scenario.wait(SETTLED_AFTER);
+    assert_eq!(scenario.digests(), [(0, 0)]);
+    scenario.differ(&[0], (7, 8));
+    let (agreed, upto, _) = scenario.reach_lists(0);
     assert!(agreed == 0 && upto > 0);
 }
 
 #[test]
 fn what_was_offered_is_agreed_upon_when_it_is_delivered_and_not_before() {
-    let mut story = Story::marked(1);
-    assert_eq!(story.digests(), [(0, 0)]);
-    story.differ(&[0], (7, 8));
-    story.reach_lists(0);
-    story.found(0, Difference { gives: 2, ..whole() }, Owed { count: 1, ..NOTHING });
+    let mut scenario = Scenario::marked(1);
+    assert_eq!(scenario.digests(), [(0, 0)]);
+    scenario.differ(&[0], (7, 8));
+    scenario.reach_lists(0);
+    scenario.found(0, Difference { gives: 2, ..whole() }, Owed { count: 1, ..NOTHING });
     for _ in 0..3 {
-        assert_eq!(story.digests(), [(0, 0)]);
-        story.answered();
-        story.pair.on_digest(story.now, partition(0), 7, Err(Refusal::Busy));
+        assert_eq!(scenario.digests(), [(0, 0)]);
+        scenario.answered();
+        scenario.pair.on_digest(scenario.now, partition(0), 7, Err(Refusal::Busy));
     }
-    story.digests();
-    story.differ(&[0], (9, 9));
-    let agreed = story.pair.agreed(partition(0)).unwrap();
-    assert!(agreed > Stamp::ZERO && story.pair.pending() == 0);
-    assert_eq!(story.digests(), [(0, agreed.0)]);
+    scenario.digests();
+    scenario.differ(&[0], (9, 9));
+    let agreed = scenario.pair.agreed(partition(0)).unwrap();
+    assert!(agreed > Stamp::ZERO && scenario.pair.pending() == 0);
+    assert_eq!(scenario.digests(), [(0, agreed.0)]);
 }
 
 #[test]
 fn copies_that_differ_by_evictions_alone_are_listed_once() {
-    let mut story = Story::marked(1);
-    story.digests();
-    story.differ(&[0], (7, 8));
-    story.reach_lists(0);
-    story.found(0, whole(), NOTHING);
+    let mut scenario = Scenario::marked(1);
+    scenario.digests();
+    scenario.differ(&[0], (7, 8));
+    scenario.reach_lists(0);
+    scenario.found(0, whole(), NOTHING);
     for _ in 0..3 {
-        story.digests();
-        story.differ(&[0], (7, 8));
-        assert_eq!(story.pair.pending(), 0);
+        scenario.digests();
+        scenario.differ(&[0], (7, 8));
+        assert_eq!(scenario.pair.pending(), 0);
     }
-    story.digests();
-    story.differ(&[0], (7, 9));
-    let (agreed, upto, _) = story.reach_lists(0);
+    scenario.digests();
+    scenario.differ(&[0], (7, 9));
+    let (agreed, upto, _) = scenario.reach_lists(0);
     assert!(agreed > 0 && upto >= agreed, "only what is new can be missing");
 }
 
 #[test]
 fn what_another_replica_has_made_is_left_to_it_and_looked_at_again_later() {
-    let mut story = Story::marked(1);
-    story.digests();
-    story.differ(&[0], (7, 8));
-    story.reach_lists(0);
-    story.found(0, Difference { left: 1, ..whole() }, NOTHING);
-    assert_eq!(story.pair.agreed(partition(0)), Some(Stamp::ZERO));
-    story.pair.mark(partition(0));
-    story.digests();
-    story.differ(&[0], (7, 8));
-    let (_, _, all) = story.reach_lists(0);
+    let mut scenario = Scenario::marked(1);
+    scenario.digests();
+    scenario.differ(&[0], (7, 8));
+    scenario.reach_lists(0);
+    scenario.found(0, Difference { left: 1, ..whole() }, NOTHING);
+    assert_eq!(scenario.pair.agreed(partition(0)), Some(Stamp::ZERO));
+    scenario.pair.mark(partition(0));
+    scenario.digests();
+    scenario.differ(&[0], (7, 8));
+    let (_, _, all) = scenario.reach_lists(0);
     assert!(!all, "there is a new reason");
-    story.found(0, Difference { left: 1, ..whole() }, NOTHING);
-    let since = story.now;
+    scenario.found(0, Difference { left: 1, ..whole() }, NOTHING);
+    let since = scenario.now;
     loop {
-        story.digests();
-        story.differ(&[0], (7, 8));
-        if story.pair.pending() > 0 {
+        scenario.digests();
+        scenario.differ(&[0], (7, 8));
+        if scenario.pair.pending() > 0 {
             break;
         }
     }
-    assert!(story.now.since(since) >= Duration::from_secs(15));
-    let (_, _, all) = story.reach_lists(0);
+    assert!(scenario.now.since(since) >= Duration::from_secs(15));
+    let (_, _, all) = scenario.reach_lists(0);
     assert!(all, "whoever holds it sends it");
-    story.found(0, whole(), Owed { count: 1, ..NOTHING });
-    story.digests();
-    story.differ(&[0], (8, 8));
-    assert!(story.pair.agreed(partition(0)) > Some(Stamp::ZERO));
+    scenario.found(0, whole(), Owed { count: 1, ..NOTHING });
+    scenario.digests();
+    scenario.differ(&[0], (8, 8));
+    assert!(scenario.pair.agreed(partition(0)) > Some(Stamp::ZERO));
 }
 
 #[test]
 fn what_did_not_fit_is_not_agreed_upon_and_compared_again_soon() {
-    let mut story = Story::marked(1);
-    story.digests();
-    story.differ(&[0], (7, 8));
-    story.reach_lists(0);
-    story.found(0, Difference { gives: 1, whole: false, ..Difference::default() }, NOTHING);
-    story.digests();
-    story.answered();
-    story.pair.on_digest(story.now, partition(0), 8, theirs(8));
-    assert!(story.pair.pending() > 0);
-    let since = story.now;
-    story.digests();
-    assert!(story.now.since(since) < Duration::from_secs(5));
+    let mut scenario = Scenario::marked(1);
+    scenario.digests();
+    scenario.differ(&[0], (7, 8));
+    scenario.reach_lists(0);
+    scenario.found(0, Difference { gives: 1, whole: false, ..Difference::default() }, NOTHING);
+    scenario.digests();
+    scenario.answered();
+    scenario.pair.on_digest(scenario.now, partition(0), 8, theirs(8));
+    assert!(scenario.pair.pending() > 0);
+    let since = scenario.now;
+    scenario.digests();
+    assert!(scenario.now.since(since) < Duration::from_secs(5));
 }
 
 #[test]
 fn a_copy_made_anew_has_nothing_agreed_upon() {
-    let mut story = Story::marked(2);
-    assert_eq!(story.digests().len(), 2);
-    story.differ(&[0, 1], (7, 7));
-    assert!([0, 1].map(|number| story.pair.agreed(partition(number))).iter().all(|agreed| *agreed > Some(Stamp::ZERO)));
-    story.pair.forget_agreed(partition(0));
-    assert_eq!(story.pair.agreed(partition(0)), Some(Stamp::ZERO));
-    story.pair.mark_all();
-    story.digests();
-    story.answered();
-    story.pair.on_digest(story.now, partition(0), 7, theirs(7));
-    story.pair.on_digest(story.now, partition(1), 7, Ok(CopyDigest { digest: 8, copy: 2 }));
-    assert_eq!(story.pair.agreed(partition(1)), Some(Stamp::ZERO));
-    assert_eq!(story.reach_lists(1).0, 0);
+    let mut scenario = Scenario::marked(2);
+    assert_eq!(scenario.digests().len(), 2);
+    scenario.differ(&[0, 1], (7, 7));
+    assert!(
+        [0, 1].map(|number| scenario.pair.agreed(partition(number))).iter().all(|agreed| *agreed > Some(Stamp::ZERO))
+    );
+    scenario.pair.forget_agreed(partition(0));
+    assert_eq!(scenario.pair.agreed(partition(0)), Some(Stamp::ZERO));
+    scenario.pair.mark_all();
+    scenario.digests();
+    scenario.answered();
+    scenario.pair.on_digest(scenario.now, partition(0), 7, theirs(7));
+    scenario.pair.on_digest(scenario.now, partition(1), 7, Ok(CopyDigest { digest: 8, copy: 2 }));
+    assert_eq!(scenario.pair.agreed(partition(1)), Some(Stamp::ZERO));
+    assert_eq!(scenario.reach_lists(1).0, 0);
 }
 
 #[test]
 fn a_silent_replica_is_retried_soon_and_one_without_support_seldom() {
     let lost: fn(&mut Pair, Mono) = Pair::on_lost;
     for (silent, again_ms) in [(lost, 500), (Pair::on_refused, 10_000)] {
-        let mut story = Story::new(1);
-        story.wait(Duration::from_secs(5));
-        assert!(story.next_query().is_some());
-        story.pair.mark(partition(0));
-        silent(&mut story.pair, story.now);
-        story.wait(Duration::from_millis(again_ms - 1));
-        assert_eq!(story.next_query(), None);
-        story.wait(Duration::from_millis(1));
-        assert!(story.next_query().is_some());
+        let mut scenario = Scenario::new(1);
+        scenario.wait(Duration::from_secs(5));
+        assert!(scenario.next_query().is_some());
+        scenario.pair.mark(partition(0));
+        silent(&mut scenario.pair, scenario.now);
+        scenario.wait(Duration::from_millis(again_ms - 1));
+        assert_eq!(scenario.next_query(), None);
+        scenario.wait(Duration::from_millis(1));
+        assert!(scenario.next_query().is_some());
     }
 }
 
 #[test]
 fn all_partitions_are_gone_through_in_slices() {
-    let mut story = Story::new(1200);
+    let mut scenario = Scenario::new(1200);
     let mut seen = BTreeSet::new();
     let mut slices = Vec::new();
     while seen.len() < 1200 {
-        let slice: Vec<u16> = story.digests().into_iter().map(|(number, _)| number).collect();
+        let slice: Vec<u16> = scenario.digests().into_iter().map(|(number, _)| number).collect();
         slices.push(slice.len());
         seen.extend(slice.iter().copied());
-        story.differ(&slice, (7, 7));
+        scenario.differ(&slice, (7, 7));
     }
     assert_eq!(slices, [512, 512, 176]);
-    let before = story.now;
-    story.digests();
-    assert!(story.now.since(before) > Duration::from_secs(20), "then it rests");
+    let before = scenario.now;
+    scenario.digests();
+    assert!(scenario.now.since(before) > Duration::from_secs(20), "then it rests");
 }
 
 #[test]

@@ -27,11 +27,11 @@ const DEPTH: usize = 3;
 /// Filling a store with items of this size takes a dozen.
 const LARGE_BYTES: usize = 60 << 10;
 
-fn check(story: impl Fn() + Send + Sync + Copy + 'static) {
+fn check(scenario: impl Fn() + Send + Sync + Copy + 'static) {
     let mut config = Config::new();
     config.stack_size = 1 << 18;
-    Runner::new(RandomScheduler::new_from_seed(SEED, SCHEDULES), config.clone()).run(story);
-    Runner::new(PctScheduler::new_from_seed(SEED, DEPTH, SCHEDULES), config).run(story);
+    Runner::new(RandomScheduler::new_from_seed(SEED, SCHEDULES), config.clone()).run(scenario);
+    Runner::new(PctScheduler::new_from_seed(SEED, DEPTH, SCHEDULES), config).run(scenario);
 }
 
 fn small_store() -> Arc<Store> {

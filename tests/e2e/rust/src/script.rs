@@ -30,10 +30,10 @@ impl Script {
     }
 
     /// Tells the story through every node: one that ends early does not hide the others.
-    pub(crate) fn run(&mut self, story: impl Fn(&mut Self) -> Result<(), Broken>) {
+    pub(crate) fn run(&mut self, scenario: impl Fn(&mut Self) -> Result<(), Broken>) {
         for at in 0..self.addresses.len() {
             self.at = at;
-            if let Err(error) = story(self) {
+            if let Err(error) = scenario(self) {
                 self.fail(&format!("the story ends: {error}"));
             }
         }
@@ -43,10 +43,10 @@ impl Script {
     #[expect(clippy::disallowed_methods, reason = "a client that waits, in a program of its own")]
     pub(crate) fn run_and_recheck(
         &mut self,
-        story: impl Fn(&mut Self) -> Result<(), Broken>,
+        scenario: impl Fn(&mut Self) -> Result<(), Broken>,
         later: impl Fn(&mut Self) -> Result<(), Broken>,
     ) {
-        self.run(story);
+        self.run(scenario);
         sleep(SECOND_OVER);
         self.run(later);
     }

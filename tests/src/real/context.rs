@@ -20,7 +20,7 @@ pub enum Unmet {
 
 /// A scene.
 #[derive(Debug)]
-pub struct Scene {
+pub struct ClientContext {
     /// Where clients find the nodes.
     pub clients: Vec<SocketAddr>,
     /// What a miss says.
@@ -41,7 +41,7 @@ pub struct Scene {
     recent_at: AtomicUsize,
 }
 
-impl Scene {
+impl ClientContext {
     /// A scene with nodes at these addresses.
     pub fn new(clients: Vec<SocketAddr>, unmet: Unmet, seed: u64) -> Self {
         let recent = (0..RECENT).map(|_| AtomicUsize::new(0)).collect();

@@ -11,6 +11,7 @@ use rand::{RngExt, SeedableRng};
 use super::clock::{now_us, pause, seconds_since, wait_for};
 use super::cluster::{Cluster, NODES, Networking};
 use super::contest::{Contest, RIVALS};
+use super::context::{ClientContext, Unmet};
 use super::copies::{Equal, create_counters, read_everything, values_that_differ, wait_equal};
 use super::gauges::{Gauges, MIB};
 use super::history::Findings;
@@ -19,7 +20,6 @@ use super::namespaces::Namespaces;
 use super::pressure;
 use super::registers::{CLIENTS, Client, Seen};
 use super::relay::{self, Switch, Weather};
-use super::scene::{Scene, Unmet};
 use crate::check::evictable::Memory;
 use crate::check::key_order::Operation as Contested;
 
@@ -64,8 +64,8 @@ impl Options {
         pressure::fill(cluster.nodes[0].client).map_err(|error| format!("filling the memory: {error}"))
     }
 
-    pub(super) fn scene(&self, cluster: &Cluster, unmet: Unmet) -> Scene {
-        Scene::new(cluster.clients(), unmet, self.seed).with(self.memory)
+    pub(super) fn context(&self, cluster: &Cluster, unmet: Unmet) -> ClientContext {
+        ClientContext::new(cluster.clients(), unmet, self.seed).with(self.memory)
     }
 
     /// What each node runs.
@@ -90,18 +90,20 @@ pub(super) struct Tale {
 }
 
 /// Lets clients work while `faults` happen.
-pub(super) fn play<T>(scene: &Scene, faults: impl FnOnce() -> Result<T, String>) -> Result<(Tale, T), String> {
+pub(super) fn with_clients<T>(
+    ctx: &ClientContext,
+    faults: impl FnOnce() -> Result<T, String>,
+) -> Result<(Tale, T), String> {
     let contest = Contest::default();
     std::thread::scope(|scope| {
-        let clients: Vec<_> =
-            (0..CLIENTS).map(|number| scope.spawn(move || Client::new(scene, number).work())).collect();
+        let clients: Vec<_> = (0..CLIENTS).map(|number| scope.spawn(move || Client::new(ctx, number).work())).collect();
         let contest = &contest;
-        let rivals: Vec<_> = (0..RIVALS).map(|rival| scope.spawn(move || contest.work(scene, rival))).collect();
-        if scene.memory == Memory::Full {
-            scope.spawn(|| pressure::keep_full(scene));
+        let rivals: Vec<_> = (0..RIVALS).map(|rival| scope.spawn(move || contest.work(ctx, rival))).collect();
+        if ctx.memory == Memory::Full {
+            scope.spawn(|| pressure::keep_full(ctx));
         }
         let outcome = faults();
-        scene.end();
+        ctx.end();
         let seen = clients.into_iter().map(|client| client.join().expect("a client does not panic")).collect();
         let contested = rivals.into_iter().flat_map(|rival| rival.join().expect("a rival does not panic")).collect();
         Ok((Tale { seen, contested, keys: contest.keys() }, outcome?))
@@ -112,13 +114,13 @@ pub(super) fn play<T>(scene: &Scene, faults: impl FnOnce() -> Result<T, String>)
 pub(super) fn conclude(
     name: &str,
     cluster: &mut Cluster,
-    scene: &Scene,
+    ctx: &ClientContext,
     mut tale: Tale,
     mut gauges: Gauges,
 ) -> Result<(), String> {
     cluster.wait_whole()?;
     let nodes = cluster.clients();
-    let Equal { seconds, items, differed } = wait_equal(&nodes, scene.memory)?;
+    let Equal { seconds, items, differed } = wait_equal(&nodes, ctx.memory)?;
     println!(
         "{name}: {items} items equal on {NODES} nodes {seconds:.1} s after the last client, {} of them not at once",
         differed.len()
@@ -131,11 +133,11 @@ pub(super) fn conclude(
         let more = unmet_now(cluster)? - before;
         if more == 0 { Ok((calm_us, finally)) } else { Err(format!("{more} reads of a calm cluster were unmet")) }
     })?;
-    let differing = values_that_differ(&nodes, scene.memory)?;
+    let differing = values_that_differ(&nodes, ctx.memory)?;
     tale.seen.push(finally);
-    let found = Findings::of(tale.seen, &tale.contested, tale.keys, (scene.unmet, scene.memory), calm_us);
+    let found = Findings::of(tale.seen, &tale.contested, tale.keys, (ctx.unmet, ctx.memory), calm_us);
     println!("{name}: {found}");
-    if scene.unmet == Unmet::Miss && scene.memory == Memory::Free {
+    if ctx.unmet == Unmet::Miss && ctx.memory == Memory::Free {
         println!(
             "{name}: {} misses during faults; nodes counted {unmet} reads that too few copies answered",
             found.misses
@@ -160,8 +162,8 @@ pub(super) fn conclude(
     if gauges.is_beyond() {
         broken.push("a node went beyond its limits".to_owned());
     }
-    if (gauges.evictions > 0) != (scene.memory == Memory::Full) {
-        broken.push(format!("{} evictions do not fit a run with {:?} memory", gauges.evictions, scene.memory));
+    if (gauges.evictions > 0) != (ctx.memory == Memory::Full) {
+        broken.push(format!("{} evictions do not fit a run with {:?} memory", gauges.evictions, ctx.memory));
     }
     if gauges.refounded() > 0 {
         broken.push("partitions were founded anew, though no two nodes were away at once".to_owned());
@@ -185,15 +187,15 @@ pub(super) fn between(random: &mut StdRng, from_ms: u64, to_ms: u64) -> Duration
 /// Nodes at the defaults without any fault: how fast, and how many doubts there are when the machine is full.
 pub fn calm(options: &Options) -> Result<(), String> {
     let mut cluster = options.cluster("calm", Networking::Loopback, Unmet::Miss)?;
-    let scene = options.scene(&cluster, Unmet::Miss);
-    create_counters(scene.clients[0])?;
+    let ctx = options.context(&cluster, Unmet::Miss);
+    create_counters(ctx.clients[0])?;
     let (mut gauges, begin_us) = (Gauges::of(&cluster), now_us());
-    let (tale, seconds) = play(&scene, || {
+    let (tale, seconds) = with_clients(&ctx, || {
         gauges.watch(&cluster, options.fault * 2);
         Ok(seconds_since(begin_us))
     })?;
-    print_speed("calm", &scene, seconds);
-    conclude("calm", &mut cluster, &scene, tale, gauges)
+    print_speed("calm", &ctx, seconds);
+    conclude("calm", &mut cluster, &ctx, tale, gauges)
 }
 
 /// Nodes at level one, which promises less: if no read is found to be stale there, and all contested keys to have an order, nothing
@@ -202,15 +204,15 @@ pub fn weak(options: &Options) -> Result<(), String> {
     let weather = Weather { delay: Duration::from_millis(2), jitter: Duration::from_millis(8), ..Weather::default() };
     let more = ["--read", "one", "--write", "one", "--unmet", "error"];
     behind_relay(options, "weak", &more, weather, |cluster, _| {
-        let scene = options.scene(cluster, Unmet::Error);
-        create_counters(scene.clients[0])?;
-        let (tale, ()) = play(&scene, || {
+        let ctx = options.context(cluster, Unmet::Error);
+        create_counters(ctx.clients[0])?;
+        let (tale, ()) = with_clients(&ctx, || {
             pause(Duration::from_millis(3000));
             cluster.nodes[0].kill();
             pause(Duration::from_millis(2000));
             Ok(())
         })?;
-        let found = Findings::of(tale.seen, &tale.contested, tale.keys, (scene.unmet, scene.memory), now_us());
+        let found = Findings::of(tale.seen, &tale.contested, tale.keys, (ctx.unmet, ctx.memory), now_us());
         println!("weak: {found}");
         if found.stale == 0 || found.disordered == 0 {
             return Err("the checkers see nothing where less is promised".to_owned());
@@ -220,9 +222,9 @@ pub fn weak(options: &Options) -> Result<(), String> {
     })
 }
 
-pub(super) fn print_speed(name: &str, scene: &Scene, seconds: f64) {
-    let acknowledged = scene.acknowledged.load(Ordering::Relaxed);
-    let doubts = scene.in_doubt.load(Ordering::Relaxed);
+pub(super) fn print_speed(name: &str, ctx: &ClientContext, seconds: f64) {
+    let acknowledged = ctx.acknowledged.load(Ordering::Relaxed);
+    let doubts = ctx.in_doubt.load(Ordering::Relaxed);
     let rate = acknowledged as f64 / seconds;
     println!("{name}: {acknowledged} writes acknowledged in {seconds:.1} s, {rate:.0} a second; {doubts} in doubt");
 }
@@ -238,14 +240,14 @@ pub fn minority(options: &Options, namespaces: &Namespaces) -> Result<(), String
 pub fn partitions(options: &Options, namespaces: &Namespaces) -> Result<(), String> {
     namespaces.heal()?;
     let mut cluster = options.cluster("partitions", Networking::Apart(namespaces), Unmet::Error)?;
-    let scene = options.scene(&cluster, Unmet::Error);
-    create_counters(scene.clients[0])?;
+    let ctx = options.context(&cluster, Unmet::Error);
+    create_counters(ctx.clients[0])?;
     let (mut random, mut gauges) = (options.random("partitions"), Gauges::of(&cluster));
-    let (tale, ()) = play(&scene, || {
+    let (tale, ()) = with_clients(&ctx, || {
         for fault in ["a one-way cut", "a bridge", "10 % loss"] {
             let from = random.random_range(0..NODES);
             let to = (from + random.random_range(1..NODES)) % NODES;
-            let before = [&scene.acknowledged, &scene.in_doubt].map(|count| count.load(Ordering::Relaxed));
+            let before = [&ctx.acknowledged, &ctx.in_doubt].map(|count| count.load(Ordering::Relaxed));
             match fault {
                 "a one-way cut" => namespaces.cut_one_way(from, to)?,
                 "a bridge" => namespaces.cut(from, to)?,
@@ -256,7 +258,7 @@ pub fn partitions(options: &Options, namespaces: &Namespaces) -> Result<(), Stri
             if dropped == 0 {
                 return Err(format!("{fault} dropped nothing"));
             }
-            let after = [&scene.acknowledged, &scene.in_doubt].map(|count| count.load(Ordering::Relaxed));
+            let after = [&ctx.acknowledged, &ctx.in_doubt].map(|count| count.load(Ordering::Relaxed));
             let [acknowledged, doubts] = [after[0] - before[0], after[1] - before[1]];
             let between = if fault == "10 % loss" { String::new() } else { format!(" (n{}, n{})", from + 1, to + 1) };
             let seconds = options.fault.as_secs();
@@ -267,7 +269,7 @@ pub fn partitions(options: &Options, namespaces: &Namespaces) -> Result<(), Stri
         }
         Ok(())
     })?;
-    conclude("partitions", &mut cluster, &scene, tale, gauges)
+    conclude("partitions", &mut cluster, &ctx, tale, gauges)
 }
 
 /// A relay between the nodes: late, jittery, doubled, reordered; and silent towards one node for a while.
@@ -319,11 +321,11 @@ fn live_with_relay(
     switch: &Switch,
     random: &mut StdRng,
 ) -> Result<(), String> {
-    let scene = options.scene(cluster, Unmet::Error);
-    create_counters(scene.clients[0])?;
+    let ctx = options.context(cluster, Unmet::Error);
+    create_counters(ctx.clients[0])?;
     let mut gauges = Gauges::of(cluster);
     let begin_us = now_us();
-    let (tale, ()) = play(&scene, || {
+    let (tale, ()) = with_clients(&ctx, || {
         gauges.watch(cluster, options.fault);
         let silent = random.random_range(0..NODES);
         switch.silence(silent, true);
@@ -333,7 +335,7 @@ fn live_with_relay(
         gauges.watch(cluster, options.fault / 2);
         Ok(())
     })?;
-    print_speed("relay", &scene, seconds_since(begin_us));
+    print_speed("relay", &ctx, seconds_since(begin_us));
     let [bytes, datagrams, doubled, held_back] = [&switch.bytes, &switch.datagrams, &switch.doubled, &switch.held_back]
         .map(|count| count.load(Ordering::Relaxed));
     println!(
@@ -342,5 +344,5 @@ fn live_with_relay(
     if [bytes, doubled, held_back].contains(&0) {
         return Err("the relay did nothing to what it passed on".to_owned());
     }
-    conclude("relay", cluster, &scene, tale, gauges)
+    conclude("relay", cluster, &ctx, tale, gauges)
 }

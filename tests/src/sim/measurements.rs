@@ -18,7 +18,7 @@ pub fn seeds(count: u64) -> u64 {
 /// # Panics
 ///
 /// When a story does: the seeds are named.
-pub fn for_seeds<T: Send>(count: u64, story: impl Fn(u64) -> T + Sync) -> Vec<T> {
+pub fn for_seeds<T: Send>(count: u64, scenario: impl Fn(u64) -> T + Sync) -> Vec<T> {
     let count = seeds(count);
     let next = AtomicU64::new(0);
     let (results, failed) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));
@@ -30,7 +30,7 @@ pub fn for_seeds<T: Send>(count: u64, story: impl Fn(u64) -> T + Sync) -> Vec<T>
                     if seed >= count {
                         return;
                     }
-                    match catch_unwind(AssertUnwindSafe(|| story(seed))) {
+                    match catch_unwind(AssertUnwindSafe(|| scenario(seed))) {
                         Ok(result) => results.lock().push((seed, result)),
                         Err(_) => failed.lock().push(seed),
                     }
