@@ -10,7 +10,7 @@ use memring_benches::{ballot, entry, key, keys, quick, value};
 use memring_protocol::entry::Seen;
 use memring_protocol::frame::{decode, encode};
 use memring_protocol::message::{
-    Acknowledgement, Message, ReadRequest, ReadResult, Replicate, Reply, Request, RequestId, Want,
+    Acknowledgement, Message, ReadMode, ReadRequest, ReadResult, Replicate, Reply, Request, RequestId,
 };
 use memring_protocol::ring::Epoch;
 
@@ -72,7 +72,7 @@ fn replicate_of(bytes: usize) -> Message {
 }
 
 fn read_of(count: usize) -> Message {
-    let read = ReadRequest { epoch: Epoch(1), want: Want::Value, noticed: true, keys: keys(count) };
+    let read = ReadRequest { epoch: Epoch(1), want: ReadMode::Value, noticed: true, keys: keys(count) };
     Message::Request(ID, Request::Read(read))
 }
 

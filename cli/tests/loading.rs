@@ -83,7 +83,7 @@ async fn a_call_that_is_dropped_before_the_answer_releases_its_lease() {
             assert!(poll_fn(|context| Poll::Ready(call.as_mut().poll(context).is_pending())).await);
         }
         // The second call of this client after the set is the release.
-        while first.calls_and_repeats().0 < 3 {
+        while first.calls_and_retries().0 < 3 {
             sleep(Duration::from_millis(2)).await;
         }
         assert_eq!(load(&second, "k", loading(), "new").await, "new");

@@ -25,7 +25,7 @@ async fn count_visit(cache: &Client) -> Result<Option<u64>, Error> {
 /// Sets and deletes are safe to repeat: with `repeating_writes` the client does it.
 pub(crate) async fn run(server: &str) -> Result<(), Error> {
     let cache = Client::connect([server]).await?.naming_servers();
-    cache.repeating_writes().set_for("visits", "0", Duration::from_secs(60)).await?;
+    cache.retrying_writes().set_for("visits", "0", Duration::from_secs(60)).await?;
     println!("visits: {:?}", count_visit(&cache).await?);
     // Keys contain no spaces. The client refuses this one and sends nothing.
     let refused = cache.set_for("too large", "", Duration::from_secs(60)).await;

@@ -3,11 +3,11 @@
 //! Must not know sockets. Of a request it knows only how its answer ends.
 
 use bytes::Bytes;
-use memring_protocol::text::{MetaCode, ReplyLine, meta_fact};
+use memring_protocol::text::{MetaCode, ReplyLine, meta_flag};
 
 use crate::error::Error;
 use crate::item::{self, Item};
-use crate::pipeline::Expected;
+use crate::pipeline::AnswerForm;
 
 /// A value as a server sent it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -75,15 +75,15 @@ pub struct Leased {
 
 /// An answer without its last line.
 #[derive(Debug)]
-pub(crate) struct Partial {
-    expected: Expected,
+pub(crate) struct PartialAnswer {
+    expected: AnswerForm,
     values: Vec<Value>,
     stats: Vec<(String, String)>,
     config: Bytes,
 }
 
-impl Partial {
-    pub(crate) fn new(expected: Expected) -> Self {
+impl PartialAnswer {
+    pub(crate) fn new(expected: AnswerForm) -> Self {
         Self { expected, values: Vec::new(), stats: Vec::new(), config: Bytes::new() }
     }
 
@@ -94,33 +94,33 @@ impl Partial {
             return Ok(Some(answer));
         }
         let answer = match (self.expected, line) {
-            (Expected::Values, ReplyLine::Value { key, flags, cas, value }) => {
+            (AnswerForm::Values, ReplyLine::Value { key, flags, cas, value }) => {
                 let (key, bytes) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
                 self.values.push(Value { key, bytes, flags, cas });
                 return Ok(None);
             }
-            (Expected::Values, ReplyLine::End) => Answer::Values(std::mem::take(&mut self.values)),
-            (Expected::Stats, ReplyLine::Stat { name, value }) => {
+            (AnswerForm::Values, ReplyLine::End) => Answer::Values(std::mem::take(&mut self.values)),
+            (AnswerForm::Stats, ReplyLine::Stat { name, value }) => {
                 self.stats.push((text(name), text(value)));
                 return Ok(None);
             }
-            (Expected::Stats, ReplyLine::End) => Answer::Stats(std::mem::take(&mut self.stats)),
-            (Expected::Stats, ReplyLine::Reset) => Answer::Reset,
-            (Expected::Stats, ReplyLine::Ok) | (Expected::Line, ReplyLine::Ok) => Answer::Ok,
-            (Expected::Line, ReplyLine::Stored) => Answer::Stored,
-            (Expected::Line, ReplyLine::NotStored) => Answer::NotStored,
-            (Expected::Line, ReplyLine::Exists) => Answer::Exists,
-            (Expected::Line, ReplyLine::NotFound) => Answer::NotFound,
-            (Expected::Line, ReplyLine::Deleted) => Answer::Deleted,
-            (Expected::Line, ReplyLine::Touched) => Answer::Touched,
-            (Expected::Line, ReplyLine::Number(number)) => Answer::Number(number),
-            (Expected::Line, ReplyLine::Version(version)) => Answer::Version(text(version)),
-            (Expected::Config, ReplyLine::Config { block, .. }) => {
+            (AnswerForm::Stats, ReplyLine::End) => Answer::Stats(std::mem::take(&mut self.stats)),
+            (AnswerForm::Stats, ReplyLine::Reset) => Answer::Reset,
+            (AnswerForm::Stats, ReplyLine::Ok) | (AnswerForm::Line, ReplyLine::Ok) => Answer::Ok,
+            (AnswerForm::Line, ReplyLine::Stored) => Answer::Stored,
+            (AnswerForm::Line, ReplyLine::NotStored) => Answer::NotStored,
+            (AnswerForm::Line, ReplyLine::Exists) => Answer::Exists,
+            (AnswerForm::Line, ReplyLine::NotFound) => Answer::NotFound,
+            (AnswerForm::Line, ReplyLine::Deleted) => Answer::Deleted,
+            (AnswerForm::Line, ReplyLine::Touched) => Answer::Touched,
+            (AnswerForm::Line, ReplyLine::Number(number)) => Answer::Number(number),
+            (AnswerForm::Line, ReplyLine::Version(version)) => Answer::Version(text(version)),
+            (AnswerForm::Config, ReplyLine::Config { block, .. }) => {
                 self.config = Bytes::copy_from_slice(block);
                 return Ok(None);
             }
-            (Expected::Config, ReplyLine::End) => Answer::Config(std::mem::take(&mut self.config)),
-            (Expected::Meta(command), ReplyLine::Meta { code, flags, value }) => {
+            (AnswerForm::Config, ReplyLine::End) => Answer::Config(std::mem::take(&mut self.config)),
+            (AnswerForm::Meta(command), ReplyLine::Meta { code, flags, value }) => {
                 match command.answer(code, flags, value) {
                     Some(answer) => answer,
                     None => return Err(Error::OutOfProtocol(format!("{line:?} does not answer {command:?}"))),
@@ -189,10 +189,10 @@ impl MetaCommand {
 /// The answer to `mg key v f k c`.
 fn meta_value(flags: &[u8], value: &[u8]) -> Option<Value> {
     Some(Value {
-        key: Bytes::copy_from_slice(meta_fact(flags, b'k')?),
+        key: Bytes::copy_from_slice(meta_flag(flags, b'k')?),
         bytes: Bytes::copy_from_slice(value),
-        flags: parsed(meta_fact(flags, b'f')?)?,
-        cas: match meta_fact(flags, b'c') {
+        flags: parsed(meta_flag(flags, b'f')?)?,
+        cas: match meta_flag(flags, b'c') {
             Some(cas) => Some(parsed(cas)?),
             None => None,
         },
@@ -201,10 +201,10 @@ fn meta_value(flags: &[u8], value: &[u8]) -> Option<Value> {
 
 /// The answer to `mg key v c N R`. An item that was made to keep the place is empty, and somebody has won it.
 fn leased(flags: &[u8], value: &[u8]) -> Option<Leased> {
-    let [won, lost] = [b'W', b'Z'].map(|letter| meta_fact(flags, letter).is_some());
+    let [won, lost] = [b'W', b'Z'].map(|letter| meta_flag(flags, letter).is_some());
     let is_placeholder = value.is_empty() && (won || lost);
     let value = (!is_placeholder).then(|| Bytes::copy_from_slice(value));
-    Some(Leased { value, won, cas: parsed(meta_fact(flags, b'c')?)? })
+    Some(Leased { value, won, cas: parsed(meta_flag(flags, b'c')?)? })
 }
 
 pub(crate) fn parsed<T: std::str::FromStr>(word: &[u8]) -> Option<T> {

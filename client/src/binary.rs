@@ -27,12 +27,12 @@ const UNKNOWN_COMMAND: &str = "ERROR";
 #[derive(Clone, Default, Debug)]
 pub struct BinaryPipeline {
     bytes: BytesMut,
-    expected: Vec<Expected>,
+    expected: Vec<ExpectedResponse>,
 }
 
 /// How the responses to a request become its answer.
 #[derive(Clone, Debug)]
-enum Expected {
+enum ExpectedResponse {
     /// One response for each key.
     Values {
         keys: Vec<Bytes>,
@@ -64,7 +64,7 @@ impl BinaryPipeline {
         check_key(key)?;
         let expected = self.put(
             BinaryRequest::Get { key, exptime: None },
-            Expected::Values { keys: vec![Bytes::copy_from_slice(key)], with_cas: true },
+            ExpectedResponse::Values { keys: vec![Bytes::copy_from_slice(key)], with_cas: true },
         );
         self.expected.push(expected);
         Ok(())
@@ -91,7 +91,7 @@ impl BinaryPipeline {
             binary.expected.push(expected);
             rest = &rest[consumed..];
         }
-        binary.expected.resize(pipeline.len(), Expected::Unsupported(UNKNOWN_COMMAND));
+        binary.expected.resize(pipeline.len(), ExpectedResponse::Unsupported(UNKNOWN_COMMAND));
         binary
     }
 
@@ -99,24 +99,26 @@ impl BinaryPipeline {
         &self.bytes
     }
 
-    fn put_command(&mut self, command: &Command<'_>) -> Expected {
+    fn put_command(&mut self, command: &Command<'_>) -> ExpectedResponse {
         match *command {
             Command::Get { ref keys, with_cas } => self.put_gets(keys, None, with_cas),
             Command::GetAndTouch { exptime, ref keys, with_cas } => self.put_gets(keys, Some(exptime), with_cas),
             Command::Store { verb, key, flags, exptime, value, .. } => self.put_store(verb, key, flags, exptime, value),
             Command::Arithmetic { direction, key, delta, .. } => {
-                self.put(BinaryRequest::Arithmetic { direction, key, delta }, Expected::Number)
+                self.put(BinaryRequest::Arithmetic { direction, key, delta }, ExpectedResponse::Number)
             }
             Command::Touch { key, exptime, .. } => {
-                self.put(BinaryRequest::Touch { key, exptime }, Expected::Plain(Answer::Touched))
+                self.put(BinaryRequest::Touch { key, exptime }, ExpectedResponse::Plain(Answer::Touched))
             }
-            Command::Delete { key, .. } => self.put(BinaryRequest::Delete { key }, Expected::Plain(Answer::Deleted)),
+            Command::Delete { key, .. } => {
+                self.put(BinaryRequest::Delete { key }, ExpectedResponse::Plain(Answer::Deleted))
+            }
             Command::FlushAll { exptime, .. } => {
-                self.put(BinaryRequest::Flush { exptime }, Expected::Plain(Answer::Ok))
+                self.put(BinaryRequest::Flush { exptime }, ExpectedResponse::Plain(Answer::Ok))
             }
-            Command::Version => self.put(BinaryRequest::Version, Expected::Version),
+            Command::Version => self.put(BinaryRequest::Version, ExpectedResponse::Version),
             Command::Stats { arguments } if arguments.len() <= KEY_BYTES_MAX => {
-                self.put(BinaryRequest::Stats { arguments }, Expected::Stats)
+                self.put(BinaryRequest::Stats { arguments }, ExpectedResponse::Stats)
             }
             Command::MetaGet(request)
             | Command::MetaDelete(request)
@@ -124,26 +126,26 @@ impl BinaryPipeline {
             | Command::MetaArithmetic { request, .. }
                 if request.level().is_some() =>
             {
-                Expected::Unsupported("it allows only the binary protocol, which has no levels")
+                ExpectedResponse::Unsupported("it allows only the binary protocol, which has no levels")
             }
             Command::MetaSet { request, mode: StoreMode::Add, value } => {
                 let (key, exptime) = (request.key().to_key(), request.exptime().unwrap_or(0));
                 self.put_store(StoreVerb::Add, key.as_bytes(), request.flags(), exptime, value)
             }
-            _ => Expected::Unsupported(UNKNOWN_COMMAND),
+            _ => ExpectedResponse::Unsupported(UNKNOWN_COMMAND),
         }
     }
 
-    fn put_gets(&mut self, keys: &Keys<'_>, exptime: Option<i64>, with_cas: bool) -> Expected {
+    fn put_gets(&mut self, keys: &Keys<'_>, exptime: Option<i64>, with_cas: bool) -> ExpectedResponse {
         keys.iter().for_each(|key| BinaryRequest::Get { key, exptime }.put(&mut self.bytes));
-        Expected::Values { keys: keys.iter().map(Bytes::copy_from_slice).collect(), with_cas }
+        ExpectedResponse::Values { keys: keys.iter().map(Bytes::copy_from_slice).collect(), with_cas }
     }
 
-    fn put_store(&mut self, verb: StoreVerb, key: &[u8], flags: u32, exptime: i64, value: &[u8]) -> Expected {
-        self.put(BinaryRequest::Store { verb, key, flags, exptime, value }, Expected::Store(verb))
+    fn put_store(&mut self, verb: StoreVerb, key: &[u8], flags: u32, exptime: i64, value: &[u8]) -> ExpectedResponse {
+        self.put(BinaryRequest::Store { verb, key, flags, exptime, value }, ExpectedResponse::Store(verb))
     }
 
-    fn put(&mut self, request: BinaryRequest<'_>, expected: Expected) -> Expected {
+    fn put(&mut self, request: BinaryRequest<'_>, expected: ExpectedResponse) -> ExpectedResponse {
         request.put(&mut self.bytes);
         expected
     }
@@ -176,9 +178,9 @@ pub(crate) async fn receive(
     let mut answers = Vec::with_capacity(pipeline.expected.len());
     for expected in &pipeline.expected {
         answers.push(match expected {
-            Expected::Unsupported(why) => Answer::Refused((*why).to_owned()),
-            Expected::Values { keys, with_cas } => responses.values(keys, *with_cas).await?,
-            Expected::Stats => responses.stats().await?,
+            ExpectedResponse::Unsupported(why) => Answer::Refused((*why).to_owned()),
+            ExpectedResponse::Values { keys, with_cas } => responses.values(keys, *with_cas).await?,
+            ExpectedResponse::Stats => responses.stats().await?,
             single => responses.next(|response| single_answer(single, response)).await?,
         });
     }
@@ -255,20 +257,20 @@ impl<R: AsyncRead + Unpin> Responses<'_, R> {
     }
 }
 
-fn single_answer(expected: &Expected, response: BinaryResponse<'_>) -> Answer {
+fn single_answer(expected: &ExpectedResponse, response: BinaryResponse<'_>) -> Answer {
     let is_unmet = [Status::NotFound, Status::Exists, Status::NotStored].into_iter().any(|status| response.is(status));
     match expected {
-        Expected::Store(StoreVerb::Cas(_)) if response.is(Status::Exists) => Answer::Exists,
-        Expected::Store(StoreVerb::Cas(_)) if response.is(Status::NotFound) => Answer::NotFound,
-        Expected::Store(_) if is_unmet => Answer::NotStored,
+        ExpectedResponse::Store(StoreVerb::Cas(_)) if response.is(Status::Exists) => Answer::Exists,
+        ExpectedResponse::Store(StoreVerb::Cas(_)) if response.is(Status::NotFound) => Answer::NotFound,
+        ExpectedResponse::Store(_) if is_unmet => Answer::NotStored,
         _ if response.is(Status::NotFound) => Answer::NotFound,
         _ if !response.is(Status::Success) => error_answer(response),
-        Expected::Number => match response.value.try_into() {
+        ExpectedResponse::Number => match response.value.try_into() {
             Ok(number) => Answer::Number(u64::from_be_bytes(number)),
             Err(_) => Answer::Failed("the response has no number".to_owned()),
         },
-        Expected::Version => Answer::Version(text(response.value)),
-        Expected::Plain(answer) => answer.clone(),
+        ExpectedResponse::Version => Answer::Version(text(response.value)),
+        ExpectedResponse::Plain(answer) => answer.clone(),
         _ => Answer::Stored,
     }
 }

@@ -13,12 +13,12 @@ use tokio::net::{TcpStream, ToSocketAddrs, lookup_host};
 use tokio::time::timeout;
 
 use crate::access::Access;
-use crate::answer::{Answer, Partial};
+use crate::answer::{Answer, PartialAnswer};
 use crate::binary::{self, BinaryPipeline};
 use crate::error::{Error, late};
 use crate::login::Login;
 use crate::negotiate::{self, Protocol};
-use crate::pipeline::{Expected, Pipeline};
+use crate::pipeline::{AnswerForm, Pipeline};
 use crate::stream::Stream;
 
 /// Bytes to make room for before each read: a few replies of ordinary values.
@@ -264,13 +264,13 @@ async fn exchange(
 async fn receive(
     reader: &mut (impl AsyncRead + Unpin),
     received: &mut BytesMut,
-    expected: &[Expected],
+    expected: &[AnswerForm],
     bytes_max: usize,
 ) -> Result<Vec<Answer>, Error> {
     let mut answers = Vec::with_capacity(expected.len());
     let mut taken = 0;
     for &expected in expected {
-        let mut partial = Partial::new(expected);
+        let mut partial = PartialAnswer::new(expected);
         let answer = loop {
             match parse_reply(received) {
                 ReplyStep::Reply { consumed, reply } => {

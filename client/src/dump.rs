@@ -144,18 +144,18 @@ impl Dump {
 
     /// The next line without its end.
     async fn line(&mut self) -> Result<Bytes, Error> {
-        let mut looked_at = 0;
+        let mut scanned = 0;
         loop {
-            if let Some(at) = self.received[looked_at..].iter().position(|byte| *byte == b'\n') {
-                let mut line = self.received.split_to(looked_at + at + 1);
-                line.truncate(looked_at + at);
+            if let Some(at) = self.received[scanned..].iter().position(|byte| *byte == b'\n') {
+                let mut line = self.received.split_to(scanned + at + 1);
+                line.truncate(scanned + at);
                 if line.ends_with(b"\r") {
                     line.truncate(line.len() - 1);
                 }
                 return Ok(line.freeze());
             }
-            looked_at = self.received.len();
-            if looked_at > REPLY_LINE_BYTES_MAX {
+            scanned = self.received.len();
+            if scanned > REPLY_LINE_BYTES_MAX {
                 return Err(Error::OutOfProtocol(self.received[..60].escape_ascii().to_string()));
             }
             self.received.reserve(READ_BYTES);

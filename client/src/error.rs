@@ -38,7 +38,7 @@ pub enum Error {
     #[error("nothing was sent: {0}")]
     NotSent(&'static str),
     /// No connection could be made. Nothing was sent.
-    #[error("cannot connect{to}: {0}", to = to_server(.0))]
+    #[error("cannot connect{to}: {0}", to = server_suffix(.0))]
     Connect(io::Error),
     /// No connection could be made by TLS. Nothing was applied.
     #[error("{at}: {why}")]
@@ -57,7 +57,7 @@ pub enum Error {
     #[error("no answer within {0:?}")]
     Deadline(Duration),
     /// The connection broke. The operation may have been applied.
-    #[error("the connection{to} broke: {0}", to = to_server(.0))]
+    #[error("the connection{to} broke: {0}", to = server_suffix(.0))]
     Broken(io::Error),
     /// The server closed the connection before it answered. The operation may have been applied.
     #[error("the server closed the connection")]
@@ -106,12 +106,12 @@ pub enum Error {
 /// in words of their own.
 #[derive(Debug, thiserror::Error)]
 #[error("{why}")]
-struct OfServer {
+struct ServerIoError {
     server: String,
     why: io::Error,
 }
 
-impl OfServer {
+impl ServerIoError {
     fn in_error(error: &io::Error) -> Option<&Self> {
         error.get_ref()?.downcast_ref()
     }
@@ -125,8 +125,8 @@ impl OfServer {
 }
 
 /// Whither the connection was, if the error tells.
-fn to_server(error: &io::Error) -> String {
-    OfServer::in_error(error).map(|of| format!(" to {}", of.server)).unwrap_or_default()
+fn server_suffix(error: &io::Error) -> String {
+    ServerIoError::in_error(error).map(|of| format!(" to {}", of.server)).unwrap_or_default()
 }
 
 /// Why no connection was made in this time.
@@ -136,8 +136,8 @@ pub(crate) fn late(within: Duration) -> io::Error {
 
 /// The same error once more.
 fn copy(error: &io::Error) -> io::Error {
-    match (OfServer::in_error(error), error.raw_os_error()) {
-        (Some(OfServer { server, why }), _) => OfServer::wrap(server, copy(why)),
+    match (ServerIoError::in_error(error), error.raw_os_error()) {
+        (Some(ServerIoError { server, why }), _) => ServerIoError::wrap(server, copy(why)),
         (None, Some(code)) => io::Error::from_raw_os_error(code),
         (None, None) => io::Error::new(error.kind(), error.to_string()),
     }
@@ -173,7 +173,7 @@ impl Error {
     }
 
     /// Whether the server or the network failed, and not the request. Another server may have the answer.
-    pub(crate) fn is_of_server(&self) -> bool {
+    pub(crate) fn is_server_failure(&self) -> bool {
         matches!(self, Self::Deadline(_) | Self::Broken(_) | Self::Closed | Self::OutOfProtocol(_))
     }
 
@@ -183,9 +183,9 @@ impl Error {
         match self {
             Self::Broken(error) => match TlsError::of(&error).filter(|error| error.is_refusal()) {
                 Some(error) => Self::Tls { at: server.to_owned(), why: error.to_string() },
-                None => Self::Broken(OfServer::wrap(server, error)),
+                None => Self::Broken(ServerIoError::wrap(server, error)),
             },
-            Self::Connect(error) => Self::Connect(OfServer::wrap(server, error)),
+            Self::Connect(error) => Self::Connect(ServerIoError::wrap(server, error)),
             error => error,
         }
     }
@@ -218,7 +218,7 @@ impl Error {
     }
 
     /// A copy for another caller whose request was on the same connection.
-    pub(crate) fn again(&self) -> Self {
+    pub(crate) fn duplicate(&self) -> Self {
         match self {
             Self::InvalidKey => Self::InvalidKey,
             Self::InvalidRequest(why) => Self::InvalidRequest(why),
@@ -237,7 +237,7 @@ impl Error {
             Self::Refused(text) => Self::Refused(text.clone()),
             Self::Failed(text) => Self::Failed(text.clone()),
             Self::Json { key, why } => Self::Json { key: key.clone(), why: why.clone() },
-            Self::At { server, why } => Self::At { server: server.clone(), why: Box::new(why.again()) },
+            Self::At { server, why } => Self::At { server: server.clone(), why: Box::new(why.duplicate()) },
         }
     }
 }
@@ -263,7 +263,7 @@ mod tests {
         ] {
             let may_have_been_applied = error.may_have_been_applied();
             let named = error.of_server(at).of_server("again");
-            for error in [named.again(), named] {
+            for error in [named.duplicate(), named] {
                 assert_eq!(error.to_string(), expected);
                 assert!(std::error::Error::source(&error).is_none(), "nothing is left to be said");
                 assert_eq!(error.may_have_been_applied(), may_have_been_applied);
@@ -295,7 +295,7 @@ mod tests {
                 (named.to_string(), named.may_have_been_applied()),
                 (expected.to_owned(), may_have_been_applied)
             );
-            assert_eq!(named.again().to_string(), expected);
+            assert_eq!(named.duplicate().to_string(), expected);
         }
     }
 }

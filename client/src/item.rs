@@ -6,11 +6,11 @@ use std::io::Write;
 
 use bytes::Bytes;
 use memring_protocol::key::KEY_BYTES_MAX;
-use memring_protocol::text::{meta_fact, put_key_as_sent};
+use memring_protocol::text::{meta_flag, put_key_as_sent};
 
 use crate::answer::{MetaCommand, parsed};
 use crate::error::Error;
-use crate::pipeline::{Expected, Pipeline};
+use crate::pipeline::{AnswerForm, Pipeline};
 
 /// The longest key whose base64 fits the limit of a key in a text command.
 const BASE64_KEY_BYTES_MAX: usize = KEY_BYTES_MAX / 4 * 3;
@@ -47,7 +47,7 @@ impl Pipeline {
         // `k` reveals whether the item was stored with `b`. If it was not, memcached returns the raw key, and its spaces and
         // line ends would break the answer.
         line.extend_from_slice(if is_binary { b" b v f t u\r\n" } else { b" v f t k u\r\n" });
-        self.push(&[&line], Expected::Meta(MetaCommand::Item));
+        self.push(&[&line], AnswerForm::Meta(MetaCommand::Item));
         Ok(())
     }
 
@@ -61,7 +61,7 @@ impl Pipeline {
         let mut line = b"mg ".to_vec();
         let is_binary = put_key(key, false, &mut line)?;
         line.extend_from_slice(if is_binary { b" b u\r\n" } else { b" u\r\n" });
-        self.push(&[&line], Expected::Meta(MetaCommand::Exists));
+        self.push(&[&line], AnswerForm::Meta(MetaCommand::Exists));
         Ok(())
     }
 
@@ -77,7 +77,7 @@ impl Pipeline {
         let binary = if is_binary { " b" } else { "" };
         let (bytes, flags) = (item.bytes.len(), item.flags);
         write!(line, " {bytes}{binary} F{flags} T{exptime} ME\r\n").expect("memory grows");
-        self.push(&[&line, &item.bytes, b"\r\n"], Expected::Meta(MetaCommand::Store));
+        self.push(&[&line, &item.bytes, b"\r\n"], AnswerForm::Meta(MetaCommand::Store));
         Ok(())
     }
 }
@@ -95,14 +95,14 @@ fn put_key(key: &[u8], is_binary: bool, line: &mut Vec<u8>) -> Result<bool, Erro
 
 /// The answer to [`Pipeline::peek`]. A value that is marked as stale, or that a client is about to make, is none.
 pub(crate) fn read(flags: &[u8], value: &[u8]) -> Option<Option<Item>> {
-    let has = |letter| meta_fact(flags, letter).is_some();
+    let has = |letter| meta_flag(flags, letter).is_some();
     if has(b'X') || (has(b'Z') && value.is_empty()) {
         return Some(None);
     }
-    let ttl: i64 = parsed(meta_fact(flags, b't')?)?;
+    let ttl: i64 = parsed(meta_flag(flags, b't')?)?;
     Some(Some(Item {
         bytes: Bytes::copy_from_slice(value),
-        flags: parsed(meta_fact(flags, b'f')?)?,
+        flags: parsed(meta_flag(flags, b'f')?)?,
         ttl: u32::try_from(ttl).ok(),
         has_binary_key: has(b'b'),
     }))

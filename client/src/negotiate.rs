@@ -69,7 +69,7 @@ pub(crate) async fn open_either(
     }
     match open_binary(server, access, deadline).await {
         // A text proxy may hang up on any command that it does not forward.
-        Err(error) if error.is_of_server() => Ok((open_text(server, access, deadline).await?, Protocol::Text)),
+        Err(error) if error.is_server_failure() => Ok((open_text(server, access, deadline).await?, Protocol::Text)),
         result => result.map(|stream| (stream, Protocol::Binary)),
     }
 }

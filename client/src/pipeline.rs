@@ -17,7 +17,7 @@ use crate::error::Error;
 
 /// How an answer ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Expected {
+pub(crate) enum AnswerForm {
     /// One line.
     Line,
     /// `VALUE` blocks up to `END`.
@@ -45,7 +45,7 @@ pub(crate) enum Release {
 #[derive(Clone, Default, Debug)]
 pub struct Pipeline {
     bytes: BytesMut,
-    expected: Vec<Expected>,
+    expected: Vec<AnswerForm>,
     level: Option<Level>,
 }
 
@@ -86,7 +86,7 @@ impl Pipeline {
             return self.meta_get(keys, MetaRead { with_cas, exptime: None });
         }
         encode_get(keys.iter().map(AsRef::as_ref), with_cas, &mut self.bytes);
-        self.expected.push(Expected::Values);
+        self.expected.push(AnswerForm::Values);
         Ok(())
     }
 
@@ -97,7 +97,7 @@ impl Pipeline {
             return self.meta_get(keys, MetaRead { with_cas, exptime: Some(exptime.into()) });
         }
         encode_get_and_touch(exptime.into(), keys.iter().map(AsRef::as_ref), with_cas, &mut self.bytes);
-        self.expected.push(Expected::Values);
+        self.expected.push(AnswerForm::Values);
         Ok(())
     }
 
@@ -106,10 +106,10 @@ impl Pipeline {
         check_key(key)?;
         if self.level.is_some() {
             encode_meta_store(verb, key, flags, exptime.into(), value, self.level, &mut self.bytes);
-            self.expected.push(Expected::Meta(MetaCommand::Store));
+            self.expected.push(AnswerForm::Meta(MetaCommand::Store));
         } else {
             encode_store(verb, key, flags, exptime.into(), value, false, &mut self.bytes);
-            self.expected.push(Expected::Line);
+            self.expected.push(AnswerForm::Line);
         }
         Ok(())
     }
@@ -119,10 +119,10 @@ impl Pipeline {
         check_key(key)?;
         if self.level.is_some() {
             encode_meta_arithmetic(direction, key, delta, self.level, &mut self.bytes);
-            self.expected.push(Expected::Meta(MetaCommand::Arithmetic));
+            self.expected.push(AnswerForm::Meta(MetaCommand::Arithmetic));
         } else {
             encode_arithmetic(direction, key, delta, false, &mut self.bytes);
-            self.expected.push(Expected::Line);
+            self.expected.push(AnswerForm::Line);
         }
         Ok(())
     }
@@ -132,10 +132,10 @@ impl Pipeline {
         check_key(key)?;
         if self.level.is_some() {
             encode_meta_touch(key, exptime.into(), self.level, &mut self.bytes);
-            self.expected.push(Expected::Meta(MetaCommand::Touch));
+            self.expected.push(AnswerForm::Meta(MetaCommand::Touch));
         } else {
             encode_touch(key, exptime.into(), false, &mut self.bytes);
-            self.expected.push(Expected::Line);
+            self.expected.push(AnswerForm::Line);
         }
         Ok(())
     }
@@ -144,7 +144,7 @@ impl Pipeline {
     pub(crate) fn lease(&mut self, key: &[u8], lease: i32, renew: Option<i32>) -> Result<(), Error> {
         check_key(key)?;
         encode_meta_lease(key, lease, renew, self.level, &mut self.bytes);
-        self.expected.push(Expected::Meta(MetaCommand::Lease));
+        self.expected.push(AnswerForm::Meta(MetaCommand::Lease));
         Ok(())
     }
 
@@ -155,7 +155,7 @@ impl Pipeline {
             Release::Delete => encode_meta_release(key, cas, self.level, &mut self.bytes),
             Release::MarkStale => encode_meta_invalidate(key, cas, self.level, &mut self.bytes),
         }
-        self.expected.push(Expected::Meta(MetaCommand::Delete));
+        self.expected.push(AnswerForm::Meta(MetaCommand::Delete));
         Ok(())
     }
 
@@ -164,10 +164,10 @@ impl Pipeline {
         check_key(key)?;
         if self.level.is_some() {
             encode_meta_delete(key, self.level, &mut self.bytes);
-            self.expected.push(Expected::Meta(MetaCommand::Delete));
+            self.expected.push(AnswerForm::Meta(MetaCommand::Delete));
         } else {
             encode_delete(key, false, &mut self.bytes);
-            self.expected.push(Expected::Line);
+            self.expected.push(AnswerForm::Line);
         }
         Ok(())
     }
@@ -175,40 +175,40 @@ impl Pipeline {
     /// flush_all, now or at an exptime.
     pub fn flush_all(&mut self, exptime: Option<i32>) {
         encode_flush_all(exptime.map(i64::from), false, &mut self.bytes);
-        self.expected.push(Expected::Line);
+        self.expected.push(AnswerForm::Line);
     }
 
     /// flush_over: removes everything, evenly over this many seconds. memring's own command.
     pub fn flush_over(&mut self, seconds: u32) {
         encode_flush_over(seconds, false, &mut self.bytes);
-        self.expected.push(Expected::Line);
+        self.expected.push(AnswerForm::Line);
     }
 
     /// flush_prefix: removes all items whose keys start with the prefix, which must be a valid key. memring's own command.
     pub fn flush_prefix(&mut self, prefix: &[u8]) -> Result<(), Error> {
         check_key(prefix)?;
         encode_flush_prefix(prefix, false, &mut self.bytes);
-        self.expected.push(Expected::Line);
+        self.expected.push(AnswerForm::Line);
         Ok(())
     }
 
     /// version.
     pub fn version(&mut self) {
         encode_version(&mut self.bytes);
-        self.expected.push(Expected::Line);
+        self.expected.push(AnswerForm::Line);
     }
 
     /// `config drain`: makes the server leave its ring. memring's own command.
     pub fn drain(&mut self) {
         encode_config_drain(&mut self.bytes);
-        self.expected.push(Expected::Line);
+        self.expected.push(AnswerForm::Line);
     }
 
     /// `config get` for `cluster`, `ring` or `status`. The answer is [`Answer::Config`](crate::Answer::Config);
     /// memcached answers ERROR.
     pub fn config_get(&mut self, what: &'static str) {
         encode_config_get(what, &mut self.bytes);
-        self.expected.push(Expected::Config);
+        self.expected.push(AnswerForm::Config);
     }
 
     /// stats, with arguments or an empty string. The answer to `stats reset` is
@@ -218,25 +218,25 @@ impl Pipeline {
             return Err(Error::InvalidRequest("control characters in the arguments of stats"));
         }
         encode_stats(arguments.as_bytes(), &mut self.bytes);
-        self.expected.push(Expected::Stats);
+        self.expected.push(AnswerForm::Stats);
         Ok(())
     }
 
     fn meta_get<K: AsRef<[u8]>>(&mut self, keys: &[K], read: MetaRead) -> Result<(), Error> {
         let [key] = keys else { return Err(Error::InvalidRequest("a read of several keys at a level of its own")) };
         encode_meta_get(key.as_ref(), read, self.level, &mut self.bytes);
-        self.expected.push(Expected::Meta(MetaCommand::Get));
+        self.expected.push(AnswerForm::Meta(MetaCommand::Get));
         Ok(())
     }
 
     /// Adds a request as it is sent, in parts that the caller has checked.
-    pub(crate) fn push(&mut self, parts: &[&[u8]], expected: Expected) {
+    pub(crate) fn push(&mut self, parts: &[&[u8]], expected: AnswerForm) {
         parts.iter().for_each(|part| self.bytes.extend_from_slice(part));
         self.expected.push(expected);
     }
 
     /// The bytes of its only request, and the form of the answer.
-    pub(crate) fn into_only(self) -> (Bytes, Expected) {
+    pub(crate) fn into_only(self) -> (Bytes, AnswerForm) {
         let [expected] = self.expected[..] else { panic!("it has one request") };
         (self.bytes.freeze(), expected)
     }
@@ -250,7 +250,7 @@ impl Pipeline {
         &self.bytes
     }
 
-    pub(crate) fn expected(&self) -> &[Expected] {
+    pub(crate) fn expected(&self) -> &[AnswerForm] {
         &self.expected
     }
 }

@@ -42,11 +42,11 @@ pub struct Tls {
 /// What was read, and from what.
 struct Read {
     config: Arc<ClientConfig>,
-    stamps: Vec<Stamp>,
+    stamps: Vec<FileStamp>,
 }
 
 /// Another one means another file. `None` if there is none, for a moment or for good.
-type Stamp = Option<(SystemTime, u64)>;
+type FileStamp = Option<(SystemTime, u64)>;
 
 impl Tls {
     /// Trusts the CAs of this system.
@@ -87,7 +87,7 @@ impl Tls {
     }
 
     fn of(files: ClientFiles, expected: Option<String>, hosts: Vec<String>) -> Result<Self, Error> {
-        let read = Read { stamps: stamps(&files), config: read(&files, &hosts).map_err(of_file)? };
+        let read = Read { stamps: stamps(&files), config: read(&files, &hosts).map_err(file_error)? };
         Ok(Self { files, expected, hosts, read: Arc::new(Mutex::new(read)) })
     }
 
@@ -146,14 +146,14 @@ fn read(files: &ClientFiles, hosts: &[String]) -> Result<Arc<ClientConfig>, TlsE
     cluster_config(files, hosts.iter().filter_map(|host| server_name(host).ok()).collect())
 }
 
-fn of_file(error: TlsError) -> Error {
+fn file_error(error: TlsError) -> Error {
     match error {
         TlsError::File { path, why } => Error::Tls { at: path.display().to_string(), why },
         error => Error::Tls { at: "TLS".to_owned(), why: error.to_string() },
     }
 }
 
-fn stamps(files: &ClientFiles) -> Vec<Stamp> {
+fn stamps(files: &ClientFiles) -> Vec<FileStamp> {
     let stamp = |file: &PathBuf| {
         let found = fs::metadata(file).ok()?;
         Some((found.modified().ok()?, found.len()))

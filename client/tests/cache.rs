@@ -156,7 +156,7 @@ async fn a_silent_server_is_avoided_until_it_answers_again() {
     }
     let request_count = silent.lines("get").len();
     assert!(request_count < 10, "it was asked {request_count} times");
-    let (calls, repeats) = client.calls_and_repeats();
+    let (calls, repeats) = client.calls_and_retries();
     assert!(calls >= 30 && (1..10).contains(&repeats), "{repeats} of {calls} calls were repeated");
 
     silent.change(|nature| nature.is_silent = false);
@@ -271,7 +271,7 @@ async fn a_write_is_retried_only_if_it_may_be_applied_twice() {
     assert!(servers[1..].iter().all(|server| server.lines("set").is_empty()));
 
     servers[0].change(|nature| nature.closes_on_write = true);
-    client.repeating_writes().set(key, "3", 0, 0).await.unwrap();
+    client.retrying_writes().set(key, "3", 0, 0).await.unwrap();
     assert_eq!(servers[1..].iter().filter(|server| server.has(key)).count(), 1);
 }
 

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 
 use memring_protocol::key::Token;
 use memring_protocol::message::{
-    Acknowledgement, ControlReply, ControlRequest, Message, ReadResult, Reply, Request, RequestId, Want, WriteReply,
+    Acknowledgement, ControlReply, ControlRequest, Message, ReadMode, ReadResult, Reply, Request, RequestId, WriteReply,
 };
 use memring_protocol::text::{Command, Response};
 use tracing::Level;
@@ -134,14 +134,14 @@ impl<'a> Tracer<'a> {
         match request {
             Request::Read(read) => {
                 let want = match read.want {
-                    Want::Value => "read",
-                    Want::Digest => "read the version of",
-                    Want::Look(_) => "look at",
+                    ReadMode::Value => "read",
+                    ReadMode::Digest => "read the version of",
+                    ReadMode::Look(_) => "look at",
                 };
                 format!("{want} {}", self.keys(read.keys.iter().map(|key| key.as_bytes())))
             }
             Request::Compare(compare) => {
-                format!("compare {}", self.keys(compare.holdings.iter().map(|(key, _)| key.as_bytes())))
+                format!("compare {}", self.keys(compare.versions.iter().map(|(key, _)| key.as_bytes())))
             }
             Request::Write(write) => {
                 let key = self.keys([write.key.as_bytes()].into_iter());

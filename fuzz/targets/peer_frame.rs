@@ -6,8 +6,8 @@
 use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
 use memring_protocol::frame::{
-    Batch, Ends, FrameError, HEADER_BYTES, InPlace, PREAMBLE_BYTES_MAX, Streams, Taken, WIRE_VERSION, decode,
-    decode_borrowed, decode_preamble, encode_preamble, encode_whole,
+    Batch, Ends, FrameDecoder, FrameError, HEADER_BYTES, InPlace, PREAMBLE_BYTES_MAX, Taken, WIRE_VERSION, decode,
+    decode_borrowed, decode_preamble, encode_preamble, encode_unfragmented,
 };
 use memring_protocol::message::{Message, Request};
 
@@ -18,13 +18,13 @@ fuzz_target!(|bytes: &[u8]| {
     check_borrowed(bytes);
     // Once more with a header that gets past the length and the version, so that most inputs reach a body.
     if bytes.len() >= HEADER_BYTES {
-        let mut framed = bytes.to_vec();
-        framed[..4].copy_from_slice(&((bytes.len() - HEADER_BYTES) as u32).to_le_bytes());
-        framed[4] = WIRE_VERSION;
-        check_preamble(&framed);
-        check_stream(&framed);
-        check_fragments(&framed);
-        check_borrowed(&framed);
+        let mut parse_general = bytes.to_vec();
+        parse_general[..4].copy_from_slice(&((bytes.len() - HEADER_BYTES) as u32).to_le_bytes());
+        parse_general[4] = WIRE_VERSION;
+        check_preamble(&parse_general);
+        check_stream(&parse_general);
+        check_fragments(&parse_general);
+        check_borrowed(&parse_general);
     }
 });
 
@@ -33,7 +33,7 @@ const CAPACITY_BYTES: usize = 16 << 20;
 
 /// Takes frame after frame, fragments too: what is half here costs no more than was sent.
 fn check_fragments(bytes: &[u8]) {
-    let (mut streams, mut buffer) = (Streams::default(), BytesMut::from(bytes));
+    let (mut streams, mut buffer) = (FrameDecoder::default(), BytesMut::from(bytes));
     loop {
         let before = buffer.len();
         match streams.take(&mut buffer) {
@@ -41,7 +41,7 @@ fn check_fragments(bytes: &[u8]) {
             Ok(Some(Taken::Begun(id, _))) => streams.decline(id),
             Ok(Some(_)) => {}
             Ok(None) => return,
-            Err(error) if error.ends_link() => return,
+            Err(error) if error.is_fatal() => return,
             Err(_) => {}
         }
         assert!(buffer.len() < before && streams.held_bytes() <= bytes.len());
@@ -64,7 +64,8 @@ fn check_stream(bytes: &[u8]) {
         match outcome {
             Ok(Some(message)) => {
                 let mut again = BytesMut::new();
-                encode_whole(&message, expiry_format(&before), &mut again).expect("what was decoded can be encoded");
+                encode_unfragmented(&message, expiry_format(&before), &mut again)
+                    .expect("what was decoded can be encoded");
                 assert!(again.len() <= consumed, "a decoded message grew");
                 assert_eq!(decode(&mut again), Ok(Some(message)));
                 assert!(again.is_empty());
@@ -75,8 +76,8 @@ fn check_stream(bytes: &[u8]) {
                 return;
             }
             Err(error) => {
-                assert_eq!(error.ends_link(), !matches!(error, FrameError::UnknownRequest { .. }));
-                if error.ends_link() {
+                assert_eq!(error.is_fatal(), !matches!(error, FrameError::UnknownRequest { .. }));
+                if error.is_fatal() {
                     return;
                 }
             }
@@ -93,7 +94,7 @@ fn check_borrowed(bytes: &[u8]) {
             assert_eq!(decode(&mut BytesMut::from(&bytes[..frame_len])), Ok(Some(message)));
         }
         Ok(Some((InPlace::Compare(id, view), frame_len))) => {
-            assert_eq!(view.holdings().count(), view.len());
+            assert_eq!(view.versions().count(), view.len());
             let message = Message::Request(id, Request::Compare(view.to_request()));
             assert_eq!(decode(&mut BytesMut::from(&bytes[..frame_len])), Ok(Some(message)));
         }
@@ -114,7 +115,7 @@ fn check_borrowed(bytes: &[u8]) {
             assert!(back.into_iter().eq(read));
         }
         Ok(None) => {}
-        Err(error) => assert!(error.ends_link()),
+        Err(error) => assert!(error.is_fatal()),
     }
 }
 
@@ -139,6 +140,6 @@ fn check_preamble(bytes: &[u8]) {
             assert_eq!(decode_preamble(&mut again), Ok(Some(preamble)));
         }
         Ok(None) => assert!(buffer == bytes && bytes.len() < PREAMBLE_BYTES_MAX),
-        Err(error) => assert!(error.ends_link()),
+        Err(error) => assert!(error.is_fatal()),
     }
 }

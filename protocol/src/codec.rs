@@ -26,7 +26,7 @@ pub enum CodecError {
     Decode(String),
     /// A value was followed by bytes that belong to nothing.
     #[error("{0} bytes left over after the value")]
-    LeftOver(usize),
+    TrailingBytes(usize),
 }
 
 /// Appends a value of at most [`CONTROL_BYTES_MAX`] bytes.
@@ -42,7 +42,7 @@ pub fn decode<T: DeserializeOwned>(from: &mut impl Buf) -> Result<T, CodecError>
 /// Reads a value of at most [`CONTROL_BYTES_MAX`] bytes that must take up the whole buffer.
 pub fn decode_all<T: DeserializeOwned>(mut from: &[u8]) -> Result<T, CodecError> {
     let value = decode(&mut from)?;
-    if from.is_empty() { Ok(value) } else { Err(CodecError::LeftOver(from.len())) }
+    if from.is_empty() { Ok(value) } else { Err(CodecError::TrailingBytes(from.len())) }
 }
 
 /// Appends a value of at most `LIMIT` bytes. On an error part of it may have been written.
@@ -78,7 +78,7 @@ mod tests {
         let mut rest = bytes.as_slice();
         assert_eq!(decode::<(u64, String, Option<u16>)>(&mut rest), Ok(value));
         assert_eq!(rest, [9]);
-        assert_eq!(decode_all::<(u64, String, Option<u16>)>(&bytes), Err(CodecError::LeftOver(1)));
+        assert_eq!(decode_all::<(u64, String, Option<u16>)>(&bytes), Err(CodecError::TrailingBytes(1)));
     }
 
     #[test]

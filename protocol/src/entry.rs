@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::version::Version;
 
-pub use crate::expiry::{Expiry, RELATIVE_EXPTIME_MAX, UnixMillis, WallAhead, moment_of_exptime};
+pub use crate::expiry::{Expiry, RELATIVE_EXPTIME_MAX, UnixMillis, WallOffset, exptime_to_cluster_time};
 
 /// What meta commands note on an item beside its value (protocol.txt, "Meta Get"): the same on every copy.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]

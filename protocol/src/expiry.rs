@@ -9,7 +9,7 @@ use std::num::NonZeroU64;
 use serde::{Deserialize, Serialize};
 
 /// So far, in milliseconds, the clocks of two nodes may be apart when both tell the seconds that an item has left.
-const CLOCKS_APART_MS: i64 = 100;
+const CLOCK_SKEW_MAX_MS: i64 = 100;
 
 /// A moment in cluster time, in unix milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
@@ -24,16 +24,16 @@ impl UnixMillis {
 
 /// How far the wall clock that clients go by is ahead of cluster time, in milliseconds: 0 until a clock is corrected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct WallAhead(pub i64);
+pub struct WallOffset(pub i64);
 
-impl WallAhead {
+impl WallOffset {
     /// What the wall clock shows at this moment of cluster time.
     pub fn shown(self, at: UnixMillis) -> UnixMillis {
         UnixMillis(at.0.saturating_add_signed(self.0))
     }
 
     /// The same of whole unix seconds.
-    pub fn shown_second(self, second: u32) -> u32 {
+    pub fn to_wall_second(self, second: u32) -> u32 {
         let shown = self.shown(UnixMillis(u64::from(second) * 1000)).seconds();
         u32::try_from(shown).unwrap_or(u32::MAX)
     }
@@ -48,7 +48,7 @@ impl WallAhead {
 pub const RELATIVE_EXPTIME_MAX: i64 = 60 * 60 * 24 * 30;
 
 /// The moment of cluster time that an exptime above 0 names: up to 30 days from now, or a second of the wall clock.
-pub fn moment_of_exptime(exptime: u64, now: UnixMillis, ahead: WallAhead) -> UnixMillis {
+pub fn exptime_to_cluster_time(exptime: u64, now: UnixMillis, ahead: WallOffset) -> UnixMillis {
     let millis = exptime.saturating_mul(1000);
     if exptime <= RELATIVE_EXPTIME_MAX as u64 {
         UnixMillis(now.0.saturating_add(millis))
@@ -83,11 +83,11 @@ impl Expiry {
     }
 
     /// memcached's reading of an exptime: 0 never, negative at once, up to 30 days relative, above absolute.
-    pub fn from_exptime(exptime: i64, now: UnixMillis, ahead: WallAhead) -> Self {
+    pub fn from_exptime(exptime: i64, now: UnixMillis, ahead: WallOffset) -> Self {
         match exptime {
             0 => Self::NEVER,
             i64::MIN..0 => Self::PAST,
-            1.. => Self::at_millis(moment_of_exptime(exptime as u64, now, ahead).0),
+            1.. => Self::at_millis(exptime_to_cluster_time(exptime as u64, now, ahead).0),
         }
     }
 
@@ -109,7 +109,7 @@ impl Expiry {
     }
 
     /// The same moment as the wall clock shows it.
-    pub fn on_wall(self, ahead: WallAhead) -> Self {
+    pub fn on_wall(self, ahead: WallOffset) -> Self {
         self.0.map_or(Self::NEVER, |at| Self::at_millis(ahead.shown(UnixMillis(at.get())).0))
     }
 
@@ -122,7 +122,7 @@ impl Expiry {
     /// of another node; below 0 once it is long past; `None` for never.
     pub fn seconds_left(self, now: UnixMillis) -> Option<i64> {
         self.0.map(|at| match at.get() as i64 - now.0 as i64 {
-            left @ 1.. => ((left + 999 - CLOCKS_APART_MS) / 1000).max(1),
+            left @ 1.. => ((left + 999 - CLOCK_SKEW_MAX_MS) / 1000).max(1),
             over => (over + 999).div_euclid(1000),
         })
     }
@@ -151,31 +151,31 @@ mod tests {
             (1_900_000_000, Some(1_900_000_000_000)),
             (i64::MAX, Some((1 << 48) - 1)),
         ] {
-            let expiry = Expiry::from_exptime(exptime, now, WallAhead::default());
+            let expiry = Expiry::from_exptime(exptime, now, WallOffset::default());
             assert_eq!(expiry.unix_millis(), expected, "exptime {exptime}");
         }
         assert!(Expiry::PAST.is_past(now) && !Expiry::NEVER.is_past(now));
-        let second = Expiry::from_exptime(1, now, WallAhead::default());
+        let second = Expiry::from_exptime(1, now, WallOffset::default());
         assert!(!second.is_past(UnixMillis(now.0 + 999)) && second.is_past(UnixMillis(now.0 + 1000)));
     }
 
     #[test]
     fn a_second_of_the_wall_clock_is_that_of_the_corrected_one() {
         let now = UnixMillis(1_800_000_000_400);
-        for ahead in [WallAhead(-HOUR_MS), WallAhead(0), WallAhead(HOUR_MS)] {
+        for ahead in [WallOffset(-HOUR_MS), WallOffset(0), WallOffset(HOUR_MS)] {
             let soon = ahead.shown(now).seconds() as i64 + 60;
             let left = Expiry::from_exptime(soon, now, ahead).unix_millis().map(|at| at - now.0);
             assert_eq!(left, Some(59_600), "{ahead:?}");
             assert_eq!(Expiry::from_exptime(60, now, ahead).unix_millis(), Some(now.0 + 60_000), "{ahead:?}");
             assert_eq!(ahead.moment(ahead.shown(now)), now);
         }
-        assert_eq!(WallAhead(-HOUR_MS).shown(UnixMillis(5)), UnixMillis(0));
+        assert_eq!(WallOffset(-HOUR_MS).shown(UnixMillis(5)), UnixMillis(0));
     }
 
     #[test]
     fn what_was_just_set_has_all_its_seconds_left() {
         for now in [1_800_000_000_000, 1_800_000_000_001, 1_800_000_000_999].map(UnixMillis) {
-            let expiry = Expiry::from_exptime(50, now, WallAhead::default());
+            let expiry = Expiry::from_exptime(50, now, WallOffset::default());
             for (later_ms, left) in [(0, 50), (1, 50), (899, 50), (1000, 49), (49_999, 1), (50_000, 0), (53_000, -3)] {
                 assert_eq!(expiry.seconds_left(UnixMillis(now.0 + later_ms)), Some(left), "{now:?} and {later_ms} ms");
             }

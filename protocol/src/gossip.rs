@@ -12,8 +12,10 @@ use bytes::{Buf, BufMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-pub use self::envelope::{Envelope, GOSSIP_BYTES_MAX, PACKET_BYTES_MAX, PacketError, Remarks, SENT_PACKET_BYTES_MAX};
-pub use self::rings::{Dissolved, Listed, Origin, Probe, RingReport, RingTag};
+pub use self::envelope::{
+    Envelope, GOSSIP_BYTES_MAX, PACKET_BYTES_MAX, PacketError, PacketFlags, SENT_PACKET_BYTES_MAX,
+};
+pub use self::rings::{Listed, MergeNotice, Origin, Probe, RingReport, RingTag};
 /// Why a piece of gossip does not read.
 pub use crate::codec::CodecError as GossipError;
 use crate::codec::{CodecError, decode_limited, encode_limited};
@@ -135,7 +137,7 @@ pub enum Rumour {
         reporter: NodeName,
     },
     /// This life of `subject` ended by its own will: a restart, not a failure.
-    BackSoon {
+    Restarting {
         /// Who left.
         subject: NodeName,
         /// Which life ended.
@@ -153,21 +155,21 @@ impl Rumour {
 
     /// Reads what [`Rumour::to_bytes`] wrote.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
-        decode_whole(bytes)
+        decode_exact(bytes)
     }
 
     /// Whom it is about.
     pub fn subject(&self) -> &NodeName {
         match self {
-            Self::Report { subject, .. } | Self::BackSoon { subject, .. } => subject,
+            Self::Report { subject, .. } | Self::Restarting { subject, .. } => subject,
         }
     }
 
     /// Later lives and incarnations are newer, and an ended life is newer than any report on it.
-    fn age(&self) -> (u64, u32) {
+    fn rank(&self) -> (u64, u32) {
         match self {
             Self::Report { generation, incarnation, .. } => (*generation, u32::from(*incarnation)),
-            Self::BackSoon { generation, .. } => (*generation, u32::MAX),
+            Self::Restarting { generation, .. } => (*generation, u32::MAX),
         }
     }
 }
@@ -175,7 +177,7 @@ impl Rumour {
 impl foca::Invalidates for Rumour {
     /// So at most one incarnation of a subject is rumoured about at a time.
     fn invalidates(&self, other: &Self) -> bool {
-        self.subject() == other.subject() && (self.age() > other.age() || self == other)
+        self.subject() == other.subject() && (self.rank() > other.rank() || self == other)
     }
 }
 
@@ -191,10 +193,10 @@ pub enum Packet<'a> {
         /// Who answers.
         from: NodeId,
         /// Whom the answering node knows by the name of the asker: a life that the asker must outrank.
-        yours: Option<NodeId>,
+        known_as: Option<NodeId>,
     },
     /// You speak, yet are suspected in this incarnation: refute it. (Lifeguard's "buddy system", Dadgar et al., 2018.)
-    Doubt {
+    Suspicion {
         /// Who is suspected.
         of: NodeId,
         /// In which incarnation.
@@ -207,12 +209,12 @@ pub enum Packet<'a> {
     /// The sender's `--join` has led to this other ring for long enough to merge with it.
     Reaches(RingId),
     /// The receiver's ring is merging into the sender's.
-    Dissolved(Dissolved),
+    Dissolved(MergeNotice),
 }
 
-fn decode_whole<T: DeserializeOwned>(mut bytes: &[u8]) -> Result<T, CodecError> {
+fn decode_exact<T: DeserializeOwned>(mut bytes: &[u8]) -> Result<T, CodecError> {
     let value = decode_limited::<PACKET_BYTES_MAX, T>(&mut bytes)?;
-    if bytes.is_empty() { Ok(value) } else { Err(CodecError::LeftOver(bytes.len())) }
+    if bytes.is_empty() { Ok(value) } else { Err(CodecError::TrailingBytes(bytes.len())) }
 }
 
 #[cfg(test)]
@@ -246,11 +248,14 @@ mod tests {
     #[test]
     fn remarks_stand_beside_a_packet_that_reads_as_ever() {
         let envelope = Envelope::new("c");
-        let welcome = Packet::Welcome { from: id("a", 1), yours: Some(id("b", 1)) };
-        let remarks = Remarks::default().and(Remarks::HEARD, true).and(Remarks::GOODBYE, false);
+        let welcome = Packet::Welcome { from: id("a", 1), known_as: Some(id("b", 1)) };
+        let remarks =
+            PacketFlags::default().with(PacketFlags::RECENTLY_HEARD, true).with(PacketFlags::STOPPED_CLEANLY, false);
         let (plain, sealed) = (envelope.seal(&welcome), envelope.seal_with(&welcome, remarks));
         assert_eq!((envelope.open(&sealed), &sealed[2..]), (Ok(welcome), &plain[2..]));
-        let said = |bytes: &[u8]| [Remarks::HEARD, Remarks::GOODBYE].map(|remark| Remarks::of(bytes).has(remark));
+        let said = |bytes: &[u8]| {
+            [PacketFlags::RECENTLY_HEARD, PacketFlags::STOPPED_CLEANLY].map(|remark| PacketFlags::of(bytes).has(remark))
+        };
         assert_eq!((said(&plain), said(&sealed)), ([false, false], [true, false]));
         assert!(!Envelope::is_from_stopping(&sealed));
     }
@@ -261,9 +266,9 @@ mod tests {
         let packets = [
             Packet::Gossip(b"anything"),
             Packet::Hello(id("a", 1)),
-            Packet::Welcome { from: id("a", 1), yours: None },
-            Packet::Welcome { from: id("a", 1), yours: Some(id("b", u64::MAX)) },
-            Packet::Doubt { of: id("a", 7), incarnation: 3 },
+            Packet::Welcome { from: id("a", 1), known_as: None },
+            Packet::Welcome { from: id("a", 1), known_as: Some(id("b", u64::MAX)) },
+            Packet::Suspicion { of: id("a", 7), incarnation: 3 },
         ];
         for packet in packets {
             let sealed = envelope.seal(&packet);
@@ -304,12 +309,12 @@ mod tests {
     fn a_tag_names_the_ring_in_a_kind_that_earlier_releases_refuse() {
         let (envelope, hello) = (Envelope::new("memring"), Packet::Hello(id("node-1", 300)));
         let tag = RingTag { ring: Some(RingId(0x0102)), has_writes: true };
-        let sealed = envelope.seal_tagged(&hello, Remarks::default(), tag);
+        let sealed = envelope.seal_tagged(&hello, PacketFlags::default(), tag);
         let golden = "d1008197a9e2dbad9b2f00030000000000000102066e6f64652d31fb2c01000a000001fb0a1ffbcb2bfb901f";
         assert_eq!(sealed.iter().map(|byte| format!("{byte:02x}")).collect::<String>(), golden);
         assert_eq!((envelope.open(&sealed), Envelope::origin(&sealed)), (Ok(hello.clone()), Origin::Tagged(tag)));
         assert!((0..sealed.len()).all(|length| envelope.open(&sealed[..length]).is_err()));
-        let fallback = envelope.seal_with(&hello, Remarks::FALLBACK);
+        let fallback = envelope.seal_with(&hello, PacketFlags::FALLBACK);
         assert_eq!(Envelope::origin(&fallback), Origin::Fallback);
         assert_eq!(fallback[2..], envelope.seal(&hello)[2..]);
         assert_eq!(Envelope::origin(&envelope.seal(&hello)), Origin::EarlierRelease);
@@ -356,7 +361,7 @@ mod tests {
             incarnation,
             reporter: NodeName::new(reporter).expect("legal"),
         };
-        let gone = Rumour::BackSoon { subject: NodeName::new("a").expect("legal"), generation: 5 };
+        let gone = Rumour::Restarting { subject: NodeName::new("a").expect("legal"), generation: 5 };
         assert!(report("a", 1, "b").invalidates(&report("a", 0, "c")));
         assert!(report("a", 1, "b").invalidates(&report("a", 1, "b")));
         assert!(!report("a", 1, "b").invalidates(&report("a", 1, "c")), "both count");

@@ -108,12 +108,12 @@ pub struct Key {
 const SHORT_BYTES_MAX: usize = 63;
 
 /// The bytes of a short key.
-struct Short {
+struct InlineKey {
     len: u8,
     bytes: [u8; SHORT_BYTES_MAX],
 }
 
-impl AsRef<[u8]> for Short {
+impl AsRef<[u8]> for InlineKey {
     fn as_ref(&self) -> &[u8] {
         &self.bytes[..usize::from(self.len)]
     }
@@ -147,7 +147,7 @@ impl Key {
         if bytes.is_empty() || bytes.len() > SHORT_BYTES_MAX {
             return Self::copy_from(bytes);
         }
-        let mut short = Short { len: bytes.len() as u8, bytes: [0; SHORT_BYTES_MAX] };
+        let mut short = InlineKey { len: bytes.len() as u8, bytes: [0; SHORT_BYTES_MAX] };
         short.bytes[..bytes.len()].copy_from_slice(bytes);
         Self::new(Bytes::from_owner(short))
     }

@@ -46,13 +46,13 @@ pub const FETCH_REPLY_BYTES: usize = 256 * 1024;
 pub const FRAME_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// The largest body that a node sends as one frame to a peer that knows fragments: small enough not to hold up others.
-pub const WHOLE_BYTES_MAX: usize = 256 * 1024;
+pub const UNFRAGMENTED_BYTES_MAX: usize = 256 * 1024;
 
 /// The largest frame of a fragment, header included: what a small message waits behind at most.
 pub const FRAGMENT_FRAME_BYTES_MAX: usize = 256 * 1024;
 
 /// Bytes of a message that its first fragment may carry, before the receiver has made room for the whole.
-pub const OPENING_BYTES_MAX: usize = 64 * 1024;
+pub const FIRST_FRAGMENT_BYTES_MAX: usize = 64 * 1024;
 
 /// Messages that may travel in fragments on one link at once, one way. Their openings come to 2 MiB.
 pub const STREAMS_MAX: usize = 32;

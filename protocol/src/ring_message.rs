@@ -35,7 +35,7 @@ pub enum RingMessage {
     /// The newest config the sender knows.
     Config(RingConfig),
     /// Where the sender stands. Who is further answers with the config.
-    Here {
+    Position {
         /// Its ring.
         ring: RingId,
         /// Its config.
@@ -134,7 +134,7 @@ pub enum VoteStep {
         generations: Generations,
     },
     /// No: this higher proposal was promised.
-    Outbid(RingBallot),
+    Rejected(RingBallot),
     /// I have lost my memory, what is yours?
     Recover {
         /// The sender's life.

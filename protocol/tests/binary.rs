@@ -2,7 +2,7 @@
 //! memcached itself are in `tests/e2e/binary.py`.
 
 use bytes::{Bytes, BytesMut};
-use memring_protocol::binary::{BinaryResponder, BinaryStep, Words, parse, plain};
+use memring_protocol::binary::{BinaryResponder, BinaryStep, MetaFlagBuffer, parse, plain};
 use memring_protocol::entry::{Expiry, Item, Marks};
 use memring_protocol::text::{ErrorReply, Response, TextLimits};
 
@@ -19,7 +19,7 @@ fn request(opcode: u8, cas: u64, extras: &[u8], key: &[u8], value: &[u8]) -> Vec
 
 /// A command with its key's bytes and flags, as text.
 fn read(bytes: &[u8]) -> String {
-    let mut words = Words::new();
+    let mut words = MetaFlagBuffer::new();
     let step = parse(bytes, &LIMITS, &mut words);
     let BinaryStep::Command { consumed, command } = step else { return format!("{step:?}") };
     assert_eq!(consumed, bytes.len());
@@ -134,7 +134,7 @@ fn answers_have_these_bytes() {
 #[test]
 fn the_short_way_answers_as_the_long_one() {
     let get = request(0x0c, 0, b"", b"key", b"");
-    let Some(memring_protocol::binary::Plain::Get(found)) = plain(&get) else { panic!("a get") };
+    let Some(memring_protocol::binary::FastRequest::Get(found)) = plain(&get) else { panic!("a get") };
     let item =
         Item { value: Bytes::from_static(b"val"), flags: 5, cas: 258, expiry: Expiry::NEVER, marks: Marks::NONE };
     let values = [Vec::new(), vec![(Bytes::from_static(b"key"), item.clone())]];

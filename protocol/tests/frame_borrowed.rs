@@ -3,7 +3,9 @@
 //! What strangers send is `frame_hostile`'s; what the bytes are is `frame_golden`'s.
 
 use bytes::BytesMut;
-use memring_protocol::frame::{Batch, BorrowedMessage, FrameError, HEADER_BYTES, Streams, decode, decode_borrowed};
+use memring_protocol::frame::{
+    Batch, BorrowedMessage, FrameDecoder, FrameError, HEADER_BYTES, decode, decode_borrowed,
+};
 use memring_protocol::limits::ACKNOWLEDGEMENTS_BYTES_MAX;
 use memring_protocol::message::{Acknowledgement, Message, Request, RequestId};
 use proptest::collection::vec;
@@ -56,7 +58,7 @@ proptest! {
         let part = &frames[..split.index(frames.len())];
         prop_assert!(matches!(decode_borrowed(part), Ok(None)));
         let mut buffer = BytesMut::from(part);
-        prop_assert_eq!(Streams::default().take(&mut buffer), Ok(None));
+        prop_assert_eq!(FrameDecoder::default().take(&mut buffer), Ok(None));
         prop_assert_eq!(&buffer[..], part);
     }
 

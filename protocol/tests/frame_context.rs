@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use memring_protocol::frame::{
-    FrameError, HEADER_BYTES, Streams, Taken, TraceContext, decode_borrowed, encode, put_context,
+    DecodedFrame, FrameDecoder, FrameError, HEADER_BYTES, TraceContext, decode_borrowed, encode, put_context,
 };
 use memring_protocol::message::{ControlRequest, Message, Request, RequestId};
 
@@ -16,12 +16,12 @@ fn a_context_comes_before_its_request_from_any_split() {
     let request = Message::Request(RequestId(3), Request::Control(ControlRequest::FlushProbe));
     encode(&request, &mut wire).expect("it fits");
     for split in 0..frame_len {
-        let (mut streams, mut input) = (Streams::default(), BytesMut::from(&wire[..split]));
+        let (mut streams, mut input) = (FrameDecoder::default(), BytesMut::from(&wire[..split]));
         assert!(matches!(decode_borrowed(&input), Ok(None)));
         assert_eq!(streams.take(&mut input), Ok(None), "{split}");
         input.extend_from_slice(&wire[split..]);
-        assert_eq!(streams.take(&mut input), Ok(Some(Taken::Context(RequestId(3), CONTEXT))));
-        assert_eq!(streams.take(&mut input), Ok(Some(Taken::Message(request.clone()))));
+        assert_eq!(streams.take(&mut input), Ok(Some(DecodedFrame::Context(RequestId(3), CONTEXT))));
+        assert_eq!(streams.take(&mut input), Ok(Some(DecodedFrame::Message(request.clone()))));
         assert!(input.is_empty());
     }
 }
@@ -30,13 +30,13 @@ fn a_context_comes_before_its_request_from_any_split() {
 fn later_versions_may_add_to_it_and_nothing_else_passes() {
     let mut wire = BytesMut::new();
     put_context(RequestId(3), &CONTEXT, &mut wire);
-    let take = |bytes: &[u8]| Streams::default().take(&mut BytesMut::from(bytes));
+    let take = |bytes: &[u8]| FrameDecoder::default().take(&mut BytesMut::from(bytes));
     let with_length = |length: u8, more: &[u8]| {
         let mut bytes = [&wire[..], more].concat();
         bytes[0] = length;
         bytes
     };
-    assert_eq!(take(&with_length(27, b"new")), Ok(Some(Taken::Context(RequestId(3), CONTEXT))));
+    assert_eq!(take(&with_length(27, b"new")), Ok(Some(DecodedFrame::Context(RequestId(3), CONTEXT))));
     assert_eq!(take(&with_length(23, b"")[..HEADER_BYTES + 23]), Err(FrameError::Short));
     let mut long = wire.to_vec();
     long[1] = 2;

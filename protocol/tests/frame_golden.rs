@@ -7,18 +7,19 @@ use bytes::{Bytes, BytesMut};
 use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, Seen, UnixMillis};
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::frame::{
-    Batch, Ends, Leave, Preamble, decode, decode_preamble, encode, encode_in_pieces, encode_preamble, encode_whole,
-    put_leave,
+    Batch, ExpiryFormat, Leave, Preamble, decode, decode_preamble, encode, encode_or_fragment, encode_preamble,
+    encode_unfragmented, put_credit,
 };
 use memring_protocol::key::{Key, Partition, Token};
 use memring_protocol::key_report::{KeyCopy, KeyEvent, KeyEventKind, KeyReport, UntrackedLoss};
-use memring_protocol::limits::WHOLE_BYTES_MAX;
+use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
 use memring_protocol::message::{
-    Acknowledgement, Agreed, AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, CompareRequest,
-    ControlReply, ControlRequest, CopyDigest, Count, Counted, Difference, Fetch, FetchReply, FetchRequest, FetchWant,
-    Fetched, FetchedPartition, Holdings, Invalidate, List, Message, Mutation, NewValue, NodeStatus, Outcome,
-    PartitionState, PrefixReply, PrefixRequest, PromiseReply, ReadRequest, ReadResult, RefetchRequest, Refusal, Remove,
-    Replicate, Reply, Request, RequestId, Resend, Step, Store, StoreMode, TouchRequest, Want, WriteReply, WriteRequest,
+    Acknowledgement, AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, ArithmeticMutation,
+    ArithmeticResult, CompareRequest, ControlReply, ControlRequest, CopyDifference, CopyDigest, FetchRange, FetchReply,
+    FetchRequest, FetchedPartition, GetMutation, Invalidate, ItemResult, KeyVersions, List, Message, Mutation,
+    NewValue, NodeStatus, Outcome, PartitionState, PrefixReply, PrefixRequest, PromiseReply, ReadMode, ReadRequest,
+    ReadResult, RefetchRequest, Refusal, RemoveMutation, Replicate, Reply, Request, RequestId, Resend, Step, StoreMode,
+    StoreMutation, TouchRequest, Watermark, WriteReply, WriteRequest,
 };
 use memring_protocol::popularity::Popularity;
 use memring_protocol::prefix_flush::PrefixTable;
@@ -32,19 +33,19 @@ const ID: RequestId = RequestId(0x0807_0605_0403_0201);
 fn requests_have_these_bytes() {
     let read = |want, noticed, keys| Request::Read(ReadRequest { epoch: Epoch(9), want, noticed, keys });
     check_request(
-        read(Want::Digest, true, vec![key("a"), key("bc")]),
+        read(ReadMode::Digest, true, vec![key("a"), key("bc")]),
         "1100000001010000 0900000000000000020102000161026263",
     );
     check_request(
-        read(Want::Look(Ballot(7)), false, vec![key("a")]),
+        read(ReadMode::Look(Ballot(7)), false, vec![key("a")]),
         "1600000001010000 09000000000000000307000000000000000001000161",
     );
-    let mut holdings = Holdings::of_keys_in(Bytes::from_static(b"abc"), 2);
+    let mut holdings = KeyVersions::with_key_buffer(Bytes::from_static(b"abc"), 2);
     assert!(
         holdings.push(1, ((&key("bc")).into(), Some(entry().version))) && holdings.push(0, ((&key("a")).into(), None))
     );
     check_request(
-        Request::Compare(CompareRequest { epoch: Epoch(9), noticed: true, holdings }),
+        Request::Compare(CompareRequest { epoch: Epoch(9), noticed: true, versions: holdings }),
         "3200000001080000 09000000000000000102000262639eafc59a0305255b01000100000000000003020000000\
          000000161fca7a5fa37e4f78600",
     );
@@ -56,7 +57,7 @@ fn requests_have_these_bytes() {
          1000000220000000000000000000000050500000076616c7565",
     );
     check_request(replicate(None, None), "0e00000001030000 090000000000000000036b657900");
-    let wants = vec![FetchWant { partition: partition(), digest: 5, cursor: 300 }];
+    let wants = vec![FetchRange { partition: partition(), digest: 5, cursor: 300 }];
     check_request(Request::Fetch(FetchRequest { epoch: Epoch(9), wants }), "0900000001040000 0901fb341205fb2c01");
     check_request(
         Request::Control(ControlRequest::Ping(status())),
@@ -74,21 +75,21 @@ fn requests_have_these_bytes() {
 #[test]
 fn writes_have_these_bytes() {
     check_write(
-        Mutation::Store(Store::set(new_value())),
+        Mutation::Store(StoreMutation::set(new_value())),
         "3a00000001020000 0900000000000000020103000000000000000500000000000000f4010000036b657901010000000\
          01100000001000060010500000076616c7565",
     );
     check_write(
-        Mutation::Store(Store::plain(StoreMode::Add, new_value())),
+        Mutation::Store(StoreMutation::plain(StoreMode::Add, new_value())),
         "3a00000001020000 0900000000000000020103000000000000000500000000000000f4010000036b657901020000000\
          01100000001000060010500000076616c7565",
     );
     check_write(
-        Mutation::Store(Store::plain(StoreMode::Replace, new_value())),
+        Mutation::Store(StoreMutation::plain(StoreMode::Replace, new_value())),
         "3a00000001020000 0900000000000000020103000000000000000500000000000000f4010000036b657901030000000\
          01100000001000060010500000076616c7565",
     );
-    let full = Store {
+    let full = StoreMutation {
         mode: StoreMode::Append,
         new: new_value(),
         compare: Some(0x22),
@@ -102,16 +103,16 @@ fn writes_have_these_bytes() {
          0000000000001013300000000000000011100000001000060010500000076616c7565",
     );
     check_write(
-        Mutation::Store(Store::plain(StoreMode::Prepend, new_value())),
+        Mutation::Store(StoreMutation::plain(StoreMode::Prepend, new_value())),
         "3a00000001020000 0900000000000000020103000000000000000500000000000000f4010000036b657901050000000\
          01100000001000060010500000076616c7565",
     );
     check_write(
-        Mutation::Count(Count::plain(Step::Up(3))),
+        Mutation::Arithmetic(ArithmeticMutation::plain(Step::Up(3))),
         "3000000001020000 0900000000000000020103000000000000000500000000000000f4010000036b657902010300000\
          00000000000000000",
     );
-    let full = Count {
+    let full = ArithmeticMutation {
         step: Step::Down(3),
         compare: Some(0x22),
         token: Some(0x33),
@@ -119,7 +120,7 @@ fn writes_have_these_bytes() {
         create: Some((4, Expiry::NEVER)),
     };
     check_write(
-        Mutation::Count(full),
+        Mutation::Arithmetic(full),
         "5000000001020000 0900000000000000020103000000000000000500000000000000f4010000036b657902020300000\
          000000000012200000000000000013300000000000000010100006001040000000000000000000000",
     );
@@ -128,20 +129,20 @@ fn writes_have_these_bytes() {
 #[test]
 fn reads_that_change_and_removals_have_these_bytes() {
     check_write(
-        Mutation::Fetch(Fetch::default()),
+        Mutation::MetaGet(GetMutation::default()),
         "2900000001020000 0900000000000000020103000000000000000500000000000000f4010000036b657903000000000\
          000",
     );
-    let full = Fetch {
+    let full = GetMutation {
         expiry: Some(Expiry::NEVER),
         recache: Some(Expiry::at(0x6000_0001)),
         recache_after_touch: true,
         create: Some(Expiry::PAST),
         token: Some(0x33),
-        unnoticed: true,
+        is_peek: true,
     };
     check_write(
-        Mutation::Fetch(full),
+        Mutation::MetaGet(full),
         "3d00000001020000 0900000000000000020103000000000000000500000000000000f4010000036b657903010000000\
          0010100006001010100000001330000000000000001",
     );
@@ -150,13 +151,13 @@ fn reads_that_change_and_removals_have_these_bytes() {
         "2700000001020000 0900000000000000020103000000000000000500000000000000f4010000036b65790400000000",
     );
     check_write(
-        Mutation::Remove(Remove::default()),
+        Mutation::Remove(RemoveMutation::default()),
         "2500000001020000 0900000000000000020103000000000000000500000000000000f4010000036b6579050000",
     );
     let instead =
         Invalidate { stale: true, empty: Some(0x11), expiry: Some(Expiry::at(0x6000_0001)), token: Some(0x33) };
     check_write(
-        Mutation::Remove(Remove { compare: Some(0x22), instead: Some(instead) }),
+        Mutation::Remove(RemoveMutation { compare: Some(0x22), invalidate: Some(instead) }),
         "4100000001020000 0900000000000000020103000000000000000500000000000000f4010000036b657905012200000\
          000000000010101110000000101000060013300000000000000",
     );
@@ -198,11 +199,17 @@ fn replies_have_these_bytes() {
     }
     let expiry = Expiry::at(0x6000_0001);
     check_reply(
-        done(Outcome::Number(Counted { number: 12, token: 0x33, before: Expiry::NEVER, expiry })),
+        done(Outcome::Number(ArithmeticResult { number: 12, token: 0x33, before: Expiry::NEVER, expiry })),
         "1a00000001820000 01070c0000000000000033000000000000000000000001000060",
     );
     check_reply(
-        done(Outcome::Item(Fetched { item: item(), seen: seen(), before: Expiry::NEVER, won: true, created: false })),
+        done(Outcome::Item(ItemResult {
+            item: item(),
+            access: seen(),
+            before: Expiry::NEVER,
+            won: true,
+            created: false,
+        })),
         "2700000001820000 010811000000220000000000000000000000050500000076616c75650107000000000000000100",
     );
     check_reply(Reply::Write(WriteReply::Redirect(Slot::new(1023).expect("legal"))), "0300000001820000 02ff03");
@@ -235,7 +242,7 @@ fn replies_have_these_bytes() {
     check_reply(
         Reply::Control(ControlReply::Promises(vec![
             PromiseReply::Promised { synced: true, digest: 5, stamp: Stamp(6) },
-            PromiseReply::Outbid(Ballot(7)),
+            PromiseReply::Rejected(Ballot(7)),
             PromiseReply::Refused(Refusal::Recovering),
         ])),
         "0a00000001850000 01030001050601070200",
@@ -261,7 +268,7 @@ fn anti_entropy_messages_have_these_bytes() {
         all: true,
         entries: vec![(7, version())],
     };
-    let agreed = Agreed { partition: partition(), upto: Stamp(5) };
+    let agreed = Watermark { partition: partition(), upto: Stamp(5) };
     check_request(request_for(AntiEntropyQuery::Digests(vec![agreed])), "09000000010a0000 0903060001fb341205");
     check_request(request_for(AntiEntropyQuery::Buckets(vec![partition()])), "08000000010a0000 0903060101fb3412");
     check_request(
@@ -270,18 +277,18 @@ fn anti_entropy_messages_have_these_bytes() {
     );
     check_request(request_for(AntiEntropyQuery::Start(vec![partition()])), "08000000010a0000 0903060301fb3412");
     let say = |found| Reply::AntiEntropy(AntiEntropyReply { latest: Stamp(6), found });
-    let digests = vec![Ok(CopyDigest { digest: 5, copy: 7 }), Err(Refusal::Busy)];
+    let digests = vec![Ok(CopyDigest { digest: 5, copy_id: 7 }), Err(Refusal::Busy)];
     check_reply(say(AntiEntropyResult::Digests(digests)), "08000000018a0000 0600020005070103");
     check_reply(
         say(AntiEntropyResult::Buckets(vec![Ok(vec![1, 2]), Err(Refusal::Recovering)])),
         "09000000018a0000 060102000201020100",
     );
-    let difference = Difference { lacks: vec![1], gives: 2, young: 3, left: 4, whole: true };
+    let difference = CopyDifference { missing: vec![1], to_send: 2, too_recent: 3, left: 4, whole: true };
     check_reply(
         say(AntiEntropyResult::Lists(vec![Ok(difference), Err(Refusal::NotReplica)])),
         "0c000000018a0000 060202000101020304010102",
     );
-    check_reply(say(AntiEntropyResult::Noted), "02000000018a0000 0603");
+    check_reply(say(AntiEntropyResult::Accepted), "02000000018a0000 0603");
 }
 
 #[test]
@@ -303,7 +310,7 @@ fn acknowledgements_in_one_frame_have_these_bytes() {
 
 #[test]
 fn fragments_and_leaves_have_these_bytes() {
-    let value = Bytes::from(vec![b'v'; WHOLE_BYTES_MAX + 1]);
+    let value = Bytes::from(vec![b'v'; UNFRAGMENTED_BYTES_MAX + 1]);
     let item = Item { value, flags: 0x11, cas: 0x22, expiry: Expiry::NEVER, marks: Marks::NONE };
     let entry = Entry { version: version(), body: Body::Item(item) };
     let replicate = Replicate {
@@ -328,20 +335,21 @@ fn fragments_and_leaves_have_these_bytes() {
             "38000300018600000102030405060708812f00040000000100767676",
         ),
     ] {
-        let mut message =
-            encode_in_pieces(&message, Ends::Seconds, &mut BytesMut::new()).expect("within the limits").expect("long");
+        let mut message = encode_or_fragment(&message, ExpiryFormat::Seconds, &mut BytesMut::new())
+            .expect("within the limits")
+            .expect("long");
         for expected in [opening, rest] {
             let fragment = message.next_fragment().concat();
             assert_eq!(hex(&fragment[..expected.len() / 2]), expected);
         }
     }
     for (of_reply, leave, expected) in [
-        (false, Leave::GoOn, "0100000001870000010203040506070801"),
+        (false, Leave::Granted, "0100000001870000010203040506070801"),
         (false, Leave::Never, "0100000001870000010203040506070802"),
-        (true, Leave::GoOn, "0100000001070000010203040506070801"),
+        (true, Leave::Granted, "0100000001070000010203040506070801"),
     ] {
         let mut bytes = BytesMut::new();
-        put_leave(ID, of_reply, leave, &mut bytes);
+        put_credit(ID, of_reply, leave, &mut bytes);
         assert_eq!(hex(&bytes), expected);
     }
 }
@@ -364,7 +372,7 @@ fn messages_with_milliseconds_have_these_bytes() {
         upto: Ballot(5),
         timeout_ms: 500,
     };
-    let counted = Counted { number: 12, token: 0x33, before: Expiry::NEVER, expiry: ends };
+    let counted = ArithmeticResult { number: 12, token: 0x33, before: Expiry::NEVER, expiry: ends };
     let page = FetchReply {
         partitions: Vec::new(),
         entries: vec![(key("a"), entry.clone())],
@@ -406,7 +414,7 @@ fn messages_with_milliseconds_have_these_bytes() {
         (Message::Reply(ID, Reply::Control(ControlReply::Done)), "0100000001c50000 03"),
     ] {
         let mut bytes = BytesMut::new();
-        encode_whole(&message, Ends::Milliseconds, &mut bytes).expect("within the limits");
+        encode_unfragmented(&message, ExpiryFormat::Milliseconds, &mut bytes).expect("within the limits");
         assert_eq!(hex(&bytes), expected.replace(' ', "0102030405060708"), "{message:?}");
         assert_eq!(decode(&mut bytes).expect("a frame"), Some(message));
     }
@@ -551,7 +559,7 @@ fn a_report_on_a_key_has_these_bytes() {
 #[test]
 fn recovery_requests_and_their_answers() {
     use memring_protocol::message::{
-        Delta, DeltaRequest, DeltaWant, Finding, HeldEntries, LastStop, Provenance, RecoveryRequest,
+        Delta, DeltaQuery, DeltaRequest, Finding, HeldEntries, LastStop, Provenance, RecoveryRequest,
     };
     let (partition, version) =
         (|number| Partition::new(number).unwrap(), Version { ballot: Ballot(3), stamp: Stamp(4) });
@@ -561,15 +569,15 @@ fn recovery_requests_and_their_answers() {
         |wants| Request::Recovery(Box::new(RecoveryRequest::Delta(DeltaRequest { epoch: Epoch(9), saved, wants })));
     let held = HeldEntries { equal_buckets: 1, first: 2, until: None, fingerprints: vec![6], evicted: version };
     check_request(
-        request(vec![(partition(7), DeltaWant::Buckets(vec![5])), (partition(8), DeltaWant::Entries(held))]),
+        request(vec![(partition(7), DeltaQuery::Buckets(vec![5])), (partition(8), DeltaQuery::Entries(held))]),
         "1400000001130000 0009010203040207000105080101020001060304",
     );
     for digests in [0, 3, 128] {
-        let message = Message::Request(ID, request(vec![(partition(7), DeltaWant::Buckets(vec![5; digests]))]));
+        let message = Message::Request(ID, request(vec![(partition(7), DeltaQuery::Buckets(vec![5; digests]))]));
         assert!(encode(&message, &mut BytesMut::new()).is_err(), "{digests} digests");
     }
     let compared = Finding::Compared { shared: vec![1], withheld: vec![(7, version)] };
-    let findings = vec![Finding::Refused, Finding::Remade, Finding::Differing(5), compared];
+    let findings = vec![Finding::Refused, Finding::Rebuilt, Finding::Differing(5), compared];
     let delta = Some(Box::new(Delta { findings, acknowledges_single_copies: true }));
     check_reply(
         Reply::Fetch(FetchReply {
@@ -669,7 +677,7 @@ fn prefix_flushes_and_what_an_earlier_release_gets_instead() {
         (page(Some(table.into())), page(None), b"a:\x05\0\0"),
     ] {
         let (new, old, mut bytes) = (Message::Reply(ID, new), Message::Reply(ID, old), BytesMut::new());
-        encode_whole(&new, Ends::Milliseconds, &mut bytes).unwrap();
+        encode_unfragmented(&new, ExpiryFormat::Milliseconds, &mut bytes).unwrap();
         assert!(bytes.ends_with(added));
         assert_eq!(decode(&mut bytes), Ok(Some(new.clone())));
         assert_eq!(old.without_prefix_fields(), None);

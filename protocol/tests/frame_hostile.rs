@@ -5,8 +5,8 @@
 
 use bytes::{BufMut, BytesMut};
 use memring_protocol::frame::{
-    Batch, BorrowedMessage, Ends, HEADER_BYTES, PREAMBLE_BYTES_MAX, Preamble, Streams, Taken, WIRE_VERSION, decode,
-    decode_borrowed, decode_preamble, encode, encode_preamble, encode_whole,
+    Batch, BorrowedMessage, DecodedFrame, ExpiryFormat, FrameDecoder, HEADER_BYTES, PREAMBLE_BYTES_MAX, Preamble,
+    WIRE_VERSION, decode, decode_borrowed, decode_preamble, encode, encode_preamble, encode_unfragmented,
 };
 use memring_protocol::limits::{FRAME_BYTES_MAX, MESSAGE_BYTES_MAX};
 use memring_protocol::message::{Message, Request};
@@ -53,7 +53,7 @@ fn check_hostile(bytes: &[u8]) -> bool {
             let consumed = bytes.len() - buffer.len();
             assert!(consumed >= HEADER_BYTES && bytes.ends_with(&buffer));
             let mut again = BytesMut::new();
-            encode_whole(&message, expiry_format(bytes), &mut again).expect("what was decoded can be encoded");
+            encode_unfragmented(&message, expiry_format(bytes), &mut again).expect("what was decoded can be encoded");
             assert!(again.len() <= consumed, "a decoded message grew");
             assert_eq!(decode(&mut again).expect("a frame"), Some(message));
             true
@@ -71,8 +71,8 @@ fn check_hostile(bytes: &[u8]) -> bool {
 }
 
 /// How a message was told that is to be told again: exact kinds have this bit.
-fn expiry_format(frame: &[u8]) -> Ends {
-    if frame[5] & 0x40 == 0 { Ends::Seconds } else { Ends::Milliseconds }
+fn expiry_format(frame: &[u8]) -> ExpiryFormat {
+    if frame[5] & 0x40 == 0 { ExpiryFormat::Seconds } else { ExpiryFormat::Milliseconds }
 }
 
 /// What is read in place is what is decoded, or acknowledgements that could have been sent.
@@ -83,7 +83,7 @@ fn check_hostile_borrowed(bytes: &[u8]) {
             assert_eq!(decode(&mut BytesMut::from(&bytes[..frame_len])), Ok(Some(message)));
         }
         Ok(Some((BorrowedMessage::Compare(id, view), frame_len))) => {
-            assert_eq!(view.holdings().count(), view.len());
+            assert_eq!(view.versions().count(), view.len());
             let message = Message::Request(id, Request::Compare(view.to_request()));
             assert_eq!(decode(&mut BytesMut::from(&bytes[..frame_len])), Ok(Some(message)));
         }
@@ -100,24 +100,24 @@ fn check_hostile_borrowed(bytes: &[u8]) {
             assert!(back.eq(read) && frame_len <= bytes.len());
         }
         Ok(None) => {}
-        Err(error) => assert!(error.ends_link()),
+        Err(error) => assert!(error.is_fatal()),
     }
 }
 
 /// A link takes frame after frame; what is half here costs no more than was sent.
 fn check_hostile_streams(bytes: &[u8]) {
-    let (mut streams, mut buffer) = (Streams::default(), BytesMut::from(bytes));
+    let (mut streams, mut buffer) = (FrameDecoder::default(), BytesMut::from(bytes));
     loop {
         let before = buffer.len();
         match streams.take(&mut buffer) {
-            Ok(Some(Taken::Begun(id, bytes))) => {
+            Ok(Some(DecodedFrame::Begun(id, bytes))) => {
                 assert!(bytes <= MESSAGE_BYTES_MAX);
-                if id.0 % 2 == 0 { assert!(streams.go_on(id)) } else { streams.decline(id) }
+                if id.0 % 2 == 0 { assert!(streams.go_on(id)) } else { streams.deny(id) }
             }
-            Ok(Some(Taken::Message(message))) => assert!(encode(&message, &mut BytesMut::new()).is_ok()),
-            Ok(Some(Taken::Part(_) | Taken::Leave(..) | Taken::Context(..))) => {}
+            Ok(Some(DecodedFrame::Message(message))) => assert!(encode(&message, &mut BytesMut::new()).is_ok()),
+            Ok(Some(DecodedFrame::Part(_) | DecodedFrame::Leave(..) | DecodedFrame::Context(..))) => {}
             Ok(None) => break,
-            Err(error) if error.ends_link() => break,
+            Err(error) if error.is_fatal() => break,
             Err(_) => {}
         }
         assert!(buffer.len() < before && streams.held_bytes() <= bytes.len());

@@ -7,8 +7,8 @@ use memring_protocol::codec;
 use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, Seen};
 use memring_protocol::flush::FlushState;
 use memring_protocol::frame::{
-    Ends, FrameError, HEADER_BYTES, PREAMBLE_BYTES_MAX, Preamble, WIRE_VERSION, decode, decode_preamble, encode,
-    encode_preamble, encode_whole, fetched_entry_len,
+    ExpiryFormat, FrameError, HEADER_BYTES, PREAMBLE_BYTES_MAX, Preamble, WIRE_VERSION, decode, decode_preamble,
+    encode, encode_preamble, encode_unfragmented, fetched_entry_len,
 };
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::limits::{
@@ -16,9 +16,10 @@ use memring_protocol::limits::{
     LISTED_PARTITIONS_MAX, PREPARE_PARTITIONS_MAX, READ_KEYS_MAX,
 };
 use memring_protocol::message::{
-    Agreed, AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, ControlReply, ControlRequest,
-    Difference, FetchReply, FetchRequest, FetchWant, FetchedPartition, List, Message, Mutation, NewValue, PromiseReply,
-    ReadRequest, ReadResult, Refusal, Reply, Request, RequestId, Store, Want, WriteRequest,
+    AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, ControlReply, ControlRequest,
+    CopyDifference, FetchRange, FetchReply, FetchRequest, FetchedPartition, List, Message, Mutation, NewValue,
+    PromiseReply, ReadMode, ReadRequest, ReadResult, Refusal, Reply, Request, RequestId, StoreMutation, Watermark,
+    WriteRequest,
 };
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
@@ -45,7 +46,7 @@ proptest! {
     fn a_peer_of_an_earlier_release_is_sent_seconds(message in messages::message()) {
         let (mut buffer, mut rounded) = (BytesMut::from("before"), BytesMut::new());
         encode(&message, &mut rounded).expect("within the limits");
-        match encode_whole(&message, Ends::OnlySeconds, &mut buffer) {
+        match encode_unfragmented(&message, ExpiryFormat::WholeSecondsOnly, &mut buffer) {
             Ok(()) => {
                 prop_assert_eq!(&buffer[6..], &rounded[..]);
                 prop_assert_eq!(decode(&mut rounded), Ok(Some(message)));
@@ -54,7 +55,7 @@ proptest! {
                 prop_assert_eq!(error, FrameError::Fraction(rounded.len() - HEADER_BYTES));
                 prop_assert_eq!(&buffer[..], b"before");
                 let decoded_rounded = decode(&mut rounded).expect("a frame").expect("whole");
-                prop_assert!(decoded_rounded != message && encode_whole(&decoded_rounded, Ends::OnlySeconds, &mut buffer).is_ok());
+                prop_assert!(decoded_rounded != message && encode_unfragmented(&decoded_rounded, ExpiryFormat::WholeSecondsOnly, &mut buffer).is_ok());
             }
         }
     }
@@ -117,7 +118,7 @@ fn lists_of_reads_stop_at_their_limit_in_both_directions() {
     let key = Key::copy_from(b"k").expect("legal");
     let read = |count| {
         let keys = vec![key.clone(); count];
-        request(Request::Read(ReadRequest { epoch: Epoch(1), want: Want::Value, noticed: true, keys }))
+        request(Request::Read(ReadRequest { epoch: Epoch(1), want: ReadMode::Value, noticed: true, keys }))
     };
     let results = |count| reply(Reply::Read(vec![ReadResult::Absent; count]));
     let count = (READ_KEYS_MAX as u16 + 1).to_le_bytes();
@@ -133,7 +134,7 @@ fn lists_of_reads_stop_at_their_limit_in_both_directions() {
 #[test]
 fn lists_of_partitions_stop_at_their_limit_in_both_directions() {
     let partition = Partition::new(1).expect("legal");
-    let want = FetchWant { partition, digest: 0, cursor: 0 };
+    let want = FetchRange { partition, digest: 0, cursor: 0 };
     let fetch = |count| FetchRequest { epoch: Epoch(1), wants: vec![want.clone(); count] };
     check_list(
         &|count| request(Request::Fetch(fetch(count))),
@@ -153,7 +154,7 @@ fn lists_of_partitions_stop_at_their_limit_in_both_directions() {
         PREPARE_PARTITIONS_MAX,
         (0x05, coded(&prepare(PREPARE_PARTITIONS_MAX + 1))),
     );
-    let promises = |count| ControlReply::Promises(vec![PromiseReply::Outbid(Ballot(1)); count]);
+    let promises = |count| ControlReply::Promises(vec![PromiseReply::Rejected(Ballot(1)); count]);
     check_list(
         &|count| reply(Reply::Control(promises(count))),
         PREPARE_PARTITIONS_MAX,
@@ -177,7 +178,7 @@ fn anti_entropy_lists_stop_at_their_limit_in_both_directions() {
         entries: vec![(1, Version::default()); entries],
     };
     type MakeQuery<'a> = &'a dyn Fn(usize) -> AntiEntropyQuery;
-    let agreed = Agreed { partition, upto: Stamp(1) };
+    let agreed = Watermark { partition, upto: Stamp(1) };
     let queries: [(MakeQuery<'_>, usize); 5] = [
         (&|count| AntiEntropyQuery::Digests(vec![agreed; count]), DIGEST_PARTITIONS_MAX),
         (&|count| AntiEntropyQuery::Buckets(vec![partition; count]), BUCKET_PARTITIONS_MAX),
@@ -191,7 +192,7 @@ fn anti_entropy_lists_stop_at_their_limit_in_both_directions() {
     }
     let say = |found| AntiEntropyReply { latest: Stamp(1), found };
     type Say<'a> = &'a dyn Fn(usize) -> AntiEntropyResult;
-    let lacking = |count| Ok(Difference { lacks: vec![1; count], ..Difference::default() });
+    let lacking = |count| Ok(CopyDifference { missing: vec![1; count], ..CopyDifference::default() });
     let says: [(Say<'_>, usize); 5] = [
         (&|count| AntiEntropyResult::Digests(vec![Err(Refusal::Busy); count]), DIGEST_PARTITIONS_MAX),
         (&|count| AntiEntropyResult::Buckets(vec![Err(Refusal::Busy); count]), BUCKET_PARTITIONS_MAX),
@@ -210,7 +211,7 @@ fn a_message_that_passes_the_frame_leaves_the_buffer_alone() {
     let set = |length| {
         let value = Bytes::from(vec![b'v'; length]);
         let new = NewValue { value, flags: 0, expiry: Expiry::NEVER, binary_key: false };
-        let mutation = Mutation::Store(Store::set(new));
+        let mutation = Mutation::Store(StoreMutation::set(new));
         let key = Key::copy_from(b"k").expect("legal");
         request(Request::Write(WriteRequest {
             is_background: false,
@@ -239,7 +240,7 @@ fn a_message_that_passes_the_frame_leaves_the_buffer_alone() {
     let entries = vec![(Key::copy_from(b"k").expect("legal"), tombstone); FRAME_BYTES_MAX / 19 + 1];
     for message in [too_long, fetch_reply(Vec::new(), entries), reply(Reply::Read(vec![half.clone(), half]))] {
         let mut buffer = BytesMut::from(&b"before"[..]);
-        let encoded = encode_whole(&message, Ends::Milliseconds, &mut buffer);
+        let encoded = encode_unfragmented(&message, ExpiryFormat::Milliseconds, &mut buffer);
         assert!(matches!(encoded, Err(FrameError::TooLong(_))));
         assert_eq!(&buffer[..], b"before");
     }
@@ -273,7 +274,7 @@ fn an_unknown_request_is_consumed_so_that_the_link_can_go_on() {
     buffer.put_slice(&[3, 0, 0, 0, WIRE_VERSION, 0x7f, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, b'n', b'e', b'w']);
     encode(&known, &mut buffer).expect("within the limits");
     let error = decode(&mut buffer).expect_err("an unknown request");
-    assert!(matches!(error, FrameError::UnknownRequest { id: RequestId(7), kind: 0x7f }) && !error.ends_link());
+    assert!(matches!(error, FrameError::UnknownRequest { id: RequestId(7), kind: 0x7f }) && !error.is_fatal());
     assert_eq!(decode(&mut buffer).expect("a frame"), Some(known));
 }
 

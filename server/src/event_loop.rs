@@ -21,7 +21,7 @@ use bytes::BytesMut;
 use memring_engine::effect::Effect;
 use memring_engine::now::{Mono, Now};
 use memring_engine::worker::{Answered, Node};
-use memring_protocol::binary::Plain;
+use memring_protocol::binary::FastRequest;
 use memring_protocol::key::KeyRef;
 use memring_protocol::message::ReplicateRef;
 use memring_protocol::text::Command;
@@ -236,7 +236,7 @@ impl<S: EffectHandler> EventLoop<Node, S> {
     }
 
     /// [`Node::answer_binary`]: has no effects and sets no timers.
-    pub(crate) fn answer_binary(&self, now: Now, request: &Plain<'_>, out: &mut BytesMut) -> Option<Answered> {
+    pub(crate) fn answer_binary(&self, now: Now, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<Answered> {
         self.machine.borrow_mut().answer_binary(now, request, out)
     }
 

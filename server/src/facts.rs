@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use memring_engine::state::{ProcessStats, Shared};
-use memring_protocol::entry::WallAhead;
+use memring_protocol::entry::WallOffset;
 
 use crate::backlog::Backlog;
 use crate::clock::Clock;
@@ -50,7 +50,7 @@ impl FactSources {
         }
     }
 
-    fn gather(&self, ahead: WallAhead) -> ProcessStats {
+    fn gather(&self, ahead: WallOffset) -> ProcessStats {
         let now = self.clock.now();
         let cpu = process::cpu_time();
         let (read, written) = self

@@ -8,7 +8,7 @@ use memring_engine::control::Control;
 use memring_engine::effect::{Effect, LinkId};
 use memring_engine::now::{Mono, Now};
 use memring_engine::worker::{Causes, Node};
-use memring_protocol::frame::{Acknowledgements, Comparison};
+use memring_protocol::frame::{Acknowledgements, CompareRequestRef};
 use memring_protocol::message::{ReplicateRef, Reply, Request, RequestId};
 
 /// See the top of the file.
@@ -35,7 +35,7 @@ pub(crate) trait Machine: 'static {
         now: Now,
         link: LinkId,
         id: RequestId,
-        compare: &Comparison<'_>,
+        compare: &CompareRequestRef<'_>,
         fx: &mut Vec<Effect>,
     ) {
         self.on_peer_request(now, link, id, Request::Compare(compare.to_request()), fx);
@@ -98,10 +98,10 @@ impl Machine for Node {
         now: Now,
         link: LinkId,
         id: RequestId,
-        compare: &Comparison<'_>,
+        compare: &CompareRequestRef<'_>,
         fx: &mut Vec<Effect>,
     ) {
-        Self::on_peer_compare(self, now, link, id, (compare.epoch, compare.noticed), compare.holdings(), fx);
+        Self::on_peer_compare(self, now, link, id, (compare.epoch, compare.noticed), compare.versions(), fx);
     }
 
     fn on_peer_acknowledgements(

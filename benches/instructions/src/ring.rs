@@ -15,7 +15,8 @@ use memring_engine::state::{Settings, Shared};
 use memring_engine::worker::Node;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::frame::{
-    Batch, BorrowedMessage, Ends, Streams, Taken, decode_borrowed, encode_in_pieces, encode_replicate,
+    Batch, BorrowedMessage, DecodedFrame, ExpiryFormat, FrameDecoder, decode_borrowed, encode_or_fragment,
+    encode_replicate,
 };
 use memring_protocol::message::Message;
 use memring_protocol::ring::NodeName;
@@ -43,7 +44,7 @@ struct BenchNode {
 #[derive(Default)]
 struct Way {
     bytes: BytesMut,
-    streams: Streams,
+    streams: FrameDecoder,
     batch: Batch,
 }
 
@@ -92,8 +93,11 @@ impl Ring {
             let shared = Shared::new(settings(node));
             BenchNode { control: Control::new(Arc::clone(&shared)), worker: Node::new(Arc::clone(&shared), 0), shared }
         };
-        let way =
-            || Way { bytes: BytesMut::with_capacity(LINK_BYTES), streams: Streams::default(), batch: Batch::default() };
+        let way = || Way {
+            bytes: BytesMut::with_capacity(LINK_BYTES),
+            streams: FrameDecoder::default(),
+            batch: Batch::default(),
+        };
         let ways = || std::array::from_fn(|_| std::array::from_fn(|_| way()));
         let mut ring = Self {
             nodes: (0..NODES).map(new_node).collect(),
@@ -193,7 +197,7 @@ impl Ring {
                 continue;
             }
             match way.streams.take(&mut way.bytes).expect("a frame") {
-                Some(Taken::Message(Message::Request(id, request))) => {
+                Some(DecodedFrame::Message(Message::Request(id, request))) => {
                     worker.on_peer_request(now, link, id, request, &mut self.effects);
                 }
                 Some(other) => panic!("not a request: {other:?}"),
@@ -219,7 +223,7 @@ impl Ring {
                 continue;
             }
             match way.streams.take(&mut way.bytes).expect("a frame") {
-                Some(Taken::Message(Message::Reply(id, reply))) => {
+                Some(DecodedFrame::Message(Message::Reply(id, reply))) => {
                     worker.on_peer_reply(now, address(from), id, reply, &mut self.effects);
                 }
                 Some(other) => panic!("not a reply: {other:?}"),
@@ -238,8 +242,9 @@ impl Ring {
                 Effect::Replicate(receivers, replicate) => {
                     for (peer, id) in receivers {
                         let way = &mut self.requests[node][node_at(peer)];
-                        let long = encode_replicate(id, &(&replicate).into(), Ends::Milliseconds, &mut way.bytes)
-                            .expect("it fits");
+                        let long =
+                            encode_replicate(id, &(&replicate).into(), ExpiryFormat::Milliseconds, &mut way.bytes)
+                                .expect("it fits");
                         assert!(long.is_none(), "nothing here is large");
                     }
                 }
@@ -287,6 +292,7 @@ impl Ring {
 }
 
 fn put(message: &Message, way: &mut Way) {
-    let long = encode_in_pieces(message, Ends::Milliseconds, &mut way.bytes).expect("every message fits its frame");
+    let long =
+        encode_or_fragment(message, ExpiryFormat::Milliseconds, &mut way.bytes).expect("every message fits its frame");
     assert!(long.is_none(), "nothing here is large");
 }

@@ -13,7 +13,7 @@ use crate::report::{Table, percent, points};
 use crate::servers::{Contestant, Settings};
 use crate::traces::{GENERATORS, Scale, Trace};
 use crate::wire::{Client, Stored};
-use crate::words::Words;
+use crate::words::ServerProtocol;
 
 /// Keys that one get asks for, before the sets of those that missed: so few that what a step misses twice hardly counts.
 const STEP_KEYS: usize = 32;
@@ -108,7 +108,7 @@ fn replay(requests: &[u32], cache: &mut impl Cache) -> Result<Rates> {
 
 fn replay_on(contestant: &Contestant, trace: &Trace, cap_mib: u64) -> Result<Rates> {
     let server = contestant.start(&Settings::of_cap(cap_mib), "")?;
-    let client = Client::new(server.connect()?, Words::Memcached, trace.sizes.most())?;
+    let client = Client::new(server.connect()?, ServerProtocol::Memcached, trace.sizes.most())?;
     let deadline = Deadline::after(MILLION_TIME_MAX.mul_f64(trace.requests.len() as f64 / 1e6));
     let mut cache = Online { client, sizes: trace.sizes, missed: Vec::new(), stored: Stored::default(), deadline };
     let watch = Stopwatch::start();

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use crate::clock::{Deadline, pause};
-use crate::words::Words;
+use crate::words::ServerProtocol;
 
 /// A server answers within this time of its start, or never.
 const READY_TIME_MAX: Duration = Duration::from_secs(20);
@@ -78,8 +78,8 @@ impl Contestant {
         Ok(Self { kind, name, binary: binary.to_owned() })
     }
 
-    pub(crate) fn words(&self) -> Words {
-        if self.kind == Kind::Redis { Words::Redis } else { Words::Memcached }
+    pub(crate) fn words(&self) -> ServerProtocol {
+        if self.kind == Kind::Redis { ServerProtocol::Redis } else { ServerProtocol::Memcached }
     }
 
     pub(crate) fn binary(&self) -> &Path {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::clock::Deadline;
 use crate::items::{KEY_BYTES, Sizes, key_number, put_key};
-use crate::words::{Words, decimal};
+use crate::words::{ServerProtocol, decimal};
 
 /// A server that says nothing for so long is given up.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -63,7 +63,7 @@ pub(crate) struct Held {
 /// One connection.
 pub(crate) struct Client {
     stream: TcpStream,
-    words: Words,
+    words: ServerProtocol,
     out: Vec<u8>,
     value: Vec<u8>,
     replies: Replies,
@@ -78,7 +78,7 @@ struct Replies {
 
 impl Client {
     /// For values of at most so many bytes, of a server that understands these words.
-    pub(crate) fn new(stream: TcpStream, words: Words, value_bytes_max: usize) -> Result<Self> {
+    pub(crate) fn new(stream: TcpStream, words: ServerProtocol, value_bytes_max: usize) -> Result<Self> {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(SILENCE_MAX))?;
         stream.set_write_timeout(Some(SILENCE_MAX))?;
@@ -274,7 +274,7 @@ mod tests {
     use super::{Client, Held, Replies, Store, Stored};
     use crate::clock::Deadline;
     use crate::items::Sizes;
-    use crate::words::Words;
+    use crate::words::ServerProtocol;
 
     /// Gives its bytes a few at a time.
     struct Dribble<'a>(&'a [u8]);
@@ -323,7 +323,7 @@ mod tests {
                 stream.write_all(answer.as_bytes()).expect("the client listens");
             });
             let stream = std::net::TcpStream::connect(address).expect("the server listens");
-            call(&mut Client::new(stream, Words::Memcached, 100).expect("a socket's options"))
+            call(&mut Client::new(stream, ServerProtocol::Memcached, 100).expect("a socket's options"))
         })
     }
 

@@ -6,13 +6,13 @@ use crate::items::{KEY_BYTES, put_decimal, put_key};
 
 /// Whose words a server understands.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Words {
+pub(crate) enum ServerProtocol {
     Memcached,
     /// Valkey's, too.
     Redis,
 }
 
-impl Words {
+impl ServerProtocol {
     /// Appends a set, of a value that lives for so many seconds, or for ever if they are 0.
     pub(crate) fn put_set(self, out: &mut Vec<u8>, key: u64, seconds: u32, value: &[u8]) {
         match self {
@@ -94,14 +94,14 @@ fn put_part_length(out: &mut Vec<u8>, length: usize) {
 
 #[cfg(test)]
 mod tests {
-    use super::Words;
+    use super::ServerProtocol;
 
     #[test]
     fn redis_requests_are_arrays_of_strings() {
         let mut out = Vec::new();
-        Words::Redis.put_set(&mut out, 7, 0, b"vv");
-        Words::Redis.put_set(&mut out, 8, 90, b"v");
-        Words::Redis.put_length(&mut out, 9);
+        ServerProtocol::Redis.put_set(&mut out, 7, 0, b"vv");
+        ServerProtocol::Redis.put_set(&mut out, 8, 90, b"v");
+        ServerProtocol::Redis.put_length(&mut out, 9);
         let key = |number| format!("$30\r\nside-by-side:{number:017}\r\n");
         let expected = format!(
             "*3\r\n$3\r\nSET\r\n{}$2\r\nvv\r\n*5\r\n$3\r\nSET\r\n{}$1\r\nv\r\n$2\r\nEX\r\n$2\r\n90\r\n*2\r\n$6\r\nSTRLEN\r\n{}",
@@ -114,9 +114,10 @@ mod tests {
 
     #[test]
     fn a_key_that_is_not_held_has_no_length_and_an_error_is_none() {
-        for (words, held, absent, error) in
-            [(Words::Memcached, "HD s100", "EN", "ERROR"), (Words::Redis, ":100", ":0", "-OOM command not allowed")]
-        {
+        for (words, held, absent, error) in [
+            (ServerProtocol::Memcached, "HD s100", "EN", "ERROR"),
+            (ServerProtocol::Redis, ":100", ":0", "-OOM command not allowed"),
+        ] {
             let lengths = [held, absent, error].map(|line| words.length(line.as_bytes()));
             assert_eq!(lengths, [Some(100), Some(0), None], "{words:?}");
             assert!(!words.is_stored(error.as_bytes()));

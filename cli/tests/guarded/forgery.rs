@@ -50,7 +50,7 @@ impl Simulation {
             simulation.act(index, |node, now, out| node.announce(now, ids[0].peer, out));
         }
         simulation.until(|nodes| nodes.iter().all(|node| node.members().filter(is_alive).count() == 2));
-        let suspicion = Packet::Doubt { of: ids[1].clone(), incarnation: refuted };
+        let suspicion = Packet::Suspicion { of: ids[1].clone(), incarnation: refuted };
         let suspicion = Envelope::new(cluster).seal(&suspicion);
         simulation.act(1, |node, now, out| node.on_packet(now, ids[0].peer, &suspicion, out));
         (0..STEPS_OF_NEWS).for_each(|_| simulation.step());

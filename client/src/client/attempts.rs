@@ -10,14 +10,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::view::View;
-use super::{Client, Shared};
+use super::{Client, ClientState};
 use crate::answer::Answer;
 use crate::error::Error;
 use crate::link::LinkRequest;
 use crate::routing::{Purpose, Route};
 
 /// The error if no server can be asked.
-pub(super) const NOBODY: &str = "no server may be asked now";
+pub(super) const NO_SERVER: &str = "no server may be asked now";
 
 impl Client {
     /// Sends a request for a key. `read` turns the answer into the result, and accepts all answers that fit the
@@ -35,20 +35,20 @@ impl Client {
         let call = self.begin_call(&view, purpose);
         let mut route = Route::of(&view.topology, &shared.options.zone, key, purpose);
         let mut is_second_round = false;
-        let (mut failure, mut last_server) = (Error::NotSent(NOBODY), None);
+        let (mut failure, mut last_server) = (Error::NotSent(NO_SERVER), None);
         loop {
             let Some(server) = route.next(&view.topology, |server| view.is_available(server)) else {
                 if is_second_round || !allows_second_round(&failure) {
-                    return Err(self.named_of(&view, key, last_server, failure));
+                    return Err(self.final_error(&view, key, last_server, failure));
                 }
                 is_second_round = true;
                 route = Route::of(&view.topology, &shared.options.zone, key, purpose);
                 continue;
             };
             let link = view.link(server).expect("a server that may be asked has a link");
-            match link.call(request(), call.attempt_until(), call.within).await {
-                Ok(answer) => return understood(answer, read).map_err(|error| self.named(link.address(), error)),
-                Err(error) if call.goes_on_after(shared, &error) => (failure, last_server) = (error, Some(server)),
+            match link.call(request(), call.attempt_deadline(), call.within).await {
+                Ok(answer) => return into_result(answer, read).map_err(|error| self.named(link.address(), error)),
+                Err(error) if call.should_retry(shared, &error) => (failure, last_server) = (error, Some(server)),
                 Err(error) => return Err(self.named(link.address(), error)),
             }
         }
@@ -56,12 +56,12 @@ impl Client {
 
     /// A server's error, with its name if that is wanted.
     pub(super) fn named(&self, server: &str, error: Error) -> Error {
-        if self.terms.names_servers { error.at(server) } else { error }
+        if self.call_options.names_servers { error.at(server) } else { error }
     }
 
     /// The last error of a call for this key, which `asked` a server, if any.
-    pub(super) fn named_of(&self, view: &View, key: &[u8], last_server: Option<usize>, error: Error) -> Error {
-        if !self.terms.names_servers {
+    pub(super) fn final_error(&self, view: &View, key: &[u8], last_server: Option<usize>, error: Error) -> Error {
+        if !self.call_options.names_servers {
             return error;
         }
         let unreachable = || {
@@ -72,7 +72,7 @@ impl Client {
             why.filter(|why| !why.may_have_been_applied())
         };
         match (last_server.and_then(|server| view.link(server)), error) {
-            (None, Error::NotSent(NOBODY)) => unreachable().unwrap_or(Error::NotSent(NOBODY)),
+            (None, Error::NotSent(NO_SERVER)) => unreachable().unwrap_or(Error::NotSent(NO_SERVER)),
             (Some(link), error) => error.at(link.address()),
             (None, error) => error,
         }
@@ -80,14 +80,14 @@ impl Client {
 
     /// The limits of a call that begins now.
     pub(super) fn begin_call(&self, view: &View, purpose: Purpose) -> Call {
-        let repeats = purpose == Purpose::Read || self.terms.repeats_writes;
+        let may_retry = purpose == Purpose::Read || self.call_options.retries_writes;
         let has_others = view.topology.is_one_cache() && view.topology.servers().len() > 1;
-        let within = self.terms.deadline;
+        let within = self.call_options.deadline;
         Call {
             within,
             deadline: Instant::now() + within,
-            attempt: if repeats && has_others { self.shared.options.attempt } else { within },
-            repeats,
+            attempt: if may_retry && has_others { self.shared.options.attempt } else { within },
+            may_retry,
         }
     }
 }
@@ -101,17 +101,17 @@ pub(super) struct Call {
     /// The time for one server.
     attempt: Duration,
     /// Whether it may be repeated although it may have been applied.
-    repeats: bool,
+    may_retry: bool,
 }
 
 impl Call {
     /// The end of the time for the present server.
-    pub(super) fn attempt_until(&self) -> Instant {
+    pub(super) fn attempt_deadline(&self) -> Instant {
         if self.attempt >= self.within { self.deadline } else { self.deadline.min(Instant::now() + self.attempt) }
     }
 
     /// Whether to ask another server after this failure. If so, this may have taken from the budget.
-    pub(super) fn goes_on_after(&self, shared: &Shared, error: &Error) -> bool {
+    pub(super) fn should_retry(&self, shared: &ClientState, error: &Error) -> bool {
         let now = Instant::now();
         if now >= self.deadline {
             return false;
@@ -119,13 +119,13 @@ impl Call {
         if error.is_unsent() {
             return true;
         }
-        let may = self.repeats
-            && error.is_of_server()
+        let is_allowed = self.may_retry
+            && error.is_server_failure()
             && shared.budget.lock().take(now.duration_since(shared.began), shared.calls.load(Ordering::Relaxed));
-        if may {
-            shared.repeats.fetch_add(1, Ordering::Relaxed);
+        if is_allowed {
+            shared.retries.fetch_add(1, Ordering::Relaxed);
         }
-        may
+        is_allowed
     }
 }
 
@@ -134,12 +134,14 @@ impl Call {
 pub(super) fn allows_second_round(error: &Error) -> bool {
     match error {
         Error::Broken(_) | Error::Closed => true,
-        error => error.is_unsent() && !matches!(error, Error::Connect(_) | Error::Tls { .. } | Error::NotSent(NOBODY)),
+        error => {
+            error.is_unsent() && !matches!(error, Error::Connect(_) | Error::Tls { .. } | Error::NotSent(NO_SERVER))
+        }
     }
 }
 
 /// The meaning of an answer, unless it is a refusal.
-pub(super) fn understood<T>(answer: Answer, read: impl FnOnce(Answer) -> Option<T>) -> Result<T, Error> {
+pub(super) fn into_result<T>(answer: Answer, read: impl FnOnce(Answer) -> Option<T>) -> Result<T, Error> {
     match answer {
         Answer::Refused(text) => Err(Error::Refused(text)),
         Answer::Failed(text) => Err(Error::Failed(text)),

@@ -24,12 +24,12 @@ impl Default for RetryBudget {
 }
 
 /// One repeat. The unit is a hundredth of it: what a call adds at one percent.
-const REPEAT: u64 = 100;
+const RETRY_COST: u64 = 100;
 
 /// The rest of a budget.
 #[derive(Debug)]
 pub(crate) struct Budget {
-    terms: RetryBudget,
+    config: RetryBudget,
     left: u64,
     calls: u64,
     filled_at: Duration,
@@ -37,24 +37,24 @@ pub(crate) struct Budget {
 
 impl Budget {
     /// A full budget.
-    pub(crate) fn new(terms: RetryBudget) -> Self {
-        Self { terms, left: u64::from(terms.saved_max) * REPEAT, calls: 0, filled_at: Duration::ZERO }
+    pub(crate) fn new(config: RetryBudget) -> Self {
+        Self { config, left: u64::from(config.saved_max) * RETRY_COST, calls: 0, filled_at: Duration::ZERO }
     }
 
     /// Takes one repeat, if there is one. `now` is the time since some fixed moment, and `calls` the number of all
     /// calls so far.
     pub(crate) fn take(&mut self, now: Duration, calls: u64) -> bool {
-        let by_calls = calls.saturating_sub(self.calls).saturating_mul(u64::from(self.terms.percent));
+        let by_calls = calls.saturating_sub(self.calls).saturating_mul(u64::from(self.config.percent));
         self.calls = calls;
         let waited_ms = u64::try_from(now.saturating_sub(self.filled_at).as_millis()).unwrap_or(u64::MAX);
-        let by_time = waited_ms.saturating_mul(u64::from(self.terms.floor_per_second) * REPEAT) / 1000;
+        let by_time = waited_ms.saturating_mul(u64::from(self.config.floor_per_second) * RETRY_COST) / 1000;
         // The time so far is too short for one unit. It must not be lost.
         if by_time > 0 {
             self.filled_at = now;
         }
-        let most = u64::from(self.terms.saved_max) * REPEAT;
+        let most = u64::from(self.config.saved_max) * RETRY_COST;
         self.left = self.left.saturating_add(by_calls).saturating_add(by_time).min(most);
-        match self.left.checked_sub(REPEAT) {
+        match self.left.checked_sub(RETRY_COST) {
             Some(left) => {
                 self.left = left;
                 true

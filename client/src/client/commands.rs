@@ -10,12 +10,12 @@ use memring_protocol::text::{Direction, StoreVerb, is_sendable_key};
 use tokio::time::Instant;
 
 use super::Client;
-use super::attempts::understood;
+use super::attempts::into_result;
 use crate::answer::{Answer, Value};
 use crate::calls::CasOutcome;
 use crate::error::Error;
 use crate::exptime::exptime;
-use crate::link::{Fits, LinkRequest};
+use crate::link::{AnswerValidator, LinkRequest};
 use crate::pipeline::Pipeline;
 use crate::routing::Purpose;
 
@@ -47,7 +47,7 @@ impl Client {
         if !is_sendable_key(key) {
             return Err(Error::InvalidKey);
         }
-        let said = match self.terms.level {
+        let said = match self.call_options.level {
             Some(level) => {
                 let mut request = Pipeline::new();
                 request.set_level(Some(level));
@@ -58,8 +58,8 @@ impl Client {
         };
         Ok(move || match &said {
             Some((bytes, expected)) => {
-                let fits = Fits::ValueOf(Bytes::copy_from_slice(key));
-                LinkRequest::Say { bytes: bytes.clone(), expected: *expected, fits }
+                let fits = AnswerValidator::ValueOf(Bytes::copy_from_slice(key));
+                LinkRequest::Encoded { bytes: bytes.clone(), expected: *expected, fits }
             }
             None => LinkRequest::Read { keys: [Bytes::copy_from_slice(key)].into(), with_cas },
         })
@@ -153,36 +153,36 @@ impl Client {
             Answer::Exists => Some(CasOutcome::Exists),
             _ => None,
         };
-        self.change(key, |request| request.store(verb, key, value, flags, exptime), fits, outcome).await
+        self.write(key, |request| request.store(verb, key, value, flags, exptime), fits, outcome).await
     }
 
     /// Adds to a number, modulo 2^64 (`incr`). Returns the sum, or `None` without an item.
     #[doc(alias = "incr")]
     pub async fn increase(&self, key: impl AsRef<[u8]>, delta: u64) -> Result<Option<u64>, Error> {
-        self.count(Direction::Increase, key.as_ref(), delta).await
+        self.arithmetic(Direction::Increase, key.as_ref(), delta).await
     }
 
     /// Subtracts from a number, down to 0 (`decr`). Returns the difference, or `None` without an item.
     #[doc(alias = "decr")]
     pub async fn decrease(&self, key: impl AsRef<[u8]>, delta: u64) -> Result<Option<u64>, Error> {
-        self.count(Direction::Decrease, key.as_ref(), delta).await
+        self.arithmetic(Direction::Decrease, key.as_ref(), delta).await
     }
 
-    async fn count(&self, direction: Direction, key: &[u8], delta: u64) -> Result<Option<u64>, Error> {
+    async fn arithmetic(&self, direction: Direction, key: &[u8], delta: u64) -> Result<Option<u64>, Error> {
         let fits = |answer: &Answer| matches!(answer, Answer::Number(_) | Answer::NotFound);
         let number = |answer| match answer {
             Answer::Number(number) => Some(Some(number)),
             Answer::NotFound => Some(None),
             _ => None,
         };
-        self.change(key, |request| request.arithmetic(direction, key, delta), fits, number).await
+        self.write(key, |request| request.arithmetic(direction, key, delta), fits, number).await
     }
 
     /// Gives an item a new exptime. Returns whether there is one.
     pub async fn touch(&self, key: impl AsRef<[u8]>, exptime: i32) -> Result<bool, Error> {
         let fits = |answer: &Answer| matches!(answer, Answer::Touched | Answer::NotFound);
         let key = key.as_ref();
-        self.change(key, |request| request.touch(key, exptime), fits, |answer| Some(answer == Answer::Touched)).await
+        self.write(key, |request| request.touch(key, exptime), fits, |answer| Some(answer == Answer::Touched)).await
     }
 
     /// Lets an item live for so long from now. Returns whether there is one.
@@ -194,10 +194,10 @@ impl Client {
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
         let fits = |answer: &Answer| matches!(answer, Answer::Deleted | Answer::NotFound);
         let key = key.as_ref();
-        self.change(key, |request| request.delete(key), fits, |answer| Some(answer == Answer::Deleted)).await
+        self.write(key, |request| request.delete(key), fits, |answer| Some(answer == Answer::Deleted)).await
     }
 
-    async fn change<T>(
+    async fn write<T>(
         &self,
         key: &[u8],
         add: impl FnOnce(&mut Pipeline) -> Result<(), Error>,
@@ -205,14 +205,14 @@ impl Client {
         read: impl FnOnce(Answer) -> Option<T>,
     ) -> Result<T, Error> {
         let mut request = Pipeline::new();
-        request.set_level(self.terms.level);
+        request.set_level(self.call_options.level);
         add(&mut request)?;
         let (bytes, expected) = request.into_only();
         if bytes.len() > self.shared.options.request_bytes_max {
             let bytes_max = self.shared.options.request_bytes_max;
             return Err(Error::RequestTooLarge { bytes: bytes.len(), bytes_max });
         }
-        let request = || LinkRequest::Say { bytes: bytes.clone(), expected, fits: Fits::If(fits) };
+        let request = || LinkRequest::Encoded { bytes: bytes.clone(), expected, fits: AnswerValidator::If(fits) };
         self.send(key, Purpose::Write, request, read).await
     }
 
@@ -244,7 +244,7 @@ impl Client {
     async fn flush(&self, request: Pipeline) -> Result<(), Error> {
         let (bytes, expected) = request.into_only();
         let fits = |answer: &Answer| *answer == Answer::Ok;
-        let request = || LinkRequest::Say { bytes: bytes.clone(), expected, fits: Fits::If(fits) };
+        let request = || LinkRequest::Encoded { bytes: bytes.clone(), expected, fits: AnswerValidator::If(fits) };
         if self.shared.view.load().topology.is_one_cache() {
             return self.send(b"", Purpose::Write, request, |_| Some(())).await;
         }
@@ -265,7 +265,7 @@ impl Client {
         request.stats(arguments)?;
         let (bytes, expected) = request.into_only();
         let fits = |answer: &Answer| matches!(answer, Answer::Stats(_) | Answer::Reset | Answer::Ok);
-        let request = || LinkRequest::Say { bytes: bytes.clone(), expected, fits: Fits::If(fits) };
+        let request = || LinkRequest::Encoded { bytes: bytes.clone(), expected, fits: AnswerValidator::If(fits) };
         let stats = |answer| match answer {
             Answer::Stats(stats) => Some(stats),
             _ => Some(Vec::new()),
@@ -279,7 +279,7 @@ impl Client {
         request: impl Fn() -> LinkRequest,
         read: impl Fn(Answer) -> Option<T>,
     ) -> Vec<(String, Result<T, Error>)> {
-        let (view, within) = (self.shared.view.load_full(), self.terms.deadline);
+        let (view, within) = (self.shared.view.load_full(), self.call_options.deadline);
         let deadline = Instant::now() + within;
         let mut begun = Vec::new();
         for link in view.links() {
@@ -291,7 +291,7 @@ impl Client {
                 Ok(begun) => begun.answer(deadline, within).await,
                 Err(error) => Err(error),
             };
-            answers.push((address, answer.and_then(|answer| understood(answer, &read))));
+            answers.push((address, answer.and_then(|answer| into_result(answer, &read))));
         }
         answers
     }

@@ -18,7 +18,7 @@ use crate::answer::{Answer, Leased};
 use crate::calls::CasOutcome;
 use crate::error::Error;
 use crate::exptime::exptime;
-use crate::link::{Fits, LinkRequest};
+use crate::link::{AnswerValidator, LinkRequest};
 use crate::pipeline::{Pipeline, Release};
 use crate::routing::Purpose;
 
@@ -45,7 +45,7 @@ impl Lease {
             let found = client.read_with_lease(&key, ttl_s, renew_s).await?;
             Ok(Self { found, client, key, ttl_s, runtime: Handle::current(), keep_alive: None })
         };
-        Acquiring { request: Some(Box::pin(request)), runtime: Handle::current() }.await
+        LeaseFuture { request: Some(Box::pin(request)), runtime: Handle::current() }.await
     }
 
     /// Keeps the placeholder from expiring during a slow load, which would look like a delete.
@@ -123,12 +123,12 @@ impl Drop for Lease {
 type Request = Pin<Box<dyn Future<Output = Result<Lease, Error>> + Send + Sync>>;
 
 /// A request for a lease. If it is dropped, it finishes in the background, because the server may have granted the lease.
-struct Acquiring {
+struct LeaseFuture {
     request: Option<Request>,
     runtime: Handle,
 }
 
-impl Future for Acquiring {
+impl Future for LeaseFuture {
     type Output = Result<Lease, Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
@@ -138,7 +138,7 @@ impl Future for Acquiring {
     }
 }
 
-impl Drop for Acquiring {
+impl Drop for LeaseFuture {
     fn drop(&mut self) {
         if let Some(request) = self.request.take() {
             self.runtime.spawn(async { drop(request.await) });
@@ -149,11 +149,11 @@ impl Drop for Acquiring {
 impl Client {
     async fn read_with_lease(&self, key: &[u8], ttl_s: i32, renew_s: Option<i32>) -> Result<Leased, Error> {
         let mut request = Pipeline::new();
-        request.set_level(self.terms.level);
+        request.set_level(self.call_options.level);
         request.lease(key, ttl_s, renew_s)?;
         let (bytes, expected) = request.into_only();
         let fits = |answer: &Answer| matches!(answer, Answer::Leased(_));
-        let request = || LinkRequest::Say { bytes: bytes.clone(), expected, fits: Fits::If(fits) };
+        let request = || LinkRequest::Encoded { bytes: bytes.clone(), expected, fits: AnswerValidator::If(fits) };
         let leased = |answer| match answer {
             Answer::Leased(lease) => Some(lease),
             _ => None,
@@ -163,11 +163,11 @@ impl Client {
 
     async fn release(&self, key: &[u8], cas: u64, how: Release) -> Result<(), Error> {
         let mut request = Pipeline::new();
-        request.set_level(self.terms.level);
+        request.set_level(self.call_options.level);
         request.release(key, cas, how)?;
         let (bytes, expected) = request.into_only();
         let fits = |answer: &Answer| matches!(answer, Answer::Deleted | Answer::NotFound | Answer::Exists);
-        let request = || LinkRequest::Say { bytes: bytes.clone(), expected, fits: Fits::If(fits) };
+        let request = || LinkRequest::Encoded { bytes: bytes.clone(), expected, fits: AnswerValidator::If(fits) };
         self.send(key, Purpose::Write, request, |_| Some(())).await
     }
 }

@@ -17,7 +17,7 @@ use super::lease::Lease;
 use crate::answer::Leased;
 
 /// How long to wait before it is looked again whether another client has loaded the value.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The shortest time to live.
 const SECOND: Duration = Duration::from_secs(1);
@@ -66,7 +66,7 @@ struct Loaded {
 }
 
 /// This task loads a key for all.
-struct Leading<'a> {
+struct LoadGuard<'a> {
     loads: &'a Loads,
     key: Bytes,
     result: watch::Sender<Option<Loaded>>,
@@ -74,18 +74,18 @@ struct Leading<'a> {
 
 impl Loads {
     /// The first one to come leads; the others follow.
-    fn enter(&self, key: &Bytes) -> Result<Leading<'_>, watch::Receiver<Option<Loaded>>> {
+    fn enter(&self, key: &Bytes) -> Result<LoadGuard<'_>, watch::Receiver<Option<Loaded>>> {
         let mut loads = self.0.lock();
         if let Some(result) = loads.get(key) {
             return Err(result.clone());
         }
         let (result, waiting) = watch::channel(None);
         loads.insert(key.clone(), waiting);
-        Ok(Leading { loads: self, key: key.clone(), result })
+        Ok(LoadGuard { loads: self, key: key.clone(), result })
     }
 }
 
-impl Leading<'_> {
+impl LoadGuard<'_> {
     /// Gives the others a value. Who comes later asks the cache.
     fn publish(&self, value: &Bytes, is_current: bool) {
         self.leave();
@@ -101,7 +101,7 @@ impl Leading<'_> {
     }
 }
 
-impl Drop for Leading<'_> {
+impl Drop for LoadGuard<'_> {
     fn drop(&mut self) {
         self.leave();
     }
@@ -152,9 +152,9 @@ impl Client {
     ) -> Result<T, E> {
         let key = Bytes::copy_from_slice(key);
         let mut has_waited = false;
-        let leading = loop {
+        let guard = loop {
             match self.shared.loads.enter(&key) {
-                Ok(leading) => break leading,
+                Ok(guard) => break guard,
                 Err(mut result) => {
                     // It ends without a value if that task has failed, or is gone. An outdated value will do only if its load
                     // began after this call, as every load but the first one has.
@@ -176,7 +176,7 @@ impl Client {
             match &lease.found {
                 Leased { won: false, value: Some(value), .. } => {
                     if let Some(read) = read(value) {
-                        leading.publish(value, true);
+                        guard.publish(value, true);
                         return Ok(read);
                     }
                     // One of those who find it removes it, and one of them loads a new one.
@@ -184,13 +184,13 @@ impl Client {
                         break Some(lease);
                     }
                 }
-                Leased { won: false, value: None, .. } if Instant::now() < until => sleep(LOOK_AGAIN).await,
+                Leased { won: false, value: None, .. } if Instant::now() < until => sleep(POLL_INTERVAL).await,
                 _ => break Some(lease),
             }
         };
         if let Some(lease) = &mut lease {
             if let Some(old) = lease.found.value.as_ref().filter(|old| read(old).is_some()) {
-                leading.publish(old, true);
+                guard.publish(old, true);
             }
             lease.keep_alive();
         }
@@ -198,8 +198,8 @@ impl Client {
         let stored = result.as_ref().ok().and_then(|(_, stored)| stored.clone());
         let ttl = loading.ttl.saturating_add(loading.stale).max(SECOND);
         match (lease, stored) {
-            (Some(lease), Some(stored)) => leading.publish(&stored, lease.store(&stored, ttl).await),
-            (None, Some(stored)) => leading.publish(&stored, true),
+            (Some(lease), Some(stored)) => guard.publish(&stored, lease.store(&stored, ttl).await),
+            (None, Some(stored)) => guard.publish(&stored, true),
             (Some(lease), None) => lease.fail().await,
             (None, None) => {}
         }

@@ -9,11 +9,11 @@ use bytes::Bytes;
 use memring_protocol::text::is_sendable_key;
 
 use super::Client;
-use super::attempts::{Call, NOBODY, allows_second_round, understood};
+use super::attempts::{Call, NO_SERVER, allows_second_round, into_result};
 use super::view::View;
 use crate::answer::{Answer, Value};
 use crate::error::Error;
-use crate::link::{LINE_KEYS_MAX, LinkRequest};
+use crate::link::{BATCH_KEYS_MAX, LinkRequest};
 use crate::routing::{Purpose, Route};
 
 /// Some keys could not be read. The values of the others are here.
@@ -60,22 +60,22 @@ impl Client {
         };
         let mut left: Group = (0..keys.len()).map(way).collect();
         let mut unread = Vec::new();
-        let (mut failure, mut last_server) = (Error::NotSent(NOBODY), None);
+        let (mut failure, mut last_server) = (Error::NotSent(NO_SERVER), None);
         let mut is_second_round = false;
         while !left.is_empty() {
-            let (groups, lost) = by_server(&view, left);
+            let (groups, unroutable) = by_server(&view, left);
             left = Group::new();
-            if !lost.is_empty() && !is_second_round && allows_second_round(&failure) {
+            if !unroutable.is_empty() && !is_second_round && allows_second_round(&failure) {
                 is_second_round = true;
-                left.extend(lost.into_iter().map(way));
+                left.extend(unroutable.into_iter().map(way));
             } else {
-                unread.extend(lost);
+                unread.extend(unroutable);
             }
             for (server, group, outcome) in self.send_groups(&view, &call, keys, with_cas, groups).await {
                 match outcome {
-                    Ok(found) => give_out(keys, &group, found, &mut values),
+                    Ok(found) => assign_values(keys, &group, found, &mut values),
                     Err(error) => {
-                        let goes_on = call.goes_on_after(shared, &error);
+                        let goes_on = call.should_retry(shared, &error);
                         (failure, last_server) = (error, Some(server));
                         if goes_on { left.extend(group) } else { unread.extend(group.iter().map(|(index, _)| *index)) }
                     }
@@ -86,7 +86,7 @@ impl Client {
             return Ok(values);
         }
         unread.sort_unstable();
-        let source = self.named_of(&view, keys[unread[0]].as_ref(), last_server, failure);
+        let source = self.final_error(&view, keys[unread[0]].as_ref(), last_server, failure);
         Err(ManyError { values, unread, source })
     }
 
@@ -99,12 +99,12 @@ impl Client {
         with_cas: bool,
         groups: Vec<(usize, Group)>,
     ) -> Vec<(usize, Group, Result<Vec<Value>, Error>)> {
-        let until = call.attempt_until();
+        let until = call.attempt_deadline();
         let mut begun = Vec::with_capacity(groups.len());
         for (server, group) in groups {
             let link = view.link(server).expect("a server that may be asked has a link");
             // With a level of its own each key needs its own request. They wait for each other only here.
-            let size = if self.terms.level.is_some() { 1 } else { LINE_KEYS_MAX };
+            let size = if self.call_options.level.is_some() { 1 } else { BATCH_KEYS_MAX };
             let mut group = group.into_iter().peekable();
             while group.peek().is_some() {
                 let part: Group = group.by_ref().take(size).collect();
@@ -122,13 +122,13 @@ impl Client {
                 Ok(started) => started.answer(until, call.within).await,
                 Err(error) => Err(error),
             };
-            outcomes.push((server, group, answer.and_then(|answer| understood(answer, values_of))));
+            outcomes.push((server, group, answer.and_then(|answer| into_result(answer, values_of))));
         }
         outcomes
     }
 
     fn group_request<K: AsRef<[u8]>>(&self, keys: &[K], with_cas: bool, group: &Group) -> Result<LinkRequest, Error> {
-        if let ([(index, _)], true) = (&group[..], self.terms.level.is_some()) {
+        if let ([(index, _)], true) = (&group[..], self.call_options.level.is_some()) {
             return Ok(self.reading(keys[*index].as_ref(), with_cas)?());
         }
         let keys = group.iter().map(|(index, _)| Bytes::copy_from_slice(keys[*index].as_ref()));
@@ -139,14 +139,14 @@ impl Client {
 /// The keys by the next server of each, and the places of those without one.
 fn by_server(view: &View, keys: Group) -> (Vec<(usize, Group)>, Vec<usize>) {
     let mut groups: BTreeMap<usize, Group> = BTreeMap::new();
-    let mut lost = Vec::new();
+    let mut unroutable = Vec::new();
     for (index, mut route) in keys {
         match route.next(&view.topology, |server| view.is_available(server)) {
             Some(server) => groups.entry(server).or_default().push((index, route)),
-            None => lost.push(index),
+            None => unroutable.push(index),
         }
     }
-    (groups.into_iter().collect(), lost)
+    (groups.into_iter().collect(), unroutable)
 }
 
 fn values_of(answer: Answer) -> Option<Vec<Value>> {
@@ -157,7 +157,7 @@ fn values_of(answer: Answer) -> Option<Vec<Value>> {
 }
 
 /// Distributes hits, which come in the order of the keys, each as often as it was asked.
-fn give_out<K: AsRef<[u8]>>(keys: &[K], group: &Group, found: Vec<Value>, values: &mut [Option<Value>]) {
+fn assign_values<K: AsRef<[u8]>>(keys: &[K], group: &Group, found: Vec<Value>, values: &mut [Option<Value>]) {
     let mut found = found.into_iter().peekable();
     for (index, _) in group {
         values[*index] = found.next_if(|value| value.key == keys[*index].as_ref());

@@ -14,7 +14,7 @@ mod lease;
 pub(crate) mod load;
 pub(crate) mod many;
 pub(crate) mod options;
-mod tend;
+mod refresh;
 #[cfg(feature = "json")]
 pub(crate) mod typed;
 mod view;
@@ -36,7 +36,7 @@ use self::options::Options;
 use self::view::View;
 use crate::access::Access;
 use crate::error::Error;
-use crate::link::LinkTerms;
+use crate::link::LinkConfig;
 use crate::login::Login;
 use crate::topology::Topology;
 
@@ -61,25 +61,25 @@ use crate::topology::Topology;
 /// ```
 #[derive(Clone)]
 pub struct Client {
-    shared: Arc<Shared>,
-    terms: Terms,
+    shared: Arc<ClientState>,
+    call_options: CallOptions,
 }
 
 /// What a handle asks for besides the command.
 #[derive(Clone, Copy, Debug)]
-struct Terms {
+struct CallOptions {
     level: Option<Level>,
     deadline: Duration,
-    repeats_writes: bool,
+    retries_writes: bool,
     names_servers: bool,
 }
 
 /// What all clones share.
 #[derive(Debug)]
-struct Shared {
+struct ClientState {
     seeds: Vec<String>,
     options: Options,
-    link_terms: LinkTerms,
+    link_config: LinkConfig,
     view: ArcSwap<View>,
     budget: Mutex<Budget>,
     /// When the budget began to fill.
@@ -87,8 +87,8 @@ struct Shared {
     /// The number of calls so far.
     calls: AtomicU64,
     /// The number of calls that went to another server after a failure.
-    repeats: AtomicU64,
-    alarm: Arc<Notify>,
+    retries: AtomicU64,
+    refresh_signal: Arc<Notify>,
     /// What is loaded for the cache.
     loads: Loads,
 }
@@ -140,44 +140,45 @@ impl Client {
 
     async fn start(seeds: Vec<String>, options: Options, access: Access) -> Result<Self, Error> {
         let tls = access.tls.map(|tls| tls.for_cluster(&seeds)).transpose()?;
-        let link_terms = options.link(Access { tls, ..access });
-        let alarm = Arc::new(Notify::new());
-        let terms = Terms { level: None, deadline: options.deadline, repeats_writes: false, names_servers: false };
-        let view = tend::find(&seeds, &options, &link_terms, &alarm).await?;
-        let shared = Arc::new(Shared {
+        let link_config = options.link(Access { tls, ..access });
+        let refresh_signal = Arc::new(Notify::new());
+        let call_options =
+            CallOptions { level: None, deadline: options.deadline, retries_writes: false, names_servers: false };
+        let view = refresh::find(&seeds, &options, &link_config, &refresh_signal).await?;
+        let shared = Arc::new(ClientState {
             budget: Mutex::new(Budget::new(options.retries)),
             seeds,
             options,
-            link_terms,
+            link_config,
             view: ArcSwap::from_pointee(view),
             began: Instant::now(),
             calls: AtomicU64::new(0),
-            repeats: AtomicU64::new(0),
-            alarm,
+            retries: AtomicU64::new(0),
+            refresh_signal,
             loads: Loads::default(),
         });
-        tokio::spawn(tend::tend(Arc::downgrade(&shared), Arc::clone(&shared.alarm)));
-        Ok(Self { shared, terms })
+        tokio::spawn(refresh::run(Arc::downgrade(&shared), Arc::clone(&shared.refresh_signal)));
+        Ok(Self { shared, call_options })
     }
 
     /// The same cache at this level: how many copies its reads ask and its writes wait for. memcached ignores it. Gets
     /// with a level of their own are not joined to multi-gets.
     #[must_use]
     pub fn at(&self, level: Level) -> Self {
-        Self { terms: Terms { level: Some(level), ..self.terms }, ..self.clone() }
+        Self { call_options: CallOptions { level: Some(level), ..self.call_options }, ..self.clone() }
     }
 
     /// The same cache with another time for each call.
     #[must_use]
     pub fn within(&self, deadline: Duration) -> Self {
-        Self { terms: Terms { deadline, ..self.terms }, ..self.clone() }
+        Self { call_options: CallOptions { deadline, ..self.call_options }, ..self.clone() }
     }
 
     /// The same cache with writes that are repeated like reads, even if they may have been applied. Use it for writes
     /// that may happen twice, such as a set of a value that depends only on its key.
     #[must_use]
-    pub fn repeating_writes(&self) -> Self {
-        Self { terms: Terms { repeats_writes: true, ..self.terms }, ..self.clone() }
+    pub fn retrying_writes(&self) -> Self {
+        Self { call_options: CallOptions { retries_writes: true, ..self.call_options }, ..self.clone() }
     }
 
     /// The same cache, whose errors always name the server. An [`Error::Connect`], [`Error::Broken`] or [`Error::Tls`] does so
@@ -185,7 +186,7 @@ impl Client {
     /// connection could be made.
     #[must_use]
     pub fn naming_servers(&self) -> Self {
-        Self { terms: Terms { names_servers: true, ..self.terms }, ..self.clone() }
+        Self { call_options: CallOptions { names_servers: true, ..self.call_options }, ..self.clone() }
     }
 
     /// The present servers, and the placement of keys.
@@ -194,14 +195,14 @@ impl Client {
     }
 
     /// The number of calls so far, and how many of them went to another server after a failure.
-    pub fn calls_and_repeats(&self) -> (u64, u64) {
+    pub fn calls_and_retries(&self) -> (u64, u64) {
         let count = |counter: &AtomicU64| counter.load(std::sync::atomic::Ordering::Relaxed);
-        (count(&self.shared.calls), count(&self.shared.repeats))
+        (count(&self.shared.calls), count(&self.shared.retries))
     }
 }
 
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Client").field("seeds", &self.shared.seeds).field("terms", &self.terms).finish()
+        f.debug_struct("Client").field("seeds", &self.shared.seeds).field("terms", &self.call_options).finish()
     }
 }

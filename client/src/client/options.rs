@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::budget::RetryBudget;
 use crate::access::Access;
-use crate::link::LinkTerms;
+use crate::link::LinkConfig;
 use crate::topology::Hash;
 
 /// How a client finds and asks its servers. [`Options::default`] suits a service near its cluster.
@@ -58,14 +58,14 @@ impl Default for Options {
 
 impl Options {
     /// The options of each server's link.
-    pub(super) fn link(&self, access: Access) -> LinkTerms {
+    pub(super) fn link(&self, access: Access) -> LinkConfig {
         let cores = || std::thread::available_parallelism().map_or(1, usize::from);
-        LinkTerms {
+        LinkConfig {
             access,
             connections: if self.connections == 0 { cores() } else { self.connections },
-            connect_within: self.connect_within,
+            connect_timeout: self.connect_within,
             // By then no call waits any more.
-            silent_for_max: self.deadline.max(self.attempt) * 2,
+            read_timeout: self.deadline.max(self.attempt) * 2,
             requests_max: self.requests_max.max(1),
             request_bytes_max: self.request_bytes_max,
             answer_bytes_max: self.answer_bytes_max,

@@ -17,7 +17,7 @@ use crate::answer::Value;
 use crate::error::Error;
 
 /// The most letters of a reason. It may quote the stored value.
-const WHY_CHARS_MAX: usize = 200;
+const REASON_CHARS_MAX: usize = 200;
 
 /// A cache whose values are of type `T`: see [`Client::typed`]. It is cheap to clone.
 pub struct Typed<T> {
@@ -110,7 +110,7 @@ fn wrong(key: &[u8], what: &str, error: &serde_json::Error) -> Error {
             .map(|letter| if letter.is_control() { letter.escape_default().to_string() } else { letter.into() })
             .collect()
     };
-    let why = format!("{what}: {}", shown(&error.to_string(), WHY_CHARS_MAX));
+    let why = format!("{what}: {}", shown(&error.to_string(), REASON_CHARS_MAX));
     Error::Json { key: shown(&String::from_utf8_lossy(key), usize::MAX), why }
 }
 

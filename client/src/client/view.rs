@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tokio::sync::Notify;
 
-use crate::link::{Link, LinkTerms};
+use crate::link::{Link, LinkConfig};
 use crate::topology::Topology;
 
 /// See the top of the file.
@@ -19,10 +19,15 @@ pub(super) struct View {
 
 impl View {
     /// A view of a topology. Links from `before` to servers that are still there stay, with their connections.
-    pub(super) fn of(topology: Topology, before: &[Arc<Link>], terms: &LinkTerms, alarm: &Arc<Notify>) -> Self {
+    pub(super) fn of(
+        topology: Topology,
+        before: &[Arc<Link>],
+        config: &LinkConfig,
+        refresh_signal: &Arc<Notify>,
+    ) -> Self {
         let link = |address: &str| {
             let known = before.iter().find(|link| link.address() == address);
-            known.cloned().unwrap_or_else(|| Arc::new(Link::new(address, terms, alarm)))
+            known.cloned().unwrap_or_else(|| Arc::new(Link::new(address, config, refresh_signal)))
         };
         let links = topology.servers().iter().map(|server| &server.address);
         let links = links.map(|address| (!address.is_empty()).then(|| link(address))).collect();
@@ -36,7 +41,7 @@ impl View {
 
     /// Whether callers may ask a server.
     pub(super) fn is_available(&self, server: usize) -> bool {
-        self.link(server).is_some_and(|link| link.is_open_to_calls())
+        self.link(server).is_some_and(|link| link.is_available())
     }
 
     /// All links.

@@ -30,7 +30,7 @@ const FORGET_AFTER: Duration = Duration::from_secs(30);
 
 /// How a server failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Failure {
+pub(crate) enum ServerFailure {
     /// No connection could be made.
     Unreachable,
     /// A call had no answer in time.
@@ -84,7 +84,7 @@ impl Breaker {
     }
 
     /// A call, or a trial, failed. `chance` is random, from 0 to 1.
-    pub(crate) fn on_failure(&mut self, failure: Failure, now: Instant, chance: f64) {
+    pub(crate) fn on_failure(&mut self, failure: ServerFailure, now: Instant, chance: f64) {
         // This call was on its way when the breaker opened, so its failure is nothing new.
         if self.trial_at().is_some_and(|trial_at| now < trial_at) {
             return;
@@ -93,7 +93,7 @@ impl Breaker {
             if since.is_some_and(|since| now.duration_since(since) >= FORGET_AFTER) {
                 self.opened = 0;
             }
-            if failure == Failure::Silent && silent_calls + 1 < SILENT_CALLS_MAX {
+            if failure == ServerFailure::Silent && silent_calls + 1 < SILENT_CALLS_MAX {
                 self.state = State::Closed { silent_calls: silent_calls + 1, since };
                 return;
             }
@@ -105,7 +105,7 @@ impl Breaker {
     }
 
     /// Whether there is a failure that a success would clear.
-    pub(crate) fn is_troubled(&self) -> bool {
+    pub(crate) fn has_failures(&self) -> bool {
         !matches!(self.state, State::Closed { silent_calls: 0, .. })
     }
 }
@@ -122,8 +122,8 @@ mod tests {
             now += Duration::from_millis(*after_ms);
             match *what {
                 "success" => breaker.on_success(now),
-                "silent" => breaker.on_failure(Failure::Silent, now, 1.0),
-                "unreachable" => breaker.on_failure(Failure::Unreachable, now, 1.0),
+                "silent" => breaker.on_failure(ServerFailure::Silent, now, 1.0),
+                "unreachable" => breaker.on_failure(ServerFailure::Unreachable, now, 1.0),
                 other => panic!("{other}"),
             }
             assert_eq!(breaker.is_closed(), *closed, "step {number}: {what}");
@@ -157,7 +157,7 @@ mod tests {
         let waits = |chance: f64, failures: usize| {
             let (mut breaker, mut now) = (Breaker::new(), Instant::now());
             let wait = |_| {
-                breaker.on_failure(Failure::Unreachable, now, chance);
+                breaker.on_failure(ServerFailure::Unreachable, now, chance);
                 let trial_at = breaker.trial_at().expect("it is open");
                 let waited = trial_at.duration_since(now).as_millis();
                 now = trial_at;
@@ -174,10 +174,10 @@ mod tests {
     fn a_server_that_flaps_is_let_back_later_and_one_that_stays_is_forgiven() {
         let back_after = |stays: Duration| {
             let (mut breaker, now) = (Breaker::new(), Instant::now());
-            breaker.on_failure(Failure::Unreachable, now, 1.0);
+            breaker.on_failure(ServerFailure::Unreachable, now, 1.0);
             (0..TRIALS_TO_CLOSE).for_each(|_| breaker.on_success(now));
             assert!(breaker.is_closed() && breaker.trial_at().is_none());
-            breaker.on_failure(Failure::Unreachable, now + stays, 1.0);
+            breaker.on_failure(ServerFailure::Unreachable, now + stays, 1.0);
             breaker.trial_at().expect("it is open").duration_since(now + stays)
         };
         assert_eq!(back_after(Duration::from_secs(1)), 2 * WAIT_MIN);
@@ -187,19 +187,19 @@ mod tests {
     #[test]
     fn calls_that_end_while_it_is_open_do_not_put_the_trial_off() {
         let (mut breaker, now) = (Breaker::new(), Instant::now());
-        breaker.on_failure(Failure::Unreachable, now, 1.0);
+        breaker.on_failure(ServerFailure::Unreachable, now, 1.0);
         let trial_at = breaker.trial_at();
-        (0..10).for_each(|_| breaker.on_failure(Failure::Silent, now + WAIT_MIN / 2, 1.0));
+        (0..10).for_each(|_| breaker.on_failure(ServerFailure::Silent, now + WAIT_MIN / 2, 1.0));
         assert_eq!(breaker.trial_at(), trial_at);
     }
 
     #[test]
     fn trouble_is_what_a_success_would_change() {
         let (mut breaker, now) = (Breaker::new(), Instant::now());
-        assert!(!breaker.is_troubled());
-        breaker.on_failure(Failure::Silent, now, 0.0);
-        assert!(breaker.is_troubled());
+        assert!(!breaker.has_failures());
+        breaker.on_failure(ServerFailure::Silent, now, 0.0);
+        assert!(breaker.has_failures());
         breaker.on_success(now);
-        assert!(!breaker.is_troubled());
+        assert!(!breaker.has_failures());
     }
 }

@@ -9,12 +9,12 @@ use smallvec::SmallVec;
 use crate::answer::Value;
 
 /// The most keys in one line: as many as in the multi-gets of common memcached clients.
-pub(crate) const LINE_KEYS_MAX: usize = 100;
+pub(crate) const BATCH_KEYS_MAX: usize = 100;
 
 /// Places of the key table: more than twice the keys, so that few collide.
 const TABLE_SIZE: usize = 256;
 
-const _: () = assert!(TABLE_SIZE >= 2 * LINE_KEYS_MAX && LINE_KEYS_MAX < 255);
+const _: () = assert!(TABLE_SIZE >= 2 * BATCH_KEYS_MAX && BATCH_KEYS_MAX < 255);
 
 /// A reader, and the key's place among its keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,7 +46,7 @@ pub(crate) struct Line {
 
 /// The server sent a value that is not due. The connection is out of step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct NotDue;
+pub(crate) struct UnexpectedValue;
 
 impl Line {
     /// A line without keys.
@@ -56,7 +56,7 @@ impl Line {
 
     /// Whether a reader's keys fit in: they need the same command and enough room. An empty line takes any.
     pub(crate) fn has_capacity(&self, with_cas: bool, keys: usize) -> bool {
-        self.with_cas == with_cas && (self.entries.len() + keys <= LINE_KEYS_MAX || self.entries.is_empty())
+        self.with_cas == with_cas && (self.entries.len() + keys <= BATCH_KEYS_MAX || self.entries.is_empty())
     }
 
     /// Whether cas tokens are asked for.
@@ -87,7 +87,7 @@ impl Line {
     /// Finds a key in the line, or notes it as the next one to add. Beyond [`LINE_KEYS_MAX`] keys, which one reader may
     /// bring, it finds none.
     fn find(&mut self, key: &[u8]) -> Option<usize> {
-        if self.entries.len() >= LINE_KEYS_MAX {
+        if self.entries.len() >= BATCH_KEYS_MAX {
             return None;
         }
         let mut index = hash(key) as usize % TABLE_SIZE;
@@ -104,8 +104,14 @@ impl Line {
     }
 
     /// Takes the next value of the answer. The keys before its own are misses.
-    pub(crate) fn on_value(&mut self, key: &[u8], flags: u32, cas: Option<u64>, value: &[u8]) -> Result<(), NotDue> {
-        let behind = self.entries[self.next..].iter().position(|entry| entry.key == key).ok_or(NotDue)?;
+    pub(crate) fn on_value(
+        &mut self,
+        key: &[u8],
+        flags: u32,
+        cas: Option<u64>,
+        value: &[u8],
+    ) -> Result<(), UnexpectedValue> {
+        let behind = self.entries[self.next..].iter().position(|entry| entry.key == key).ok_or(UnexpectedValue)?;
         let entry = &mut self.entries[self.next + behind];
         self.next += behind + 1;
         let bytes = Bytes::copy_from_slice(value);
@@ -166,14 +172,14 @@ mod tests {
         for hits in [&["x"][..], &["a", "a"], &["b", "a"], &["c", "b"]] {
             let mut line = line(&[&["a"], &["b", "c"]]);
             let all = hits.iter().try_for_each(|hit| line.on_value(hit.as_bytes(), 0, None, b""));
-            assert_eq!(all, Err(NotDue), "{hits:?}");
+            assert_eq!(all, Err(UnexpectedValue), "{hits:?}");
         }
     }
 
     #[test]
     fn a_line_takes_a_hundred_keys_or_one_reader() {
         let mut full = Line::new(false);
-        for number in 0..LINE_KEYS_MAX {
+        for number in 0..BATCH_KEYS_MAX {
             assert!(full.has_capacity(false, 1) && !full.has_capacity(true, 1));
             full.add_reader([Bytes::from(format!("key-{number}"))]);
         }
@@ -190,9 +196,9 @@ mod tests {
     #[test]
     fn many_keys_are_kept_apart() {
         let mut all = Line::new(true);
-        for number in 0..LINE_KEYS_MAX {
+        for number in 0..BATCH_KEYS_MAX {
             all.add_reader([Bytes::from(format!("{}", number / 2))]);
         }
-        assert_eq!(requested(&all), (0..LINE_KEYS_MAX / 2).map(|number| number.to_string()).collect::<Vec<_>>());
+        assert_eq!(requested(&all), (0..BATCH_KEYS_MAX / 2).map(|number| number.to_string()).collect::<Vec<_>>());
     }
 }

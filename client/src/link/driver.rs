@@ -12,7 +12,7 @@ use memring_protocol::text::{ReplyStep, parse_reply};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Health;
-use super::flight::Flight;
+use super::flight::InFlight;
 use super::queue::{Job, Queue};
 use super::socket::Socket;
 use crate::access::Access;
@@ -30,21 +30,21 @@ const IDLE_BUFFER_BYTES_MAX: usize = 256 * 1024;
 
 /// A driver's settings besides its queue.
 #[derive(Clone, Debug)]
-pub(super) struct Terms {
+pub(super) struct DriverConfig {
     /// `host:port` or `host`, looked up each time it connects.
     pub(super) address: Arc<str>,
     /// What the server wants to know first.
     pub(super) access: Access,
     /// How long connecting may take, and TLS, and logging in.
-    pub(super) connect_within: Duration,
+    pub(super) connect_timeout: Duration,
     /// How long the server may send nothing while answers are due.
-    pub(super) silent_for_max: Duration,
+    pub(super) read_timeout: Duration,
     /// The most bytes of one answer line with its block.
     pub(super) answer_bytes_max: usize,
 }
 
 /// Serves a queue until it is closed. Connects when a request waits, and again after the connection has ended.
-pub(super) async fn drive(queue: Arc<Queue>, health: Arc<Health>, terms: Terms) {
+pub(super) async fn drive(queue: Arc<Queue>, health: Arc<Health>, config: DriverConfig) {
     loop {
         while queue.is_empty() {
             if queue.is_closed() {
@@ -52,10 +52,10 @@ pub(super) async fn drive(queue: Arc<Queue>, health: Arc<Health>, terms: Terms) 
             }
             queue.wait().await;
         }
-        match dial(&terms).await {
+        match dial(&config).await {
             Ok(stream) => {
                 health.on_connected();
-                let mut session = Session::new(stream.into(), &queue, &terms);
+                let mut session = DriverSession::new(stream.into(), &queue, &config);
                 let ended = session.run().await;
                 session.end(&ended);
                 if matches!(ended, Ended::Closed) {
@@ -65,26 +65,26 @@ pub(super) async fn drive(queue: Arc<Queue>, health: Arc<Health>, terms: Terms) 
             }
             Err(error) => {
                 health.on_unreachable(&error);
-                queue.fail(|| error.again());
+                queue.fail(|| error.duplicate());
             }
         }
     }
 }
 
-async fn dial(terms: &Terms) -> Result<Stream, Error> {
+async fn dial(config: &DriverConfig) -> Result<Stream, Error> {
     // Requests are already written in batches.
-    let mut stream = Stream::connect(&terms.address, terms.access.tls.as_ref(), terms.connect_within).await?;
-    if let Some(login) = &terms.access.login {
-        let logged_in = timeout(terms.connect_within, login.on(&mut stream)).await;
+    let mut stream = Stream::connect(&config.address, config.access.tls.as_ref(), config.connect_timeout).await?;
+    if let Some(login) = &config.access.login {
+        let logged_in = timeout(config.connect_timeout, login.on(&mut stream)).await;
         // Nothing that waits has been sent.
-        let logged_in = logged_in.unwrap_or_else(|_elapsed| Err(Error::Connect(late(terms.connect_within))));
-        let failure = match logged_in.map_err(|error| error.of_server(&terms.address)) {
+        let logged_in = logged_in.unwrap_or_else(|_elapsed| Err(Error::Connect(late(config.connect_timeout))));
+        let failure = match logged_in.map_err(|error| error.of_server(&config.address)) {
             Ok(_) => return Ok(stream),
             Err(Error::Broken(error)) => Error::Connect(error),
             Err(Error::Closed) => Error::Connect(io::ErrorKind::ConnectionReset.into()),
             Err(error) => error,
         };
-        return Err(failure.of_server(&terms.address));
+        return Err(failure.of_server(&config.address));
     }
     Ok(stream)
 }
@@ -100,11 +100,11 @@ enum Ended {
 }
 
 /// One connection from its dial to its end.
-struct Session<'a> {
+struct DriverSession<'a> {
     stream: Socket,
     queue: &'a Queue,
-    terms: &'a Terms,
-    flight: Flight,
+    config: &'a DriverConfig,
+    flight: InFlight,
     /// Encoded, and not written yet.
     out: BytesMut,
     /// All bytes written so far.
@@ -116,13 +116,13 @@ struct Session<'a> {
     jobs: Vec<Job>,
 }
 
-impl<'a> Session<'a> {
-    fn new(stream: Socket, queue: &'a Queue, terms: &'a Terms) -> Self {
+impl<'a> DriverSession<'a> {
+    fn new(stream: Socket, queue: &'a Queue, config: &'a DriverConfig) -> Self {
         Self {
             stream,
             queue,
-            terms,
-            flight: Flight::default(),
+            config,
+            flight: InFlight::default(),
             out: BytesMut::new(),
             written: 0,
             received: BytesMut::new(),
@@ -154,7 +154,7 @@ impl<'a> Session<'a> {
     }
 
     fn failed(&self, error: Error) -> Ended {
-        Ended::Failed(error.of_server(&self.terms.address))
+        Ended::Failed(error.of_server(&self.config.address))
     }
 
     /// Waits until there is work.
@@ -165,11 +165,11 @@ impl<'a> Session<'a> {
             tokio::task::yield_now().await;
             return Ok(());
         }
-        let silent_at = self.progress_at + self.terms.silent_for_max;
+        let deadline = self.progress_at + self.config.read_timeout;
         tokio::select! {
             ready = self.stream.ready(!self.out.is_empty()) => ready.map_err(Error::Broken)?,
             () = self.queue.wait(), if has_capacity => {}
-            () = sleep_until(silent_at), if is_due => return Err(Error::Deadline(self.terms.silent_for_max)),
+            () = sleep_until(deadline), if is_due => return Err(Error::Deadline(self.config.read_timeout)),
         }
         // Callers that are about to ask get their turn first, so that their requests join the same batch.
         tokio::task::yield_now().await;
@@ -216,7 +216,7 @@ impl<'a> Session<'a> {
     /// Reads and distributes what has arrived. False at the end of the stream.
     fn read(&mut self) -> Result<bool, Error> {
         loop {
-            let needed = self.give_out()?;
+            let needed = self.dispatch_replies()?;
             self.received.reserve(needed.max(READ_BYTES));
             match self.stream.try_read_buf(&mut self.received) {
                 Ok(0) => return Ok(false),
@@ -232,7 +232,7 @@ impl<'a> Session<'a> {
     }
 
     /// Distributes the complete replies in the buffer. Returns how many bytes the next one lacks at least.
-    fn give_out(&mut self) -> Result<usize, Error> {
+    fn dispatch_replies(&mut self) -> Result<usize, Error> {
         let (mut consumed, mut answered) = (0, 0);
         let outcome = loop {
             let rest = &self.received[consumed..];
@@ -247,8 +247,8 @@ impl<'a> Session<'a> {
                     }
                     Err(error) => break Err(error),
                 },
-                ReplyStep::Incomplete { needed } if needed > self.terms.answer_bytes_max => {
-                    break Err(Error::AnswerTooLarge { bytes: needed, bytes_max: self.terms.answer_bytes_max });
+                ReplyStep::Incomplete { needed } if needed > self.config.answer_bytes_max => {
+                    break Err(Error::AnswerTooLarge { bytes: needed, bytes_max: self.config.answer_bytes_max });
                 }
                 ReplyStep::Incomplete { needed } => break Ok(needed - rest.len()),
                 ReplyStep::Malformed => {

@@ -9,8 +9,8 @@ use bytes::BytesMut;
 use memring_protocol::text::{ReplyLine, encode_get};
 
 use super::coalesce::Line;
-use super::queue::{Answered, Fits, Job, LinkRequest};
-use crate::answer::{Answer, Partial, refusal};
+use super::queue::{AnswerValidator, Answered, Job, LinkRequest};
+use crate::answer::{Answer, PartialAnswer, refusal};
 use crate::error::Error;
 
 /// A request whose answer is due.
@@ -18,16 +18,16 @@ use crate::error::Error;
 struct Due {
     /// The place of its first byte in everything sent on the connection.
     start: u64,
-    what: What,
+    what: RequestKind,
 }
 
 #[derive(Debug)]
-enum What {
+enum RequestKind {
     Line { line: Box<Line>, waiting: Vec<Answered> },
-    Said { partial: Partial, fits: Fits, answered: Answered },
+    Said { partial: PartialAnswer, fits: AnswerValidator, answered: Answered },
 }
 
-impl What {
+impl RequestKind {
     fn answer(self, result: &mut dyn FnMut() -> Result<Answer, Error>) -> usize {
         match self {
             Self::Line { waiting, .. } => {
@@ -46,13 +46,13 @@ impl What {
 
 /// All open requests in the order of sending.
 #[derive(Debug, Default)]
-pub(crate) struct Flight {
+pub(crate) struct InFlight {
     due: VecDeque<Due>,
     /// The number of bytes so far.
     said: u64,
 }
 
-impl Flight {
+impl InFlight {
     /// Whether no answer is due.
     pub(crate) fn is_empty(&self) -> bool {
         self.due.is_empty()
@@ -61,11 +61,11 @@ impl Flight {
     /// Appends requests as bytes to `out`. Requests that wait at the same time have no order among them, so reads go
     /// last, joined to lines of several keys.
     pub(crate) fn say(&mut self, jobs: impl IntoIterator<Item = Job>, out: &mut BytesMut) {
-        let mut lines: Vec<(Box<Line>, Vec<Answered>)> = Vec::new();
+        let mut batches: Vec<(Box<Line>, Vec<Answered>)> = Vec::new();
         for Job { request, answered } in jobs {
             match request {
                 LinkRequest::Read { keys, with_cas } => {
-                    let last = lines.iter_mut().rev().find(|(line, _)| line.with_cas() == with_cas);
+                    let last = batches.iter_mut().rev().find(|(line, _)| line.with_cas() == with_cas);
                     match last.filter(|(line, _)| line.has_capacity(with_cas, keys.len())) {
                         Some((line, waiting)) => {
                             line.add_reader(keys);
@@ -74,24 +74,24 @@ impl Flight {
                         None => {
                             let mut line = Box::new(Line::new(with_cas));
                             line.add_reader(keys);
-                            lines.push((line, vec![answered]));
+                            batches.push((line, vec![answered]));
                         }
                     }
                 }
-                LinkRequest::Say { bytes, expected, fits } => {
+                LinkRequest::Encoded { bytes, expected, fits } => {
                     out.extend_from_slice(&bytes);
-                    self.push(bytes.len(), What::Said { partial: Partial::new(expected), fits, answered });
+                    self.push(bytes.len(), RequestKind::Said { partial: PartialAnswer::new(expected), fits, answered });
                 }
             }
         }
-        for (line, waiting) in lines {
+        for (line, waiting) in batches {
             let before = out.len();
             encode_get(line.keys(), line.with_cas(), out);
-            self.push(out.len() - before, What::Line { line, waiting });
+            self.push(out.len() - before, RequestKind::Line { line, waiting });
         }
     }
 
-    fn push(&mut self, bytes: usize, what: What) {
+    fn push(&mut self, bytes: usize, what: RequestKind) {
         self.due.push_back(Due { start: self.said, what });
         self.said += bytes as u64;
     }
@@ -102,20 +102,20 @@ impl Flight {
             return Err(Error::OutOfProtocol("more answers than requests".to_owned()));
         };
         let answer = match &mut due.what {
-            What::Said { partial, fits, .. } => match partial.take(reply)? {
+            RequestKind::Said { partial, fits, .. } => match partial.take(reply)? {
                 None => return Ok(0),
                 Some(answer) if fits.allows(&answer) => answer,
                 Some(answer) => {
                     return Err(Error::OutOfProtocol(format!("{answer:?} does not answer the request")));
                 }
             },
-            What::Line { line, .. } => match reply {
+            RequestKind::Line { line, .. } => match reply {
                 ReplyLine::Value { key, flags, cas, value } => {
                     let due = line.on_value(key, flags, cas, value);
                     due.map_err(|_| Error::OutOfProtocol("a value that was not asked for".to_owned()))?;
                     return Ok(0);
                 }
-                ReplyLine::End => return Ok(self.land()),
+                ReplyLine::End => return Ok(self.complete_batch()),
                 other => match refusal(other) {
                     Some(answer) => answer,
                     None => return Err(Error::OutOfProtocol(format!("{other:?} where values were due"))),
@@ -127,8 +127,8 @@ impl Flight {
     }
 
     /// The first line is complete: its readers get their values.
-    fn land(&mut self) -> usize {
-        let Some(Due { what: What::Line { line, waiting }, .. }) = self.due.pop_front() else {
+    fn complete_batch(&mut self) -> usize {
+        let Some(Due { what: RequestKind::Line { line, waiting }, .. }) = self.due.pop_front() else {
             unreachable!("a line is due");
         };
         let count = waiting.len();
@@ -148,7 +148,7 @@ impl Flight {
                 Err(if is_unsent {
                     Error::NotSent("the connection ended before it was its turn")
                 } else {
-                    error.again()
+                    error.duplicate()
                 })
             });
         }
@@ -164,7 +164,7 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::pipeline::Expected;
+    use crate::pipeline::AnswerForm;
 
     type Waiting = oneshot::Receiver<Result<Answer, Error>>;
 
@@ -181,22 +181,25 @@ mod tests {
 
     fn say(words: &'static str) -> (Job, Waiting) {
         let (answered, answer) = oneshot::channel();
-        let fits = Fits::If(|answer| matches!(answer, Answer::Touched | Answer::Number(_)));
+        let fits = AnswerValidator::If(|answer| matches!(answer, Answer::Touched | Answer::Number(_)));
         (
-            Job { request: LinkRequest::Say { bytes: Bytes::from(words), expected: Expected::Line, fits }, answered },
+            Job {
+                request: LinkRequest::Encoded { bytes: Bytes::from(words), expected: AnswerForm::Line, fits },
+                answered,
+            },
             answer,
         )
     }
 
     /// What is said for jobs, and their receivers.
-    fn said(flight: &mut Flight, jobs: Vec<(Job, Waiting)>) -> (String, Vec<Waiting>) {
+    fn said(flight: &mut InFlight, jobs: Vec<(Job, Waiting)>) -> (String, Vec<Waiting>) {
         let (jobs, waiting): (Vec<Job>, Vec<Waiting>) = jobs.into_iter().unzip();
         let mut out = BytesMut::new();
         flight.say(jobs, &mut out);
         (String::from_utf8_lossy(&out).into_owned(), waiting)
     }
 
-    fn hear(flight: &mut Flight, mut replies: &[u8]) -> Result<usize, Error> {
+    fn hear(flight: &mut InFlight, mut replies: &[u8]) -> Result<usize, Error> {
         let mut answered = 0;
         while let ReplyStep::Reply { consumed, reply } = parse_reply(replies) {
             answered += flight.on_reply(reply)?;
@@ -219,7 +222,7 @@ mod tests {
 
     #[test]
     fn reads_that_wait_together_are_one_line_and_each_reader_has_its_own() {
-        let mut flight = Flight::default();
+        let mut flight = InFlight::default();
         let (words, waiting) = said(&mut flight, vec![read("a"), say("touch t 1\r\n"), read("b"), read("a")]);
         assert_eq!(words, "touch t 1\r\nget a b\r\n");
         assert_eq!(hear(&mut flight, b"TOUCHED\r\nVALUE a 0 1\r\nA\r\nEND\r\n").unwrap(), 4);
@@ -229,7 +232,7 @@ mod tests {
 
     #[test]
     fn a_caller_that_has_gone_does_not_shift_the_answers_of_others() {
-        let mut flight = Flight::default();
+        let mut flight = InFlight::default();
         let (_, mut waiting) = said(&mut flight, vec![say("incr a 1\r\n"), say("incr b 1\r\n")]);
         let (_, more) = said(&mut flight, vec![read("a")]);
         drop(waiting.remove(0));
@@ -240,7 +243,7 @@ mod tests {
 
     #[test]
     fn a_refused_line_is_refused_to_all_of_its_readers() {
-        let mut flight = Flight::default();
+        let mut flight = InFlight::default();
         let (_, waiting) = said(&mut flight, vec![read("a"), read("b")]);
         hear(&mut flight, b"SERVER_ERROR out of memory\r\n").unwrap();
         assert_eq!(outcomes(waiting), ["Failed(\"out of memory\")", "Failed(\"out of memory\")"]);
@@ -249,18 +252,18 @@ mod tests {
     #[test]
     fn an_answer_without_a_request_is_out_of_protocol() {
         for (key, replies) in [("a", &b"VALUE b 0 1\r\nB\r\n"[..]), ("a", b"STORED\r\n"), ("a", b"END\r\nEND\r\n")] {
-            let mut flight = Flight::default();
+            let mut flight = InFlight::default();
             let (_, _waiting) = said(&mut flight, vec![read(key)]);
             assert!(matches!(hear(&mut flight, replies), Err(Error::OutOfProtocol(_))), "{}", replies.escape_ascii());
         }
-        let mut flight = Flight::default();
+        let mut flight = InFlight::default();
         let (_, _waiting) = said(&mut flight, vec![say("incr a 1\r\n")]);
         assert!(matches!(hear(&mut flight, b"DELETED\r\n"), Err(Error::OutOfProtocol(_))));
     }
 
     #[test]
     fn what_was_not_begun_when_a_connection_ends_was_certainly_not_done() {
-        let mut flight = Flight::default();
+        let mut flight = InFlight::default();
         let (words, waiting) = said(&mut flight, vec![say("incr a 1\r\n"), say("incr b 1\r\n"), read("c")]);
         assert_eq!(words.find("incr b"), Some(10));
         assert_eq!(flight.fail(11, &Error::Closed), 3);

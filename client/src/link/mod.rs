@@ -22,28 +22,28 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout_at};
 
-use self::breaker::{Breaker, Failure};
-use self::driver::Terms;
-pub(crate) use self::queue::{Fits, LinkRequest};
+use self::breaker::{Breaker, ServerFailure};
+use self::driver::DriverConfig;
+pub(crate) use self::queue::{AnswerValidator, LinkRequest};
 use self::queue::{Job, Queue, QueueLimits};
 use crate::access::Access;
 use crate::answer::Answer;
 use crate::chance::chance;
 use crate::error::Error;
 
-pub(crate) use self::coalesce::LINE_KEYS_MAX;
+pub(crate) use self::coalesce::BATCH_KEYS_MAX;
 
 /// How a client reaches its servers.
 #[derive(Clone, Debug)]
-pub(crate) struct LinkTerms {
+pub(crate) struct LinkConfig {
     /// What they want to know first.
     pub(crate) access: Access,
     /// Connections to each server.
     pub(crate) connections: usize,
     /// How long connecting may take.
-    pub(crate) connect_within: Duration,
+    pub(crate) connect_timeout: Duration,
     /// How long the server may send nothing while answers are due.
-    pub(crate) silent_for_max: Duration,
+    pub(crate) read_timeout: Duration,
     /// The most requests that one connection may have waiting or open.
     pub(crate) requests_max: usize,
     /// The most bytes that may wait for one connection.
@@ -58,24 +58,24 @@ pub(crate) struct Health {
     breaker: Mutex<Breaker>,
     /// Whether the breaker is closed, for callers to read without its lock.
     is_closed: AtomicBool,
-    is_troubled: AtomicBool,
-    is_being_tried: AtomicBool,
+    has_failures: AtomicBool,
+    is_trial_running: AtomicBool,
     /// Why the last attempt to connect failed, if it did.
     unreachable: Mutex<Option<Error>>,
     /// Notified when a server fails, so that the client asks for the ring again.
-    alarm: Arc<Notify>,
+    refresh_signal: Arc<Notify>,
 }
 
 impl Health {
-    fn new(alarm: Arc<Notify>) -> Self {
+    fn new(refresh_signal: Arc<Notify>) -> Self {
         let breaker = Mutex::new(Breaker::new());
         Self {
             breaker,
             is_closed: AtomicBool::new(true),
-            is_troubled: AtomicBool::new(false),
-            is_being_tried: AtomicBool::new(false),
+            has_failures: AtomicBool::new(false),
+            is_trial_running: AtomicBool::new(false),
             unreachable: Mutex::new(None),
-            alarm,
+            refresh_signal,
         }
     }
 
@@ -84,32 +84,32 @@ impl Health {
     }
 
     fn on_unreachable(&self, error: &Error) {
-        *self.unreachable.lock() = Some(error.again());
-        self.on_failure(Failure::Unreachable);
+        *self.unreachable.lock() = Some(error.duplicate());
+        self.on_failure(ServerFailure::Unreachable);
     }
 
     fn on_success(&self) {
-        if self.is_troubled.load(Ordering::Relaxed) {
+        if self.has_failures.load(Ordering::Relaxed) {
             self.change(|breaker, now| breaker.on_success(now));
         }
     }
 
-    fn on_failure(&self, failure: Failure) {
+    fn on_failure(&self, failure: ServerFailure) {
         self.change(|breaker, now| breaker.on_failure(failure, now, chance()));
-        self.alarm.notify_one();
+        self.refresh_signal.notify_one();
     }
 
     /// A connection has ended. That is no failure yet, because the next attempt to connect decides, but the cluster may
     /// have changed.
     fn on_lost(&self) {
-        self.alarm.notify_one();
+        self.refresh_signal.notify_one();
     }
 
     fn change(&self, change: impl FnOnce(&mut Breaker, Instant)) {
         let mut breaker = self.breaker.lock();
         change(&mut breaker, Instant::now());
         self.is_closed.store(breaker.is_closed(), Ordering::Relaxed);
-        self.is_troubled.store(breaker.is_troubled(), Ordering::Relaxed);
+        self.has_failures.store(breaker.has_failures(), Ordering::Relaxed);
     }
 }
 
@@ -123,20 +123,20 @@ pub(crate) struct Link {
 
 impl Link {
     /// A link that connects when there is a request. It needs a runtime for its tasks.
-    pub(crate) fn new(address: &str, terms: &LinkTerms, alarm: &Arc<Notify>) -> Self {
+    pub(crate) fn new(address: &str, config: &LinkConfig, refresh_signal: &Arc<Notify>) -> Self {
         let address: Arc<str> = address.into();
-        let health = Arc::new(Health::new(Arc::clone(alarm)));
-        let limits = QueueLimits { requests_max: terms.requests_max, bytes_max: terms.request_bytes_max };
-        let queues = (0..terms.connections.max(1)).map(|_| {
+        let health = Arc::new(Health::new(Arc::clone(refresh_signal)));
+        let limits = QueueLimits { requests_max: config.requests_max, bytes_max: config.request_bytes_max };
+        let queues = (0..config.connections.max(1)).map(|_| {
             let queue = Arc::new(Queue::new(limits));
-            let terms = Terms {
+            let config = DriverConfig {
                 address: Arc::clone(&address),
-                access: terms.access.clone(),
-                connect_within: terms.connect_within,
-                silent_for_max: terms.silent_for_max,
-                answer_bytes_max: terms.answer_bytes_max,
+                access: config.access.clone(),
+                connect_timeout: config.connect_timeout,
+                read_timeout: config.read_timeout,
+                answer_bytes_max: config.answer_bytes_max,
             };
-            tokio::spawn(driver::drive(Arc::clone(&queue), Arc::clone(&health), terms));
+            tokio::spawn(driver::drive(Arc::clone(&queue), Arc::clone(&health), config));
             queue
         });
         Self { queues: queues.collect(), address, health }
@@ -148,18 +148,18 @@ impl Link {
     }
 
     /// Whether callers may ask it.
-    pub(crate) fn is_open_to_calls(&self) -> bool {
+    pub(crate) fn is_available(&self) -> bool {
         self.health.is_closed.load(Ordering::Relaxed)
     }
 
     /// Why no connection can be made, if that is so.
     pub(crate) fn unreachable(&self) -> Option<Error> {
-        self.health.unreachable.lock().as_ref().map(Error::again)
+        self.health.unreachable.lock().as_ref().map(Error::duplicate)
     }
 
     /// When a trial is due, if callers may not ask and no trial is running.
     pub(crate) fn trial_at(&self) -> Option<Instant> {
-        if self.is_open_to_calls() || self.health.is_being_tried.load(Ordering::Acquire) {
+        if self.is_available() || self.health.is_trial_running.load(Ordering::Acquire) {
             return None;
         }
         self.health.breaker.lock().trial_at()
@@ -167,13 +167,13 @@ impl Link {
 
     /// Whether the caller may begin a trial. Only one runs until [`Link::end_trial`].
     pub(crate) fn begin_trial(&self) -> bool {
-        !self.health.is_being_tried.swap(true, Ordering::AcqRel)
+        !self.health.is_trial_running.swap(true, Ordering::AcqRel)
     }
 
     /// A trial is over and its result is noted. The next one is due later.
     pub(crate) fn end_trial(&self) {
-        self.health.is_being_tried.store(false, Ordering::Release);
-        self.health.alarm.notify_one();
+        self.health.is_trial_running.store(false, Ordering::Release);
+        self.health.refresh_signal.notify_one();
     }
 
     /// Sends a request and waits for its answer until `deadline`, which is `within` after the start of the call.
@@ -189,7 +189,7 @@ impl Link {
     /// Sends a request once there is room before `deadline`. The caller waits for the answer later.
     pub(crate) async fn begin(&self, request: LinkRequest, deadline: Instant) -> Result<Begun<'_>, Error> {
         let (answered, answer) = oneshot::channel();
-        let queue = &self.queues[lane(self.queues.len())];
+        let queue = &self.queues[connection_index(self.queues.len())];
         match timeout_at(deadline, queue.put(Job { request, answered })).await {
             Ok(put) => put?,
             Err(_) => return Err(Error::NotSent("there was no room in the whole time of the call")),
@@ -214,7 +214,7 @@ impl Begun<'_> {
             // Its driver has ended with the runtime.
             Ok(Err(_)) => Err(Error::Closed),
             Err(_) => {
-                self.link.health.on_failure(Failure::Silent);
+                self.link.health.on_failure(ServerFailure::Silent);
                 Err(Error::Deadline(within))
             }
         };
@@ -232,12 +232,12 @@ impl Drop for Link {
 }
 
 /// This thread's connection. A thread always uses the same one, so that the requests of its tasks go together.
-fn lane(lanes: usize) -> usize {
+fn connection_index(count: usize) -> usize {
     static THREADS: AtomicUsize = AtomicUsize::new(0);
     thread_local! {
         static NUMBER: Cell<Option<usize>> = const { Cell::new(None) };
     }
-    if lanes == 1 {
+    if count == 1 {
         return 0;
     }
     let number = NUMBER.get().unwrap_or_else(|| {
@@ -245,5 +245,5 @@ fn lane(lanes: usize) -> usize {
         NUMBER.set(Some(number));
         number
     });
-    number % lanes
+    number % count
 }

@@ -12,7 +12,7 @@ use tokio::sync::{Notify, oneshot};
 
 use crate::answer::Answer;
 use crate::error::Error;
-use crate::pipeline::Expected;
+use crate::pipeline::AnswerForm;
 
 /// The limits of a queue, as in [`Limits`](crate::Limits).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,31 +37,31 @@ pub(crate) enum LinkRequest {
         with_cas: bool,
     },
     /// One request as bytes, and the form of its answer.
-    Say {
+    Encoded {
         /// The request.
         bytes: Bytes,
         /// How its answer ends.
-        expected: Expected,
+        expected: AnswerForm,
         /// The possible answers.
-        fits: Fits,
+        fits: AnswerValidator,
     },
 }
 
 /// The answers that a request can have, besides a refusal. Any other answer belongs to another request.
 #[derive(Debug)]
-pub(crate) enum Fits {
+pub(crate) enum AnswerValidator {
     /// Those for which this is true.
     If(fn(&Answer) -> bool),
     /// The value of this key, or none.
     ValueOf(Bytes),
 }
 
-impl Fits {
+impl AnswerValidator {
     /// Whether this can be the answer.
     pub(crate) fn allows(&self, answer: &Answer) -> bool {
         match (self, answer) {
             (_, Answer::Refused(_) | Answer::Failed(_)) => true,
-            (Self::If(is_one), answer) => is_one(answer),
+            (Self::If(is_valid), answer) => is_valid(answer),
             (Self::ValueOf(key), Answer::Values(values)) => {
                 values.len() <= 1 && values.iter().all(|value| value.key == key)
             }
@@ -75,7 +75,7 @@ impl LinkRequest {
     fn bytes(&self) -> usize {
         match self {
             Self::Read { keys, .. } => keys.iter().map(|key| key.len() + 1).sum(),
-            Self::Say { bytes, .. } => bytes.len(),
+            Self::Encoded { bytes, .. } => bytes.len(),
         }
     }
 }
@@ -93,9 +93,9 @@ pub(crate) struct Queue {
     limits: QueueLimits,
     state: Mutex<State>,
     /// Tells the driver that a request was added.
-    came: Notify,
+    not_empty: Notify,
     /// Tells callers that there is room.
-    went: Notify,
+    not_full: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -103,28 +103,28 @@ struct State {
     jobs: VecDeque<Job>,
     bytes: usize,
     /// Requests that the driver has taken, without an answer so far.
-    on_their_way: usize,
+    in_flight: usize,
     closed: bool,
 }
 
 impl Queue {
     /// Empty.
     pub(crate) fn new(limits: QueueLimits) -> Self {
-        Self { limits, state: Mutex::default(), came: Notify::new(), went: Notify::new() }
+        Self { limits, state: Mutex::default(), not_empty: Notify::new(), not_full: Notify::new() }
     }
 
     /// Waits for room and adds a request. If this is dropped before, nothing was added. Fails when the queue is closed.
     pub(crate) async fn put(&self, job: Job) -> Result<(), Error> {
         let Err(mut job) = self.try_put(job)? else { return Ok(()) };
         loop {
-            let mut went = pin!(self.went.notified());
+            let mut not_full = pin!(self.not_full.notified());
             // From here on no notification is missed.
-            went.as_mut().enable();
+            not_full.as_mut().enable();
             match self.try_put(job)? {
                 Ok(()) => return Ok(()),
                 Err(refused) => job = refused,
             }
-            went.await;
+            not_full.await;
         }
     }
 
@@ -135,7 +135,7 @@ impl Queue {
         if state.closed {
             return Err(Error::NotSent("the server is no longer part of the cluster"));
         }
-        let requests = state.jobs.len() + state.on_their_way;
+        let requests = state.jobs.len() + state.in_flight;
         let is_too_much = state.bytes + bytes > self.limits.bytes_max && !state.jobs.is_empty();
         if requests >= self.limits.requests_max || is_too_much {
             return Ok(Err(job));
@@ -145,7 +145,7 @@ impl Queue {
         state.jobs.push_back(job);
         drop(state);
         if was_empty {
-            self.came.notify_one();
+            self.not_empty.notify_one();
         }
         Ok(Ok(()))
     }
@@ -165,20 +165,20 @@ impl Queue {
                 continue;
             }
             taken += bytes.max(1);
-            state.on_their_way += 1;
+            state.in_flight += 1;
             out.push(job);
         }
         drop(state);
         if left_out || taken > 0 {
-            self.went.notify_waiters();
+            self.not_full.notify_waiters();
         }
     }
 
     /// This many requests were answered or given up.
     pub(crate) fn on_answered(&self, count: usize) {
         if count > 0 {
-            self.state.lock().on_their_way -= count;
-            self.went.notify_waiters();
+            self.state.lock().in_flight -= count;
+            self.not_full.notify_waiters();
         }
     }
 
@@ -189,7 +189,7 @@ impl Queue {
 
     /// Waits until a request was added or the queue was closed. It may return without either.
     pub(crate) async fn wait(&self) {
-        self.came.notified().await;
+        self.not_empty.notified().await;
     }
 
     /// Whether the queue is closed.
@@ -200,8 +200,8 @@ impl Queue {
     /// Accepts no more requests. The waiting ones are still sent.
     pub(crate) fn close(&self) {
         self.state.lock().closed = true;
-        self.came.notify_one();
-        self.went.notify_waiters();
+        self.not_empty.notify_one();
+        self.not_full.notify_waiters();
     }
 
     /// Answers all waiting requests with an error.
@@ -211,7 +211,7 @@ impl Queue {
             state.bytes = 0;
             std::mem::take(&mut state.jobs)
         };
-        self.went.notify_waiters();
+        self.not_full.notify_waiters();
         for job in jobs {
             // A caller that has gone needs no answer.
             let _ = job.answered.send(Err(error()));
@@ -227,8 +227,8 @@ mod tests {
 
     fn job(bytes: usize) -> (Job, oneshot::Receiver<Result<Answer, Error>>) {
         let (answered, answer) = oneshot::channel();
-        let (bytes, fits) = (Bytes::from(vec![b'x'; bytes]), Fits::If(|_| true));
-        (Job { request: LinkRequest::Say { bytes, expected: Expected::Line, fits }, answered }, answer)
+        let (bytes, fits) = (Bytes::from(vec![b'x'; bytes]), AnswerValidator::If(|_| true));
+        (Job { request: LinkRequest::Encoded { bytes, expected: AnswerForm::Line, fits }, answered }, answer)
     }
 
     fn has_capacity(queue: &Queue, bytes: usize) -> bool {
@@ -262,7 +262,7 @@ mod tests {
         assert!(has_capacity(&queue, 2));
         let mut taken = Vec::new();
         queue.take(100, &mut taken);
-        assert!(matches!(&taken[..], [Job { request: LinkRequest::Say { bytes, .. }, .. }] if bytes.len() == 2));
+        assert!(matches!(&taken[..], [Job { request: LinkRequest::Encoded { bytes, .. }, .. }] if bytes.len() == 2));
     }
 
     #[tokio::test]

@@ -10,15 +10,15 @@ use tokio::time::Instant;
 use super::{Hash, Ring, Topology};
 use crate::answer::Answer;
 use crate::error::Error;
-use crate::link::{Fits, Link, LinkRequest};
+use crate::link::{AnswerValidator, Link, LinkRequest};
 use crate::login::UNAUTHENTICATED;
 use crate::pipeline::Pipeline;
 
 /// A statistic that memcached does not have.
-const MEMRINGS_OWN: &str = "ring_epoch";
+const MEMRING_ONLY_STAT: &str = "ring_epoch";
 
 /// What is known before anybody is asked.
-pub(crate) struct Discovered<'a> {
+pub(crate) struct DiscoveryParams<'a> {
     /// The servers to use if none names others.
     pub(crate) seeds: &'a [String],
     /// How keys are placed on memcached servers.
@@ -30,7 +30,7 @@ pub(crate) struct Discovered<'a> {
 }
 
 /// Asks for the ring. Nodes before 0.2 and memcached do not know it: ask them for their list of nodes.
-pub(crate) async fn discover(link: &Link, known: &Discovered<'_>) -> Result<Topology, Error> {
+pub(crate) async fn discover(link: &Link, known: &DiscoveryParams<'_>) -> Result<Topology, Error> {
     match query(link, known, |request| request.config_get("ring")).await? {
         Answer::Config(text) => match read_ring_text(&text) {
             Ok(Some(description)) => {
@@ -56,13 +56,13 @@ pub(crate) async fn discover(link: &Link, known: &Discovered<'_>) -> Result<Topo
 }
 
 /// memring gives memcached's version as its own, but has more statistics.
-async fn is_memring(link: &Link, known: &Discovered<'_>) -> Result<bool, Error> {
+async fn is_memring(link: &Link, known: &DiscoveryParams<'_>) -> Result<bool, Error> {
     let stats = query(link, known, |request| request.stats("").expect("no words are a line")).await?;
-    Ok(matches!(stats, Answer::Stats(stats) if stats.iter().any(|(name, _)| name == MEMRINGS_OWN)))
+    Ok(matches!(stats, Answer::Stats(stats) if stats.iter().any(|(name, _)| name == MEMRING_ONLY_STAT)))
 }
 
 /// `config get cluster`, which hosted memcached knows too; `None` if the server does not know it or lists nobody.
-async fn cluster(link: &Link, known: &Discovered<'_>) -> Result<Option<Vec<String>>, Error> {
+async fn cluster(link: &Link, known: &DiscoveryParams<'_>) -> Result<Option<Vec<String>>, Error> {
     match query(link, known, |request| request.config_get("cluster")).await? {
         Answer::Config(text) => Ok(Some(listed(&text)).filter(|list| !list.is_empty())),
         Answer::Refused(_) => Ok(None),
@@ -83,12 +83,12 @@ fn listed(text: &[u8]) -> Vec<String> {
     nodes.filter_map(address).collect()
 }
 
-async fn query(link: &Link, known: &Discovered<'_>, add: impl FnOnce(&mut Pipeline)) -> Result<Answer, Error> {
+async fn query(link: &Link, known: &DiscoveryParams<'_>, add: impl FnOnce(&mut Pipeline)) -> Result<Answer, Error> {
     let mut request = Pipeline::new();
     add(&mut request);
     let (bytes, expected) = request.into_only();
     link.call(
-        LinkRequest::Say { bytes, expected, fits: Fits::If(|_| true) },
+        LinkRequest::Encoded { bytes, expected, fits: AnswerValidator::If(|_| true) },
         Instant::now() + known.within,
         known.within,
     )

@@ -11,7 +11,7 @@ use md5::{Digest, Md5};
 const POINTS: f32 = 160.0;
 
 /// Points from one digest.
-const POINTS_A_DIGEST: usize = 4;
+const POINTS_PER_DIGEST: usize = 4;
 
 /// The port that a point's name leaves out.
 const DEFAULT_PORT: &str = "11211";
@@ -26,7 +26,7 @@ pub(super) struct Ketama {
 impl Ketama {
     pub(super) fn of(addresses: &[String]) -> Self {
         let digests = digests(addresses.len());
-        let mut points = Vec::with_capacity(addresses.len() * digests * POINTS_A_DIGEST);
+        let mut points = Vec::with_capacity(addresses.len() * digests * POINTS_PER_DIGEST);
         for (server, address) in addresses.iter().enumerate() {
             let name = match address.rsplit_once(':') {
                 Some((host, DEFAULT_PORT)) => host,
@@ -34,7 +34,7 @@ impl Ketama {
             };
             for number in 0..digests {
                 let digest = Md5::digest(format!("{name}-{number}"));
-                points.extend((0..POINTS_A_DIGEST).map(|part| (word(&digest, part), server)));
+                points.extend((0..POINTS_PER_DIGEST).map(|part| (word(&digest, part), server)));
             }
         }
         points.sort_unstable();
@@ -54,7 +54,7 @@ impl Ketama {
 fn digests(servers: usize) -> usize {
     let servers = servers as f32;
     let share = 1.0 / servers;
-    let digests = share * POINTS / POINTS_A_DIGEST as f32 * servers;
+    let digests = share * POINTS / POINTS_PER_DIGEST as f32 * servers;
     ((f64::from(digests) + 0.000_000_000_1) as f32).floor() as usize
 }
 

@@ -17,7 +17,7 @@ use memring_protocol::key::Token;
 use memring_protocol::ring::Epoch;
 use memring_protocol::text::MemberState;
 
-pub(crate) use self::discover::{Discovered, discover};
+pub(crate) use self::discover::{DiscoveryParams, discover};
 use self::jump::JumpHash;
 use self::ketama::Ketama;
 pub(crate) use self::ring::ReplicaIndices;
@@ -72,7 +72,7 @@ impl Server {
 
 /// The placement of keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Placing {
+enum KeyPlacement {
     Ring(Ring),
     AnyNode,
     Ketama(Ketama),
@@ -83,27 +83,30 @@ enum Placing {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Topology {
     servers: Vec<Server>,
-    placing: Placing,
+    placement: KeyPlacement,
 }
 
 impl Topology {
     /// A memring ring.
     pub fn of_ring(ring: Ring) -> Self {
-        Self { servers: ring.servers(), placing: Placing::Ring(ring) }
+        Self { servers: ring.servers(), placement: KeyPlacement::Ring(ring) }
     }
 
     /// Nodes of one memring cluster. Each answers for any key.
     pub fn of_any_node(addresses: &[String]) -> Self {
-        Self { servers: addresses.iter().map(|address| Server::at(address)).collect(), placing: Placing::AnyNode }
+        Self {
+            servers: addresses.iter().map(|address| Server::at(address)).collect(),
+            placement: KeyPlacement::AnyNode,
+        }
     }
 
     /// memcached servers that do not know each other.
     pub fn of_memcached(addresses: &[String], hash: Hash) -> Self {
-        let placing = match hash {
-            Hash::Ketama => Placing::Ketama(Ketama::of(addresses)),
-            Hash::Jump => Placing::Jump(JumpHash::of(addresses)),
+        let placement = match hash {
+            Hash::Ketama => KeyPlacement::Ketama(Ketama::of(addresses)),
+            Hash::Jump => KeyPlacement::Jump(JumpHash::of(addresses)),
         };
-        Self { servers: addresses.iter().map(|address| Server::at(address)).collect(), placing }
+        Self { servers: addresses.iter().map(|address| Server::at(address)).collect(), placement }
     }
 
     /// All servers.
@@ -113,8 +116,8 @@ impl Topology {
 
     /// The ring, if there is one.
     pub fn ring(&self) -> Option<&Ring> {
-        match &self.placing {
-            Placing::Ring(ring) => Some(ring),
+        match &self.placement {
+            KeyPlacement::Ring(ring) => Some(ring),
             _ => None,
         }
     }
@@ -126,7 +129,7 @@ impl Topology {
 
     /// Whether every server answers for every key, so that a server that is not a home of the key may be asked too.
     pub fn is_one_cache(&self) -> bool {
-        matches!(self.placing, Placing::Ring(_) | Placing::AnyNode)
+        matches!(self.placement, KeyPlacement::Ring(_) | KeyPlacement::AnyNode)
     }
 
     /// The servers of a key, first home first: its homes on a ring, all servers if any node answers, or one of several
@@ -144,18 +147,18 @@ impl Topology {
     pub(crate) fn locate(&self, key: &[u8]) -> (ReplicaIndices, usize) {
         let count = self.servers.len();
         let rotation = |token: Token| (token.0 % count.max(1) as u64) as usize;
-        match &self.placing {
-            Placing::Ring(ring) => {
+        match &self.placement {
+            KeyPlacement::Ring(ring) => {
                 let token = Token::of(key);
                 (ring.replica_indices(token), rotation(token))
             }
             // By key, so that gets of one key use the same server and can be joined.
-            Placing::AnyNode => {
+            KeyPlacement::AnyNode => {
                 let start = rotation(Token::of(key));
                 ((start..start + count).map(|number| number % count).collect(), start)
             }
-            Placing::Ketama(ketama) => (ketama.server_of(key).into_iter().collect(), 0),
-            Placing::Jump(jump) => (jump.server_of(key).into_iter().collect(), 0),
+            KeyPlacement::Ketama(ketama) => (ketama.server_of(key).into_iter().collect(), 0),
+            KeyPlacement::Jump(jump) => (jump.server_of(key).into_iter().collect(), 0),
         }
     }
 }

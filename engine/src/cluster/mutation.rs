@@ -5,7 +5,8 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use memring_protocol::entry::{Expiry, Item, Marks, Seen};
 use memring_protocol::message::{
-    Count, Counted, Fetch, Fetched, Invalidate, Mutation, NewValue, Outcome, Remove, Step, Store, StoreMode,
+    ArithmeticMutation, ArithmeticResult, GetMutation, Invalidate, ItemResult, Mutation, NewValue, Outcome,
+    RemoveMutation, Step, StoreMode, StoreMutation,
 };
 
 /// The change of a key.
@@ -40,12 +41,12 @@ const COUNTER_BYTES_MAX: usize = 512 * 1024;
 
 /// Whether the effect does not depend on the old item. Such a write needs no look at other homes.
 pub fn is_blind(mutation: &Mutation) -> bool {
-    matches!(mutation, Mutation::Store(Store { mode: StoreMode::Set, compare: None, .. }))
+    matches!(mutation, Mutation::Store(StoreMutation { mode: StoreMode::Set, compare: None, .. }))
 }
 
 /// Whether the mutation needs no order at level one.
 pub fn is_unordered_at_one(mutation: &Mutation) -> bool {
-    is_blind(mutation) || *mutation == Mutation::Remove(Remove::default())
+    is_blind(mutation) || *mutation == Mutation::Remove(RemoveMutation::default())
 }
 
 /// Whether doing it twice is as good as doing it once, so that a write with an unknown fate may be repeated. A fetch
@@ -54,9 +55,9 @@ pub fn is_unordered_at_one(mutation: &Mutation) -> bool {
 pub fn is_repeatable(mutation: &Mutation) -> bool {
     match mutation {
         Mutation::Store(_) => is_blind(mutation),
-        Mutation::Remove(remove) => *remove == Remove::default(),
-        Mutation::Confirm | Mutation::Touch(_) | Mutation::GetAndTouch(_) | Mutation::Fetch(_) => true,
-        Mutation::Count(_) => false,
+        Mutation::Remove(remove) => *remove == RemoveMutation::default(),
+        Mutation::Confirm | Mutation::Touch(_) | Mutation::GetAndTouch(_) | Mutation::MetaGet(_) => true,
+        Mutation::Arithmetic(_) => false,
     }
 }
 
@@ -72,8 +73,8 @@ pub fn counts_as_cas(mutation: &Mutation) -> bool {
 pub fn with_token(outcome: Outcome, token: u64) -> Outcome {
     match outcome {
         Outcome::Stored { bytes, .. } => Outcome::Stored { token, bytes },
-        Outcome::Number(counted) => Outcome::Number(Counted { token, ..counted }),
-        Outcome::Item(fetched) => Outcome::Item(Fetched { item: Item { cas: token, ..fetched.item }, ..fetched }),
+        Outcome::Number(counted) => Outcome::Number(ArithmeticResult { token, ..counted }),
+        Outcome::Item(fetched) => Outcome::Item(ItemResult { item: Item { cas: token, ..fetched.item }, ..fetched }),
         other => other,
     }
 }
@@ -83,8 +84,8 @@ pub fn with_token(outcome: Outcome, token: u64) -> Outcome {
 pub fn mutate(mutation: &Mutation, held: Option<&Item>, seen: Seen, value_bytes_max: usize) -> (Outcome, Change) {
     match mutation {
         Mutation::Store(new) => store(new, held, value_bytes_max),
-        Mutation::Count(by) => count(by, held),
-        Mutation::Fetch(how) => fetch(how, held, seen),
+        Mutation::Arithmetic(by) => count(by, held),
+        Mutation::MetaGet(how) => fetch(how, held, seen),
         Mutation::Touch(expiry) => match held {
             Some(item) => (Outcome::Touched, amend(Item { expiry: *expiry, ..item.clone() }, false, true)),
             None => (Outcome::NotFound, Change::Keep),
@@ -105,14 +106,14 @@ pub fn mutate(mutation: &Mutation, held: Option<&Item>, seen: Seen, value_bytes_
 }
 
 fn shown(item: Item, before: Expiry, seen: Seen) -> Outcome {
-    Outcome::Item(Fetched { item, seen, before, won: false, created: false })
+    Outcome::Item(ItemResult { item, access: seen, before, won: false, created: false })
 }
 
 fn amend(item: Item, stamped: bool, noticed: bool) -> Change {
     Change::Put(Put { item, stamped, amends: true, noticed })
 }
 
-fn store(new: &Store, held: Option<&Item>, value_bytes_max: usize) -> (Outcome, Change) {
+fn store(new: &StoreMutation, held: Option<&Item>, value_bytes_max: usize) -> (Outcome, Change) {
     match (new.mode, held, new.compare) {
         (StoreMode::Add, Some(_), _) => (Outcome::NotStored, Change::Keep),
         (StoreMode::Add, None, _) | (StoreMode::Set, _, None) | (StoreMode::Replace, Some(_), None) => {
@@ -139,7 +140,7 @@ fn store(new: &Store, held: Option<&Item>, value_bytes_max: usize) -> (Outcome, 
 }
 
 /// Stores the value. If it was fetched for an older state of an item that has been invalidated since, it is stale too.
-fn put_new(new: &Store, newer: Option<&Item>, value_bytes_max: usize) -> (Outcome, Change) {
+fn put_new(new: &StoreMutation, newer: Option<&Item>, value_bytes_max: usize) -> (Outcome, Change) {
     let NewValue { value, flags, expiry, binary_key } = new.new.clone();
     if value.len() > value_bytes_max {
         return (Outcome::TooLarge, Change::Keep);
@@ -173,7 +174,7 @@ fn empty(expiry: Expiry) -> Item {
 }
 
 /// append and prepend: flags and expiry stay. A result above the limit is NOT_STORED, as in memcached.
-fn join(new: &Store, item: &Item, first: &Bytes, second: &Bytes, value_bytes_max: usize) -> (Outcome, Change) {
+fn join(new: &StoreMutation, item: &Item, first: &Bytes, second: &Bytes, value_bytes_max: usize) -> (Outcome, Change) {
     if first.len() + second.len() > value_bytes_max {
         return (Outcome::NotStored, Change::Keep);
     }
@@ -186,7 +187,7 @@ fn join(new: &Store, item: &Item, first: &Bytes, second: &Bytes, value_bytes_max
 /// incr, decr and ma: flags and expiry stay. The text never gets shorter: spaces fill it up (protocol.txt,
 /// "Increment/Decrement"). Marks stay unless the text gets longer, because memcached then makes a new item. A number
 /// that is created is Stored and not counted up or down.
-fn count(by: &Count, held: Option<&Item>) -> (Outcome, Change) {
+fn count(by: &ArithmeticMutation, held: Option<&Item>) -> (Outcome, Change) {
     let (number, width, item) = match (held, by.create) {
         (None, None) => return (Outcome::NotFound, Change::Keep),
         (None, Some((number, expiry))) => {
@@ -213,7 +214,7 @@ fn count(by: &Count, held: Option<&Item>) -> (Outcome, Change) {
     let amends = value.len() == width;
     let marks = if amends { item.marks } else { Marks::NONE };
     let before = held.map_or(Expiry::NEVER, |item| item.expiry);
-    let counted = Counted { number, token: by.token.unwrap_or(0), before, expiry: item.expiry };
+    let counted = ArithmeticResult { number, token: by.token.unwrap_or(0), before, expiry: item.expiry };
     let put = Put { amends, ..replacing(Item { value, marks, ..item }, by.token) };
     (Outcome::Number(counted), Change::Put(put))
 }
@@ -231,13 +232,13 @@ fn parse_counter(text: &[u8]) -> Option<u64> {
 }
 
 /// mg. The first client wins the lease, and a mark tells all later ones.
-fn fetch(how: &Fetch, held: Option<&Item>, seen: Seen) -> (Outcome, Change) {
-    let noticed = !how.unnoticed;
+fn fetch(how: &GetMutation, held: Option<&Item>, seen: Seen) -> (Outcome, Change) {
+    let noticed = !how.is_peek;
     let Some(item) = held else {
         let Some(expiry) = how.create else { return (Outcome::Miss, Change::Keep) };
         let put = replacing(Item { marks: Marks::WON, ..empty(expiry) }, how.token);
         let (item, seen) = (put.item.clone(), Seen::default());
-        let fetched = Fetched { item, seen, before: Expiry::NEVER, won: true, created: true };
+        let fetched = ItemResult { item, access: seen, before: Expiry::NEVER, won: true, created: true };
         return (Outcome::Item(fetched), Change::Put(Put { noticed, ..put }));
     };
     let expiry = how.expiry.unwrap_or(item.expiry);
@@ -252,11 +253,11 @@ fn fetch(how: &Fetch, held: Option<&Item>, seen: Seen) -> (Outcome, Change) {
         (true, true) => Change::Notice,
         (true, false) => Change::Keep,
     };
-    (Outcome::Item(Fetched { item: next, seen, before: item.expiry, won, created: false }), change)
+    (Outcome::Item(ItemResult { item: next, access: seen, before: item.expiry, won, created: false }), change)
 }
 
-fn remove(how: &Remove, held: Option<&Item>) -> (Outcome, Change) {
-    match (held, how.instead) {
+fn remove(how: &RemoveMutation, held: Option<&Item>) -> (Outcome, Change) {
+    match (held, how.invalidate) {
         (None, _) => (Outcome::NotFound, Change::Keep),
         (Some(item), _) if how.compare.is_some_and(|token| token != item.cas) => (Outcome::Exists, Change::Keep),
         (Some(_), None) => (Outcome::Deleted, Change::Delete),

@@ -9,7 +9,7 @@
 
 use memring_protocol::entry::{Body, Entry, Seen};
 use memring_protocol::level::majority;
-use memring_protocol::message::{ReadResult, Refusal, Want};
+use memring_protocol::message::{ReadMode, ReadResult, Refusal};
 use memring_protocol::version::{Slot, Version};
 
 use super::quorum::{REPLICAS_MAX, Slots};
@@ -18,7 +18,7 @@ use super::quorum::{REPLICAS_MAX, Slots};
 #[derive(Clone, PartialEq, Debug)]
 pub enum ReadStep {
     /// Ask this home.
-    Query(Slot, Want),
+    Query(Slot, ReadMode),
     /// The level is reached. This is the newest entry, and how its copy had been read; a tombstone or no entry is a
     /// miss.
     Answer(Option<(Entry, Seen)>),
@@ -77,7 +77,7 @@ pub struct ReadOp {
     second_look: SecondLook,
     finished: bool,
     /// While a member moves: the candidates that stay homes, and how many of them must answer.
-    stay: u64,
+    staying: u64,
     stay_needed: u32,
     /// A home places the key differently: it or this node has an old ring config.
     is_disputed: bool,
@@ -107,7 +107,7 @@ impl ReadOp {
             newest: Newest::Unknown,
             second_look: if needed > 1 { SecondLook::Never } else { SecondLook::IfMissing },
             finished: false,
-            stay: 0,
+            staying: 0,
             stay_needed: 0,
             is_disputed: false,
             heirs: Slots::new(),
@@ -129,7 +129,7 @@ impl ReadOp {
     /// sets.
     pub fn through_move(mut self, next: &[Slot]) -> Self {
         let stays = (0..self.candidates.len()).filter(|index| next.contains(&self.candidates[*index]));
-        self.stay = stays.fold(0, |stay, index| stay | 1 << index);
+        self.staying = stays.fold(0, |stay, index| stay | 1 << index);
         self.stay_needed = self.needed.min((next.len() + 1 - majority(next.len())) as u32);
         self
     }
@@ -138,7 +138,7 @@ impl ReadOp {
     pub fn prefer(&mut self, slot: Slot) {
         let unasked = &mut self.candidates[self.queried..];
         if self.second_look == SecondLook::Never
-            && self.stay == 0
+            && self.staying == 0
             && let Some(index) = unasked.iter().position(|candidate| *candidate == slot)
         {
             unasked[..=index].rotate_right(1);
@@ -166,7 +166,7 @@ impl ReadOp {
         };
         let value_is_coming =
             !self.has_missed() && (self.waiting_for_value != 0 || !matches!(self.newest, Newest::Unknown));
-        Some(self.query(index, if value_is_coming { Want::Digest } else { Want::Value }))
+        Some(self.query(index, if value_is_coming { ReadMode::Digest } else { ReadMode::Value }))
     }
 
     /// A home answered, or refused.
@@ -225,7 +225,7 @@ impl ReadOp {
             return None;
         }
         let index = self.next_candidate()?;
-        Some(self.query(index, Want::Value))
+        Some(self.query(index, ReadMode::Value))
     }
 
     /// Whether one copy had no item, and the read waits for a second answer.
@@ -248,7 +248,7 @@ impl ReadOp {
 
     /// Whether the only home that has answered has no item, so that one more must be asked.
     fn looks_again(&mut self) -> bool {
-        if self.second_look != SecondLook::IfMissing || (self.answered & self.stay).count_ones() < self.stay_needed {
+        if self.second_look != SecondLook::IfMissing || (self.answered & self.staying).count_ones() < self.stay_needed {
             return false;
         }
         let has_item = match &self.newest {
@@ -271,14 +271,14 @@ impl ReadOp {
     fn next_heir(&mut self) -> Option<usize> {
         let heir = self.heirs.pop().filter(|_| !self.is_disputed)?;
         self.candidates.push(heir);
-        (self.stay, self.stay_needed) = (0, 0);
+        (self.staying, self.stay_needed) = (0, 0);
         self.next_candidate()
     }
 
-    fn query(&mut self, index: usize, want: Want) -> ReadStep {
+    fn query(&mut self, index: usize, want: ReadMode) -> ReadStep {
         self.waiting |= 1 << index;
         self.pending += 1;
-        if want == Want::Value {
+        if want == ReadMode::Value {
             self.waiting_for_value |= 1 << index;
         }
         ReadStep::Query(self.candidates[index], want)
@@ -290,7 +290,7 @@ impl ReadOp {
             let found = if let Newest::Found(entry, seen) = newest { Some((entry, seen)) } else { None };
             return Some(self.finish(ReadStep::Answer(found)));
         }
-        if self.differs || (self.answered & self.stay).count_ones() < self.stay_needed {
+        if self.differs || (self.answered & self.staying).count_ones() < self.stay_needed {
             return Some(self.finish(ReadStep::Confirm));
         }
         if self.version.is_none() {
@@ -308,7 +308,7 @@ impl ReadOp {
         let index = self.answered.trailing_zeros() as usize;
         self.answered &= !(1 << index);
         self.answers -= 1;
-        Some(self.query(index, Want::Value))
+        Some(self.query(index, ReadMode::Value))
     }
 
     fn finish(&mut self, step: ReadStep) -> ReadStep {
@@ -364,7 +364,7 @@ mod tests {
     #[test]
     fn a_quorum_that_agrees_answers_with_one_value_and_one_digest() {
         let (mut op, first) = read(2);
-        assert_eq!(first, [ReadStep::Query(slot(0), Want::Value), ReadStep::Query(slot(1), Want::Digest)]);
+        assert_eq!(first, [ReadStep::Query(slot(0), ReadMode::Value), ReadStep::Query(slot(1), ReadMode::Digest)]);
         assert_eq!(answer(&mut op, 1, ReadResult::Digest(entry(5).version)), []);
         assert_eq!(answer(&mut op, 0, found(5)), [ReadStep::Answer(Some((entry(5), Seen::default())))]);
         assert_eq!(answer(&mut op, 0, found(5)), [], "a duplicate changes nothing");
@@ -383,7 +383,7 @@ mod tests {
     fn a_refusal_goes_to_the_next_replica_until_there_is_none() {
         let (mut op, _) = read(2);
         let refused = || ReadResult::Refused(Refusal::Recovering);
-        assert_eq!(answer(&mut op, 0, refused()), [ReadStep::Query(slot(2), Want::Value)]);
+        assert_eq!(answer(&mut op, 0, refused()), [ReadStep::Query(slot(2), ReadMode::Value)]);
         assert_eq!(answer(&mut op, 1, refused()), [ReadStep::Unmet]);
     }
 
@@ -407,9 +407,9 @@ mod tests {
         ] {
             let op = ReadOp::new([slot(0)].into_iter().collect(), 1).through_move(&[slot(1)]);
             let mut op = op.with_heirs(&[slot(1)]);
-            assert_eq!(steps(&mut op), [ReadStep::Query(slot(0), Want::Value)]);
+            assert_eq!(steps(&mut op), [ReadStep::Query(slot(0), ReadMode::Value)]);
             op.on_lost(slot(0));
-            assert_eq!(steps(&mut op), [ReadStep::Query(slot(1), Want::Value)]);
+            assert_eq!(steps(&mut op), [ReadStep::Query(slot(1), ReadMode::Value)]);
             assert_eq!(answer(&mut op, 1, heir), [expected]);
         }
         let op = ReadOp::new([slot(0)].into_iter().collect(), 1).through_move(&[slot(1)]);
@@ -421,7 +421,7 @@ mod tests {
     #[test]
     fn one_answer_is_enough_at_level_one() {
         let (mut op, first) = read(1);
-        assert_eq!(first, [ReadStep::Query(slot(0), Want::Value)]);
+        assert_eq!(first, [ReadStep::Query(slot(0), ReadMode::Value)]);
         assert_eq!(answer(&mut op, 0, item(5)), [ReadStep::Answer(Some((item_entry(5), Seen::default())))]);
     }
 
@@ -437,7 +437,7 @@ mod tests {
             (found(6), ReadResult::Absent, newest(entry(6))),
         ] {
             let (mut op, _) = read(1);
-            assert_eq!(answer(&mut op, 0, first), [ReadStep::Query(slot(1), Want::Value)]);
+            assert_eq!(answer(&mut op, 0, first), [ReadStep::Query(slot(1), ReadMode::Value)]);
             assert!(op.has_missed());
             assert_eq!(answer(&mut op, 1, second), [answered], "a third is not asked");
         }
@@ -454,8 +454,8 @@ mod tests {
     fn the_leader_decides_a_miss_beside_a_replica_with_another_placement() {
         for (refusal, step) in [(Refusal::NotReplica, ReadStep::Confirm), (Refusal::Busy, ReadStep::Answer(None))] {
             let (mut op, _) = read(1);
-            assert_eq!(answer(&mut op, 0, ReadResult::Absent), [ReadStep::Query(slot(1), Want::Value)]);
-            assert_eq!(answer(&mut op, 1, ReadResult::Refused(refusal)), [ReadStep::Query(slot(2), Want::Value)]);
+            assert_eq!(answer(&mut op, 0, ReadResult::Absent), [ReadStep::Query(slot(1), ReadMode::Value)]);
+            assert_eq!(answer(&mut op, 1, ReadResult::Refused(refusal)), [ReadStep::Query(slot(2), ReadMode::Value)]);
             assert_eq!(answer(&mut op, 2, ReadResult::Refused(Refusal::Busy)), [step]);
         }
     }
@@ -463,7 +463,7 @@ mod tests {
     #[test]
     fn a_hedge_that_finds_nothing_waits_for_the_first_replica() {
         let (mut op, _) = read(1);
-        assert_eq!(op.on_slow(), Some(ReadStep::Query(slot(1), Want::Value)));
+        assert_eq!(op.on_slow(), Some(ReadStep::Query(slot(1), ReadMode::Value)));
         assert_eq!(answer(&mut op, 1, ReadResult::Absent), []);
         assert_eq!(answer(&mut op, 0, item(5)), [ReadStep::Answer(Some((item_entry(5), Seen::default())))]);
     }
@@ -473,7 +473,7 @@ mod tests {
         let (mut op, _) = read(2);
         answer(&mut op, 1, ReadResult::Digest(entry(5).version));
         assert_eq!(op.spare(), Some(slot(2)));
-        assert_eq!(op.on_slow(), Some(ReadStep::Query(slot(2), Want::Value)));
+        assert_eq!(op.on_slow(), Some(ReadStep::Query(slot(2), ReadMode::Value)));
         assert_eq!((op.spare(), op.on_slow()), (None, None), "there is no other home");
         assert_eq!(answer(&mut op, 2, found(5)), [ReadStep::Answer(Some((entry(5), Seen::default())))]);
     }
@@ -481,18 +481,18 @@ mod tests {
     #[test]
     fn a_value_that_was_lost_is_requested_again_where_all_agree() {
         let (mut op, _) = read(2);
-        assert_eq!(answer(&mut op, 0, ReadResult::Refused(Refusal::Busy)), [ReadStep::Query(slot(2), Want::Value)]);
+        assert_eq!(answer(&mut op, 0, ReadResult::Refused(Refusal::Busy)), [ReadStep::Query(slot(2), ReadMode::Value)]);
         answer(&mut op, 1, ReadResult::Digest(entry(5).version));
         // A home that answers the question for its value with the version alone does not know better.
         assert_eq!(
             answer(&mut op, 2, ReadResult::Digest(entry(5).version)),
-            [ReadStep::Query(slot(1), Want::Value)],
+            [ReadStep::Query(slot(1), ReadMode::Value)],
             "it is one of those that have it"
         );
         assert_eq!(answer(&mut op, 1, found(5)), [ReadStep::Answer(Some((entry(5), Seen::default())))]);
         let (mut op, _) = read(1);
         let again = answer(&mut op, 0, ReadResult::Digest(entry(5).version));
-        assert_eq!(again, [ReadStep::Query(slot(0), Want::Value)]);
+        assert_eq!(again, [ReadStep::Query(slot(0), ReadMode::Value)]);
         assert_eq!(answer(&mut op, 0, item(6)), [ReadStep::Answer(Some((item_entry(6), Seen::default())))]);
     }
 }

@@ -124,12 +124,12 @@ impl Control {
         };
         departing.out_since = None;
         let others = self.others(&topology, layout, me, &mut departing.seen_up);
-        let must_leave = layout.replicas() == 1 || (!is_announcing && self.leaves_ring_of_two(layout, me));
+        let must_leave = layout.replica_count() == 1 || (!is_announcing && self.leaves_ring_of_two(layout, me));
         let lends = departing.is_leaving || (must_leave && !others.staying.is_empty());
         let moves_itself = layout.config.member(me).is_some_and(|member| member.standing != MemberStatus::Active);
         if lends && !departing.is_leaving && (moves_itself || !layout.config.is_in_transition()) {
             departing.is_leaving = true;
-            let reason = match layout.replicas() {
+            let reason = match layout.replica_count() {
                 1 => "this node has the only copy of some data",
                 _ => "the other member would have no majority alone",
             };
@@ -148,7 +148,7 @@ impl Control {
         (departing.total, departing.left) = (claims.len(), departing.copies.unmet(&claims));
         // A node that lends its share is safe to stop once it is no member.
         let has_successors = !lends && departing.left == 0 && keeps_majority(layout, me, &others.outlasting);
-        let is_safe = others.is_shutdown || (has_successors && !is_announcing && layout.replicas() > 1);
+        let is_safe = others.is_shutdown || (has_successors && !is_announcing && layout.replica_count() > 1);
         let is_joiner = layout.config.voters().all(|voter| voter.slot != me);
         self.decide_stop(now, departing, is_safe || is_joiner, layout, &others);
         self.query_copies(now, departing, &topology, &claims, effects);

@@ -11,7 +11,7 @@ use std::time::Duration;
 use memring_protocol::flush::FlushState;
 use memring_protocol::gossip::NodeId;
 use memring_protocol::key::{PARTITIONS, Partition, Token};
-use memring_protocol::message::{FetchWant, Message, Request, RequestId};
+use memring_protocol::message::{FetchRange, Message, Request, RequestId};
 use memring_protocol::ring::{Epoch, NodeName, RingConfig, Share};
 use memring_protocol::version::{Slot, Version};
 
@@ -176,7 +176,7 @@ pub(super) struct PendingFetch {
     pub(super) attempts: Vec<(Partition, Option<u64>)>,
     /// Of a delta request: the tokens that each want stands for.
     pub(super) listed: Vec<Vec<Token>>,
-    pub(super) wants: Vec<FetchWant>,
+    pub(super) wants: Vec<FetchRange>,
     /// Token and version of the entries that come without their values.
     pub(super) known: Vec<(u64, Version)>,
 }

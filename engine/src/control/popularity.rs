@@ -21,7 +21,7 @@ impl Control {
         // Above two copies the last copy of an item is seldom proven, so replicas should evict alike. With two, different choices
         // among the items that were read once let the cache hold more keys.
         let is_shared = |(_, popularity): &(Token, Popularity)| {
-            layout.replicas() > 2 || popularity.is_promoted || popularity.frequency > 1
+            layout.replica_count() > 2 || popularity.is_promoted || popularity.frequency > 1
         };
         for item in popular.into_iter().filter(is_shared) {
             for replica in

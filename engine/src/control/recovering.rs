@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use memring_protocol::key::Token;
-use memring_protocol::message::{FetchReply, FetchWant, FetchedPartition, Refusal};
+use memring_protocol::message::{FetchRange, FetchReply, FetchedPartition, Refusal};
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{EvictionMark, Slot, Stamp};
 
@@ -106,7 +106,7 @@ impl Control {
     ///
     /// A source sends no entries if its digest equals the one in the request. It then holds what this node held at that time. If this
     /// copy has changed since, the partition is fetched again.
-    fn tokens_shown(&self, now: Now, page: &mut FetchReply, wants: &[FetchWant]) -> Vec<Token> {
+    fn tokens_shown(&self, now: Now, page: &mut FetchReply, wants: &[FetchRange]) -> Vec<Token> {
         let mut tokens: Vec<Token> = page.entries.iter().map(|(key, _)| key.digest().token()).collect();
         for (fetched, want) in page.partitions.iter_mut().zip(wants) {
             let (partition, Ok(state)) = (fetched.partition, fetched.state) else { continue };

@@ -10,7 +10,7 @@ use memring_protocol::entry::Body;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::KNOWN_ENTRIES_MAX;
 use memring_protocol::message::{
-    DeltaRequest, FetchReply, FetchRequest, FetchWant, Finding, RecoveryRequest, RefetchRequest, Refusal, Request,
+    DeltaRequest, FetchRange, FetchReply, FetchRequest, Finding, RecoveryRequest, RefetchRequest, Refusal, Request,
     RequestId,
 };
 use memring_protocol::version::{Slot, Version};
@@ -36,8 +36,8 @@ impl Control {
         let has_unverified = |(partition, _): &(Partition, u64)| !store.unverified(*partition, Token(0), 1).is_empty();
         let is_older = self.fetching.no_deltas_until.get(&to).is_some_and(|until| *until > now.mono);
         if is_older || (!is_saved && wants.iter().any(has_unverified)) {
-            let want = |(partition, cursor)| FetchWant { partition, digest: store.digest(partition), cursor };
-            let wants: Vec<FetchWant> = wants.into_iter().map(want).collect();
+            let want = |(partition, cursor)| FetchRange { partition, digest: store.digest(partition), cursor };
+            let wants: Vec<FetchRange> = wants.into_iter().map(want).collect();
             let (request, known) = self.naming_known(now, to, FetchRequest { epoch, wants: wants.clone() });
             return (request, PendingFetch { attempts, wants, known, ..PendingFetch::default() });
         }
@@ -57,7 +57,7 @@ impl Control {
         for ((fetched, finding), listed) in page.partitions.iter().zip(&delta.findings).zip(listed) {
             let partition = fetched.partition;
             match finding {
-                Finding::Remade => self.give_up_saved(partition),
+                Finding::Rebuilt => self.give_up_saved(partition),
                 _ if fetched.state.is_err() => continue,
                 Finding::Differing(buckets) => self.recovery.on_differing(partition, from, *buckets),
                 Finding::Compared { withheld, .. } => {

@@ -125,7 +125,7 @@ impl Control {
             (PendingQuery::Lists(listed), AntiEntropyResult::Lists(differences)) => {
                 let topology = self.shared.topology();
                 for (Listed { partition, next, all }, difference) in listed.into_iter().zip(differences) {
-                    let lacks = difference.as_ref().map_or(&[][..], |difference| &difference.lacks);
+                    let lacks = difference.as_ref().map_or(&[][..], |difference| &difference.missing);
                     let owed = owe(&self.shared, &topology, from, partition, lacks, all);
                     pair.on_difference(now.mono, partition, next, difference, owed);
                     agree(pair, partition);

@@ -7,8 +7,8 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::LISTED_ENTRIES_MAX;
 use memring_protocol::message::{
-    Agreed, AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, CopyDigest, Difference, List,
-    Refusal,
+    AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, CopyDifference, CopyDigest, List,
+    Refusal, Watermark,
 };
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Slot, Version};
@@ -52,7 +52,7 @@ pub(crate) fn answer(
             let mut suspects = shared.suspects.lock();
             let shared_partitions = partitions.into_iter().filter(|of| stands(shared, topology, sender, *of).is_ok());
             suspects.extend(shared_partitions.map(|partition| (sender.slot, partition)));
-            AntiEntropyResult::Noted
+            AntiEntropyResult::Accepted
         }
     };
     // Read last: later stamps are above it.
@@ -68,7 +68,7 @@ fn stands(shared: &Shared, topology: &Topology, sender: Sender, partition: Parti
     if shared.roles.is_synced(partition) { Ok(()) } else { Err(Refusal::Recovering) }
 }
 
-fn digest(shared: &Shared, topology: &Topology, sender: Sender, agreed: &Agreed) -> Result<CopyDigest, Refusal> {
+fn digest(shared: &Shared, topology: &Topology, sender: Sender, agreed: &Watermark) -> Result<CopyDigest, Refusal> {
     let partition = agreed.partition;
     stands(shared, topology, sender, partition)?;
     shared.agree(partition, sender.slot, agreed.upto);
@@ -79,7 +79,7 @@ fn digest(shared: &Shared, topology: &Topology, sender: Sender, agreed: &Agreed)
     // Read the number first. If the copy is made anew in between, the answer has its old number, and the other home
     // asks again.
     let copy = shared.roles.copy(partition);
-    Ok(CopyDigest { digest: shared.store.digest(partition), copy })
+    Ok(CopyDigest { digest: shared.store.digest(partition), copy_id: copy })
 }
 
 fn buckets(
@@ -99,7 +99,7 @@ fn compare_list(
     now: UnixMillis,
     sender: Sender,
     list: &List,
-) -> Result<Difference, Refusal> {
+) -> Result<CopyDifference, Refusal> {
     let partition = list.partition;
     stands(shared, topology, sender, partition)?;
     if !can_queue_repairs(shared) {
@@ -110,7 +110,7 @@ fn compare_list(
     let covered: Vec<(u64, Version)> = covered.map(|(token, version)| (token.0, version)).collect();
     let found = differing(list, &covered, mine.evicted);
     let Owed { count: gives, left, whole } = owe(shared, topology, sender.slot, partition, &found.gives, list.all);
-    Ok(Difference { lacks: found.lacks, gives, young: found.young, left, whole })
+    Ok(CopyDifference { missing: found.lacks, to_send: gives, too_recent: found.young, left, whole })
 }
 
 /// A list that was sent.

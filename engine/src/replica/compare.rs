@@ -2,7 +2,7 @@
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::KeyRef;
-use memring_protocol::message::Holding;
+use memring_protocol::message::KeyVersion;
 use memring_protocol::ring::Epoch;
 use smallvec::SmallVec;
 
@@ -16,16 +16,16 @@ pub(crate) fn holds_the_same<'k>(
     topology: &Topology,
     now: UnixMillis,
     (epoch, noticed): (Epoch, bool),
-    mut holdings: impl Iterator<Item = Holding<'k>>,
+    mut holdings: impl Iterator<Item = KeyVersion<'k>>,
 ) -> bool {
     loop {
-        let together: SmallVec<[Holding<'_>; WARMED_MAX]> = holdings.by_ref().take(WARMED_MAX).collect();
+        let together: SmallVec<[KeyVersion<'_>; WARMED_MAX]> = holdings.by_ref().take(WARMED_MAX).collect();
         if together.is_empty() {
             return true;
         }
         let keys: SmallVec<[KeyRef<'_>; WARMED_MAX]> = together.iter().map(|(key, _)| *key).collect();
         shared.store.warm(&keys);
-        let is_same = |(key, version): &Holding<'_>| {
+        let is_same = |(key, version): &KeyVersion<'_>| {
             admit(topology, epoch, key.partition()).is_ok()
                 && shared.is_counted(topology, key.partition())
                 && shared.store.version(now, *key, noticed) == *version

@@ -11,7 +11,7 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::{BUCKETS, FETCH_REPLY_BYTES, FINGERPRINTS_MAX, POPULAR_ITEMS_MAX};
 use memring_protocol::message::{
-    Delta, DeltaRequest, DeltaWant, FetchReply, FetchedPartition, Finding, HeldEntries, PartitionState, Refusal,
+    Delta, DeltaQuery, DeltaRequest, FetchReply, FetchedPartition, Finding, HeldEntries, PartitionState, Refusal,
 };
 use memring_protocol::version::{EvictionMark, Version};
 
@@ -53,7 +53,7 @@ pub(crate) fn wants(
     store: &Store,
     now: UnixMillis,
     positions: impl Iterator<Item = Position>,
-) -> (Vec<(Partition, DeltaWant)>, Vec<Vec<Token>>) {
+) -> (Vec<(Partition, DeltaQuery)>, Vec<Vec<Token>>) {
     let (mut wants, mut listed) = (Vec::new(), Vec::new());
     let (mut budget, mut walked) = (FINGERPRINTS_MAX, 0);
     for Position { partition, cursor, differing } in positions {
@@ -61,7 +61,7 @@ pub(crate) fn wants(
             break;
         }
         if cursor == 0 && store.digest(partition) == 0 && store.eviction_mark(partition) == EvictionMark::NONE {
-            wants.push((partition, DeltaWant::All));
+            wants.push((partition, DeltaQuery::All));
             listed.push(Vec::new());
             continue;
         }
@@ -71,7 +71,7 @@ pub(crate) fn wants(
         let want = if differing.is_none() && cursor == 0 && !held.is_empty() {
             let count = held.len().div_ceil(ENTRIES_PER_DIGEST).next_power_of_two().min(BUCKETS);
             budget -= count;
-            DeltaWant::Buckets(digests(&held, count))
+            DeltaQuery::Buckets(digests(&held, count))
         } else {
             let until = held.get(budget).map(|(token, _)| token.0);
             held.truncate(budget);
@@ -79,7 +79,7 @@ pub(crate) fn wants(
             let fingerprints = held.iter().map(|(token, version)| digest_share(token.0, *version)).collect();
             let EvictionMark { ballot, stamp } = store.eviction_mark(partition);
             let evicted = Version { ballot, stamp };
-            DeltaWant::Entries(HeldEntries { equal_buckets: !buckets, first: cursor, until, fingerprints, evicted })
+            DeltaQuery::Entries(HeldEntries { equal_buckets: !buckets, first: cursor, until, fingerprints, evicted })
         };
         wants.push((partition, want));
         listed.push(held.into_iter().map(|(token, _)| token).collect());
@@ -90,7 +90,7 @@ pub(crate) fn wants(
 /// The tokens that a finding shows its source to hold, beside those of the page. `listed` is what the want stood for.
 pub(crate) fn tokens_found(finding: &Finding, listed: &[Token]) -> Vec<Token> {
     match finding {
-        Finding::Refused | Finding::Remade => Vec::new(),
+        Finding::Refused | Finding::Rebuilt => Vec::new(),
         Finding::Differing(buckets) => {
             listed.iter().copied().filter(|token| buckets >> bucket_of(*token) & 1 == 0).collect()
         }
@@ -118,7 +118,7 @@ pub(crate) fn answer(
         let admitted = admit(topology, request.epoch, partition).and(awake).map_err(Denial::Refused);
         let (state, cursor, finding) = match admitted.and_then(|()| offer(partition)) {
             Err(Denial::Refused(refusal)) => (Err(refusal), None, Finding::Refused),
-            Err(Denial::Remade) => (Err(Refusal::Busy), None, Finding::Remade),
+            Err(Denial::Remade) => (Err(Refusal::Busy), None, Finding::Rebuilt),
             Ok(()) => {
                 // Read before the entries: a later write under this ballot also goes to the replica that asks.
                 let (promised, dropped) = (store.promised(partition), store.dropped(partition));
@@ -126,9 +126,9 @@ pub(crate) fn answer(
                     _ if store.digest(partition) == 0 => {
                         (None, Finding::Compared { shared: Vec::new(), withheld: Vec::new() })
                     }
-                    DeltaWant::All => answer.add_entries(store, now, partition, &HeldEntries::default()),
-                    DeltaWant::Buckets(theirs) => answer.compare_buckets(store, now, partition, theirs),
-                    DeltaWant::Entries(held) => answer.add_entries(store, now, partition, held),
+                    DeltaQuery::All => answer.add_entries(store, now, partition, &HeldEntries::default()),
+                    DeltaQuery::Buckets(theirs) => answer.compare_buckets(store, now, partition, theirs),
+                    DeltaQuery::Entries(held) => answer.add_entries(store, now, partition, held),
                 };
                 // Read after the entries, so that the mark covers all that the page lacks.
                 let eviction_mark = store.eviction_mark(partition);

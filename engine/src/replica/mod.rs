@@ -14,9 +14,9 @@ use memring_protocol::entry::{Entry, EntryRef, Seen, UnixMillis};
 use memring_protocol::key::{Key, KeyRef, Partition};
 use memring_protocol::limits::{FETCH_REPLY_BYTES, FRAME_BYTES_MAX, POPULAR_ITEMS_MAX};
 use memring_protocol::message::{
-    Acknowledgement, CompareRequest, ControlReply, ControlRequest, FetchReply, FetchRequest, FetchWant,
-    FetchedPartition, PartitionState, PromiseReply, ReadRequest, ReadResult, Refusal, ReplicateRef, Reply, Request,
-    Resend, TouchRequest, Want,
+    Acknowledgement, CompareRequest, ControlReply, ControlRequest, FetchRange, FetchReply, FetchRequest,
+    FetchedPartition, PartitionState, PromiseReply, ReadMode, ReadRequest, ReadResult, Refusal, ReplicateRef, Reply,
+    Request, Resend, TouchRequest,
 };
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp};
@@ -37,7 +37,7 @@ pub(crate) const ON_DISK: ReadResult = ReadResult::Refused(Refusal::Busy);
 pub(crate) struct How {
     /// The ring config in which the sender chose the homes.
     pub(crate) epoch: Epoch,
-    pub(crate) want: Want,
+    pub(crate) want: ReadMode,
     pub(crate) noticed: bool,
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn admit(topology: &Topology, epoch: Epoch, partition: Partition) -> 
 pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Request) -> Option<Reply> {
     match request {
         Request::Compare(compare) => {
-            let CompareRequest { epoch, noticed, holdings } = &compare;
+            let CompareRequest { epoch, noticed, versions: holdings } = &compare;
             let same = holds_the_same(shared, topology, now, (*epoch, *noticed), holdings.iter());
             Some(Reply::Compare(same))
         }
@@ -135,7 +135,7 @@ pub(crate) fn read_key(shared: &Shared, topology: &Topology, now: UnixMillis, ho
     if !shared.is_counted(topology, key.partition()) {
         return ReadResult::Refused(Refusal::Recovering);
     }
-    if let Want::Look(ballot) = how.want {
+    if let ReadMode::Look(ballot) = how.want {
         let promised = shared.store.promised(key.partition());
         if promised > ballot {
             return ReadResult::Refused(Refusal::Fenced(promised));
@@ -143,9 +143,9 @@ pub(crate) fn read_key(shared: &Shared, topology: &Topology, now: UnixMillis, ho
         shared.store.raise_promised(key.partition(), ballot);
     }
     match how.want {
-        Want::Value | Want::Look(_) => match shared.store.read_here(now, key, how.noticed) {
+        ReadMode::Value | ReadMode::Look(_) => match shared.store.read_here(now, key, how.noticed) {
             Look::Found((entry, seen)) => ReadResult::Found(entry, seen),
-            Look::Absent if how.want == Want::Value => ReadResult::Absent,
+            Look::Absent if how.want == ReadMode::Value => ReadResult::Absent,
             // Read after the key, so that the mark covers its eviction.
             Look::Absent => match shared.store.eviction_mark(key.partition()) {
                 EvictionMark::NONE => ReadResult::Absent,
@@ -153,7 +153,7 @@ pub(crate) fn read_key(shared: &Shared, topology: &Topology, now: UnixMillis, ho
             },
             Look::Declined => ON_DISK,
         },
-        Want::Digest => shared.store.version(now, key, how.noticed).map_or(ReadResult::Absent, ReadResult::Digest),
+        ReadMode::Digest => shared.store.version(now, key, how.noticed).map_or(ReadResult::Absent, ReadResult::Digest),
     }
 }
 
@@ -253,7 +253,7 @@ fn promise(shared: &Shared, topology: &Topology, epoch: Epoch, partition: Partit
             let synced = shared.is_counted(topology, partition);
             PromiseReply::Promised { synced, digest, stamp: shared.clock.latest() }
         }
-        Err(higher) => PromiseReply::Outbid(higher),
+        Err(higher) => PromiseReply::Rejected(higher),
     }
 }
 
@@ -292,7 +292,7 @@ fn fetch_partition(
     topology: &Topology,
     now: UnixMillis,
     epoch: Epoch,
-    (want, known): (&FetchWant, Known<'_>),
+    (want, known): (&FetchRange, Known<'_>),
     budget: usize,
     (reply, holes): (&mut FetchReply, &mut Vec<Hole>),
 ) -> FetchedPartition {

@@ -6,8 +6,8 @@
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::flush::FlushState;
 use memring_protocol::message::{
-    Acknowledgement, AntiEntropyQuery, ControlReply, ControlRequest, PromiseReply, ReadResult, Refusal, ReplicateRef,
-    Reply, Request, Want, WriteReply,
+    Acknowledgement, AntiEntropyQuery, ControlReply, ControlRequest, PromiseReply, ReadMode, ReadResult, Refusal,
+    ReplicateRef, Reply, Request, WriteReply,
 };
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::version::{Ballot, EvictionMark, STAMP_EPOCH_UNIX_MS, Stamp, Version};
@@ -53,7 +53,7 @@ impl Horizon {
     fn promise(self, promise: &PromiseReply) -> bool {
         match promise {
             PromiseReply::Promised { stamp, .. } => self.stamp(*stamp),
-            PromiseReply::Outbid(ballot) => self.ballot(*ballot),
+            PromiseReply::Rejected(ballot) => self.ballot(*ballot),
             PromiseReply::Refused(refusal) => self.refusal(*refusal),
         }
     }
@@ -80,8 +80,8 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
     let horizon = horizon(now);
     match request {
         Request::Read(read) => match read.want {
-            Want::Look(ballot) => horizon.ballot(ballot),
-            Want::Value | Want::Digest => true,
+            ReadMode::Look(ballot) => horizon.ballot(ballot),
+            ReadMode::Value | ReadMode::Digest => true,
         },
         Request::Replicate(replicate) => is_plausible_replicate(now, &replicate.into()),
         Request::Control(ControlRequest::Prepare { proposals, .. }) => {
@@ -169,7 +169,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
 #[cfg(test)]
 mod tests {
     use memring_protocol::key::Partition;
-    use memring_protocol::message::{Agreed, AntiEntropyRequest};
+    use memring_protocol::message::{AntiEntropyRequest, Watermark};
     use memring_protocol::ring::Epoch;
     use memring_protocol::version::Slot;
 
@@ -198,7 +198,7 @@ mod tests {
             assert_eq!(is_plausible_request(now, &commit), plausible);
             assert_eq!(is_plausible_reply(now, &Reply::Control(ControlReply::FlushStamp(stamp))), plausible);
             assert_eq!(is_plausible_stamp(now, stamp), plausible);
-            let agreed = vec![Agreed { partition: Partition::new(1).unwrap(), upto: stamp }];
+            let agreed = vec![Watermark { partition: Partition::new(1).unwrap(), upto: stamp }];
             let what = AntiEntropyQuery::Digests(agreed);
             let request = AntiEntropyRequest { epoch: Epoch(1), sender: slot, latest: Stamp::ZERO, what };
             assert_eq!(is_plausible_request(now, &Request::AntiEntropy(request)), plausible);

@@ -39,7 +39,7 @@ pub struct NodeStats {
     /// How many other rings `--join` leads to.
     pub other_rings: usize,
     /// N; 0 before there is a ring.
-    pub replicas: u8,
+    pub replica_count: u8,
     /// Whether this node is in a ring whose majority it does not see.
     pub is_in_minority: bool,
     /// Partitions with too few replicas up for this node's write level; 0 before there is a ring.
@@ -135,7 +135,7 @@ pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
         repairs_pending: shared.repairs_pending.load(Ordering::Relaxed),
         epoch: topology.epoch().0,
         other_rings,
-        replicas: topology.layout().map_or(0, |layout| layout.config.replicas),
+        replica_count: topology.layout().map_or(0, |layout| layout.config.replicas),
         is_in_minority: availability.as_ref().is_some_and(|availability| !availability.has_majority),
         partitions_without_quorum: availability.map_or(0, |availability| availability.partitions_without_quorum),
         members: member_counts(shared),

@@ -99,7 +99,7 @@ impl PeerAddresses {
     /// The pass for the link of an admitted process.
     pub fn pass(self: &Arc<Self>, name: NodeName, address: Option<SocketAddr>) -> Pass {
         let rings_left = self.rings_left();
-        Pass { addresses: Arc::clone(self), name, address, ring: None, rings_left, looked_at: Cell::new(None) }
+        Pass { addresses: Arc::clone(self), name, address, ring: None, rings_left, checked_at: Cell::new(None) }
     }
 
     pub(crate) fn set(&self, addresses: BTreeMap<NodeName, SocketAddr>) {
@@ -121,7 +121,7 @@ pub struct Pass {
     /// [`Whereabouts::rings_left`] when the link began.
     rings_left: u64,
     /// The number of changes at the last check that succeeded.
-    looked_at: Cell<Option<u64>>,
+    checked_at: Cell<Option<u64>>,
 }
 
 impl Pass {
@@ -146,13 +146,13 @@ impl Pass {
     #[inline]
     pub fn holds(&self) -> bool {
         let changes = self.addresses.changes.load(Ordering::Acquire);
-        self.looked_at.get() == Some(changes) || self.look(changes)
+        self.checked_at.get() == Some(changes) || self.look(changes)
     }
 
     #[cold]
     fn look(&self, changes: u64) -> bool {
         let holds = self.admission() == Admission::Full;
-        self.looked_at.set(holds.then_some(changes));
+        self.checked_at.set(holds.then_some(changes));
         holds
     }
 }

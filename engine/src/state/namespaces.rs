@@ -101,8 +101,8 @@ impl Shared {
     pub fn reload_shares(&self, read: &[Namespace]) {
         let own = &self.settings().namespaces;
         let entitled = |namespace: &Namespace| {
-            let again = read.iter().rfind(|again| again.prefix == namespace.prefix);
-            again.map_or((None, None), |again| (again.memory_min, again.memory_max))
+            let reloaded = read.iter().rfind(|reloaded| reloaded.prefix == namespace.prefix);
+            reloaded.map_or((None, None), |reloaded| (reloaded.memory_min, reloaded.memory_max))
         };
         *self.shares.lock() = own.iter().map(entitled).collect();
         self.share_out();

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use memring_protocol::codec;
-use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, Marks, WallAhead};
+use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, Marks, WallOffset};
 use memring_protocol::key::{KeyRef, PARTITIONS, Partition};
 use memring_protocol::ring::NodeName;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
@@ -134,7 +134,7 @@ impl Iterator for Saving<'_> {
 
 impl Sections {
     fn put_item(&mut self, handed: &Handed<'_>) {
-        let head = ItemHead::of(handed, WallAhead(0));
+        let head = ItemHead::of(handed, WallOffset(0));
         if let Some(value) = handed.item.large_value() {
             let mut own = SnapshotPage { items: 0, bytes: BytesMut::new(), value };
             put_head(&mut own, ITEM, handed.version.ballot, &head);

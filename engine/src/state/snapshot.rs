@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemRef, Marks, UnixMillis, ValueRef, WallAhead};
+use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemRef, Marks, UnixMillis, ValueRef, WallOffset};
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::key::{KEY_BYTES_MAX, KeyRef, Partition};
 use memring_protocol::message::FetchReply;
@@ -181,7 +181,7 @@ pub fn item_head_len(page: &[u8]) -> usize {
 }
 
 /// Adds an item to a page. A large value that need not be copied gets a page of its own.
-fn put(handed: &Handed<'_>, ahead: WallAhead, page: &mut SnapshotPage, full: &mut VecDeque<SnapshotPage>) {
+fn put(handed: &Handed<'_>, ahead: WallOffset, page: &mut SnapshotPage, full: &mut VecDeque<SnapshotPage>) {
     if let Some(value) = handed.item.large_value() {
         let mut own = SnapshotPage { items: 1, bytes: BytesMut::with_capacity(ITEM_HEAD_BYTES_MAX), value };
         ItemHead::of(handed, ahead).put(&mut own.bytes);
@@ -213,12 +213,12 @@ pub(super) struct ItemHead<'a> {
 
 impl<'a> ItemHead<'a> {
     /// With its moments on a clock that is so far ahead of cluster time.
-    pub(super) fn of(handed: &Handed<'a>, ahead: WallAhead) -> Self {
+    pub(super) fn of(handed: &Handed<'a>, ahead: WallOffset) -> Self {
         let Handed { key, version, reads, item, .. } = handed;
         Self {
             key,
             stamp: version.stamp,
-            reads: Reads { accessed_s: ahead.shown_second(reads.accessed_s), ..*reads },
+            reads: Reads { accessed_s: ahead.to_wall_second(reads.accessed_s), ..*reads },
             marks: item.marks(),
             value_len: item.value_len(),
             flags: item.flags(),

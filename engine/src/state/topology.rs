@@ -47,7 +47,7 @@ impl Layout {
     }
 
     /// How many homes a partition has: N, or fewer in a smaller ring.
-    pub fn replicas(&self) -> usize {
+    pub fn replica_count(&self) -> usize {
         self.current.replicas()
     }
 

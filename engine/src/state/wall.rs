@@ -6,14 +6,14 @@
 
 use std::sync::atomic::Ordering;
 
-use memring_protocol::entry::{Expiry, UnixMillis, WallAhead, moment_of_exptime};
+use memring_protocol::entry::{Expiry, UnixMillis, WallOffset, exptime_to_cluster_time};
 
 use super::Shared;
 
 impl Shared {
     /// How far the wall clock is ahead of cluster time.
-    pub fn wall_ahead(&self) -> WallAhead {
-        WallAhead(self.wall_ahead_ms.load(Ordering::Relaxed))
+    pub fn wall_ahead(&self) -> WallOffset {
+        WallOffset(self.wall_ahead_ms.load(Ordering::Relaxed))
     }
 
     /// Reads exptimes that clients name now.
@@ -25,6 +25,6 @@ impl Shared {
     /// The time of a flush with this exptime; `None`: at once.
     pub(crate) fn flush_moment(&self, exptime: i64, now: UnixMillis) -> Option<UnixMillis> {
         let exptime = u64::try_from(exptime).ok().filter(|exptime| *exptime > 0)?;
-        Some(moment_of_exptime(exptime, now, self.wall_ahead())).filter(|at| *at > now)
+        Some(exptime_to_cluster_time(exptime, now, self.wall_ahead())).filter(|at| *at > now)
     }
 }

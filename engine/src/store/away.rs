@@ -22,7 +22,7 @@ impl Store {
             let (addr, at) = shard.stub_of(moment, &key)?;
             match shard.disks().with(at).find(at, Some(second_of(now))) {
                 ValueLocation::There => return Some(shard.read_of(addr, at)),
-                ValueLocation::Here(value) => shard.bring_back(moment, &key, addr, at, &value),
+                ValueLocation::Pending(value) => shard.bring_back(moment, &key, addr, at, &value),
                 ValueLocation::Nowhere => shard.drop_stub(moment, addr),
             }
             None
@@ -124,7 +124,7 @@ impl Shard {
     pub(super) fn where_away(&self, addr: u32) -> Option<Result<Bytes, DiskRead>> {
         let at = self.record(addr).disk().filter(|_| self.record(addr).is_away())?;
         Some(match self.disks().with(at).find(at, None) {
-            ValueLocation::Here(value) => Ok(value),
+            ValueLocation::Pending(value) => Ok(value),
             ValueLocation::There | ValueLocation::Nowhere => Err(self.read_of(addr, at)),
         })
     }

@@ -87,7 +87,7 @@ impl Shard {
     }
 
     /// Counts an item that is another one where it stands.
-    pub(super) fn recount(&mut self, addr: u32, from: &Counted, to: &Counted) {
+    pub(super) fn recount(&mut self, addr: u32, from: &ItemFootprint, to: &ItemFootprint) {
         self.stats.bytes = self.stats.bytes + to.bytes - from.bytes;
         let class = self.classes.of_size(from.size);
         class.number -= 1;
@@ -184,7 +184,7 @@ impl Shard {
 
     /// What is counted of an item; a tombstone is nothing.
     #[inline(always)]
-    pub(super) fn counted(&self, addr: u32) -> Option<Counted> {
+    pub(super) fn counted(&self, addr: u32) -> Option<ItemFootprint> {
         let (number, offset) = self.segments.split(addr);
         let segment = self.segments.get(number);
         let record = segment.record(offset);
@@ -193,7 +193,7 @@ impl Shard {
         }
         let value_len = self.value_len(record);
         let held_here = if record.is_away() { 0 } else { value_len };
-        Some(Counted {
+        Some(ItemFootprint {
             size: super::item_size(record.key_len(), value_len),
             bytes: (record.head_len() + held_here) as u64,
             small: u64::from(segment.queue.is_small()),
@@ -202,7 +202,7 @@ impl Shard {
 }
 
 /// What is counted of an item.
-pub(super) struct Counted {
+pub(super) struct ItemFootprint {
     /// Its bytes as its class is told by.
     pub(super) size: usize,
     /// Its bytes as `stats` tells them.

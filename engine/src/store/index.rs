@@ -135,7 +135,7 @@ impl Index {
         let before = table.allocation_size();
         table.insert_unique(table_hash(token.0, seed), addr, |&addr| table_hash(segments.record(addr).token().0, seed));
         let after = table.allocation_size();
-        self.count(before, after);
+        self.count_resize(before, after);
     }
 
     /// Takes a record out whose bytes are still there.
@@ -151,7 +151,7 @@ impl Index {
             table.shrink_to(table.len(), |&addr| table_hash(segments.record(addr).token().0, seed));
         }
         let after = table.allocation_size();
-        self.count(before, after);
+        self.count_resize(before, after);
     }
 
     /// A record is somewhere else now, where its bytes are.
@@ -204,7 +204,7 @@ impl Index {
         self.partitions[local].promised = ballot;
     }
 
-    fn count(&mut self, before: usize, after: usize) {
+    fn count_resize(&mut self, before: usize, after: usize) {
         if before != after {
             self.tables_bytes = self.tables_bytes + allocation(after) - allocation(before);
         }

@@ -6,13 +6,13 @@
 
 use bytes::Bytes;
 use memring_protocol::entry::ValueRef;
-use memring_protocol::limits::WHOLE_BYTES_MAX;
+use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
 
 use super::accounting::allocation;
 use crate::passing::{KEPT_BYTES, exact_copy};
 
 /// From here on a value is taken as it comes: from a client or, in fragments, from another node.
-const OWN_BYTES: usize = WHOLE_BYTES_MAX;
+const OWN_BYTES: usize = UNFRAGMENTED_BYTES_MAX;
 
 const _: () = assert!(OWN_BYTES >= KEPT_BYTES.end, "what is kept is no buffer that others wait for");
 

@@ -23,10 +23,10 @@ impl Store {
     }
 
     /// Evicts the entry with this token if `is_wrong` says so of its version. Another replica's `version` then counts as evicted too.
-    pub(crate) fn evict_if(&self, token: Token, version: Version, is_wrong: &dyn Fn(Version) -> bool) {
+    pub(crate) fn evict_if(&self, token: Token, version: Version, should_evict: &dyn Fn(Version) -> bool) {
         let mut shard = self.lock(token.partition());
         if let Some(addr) = shard.index.find_token(&shard.segments, token)
-            && is_wrong(shard.version(addr))
+            && should_evict(shard.version(addr))
         {
             shard.discard(addr);
             shard.raise_eviction_mark(token.partition(), EvictionMark::of(version));

@@ -29,7 +29,7 @@ use super::segments::{EXPIRIES_BYTES, Segments};
 use super::shared_pool::SharedPool;
 use super::stats::StoreStats;
 use super::sync::Mutex;
-use super::terms::Terms;
+use super::terms::TermTable;
 
 /// The part of a shard's memory up to which a value lies in the log: room for moving some is kept free.
 const LOG_VALUE_SHARE: usize = 256;
@@ -103,7 +103,7 @@ pub(super) struct Shard {
     pub(super) segments: Segments,
     pub(super) logs: Logs,
     pub(super) larges: Larges,
-    pub(super) terms: Terms,
+    pub(super) terms: TermTable,
     pub(super) proofs: Proofs,
     pub(super) reports: Reports,
     pub(super) index: Index,
@@ -159,7 +159,7 @@ impl Shard {
             segments: Segments::new(share),
             logs: Logs::new(),
             larges: Larges::new(),
-            terms: Terms::new(),
+            terms: TermTable::new(),
             proofs: Proofs::default(),
             reports: Reports::default(),
             index,

@@ -33,7 +33,7 @@ struct Term {
 
 /// See the top of the file.
 #[derive(Debug)]
-pub(super) struct Terms {
+pub(super) struct TermTable {
     /// By number.
     terms: Vec<Term>,
     /// Numbers in use, by their ballot.
@@ -44,7 +44,7 @@ pub(super) struct Terms {
     bytes: usize,
 }
 
-impl Terms {
+impl TermTable {
     pub(super) fn new() -> Self {
         Self { terms: Vec::new(), numbers: HashTable::new(), last: NO_TERM, first_free: NO_TERM, bytes: 0 }
     }
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_ballot_has_one_number_while_it_is_used_and_the_number_is_used_again() {
-        let mut terms = Terms::new();
+        let mut terms = TermTable::new();
         let (one, two) = (terms.enter(Ballot(1)).expect("room"), terms.enter(Ballot(2)).expect("room"));
         assert_ne!(one, two);
         assert_eq!((terms.enter(Ballot(1)), terms.enter(Ballot(2))), (Some(one), Some(two)));
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn the_ballot_entered_last_is_not_taken_for_used_when_all_have_left() {
-        let mut terms = Terms::new();
+        let mut terms = TermTable::new();
         let number = terms.enter(Ballot(1)).expect("room");
         terms.leave(number);
         let again = terms.enter(Ballot(1)).expect("room");
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn a_term_too_many_is_refused_until_one_is_left() {
-        let mut terms = Terms::new();
+        let mut terms = TermTable::new();
         for round in 0..TERMS_MAX as u64 {
             assert!(terms.enter(Ballot(round)).is_some());
         }
@@ -196,7 +196,7 @@ mod tests {
     #[test]
     fn any_order_of_entering_and_leaving_keeps_ballots_counts_and_bytes() {
         let mut random = StdRng::seed_from_u64(3);
-        let mut terms = Terms::new();
+        let mut terms = TermTable::new();
         let mut users: Vec<(u64, u16)> = Vec::new();
         for step in 0..200_000u64 {
             // Waves, so that it grows, empties and grows again, with ever new ballots.

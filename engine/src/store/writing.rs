@@ -7,7 +7,7 @@ use memring_protocol::entry::{BodyRef, EntryRef};
 use memring_protocol::key::KeyRef;
 use memring_protocol::version::{Stamp, Version};
 
-use super::counting::Counted;
+use super::counting::ItemFootprint;
 use super::disk::OnDisk;
 use super::queue::Queue;
 use super::record::{History, Record, Term, second_of};
@@ -37,9 +37,9 @@ impl Draft<'_> {
     }
 
     /// What is counted of the item once it is written.
-    fn counted(&self, queue: Queue) -> Counted {
+    fn counted(&self, queue: Queue) -> ItemFootprint {
         let value_len = self.entry.value_len();
-        Counted {
+        ItemFootprint {
             size: super::item_size(self.key.len(), value_len),
             bytes: (self.shape.head_len + value_len) as u64,
             small: u64::from(queue.is_small()),
@@ -109,7 +109,7 @@ impl Shard {
         let draft = Draft { key, entry, term, shape, is_large, amends, disk: None, history };
         let bytes = (record.head_len() + record.value_len()) as u64;
         let small = u64::from(queue.is_small());
-        let from = Counted { size: super::item_size(record.key_len(), record.value_len()), bytes, small };
+        let from = ItemFootprint { size: super::item_size(record.key_len(), record.value_len()), bytes, small };
         let write_head = |into: &mut [u8]| draft.write_head(into, ValueStorage::Log);
         let log = &mut self.logs[queue];
         log.overwrite(&mut self.segments, addr, shape.head_len, write_head, &item.value);

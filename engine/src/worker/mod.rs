@@ -31,7 +31,7 @@ mod write;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use memring_protocol::binary::Plain;
+use memring_protocol::binary::FastRequest;
 use memring_protocol::key::KeyRef;
 use memring_protocol::limits::READ_KEYS_MAX;
 use memring_protocol::text::{Command, MetaKey, WatchKinds};
@@ -239,7 +239,7 @@ impl Node {
     }
 
     /// The same for one request of the binary protocol, whose answer is appended to `out`; `None` if it was not begun.
-    pub fn answer_binary(&mut self, now: Now, request: &Plain<'_>, out: &mut BytesMut) -> Option<Answered> {
+    pub fn answer_binary(&mut self, now: Now, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<Answered> {
         self.alone(now, usize::MAX)?.answer_binary(request, out)
     }
 

@@ -82,7 +82,7 @@ impl Node {
     pub fn on_peer_lost(&mut self, now: Now, peer: SocketAddr, effects: &mut Vec<Effect>) {
         self.shared.peers.lose(peer, now.mono);
         self.run_step(now, effects, |machine, ctx| {
-            for call in ctx.calls.lost(peer) {
+            for call in ctx.calls.take_lost(peer) {
                 machine.on_answer(ctx, call, None);
             }
         });

@@ -3,7 +3,7 @@
 use memring_protocol::entry::{Entry, Seen};
 use memring_protocol::key::Key;
 use memring_protocol::message::{
-    Acknowledgement, ControlReply, Holding, Message, ReadRequest, ReadResult, Refusal, ReplicateRef, Reply, Request,
+    Acknowledgement, ControlReply, KeyVersion, Message, ReadRequest, ReadResult, Refusal, ReplicateRef, Reply, Request,
     RequestId,
 };
 use memring_protocol::ring::Epoch;
@@ -109,7 +109,7 @@ impl Node {
         link: LinkId,
         id: RequestId,
         options: (Epoch, bool),
-        holdings: impl Iterator<Item = Holding<'k>>,
+        holdings: impl Iterator<Item = KeyVersion<'k>>,
         effects: &mut Vec<Effect>,
     ) {
         let view = self.view.get_or_insert_with(|| self.shared.follow_topology());

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use memring_engine::store::{Applied, Change, Missing, Updated};
-use memring_protocol::entry::{Body, Entry, EntryRef, Expiry, Item, Marks, WallAhead};
+use memring_protocol::entry::{Body, Entry, EntryRef, Expiry, Item, Marks, WallOffset};
 use memring_protocol::version::{Slot, Stamp, Version};
 
 use super::flow::Flow;
@@ -285,7 +285,7 @@ impl World {
     }
 
     fn expiry(&self, seconds: Option<i64>) -> Expiry {
-        seconds.map_or(Expiry::NEVER, |seconds| Expiry::from_exptime(seconds, self.now, WallAhead::default()))
+        seconds.map_or(Expiry::NEVER, |seconds| Expiry::from_exptime(seconds, self.now, WallOffset::default()))
     }
 
     /// An entry whose value follows from key and version, so that a mixture of two would show.

@@ -43,7 +43,7 @@ pub(super) enum Front {
     /// Too little of one.
     Part,
     /// No request.
-    Other,
+    Invalid,
 }
 
 impl Header {
@@ -53,12 +53,12 @@ impl Header {
             return if buffer.first().is_none_or(|first| *first == BINARY_REQUEST) {
                 Front::Part
             } else {
-                Front::Other
+                Front::Invalid
             };
         };
         let [magic, opcode, k0, k1, extras_len, _, _, _, b0, b1, b2, b3, o0, o1, o2, o3, cas @ ..] = *header;
         if magic != BINARY_REQUEST {
-            return Front::Other;
+            return Front::Invalid;
         }
         Front::Header(Self {
             opcode,

@@ -27,8 +27,8 @@ pub use self::client::{
 };
 pub use self::header::{BINARY_HEADER_BYTES, BINARY_REQUEST};
 pub use self::opcode::Opcode;
-pub use self::plain::{Plain, PlainGet, PlainSet, plain};
+pub use self::plain::{FastGet, FastRequest, FastSet, plain};
 pub use self::reply::BinaryResponder;
-pub use self::request::{BinaryStep, Words, awaited_value, parse};
+pub use self::request::{BinaryStep, MetaFlagBuffer, awaited_value, parse};
 pub use self::sasl::{Mechanism, SASL_MECHANISM_LIST, SaslStep, parse_cram_md5, parse_plain, parse_sasl};
 pub use self::status::Status;

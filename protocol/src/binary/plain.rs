@@ -19,7 +19,7 @@ const SET: u8 = 0x01;
 
 /// A get of one key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct PlainGet<'a> {
+pub struct FastGet<'a> {
     /// The key.
     pub key: &'a [u8],
     number: u8,
@@ -28,7 +28,7 @@ pub struct PlainGet<'a> {
 
 /// A set that compares no cas token.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct PlainSet<'a> {
+pub struct FastSet<'a> {
     /// The key.
     pub key: &'a [u8],
     /// The client's flags.
@@ -42,17 +42,17 @@ pub struct PlainSet<'a> {
 
 /// One of them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Plain<'a> {
+pub enum FastRequest<'a> {
     /// See [`PlainGet`].
-    Get(PlainGet<'a>),
+    Get(FastGet<'a>),
     /// See [`PlainSet`].
-    Set(PlainSet<'a>),
+    Set(FastSet<'a>),
 }
 
 /// The request that is all there is in `buffer`, if it is one of them.
 #[inline]
-pub fn plain(buffer: &[u8]) -> Option<Plain<'_>> {
-    plain_get(buffer).map(Plain::Get).or_else(|| plain_set(buffer).map(Plain::Set))
+pub fn plain(buffer: &[u8]) -> Option<FastRequest<'_>> {
+    parse_get(buffer).map(FastRequest::Get).or_else(|| parse_set(buffer).map(FastRequest::Set))
 }
 
 /// The bytes of a request that is all there is in `buffer`, behind its header.
@@ -65,15 +65,15 @@ fn only_body(buffer: &[u8]) -> Option<(Header, &[u8])> {
 }
 
 #[inline]
-fn plain_get(buffer: &[u8]) -> Option<PlainGet<'_>> {
+fn parse_get(buffer: &[u8]) -> Option<FastGet<'_>> {
     let (header, key) = only_body(buffer)?;
     let is_get = matches!(header.opcode, GET | GETQ | GETK | GETKQ);
     let is_whole = header.extras_len == 0 && header.key_len == key.len();
-    (is_get && is_whole).then_some(PlainGet { key, number: header.opcode, opaque: header.opaque })
+    (is_get && is_whole).then_some(FastGet { key, number: header.opcode, opaque: header.opaque })
 }
 
 #[inline]
-fn plain_set(buffer: &[u8]) -> Option<PlainSet<'_>> {
+fn parse_set(buffer: &[u8]) -> Option<FastSet<'_>> {
     let (header, body) = only_body(buffer)?;
     if header.opcode != SET || header.cas != 0 || header.extras_len != 8 || body.len() < 8 + header.key_len {
         return None;
@@ -82,15 +82,15 @@ fn plain_set(buffer: &[u8]) -> Option<PlainSet<'_>> {
     let (flags, exptime) = extras.split_at(4);
     let (key, value) = rest.split_at(header.key_len);
     let flags = u32::from_be_bytes(flags.try_into().ok()?);
-    Some(PlainSet { key, flags, exptime: seconds(exptime) as i64, value, opaque: header.opaque })
+    Some(FastSet { key, flags, exptime: seconds(exptime) as i64, value, opaque: header.opaque })
 }
 
-impl<'a> Plain<'a> {
+impl<'a> FastRequest<'a> {
     /// The command that the text protocol has for it.
     pub fn command(&self) -> Command<'a> {
         match self {
             Self::Get(get) => Command::Get { keys: Keys::one(get.key), with_cas: true },
-            Self::Set(PlainSet { key, flags, exptime, value, .. }) => {
+            Self::Set(FastSet { key, flags, exptime, value, .. }) => {
                 let (verb, flags, exptime) = (StoreVerb::Set, *flags, *exptime);
                 Command::Store { verb, key, flags, exptime, value, quiet: false }
             }
@@ -98,7 +98,7 @@ impl<'a> Plain<'a> {
     }
 }
 
-impl PlainGet<'_> {
+impl FastGet<'_> {
     /// Appends all of a hit's answer but the value.
     #[inline]
     pub fn put_hit(&self, flags: u32, cas: u64, value_len: usize, out: &mut BytesMut) {
@@ -125,7 +125,7 @@ impl PlainGet<'_> {
     }
 }
 
-impl PlainSet<'_> {
+impl FastSet<'_> {
     /// Appends the answer: the item has this cas token.
     pub fn put_stored(&self, cas: u64, out: &mut BytesMut) {
         let (opcode, opaque, status) = (SET, self.opaque, Status::Success);

@@ -8,7 +8,7 @@ use super::header::{Front, Head, Header};
 use super::opcode::Opcode;
 use super::status::Status;
 use crate::entry::Item;
-use crate::text::{Response, meta_fact};
+use crate::text::{Response, meta_flag};
 
 /// What an answer needs to know of its request.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -27,9 +27,9 @@ impl BinaryResponder {
         let Front::Header(header) = Header::read(buffer) else { return None };
         let known = Opcode::of_number(header.opcode);
         let (opcode, is_quiet) = (known.map(|(opcode, _)| opcode), known.is_some_and(|(_, is_quiet)| is_quiet));
-        let repeats_key = matches!(opcode, Some(Opcode::GetK | Opcode::GatK)) && !is_quiet;
+        let echoes_key = matches!(opcode, Some(Opcode::GetK | Opcode::GatK)) && !is_quiet;
         let key_at = super::BINARY_HEADER_BYTES + header.extras_len;
-        let key = buffer.get(key_at..key_at + header.key_len).filter(|_| repeats_key);
+        let key = buffer.get(key_at..key_at + header.key_len).filter(|_| echoes_key);
         let key = key.map(Bytes::copy_from_slice).unwrap_or_default();
         Some(Self { number: header.opcode, opcode, is_quiet, opaque: header.opaque, key })
     }
@@ -62,7 +62,7 @@ impl BinaryResponder {
         match Status::of_failure(response) {
             // Statistics that there are none of.
             Some(_) if self.opcode == Some(Opcode::Stat) => return self.put_status(Status::NotFound, out),
-            Some((status, _)) if self.hides(status) => return,
+            Some((status, _)) if self.is_silenced(status) => return,
             Some((status, text)) => return self.put_text(status, text, out),
             None => {}
         }
@@ -94,7 +94,7 @@ impl BinaryResponder {
 
     /// Whether a failure is told as a miss, by saying nothing. Clients send many quiet gets at once, and memcached has no error for
     /// a sound one: Dalli and bmemcached stop reading at an error, and take the answers behind it for those to their next requests.
-    fn hides(&self, status: Status) -> bool {
+    fn is_silenced(&self, status: Status) -> bool {
         let gets = matches!(self.opcode, Some(Opcode::Get | Opcode::GetK | Opcode::Gat | Opcode::GatK));
         let is_sound = !matches!(status, Status::InvalidArguments | Status::UnknownCommand);
         self.is_quiet && gets && is_sound
@@ -142,7 +142,7 @@ impl BinaryResponder {
         let line = line.trim_ascii_end();
         let (code, flags) = line.split_at(line.len().min(2));
         let number = |digits: &[u8]| std::str::from_utf8(digits).ok().and_then(|digits| digits.parse::<u64>().ok());
-        let cas = meta_fact(flags, b'c').and_then(number).unwrap_or_default();
+        let cas = meta_flag(flags, b'c').and_then(number).unwrap_or_default();
         match (code, self.opcode) {
             (b"NF", _) => self.put_status(Status::NotFound, out),
             (b"EX", _) => self.put_status(Status::Exists, out),

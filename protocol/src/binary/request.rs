@@ -53,21 +53,21 @@ pub enum BinaryStep<'a> {
 }
 
 /// Where the flags of a meta command are written, which a request stands for.
-pub type Words = SmallVec<[u8; 96]>;
+pub type MetaFlagBuffer = SmallVec<[u8; 96]>;
 
 /// The exptime of increments that are to create nothing.
 const NEVER_CREATE: [u8; 4] = [0xff; 4];
 
 /// Reads one request from the front of `buffer`; `words` has nothing in it.
-pub fn parse<'a>(buffer: &'a [u8], limits: &TextLimits, words: &'a mut Words) -> BinaryStep<'a> {
+pub fn parse<'a>(buffer: &'a [u8], limits: &TextLimits, words: &'a mut MetaFlagBuffer) -> BinaryStep<'a> {
     let header = match Header::read(buffer) {
         Front::Header(header) => header,
         Front::Part => return BinaryStep::Incomplete { needed: BINARY_HEADER_BYTES },
-        Front::Other => return BinaryStep::Close,
+        Front::Invalid => return BinaryStep::Close,
     };
     let before_value = BINARY_HEADER_BYTES + header.extras_len + header.key_len;
     let Some(front) = buffer.get(..before_value) else { return BinaryStep::Incomplete { needed: before_value } };
-    if let Some(error) = wrong_lengths(&header) {
+    if let Some(error) = length_error(&header) {
         return BinaryStep::Refused { consumed: before_value, swallow: 0, error, closes: true };
     }
     let key = &front[before_value - header.key_len..];
@@ -102,7 +102,7 @@ pub fn awaited_value(buffer: &[u8]) -> Option<AwaitedBlock<'_>> {
     let Front::Header(header) = Header::read(buffer) else { return None };
     let (opcode, _) = Opcode::of_number(header.opcode)?;
     store_mode(opcode)?;
-    if wrong_lengths(&header).is_some() {
+    if length_error(&header).is_some() {
         return None;
     }
     let consumed = BINARY_HEADER_BYTES + header.extras_len + header.key_len;
@@ -112,7 +112,7 @@ pub fn awaited_value(buffer: &[u8]) -> Option<AwaitedBlock<'_>> {
 }
 
 /// What is wrong with the lengths of a header, if anything is: then nobody can tell where the next request begins.
-fn wrong_lengths(header: &Header) -> Option<ErrorReply> {
+fn length_error(header: &Header) -> Option<ErrorReply> {
     if !header.is_consistent() {
         return Some(ErrorReply::Unknown);
     }
@@ -121,7 +121,7 @@ fn wrong_lengths(header: &Header) -> Option<ErrorReply> {
     }
     let (extras, has_key, has_value) = (header.extras_len, header.key_len > 0, header.value_len() > 0);
     let (opcode, _) = Opcode::of_number(header.opcode)?;
-    let is_right = match opcode {
+    let is_valid = match opcode {
         Opcode::Get | Opcode::GetK | Opcode::Delete | Opcode::ConfigGet => extras == 0 && has_key && !has_value,
         Opcode::Gat | Opcode::GatK | Opcode::Touch => extras == 4 && has_key && !has_value,
         Opcode::Set | Opcode::Add | Opcode::Replace => extras == 8 && has_key,
@@ -132,7 +132,7 @@ fn wrong_lengths(header: &Header) -> Option<ErrorReply> {
         Opcode::Noop | Opcode::Version | Opcode::Quit | Opcode::SaslList => header.body_len == 0,
         Opcode::SaslAuth | Opcode::SaslStep => extras == 0 && has_key,
     };
-    (!is_right).then_some(ErrorReply::BadLineFormat)
+    (!is_valid).then_some(ErrorReply::BadLineFormat)
 }
 
 /// Whether the text protocol has a command for the request. Logins are read by `sasl`.
@@ -159,31 +159,37 @@ fn joins(mode: StoreMode) -> bool {
     matches!(mode, StoreMode::Append | StoreMode::Prepend)
 }
 
-fn store_request<'a>(header: &Header, extras: &[u8], key: &'a [u8], words: &'a mut Words) -> MetaRequest<'a> {
+fn store_request<'a>(header: &Header, extras: &[u8], key: &'a [u8], words: &'a mut MetaFlagBuffer) -> MetaRequest<'a> {
     words.push(b'c');
     if let Some((client_flags, exptime)) = extras.split_first_chunk::<4>() {
         put(words, b'F', u32::from_be_bytes(*client_flags).into());
         put(words, b'T', seconds(exptime));
     }
-    put_compared(words, header);
-    MetaRequest::of_words(MetaKey::binary(key), words)
+    put_cas_flag(words, header);
+    MetaRequest::from_flags(MetaKey::binary(key), words)
 }
 
-fn command<'a>(opcode: Opcode, header: &Header, extras: &[u8], key: &'a [u8], words: &'a mut Words) -> Command<'a> {
+fn command<'a>(
+    opcode: Opcode,
+    header: &Header,
+    extras: &[u8],
+    key: &'a [u8],
+    words: &'a mut MetaFlagBuffer,
+) -> Command<'a> {
     match opcode {
         Opcode::Gat | Opcode::GatK | Opcode::Touch => {
             Command::GetAndTouch { exptime: seconds(extras) as i64, keys: Keys::one(key), with_cas: true }
         }
         Opcode::Delete => {
-            put_compared(words, header);
-            Command::MetaDelete(MetaRequest::of_words(MetaKey::binary(key), words))
+            put_cas_flag(words, header);
+            Command::MetaDelete(MetaRequest::from_flags(MetaKey::binary(key), words))
         }
         Opcode::Increment | Opcode::Decrement => {
-            put_counted(words, extras);
-            put_compared(words, header);
+            put_arithmetic_flags(words, extras);
+            put_cas_flag(words, header);
             let up = opcode == Opcode::Increment;
             let direction = if up { Direction::Increase } else { Direction::Decrease };
-            Command::MetaArithmetic { request: MetaRequest::of_words(MetaKey::binary(key), words), direction }
+            Command::MetaArithmetic { request: MetaRequest::from_flags(MetaKey::binary(key), words), direction }
         }
         Opcode::Flush => {
             Command::FlushAll { exptime: (!extras.is_empty()).then(|| seconds(extras) as i64), quiet: false }
@@ -198,7 +204,7 @@ fn command<'a>(opcode: Opcode, header: &Header, extras: &[u8], key: &'a [u8], wo
 }
 
 /// By how much to count, and from where if there is nothing yet: 8 bytes each, then an exptime.
-fn put_counted(words: &mut Words, extras: &[u8]) {
+fn put_arithmetic_flags(words: &mut MetaFlagBuffer, extras: &[u8]) {
     let Some((delta, rest)) = extras.split_first_chunk::<8>() else { return };
     let Some((initial, exptime)) = rest.split_first_chunk::<8>() else { return };
     words.extend_from_slice(b"c v");
@@ -209,14 +215,14 @@ fn put_counted(words: &mut Words, extras: &[u8]) {
     }
 }
 
-fn put_compared(words: &mut Words, header: &Header) {
+fn put_cas_flag(words: &mut MetaFlagBuffer, header: &Header) {
     if header.cas != 0 {
         put(words, b'C', header.cas);
     }
 }
 
 /// Writes a flag with its number.
-fn put(words: &mut Words, letter: u8, number: u64) {
+fn put(words: &mut MetaFlagBuffer, letter: u8, number: u64) {
     words.extend_from_slice(&[b' ', letter]);
     words.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
 }

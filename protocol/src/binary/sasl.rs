@@ -69,7 +69,7 @@ pub fn parse_sasl(buffer: &[u8]) -> SaslStep<'_> {
     let header = match Header::read(buffer) {
         Front::Header(header) => header,
         Front::Part => return SaslStep::Incomplete { needed: BINARY_HEADER_BYTES },
-        Front::Other => return SaslStep::Close,
+        Front::Invalid => return SaslStep::Close,
     };
     let is_start = match Opcode::of_number(header.opcode) {
         Some((Opcode::SaslList, _)) if header.body_len == 0 => return SaslStep::List,

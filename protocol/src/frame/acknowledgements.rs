@@ -28,7 +28,7 @@ use crate::message::{Acknowledgement, RequestId};
 const INDEX_BITS: u32 = 20;
 
 /// The word that is followed by an id and an acknowledgement; those below are distances.
-const SPELLED_OUT: u8 = 0xff;
+const LONG_FORM: u8 = 0xff;
 
 /// Bytes of the longest word: the marker, the id, and a refusal's kind, reason and number.
 const WORD_BYTES_MAX: usize = 1 + 8 + 1 + 1 + 8;
@@ -53,13 +53,13 @@ impl Batch {
             put_header(WIRE_VERSION, 0, ACKNOWLEDGEMENTS_KIND, id, &mut self.frame);
             self.before = id.0;
         }
-        match (acknowledgement, Distance::between(self.before, id.0)) {
-            (Acknowledgement::Held { synced: true }, Some(Distance { count, index })) => {
+        match (acknowledgement, IdDelta::between(self.before, id.0)) {
+            (Acknowledgement::Held { synced: true }, Some(IdDelta { count, index })) => {
                 self.frame.put_u8(count);
                 self.frame.put_i8(index);
             }
             _ => {
-                self.frame.put_u8(SPELLED_OUT);
+                self.frame.put_u8(LONG_FORM);
                 self.frame.put_u64_le(id.0);
                 replicate::put_acknowledgement(acknowledgement, &mut Writer::new(&mut self.frame));
             }
@@ -86,16 +86,16 @@ impl Batch {
 
 /// How far an id is from the one before it.
 #[derive(Clone, Copy)]
-struct Distance {
+struct IdDelta {
     count: u8,
     index: i8,
 }
 
-impl Distance {
+impl IdDelta {
     /// `None` if it is too far.
     fn between(before: u64, id: u64) -> Option<Self> {
         let count =
-            (id >> INDEX_BITS).checked_sub(before >> INDEX_BITS).filter(|count| *count < u64::from(SPELLED_OUT))?;
+            (id >> INDEX_BITS).checked_sub(before >> INDEX_BITS).filter(|count| *count < u64::from(LONG_FORM))?;
         let index = i8::try_from(index_of(id) - index_of(before)).ok()?;
         Some(Self { count: count as u8, index })
     }
@@ -127,20 +127,20 @@ impl<'a> Acknowledgements<'a> {
             return Err(FrameError::Count { what: "acknowledgements", count: 0, max: ACKNOWLEDGEMENTS_BYTES_MAX });
         }
         let mut rest = words.clone();
-        while rest.read_word()?.is_some() {}
+        while rest.read_record()?.is_some() {}
         Ok(words)
     }
 
-    fn read_word(&mut self) -> Result<Option<(RequestId, Acknowledgement)>, FrameError> {
+    fn read_record(&mut self) -> Result<Option<(RequestId, Acknowledgement)>, FrameError> {
         let Some((&word, rest)) = self.words.split_first() else { return Ok(None) };
-        let (id, acknowledgement, rest) = if word == SPELLED_OUT {
+        let (id, acknowledgement, rest) = if word == LONG_FORM {
             let mut reader = Reader::new(rest);
             let (id, acknowledgement) = (reader.u64()?, replicate::take_acknowledgement(&mut reader)?);
             (id, acknowledgement, *reader.rest())
         } else {
             let (&index, rest) = rest.split_first().ok_or(FrameError::Short)?;
-            let distance = Distance { count: word, index: index as i8 };
-            let id = distance.from(self.before);
+            let delta = IdDelta { count: word, index: index as i8 };
+            let id = delta.from(self.before);
             let id = id.ok_or(FrameError::Value { what: "distance of a request", value: u64::from(word) })?;
             (id, Acknowledgement::Held { synced: true }, rest)
         };
@@ -153,6 +153,6 @@ impl Iterator for Acknowledgements<'_> {
     type Item = (RequestId, Acknowledgement);
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.read_word().ok().flatten()
+        self.read_record().ok().flatten()
     }
 }

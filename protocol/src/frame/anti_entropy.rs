@@ -53,9 +53,9 @@ fn check_reply(found: &AntiEntropyResult) -> Result<(), FrameError> {
         }
         AntiEntropyResult::Lists(lists) => {
             check_count("lists", lists.len(), LISTED_PARTITIONS_MAX)?;
-            let lacking = lists.iter().flatten().map(|difference| difference.lacks.len()).sum();
+            let lacking = lists.iter().flatten().map(|difference| difference.missing.len()).sum();
             check_count("lacking entries", lacking, LISTED_ENTRIES_MAX)
         }
-        AntiEntropyResult::Noted => Ok(()),
+        AntiEntropyResult::Accepted => Ok(()),
     }
 }

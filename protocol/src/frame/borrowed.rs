@@ -5,9 +5,9 @@
 //! frames, and those that are not whole, are [`Streams`](super::Streams)'. Must not know what is replicated.
 
 use super::acknowledgements::Acknowledgements;
-use super::header::{ACKNOWLEDGEMENTS_KIND, HEADER_BYTES, Header, KIND_AT, Kind};
+use super::header::{ACKNOWLEDGEMENTS_KIND, HEADER_BYTES, Header, KIND_OFFSET, Kind};
 use super::reader::Reader;
-use super::{Comparison, FrameError, compare, replicate};
+use super::{CompareRequestRef, FrameError, compare, replicate};
 use crate::limits::{ACKNOWLEDGEMENTS_BYTES_MAX, FRAME_BYTES_MAX};
 use crate::message::{ReplicateRef, RequestId};
 
@@ -17,20 +17,20 @@ pub enum BorrowedMessage<'a> {
     /// [`Request::Replicate`](crate::message::Request::Replicate).
     Replicate(RequestId, ReplicateRef<'a>),
     /// [`Request::Compare`](crate::message::Request::Compare).
-    Compare(RequestId, Comparison<'a>),
+    Compare(RequestId, CompareRequestRef<'a>),
     /// Many replies of the kind [`Reply::Replicate`](crate::message::Reply::Replicate).
     Acknowledgements(Acknowledgements<'a>),
 }
 
 const REPLICATE_KIND: u8 = Kind::Replicate as u8;
-const EXACT_REPLICATE_KIND: u8 = Kind::ExactReplicate as u8;
+const REPLICATE_MS_KIND: u8 = Kind::ReplicateMs as u8;
 const COMPARE_KIND: u8 = Kind::CompareRequest as u8;
 
 /// Reads the frame at the front of `buffer`, and says how long it is, if it is whole and of a kind that is read in place.
 /// After an error the link is over.
 pub fn decode_borrowed(buffer: &[u8]) -> Result<Option<(BorrowedMessage<'_>, usize)>, FrameError> {
-    let body_bytes_max = match buffer.get(KIND_AT) {
-        Some(&(REPLICATE_KIND | EXACT_REPLICATE_KIND | COMPARE_KIND)) => FRAME_BYTES_MAX,
+    let body_bytes_max = match buffer.get(KIND_OFFSET) {
+        Some(&(REPLICATE_KIND | REPLICATE_MS_KIND | COMPARE_KIND)) => FRAME_BYTES_MAX,
         Some(&ACKNOWLEDGEMENTS_KIND) => ACKNOWLEDGEMENTS_BYTES_MAX,
         _ => return Ok(None),
     };
@@ -38,12 +38,12 @@ pub fn decode_borrowed(buffer: &[u8]) -> Result<Option<(BorrowedMessage<'_>, usi
     header.check_version_and_flags()?;
     let frame_len = HEADER_BYTES + header.body_len;
     let Some(body) = buffer.get(HEADER_BYTES..frame_len) else { return Ok(None) };
-    let mut reader = Reader::new(body).with_millis(header.kind == EXACT_REPLICATE_KIND);
+    let mut reader = Reader::new(body).with_millis(header.kind == REPLICATE_MS_KIND);
     let read = match header.kind {
-        REPLICATE_KIND | EXACT_REPLICATE_KIND => {
-            BorrowedMessage::Replicate(header.id, replicate::take_view(&mut reader)?)
+        REPLICATE_KIND | REPLICATE_MS_KIND => {
+            BorrowedMessage::Replicate(header.id, replicate::take_borrowed(&mut reader)?)
         }
-        COMPARE_KIND => BorrowedMessage::Compare(header.id, compare::take_view(&mut reader)?),
+        COMPARE_KIND => BorrowedMessage::Compare(header.id, compare::take_borrowed(&mut reader)?),
         _ => return Ok(Some((BorrowedMessage::Acknowledgements(Acknowledgements::of(header.id, body)?), frame_len))),
     };
     reader.finish()?;

@@ -44,7 +44,7 @@ pub(super) fn put_reply(reply: &ControlReply, writer: &mut Writer<'_>) -> Result
         }
         _ => codec::encode(reply, writer.behind())?,
     }
-    if let (ControlReply::Pong(status), true) = (reply, writer.is_exact()) {
+    if let (ControlReply::Pong(status), true) = (reply, writer.has_millis()) {
         writer.u64(status.wall.map_or(0, |wall| wall.0));
         status.prefix_digest.into_iter().for_each(|digest| writer.u64(digest));
     }
@@ -58,7 +58,7 @@ pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<ControlReply, FrameE
         unpack(counts)?;
     }
     check_reply(&reply)?;
-    if let (ControlReply::Pong(status), true) = (&mut reply, reader.is_exact()) {
+    if let (ControlReply::Pong(status), true) = (&mut reply, reader.has_millis()) {
         status.wall = Some(UnixMillis(reader.u64()?)).filter(|wall| wall.0 > 0);
         status.prefix_digest = if reader.rest().is_empty() { None } else { Some(reader.u64()?) };
     }

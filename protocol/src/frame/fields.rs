@@ -8,7 +8,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::FrameError;
 use crate::entry::{Body, BodyRef, Entry, EntryRef, Expiry, ItemRef, Seen, ValueRef};
 use crate::key::{KEY_BYTES_MAX, KeyRef};
-use crate::limits::{FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, WHOLE_BYTES_MAX};
+use crate::limits::{FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, UNFRAGMENTED_BYTES_MAX};
 use crate::message::Refusal;
 use crate::version::Version;
 
@@ -43,12 +43,12 @@ pub(super) fn key_len<'k>(key: impl Into<KeyRef<'k>>) -> usize {
 
 /// How a body tells when items end: as seconds (u32), rounded up, or as milliseconds (u64); 0 is never.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ends {
+pub enum ExpiryFormat {
     /// In seconds, which every node understands.
     Seconds,
     /// In seconds, and what does not end at one is [`FrameError::Fraction`]: as long as it is not known what the other side
     /// understands.
-    OnlySeconds,
+    WholeSecondsOnly,
     /// In milliseconds, to a peer that knows [`MILLISECONDS`](super::MILLISECONDS).
     Milliseconds,
 }
@@ -67,8 +67,8 @@ pub(super) struct Writer<'a> {
     start: usize,
     /// Large values that are not copied, and where in `out` they belong; `None` where the body must be one piece.
     apart: Option<&'a mut Vec<Apart>>,
-    apart_bytes: usize,
-    ends: Ends,
+    external_bytes: usize,
+    ends: ExpiryFormat,
     /// Whether an end was told later than it is.
     is_rounded: bool,
 }
@@ -84,27 +84,27 @@ impl<'a> Writer<'a> {
     /// Writes a body that begins at the end of `out`.
     pub(super) fn new(out: &'a mut BytesMut) -> Self {
         let start = out.len();
-        Self { out, start, apart: None, apart_bytes: 0, ends: Ends::Seconds, is_rounded: false }
+        Self { out, start, apart: None, external_bytes: 0, ends: ExpiryFormat::Seconds, is_rounded: false }
     }
 
     /// The same, with values above [`WHOLE_BYTES_MAX`] put into `apart` instead.
-    pub(super) fn in_pieces(out: &'a mut BytesMut, apart: &'a mut Vec<Apart>) -> Self {
+    pub(super) fn with_external_values(out: &'a mut BytesMut, apart: &'a mut Vec<Apart>) -> Self {
         Self { apart: Some(apart), ..Self::new(out) }
     }
 
     /// Tells the ends of items in this way.
-    pub(super) fn with_expiry_format(self, ends: Ends) -> Self {
+    pub(super) fn with_expiry_format(self, ends: ExpiryFormat) -> Self {
         Self { ends, ..self }
     }
 
     /// Whether moments are told in milliseconds.
-    pub(super) fn is_exact(&self) -> bool {
-        self.ends == Ends::Milliseconds
+    pub(super) fn has_millis(&self) -> bool {
+        self.ends == ExpiryFormat::Milliseconds
     }
 
     /// Whether all was told as well as it must be.
     pub(super) fn finish(self) -> Result<(), FrameError> {
-        if self.is_rounded && self.ends == Ends::OnlySeconds {
+        if self.is_rounded && self.ends == ExpiryFormat::WholeSecondsOnly {
             return Err(FrameError::Fraction(self.out.len() - self.start));
         }
         Ok(())
@@ -147,8 +147,8 @@ impl<'a> Writer<'a> {
 
     fn value_bytes(&mut self, value: ValueRef<'_>) {
         match &mut self.apart {
-            Some(apart) if value.len() > WHOLE_BYTES_MAX => {
-                self.apart_bytes += value.len();
+            Some(apart) if value.len() > UNFRAGMENTED_BYTES_MAX => {
+                self.external_bytes += value.len();
                 apart.push(Apart { at: self.out.len(), value: value.to_bytes() });
             }
             _ => self.out.put_slice(&value),
@@ -157,7 +157,7 @@ impl<'a> Writer<'a> {
 
     /// Keys and values are what lets a body grow: refused before they are copied, not after.
     fn check_capacity(&self, bytes: usize) -> Result<(), FrameError> {
-        let body_len = self.out.len() - self.start + self.apart_bytes + bytes;
+        let body_len = self.out.len() - self.start + self.external_bytes + bytes;
         let max = if self.apart.is_some() { MESSAGE_BYTES_MAX } else { FRAME_BYTES_MAX };
         if body_len > max { Err(FrameError::TooLong(body_len)) } else { Ok(()) }
     }
@@ -168,7 +168,7 @@ impl<'a> Writer<'a> {
     }
 
     pub(super) fn expiry(&mut self, expiry: Expiry) {
-        if self.is_exact() {
+        if self.has_millis() {
             return self.u64(expiry.unix_millis().unwrap_or(0));
         }
         self.is_rounded |= !expiry.is_whole_second();
@@ -177,7 +177,7 @@ impl<'a> Writer<'a> {
 
     pub(super) fn item(&mut self, item: &ItemRef<'_>) -> Result<(), FrameError> {
         self.check_capacity(ITEM_FIELDS_BYTES + item.value.len())?;
-        if self.is_exact() {
+        if self.has_millis() {
             // In one piece: entries are what homes send most.
             let mut fields = [0; ITEM_FIELDS_BYTES];
             fields[..4].copy_from_slice(&item.flags.to_le_bytes());
@@ -197,9 +197,9 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    pub(super) fn seen(&mut self, seen: Seen) {
-        self.truth(seen.fetched);
-        self.u32(seen.idle_s);
+    pub(super) fn access_info(&mut self, access_info: Seen) {
+        self.truth(access_info.fetched);
+        self.u32(access_info.idle_s);
     }
 
     /// An option: a byte 0 or 1, then what it holds.
@@ -246,7 +246,7 @@ impl<'a> Writer<'a> {
 }
 
 /// The error of a choice that does not exist.
-pub(super) fn no(what: &'static str, choice: u8) -> FrameError {
+pub(super) fn invalid_value(what: &'static str, choice: u8) -> FrameError {
     FrameError::Value { what, value: u64::from(choice) }
 }
 

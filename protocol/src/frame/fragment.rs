@@ -16,14 +16,14 @@ use std::collections::VecDeque;
 use bytes::{BufMut, Bytes, BytesMut};
 use smallvec::SmallVec;
 
-use super::fields::{Apart, no};
+use super::fields::{Apart, invalid_value};
 use super::header::{
-    HEADER_BYTES, Header, Kind, REPLY_FRAGMENT_KIND, REPLY_LEAVE_KIND, REQUEST_FRAGMENT_KIND, REQUEST_LEAVE_KIND,
+    HEADER_BYTES, Header, Kind, REPLY_CREDIT_KIND, REPLY_FRAGMENT_KIND, REQUEST_CREDIT_KIND, REQUEST_FRAGMENT_KIND,
     put_header,
 };
 use super::reader::Reader;
 use super::{FrameError, WIRE_VERSION};
-use crate::limits::{FRAGMENT_FRAME_BYTES_MAX, FRAME_BYTES_MAX, OPENING_BYTES_MAX};
+use crate::limits::{FIRST_FRAGMENT_BYTES_MAX, FRAGMENT_FRAME_BYTES_MAX, FRAME_BYTES_MAX};
 use crate::message::{Acknowledgement, ControlReply, Message, Refusal, Reply, RequestId, WriteReply};
 
 /// Bytes of a fragment beside its part of the message: its frame's header and its own fields.
@@ -32,9 +32,9 @@ pub const FRAGMENT_FIELDS_BYTES: usize = HEADER_BYTES + FIELDS_BYTES;
 const FIELDS_BYTES: usize = 1 + 4 + 4;
 
 // An opening is a fragment.
-const _: () = assert!(FRAGMENT_FIELDS_BYTES + OPENING_BYTES_MAX <= FRAGMENT_FRAME_BYTES_MAX);
+const _: () = assert!(FRAGMENT_FIELDS_BYTES + FIRST_FRAGMENT_BYTES_MAX <= FRAGMENT_FRAME_BYTES_MAX);
 
-const GO_ON: u8 = 1;
+const GRANTED: u8 = 1;
 const NEVER: u8 = 2;
 
 /// One frame in pieces, to be sent one behind the other.
@@ -44,14 +44,14 @@ pub type Fragment = SmallVec<[Bytes; 4]>;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Leave {
     /// There is room: send the rest.
-    GoOn,
+    Granted,
     /// There never will be; nothing was done.
     Never,
 }
 
 /// A message on its way in fragments. Its large values are held, not copied.
 #[derive(Debug)]
-pub struct LongMessage {
+pub struct FragmentedMessage {
     kind: Kind,
     id: RequestId,
     pieces: VecDeque<Bytes>,
@@ -59,7 +59,7 @@ pub struct LongMessage {
     sent: usize,
 }
 
-impl LongMessage {
+impl FragmentedMessage {
     /// `written` is the body without the values that are kept apart, whose places count from `start` bytes before it.
     pub(super) fn new(kind: Kind, id: RequestId, mut written: Bytes, apart: Vec<Apart>, start: usize) -> Self {
         let body_len = written.len() + apart.iter().map(|apart| apart.value.len()).sum::<usize>();
@@ -91,7 +91,8 @@ impl LongMessage {
 
     /// The next fragment: the opening, or as much as one may carry.
     pub fn next_fragment(&mut self) -> Fragment {
-        let max = if self.sent == 0 { OPENING_BYTES_MAX } else { FRAGMENT_FRAME_BYTES_MAX - FRAGMENT_FIELDS_BYTES };
+        let max =
+            if self.sent == 0 { FIRST_FRAGMENT_BYTES_MAX } else { FRAGMENT_FRAME_BYTES_MAX - FRAGMENT_FIELDS_BYTES };
         let length = self.unsent_bytes().min(max);
         let mut head = BytesMut::with_capacity(FRAGMENT_FIELDS_BYTES);
         let kind = if self.kind.is_reply() { REPLY_FRAGMENT_KIND } else { REQUEST_FRAGMENT_KIND };
@@ -123,12 +124,12 @@ impl LongMessage {
     }
 
     /// What stands for the reply when this never arrives: to a request, that nothing was done.
-    pub fn refused(&self) -> Message {
+    pub fn refusal(&self) -> Message {
         Message::Reply(
             self.id,
             match self.kind {
-                Kind::WriteRequest | Kind::ExactWriteRequest => Reply::Write(WriteReply::Refused(Refusal::Busy)),
-                Kind::Replicate | Kind::ExactReplicate => Reply::Replicate(Acknowledgement::Refused(Refusal::Busy)),
+                Kind::WriteRequest | Kind::WriteRequestMs => Reply::Write(WriteReply::Refused(Refusal::Busy)),
+                Kind::Replicate | Kind::ReplicateMs => Reply::Replicate(Acknowledgement::Refused(Refusal::Busy)),
                 _ => Reply::Control(ControlReply::Refused(Refusal::Busy)),
             },
         )
@@ -153,20 +154,20 @@ impl LongMessage {
 }
 
 /// Appends a leave for the message of this id: `of_reply` says which way that goes.
-pub fn put_leave(id: RequestId, of_reply: bool, leave: Leave, out: &mut BytesMut) {
-    put_header(WIRE_VERSION, 1, if of_reply { REPLY_LEAVE_KIND } else { REQUEST_LEAVE_KIND }, id, out);
+pub fn put_credit(id: RequestId, is_for_reply: bool, leave: Leave, out: &mut BytesMut) {
+    put_header(WIRE_VERSION, 1, if is_for_reply { REPLY_CREDIT_KIND } else { REQUEST_CREDIT_KIND }, id, out);
     out.put_u8(match leave {
-        Leave::GoOn => GO_ON,
+        Leave::Granted => GRANTED,
         Leave::Never => NEVER,
     });
 }
 
-pub(super) fn take_leave(body: &[u8]) -> Result<Leave, FrameError> {
+pub(super) fn take_credit(body: &[u8]) -> Result<Leave, FrameError> {
     let mut reader = Reader::new(body);
     let leave = match reader.u8()? {
-        GO_ON => Leave::GoOn,
+        GRANTED => Leave::Granted,
         NEVER => Leave::Never,
-        other => return Err(no("leave", other)),
+        other => return Err(invalid_value("leave", other)),
     };
     reader.finish()?;
     Ok(leave)
@@ -184,7 +185,7 @@ pub(super) fn take_part<'a>(header: &Header, body: &'a [u8]) -> Result<Part<'a>,
     let mut reader = Reader::new(body);
     let (kind, body_len, at) = (reader.u8()?, reader.u32()? as usize, reader.u32()? as usize);
     let is_reply = header.kind == REPLY_FRAGMENT_KIND;
-    let kind = Kind::of_number(kind).filter(|kind| kind.is_reply() == is_reply).ok_or(FrameError::Kind(kind))?;
+    let kind = Kind::from_number(kind).filter(|kind| kind.is_reply() == is_reply).ok_or(FrameError::Kind(kind))?;
     let bytes = std::mem::take(reader.rest());
     if bytes.is_empty() {
         return Err(FrameError::Fragment("is empty"));

@@ -13,7 +13,7 @@ use crate::ring_message::RingMessage;
 pub const HEADER_BYTES: usize = 16;
 
 /// Where in a header the kind is.
-pub(super) const KIND_AT: usize = 5;
+pub(super) const KIND_OFFSET: usize = 5;
 
 /// The kind of the first frame of a link. No [`Kind`]: it cannot stand between messages.
 pub(super) const PREAMBLE_KIND: u8 = 0x00;
@@ -21,8 +21,8 @@ pub(super) const PREAMBLE_KIND: u8 = 0x00;
 /// The kinds of frames that are no messages: pieces of one, and what the other side says to that. No [`Kind`]s either.
 pub(super) const REQUEST_FRAGMENT_KIND: u8 = 0x06;
 pub(super) const REPLY_FRAGMENT_KIND: u8 = 0x86;
-pub(super) const REPLY_LEAVE_KIND: u8 = 0x07;
-pub(super) const REQUEST_LEAVE_KIND: u8 = 0x87;
+pub(super) const REPLY_CREDIT_KIND: u8 = 0x07;
+pub(super) const REQUEST_CREDIT_KIND: u8 = 0x87;
 
 /// The kind of a frame that says something of the request behind it: no [`Kind`] either.
 pub(super) const CONTEXT_KIND: u8 = 0x0b;
@@ -35,10 +35,10 @@ const REPLY_BIT: u8 = 0x80;
 
 /// A kind with this bit is the one without it, but for moments: when items end is told in milliseconds, and a pong tells
 /// what its sender's wall clock shows.
-const EXACT_BIT: u8 = 0x40;
+const MILLIS_BIT: u8 = 0x40;
 
 /// Flags that may be missed; the others change how the body is read.
-const FLAGS_THAT_MAY_BE_MISSED: u16 = 0x00ff;
+const IGNORABLE_FLAGS: u16 = 0x00ff;
 
 /// What a body is. The numbers are the wire's: never reuse one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -60,8 +60,8 @@ pub(super) enum Kind {
     /// Like the vote on a cancelled drain, a control request that earlier releases cannot decode. They refuse an unknown kind, but end
     /// the link for an unknown body.
     WantsReplicasRequest = 0x1c,
-    ExactWriteRequest = 0x42,
-    ExactReplicate = 0x43,
+    WriteRequestMs = 0x42,
+    ReplicateMs = 0x43,
     ReadReply = 0x81,
     WriteReply = 0x82,
     Acknowledgement = 0x83,
@@ -71,10 +71,10 @@ pub(super) enum Kind {
     AntiEntropyReply = 0x8a,
     PrefixReply = 0x96,
     ExplainReply = 0x99,
-    ExactReadReply = 0xc1,
-    ExactWriteReply = 0xc2,
-    ExactFetchReply = 0xc4,
-    ExactControlReply = 0xc5,
+    ReadReplyMs = 0xc1,
+    WriteReplyMs = 0xc2,
+    FetchReplyMs = 0xc4,
+    ControlReplyMs = 0xc5,
 }
 
 impl Kind {
@@ -93,12 +93,12 @@ impl Kind {
         Self::ControlReply,
         Self::CompareReply,
         Self::AntiEntropyReply,
-        Self::ExactWriteRequest,
-        Self::ExactReplicate,
-        Self::ExactReadReply,
-        Self::ExactWriteReply,
-        Self::ExactFetchReply,
-        Self::ExactControlReply,
+        Self::WriteRequestMs,
+        Self::ReplicateMs,
+        Self::ReadReplyMs,
+        Self::WriteReplyMs,
+        Self::FetchReplyMs,
+        Self::ControlReplyMs,
         Self::RefetchRequest,
         Self::RecoveryRequest,
         Self::TouchRequest,
@@ -112,7 +112,7 @@ impl Kind {
     ];
 
     /// The kind of this number.
-    pub(super) fn of_number(number: u8) -> Option<Self> {
+    pub(super) fn from_number(number: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|&known| known as u8 == number)
     }
 
@@ -122,20 +122,20 @@ impl Kind {
 
     /// Whether it tells moments exactly.
     #[inline]
-    pub(super) fn is_exact(self) -> bool {
-        self as u8 & EXACT_BIT != 0
+    pub(super) fn has_millis(self) -> bool {
+        self as u8 & MILLIS_BIT != 0
     }
 
     /// The kind that tells the same with exact moments; the same one if it tells none.
     #[inline]
-    pub(super) fn exact(self) -> Self {
+    pub(super) fn with_millis(self) -> Self {
         match self {
-            Self::WriteRequest => Self::ExactWriteRequest,
-            Self::Replicate => Self::ExactReplicate,
-            Self::ReadReply => Self::ExactReadReply,
-            Self::WriteReply => Self::ExactWriteReply,
-            Self::FetchReply => Self::ExactFetchReply,
-            Self::ControlReply => Self::ExactControlReply,
+            Self::WriteRequest => Self::WriteRequestMs,
+            Self::Replicate => Self::ReplicateMs,
+            Self::ReadReply => Self::ReadReplyMs,
+            Self::WriteReply => Self::WriteReplyMs,
+            Self::FetchReply => Self::FetchReplyMs,
+            Self::ControlReply => Self::ControlReplyMs,
             other => other,
         }
     }
@@ -210,7 +210,7 @@ impl Header {
         if self.version != WIRE_VERSION {
             return Err(FrameError::Version(self.version));
         }
-        if self.flags & !FLAGS_THAT_MAY_BE_MISSED != 0 {
+        if self.flags & !IGNORABLE_FLAGS != 0 {
             return Err(FrameError::Flags(self.flags));
         }
         Ok(())
@@ -218,7 +218,7 @@ impl Header {
 
     pub(super) fn known_kind(&self) -> Result<Kind, FrameError> {
         let kind = self.kind;
-        match Kind::of_number(kind) {
+        match Kind::from_number(kind) {
             Some(known) => Ok(known),
             None if kind == PREAMBLE_KIND || kind & REPLY_BIT != 0 => Err(FrameError::Kind(kind)),
             None => Err(FrameError::UnknownRequest { id: self.id, kind }),
@@ -254,7 +254,7 @@ pub(super) fn put_header(version: u8, body_len: u32, kind: u8, id: RequestId, ou
     out.reserve(HEADER_BYTES + body_len as usize);
     let mut header = [0; HEADER_BYTES];
     header[..4].copy_from_slice(&body_len.to_le_bytes());
-    (header[4], header[KIND_AT]) = (version, kind);
+    (header[4], header[KIND_OFFSET]) = (version, kind);
     header[8..].copy_from_slice(&id.0.to_le_bytes());
     out.put_slice(&header);
 }
@@ -269,9 +269,9 @@ mod tests {
             let name = format!("{kind:?}");
             let is_reply = name.ends_with("Reply") || name == "Acknowledgement";
             assert_eq!(kind as u8 & REPLY_BIT != 0, is_reply, "{name}");
-            assert_eq!(kind.is_exact(), name.starts_with("Exact"), "{name}");
-            let exact = kind.exact();
-            assert!(exact == kind || exact as u8 == kind as u8 | EXACT_BIT, "{name}");
+            assert_eq!(kind.has_millis(), name.starts_with("Exact"), "{name}");
+            let with_millis = kind.with_millis();
+            assert!(with_millis == kind || with_millis as u8 == kind as u8 | MILLIS_BIT, "{name}");
             assert_ne!(kind as u8, PREAMBLE_KIND, "{name}");
         }
     }

@@ -72,22 +72,22 @@ use self::header::{Header, Kind};
 use self::reader::Reader;
 use crate::codec::CodecError;
 use crate::key::KeyLengthError;
-use crate::limits::{FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, WHOLE_BYTES_MAX};
+use crate::limits::{FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, UNFRAGMENTED_BYTES_MAX};
 use crate::message::{Message, ReplicateRef, Reply, Request, RequestId};
 
 pub use self::acknowledgements::{Acknowledgements, Batch};
 pub use self::borrowed::{BorrowedMessage, decode_borrowed};
-pub use self::compare::Comparison;
+pub use self::compare::CompareRequestRef;
 pub use self::context::{TraceContext, put_context};
 pub use self::fetch::fetched_entry_len;
-pub use self::fields::Ends;
-pub use self::fragment::{FRAGMENT_FIELDS_BYTES, Fragment, Leave, LongMessage, put_leave};
+pub use self::fields::ExpiryFormat;
+pub use self::fragment::{FRAGMENT_FIELDS_BYTES, Fragment, FragmentedMessage, Leave, put_credit};
 pub use self::header::HEADER_BYTES;
 pub use self::preamble::{
     ACKNOWLEDGEMENTS, CONTEXTS, EVICTIONS, FRAGMENTS, LinkRing, MILLISECONDS, PREAMBLE_BYTES_MAX, PREFIX_FLUSHES,
     Preamble, PreambleError, cluster_hash, decode_preamble, encode_preamble, is_preamble,
 };
-pub use self::streams::{Streams, Taken};
+pub use self::streams::{DecodedFrame, FrameDecoder};
 
 /// The wire version spoken here.
 pub const WIRE_VERSION: u8 = 1;
@@ -159,7 +159,7 @@ pub enum FrameError {
 
 impl FrameError {
     /// Whether the link must be closed: the place where the next frame begins, or its meaning, is not known.
-    pub fn ends_link(&self) -> bool {
+    pub fn is_fatal(&self) -> bool {
         !matches!(self, Self::UnknownRequest { .. })
     }
 }
@@ -167,11 +167,11 @@ impl FrameError {
 /// Appends one whole frame that every node understands. Fails only if the message passes a limit, and then leaves `out` as
 /// it was.
 pub fn encode(message: &Message, out: &mut BytesMut) -> Result<(), FrameError> {
-    encode_whole(message, Ends::Seconds, out)
+    encode_unfragmented(message, ExpiryFormat::Seconds, out)
 }
 
 /// As [`encode`], for a peer that understands `ends`.
-pub fn encode_whole(message: &Message, ends: Ends, out: &mut BytesMut) -> Result<(), FrameError> {
+pub fn encode_unfragmented(message: &Message, ends: ExpiryFormat, out: &mut BytesMut) -> Result<(), FrameError> {
     let (kind, id) = kind_and_id(message);
     let start = out.len();
     let frame = Header::begin(kind_for(kind, ends), id, out);
@@ -188,42 +188,46 @@ pub fn encode_whole(message: &Message, ends: Ends, out: &mut BytesMut) -> Result
 pub fn encode_replicate(
     id: RequestId,
     replicate: &ReplicateRef<'_>,
-    ends: Ends,
+    ends: ExpiryFormat,
     out: &mut BytesMut,
-) -> Result<Option<LongMessage>, FrameError> {
-    encode_body_in_pieces(Kind::Replicate, id, ends, out, |writer| replicate::put_request(replicate, writer))
+) -> Result<Option<FragmentedMessage>, FrameError> {
+    encode_or_fragment_body(Kind::Replicate, id, ends, out, |writer| replicate::put_request(replicate, writer))
 }
 
 /// Appends one whole frame if the body is at most [`WHOLE_BYTES_MAX`]; otherwise leaves `out` as it was and returns the
 /// message, to be sent in fragments. Fails only if it passes a limit or cannot be told by `ends`, and then leaves `out` as it
 /// was too.
-pub fn encode_in_pieces(message: &Message, ends: Ends, out: &mut BytesMut) -> Result<Option<LongMessage>, FrameError> {
+pub fn encode_or_fragment(
+    message: &Message,
+    ends: ExpiryFormat,
+    out: &mut BytesMut,
+) -> Result<Option<FragmentedMessage>, FrameError> {
     let (kind, id) = kind_and_id(message);
-    encode_body_in_pieces(kind, id, ends, out, |writer| put_body(message, writer))
+    encode_or_fragment_body(kind, id, ends, out, |writer| put_body(message, writer))
 }
 
-fn kind_for(kind: Kind, ends: Ends) -> Kind {
-    if ends == Ends::Milliseconds { kind.exact() } else { kind }
+fn kind_for(kind: Kind, ends: ExpiryFormat) -> Kind {
+    if ends == ExpiryFormat::Milliseconds { kind.with_millis() } else { kind }
 }
 
-fn encode_body_in_pieces(
+fn encode_or_fragment_body(
     kind: Kind,
     id: RequestId,
-    ends: Ends,
+    ends: ExpiryFormat,
     out: &mut BytesMut,
     put: impl FnOnce(&mut Writer<'_>) -> Result<(), FrameError>,
-) -> Result<Option<LongMessage>, FrameError> {
+) -> Result<Option<FragmentedMessage>, FrameError> {
     let (kind, start) = (kind_for(kind, ends), out.len());
     let frame = Header::begin(kind, id, out);
     let mut apart = Vec::new();
-    let mut writer = Writer::in_pieces(out, &mut apart).with_expiry_format(ends);
+    let mut writer = Writer::with_external_values(out, &mut apart).with_expiry_format(ends);
     let body = put(&mut writer).and_then(|()| writer.finish());
-    if body.is_ok() && apart.is_empty() && out.len() - start - HEADER_BYTES <= WHOLE_BYTES_MAX {
+    if body.is_ok() && apart.is_empty() && out.len() - start - HEADER_BYTES <= UNFRAGMENTED_BYTES_MAX {
         return frame.end(out).map(|()| None);
     }
     let written = out.split_off(start);
     body?;
-    let message = LongMessage::new(kind, id, written.freeze().slice(HEADER_BYTES..), apart, start + HEADER_BYTES);
+    let message = FragmentedMessage::new(kind, id, written.freeze().slice(HEADER_BYTES..), apart, start + HEADER_BYTES);
     if message.unsent_bytes() > MESSAGE_BYTES_MAX {
         return Err(FrameError::TooLong(message.unsent_bytes()));
     }
@@ -243,7 +247,7 @@ pub fn decode(buffer: &mut BytesMut) -> Result<Option<Message>, FrameError> {
     }
     let Some(body) = buffer.get(HEADER_BYTES..HEADER_BYTES + header.body_len) else { return Ok(None) };
     let message = kind.and_then(|kind| {
-        let mut reader = Reader::new(body).with_millis(kind.is_exact());
+        let mut reader = Reader::new(body).with_millis(kind.has_millis());
         let message = take_body(kind, header.id, &mut reader)?;
         reader.finish()?;
         Ok(message)
@@ -301,9 +305,9 @@ fn take_body(kind: Kind, id: RequestId, reader: &mut Reader<'_>) -> Result<Messa
     let reply = |reply| Message::Reply(id, reply);
     Ok(match kind {
         Kind::ReadRequest => request(Request::Read(read::take_request(reader)?)),
-        Kind::CompareRequest => request(Request::Compare(compare::take_view(reader)?.to_request())),
-        Kind::WriteRequest | Kind::ExactWriteRequest => request(Request::Write(write::take_request(reader)?)),
-        Kind::Replicate | Kind::ExactReplicate => request(Request::Replicate(replicate::take_request(reader)?)),
+        Kind::CompareRequest => request(Request::Compare(compare::take_borrowed(reader)?.to_request())),
+        Kind::WriteRequest | Kind::WriteRequestMs => request(Request::Write(write::take_request(reader)?)),
+        Kind::Replicate | Kind::ReplicateMs => request(Request::Replicate(replicate::take_request(reader)?)),
         Kind::FetchRequest => request(Request::Fetch(fetch::take_request(reader)?)),
         Kind::RefetchRequest => request(Request::Refetch(valueless::take_refetch(reader)?)),
         Kind::RecoveryRequest => request(Request::Recovery(recovery::take_request(reader)?)),
@@ -315,12 +319,12 @@ fn take_body(kind: Kind, id: RequestId, reader: &mut Reader<'_>) -> Result<Messa
             request(Request::Control(control::take_request(reader)?))
         }
         Kind::AntiEntropyRequest => request(Request::AntiEntropy(anti_entropy::take_request(reader)?)),
-        Kind::ReadReply | Kind::ExactReadReply => reply(Reply::Read(read::take_reply(reader)?)),
+        Kind::ReadReply | Kind::ReadReplyMs => reply(Reply::Read(read::take_reply(reader)?)),
         Kind::CompareReply => reply(Reply::Compare(reader.truth()?)),
-        Kind::WriteReply | Kind::ExactWriteReply => reply(Reply::Write(write::take_reply(reader)?)),
+        Kind::WriteReply | Kind::WriteReplyMs => reply(Reply::Write(write::take_reply(reader)?)),
         Kind::Acknowledgement => reply(Reply::Replicate(replicate::take_acknowledgement(reader)?)),
-        Kind::FetchReply | Kind::ExactFetchReply => reply(Reply::Fetch(fetch::take_reply(reader)?)),
-        Kind::ControlReply | Kind::ExactControlReply => reply(Reply::Control(control::take_reply(reader)?)),
+        Kind::FetchReply | Kind::FetchReplyMs => reply(Reply::Fetch(fetch::take_reply(reader)?)),
+        Kind::ControlReply | Kind::ControlReplyMs => reply(Reply::Control(control::take_reply(reader)?)),
         Kind::PrefixReply => reply(Reply::Prefixes(prefixes::take_reply(reader)?)),
         Kind::AntiEntropyReply => reply(Reply::AntiEntropy(anti_entropy::take_reply(reader)?)),
         Kind::ExplainReply => reply(Reply::Explain(explain::take_reply(reader)?)),

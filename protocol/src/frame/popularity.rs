@@ -6,7 +6,7 @@
 //! ```
 
 use super::FrameError;
-use super::fields::{Writer, check_count, no};
+use super::fields::{Writer, check_count, invalid_value};
 use super::reader::Reader;
 use crate::key::Token;
 use crate::limits::POPULAR_ITEMS_MAX;
@@ -26,7 +26,7 @@ pub(super) fn take(reader: &mut Reader<'_>) -> Result<Popularity, FrameError> {
         bits if bits <= FREQUENCY | PROMOTED => {
             Ok(Popularity { frequency: bits & FREQUENCY, is_promoted: bits & PROMOTED != 0 })
         }
-        other => Err(no("popularity", other)),
+        other => Err(invalid_value("popularity", other)),
     }
 }
 

@@ -17,7 +17,7 @@ use bytes::{Buf, BufMut, BytesMut};
 
 use super::FrameError;
 use super::WIRE_VERSION;
-use super::header::{HEADER_BYTES, Header, KIND_AT, PREAMBLE_KIND, put_header};
+use super::header::{HEADER_BYTES, Header, KIND_OFFSET, PREAMBLE_KIND, put_header};
 use super::reader::Reader;
 use crate::key::Token;
 use crate::message::RequestId;
@@ -168,7 +168,7 @@ pub fn encode_preamble(preamble: &Preamble, out: &mut BytesMut) {
 
 /// Whether the bytes begin with a preamble; `None` while that cannot be told.
 pub fn is_preamble(bytes: &[u8]) -> Option<bool> {
-    bytes.get(KIND_AT).map(|kind| *kind == PREAMBLE_KIND)
+    bytes.get(KIND_OFFSET).map(|kind| *kind == PREAMBLE_KIND)
 }
 
 /// Takes a preamble from the front of `buffer`; `None` if it is not all there yet. After an error the link is over.

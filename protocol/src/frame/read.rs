@@ -9,16 +9,16 @@
 //! Must not know how a read is decided.
 
 use super::FrameError;
-use super::fields::{Writer, check_count, no};
+use super::fields::{Writer, check_count, invalid_value};
 use super::reader::Reader;
 use crate::limits::READ_KEYS_MAX;
-use crate::message::{ReadRequest, ReadResult, Want};
+use crate::message::{ReadMode, ReadRequest, ReadResult};
 use crate::ring::Epoch;
 use crate::version::{Ballot, EvictionMark, Version};
 
 const VALUE: u8 = 1;
 const DIGEST: u8 = 2;
-const LOOK: u8 = 3;
+const LOOKUP: u8 = 3;
 
 const ABSENT: u8 = 1;
 const DIGEST_ONLY: u8 = 2;
@@ -34,10 +34,10 @@ pub(super) fn put_request(request: &ReadRequest, writer: &mut Writer<'_>) -> Res
     check_key_count(request.keys.len())?;
     writer.u64(request.epoch.0);
     match request.want {
-        Want::Value => writer.u8(VALUE),
-        Want::Digest => writer.u8(DIGEST),
-        Want::Look(ballot) => {
-            writer.u8(LOOK);
+        ReadMode::Value => writer.u8(VALUE),
+        ReadMode::Digest => writer.u8(DIGEST),
+        ReadMode::Look(ballot) => {
+            writer.u8(LOOKUP);
             writer.u64(ballot.0);
         }
     }
@@ -52,10 +52,10 @@ pub(super) fn put_request(request: &ReadRequest, writer: &mut Writer<'_>) -> Res
 pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<ReadRequest, FrameError> {
     let epoch = Epoch(reader.u64()?);
     let want = match reader.u8()? {
-        VALUE => Want::Value,
-        DIGEST => Want::Digest,
-        LOOK => Want::Look(Ballot(reader.u64()?)),
-        other => return Err(no("want", other)),
+        VALUE => ReadMode::Value,
+        DIGEST => ReadMode::Digest,
+        LOOKUP => ReadMode::Look(Ballot(reader.u64()?)),
+        other => return Err(invalid_value("want", other)),
     };
     let noticed = reader.truth()?;
     let count = usize::from(reader.u16()?);
@@ -74,10 +74,10 @@ pub(super) fn put_reply(results: &[ReadResult], writer: &mut Writer<'_>) -> Resu
                 writer.u8(DIGEST_ONLY);
                 writer.version(*version);
             }
-            ReadResult::Found(entry, seen) => {
+            ReadResult::Found(entry, access) => {
                 writer.u8(FOUND);
                 writer.entry(entry)?;
-                writer.seen(*seen);
+                writer.access_info(*access);
             }
             ReadResult::Refused(refusal) => {
                 writer.u8(REFUSED);
@@ -101,11 +101,11 @@ pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<Vec<ReadResult>, Fra
         results.push(match reader.u8()? {
             ABSENT => ReadResult::Absent,
             DIGEST_ONLY => ReadResult::Digest(reader.version()?),
-            FOUND => ReadResult::Found(reader.entry()?, reader.seen()?),
+            FOUND => ReadResult::Found(reader.entry()?, reader.access_info()?),
             REFUSED => ReadResult::Refused(reader.refusal()?),
             LATER => ReadResult::Later,
             MAYBE_EVICTED => ReadResult::MaybeEvicted(EvictionMark::of(reader.version()?)),
-            other => return Err(no("result of a read", other)),
+            other => return Err(invalid_value("result of a read", other)),
         });
     }
     Ok(results)
@@ -131,7 +131,7 @@ mod tests {
         let words: [&[u8]; 3] = [b"a", &[b'k'; 250], b"two words"];
         for count in 1..=words.len() {
             let keys: Vec<Key> = words[..count].iter().map(|word| Key::copy_from(word).unwrap()).collect();
-            let request = ReadRequest { epoch: Epoch(7), want: Want::Digest, noticed: true, keys };
+            let request = ReadRequest { epoch: Epoch(7), want: ReadMode::Digest, noticed: true, keys };
             let mut body = BytesMut::new();
             put_request(&request, &mut Writer::new(&mut body)).unwrap();
             assert_eq!(take_request(&mut Reader::new(&body)), Ok(request));

@@ -5,7 +5,9 @@
 use bytes::Bytes;
 
 use super::FrameError;
-use super::fields::{BUSY, EPOCH, FENCED, ITEM, KEY_FIELD_BYTES_MIN, NOT_REPLICA, RECOVERING, TOMBSTONE, no};
+use super::fields::{
+    BUSY, EPOCH, FENCED, ITEM, KEY_FIELD_BYTES_MIN, NOT_REPLICA, RECOVERING, TOMBSTONE, invalid_value,
+};
 use crate::entry::{Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemRef, Marks, Seen, ValueRef};
 use crate::key::{Key, KeyRef};
 use crate::message::Refusal;
@@ -18,27 +20,27 @@ pub(super) struct Reader<'a> {
     /// The body, if it is an allocation of its own that a value may be a part of.
     own: Option<&'a Bytes>,
     /// Whether the ends of items are told in milliseconds.
-    is_exact: bool,
+    has_millis: bool,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(body: &'a [u8]) -> Self {
-        Self { rest: body, own: None, is_exact: false }
+        Self { rest: body, own: None, has_millis: false }
     }
 
     /// Reads a body whose allocation is given away with the value that is most of it.
-    pub(super) fn of_own(body: &'a Bytes) -> Self {
-        Self { rest: body, own: Some(body), is_exact: false }
+    pub(super) fn from_shared(body: &'a Bytes) -> Self {
+        Self { rest: body, own: Some(body), has_millis: false }
     }
 
     /// Reads a body that tells the ends of items in milliseconds, or not.
     #[inline]
-    pub(super) fn with_millis(self, is_exact: bool) -> Self {
-        Self { is_exact, ..self }
+    pub(super) fn with_millis(self, has_millis: bool) -> Self {
+        Self { has_millis, ..self }
     }
 
-    pub(super) fn is_exact(&self) -> bool {
-        self.is_exact
+    pub(super) fn has_millis(&self) -> bool {
+        self.has_millis
     }
 
     /// Nothing may be behind the last field.
@@ -78,7 +80,7 @@ impl<'a> Reader<'a> {
         match self.u8()? {
             0 => Ok(false),
             1 => Ok(true),
-            other => Err(no("truth", other)),
+            other => Err(invalid_value("truth", other)),
         }
     }
 
@@ -95,11 +97,11 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn key(&mut self) -> Result<Key, FrameError> {
-        Ok(self.key_view()?.to_key())
+        Ok(self.key_ref()?.to_key())
     }
 
     /// A key where it lies.
-    pub(super) fn key_view(&mut self) -> Result<KeyRef<'a>, FrameError> {
+    pub(super) fn key_ref(&mut self) -> Result<KeyRef<'a>, FrameError> {
         let length = usize::from(self.u8()?);
         Ok(KeyRef::new(self.bytes(length)?)?)
     }
@@ -127,11 +129,11 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn value(&mut self) -> Result<Bytes, FrameError> {
-        let bytes = self.value_view()?;
+        let bytes = self.value_ref()?;
         Ok(self.kept(bytes))
     }
 
-    fn value_view(&mut self) -> Result<&'a [u8], FrameError> {
+    fn value_ref(&mut self) -> Result<&'a [u8], FrameError> {
         let length = self.u32()? as usize;
         self.bytes(length)
     }
@@ -155,31 +157,31 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn expiry(&mut self) -> Result<Expiry, FrameError> {
-        let millis = if self.is_exact { self.u64()? } else { u64::from(self.u32()?) * 1000 };
+        let millis = if self.has_millis { self.u64()? } else { u64::from(self.u32()?) * 1000 };
         Ok(if millis == 0 { Expiry::NEVER } else { Expiry::at_millis(millis) })
     }
 
     pub(super) fn item(&mut self) -> Result<Item, FrameError> {
-        let item = self.item_view()?;
-        Ok(self.kept_item(&item))
+        let item = self.item_ref()?;
+        Ok(self.to_item(&item))
     }
 
-    fn item_view(&mut self) -> Result<ItemRef<'a>, FrameError> {
+    fn item_ref(&mut self) -> Result<ItemRef<'a>, FrameError> {
         let (flags, cas, expiry, marks) = (self.u32()?, self.u64()?, self.expiry()?, self.marks()?);
-        Ok(ItemRef { value: ValueRef::Part(self.value_view()?), flags, cas, expiry, marks })
+        Ok(ItemRef { value: ValueRef::Part(self.value_ref()?), flags, cas, expiry, marks })
     }
 
-    fn kept_item(&self, item: &ItemRef<'_>) -> Item {
+    fn to_item(&self, item: &ItemRef<'_>) -> Item {
         let ItemRef { value, flags, cas, expiry, marks } = item;
         Item { value: self.kept(value), flags: *flags, cas: *cas, expiry: *expiry, marks: *marks }
     }
 
     fn marks(&mut self) -> Result<Marks, FrameError> {
         let bits = self.u8()?;
-        Marks::from_bits(bits).ok_or(no("set of marks", bits))
+        Marks::from_bits(bits).ok_or(invalid_value("set of marks", bits))
     }
 
-    pub(super) fn seen(&mut self) -> Result<Seen, FrameError> {
+    pub(super) fn access_info(&mut self) -> Result<Seen, FrameError> {
         Ok(Seen { fetched: self.truth()?, idle_s: self.u32()? })
     }
 
@@ -191,26 +193,26 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn entry(&mut self) -> Result<Entry, FrameError> {
-        let entry = self.entry_view()?;
-        Ok(self.kept_entry(&entry))
+        let entry = self.entry_ref()?;
+        Ok(self.to_entry(&entry))
     }
 
     /// An entry whose value stays where it lies.
-    pub(super) fn entry_view(&mut self) -> Result<EntryRef<'a>, FrameError> {
+    pub(super) fn entry_ref(&mut self) -> Result<EntryRef<'a>, FrameError> {
         let version = self.version()?;
         let body = match self.u8()? {
             TOMBSTONE => BodyRef::Tombstone,
-            ITEM => BodyRef::Item(self.item_view()?),
-            other => return Err(no("entry", other)),
+            ITEM => BodyRef::Item(self.item_ref()?),
+            other => return Err(invalid_value("entry", other)),
         };
         Ok(EntryRef { version, body })
     }
 
     /// An entry of this body, to be kept.
-    pub(super) fn kept_entry(&self, entry: &EntryRef<'_>) -> Entry {
+    pub(super) fn to_entry(&self, entry: &EntryRef<'_>) -> Entry {
         let body = match &entry.body {
             BodyRef::Tombstone => Body::Tombstone,
-            BodyRef::Item(item) => Body::Item(self.kept_item(item)),
+            BodyRef::Item(item) => Body::Item(self.to_item(item)),
         };
         Entry { version: entry.version, body }
     }
@@ -222,7 +224,7 @@ impl<'a> Reader<'a> {
             NOT_REPLICA => Ok(Refusal::NotReplica),
             BUSY => Ok(Refusal::Busy),
             FENCED => Ok(Refusal::Fenced(Ballot(self.u64()?))),
-            other => Err(no("refusal", other)),
+            other => Err(invalid_value("refusal", other)),
         }
     }
 

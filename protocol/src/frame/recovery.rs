@@ -5,7 +5,7 @@ use super::fields::{Writer, check_count};
 use super::reader::Reader;
 use crate::codec;
 use crate::limits::{BUCKETS, FETCH_PARTITIONS_MAX, FINGERPRINTS_MAX};
-use crate::message::{DeltaWant, RecoveryRequest};
+use crate::message::{DeltaQuery, RecoveryRequest};
 
 #[cold]
 pub(super) fn put_request(request: &RecoveryRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
@@ -26,12 +26,14 @@ fn check(request: &RecoveryRequest) -> Result<(), FrameError> {
     let mut count = 0;
     for (_, want) in &delta.wants {
         count += match want {
-            DeltaWant::Buckets(digests) if digests.len().is_power_of_two() && digests.len() <= BUCKETS => digests.len(),
-            DeltaWant::Buckets(digests) => {
+            DeltaQuery::Buckets(digests) if digests.len().is_power_of_two() && digests.len() <= BUCKETS => {
+                digests.len()
+            }
+            DeltaQuery::Buckets(digests) => {
                 return Err(FrameError::Value { what: "number of digests", value: digests.len() as u64 });
             }
-            DeltaWant::Entries(held) => held.fingerprints.len(),
-            DeltaWant::All => 0,
+            DeltaQuery::Entries(held) => held.fingerprints.len(),
+            DeltaQuery::All => 0,
         };
     }
     check_count("fingerprints", count, FINGERPRINTS_MAX)

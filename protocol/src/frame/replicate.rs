@@ -8,7 +8,7 @@
 //!
 //! Must not know what a fence means.
 
-use super::fields::{Writer, no};
+use super::fields::{Writer, invalid_value};
 use super::reader::Reader;
 use super::{FrameError, popularity};
 use crate::message::{Acknowledgement, Replicate, ReplicateRef, Resend};
@@ -58,22 +58,22 @@ fn take_resend(reader: &mut Reader<'_>) -> Result<Resend, FrameError> {
     match reader.u8()? {
         RESTORE => Ok(Resend::Restore(Stamp(reader.u64()?))),
         REPLAY => Ok(Resend::Replay(popularity::take(reader)?)),
-        other => Err(no("reason for a resend", other)),
+        other => Err(invalid_value("reason for a resend", other)),
     }
 }
 
 pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<Replicate, FrameError> {
-    let ReplicateRef { epoch, fence, key, entry, resend } = take_view(reader)?;
-    let entry = entry.map(|entry| reader.kept_entry(&entry));
+    let ReplicateRef { epoch, fence, key, entry, resend } = take_borrowed(reader)?;
+    let entry = entry.map(|entry| reader.to_entry(&entry));
     Ok(Replicate { epoch, fence, key: key.to_key(), entry, resend })
 }
 
 /// The request, its key and value where they lie.
-pub(super) fn take_view<'a>(reader: &mut Reader<'a>) -> Result<ReplicateRef<'a>, FrameError> {
+pub(super) fn take_borrowed<'a>(reader: &mut Reader<'a>) -> Result<ReplicateRef<'a>, FrameError> {
     let epoch = Epoch(reader.u64()?);
     let fence = if reader.truth()? { Some(Ballot(reader.u64()?)) } else { None };
-    let key = reader.key_view()?;
-    let entry = if reader.truth()? { Some(reader.entry_view()?) } else { None };
+    let key = reader.key_ref()?;
+    let entry = if reader.truth()? { Some(reader.entry_ref()?) } else { None };
     let resend = if reader.rest().is_empty() { None } else { Some(take_resend(reader)?) };
     Ok(ReplicateRef { epoch, fence, key, entry, resend })
 }
@@ -100,6 +100,6 @@ pub(super) fn take_acknowledgement(reader: &mut Reader<'_>) -> Result<Acknowledg
         HELD => Acknowledgement::Held { synced: reader.truth()? },
         FENCED => Acknowledgement::Fenced(Ballot(reader.u64()?)),
         REFUSED => Acknowledgement::Refused(reader.refusal()?),
-        other => return Err(no("acknowledgement", other)),
+        other => return Err(invalid_value("acknowledgement", other)),
     })
 }

@@ -18,19 +18,19 @@
 //! `x?` is an option; compare and token are u64. Must not know what a mutation does.
 
 use super::FrameError;
-use super::fields::{Writer, no};
+use super::fields::{Writer, invalid_value};
 use super::reader::Reader;
 use crate::entry::ValueRef;
 use crate::message::{
-    Count, Counted, Fetch, Fetched, Invalidate, Mutation, NewValue, Outcome, Remove, Step, Store, StoreMode,
-    WriteReply, WriteRequest,
+    ArithmeticMutation, ArithmeticResult, GetMutation, Invalidate, ItemResult, Mutation, NewValue, Outcome,
+    RemoveMutation, Step, StoreMode, StoreMutation, WriteReply, WriteRequest,
 };
 use crate::ring::Epoch;
 use crate::version::Ballot;
 
 const STORE: u8 = 1;
-const COUNT: u8 = 2;
-const FETCH: u8 = 3;
+const ARITHMETIC: u8 = 2;
+const META_GET: u8 = 3;
 const TOUCH: u8 = 4;
 const REMOVE: u8 = 5;
 const CONFIRM: u8 = 6;
@@ -83,7 +83,7 @@ pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<WriteRequest, Fram
     let copies = reader.u8()?;
     let (takeover, is_background) = match reader.u8()? {
         options if options <= TAKEOVER | BACKGROUND => (options & TAKEOVER != 0, options & BACKGROUND != 0),
-        other => return Err(no("option of a write", other)),
+        other => return Err(invalid_value("option of a write", other)),
     };
     let above = Ballot(reader.u64()?);
     let upto = Ballot(reader.u64()?);
@@ -99,13 +99,13 @@ fn put_mutation(mutation: &Mutation, writer: &mut Writer<'_>) -> Result<(), Fram
             writer.u8(STORE);
             put_store(store, writer)?;
         }
-        Mutation::Count(count) => {
-            writer.u8(COUNT);
-            put_count(count, writer);
+        Mutation::Arithmetic(arithmetic) => {
+            writer.u8(ARITHMETIC);
+            put_arithmetic(arithmetic, writer);
         }
-        Mutation::Fetch(fetch) => {
-            writer.u8(FETCH);
-            put_fetch(fetch, writer);
+        Mutation::MetaGet(get) => {
+            writer.u8(META_GET);
+            put_meta_get(get, writer);
         }
         Mutation::Touch(expiry) => {
             writer.u8(TOUCH);
@@ -127,17 +127,17 @@ fn put_mutation(mutation: &Mutation, writer: &mut Writer<'_>) -> Result<(), Fram
 fn take_mutation(reader: &mut Reader<'_>) -> Result<Mutation, FrameError> {
     Ok(match reader.u8()? {
         STORE => Mutation::Store(take_store(reader)?),
-        COUNT => Mutation::Count(take_count(reader)?),
-        FETCH => Mutation::Fetch(take_fetch(reader)?),
+        ARITHMETIC => Mutation::Arithmetic(take_arithmetic(reader)?),
+        META_GET => Mutation::MetaGet(take_meta_get(reader)?),
         TOUCH => Mutation::Touch(reader.expiry()?),
         GET_AND_TOUCH => Mutation::GetAndTouch(reader.expiry()?),
         REMOVE => Mutation::Remove(take_remove(reader)?),
         CONFIRM => Mutation::Confirm,
-        other => return Err(no("mutation", other)),
+        other => return Err(invalid_value("mutation", other)),
     })
 }
 
-fn put_store(store: &Store, writer: &mut Writer<'_>) -> Result<(), FrameError> {
+fn put_store(store: &StoreMutation, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     writer.u8(match store.mode {
         StoreMode::Set => SET,
         StoreMode::Add => ADD,
@@ -155,14 +155,14 @@ fn put_store(store: &Store, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     writer.value(ValueRef::Whole(&store.new.value))
 }
 
-fn take_store(reader: &mut Reader<'_>) -> Result<Store, FrameError> {
+fn take_store(reader: &mut Reader<'_>) -> Result<StoreMutation, FrameError> {
     let mode = match reader.u8()? {
         SET => StoreMode::Set,
         ADD => StoreMode::Add,
         REPLACE => StoreMode::Replace,
         APPEND => StoreMode::Append,
         PREPEND => StoreMode::Prepend,
-        other => return Err(no("way to store", other)),
+        other => return Err(invalid_value("way to store", other)),
     };
     let compare = reader.option(Reader::u64)?;
     let accept_older = reader.truth()?;
@@ -170,71 +170,71 @@ fn take_store(reader: &mut Reader<'_>) -> Result<Store, FrameError> {
     let create = reader.truth()?;
     let (flags, expiry, binary_key) = (reader.u32()?, reader.expiry()?, reader.truth()?);
     let new = NewValue { value: reader.value()?, flags, expiry, binary_key };
-    Ok(Store { mode, new, compare, accept_older, token, create })
+    Ok(StoreMutation { mode, new, compare, accept_older, token, create })
 }
 
-fn put_count(count: &Count, writer: &mut Writer<'_>) {
-    let (direction, by) = match count.step {
+fn put_arithmetic(arithmetic: &ArithmeticMutation, writer: &mut Writer<'_>) {
+    let (direction, by) = match arithmetic.step {
         Step::Up(by) => (UP, by),
         Step::Down(by) => (DOWN, by),
     };
     writer.u8(direction);
     writer.u64(by);
-    writer.option(count.compare, Writer::u64);
-    writer.option(count.token, Writer::u64);
-    writer.option(count.expiry, Writer::expiry);
-    writer.option(count.create, |writer, (number, expiry)| {
+    writer.option(arithmetic.compare, Writer::u64);
+    writer.option(arithmetic.token, Writer::u64);
+    writer.option(arithmetic.expiry, Writer::expiry);
+    writer.option(arithmetic.create, |writer, (number, expiry)| {
         writer.u64(number);
         writer.expiry(expiry);
     });
 }
 
-fn take_count(reader: &mut Reader<'_>) -> Result<Count, FrameError> {
+fn take_arithmetic(reader: &mut Reader<'_>) -> Result<ArithmeticMutation, FrameError> {
     let step = match (reader.u8()?, reader.u64()?) {
         (UP, by) => Step::Up(by),
         (DOWN, by) => Step::Down(by),
-        (other, _) => return Err(no("step", other)),
+        (other, _) => return Err(invalid_value("step", other)),
     };
     let compare = reader.option(Reader::u64)?;
     let token = reader.option(Reader::u64)?;
     let expiry = reader.option(Reader::expiry)?;
     let create = reader.option(|reader| Ok((reader.u64()?, reader.expiry()?)))?;
-    Ok(Count { step, compare, token, expiry, create })
+    Ok(ArithmeticMutation { step, compare, token, expiry, create })
 }
 
-fn put_fetch(fetch: &Fetch, writer: &mut Writer<'_>) {
-    writer.option(fetch.expiry, Writer::expiry);
-    writer.option(fetch.recache, Writer::expiry);
-    writer.truth(fetch.recache_after_touch);
-    writer.option(fetch.create, Writer::expiry);
-    writer.option(fetch.token, Writer::u64);
-    writer.truth(fetch.unnoticed);
+fn put_meta_get(get: &GetMutation, writer: &mut Writer<'_>) {
+    writer.option(get.expiry, Writer::expiry);
+    writer.option(get.recache, Writer::expiry);
+    writer.truth(get.recache_after_touch);
+    writer.option(get.create, Writer::expiry);
+    writer.option(get.token, Writer::u64);
+    writer.truth(get.is_peek);
 }
 
-fn take_fetch(reader: &mut Reader<'_>) -> Result<Fetch, FrameError> {
-    Ok(Fetch {
+fn take_meta_get(reader: &mut Reader<'_>) -> Result<GetMutation, FrameError> {
+    Ok(GetMutation {
         expiry: reader.option(Reader::expiry)?,
         recache: reader.option(Reader::expiry)?,
         recache_after_touch: reader.truth()?,
         create: reader.option(Reader::expiry)?,
         token: reader.option(Reader::u64)?,
-        unnoticed: reader.truth()?,
+        is_peek: reader.truth()?,
     })
 }
 
-fn put_remove(remove: &Remove, writer: &mut Writer<'_>) {
+fn put_remove(remove: &RemoveMutation, writer: &mut Writer<'_>) {
     writer.option(remove.compare, Writer::u64);
-    writer.option(remove.instead, |writer, instead| {
-        writer.truth(instead.stale);
-        writer.option(instead.empty, Writer::u32);
-        writer.option(instead.expiry, Writer::expiry);
-        writer.option(instead.token, Writer::u64);
+    writer.option(remove.invalidate, |writer, invalidate| {
+        writer.truth(invalidate.stale);
+        writer.option(invalidate.empty, Writer::u32);
+        writer.option(invalidate.expiry, Writer::expiry);
+        writer.option(invalidate.token, Writer::u64);
     });
 }
 
-fn take_remove(reader: &mut Reader<'_>) -> Result<Remove, FrameError> {
+fn take_remove(reader: &mut Reader<'_>) -> Result<RemoveMutation, FrameError> {
     let compare = reader.option(Reader::u64)?;
-    let instead = reader.option(|reader| {
+    let invalidate = reader.option(|reader| {
         Ok(Invalidate {
             stale: reader.truth()?,
             empty: reader.option(Reader::u32)?,
@@ -242,7 +242,7 @@ fn take_remove(reader: &mut Reader<'_>) -> Result<Remove, FrameError> {
             token: reader.option(Reader::u64)?,
         })
     })?;
-    Ok(Remove { compare, instead })
+    Ok(RemoveMutation { compare, invalidate })
 }
 
 pub(super) fn put_reply(reply: &WriteReply, writer: &mut Writer<'_>) -> Result<(), FrameError> {
@@ -279,7 +279,7 @@ pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<WriteReply, FrameErr
         DEPOSED => WriteReply::Deposed(reader.slot()?),
         REFUSED => WriteReply::Refused(reader.refusal()?),
         IN_DOUBT => WriteReply::InDoubt { acknowledged: reader.u8()?, needed: reader.u8()? },
-        other => return Err(no("reply to a write", other)),
+        other => return Err(invalid_value("reply to a write", other)),
     })
 }
 
@@ -302,13 +302,13 @@ fn put_outcome(outcome: &Outcome, writer: &mut Writer<'_>) -> Result<(), FrameEr
             writer.expiry(counted.before);
             writer.expiry(counted.expiry);
         }
-        Outcome::Item(fetched) => {
+        Outcome::Item(result) => {
             writer.u8(FOUND_ITEM);
-            writer.item(&(&fetched.item).into())?;
-            writer.seen(fetched.seen);
-            writer.expiry(fetched.before);
-            writer.truth(fetched.won);
-            writer.truth(fetched.created);
+            writer.item(&(&result.item).into())?;
+            writer.access_info(result.access);
+            writer.expiry(result.before);
+            writer.truth(result.won);
+            writer.truth(result.created);
         }
         Outcome::Miss => writer.u8(MISS),
         Outcome::NonNumeric => writer.u8(NON_NUMERIC),
@@ -326,15 +326,15 @@ fn take_outcome(reader: &mut Reader<'_>) -> Result<Outcome, FrameError> {
         NOT_FOUND => Outcome::NotFound,
         DELETED => Outcome::Deleted,
         TOUCHED => Outcome::Touched,
-        NUMBER => Outcome::Number(Counted {
+        NUMBER => Outcome::Number(ArithmeticResult {
             number: reader.u64()?,
             token: reader.u64()?,
             before: reader.expiry()?,
             expiry: reader.expiry()?,
         }),
-        FOUND_ITEM => Outcome::Item(Fetched {
+        FOUND_ITEM => Outcome::Item(ItemResult {
             item: reader.item()?,
-            seen: reader.seen()?,
+            access: reader.access_info()?,
             before: reader.expiry()?,
             won: reader.truth()?,
             created: reader.truth()?,
@@ -343,6 +343,6 @@ fn take_outcome(reader: &mut Reader<'_>) -> Result<Outcome, FrameError> {
         NON_NUMERIC => Outcome::NonNumeric,
         TOO_LARGE => Outcome::TooLarge,
         OUT_OF_MEMORY => Outcome::OutOfMemory,
-        other => return Err(no("outcome", other)),
+        other => return Err(invalid_value("outcome", other)),
     })
 }

@@ -9,7 +9,7 @@
 use bytes::{Buf, BufMut};
 
 use super::rings::{Origin, RingTag};
-use super::{Packet, decode_whole};
+use super::{Packet, decode_exact};
 use crate::codec::{CodecError, encode_limited};
 use crate::key::Token;
 use crate::ring::RingId;
@@ -46,17 +46,17 @@ const STOPPING: u8 = 1;
 
 /// What the sender of a [`Packet::Welcome`] can say beside it, as features of that packet. An earlier release says nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Remarks(u8);
+pub struct PacketFlags(u8);
 
-impl Remarks {
+impl PacketFlags {
     /// The sender has not been here for long: that it does not know of a name says little.
-    pub const NEW_HERE: Self = Self(1 << 1);
+    pub const RECENTLY_STARTED: Self = Self(1 << 1);
     /// The sender does not know yet whether its own name is free.
     pub const CHECKING_NAME: Self = Self(1 << 2);
     /// The life that it names ended by its own will.
-    pub const GOODBYE: Self = Self(1 << 3);
+    pub const STOPPED_CLEANLY: Self = Self(1 << 3);
     /// The sender has heard the life that it names a moment ago.
-    pub const HEARD: Self = Self(1 << 4);
+    pub const RECENTLY_HEARD: Self = Self(1 << 4);
     /// On a packet of any kind: see [`Origin::Fallback`].
     pub const FALLBACK: Self = Self(1 << 5);
 
@@ -67,13 +67,13 @@ impl Remarks {
 
     /// These, and one more if it `holds`.
     #[must_use]
-    pub fn and(self, remark: Self, holds: bool) -> Self {
-        if holds { Self(self.0 | remark.0) } else { self }
+    pub fn with(self, flag: Self, holds: bool) -> Self {
+        if holds { Self(self.0 | flag.0) } else { self }
     }
 
     /// Whether one of them is there.
-    pub fn has(self, remark: Self) -> bool {
-        self.0 & remark.0 != 0
+    pub fn has(self, flag: Self) -> bool {
+        self.0 & flag.0 != 0
     }
 }
 
@@ -140,39 +140,39 @@ impl Envelope {
                     has_writes: flags & HAS_WRITES != 0,
                 })
             }
-            None if Remarks::of(bytes).has(Remarks::FALLBACK) => Origin::Fallback,
+            None if PacketFlags::of(bytes).has(PacketFlags::FALLBACK) => Origin::Fallback,
             None => Origin::EarlierRelease,
         }
     }
 
     /// The bytes to send, in the form of earlier releases.
     pub fn seal(&self, packet: &Packet<'_>) -> Vec<u8> {
-        self.seal_with(packet, Remarks::default())
+        self.seal_with(packet, PacketFlags::default())
     }
 
     /// The same with remarks.
-    pub fn seal_with(&self, packet: &Packet<'_>, remarks: Remarks) -> Vec<u8> {
-        self.encode(packet, remarks, None)
+    pub fn seal_with(&self, packet: &Packet<'_>, extra_flags: PacketFlags) -> Vec<u8> {
+        self.encode(packet, extra_flags, None)
     }
 
     /// The bytes to send to a node that knows tags.
-    pub fn seal_tagged(&self, packet: &Packet<'_>, remarks: Remarks, tag: RingTag) -> Vec<u8> {
-        self.encode(packet, remarks, Some(tag))
+    pub fn seal_tagged(&self, packet: &Packet<'_>, extra_flags: PacketFlags, tag: RingTag) -> Vec<u8> {
+        self.encode(packet, extra_flags, Some(tag))
     }
 
-    fn encode(&self, packet: &Packet<'_>, remarks: Remarks, tag: Option<RingTag>) -> Vec<u8> {
+    fn encode(&self, packet: &Packet<'_>, extra_flags: PacketFlags, tag: Option<RingTag>) -> Vec<u8> {
         let kind = match packet {
             Packet::Gossip(_) => KIND_GOSSIP,
             Packet::Hello(_) => KIND_HELLO,
             Packet::Welcome { .. } => KIND_WELCOME,
-            Packet::Doubt { .. } => KIND_DOUBT,
+            Packet::Suspicion { .. } => KIND_DOUBT,
             Packet::Probe(_) => KIND_PROBE,
             Packet::ProbeReply(_) => KIND_PROBE_REPLY,
             Packet::Reaches(_) => KIND_REACHES,
             Packet::Dissolved(_) => KIND_DISSOLVED,
         };
         let mut bytes = Vec::with_capacity(ENVELOPE_BYTES + TAG_BYTES + 64);
-        bytes.put_slice(&[MAGIC_AND_VERSION, self.features | remarks.0, tag.map_or(kind, |_| kind | TAGGED)]);
+        bytes.put_slice(&[MAGIC_AND_VERSION, self.features | extra_flags.0, tag.map_or(kind, |_| kind | TAGGED)]);
         bytes.put_u64(self.cluster);
         if let Some(tag) = tag {
             bytes.put_u8(tag.ring.map_or(0, |_| HAS_RING) | if tag.has_writes { HAS_WRITES } else { 0 });
@@ -185,8 +185,10 @@ impl Envelope {
                 Ok(())
             }
             Packet::Hello(from) => encode_limited::<GOSSIP_BYTES_MAX, _>(from, &mut bytes),
-            Packet::Welcome { from, yours } => encode_limited::<GOSSIP_BYTES_MAX, _>(&(from, yours), &mut bytes),
-            Packet::Doubt { of, incarnation } => encode_limited::<GOSSIP_BYTES_MAX, _>(&(of, incarnation), &mut bytes),
+            Packet::Welcome { from, known_as } => encode_limited::<GOSSIP_BYTES_MAX, _>(&(from, known_as), &mut bytes),
+            Packet::Suspicion { of, incarnation } => {
+                encode_limited::<GOSSIP_BYTES_MAX, _>(&(of, incarnation), &mut bytes)
+            }
             Packet::Probe(probe) | Packet::ProbeReply(probe) => {
                 encode_limited::<GOSSIP_BYTES_MAX, _>(probe, &mut bytes)
             }
@@ -216,19 +218,19 @@ impl Envelope {
         let body = if kind & TAGGED == 0 { body } else { body.get(TAG_BYTES..).ok_or(PacketError::Foreign)? };
         Ok(match kind & !TAGGED {
             KIND_GOSSIP => Packet::Gossip(body),
-            KIND_HELLO => Packet::Hello(decode_whole(body)?),
+            KIND_HELLO => Packet::Hello(decode_exact(body)?),
             KIND_WELCOME => {
-                let (from, yours) = decode_whole(body)?;
-                Packet::Welcome { from, yours }
+                let (from, known_as) = decode_exact(body)?;
+                Packet::Welcome { from, known_as }
             }
             KIND_DOUBT => {
-                let (of, incarnation) = decode_whole(body)?;
-                Packet::Doubt { of, incarnation }
+                let (of, incarnation) = decode_exact(body)?;
+                Packet::Suspicion { of, incarnation }
             }
-            KIND_PROBE => Packet::Probe(decode_whole(body)?),
-            KIND_PROBE_REPLY => Packet::ProbeReply(decode_whole(body)?),
-            KIND_REACHES => Packet::Reaches(decode_whole(body)?),
-            KIND_DISSOLVED => Packet::Dissolved(decode_whole(body)?),
+            KIND_PROBE => Packet::Probe(decode_exact(body)?),
+            KIND_PROBE_REPLY => Packet::ProbeReply(decode_exact(body)?),
+            KIND_REACHES => Packet::Reaches(decode_exact(body)?),
+            KIND_DISSOLVED => Packet::Dissolved(decode_exact(body)?),
             _ => return Err(PacketError::Kind(kind)),
         })
     }

@@ -78,7 +78,7 @@ pub enum Listed {
 
 /// Tells the nodes of a ring that it is merging into the ring of the packet's tag.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Dissolved {
+pub struct MergeNotice {
     /// The sender.
     pub from: NodeId,
     /// The ring that ends.

@@ -29,7 +29,7 @@ pub struct AntiEntropyRequest {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum AntiEntropyQuery {
     /// By partition: at most [`crate::limits::SURVEYED_PARTITIONS_MAX`].
-    Digests(Vec<Agreed>),
+    Digests(Vec<Watermark>),
     /// By bucket: at most [`crate::limits::SURVEYED_BUCKETS_MAX`] partitions.
     Buckets(Vec<Partition>),
     /// By entry: at most [`crate::limits::LISTED_PARTITIONS_MAX`] lists, with
@@ -42,7 +42,7 @@ pub enum AntiEntropyQuery {
 
 /// A partition, and what is known of it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Agreed {
+pub struct Watermark {
     /// Which.
     pub partition: Partition,
     /// Every entry up to this stamp that one of the two held when it was made, was offered to the other.
@@ -89,9 +89,9 @@ pub enum AntiEntropyResult {
     /// To [`Survey::Buckets`]: [`crate::limits::BUCKETS`] digests of each.
     Buckets(Vec<Result<Vec<u64>, Refusal>>),
     /// To [`Survey::Lists`].
-    Lists(Vec<Result<Difference, Refusal>>),
+    Lists(Vec<Result<CopyDifference, Refusal>>),
     /// To [`Survey::Start`].
-    Noted,
+    Accepted,
 }
 
 /// What a home holds of a partition.
@@ -100,18 +100,18 @@ pub struct CopyDigest {
     /// Over all entries.
     pub digest: u64,
     /// Another number whenever the copy was made anew.
-    pub copy: u64,
+    pub copy_id: u64,
 }
 
 /// Where two copies differ.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Difference {
+pub struct CopyDifference {
     /// Tokens of the sender's entries that the answering home lacks, or holds in an older version.
-    pub lacks: Vec<u64>,
+    pub missing: Vec<u64>,
     /// How many entries the answering home will send.
-    pub gives: u32,
+    pub to_send: u32,
     /// How many differed but are too young to be judged.
-    pub young: u32,
+    pub too_recent: u32,
     /// How many the answering home leaves to the home that has made them.
     pub left: u32,
     /// Whether all that the answering home has to send found room.

@@ -19,15 +19,15 @@ pub struct CompareRequest {
     /// Whether a client reads: the copies take note of it.
     pub noticed: bool,
     /// What the sender holds.
-    pub holdings: Holdings,
+    pub versions: KeyVersions,
 }
 
 /// A key and the version that is held of it: an item's, a tombstone's, or none.
-pub type Holding<'a> = (KeyRef<'a>, Option<Version>);
+pub type KeyVersion<'a> = (KeyRef<'a>, Option<Version>);
 
 /// What a home holds of 1 to [`COMPARED_KEYS_MAX`] keys, whose bytes share one allocation.
 #[derive(Clone)]
-pub struct Holdings {
+pub struct KeyVersions {
     keys: Bytes,
     rows: Vec<Row>,
 }
@@ -40,9 +40,9 @@ struct Row {
     version: Option<Version>,
 }
 
-impl Holdings {
+impl KeyVersions {
     /// Of keys that lie in these bytes; none of them yet.
-    pub fn of_keys_in(keys: Bytes, count: usize) -> Self {
+    pub fn with_key_buffer(keys: Bytes, count: usize) -> Self {
         Self { keys, rows: Vec::with_capacity(count.min(COMPARED_KEYS_MAX)) }
     }
 
@@ -51,7 +51,7 @@ impl Holdings {
     /// # Panics
     ///
     /// When the key does not lie there.
-    pub fn push(&mut self, start: usize, (key, version): Holding<'_>) -> bool {
+    pub fn push(&mut self, start: usize, (key, version): KeyVersion<'_>) -> bool {
         if self.rows.len() == COMPARED_KEYS_MAX {
             return false;
         }
@@ -72,7 +72,7 @@ impl Holdings {
     }
 
     /// Each key, in the order that they were added.
-    pub fn iter(&self) -> impl Iterator<Item = Holding<'_>> {
+    pub fn iter(&self) -> impl Iterator<Item = KeyVersion<'_>> {
         self.rows.iter().map(|row| {
             let start = row.start as usize;
             let bytes = &self.keys[start..start + usize::from(row.len)];
@@ -81,16 +81,16 @@ impl Holdings {
     }
 }
 
-impl PartialEq for Holdings {
+impl PartialEq for KeyVersions {
     /// Equal when the keys and versions are, wherever the keys lie.
     fn eq(&self, other: &Self) -> bool {
         self.rows.len() == other.rows.len() && self.iter().eq(other.iter())
     }
 }
 
-impl Eq for Holdings {}
+impl Eq for KeyVersions {}
 
-impl fmt::Debug for Holdings {
+impl fmt::Debug for KeyVersions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.iter()).finish()
     }

@@ -19,12 +19,12 @@ pub struct FetchRequest {
     /// The sender's ring config.
     pub epoch: Epoch,
     /// Partitions, each from a place on; at most [`crate::limits::FETCH_PARTITIONS_MAX`].
-    pub wants: Vec<FetchWant>,
+    pub wants: Vec<FetchRange>,
 }
 
 /// One partition of a fetch.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct FetchWant {
+pub struct FetchRange {
     /// Which.
     pub partition: Partition,
     /// The digest of what the sender holds of it; when equal there is nothing to send.

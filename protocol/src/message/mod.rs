@@ -16,16 +16,20 @@ mod valueless;
 use serde::{Deserialize, Serialize};
 
 pub use self::anti_entropy::{
-    Agreed, AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, CopyDigest, Difference, List,
+    AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, CopyDifference, CopyDigest, List,
+    Watermark,
 };
-pub use self::compare::{CompareRequest, Holding, Holdings};
+pub use self::compare::{CompareRequest, KeyVersion, KeyVersions};
 pub use self::eviction::Resend;
-pub use self::fetch::{FetchReply, FetchRequest, FetchWant, FetchedPartition, PartitionState};
+pub use self::fetch::{FetchRange, FetchReply, FetchRequest, FetchedPartition, PartitionState};
 pub use self::mutation::{
-    Count, Counted, Fetch, Fetched, Invalidate, Mutation, NewValue, Outcome, Remove, Step, Store, StoreMode,
+    ArithmeticMutation, ArithmeticResult, GetMutation, Invalidate, ItemResult, Mutation, NewValue, Outcome,
+    RemoveMutation, Step, StoreMode, StoreMutation,
 };
 pub use self::prefixes::{PrefixReply, PrefixRequest};
-pub use self::recovery::{Delta, DeltaRequest, DeltaWant, Finding, HeldEntries, LastStop, Provenance, RecoveryRequest};
+pub use self::recovery::{
+    Delta, DeltaQuery, DeltaRequest, Finding, HeldEntries, LastStop, Provenance, RecoveryRequest,
+};
 pub use self::valueless::{RefetchRequest, TouchRequest};
 
 use crate::entry::{Entry, EntryRef, Seen, UnixMillis};
@@ -106,7 +110,7 @@ pub enum Reply {
 
 /// How much of an entry a reader wants.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Want {
+pub enum ReadMode {
     /// Version and value.
     Value,
     /// The version alone: a digest read (Cassandra's term).
@@ -122,7 +126,7 @@ pub struct ReadRequest {
     /// The sender's ring config.
     pub epoch: Epoch,
     /// How much of each.
-    pub want: Want,
+    pub want: ReadMode,
     /// Whether a client reads: the copies take note of it, for eviction and for what meta commands tell.
     pub noticed: bool,
     /// 1 to [`crate::limits::READ_KEYS_MAX`] keys.
@@ -339,7 +343,7 @@ pub enum PromiseReply {
         stamp: Stamp,
     },
     /// It has promised this higher (or equal, not the sender's) ballot.
-    Outbid(Ballot),
+    Rejected(Ballot),
     /// It cannot say.
     Refused(Refusal),
 }

@@ -10,17 +10,17 @@ use crate::entry::{Expiry, Item, Seen};
 #[derive(Clone, PartialEq, Debug)]
 pub enum Mutation {
     /// set, add, replace, append, prepend, cas, ms.
-    Store(Store),
+    Store(StoreMutation),
     /// incr, decr, ma.
-    Count(Count),
+    Arithmetic(ArithmeticMutation),
     /// mg where it may change something.
-    Fetch(Fetch),
+    MetaGet(GetMutation),
     /// Change the expiry only.
     Touch(Expiry),
     /// gat: change the expiry and return the item. Its client is never told to fetch a value anew, and so never is the one.
     GetAndTouch(Expiry),
     /// delete, md.
-    Remove(Remove),
+    Remove(RemoveMutation),
     /// Change nothing: make the newest version the majority's, and return it. (The identity function of CASPaxos reads:
     /// Rystsov, "CASPaxos: Replicated State Machines without logs", 2018.)
     Confirm,
@@ -43,7 +43,7 @@ pub enum StoreMode {
 
 /// [`Mutation::Store`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Store {
+pub struct StoreMutation {
     /// Under which condition.
     pub mode: StoreMode,
     /// What.
@@ -58,7 +58,7 @@ pub struct Store {
     pub create: bool,
 }
 
-impl Store {
+impl StoreMutation {
     /// A set: whatever is there.
     pub fn set(new: NewValue) -> Self {
         Self::plain(StoreMode::Set, new)
@@ -94,7 +94,7 @@ pub enum Step {
 
 /// [`Mutation::Count`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Count {
+pub struct ArithmeticMutation {
     /// By how much.
     pub step: Step,
     /// Only if the item has this cas token.
@@ -107,7 +107,7 @@ pub struct Count {
     pub create: Option<(u64, Expiry)>,
 }
 
-impl Count {
+impl ArithmeticMutation {
     /// incr or decr.
     pub fn plain(step: Step) -> Self {
         Self { step, compare: None, token: None, expiry: None, create: None }
@@ -117,7 +117,7 @@ impl Count {
 /// [`Mutation::Fetch`]: a read that may change the expiry, create an empty item, and choose the one client that is to
 /// fetch the value anew (a lease: Nishtala et al., "Scaling Memcache at Facebook", NSDI'13, section 3.2.1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Fetch {
+pub struct GetMutation {
     /// The item's new expiry.
     pub expiry: Option<Expiry>,
     /// The first client to ask wins if the item ends before this.
@@ -129,16 +129,16 @@ pub struct Fetch {
     /// The cas token of what is created; the new version's stamp if `None`.
     pub token: Option<u64>,
     /// Whether the read is not to be noticed by the item's copies.
-    pub unnoticed: bool,
+    pub is_peek: bool,
 }
 
 /// [`Mutation::Remove`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Remove {
+pub struct RemoveMutation {
     /// Only if the item has this cas token.
     pub compare: Option<u64>,
     /// The item stays, changed like this.
-    pub instead: Option<Invalidate>,
+    pub invalidate: Option<Invalidate>,
 }
 
 /// What becomes of an item instead of its removal.
@@ -175,9 +175,9 @@ pub enum Outcome {
     /// TOUCHED.
     Touched,
     /// The new number of incr, decr and ma; one that was created is [`Outcome::Stored`].
-    Number(Counted),
+    Number(ArithmeticResult),
     /// The item of a fetch or a confirmation.
-    Item(Fetched),
+    Item(ItemResult),
     /// Nothing there: a fetch's or a confirmation's miss.
     Miss,
     /// CLIENT_ERROR cannot increment or decrement non-numeric value.
@@ -190,7 +190,7 @@ pub enum Outcome {
 
 /// [`Outcome::Number`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Counted {
+pub struct ArithmeticResult {
     /// The number.
     pub number: u64,
     /// The item's cas token.
@@ -203,11 +203,11 @@ pub struct Counted {
 
 /// [`Outcome::Item`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Fetched {
+pub struct ItemResult {
     /// The item as it is now.
     pub item: Item,
     /// How the leader's copy had been read before.
-    pub seen: Seen,
+    pub access: Seen,
     /// When it ended before.
     pub before: Expiry,
     /// Whether this client is the one to fetch the value anew.

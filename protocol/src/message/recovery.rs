@@ -26,7 +26,7 @@ pub struct DeltaRequest {
     /// Set if the sender's copies of all these partitions were saved at a planned stop.
     pub saved: Option<Provenance>,
     /// At most [`crate::limits::FETCH_PARTITIONS_MAX`], with [`crate::limits::FINGERPRINTS_MAX`] fingerprints or digests in all.
-    pub wants: Vec<(Partition, DeltaWant)>,
+    pub wants: Vec<(Partition, DeltaQuery)>,
 }
 
 /// Where saved copies come from, and the time in which they took part in their ring. Times are cluster time.
@@ -42,7 +42,7 @@ pub struct Provenance {
 
 /// One step of comparing a partition.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum DeltaWant {
+pub enum DeltaQuery {
     /// Which buckets differ? Each digest covers an equal run of the [`crate::limits::BUCKETS`]; their number is a power of two.
     Buckets(Vec<u64>),
     /// Send the entries that are not listed.
@@ -81,7 +81,7 @@ pub enum Finding {
     /// The partition was refused.
     Refused,
     /// This copy was made anew after the sender's was saved. It may lack the tombstones that the saved copy needs.
-    Remade,
+    Rebuilt,
     /// A bit for each bucket that differs.
     Differing(u64),
     /// The page has the entries that were not listed.

@@ -17,7 +17,7 @@ pub const NODE_POINTS_MAX: u32 = 4096;
 /// The home replicas of every partition. Immutable: a new config makes a new one.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Placement {
-    replicas: usize,
+    replica_count: usize,
     /// `replicas` slots a partition, in ring order: one allocation, and a request looks up an array.
     slots: Box<[Slot]>,
 }
@@ -25,15 +25,15 @@ pub struct Placement {
 impl Placement {
     /// Where the copies are now: joiners own nothing yet, those who leave own still.
     pub fn current(config: &RingConfig) -> Self {
-        let stay = config.members.iter().filter(|member| member.standing != MemberStatus::Joining);
-        let owners = stay.map(|member| Owner { name: &member.name, slot: member.slot, share: &member.share });
+        let members = config.members.iter().filter(|member| member.standing != MemberStatus::Joining);
+        let owners = members.map(|member| Owner { name: &member.name, slot: member.slot, share: &member.share });
         Self::of(config, config.replicas, owners.collect())
     }
 
     /// Where the copies will be when the move in progress is complete; the same as now when there is none.
     pub fn next(config: &RingConfig) -> Self {
-        let stay = config.members.iter().filter(|member| member.standing != MemberStatus::Leaving);
-        let owners = stay.map(|member| {
+        let members = config.members.iter().filter(|member| member.standing != MemberStatus::Leaving);
+        let owners = members.map(|member| {
             let share = if let MemberStatus::Changing(next) = &member.standing { next } else { &member.share };
             Owner { name: &member.name, slot: member.slot, share }
         });
@@ -42,13 +42,13 @@ impl Placement {
 
     /// The preference list: the homes of a partition, the first clockwise first.
     pub fn replicas_of(&self, partition: Partition) -> &[Slot] {
-        let start = partition.index() * self.replicas;
-        &self.slots[start..start + self.replicas]
+        let start = partition.index() * self.replica_count;
+        &self.slots[start..start + self.replica_count]
     }
 
     /// How many homes a partition has: N, or fewer while there are fewer nodes.
     pub fn replicas(&self) -> usize {
-        self.replicas
+        self.replica_count
     }
 
     /// Whether both give a partition the same homes in the same order.
@@ -56,14 +56,14 @@ impl Placement {
         self.replicas_of(partition) == other.replicas_of(partition)
     }
 
-    fn of(config: &RingConfig, replicas: u8, mut owners: Vec<Owner<'_>>) -> Self {
+    fn of(config: &RingConfig, replica_count: u8, mut owners: Vec<Owner<'_>>) -> Self {
         // Points of equal tokens go by name, so that the order of the list they came in does not matter.
         owners.sort_unstable_by(|a, b| a.name.cmp(b.name));
-        let replicas = usize::from(replicas).min(owners.len());
-        let mut slots = Vec::with_capacity(usize::from(PARTITIONS) * replicas);
-        if replicas > 0 {
+        let replica_count = usize::from(replica_count).min(owners.len());
+        let mut slots = Vec::with_capacity(usize::from(PARTITIONS) * replica_count);
+        if replica_count > 0 {
             let points = points_of(&owners, config.vnodes);
-            let mut walk = Walk::new(&owners, replicas);
+            let mut walk = RingWalk::new(&owners, replica_count);
             let mut start = 0;
             for partition in Partition::all() {
                 while start < points.len() && points[start].token < partition.first_token() {
@@ -73,7 +73,7 @@ impl Placement {
                 slots.extend(walk.prefer(clockwise).iter().map(|&owner| owners[owner].slot));
             }
         }
-        Self { replicas, slots: slots.into_boxed_slice() }
+        Self { replica_count, slots: slots.into_boxed_slice() }
     }
 }
 
@@ -112,9 +112,9 @@ fn point_count(vnodes: u16, weight: u32) -> u32 {
 }
 
 /// The memory of the walk, reused from partition to partition.
-struct Walk {
+struct RingWalk {
     /// Homes wanted.
-    replicas: usize,
+    replica_count: usize,
     /// Number of the zone of each owner; an owner without a zone is a zone of its own.
     zone_of: Vec<usize>,
     /// Zones there are.
@@ -129,8 +129,8 @@ struct Walk {
     passed: Vec<usize>,
 }
 
-impl Walk {
-    fn new(owners: &[Owner<'_>], replicas: usize) -> Self {
+impl RingWalk {
+    fn new(owners: &[Owner<'_>], replica_count: usize) -> Self {
         let mut names: Vec<&str> = owners.iter().map(|owner| owner.share.zone.as_str()).collect();
         names.retain(|zone| !zone.is_empty());
         names.sort_unstable();
@@ -146,7 +146,7 @@ impl Walk {
             })
             .collect();
         let (met, taken) = (vec![0; owners.len()], vec![0; zones]);
-        Self { replicas, zone_of, zones, met, taken, number: 0, replicas: Vec::new(), passed: Vec::new() }
+        Self { replica_count, zone_of, zones, met, taken, number: 0, replicas: Vec::new(), passed: Vec::new() }
     }
 
     /// The first distinct owners clockwise, those of a zone not yet taken first while there is one.
@@ -154,11 +154,11 @@ impl Walk {
         self.number += 1;
         self.replicas.clear();
         self.passed.clear();
-        let zones_wanted = self.zones.min(self.replicas);
+        let zones_wanted = self.zones.min(self.replica_count);
         let mut zones_taken = 0;
         for point in clockwise {
             let enough = self.replicas.len() + if zones_taken == zones_wanted { self.passed.len() } else { 0 };
-            if enough >= self.replicas {
+            if enough >= self.replica_count {
                 break;
             }
             if std::mem::replace(&mut self.met[point.owner], self.number) == self.number {
@@ -174,7 +174,7 @@ impl Walk {
         }
         // Every zone has its copy: the rest goes to the nearest nodes that were passed over.
         self.replicas.extend(&self.passed);
-        self.replicas.truncate(self.replicas);
+        self.replicas.truncate(self.replica_count);
         &self.replicas
     }
 }

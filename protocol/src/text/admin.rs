@@ -4,7 +4,7 @@
 //! with that feature off. Words are matched whole: that memcached takes `lru_crawler m` for metadump is an accident of its
 //! comparisons, and not copied.
 
-use super::command::{Classes, Command, Crawler, ShutdownMode, WatchKinds};
+use super::command::{Command, Crawler, ShutdownMode, SlabClasses, WatchKinds};
 use super::error_reply::ErrorReply;
 use super::grammar::Fallible;
 use super::keys::{Tokens, tokens};
@@ -129,11 +129,11 @@ pub(super) fn lru_crawler(mut arguments: Tokens<'_>, quiet: bool) -> Fallible<Co
         (Some(b"enable"), None) => Ok(Command::Crawler(Crawler::Enable)),
         (Some(b"disable"), None) => Ok(Command::Crawler(Crawler::Disable)),
         (Some(b"crawl"), Some(classes)) => {
-            Classes::read(classes).map(|_| Command::Crawler(Crawler::Crawl)).ok_or(ErrorReply::BadClass)
+            SlabClasses::read(classes).map(|_| Command::Crawler(Crawler::Crawl)).ok_or(ErrorReply::BadClass)
         }
         // Wrong classes are told after all else that can be wrong with a dump.
-        (Some(b"metadump"), Some(classes)) => Ok(Command::Crawler(Crawler::Metadump(Classes::read(classes)))),
-        (Some(b"mgdump"), Some(classes)) => Ok(Command::Crawler(Crawler::Mgdump(Classes::read(classes)))),
+        (Some(b"metadump"), Some(classes)) => Ok(Command::Crawler(Crawler::Metadump(SlabClasses::read(classes)))),
+        (Some(b"mgdump"), Some(classes)) => Ok(Command::Crawler(Crawler::Mgdump(SlabClasses::read(classes)))),
         (Some(b"tocrawl"), Some(items)) => {
             number::strict_u32(items).map(|_| Command::Accepted { quiet }).ok_or(ErrorReply::BadLineFormat)
         }

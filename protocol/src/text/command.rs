@@ -257,16 +257,16 @@ pub enum Crawler {
     /// `crawl <classes>|all`: reclaim what has expired.
     Crawl,
     /// `metadump all|hash|<classes>`: a line for each item. `None` for a word that names no classes.
-    Metadump(Option<Classes>),
+    Metadump(Option<SlabClasses>),
     /// `mgdump all|hash|<classes>`: an `mg` for each item. `None` for a word that names no classes.
-    Mgdump(Option<Classes>),
+    Mgdump(Option<SlabClasses>),
 }
 
 /// Size classes, 1 to 63: those of a dump.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Classes(u64);
+pub struct SlabClasses(u64);
 
-impl Classes {
+impl SlabClasses {
     /// All that there may ever be.
     pub const ALL: Self = Self(u64::MAX);
 
@@ -348,7 +348,7 @@ pub enum Direction {
 
 #[cfg(test)]
 mod tests {
-    use super::Classes;
+    use super::SlabClasses;
 
     #[test]
     fn classes_are_read_as_memcached_reads_them() {
@@ -363,8 +363,9 @@ mod tests {
             ("2-3", None),
             ("-1", None),
         ] {
-            let among = |classes: Classes| [1, 5, 63, 64, 1000].into_iter().filter(move |&class| classes.has(class));
-            let found = Classes::read(word.as_bytes()).map(|classes| Vec::from_iter(among(classes)));
+            let among =
+                |classes: SlabClasses| [1, 5, 63, 64, 1000].into_iter().filter(move |&class| classes.has(class));
+            let found = SlabClasses::read(word.as_bytes()).map(|classes| Vec::from_iter(among(classes)));
             assert_eq!(found.as_deref(), has, "{word}");
         }
     }

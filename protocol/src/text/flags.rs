@@ -15,7 +15,7 @@ const WORDS_MAX: usize = 20;
 const WORDS_SEEN: usize = 23;
 
 /// The flags that have no argument and do not change the key.
-pub(super) const PLAIN: u64 = letters(b"kstcfhlvquxI");
+pub(super) const WITHOUT_ARGUMENT: u64 = letters(b"kstcfhlvquxI");
 
 /// The flags whose argument must be a number.
 const NUMBERED: u64 = letters(b"TNRCEJDF");
@@ -44,7 +44,7 @@ const fn letters(letters: &[u8]) -> u64 {
 /// What is wrong with a meta command's flags.
 pub(super) enum Wrong {
     /// A word is none: the line is taken for no meta command at all.
-    NoFlags,
+    NotFlags,
     /// The flags, or the key, are wrong.
     Flags(ErrorReply),
 }
@@ -53,7 +53,7 @@ impl Wrong {
     /// What most commands say.
     pub(super) fn reply(self) -> ErrorReply {
         match self {
-            Self::NoFlags => ErrorReply::BadLineFormat,
+            Self::NotFlags => ErrorReply::BadLineFormat,
             Self::Flags(error) => error,
         }
     }
@@ -111,7 +111,7 @@ pub(super) fn is_flags(line: &[u8], words_before: usize) -> bool {
 #[cold]
 fn diagnose(key: &[u8], line: &[u8], words_before: usize) -> Wrong {
     if !is_flags(line, words_before) {
-        return Wrong::NoFlags;
+        return Wrong::NotFlags;
     }
     if key.len() > KEY_BYTES_MAX {
         return Wrong::Flags(ErrorReply::BadLineFormat);
@@ -131,12 +131,12 @@ fn diagnose(key: &[u8], line: &[u8], words_before: usize) -> Wrong {
             return Wrong::Flags(ErrorReply::InvalidFlag);
         }
         sent |= letter;
-        let is_wrong = match word[0] {
+        let is_invalid = match word[0] {
             b'b' => MetaKey::base64(key).is_none(),
             letter => NUMBERED & bit(letter) != 0 && !is_number(letter, &word[1..]),
         };
         match word[0] {
-            _ if !is_wrong => {}
+            _ if !is_invalid => {}
             b'b' => wrong = Some(ErrorReply::KeyDecoding),
             b'J' => wrong = Some(ErrorReply::InvalidInitial),
             b'D' => wrong = Some(ErrorReply::InvalidMetaDelta),

@@ -14,7 +14,7 @@ use crate::key::KEY_BYTES_MAX;
 use crate::message::StoreMode;
 
 /// What a line says.
-pub(super) enum Statement<'a> {
+pub(super) enum ParsedLine<'a> {
     /// A command that is complete with its line.
     Whole(Command<'a>),
     /// A storage command; its data block follows the line.
@@ -27,20 +27,20 @@ pub(super) enum Statement<'a> {
 
 /// A well-formed storage line.
 pub(super) struct StoreLine<'a> {
-    pub(super) what: StoreWhat<'a>,
+    pub(super) what: StoreArgs<'a>,
     /// Bytes of the value, without the CR LF that follows it.
     pub(super) value_len: usize,
 }
 
 /// A storage command without its value.
-pub(super) enum StoreWhat<'a> {
+pub(super) enum StoreArgs<'a> {
     Classic { verb: StoreVerb, key: &'a [u8], flags: u32, exptime: i64, quiet: bool },
     Meta { request: MetaRequest<'a>, mode: StoreMode },
 }
 
-impl<'a> StoreWhat<'a> {
+impl<'a> StoreArgs<'a> {
     /// Its key, whether its old value goes if the new one is not received, and whether nobody is to be told.
-    pub(super) fn if_refused(&self) -> (MetaKey<'a>, bool, bool) {
+    pub(super) fn refusal_info(&self) -> (MetaKey<'a>, bool, bool) {
         match self {
             Self::Classic { verb, key, quiet, .. } => (MetaKey::plain(key), *verb == StoreVerb::Set, *quiet),
             Self::Meta { request, .. } => (request.key(), true, false),
@@ -60,7 +60,7 @@ pub(super) struct Fault {
 pub(super) type Fallible<T> = Result<T, ErrorReply>;
 
 /// Reads a line. A leading space makes the name empty, and an empty name is no command.
-pub(super) fn read_line(line: &[u8]) -> Statement<'_> {
+pub(super) fn parse_line(line: &[u8]) -> ParsedLine<'_> {
     // Names are short: looked through byte by byte.
     let (name, rest) = line.split_at(line.iter().position(|&byte| byte == b' ').unwrap_or(line.len()));
     let arguments = tokens(rest);
@@ -78,9 +78,9 @@ pub(super) fn read_line(line: &[u8]) -> Statement<'_> {
         names::APPEND => return store(StoreVerb::Append, rest),
         names::PREPEND => return store(StoreVerb::Prepend, rest),
         names::CAS => return store(StoreVerb::Cas(0), rest),
-        names::INCR => return of_two_words(rest, |words, quiet| arithmetic(Direction::Increase, words, quiet)),
-        names::DECR => return of_two_words(rest, |words, quiet| arithmetic(Direction::Decrease, words, quiet)),
-        names::TOUCH => return of_two_words(rest, touch),
+        names::INCR => return with_two_arguments(rest, |words, quiet| arithmetic(Direction::Increase, words, quiet)),
+        names::DECR => return with_two_arguments(rest, |words, quiet| arithmetic(Direction::Decrease, words, quiet)),
+        names::TOUCH => return with_two_arguments(rest, touch),
         names::DELETE => return delete(rest),
         names::FLUSH_ALL => return with_noreply(rest, flush_all),
         names::FLUSH_OVER => return with_noreply(rest, admin::flush_over),
@@ -102,39 +102,42 @@ pub(super) fn read_line(line: &[u8]) -> Statement<'_> {
         },
         _ => return unknown(line),
     };
-    or_fault(whole, false)
+    to_parsed_line(whole, false)
 }
 
 /// Reads the arguments of a command that takes noreply, which also silences its errors.
-fn with_noreply<'a>(rest: &'a [u8], read: impl FnOnce(Tokens<'a>, bool) -> Fallible<Command<'a>>) -> Statement<'a> {
+fn with_noreply<'a>(rest: &'a [u8], read: impl FnOnce(Tokens<'a>, bool) -> Fallible<Command<'a>>) -> ParsedLine<'a> {
     let quiet = ends_quiet(rest);
-    or_fault(read(tokens(rest), quiet), quiet)
+    to_parsed_line(read(tokens(rest), quiet), quiet)
 }
 
 /// The same of a command of two words at least. What has fewer is told of whatever it ends in.
-fn of_two_words<'a>(rest: &'a [u8], read: impl FnOnce(Tokens<'a>, bool) -> Fallible<Command<'a>>) -> Statement<'a> {
+fn with_two_arguments<'a>(
+    rest: &'a [u8],
+    read: impl FnOnce(Tokens<'a>, bool) -> Fallible<Command<'a>>,
+) -> ParsedLine<'a> {
     if tokens(rest).nth(1).is_none() {
-        return or_fault(Err(ErrorReply::BadLineFormat), false);
+        return to_parsed_line(Err(ErrorReply::BadLineFormat), false);
     }
     with_noreply(rest, read)
 }
 
-fn or_fault(outcome: Fallible<Command<'_>>, quiet: bool) -> Statement<'_> {
+fn to_parsed_line(outcome: Fallible<Command<'_>>, quiet: bool) -> ParsedLine<'_> {
     match outcome {
-        Ok(command) => Statement::Whole(command),
-        Err(error) => Statement::Fault(Fault { error, swallow: 0, quiet }),
+        Ok(command) => ParsedLine::Whole(command),
+        Err(error) => ParsedLine::Fault(Fault { error, swallow: 0, quiet }),
     }
 }
 
-fn unknown(line: &[u8]) -> Statement<'_> {
+fn unknown(line: &[u8]) -> ParsedLine<'_> {
     let is_only_word = tokens(line).nth(1).is_none();
     let last = last_token(line);
     if !is_only_word && last.starts_with(b"HTTP/") {
-        return Statement::Http;
+        return ParsedLine::Http;
     }
     // Even as the only word.
     let quiet = last == names::NOREPLY;
-    Statement::Fault(Fault { error: ErrorReply::Unknown, swallow: 0, quiet })
+    ParsedLine::Fault(Fault { error: ErrorReply::Unknown, swallow: 0, quiet })
 }
 
 fn get(arguments: Tokens<'_>, with_cas: bool) -> Fallible<Command<'_>> {
@@ -167,20 +170,20 @@ fn keys(mut arguments: Tokens<'_>) -> Fallible<Keys<'_>> {
 }
 
 /// `<verb> <key> <flags> <exptime> <bytes> [<cas>] [noreply]`; further tokens are ignored.
-fn store(verb: StoreVerb, rest: &[u8]) -> Statement<'_> {
+fn store(verb: StoreVerb, rest: &[u8]) -> ParsedLine<'_> {
     // A line whose data cannot be told is told of, noreply or not: memcached has not looked for that yet.
-    let misread = Statement::Fault(Fault { error: ErrorReply::BadLineFormat, swallow: 0, quiet: false });
+    let bad_line = ParsedLine::Fault(Fault { error: ErrorReply::BadLineFormat, swallow: 0, quiet: false });
     let mut arguments = tokens(rest);
     let (Some(key), Some(flags), Some(exptime), Some(bytes)) =
         (arguments.next(), arguments.next(), arguments.next(), arguments.next())
     else {
-        return misread;
+        return bad_line;
     };
     let Some(value_len) = number::block_len(bytes) else {
-        return misread;
+        return bad_line;
     };
     let quiet = ends_quiet(rest);
-    let fault = |swallow| Statement::Fault(Fault { error: ErrorReply::BadLineFormat, swallow, quiet });
+    let fault = |swallow| ParsedLine::Fault(Fault { error: ErrorReply::BadLineFormat, swallow, quiet });
     // From here on it is known where the data ends; it must never be run as commands, whatever else is wrong.
     let swallow = value_len + names::CRLF.len();
     if key.len() > KEY_BYTES_MAX {
@@ -196,12 +199,12 @@ fn store(verb: StoreVerb, rest: &[u8]) -> Statement<'_> {
         },
         plain => plain,
     };
-    let what = StoreWhat::Classic { verb, key, flags, exptime, quiet };
-    Statement::Block(StoreLine { what, value_len })
+    let what = StoreArgs::Classic { verb, key, flags, exptime, quiet };
+    ParsedLine::Block(StoreLine { what, value_len })
 }
 
 /// A command of two letters, the first of which is `m`; `None` if there is no such one.
-fn meta_command(letter: u8, arguments: Tokens<'_>) -> Option<Statement<'_>> {
+fn meta_command(letter: u8, arguments: Tokens<'_>) -> Option<ParsedLine<'_>> {
     let whole = match letter {
         b'g' => meta_get(arguments),
         b's' => return Some(meta_set(arguments)),
@@ -211,12 +214,12 @@ fn meta_command(letter: u8, arguments: Tokens<'_>) -> Option<Statement<'_>> {
         b'n' => Ok(Command::MetaNoop),
         _ => return None,
     };
-    Some(or_fault(whole, false))
+    Some(to_parsed_line(whole, false))
 }
 
 /// `ms <key> <bytes> <flags>*`
-fn meta_set(mut arguments: Tokens<'_>) -> Statement<'_> {
-    let fault = |error, swallow| Statement::Fault(Fault { error, swallow, quiet: false });
+fn meta_set(mut arguments: Tokens<'_>) -> ParsedLine<'_> {
+    let fault = |error, swallow| ParsedLine::Fault(Fault { error, swallow, quiet: false });
     let (Some(key), Some(bytes)) = (arguments.next(), arguments.next()) else {
         return fault(ErrorReply::BadLineFormat, 0);
     };
@@ -226,17 +229,17 @@ fn meta_set(mut arguments: Tokens<'_>) -> Statement<'_> {
     let swallow = value_len + names::CRLF.len();
     match flags::read(key, arguments.rest(), 3) {
         Ok(request) => match request.store_mode() {
-            Ok(mode) => Statement::Block(StoreLine { what: StoreWhat::Meta { request, mode }, value_len }),
+            Ok(mode) => ParsedLine::Block(StoreLine { what: StoreArgs::Meta { request, mode }, value_len }),
             Err(error) => fault(error, swallow),
         },
-        Err(Wrong::NoFlags) => fault(ErrorReply::BadLineFormat, 0),
+        Err(Wrong::NotFlags) => fault(ErrorReply::BadLineFormat, 0),
         Err(Wrong::Flags(error)) => fault(error, swallow),
     }
 }
 
 /// `mg|md|ma <key> <flags>*`
 fn meta_request(mut arguments: Tokens<'_>) -> Result<MetaRequest<'_>, Wrong> {
-    let key = arguments.next().ok_or(Wrong::NoFlags)?;
+    let key = arguments.next().ok_or(Wrong::NotFlags)?;
     flags::read(key, arguments.rest(), 2)
 }
 
@@ -252,7 +255,7 @@ fn meta_delete(arguments: Tokens<'_>) -> Fallible<Command<'_>> {
 
 fn meta_arithmetic(arguments: Tokens<'_>) -> Fallible<Command<'_>> {
     let request = meta_request(arguments).map_err(|wrong| match wrong {
-        Wrong::NoFlags => ErrorReply::BadLineFormat,
+        Wrong::NotFlags => ErrorReply::BadLineFormat,
         // It has one error for all that can be wrong with a flag.
         Wrong::Flags(_) => ErrorReply::InvalidOrDuplicateFlag,
     })?;
@@ -297,7 +300,7 @@ fn key_before_more<'a>(arguments: &mut Tokens<'a>) -> Fallible<&'a [u8]> {
 }
 
 /// `delete <key> [0] [noreply]`. memcached ignores one more word; more than that is a mistake worth telling.
-fn delete(rest: &[u8]) -> Statement<'_> {
+fn delete(rest: &[u8]) -> ParsedLine<'_> {
     let mut arguments = tokens(rest);
     let key = arguments.next();
     let more = arguments.take(3).count();
@@ -308,7 +311,7 @@ fn delete(rest: &[u8]) -> Statement<'_> {
         Some(key) if key.len() <= KEY_BYTES_MAX => Ok(Command::Delete { key, quiet }),
         Some(_) | None => Err(ErrorReply::BadLineFormat),
     };
-    or_fault(outcome, quiet)
+    to_parsed_line(outcome, quiet)
 }
 
 fn flush_all(mut arguments: Tokens<'_>, quiet: bool) -> Fallible<Command<'_>> {

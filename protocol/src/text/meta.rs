@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 
 use super::command::Direction;
 use super::error_reply::ErrorReply;
-use super::flags::{ECHOED, PLAIN, bit};
+use super::flags::{ECHOED, WITHOUT_ARGUMENT, bit};
 use super::keys::tokens;
 use super::trace_id::trace_id;
 use super::{base64, number};
@@ -120,15 +120,15 @@ impl<'a> MetaRequest<'a> {
 
     /// Notes a flag without an argument; false if it is none, or sent before.
     #[inline]
-    pub(super) fn take_plain(&mut self, letter: u8) -> bool {
+    pub(super) fn add_flag(&mut self, letter: u8) -> bool {
         let letter = bit(letter);
-        let is_new = PLAIN & !self.sent & letter != 0;
+        let is_new = WITHOUT_ARGUMENT & !self.sent & letter != 0;
         self.sent |= letter;
         is_new
     }
 
     /// With these flags, which the caller has written itself.
-    pub(crate) fn of_words(key: MetaKey<'a>, line: &'a [u8]) -> Self {
+    pub(crate) fn from_flags(key: MetaKey<'a>, line: &'a [u8]) -> Self {
         let sent = tokens(line).fold(0, |sent, word| sent | bit(word[0]));
         Self { key, line, sent }
     }
@@ -164,7 +164,7 @@ impl<'a> MetaRequest<'a> {
     }
 
     /// `u`: the read is not to be noticed.
-    pub fn is_unnoticed(&self) -> bool {
+    pub fn is_peek(&self) -> bool {
         self.has(b'u')
     }
 
@@ -249,13 +249,13 @@ impl<'a> MetaRequest<'a> {
     }
 
     /// What of the flags comes back.
-    pub fn echo(&self) -> Echo {
+    pub fn echo(&self) -> EchoFlags {
         let mut words = SmallVec::new();
         for word in self.echoed() {
             words.extend_from_slice(word);
             words.push(b' ');
         }
-        Echo { words, is_base64: self.key.is_base64 }
+        EchoFlags { words, is_base64: self.key.is_base64 }
     }
 
     /// The words of [`MetaRequest::echo`].
@@ -332,7 +332,7 @@ const NO_MODE: u8 = 0;
 
 /// The flags of a request that come back in its answer, in the order sent, kept until the answer is known.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Echo {
+pub struct EchoFlags {
     /// Each with a space behind it.
     pub(super) words: SmallVec<[u8; 36]>,
     /// Whether the key was sent in base64.

@@ -6,7 +6,7 @@ use bytes::{BufMut, BytesMut};
 use smallvec::SmallVec;
 
 use super::base64;
-use super::meta::{Echo, MetaRequest};
+use super::meta::{EchoFlags, MetaRequest};
 use super::names;
 
 /// An answer line with its CR LF. The usual ones need no heap.
@@ -61,20 +61,20 @@ pub struct MetaReplyFields<'a> {
 }
 
 /// Spells an answer line.
-pub fn meta_line(code: MetaCode, echo: &Echo, fields: &MetaReplyFields<'_>) -> MetaLine {
+pub fn meta_line(code: MetaCode, echo: &EchoFlags, fields: &MetaReplyFields<'_>) -> MetaLine {
     let mut line = MetaLine::new();
     let words = echo.words.split(|&byte| byte == b' ').filter(|word| !word.is_empty());
-    spell(code, words, echo.is_base64, fields, |bytes| line.extend_from_slice(bytes));
+    encode(code, words, echo.is_base64, fields, |bytes| line.extend_from_slice(bytes));
     line
 }
 
 /// Spells an answer line straight behind what is in `out`.
 pub fn put_meta_line(code: MetaCode, request: &MetaRequest<'_>, fields: &MetaReplyFields<'_>, out: &mut BytesMut) {
-    spell(code, request.echoed(), request.key().is_base64(), fields, |bytes| out.put_slice(bytes));
+    encode(code, request.echoed(), request.key().is_base64(), fields, |bytes| out.put_slice(bytes));
 }
 
 #[inline]
-fn spell<'a>(
+fn encode<'a>(
     code: MetaCode,
     echoed: impl Iterator<Item = &'a [u8]>,
     is_base64: bool,

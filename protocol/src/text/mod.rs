@@ -35,7 +35,7 @@ mod uri;
 mod within;
 
 pub use base64::put_key_as_sent;
-pub use command::{Classes, Command, Crawler, Direction, ShutdownMode, StoreVerb, WatchKinds};
+pub use command::{Command, Crawler, Direction, ShutdownMode, SlabClasses, StoreVerb, WatchKinds};
 pub use encode::{
     encode_arithmetic, encode_config_drain, encode_delete, encode_flush_all, encode_flush_over, encode_flush_prefix,
     encode_get, encode_get_and_touch, encode_quit, encode_stats, encode_store, encode_touch, encode_verbosity,
@@ -48,11 +48,11 @@ pub use encode_meta::{
 pub use error_reply::ErrorReply;
 pub use keys::Keys;
 pub use login::{LoginStep, parse_login};
-pub use meta::{Echo, MetaKey, MetaRequest};
+pub use meta::{EchoFlags, MetaKey, MetaRequest};
 pub use meta_reply::{MetaCode, MetaLine, MetaReplyFields, meta_line, miss_line, put_meta_line};
 pub use parse::{AwaitedBlock, LineScanner, Step, TextLimits, awaited_block, parse};
-pub use plain::plain_key;
-pub use reply::{REPLY_LINE_BYTES_MAX, ReplyLine, ReplyStep, meta_fact, parse_reply};
+pub use plain::peek_key;
+pub use reply::{REPLY_LINE_BYTES_MAX, ReplyLine, ReplyStep, meta_flag, parse_reply};
 pub use response::{Response, VALUE_OVERHEAD, put_end, put_value_line};
 pub use ring_text::{
     MemberHealth, RING_TEXT_BYTES_MAX, RingDescription, RingTextError, encode_config_get, read_ring_text, ring_text,

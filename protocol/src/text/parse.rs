@@ -5,10 +5,10 @@
 
 use super::command::{Command, StoreVerb};
 use super::error_reply::ErrorReply;
-use super::grammar::{self, Statement, StoreLine, StoreWhat};
+use super::grammar::{self, ParsedLine, StoreArgs, StoreLine};
 use super::keys::Keys;
 use super::meta::MetaKey;
-use super::plain::PlainSet;
+use super::plain::ParsedSet;
 use super::{names, plain};
 use crate::message::StoreMode;
 
@@ -113,12 +113,12 @@ pub struct AwaitedBlock<'a> {
 pub fn awaited_block(buffer: &[u8]) -> Option<AwaitedBlock<'_>> {
     let consumed = memchr::memchr(b'\n', buffer)? + 1;
     let line = &buffer[..consumed - 1];
-    match grammar::read_line(line.strip_suffix(b"\r").unwrap_or(line)) {
-        Statement::Block(StoreLine { what, value_len }) => {
-            let (key, removes, quiet) = what.if_refused();
+    match grammar::parse_line(line.strip_suffix(b"\r").unwrap_or(line)) {
+        ParsedLine::Block(StoreLine { what, value_len }) => {
+            let (key, removes, quiet) = what.refusal_info();
             Some(AwaitedBlock { consumed, swallow: value_len + names::CRLF.len(), value_len, key, removes, quiet })
         }
-        Statement::Whole(_) | Statement::Fault(_) | Statement::Http => None,
+        ParsedLine::Whole(_) | ParsedLine::Fault(_) | ParsedLine::Http => None,
     }
 }
 
@@ -145,7 +145,7 @@ impl LineScanner {
         } else if let Some((b"set ", rest)) = buffer.split_first_chunk() {
             if let Some(plain) = plain::set(rest, limits.item_bytes_max) {
                 self.scanned = 0;
-                let PlainSet { key, flags, exptime, value, quiet, len } = plain;
+                let ParsedSet { key, flags, exptime, value, quiet, len } = plain;
                 let command = Command::Store { verb: StoreVerb::Set, key, flags, exptime, value, quiet };
                 return Step::Command { consumed: b"set ".len() + len, command };
             }
@@ -161,13 +161,13 @@ impl LineScanner {
             self.scanned = 0;
             return Step::Command { consumed: b"mg ".len() + len, command: Command::MetaGet(request) };
         }
-        self.framed(buffer, limits)
+        self.parse_general(buffer, limits)
     }
 
     /// [`LineScanner::parse`] without a shortcut for what is sent most. Kept apart from it, so that the short way stays
     /// short.
     #[inline(never)]
-    pub(super) fn framed<'a>(&mut self, buffer: &'a [u8], limits: &TextLimits) -> Step<'a> {
+    pub(super) fn parse_general<'a>(&mut self, buffer: &'a [u8], limits: &TextLimits) -> Step<'a> {
         let scanned = std::mem::take(&mut self.scanned).min(buffer.len());
         match memchr::memchr(b'\n', &buffer[scanned..]) {
             Some(at) => finished(buffer, scanned + at + 1, limits),
@@ -200,25 +200,25 @@ fn finished<'a>(buffer: &'a [u8], line_end: usize, limits: &TextLimits) -> Step<
         return Step::Close;
     }
     let line = &buffer[..line_end - 1];
-    match grammar::read_line(line.strip_suffix(b"\r").unwrap_or(line)) {
-        Statement::Whole(command) => Step::Command { consumed: line_end, command },
-        Statement::Block(line) => block(buffer, line_end, line, limits),
-        Statement::Fault(fault) => {
+    match grammar::parse_line(line.strip_suffix(b"\r").unwrap_or(line)) {
+        ParsedLine::Whole(command) => Step::Command { consumed: line_end, command },
+        ParsedLine::Block(line) => block(buffer, line_end, line, limits),
+        ParsedLine::Fault(fault) => {
             Step::Reject { consumed: line_end, swallow: fault.swallow, error: fault.error, quiet: fault.quiet }
         }
-        Statement::Http => Step::Close,
+        ParsedLine::Http => Step::Close,
     }
 }
 
 /// The data block after a storage line. Only its length says where it ends, and its end must be CR LF.
 fn block<'a>(buffer: &'a [u8], line_end: usize, line: StoreLine<'a>, limits: &TextLimits) -> Step<'a> {
     let StoreLine { what, value_len } = line;
-    let (key, removes, quiet) = what.if_refused();
+    let (key, removes, quiet) = what.refusal_info();
     let swallow = value_len + names::CRLF.len();
     if key.sent_len() + value_len > limits.item_bytes_max {
         return Step::TooLarge { consumed: line_end, swallow, key, removes, quiet };
     }
-    if let StoreWhat::Meta { request, .. } = &what
+    if let StoreArgs::Meta { request, .. } = &what
         && let Err(error) = request.check_opaque()
     {
         return Step::Reject { consumed: line_end, swallow, error, quiet };
@@ -231,10 +231,10 @@ fn block<'a>(buffer: &'a [u8], line_end: usize, line: StoreLine<'a>, limits: &Te
         return Step::Reject { consumed, swallow: 0, error: ErrorReply::BadDataChunk, quiet };
     };
     let command = match what {
-        StoreWhat::Classic { verb, key, flags, exptime, quiet } => {
+        StoreArgs::Classic { verb, key, flags, exptime, quiet } => {
             Command::Store { verb, key, flags, exptime, value, quiet }
         }
-        StoreWhat::Meta { request, mode } => Command::MetaSet { request, mode, value },
+        StoreArgs::Meta { request, mode } => Command::MetaSet { request, mode, value },
     };
     Step::Command { consumed, command }
 }

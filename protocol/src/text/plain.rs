@@ -32,7 +32,7 @@ pub(super) fn meta_get(rest: &[u8]) -> Option<(MetaRequest<'_>, usize)> {
 
 /// A set as [`set`] reads it.
 #[derive(Debug)]
-pub(super) struct PlainSet<'a> {
+pub(super) struct ParsedSet<'a> {
     pub(super) key: &'a [u8],
     pub(super) flags: u32,
     pub(super) exptime: i64,
@@ -44,14 +44,14 @@ pub(super) struct PlainSet<'a> {
 
 /// Reads what follows `set `, if its whole data block is there and the item is within the limit.
 #[inline]
-pub(super) fn set(rest: &[u8], item_bytes_max: usize) -> Option<PlainSet<'_>> {
+pub(super) fn set(rest: &[u8], item_bytes_max: usize) -> Option<ParsedSet<'_>> {
     let (key, behind) = split_key(rest)?;
     let (flags, behind) = split_number(behind)?;
     let (exptime, behind) = split_number(behind)?;
     let (value_len, behind) = split_number(behind)?;
     let (quiet, behind) = behind.strip_prefix(b" noreply").map_or((false, behind), |behind| (true, behind));
     let (value, behind) = split_block(behind.strip_prefix(b"\r\n")?, key, value_len, item_bytes_max)?;
-    Some(PlainSet { key, flags, exptime: i64::from(exptime), value, quiet, len: rest.len() - behind.len() })
+    Some(ParsedSet { key, flags, exptime: i64::from(exptime), value, quiet, len: rest.len() - behind.len() })
 }
 
 /// Reads what follows `ms `, under the same conditions: the request, its value and how many bytes it all has.
@@ -71,7 +71,7 @@ fn split_flags<'a>(key: &'a [u8], flags: &'a [u8]) -> Option<(MetaRequest<'a>, &
     let mut behind = flags;
     // A letter that is followed by another is one with an argument: the next turn finds no space.
     while let [b' ', letter, more @ ..] = behind {
-        if !request.take_plain(*letter) {
+        if !request.add_flag(*letter) {
             return None;
         }
         behind = more;
@@ -113,7 +113,7 @@ fn split_block<'a>(rest: &'a [u8], key: &[u8], len: u32, item_bytes_max: usize) 
 }
 
 /// The key of the first command, if it is a plain get or set: for whoever wants to look for it before the command is read.
-pub fn plain_key(buffer: &[u8]) -> Option<&[u8]> {
+pub fn peek_key(buffer: &[u8]) -> Option<&[u8]> {
     let rest = match buffer {
         [b'g' | b's', b'e', b't', b' ', rest @ ..] | [b'm', b'g' | b's', b' ', rest @ ..] => rest,
         _ => return None,
@@ -153,7 +153,7 @@ mod tests {
 
     #[track_caller]
     fn check(sent: &[u8]) -> bool {
-        let framed = LineScanner::default().framed(sent, &LIMITS);
+        let framed = LineScanner::default().parse_general(sent, &LIMITS);
         assert_eq!(LineScanner::default().parse(sent, &LIMITS), framed, "{}", sent.escape_ascii());
         match sent {
             [b'g', b'e', b't', b' ', rest @ ..] => get(rest).is_some(),

@@ -122,7 +122,7 @@ pub fn parse_reply(buffer: &[u8]) -> ReplyStep<'_> {
 }
 
 /// The argument of a flag in the answer to a meta command, empty if it has none; `None` if the flag did not come back.
-pub fn meta_fact(flags: &[u8], letter: u8) -> Option<&[u8]> {
+pub fn meta_flag(flags: &[u8], letter: u8) -> Option<&[u8]> {
     tokens(flags).find(|word| word[0] == letter).map(|word| &word[1..])
 }
 
@@ -185,13 +185,13 @@ fn plain(line: &[u8]) -> Option<ReplyLine<'_>> {
         names::OK => ReplyLine::Ok,
         names::END => ReplyLine::End,
         names::RESET => ReplyLine::Reset,
-        _ => return worded(line),
+        _ => return with_arguments(line),
     };
     Some(reply)
 }
 
 /// A reply with something of its own to say.
-fn worded(line: &[u8]) -> Option<ReplyLine<'_>> {
+fn with_arguments(line: &[u8]) -> Option<ReplyLine<'_>> {
     if let Some(stat) = line.strip_prefix(names::STAT_SPACE) {
         let name_end = memchr::memchr(b' ', stat).unwrap_or(stat.len());
         let (name, rest) = stat.split_at(name_end);
@@ -286,7 +286,7 @@ mod tests {
             b"VA 3 f7 c77 kkey\r\nEN\n\r\n",
             ReplyLine::Meta { code: MetaCode::Value(3), flags: b" f7 c77 kkey", value: b"EN\n" },
         );
-        assert_eq!((meta_fact(flags, b'c'), meta_fact(flags, b'W')), (Some(&b"77"[..]), None));
+        assert_eq!((meta_flag(flags, b'c'), meta_flag(flags, b'W')), (Some(&b"77"[..]), None));
         for (word, code) in [
             ("HD", MetaCode::Done),
             ("EN", MetaCode::Miss),

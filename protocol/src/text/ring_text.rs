@@ -24,7 +24,7 @@ use crate::ring::{Epoch, MemberState, MemberStatus, NodeName, RingConfig, RingCo
 use crate::version::{SLOTS_MAX, Slot};
 
 /// The version of the form.
-const FORM: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 
 /// The longest text of a ring, in bytes: as many members as there are slots, with names and zones of the greatest length.
 pub const RING_TEXT_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -68,7 +68,7 @@ pub struct RingDescription {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RingTextError {
     /// The form is of a release to come.
-    #[error("the ring is told in form {0}, this release reads {FORM}")]
+    #[error("the ring is told in form {0}, this release reads {FORMAT_VERSION}")]
     Form(u32),
     /// A line does not say what it should.
     #[error("malformed ring: {0}")]
@@ -87,7 +87,7 @@ pub fn encode_config_get(what: &'static str, out: &mut BytesMut) {
 
 /// The text of a ring, without the lines before and behind it.
 pub fn ring_text(ring: Option<&RingDescription>) -> String {
-    let mut text = format!("{FORM}\n");
+    let mut text = format!("{FORMAT_VERSION}\n");
     let Some(RingDescription { config, members }) = ring else { return text };
     let RingConfig { ring_id, epoch: Epoch(epoch), replicas, vnodes, cluster, .. } = config;
     let cluster = encoded(cluster);
@@ -127,7 +127,7 @@ pub fn read_ring_text(text: &[u8]) -> Result<Option<RingDescription>, RingTextEr
     let text = std::str::from_utf8(text).map_err(|_| RingTextError::Malformed("not UTF-8"))?;
     let mut lines = text.lines();
     let form = lines.next().and_then(|form| form.parse().ok()).ok_or(RingTextError::Malformed("no form"))?;
-    if form != FORM {
+    if form != FORMAT_VERSION {
         return Err(RingTextError::Form(form));
     }
     let mut config: Option<RingConfig> = None;
@@ -136,11 +136,11 @@ pub fn read_ring_text(text: &[u8]) -> Result<Option<RingDescription>, RingTextEr
         let (kind, words) = line.split_once(' ').unwrap_or((line, ""));
         match kind {
             "ring" if config.is_some() => return Err(RingTextError::Malformed("two rings")),
-            "ring" => config = Some(read_ring(Words(words))?),
+            "ring" => config = Some(parse_ring(Attributes(words))?),
             "member" if members.len() == usize::from(SLOTS_MAX) => return Err(RingTextError::Malformed("members")),
             "member" => {
                 let config = config.as_mut().ok_or(RingTextError::Malformed("a member before its ring"))?;
-                let (member, health) = read_member(Words(words))?;
+                let (member, health) = parse_member(Attributes(words))?;
                 config.members.push(member);
                 members.push(health);
             }
@@ -152,7 +152,7 @@ pub fn read_ring_text(text: &[u8]) -> Result<Option<RingDescription>, RingTextEr
     Ok(Some(RingDescription { config, members }))
 }
 
-fn read_ring(words: Words<'_>) -> Result<RingConfig, RingTextError> {
+fn parse_ring(words: Attributes<'_>) -> Result<RingConfig, RingTextError> {
     let id = words.find("id").and_then(|id| u64::from_str_radix(id, 16).ok());
     Ok(RingConfig {
         ring_id: RingId(id.ok_or(RingTextError::Malformed("id"))?),
@@ -164,7 +164,7 @@ fn read_ring(words: Words<'_>) -> Result<RingConfig, RingTextError> {
     })
 }
 
-fn read_member(words: Words<'_>) -> Result<(RingMember, MemberHealth), RingTextError> {
+fn parse_member(words: Attributes<'_>) -> Result<(RingMember, MemberHealth), RingTextError> {
     let name = words.find("name").and_then(|name| NodeName::new(name).ok());
     let slot = Slot::new(words.parsed("slot")?).ok_or(RingTextError::Malformed("slot"))?;
     let standing = match words.find("standing") {
@@ -192,9 +192,9 @@ fn read_member(words: Words<'_>) -> Result<(RingMember, MemberHealth), RingTextE
 
 /// Words of the form `name=value`.
 #[derive(Clone, Copy)]
-struct Words<'a>(&'a str);
+struct Attributes<'a>(&'a str);
 
-impl<'a> Words<'a> {
+impl<'a> Attributes<'a> {
     fn find(self, name: &str) -> Option<&'a str> {
         self.0.split(' ').find_map(|word| word.strip_prefix(name)?.strip_prefix('='))
     }

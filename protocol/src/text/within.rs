@@ -39,14 +39,14 @@ impl<'a> Step<'a> {
     }
 
     /// What `flush_all` means for a client all of whose keys start with `prefix`, which is copied into the empty `longer`.
-    pub fn flush_within(
+    pub fn flush_prefix(
         consumed: usize,
         exptime: Option<i64>,
         quiet: bool,
         prefix: &[u8],
         longer: &'a mut Vec<u8>,
     ) -> Self {
-        match lengthened(prefix, b"", longer) {
+        match prefixed(prefix, b"", longer) {
             Some(prefix) => Self::Command { consumed, command: Command::FlushPrefix { prefix, exptime, quiet } },
             None => Self::Reject { consumed, swallow: 0, error: ErrorReply::BadLineFormat, quiet },
         }
@@ -62,7 +62,7 @@ impl<'a> Command<'a> {
             | Self::Arithmetic { key, .. }
             | Self::Touch { key, .. }
             | Self::Delete { key, .. }
-            | Self::FlushPrefix { prefix: key, .. } => *key = lengthened(prefix, key, longer)?,
+            | Self::FlushPrefix { prefix: key, .. } => *key = prefixed(prefix, key, longer)?,
             Self::MetaGet(request)
             | Self::MetaSet { request, .. }
             | Self::MetaDelete(request)
@@ -112,7 +112,7 @@ impl<'a> MetaKey<'a> {
     /// See [`Step::within`]; `None` if the key gets too long.
     pub fn within(&self, prefix: &[u8], longer: &'a mut Vec<u8>) -> Option<Self> {
         let mut scratch = [0; KEY_BYTES_MAX];
-        let key = lengthened(prefix, self.bytes(&mut scratch), longer)?;
+        let key = prefixed(prefix, self.bytes(&mut scratch), longer)?;
         if self.is_base64() {
             let mut letters = Vec::new();
             put_key_as_sent(key, true, &mut letters);
@@ -126,7 +126,7 @@ fn fits(prefix: &[u8], key: &[u8]) -> bool {
     prefix.len() + key.len() <= KEY_BYTES_MAX
 }
 
-fn lengthened<'a>(prefix: &[u8], key: &[u8], longer: &'a mut Vec<u8>) -> Option<&'a [u8]> {
+fn prefixed<'a>(prefix: &[u8], key: &[u8], longer: &'a mut Vec<u8>) -> Option<&'a [u8]> {
     if !fits(prefix, key) {
         return None;
     }
@@ -137,7 +137,7 @@ fn lengthened<'a>(prefix: &[u8], key: &[u8], longer: &'a mut Vec<u8>) -> Option<
 
 impl Response {
     /// The same without `prefix` at the front of its keys; `None` if it has no keys.
-    pub fn without(&self, prefix: &[u8]) -> Option<Self> {
+    pub fn without_prefix(&self, prefix: &[u8]) -> Option<Self> {
         Some(match self {
             Self::Values { with_cas, values } => {
                 let shorter = |key: &Bytes| key.slice(prefix.len().min(key.len())..);
@@ -287,11 +287,11 @@ mod tests {
             (Response::Text("ME cDph exp=-1\r\n".into()), "ME YQ== exp=-1\r\n"),
         ] {
             let mut out = BytesMut::new();
-            response.without(b"p:").expect("it has keys").encode(&mut out);
+            response.without_prefix(b"p:").expect("it has keys").encode(&mut out);
             assert_eq!(out.escape_ascii().to_string(), expected.escape_default().to_string());
         }
         for response in [Response::Stored, Response::Text("CONFIG status 0 1\r\n".into())] {
-            assert_eq!(response.without(b"p:"), None);
+            assert_eq!(response.without_prefix(b"p:"), None);
         }
     }
 }

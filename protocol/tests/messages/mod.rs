@@ -7,14 +7,15 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, Seen, UnixMillis};
 use memring_protocol::flush::{FlushState, PacedFlush};
-use memring_protocol::frame::{Ends, HEADER_BYTES, encode_whole};
+use memring_protocol::frame::{ExpiryFormat, HEADER_BYTES, encode_unfragmented};
 use memring_protocol::key::{KEY_BYTES_MAX, Key, PARTITIONS, Partition, Token};
 use memring_protocol::message::{
-    Acknowledgement, Agreed, AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, CompareRequest,
-    ControlReply, ControlRequest, CopyDigest, Count, Counted, Difference, Fetch, FetchReply, FetchRequest, FetchWant,
-    Fetched, FetchedPartition, Holdings, Invalidate, List, Message, Mutation, NewValue, NodeStatus, Outcome,
-    PartitionState, PrefixReply, PrefixRequest, PromiseReply, ReadRequest, ReadResult, RefetchRequest, Refusal, Remove,
-    Replicate, Reply, Request, RequestId, Resend, Step, Store, StoreMode, TouchRequest, Want, WriteReply, WriteRequest,
+    Acknowledgement, AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, ArithmeticMutation,
+    ArithmeticResult, CompareRequest, ControlReply, ControlRequest, CopyDifference, CopyDigest, FetchRange, FetchReply,
+    FetchRequest, FetchedPartition, GetMutation, Invalidate, ItemResult, KeyVersions, List, Message, Mutation,
+    NewValue, NodeStatus, Outcome, PartitionState, PrefixReply, PrefixRequest, PromiseReply, ReadMode, ReadRequest,
+    ReadResult, RefetchRequest, Refusal, RemoveMutation, Replicate, Reply, Request, RequestId, Resend, Step, StoreMode,
+    StoreMutation, TouchRequest, Watermark, WriteReply, WriteRequest,
 };
 use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::prefix_flush::PrefixTable;
@@ -33,7 +34,7 @@ const LIST_MAX: usize = 12;
 /// One frame of a message that passes no limit.
 pub(crate) fn encoded(message: &Message) -> BytesMut {
     let mut bytes = BytesMut::new();
-    encode_whole(message, Ends::Milliseconds, &mut bytes).expect("within the limits");
+    encode_unfragmented(message, ExpiryFormat::Milliseconds, &mut bytes).expect("within the limits");
     bytes
 }
 
@@ -100,8 +101,11 @@ fn reply() -> BoxedStrategy<Reply> {
 }
 
 fn read_request() -> BoxedStrategy<ReadRequest> {
-    let want =
-        prop_oneof![Just(Want::Value), Just(Want::Digest), any::<u64>().prop_map(|ballot| Want::Look(Ballot(ballot)))];
+    let want = prop_oneof![
+        Just(ReadMode::Value),
+        Just(ReadMode::Digest),
+        any::<u64>().prop_map(|ballot| ReadMode::Look(Ballot(ballot)))
+    ];
     (epoch(), want, any::<bool>(), vec(key(), 1..LIST_MAX))
         .prop_map(|(epoch, want, noticed, keys)| ReadRequest { epoch, want, noticed, keys })
         .boxed()
@@ -111,13 +115,13 @@ fn compare_request() -> BoxedStrategy<CompareRequest> {
     (epoch(), any::<bool>(), vec((key(), option::of(version())), 1..LIST_MAX))
         .prop_map(|(epoch, noticed, held)| {
             let keys: Vec<u8> = held.iter().flat_map(|(key, _)| key.as_bytes()).copied().collect();
-            let mut holdings = Holdings::of_keys_in(keys.into(), held.len());
+            let mut holdings = KeyVersions::with_key_buffer(keys.into(), held.len());
             let mut start = 0;
             for (key, version) in &held {
                 assert!(holdings.push(start, (key.into(), *version)));
                 start += key.len();
             }
-            CompareRequest { epoch, noticed, holdings }
+            CompareRequest { epoch, noticed, versions: holdings }
         })
         .boxed()
 }
@@ -153,8 +157,8 @@ fn write_request() -> BoxedStrategy<WriteRequest> {
 fn mutation() -> BoxedStrategy<Mutation> {
     prop_oneof![
         store().prop_map(Mutation::Store),
-        count().prop_map(Mutation::Count),
-        fetch().prop_map(Mutation::Fetch),
+        count().prop_map(Mutation::Arithmetic),
+        fetch().prop_map(Mutation::MetaGet),
         expiry().prop_map(Mutation::GetAndTouch),
         expiry().prop_map(Mutation::Touch),
         remove().prop_map(Mutation::Remove),
@@ -163,7 +167,7 @@ fn mutation() -> BoxedStrategy<Mutation> {
     .boxed()
 }
 
-fn store() -> BoxedStrategy<Store> {
+fn store() -> BoxedStrategy<StoreMutation> {
     let mode = prop_oneof![
         Just(StoreMode::Set),
         Just(StoreMode::Add),
@@ -172,7 +176,7 @@ fn store() -> BoxedStrategy<Store> {
         Just(StoreMode::Prepend),
     ];
     (mode, new_value(), token(), any::<bool>(), token(), any::<bool>())
-        .prop_map(|(mode, new, compare, accept_older, token, create)| Store {
+        .prop_map(|(mode, new, compare, accept_older, token, create)| StoreMutation {
             mode,
             new,
             compare,
@@ -183,30 +187,30 @@ fn store() -> BoxedStrategy<Store> {
         .boxed()
 }
 
-fn count() -> impl Strategy<Value = Count> {
+fn count() -> impl Strategy<Value = ArithmeticMutation> {
     let step = prop_oneof![any::<u64>().prop_map(Step::Up), any::<u64>().prop_map(Step::Down)];
     (step, token(), token(), option::of(expiry()), option::of((any::<u64>(), expiry())))
-        .prop_map(|(step, compare, token, expiry, create)| Count { step, compare, token, expiry, create })
+        .prop_map(|(step, compare, token, expiry, create)| ArithmeticMutation { step, compare, token, expiry, create })
 }
 
-fn fetch() -> BoxedStrategy<Fetch> {
+fn fetch() -> BoxedStrategy<GetMutation> {
     let expiry = || option::of(expiry());
     (expiry(), expiry(), any::<bool>(), expiry(), token(), any::<bool>())
-        .prop_map(|(expiry, recache, recache_after_touch, create, token, unnoticed)| Fetch {
+        .prop_map(|(expiry, recache, recache_after_touch, create, token, unnoticed)| GetMutation {
             expiry,
             recache,
             recache_after_touch,
             create,
             token,
-            unnoticed,
+            is_peek: unnoticed,
         })
         .boxed()
 }
 
-fn remove() -> impl Strategy<Value = Remove> {
+fn remove() -> impl Strategy<Value = RemoveMutation> {
     let instead = (any::<bool>(), option::of(any::<u32>()), option::of(expiry()), token())
         .prop_map(|(stale, empty, expiry, token)| Invalidate { stale, empty, expiry, token });
-    (token(), option::of(instead)).prop_map(|(compare, instead)| Remove { compare, instead })
+    (token(), option::of(instead)).prop_map(|(compare, instead)| RemoveMutation { compare, invalidate: instead })
 }
 
 /// A cas token, or none.
@@ -243,15 +247,15 @@ fn outcome() -> BoxedStrategy<Outcome> {
     .boxed()
 }
 
-fn counted() -> BoxedStrategy<Counted> {
+fn counted() -> BoxedStrategy<ArithmeticResult> {
     (any::<u64>(), any::<u64>(), expiry(), expiry())
-        .prop_map(|(number, token, before, expiry)| Counted { number, token, before, expiry })
+        .prop_map(|(number, token, before, expiry)| ArithmeticResult { number, token, before, expiry })
         .boxed()
 }
 
-fn fetched() -> BoxedStrategy<Fetched> {
+fn fetched() -> BoxedStrategy<ItemResult> {
     (item(), seen(), expiry(), any::<[bool; 2]>())
-        .prop_map(|(item, seen, before, [won, created])| Fetched { item, seen, before, won, created })
+        .prop_map(|(item, seen, before, [won, created])| ItemResult { item, access: seen, before, won, created })
         .boxed()
 }
 
@@ -288,7 +292,7 @@ pub(crate) fn acknowledgement() -> impl Strategy<Value = Acknowledgement> {
 }
 
 fn fetch_request() -> BoxedStrategy<FetchRequest> {
-    let want = (partition(), any::<u64>(), any::<u64>()).prop_map(|(partition, digest, cursor)| FetchWant {
+    let want = (partition(), any::<u64>(), any::<u64>()).prop_map(|(partition, digest, cursor)| FetchRange {
         partition,
         digest,
         cursor,
@@ -322,7 +326,7 @@ fn fetch_reply() -> BoxedStrategy<FetchReply> {
 }
 
 fn anti_entropy_request() -> BoxedStrategy<AntiEntropyRequest> {
-    let agreed = (partition(), stamp()).prop_map(|(partition, upto)| Agreed { partition, upto });
+    let agreed = (partition(), stamp()).prop_map(|(partition, upto)| Watermark { partition, upto });
     let entries = || vec((any::<u64>(), version()), 0..LIST_MAX);
     let list = (partition(), any::<[u64; 3]>(), [stamp(), stamp(), stamp()], any::<bool>(), entries()).prop_map(
         |(partition, [buckets, first, last], [agreed, evicted, upto], all, entries)| List {
@@ -349,17 +353,24 @@ fn anti_entropy_request() -> BoxedStrategy<AntiEntropyRequest> {
 }
 
 fn anti_entropy_reply() -> BoxedStrategy<AntiEntropyReply> {
-    let digest = any::<(u64, u64)>().prop_map(|(digest, copy)| CopyDigest { digest, copy });
+    let digest = any::<(u64, u64)>().prop_map(|(digest, copy)| CopyDigest { digest, copy_id: copy });
     let digest = prop_oneof![digest.prop_map(Ok), refusal().prop_map(Err)];
     let buckets = prop_oneof![vec(any::<u64>(), 0..LIST_MAX).prop_map(Ok), refusal().prop_map(Err)];
-    let difference = (vec(any::<u64>(), 0..LIST_MAX), any::<[u32; 3]>(), any::<bool>())
-        .prop_map(|(lacks, [gives, young, left], whole)| Difference { lacks, gives, young, left, whole });
+    let difference = (vec(any::<u64>(), 0..LIST_MAX), any::<[u32; 3]>(), any::<bool>()).prop_map(
+        |(lacks, [gives, young, left], whole)| CopyDifference {
+            missing: lacks,
+            to_send: gives,
+            too_recent: young,
+            left,
+            whole,
+        },
+    );
     let difference = prop_oneof![difference.prop_map(Ok), refusal().prop_map(Err)];
     let found = prop_oneof![
         vec(digest, 0..LIST_MAX).prop_map(AntiEntropyResult::Digests),
         vec(buckets, 0..LIST_MAX).prop_map(AntiEntropyResult::Buckets),
         vec(difference, 0..LIST_MAX).prop_map(AntiEntropyResult::Lists),
-        Just(AntiEntropyResult::Noted),
+        Just(AntiEntropyResult::Accepted),
     ];
     (stamp(), found).prop_map(|(latest, found)| AntiEntropyReply { latest, found }).boxed()
 }
@@ -383,7 +394,7 @@ fn control_reply() -> BoxedStrategy<ControlReply> {
         stamp,
     });
     let promise =
-        prop_oneof![promised, ballot().prop_map(PromiseReply::Outbid), refusal().prop_map(PromiseReply::Refused)];
+        prop_oneof![promised, ballot().prop_map(PromiseReply::Rejected), refusal().prop_map(PromiseReply::Refused)];
     prop_oneof![
         status().prop_map(ControlReply::Pong),
         vec(promise, 0..LIST_MAX).prop_map(ControlReply::Promises),

@@ -221,7 +221,7 @@ fn write_meta(name: &str, request: &MetaRequest<'_>, out: &mut String) -> std::f
     for (letter, is_there) in [
         ('q', request.is_quiet()),
         ('v', request.wants_value()),
-        ('u', request.is_unnoticed()),
+        ('u', request.is_peek()),
         ('I', request.invalidates()),
         ('x', request.empties()),
     ] {

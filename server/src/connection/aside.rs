@@ -45,6 +45,6 @@ impl Aside {
 
     /// The reply as the client is to see it, if that is another.
     pub(super) fn cut(&self, response: &Response) -> Option<Response> {
-        response.without(self.port_prefix.as_ref()?)
+        response.without_prefix(self.port_prefix.as_ref()?)
     }
 }

@@ -4,7 +4,7 @@
 
 use memring_engine::now::Now;
 use memring_engine::worker::Unkept;
-use memring_protocol::binary::{BinaryResponder, BinaryStep, Opcode, Words, parse};
+use memring_protocol::binary::{BinaryResponder, BinaryStep, MetaFlagBuffer, Opcode, parse};
 use memring_protocol::text::{Command, Response, Step};
 
 use super::demand::Demand;
@@ -30,7 +30,7 @@ impl Connection {
             return if is_idle { self.advance_sasl(now, input) } else { Some(Stall::InFlight) };
         }
         self.mailbox.replies.borrow_mut().set_next_request(BinaryResponder::of(bytes));
-        let (mut words, mut ends_batch) = (Words::new(), false);
+        let (mut words, mut ends_batch) = (MetaFlagBuffer::new(), false);
         let done = match parse(bytes, &self.thread.handler.limits, &mut words) {
             BinaryStep::Incomplete { needed } => {
                 self.needed = needed;
@@ -125,7 +125,7 @@ impl Connection {
     }
 
     /// The request with a large value that has come, in the terms of the text protocol.
-    pub(super) fn whole_request<'a>(&self, frame: &'a [u8], words: &'a mut Words) -> Step<'a> {
+    pub(super) fn whole_request<'a>(&self, frame: &'a [u8], words: &'a mut MetaFlagBuffer) -> Step<'a> {
         self.mailbox.replies.borrow_mut().set_next_request(BinaryResponder::of(frame));
         match parse(frame, &self.thread.handler.limits, words) {
             BinaryStep::Command { consumed, command } => Step::Command { consumed, command },

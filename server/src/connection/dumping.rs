@@ -8,8 +8,8 @@ use std::io::Write;
 use memring_engine::now::Now;
 use memring_engine::report::{self, DumpCursor};
 use memring_engine::store::Listing;
-use memring_protocol::entry::{Marks, WallAhead};
-use memring_protocol::text::{Classes, ErrorReply, Response, put_key_as_sent, put_uri_encoded};
+use memring_protocol::entry::{Marks, WallOffset};
+use memring_protocol::text::{ErrorReply, Response, SlabClasses, put_key_as_sent, put_uri_encoded};
 
 use super::due::Part;
 use super::{Connection, Mode, Stall};
@@ -34,13 +34,13 @@ pub(super) enum Form {
 #[derive(Debug)]
 pub(super) struct Dump {
     form: Form,
-    classes: Classes,
+    classes: SlabClasses,
     cursor: DumpCursor,
 }
 
 impl Connection {
     /// Begins a dump, unless the client has not waited for the answers to what it said before.
-    pub(super) fn start_dump(&mut self, form: Form, classes: Option<Classes>) -> Result<(), Stall> {
+    pub(super) fn start_dump(&mut self, form: Form, classes: Option<SlabClasses>) -> Result<(), Stall> {
         let shared = &self.thread.handler.context.shared;
         let refusal = match classes {
             _ if !shared.is_crawler_enabled() => ErrorReply::CrawlerDisabled,
@@ -90,13 +90,13 @@ impl Connection {
 }
 
 impl Form {
-    fn put(self, listing: &Listing, ahead: WallAhead, page: &mut Vec<u8>) {
+    fn put(self, listing: &Listing, ahead: WallOffset, page: &mut Vec<u8>) {
         match self {
             Self::Metadump => {
                 page.extend_from_slice(b"key=");
                 put_uri_encoded(&listing.key, page);
                 let expiry = listing.expiry.on_wall(ahead).unix_seconds().map_or(-1, i64::from);
-                let accessed = ahead.shown_second(listing.accessed_s);
+                let accessed = ahead.to_wall_second(listing.accessed_s);
                 let fetched = if listing.fetched { "yes" } else { "no" };
                 writeln!(
                     page,

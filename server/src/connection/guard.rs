@@ -164,7 +164,7 @@ impl Connection {
         if let Step::Command { consumed, command: Command::FlushAll { exptime, quiet } } = step
             && let Some(scope) = guard.flush_scope()
         {
-            return Step::flush_within(consumed, exptime, quiet, scope, longer);
+            return Step::flush_prefix(consumed, exptime, quiet, scope, longer);
         }
         match guard.port_prefix() {
             Some(prefix) => step.within(prefix, longer),

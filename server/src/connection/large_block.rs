@@ -7,7 +7,7 @@
 
 use memring_engine::now::Now;
 use memring_engine::worker::Unkept;
-use memring_protocol::binary::{Words, awaited_value};
+use memring_protocol::binary::{MetaFlagBuffer, awaited_value};
 use memring_protocol::text::{ErrorReply, Step, awaited_block, parse};
 
 use super::due::Part;
@@ -65,7 +65,7 @@ impl Connection {
     /// Runs the command with the large data block, once that is whole.
     pub(super) fn advance_block(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
         let Some((frame, permit)) = input.take_block() else { return Some(Stall::Input) };
-        let (mut words, mut longer) = (Words::new(), Vec::new());
+        let (mut words, mut longer) = (MetaFlagBuffer::new(), Vec::new());
         let step = match self.is_binary() {
             true => self.whole_request(&frame, &mut words),
             false => parse(&frame, &self.thread.handler.limits),

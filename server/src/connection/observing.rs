@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use memring_engine::effect::Ticket;
 use memring_engine::now::Now;
 use memring_engine::worker::{AnswerStatus, Answered, Node};
-use memring_protocol::binary::Plain;
+use memring_protocol::binary::FastRequest;
 use memring_protocol::key::{KeyRef, Token};
 use memring_protocol::text::Command;
 
@@ -62,7 +62,12 @@ impl Connection {
 
     /// The same as [`Self::answer_locally`] for a request of the binary protocol, which the caller times. `out` is empty.
     #[inline(always)]
-    pub(super) fn answer_binary_locally(&self, now: Now, request: &Plain<'_>, out: &mut BytesMut) -> Option<Answered> {
+    pub(super) fn answer_binary_locally(
+        &self,
+        now: Now,
+        request: &FastRequest<'_>,
+        out: &mut BytesMut,
+    ) -> Option<Answered> {
         if self.thread.sampler.observes(1) {
             return self.answer_binary_observed(now, request, out);
         }
@@ -71,7 +76,7 @@ impl Connection {
 
     #[cold]
     #[inline(never)]
-    fn answer_binary_observed(&self, now: Now, request: &Plain<'_>, out: &mut BytesMut) -> Option<Answered> {
+    fn answer_binary_observed(&self, now: Now, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<Answered> {
         let command = request.command();
         if self.thread.tracer.as_ref().is_some_and(|tracer| tracer.picks_one_of(std::slice::from_ref(&command))) {
             return None;

@@ -11,7 +11,7 @@ use bytes::{Buf, BytesMut};
 use memring_engine::now::Now;
 use memring_protocol::binary::plain;
 use memring_protocol::key::KeyRef;
-use memring_protocol::text::{Command, Step, parse, plain_key};
+use memring_protocol::text::{Command, Step, parse, peek_key};
 
 use super::ahead::PrefetchIndex;
 use super::input::Input;
@@ -40,7 +40,7 @@ impl Connection {
         if !self.thread.reactor.is_crowded() {
             return false;
         }
-        self.ahead = plain_key(input.bytes()).map(|key| self.thread.handler.ahead.add(key));
+        self.ahead = peek_key(input.bytes()).map(|key| self.thread.handler.ahead.add(key));
         self.is_resting = self.ahead.is_some();
         self.is_resting
     }
@@ -62,7 +62,7 @@ impl Connection {
             return Ok(None);
         }
         let token = ahead.and_then(|index| clients.ahead.token(index, |keys| self.thread.look_ahead(keys)));
-        let known = token.and_then(|token| KeyRef::of_token(plain_key(bytes)?, token).ok());
+        let known = token.and_then(|token| KeyRef::of_token(peek_key(bytes)?, token).ok());
         let mut reply = clients.spare_output.take();
         if !self.answer_now(now, &command, known, &mut reply) {
             clients.spare_output.put(reply);

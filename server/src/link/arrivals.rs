@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::BytesMut;
-use memring_protocol::frame::{FrameError, Leave, Streams, Taken};
+use memring_protocol::frame::{DecodedFrame, FrameDecoder, FrameError, Leave};
 use memring_protocol::message::RequestId;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -30,7 +30,7 @@ pub(super) enum Fate {
 
 /// The incoming half of a link.
 pub(super) struct Arrivals {
-    streams: Streams,
+    streams: FrameDecoder,
     budget: Arc<LinkBudget>,
     outbox: Rc<Outbox>,
     of_replies: bool,
@@ -43,7 +43,7 @@ impl Arrivals {
     /// Nothing has come. Leave to go on is given through `outbox`.
     pub(super) fn new(budget: &Arc<LinkBudget>, outbox: &Rc<Outbox>, of_replies: bool) -> Self {
         Self {
-            streams: Streams::default(),
+            streams: FrameDecoder::default(),
             budget: Arc::clone(budget),
             outbox: Rc::clone(outbox),
             of_replies,
@@ -53,7 +53,7 @@ impl Arrivals {
     }
 
     /// Takes one frame from the front of `input`.
-    pub(super) fn take(&mut self, input: &mut BytesMut) -> Result<Option<Taken>, FrameError> {
+    pub(super) fn take(&mut self, input: &mut BytesMut) -> Result<Option<DecodedFrame>, FrameError> {
         self.streams.take(input)
     }
 
@@ -111,12 +111,12 @@ impl Arrivals {
             return Fate::Refused;
         }
         self.taken.insert(id, permit);
-        self.outbox.push_leave(id, self.of_replies, Leave::GoOn);
+        self.outbox.push_leave(id, self.of_replies, Leave::Granted);
         Fate::Comes
     }
 
     fn decline(&mut self, id: RequestId) {
-        self.streams.decline(id);
+        self.streams.deny(id);
         self.outbox.push_leave(id, self.of_replies, Leave::Never);
     }
 }

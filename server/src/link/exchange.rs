@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::{Buf, BytesMut};
 use memring_engine::now::{Mono, Now};
 use memring_protocol::frame::{
-    BorrowedMessage, FrameError, Taken, TraceContext, decode_borrowed, decode_preamble, is_preamble,
+    BorrowedMessage, DecodedFrame, FrameError, TraceContext, decode_borrowed, decode_preamble, is_preamble,
 };
 use memring_protocol::message::{ControlReply, Message, Refusal, Reply, RequestId};
 
@@ -204,8 +204,8 @@ impl Exchange {
                 continue;
             }
             match self.arrivals.take(&mut self.input) {
-                Ok(Some(Taken::Message(message))) => self.hand_over(message, to)?,
-                Ok(Some(Taken::Begun(id, bytes))) => {
+                Ok(Some(DecodedFrame::Message(message))) => self.hand_over(message, to)?,
+                Ok(Some(DecodedFrame::Begun(id, bytes))) => {
                     self.moved = now.mono;
                     if self.arrivals.begin(id, bytes) == Fate::Refused {
                         self.refuse_arrival(id, to)?;
@@ -213,18 +213,18 @@ impl Exchange {
                         self.report_progress(id, to)?;
                     }
                 }
-                Ok(Some(Taken::Part(id))) => {
+                Ok(Some(DecodedFrame::Part(id))) => {
                     self.moved = now.mono;
                     self.report_progress(id, to)?;
                 }
-                Ok(Some(Taken::Leave(id, leave))) => {
+                Ok(Some(DecodedFrame::Leave(id, leave))) => {
                     if let Some(refused) = self.outbox.hear_leave(id, leave)
                         && self.side == Side::Dialled
                     {
                         to.take(Incoming::Message(refused))?;
                     }
                 }
-                Ok(Some(Taken::Context(id, context))) => to.take(Incoming::Context(id, context))?,
+                Ok(Some(DecodedFrame::Context(id, context))) => to.take(Incoming::Context(id, context))?,
                 Ok(None) => break,
                 Err(FrameError::UnknownRequest { id, .. }) => to.take(Incoming::Refusable(id))?,
                 Err(error) => return Err(error.into()),

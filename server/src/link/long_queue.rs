@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use memring_protocol::frame::{Leave, LongMessage};
+use memring_protocol::frame::{FragmentedMessage, Leave};
 use memring_protocol::limits::STREAMS_MAX;
 use memring_protocol::message::{Message, RequestId};
 
@@ -21,7 +21,7 @@ const REFUSED_MAX: usize = 1024;
 /// A message of which something was sent.
 #[derive(Debug)]
 struct Begun {
-    message: LongMessage,
+    message: FragmentedMessage,
     may_go_on: bool,
 }
 
@@ -32,9 +32,9 @@ pub(super) struct LongQueue {
     /// The frame that is being sent.
     frame: VecDeque<Bytes>,
     begun: VecDeque<Begun>,
-    waiting: VecDeque<LongMessage>,
+    waiting: VecDeque<FragmentedMessage>,
     /// Messages to be sent as one frame.
-    whole: VecDeque<LongMessage>,
+    whole: VecDeque<FragmentedMessage>,
     /// Bytes of messages that are not in a frame yet.
     bytes: usize,
     /// How many frames have begun.
@@ -70,7 +70,7 @@ impl LongQueue {
     }
 
     /// Queues a message, or refuses it.
-    pub(super) fn push(&mut self, message: LongMessage) {
+    pub(super) fn push(&mut self, message: FragmentedMessage) {
         let bytes = message.unsent_bytes();
         if !self.of_replies && self.bytes > 0 && self.bytes + bytes > self.budget.requests_bytes_max() {
             self.refuse(&message);
@@ -101,14 +101,14 @@ impl LongQueue {
     /// See `Outbox::hear_leave`. A leave for a message that is not there says nothing.
     pub(super) fn hear_leave(&mut self, id: RequestId, leave: Leave) -> Option<Message> {
         let at = self.begun.iter().position(|begun| begun.message.id() == id && !begun.may_go_on)?;
-        if leave == Leave::GoOn {
+        if leave == Leave::Granted {
             self.begun[at].may_go_on = true;
             return None;
         }
         let Begun { message, .. } = self.begun.remove(at)?;
         self.end(message.unsent_bytes());
         tracing::warn!(bytes = message.body_len(), "a peer refused a message of this size; is its -I smaller?");
-        Some(message.refused())
+        Some(message.refusal())
     }
 
     pub(super) fn take_refused(&mut self) -> Vec<Message> {
@@ -160,9 +160,9 @@ impl LongQueue {
         true
     }
 
-    fn begin_whole(&mut self, message: LongMessage) {
+    fn begin_whole(&mut self, message: FragmentedMessage) {
         self.end(message.unsent_bytes());
-        let refused = message.refused();
+        let refused = message.refusal();
         match message.into_frame() {
             Ok(frame) => self.frame.extend(frame),
             Err(error) => {
@@ -191,13 +191,13 @@ impl LongQueue {
         }
     }
 
-    fn refuse(&mut self, message: &LongMessage) {
+    fn refuse(&mut self, message: &FragmentedMessage) {
         tracing::warn!(
             bytes = message.body_len(),
             queued = self.bytes,
             "dropped a message to a peer: its queue is full"
         );
-        self.note_refused(message.refused());
+        self.note_refused(message.refusal());
     }
 
     fn note_refused(&mut self, refused: Message) {

@@ -12,8 +12,8 @@ use std::task::Waker;
 
 use bytes::{Buf, BytesMut};
 use memring_protocol::frame::{
-    self, ACKNOWLEDGEMENTS, Batch, CONTEXTS, EVICTIONS, Ends, FRAGMENTS, FrameError, Leave, LongMessage, MILLISECONDS,
-    PREFIX_FLUSHES, TraceContext, put_context, put_leave,
+    self, ACKNOWLEDGEMENTS, Batch, CONTEXTS, EVICTIONS, ExpiryFormat, FRAGMENTS, FragmentedMessage, FrameError, Leave,
+    MILLISECONDS, PREFIX_FLUSHES, TraceContext, put_context, put_credit,
 };
 use memring_protocol::message::{Acknowledgement, Message, ReplicateRef, Reply, Request, RequestId};
 
@@ -57,11 +57,11 @@ impl Speech {
     }
 
     /// How it is told when items end.
-    fn ends(self) -> Ends {
+    fn ends(self) -> ExpiryFormat {
         match self {
-            Self::Unknown => Ends::OnlySeconds,
-            Self::Known(features) if features & MILLISECONDS != 0 => Ends::Milliseconds,
-            Self::Known(_) => Ends::Seconds,
+            Self::Unknown => ExpiryFormat::WholeSecondsOnly,
+            Self::Known(features) if features & MILLISECONDS != 0 => ExpiryFormat::Milliseconds,
+            Self::Known(_) => ExpiryFormat::Seconds,
         }
     }
 }
@@ -118,9 +118,9 @@ impl Outbox {
         let (speech, unsent) = (self.speech.get(), &mut *self.unsent.borrow_mut());
         let start = unsent.len();
         let encoded = if speech == Speech::Unknown || speech.has_fragments() {
-            frame::encode_in_pieces(message, speech.ends(), unsent)
+            frame::encode_or_fragment(message, speech.ends(), unsent)
         } else {
-            frame::encode_whole(message, speech.ends(), unsent).map(|()| None)
+            frame::encode_unfragmented(message, speech.ends(), unsent).map(|()| None)
         };
         self.queued(unsent, start, encoded, || message.clone());
     }
@@ -152,7 +152,7 @@ impl Outbox {
         &self,
         unsent: &mut BytesMut,
         start: usize,
-        encoded: Result<Option<LongMessage>, FrameError>,
+        encoded: Result<Option<FragmentedMessage>, FrameError>,
         message: impl FnOnce() -> Message,
     ) {
         match encoded {
@@ -192,7 +192,7 @@ impl Outbox {
 
     /// Lets the peer send the rest of a long message, or tells it not to.
     pub(super) fn push_leave(&self, id: RequestId, of_reply: bool, leave: Leave) {
-        put_leave(id, of_reply, leave, &mut self.unsent.borrow_mut());
+        put_credit(id, of_reply, leave, &mut self.unsent.borrow_mut());
         self.wake_to_send();
     }
 

@@ -210,7 +210,7 @@ fn collect_ring(stats: &NodeStats, families: &mut Families) {
         ("memring_foreign_packets_total", Counter, "Gossip packets of other rings that were ignored."),
         whole(stats.counters.foreign_packets.value()),
     );
-    families.add_one(("memring_replicas", Gauge, "Copies of each item. 0 means no ring."), whole(stats.replicas));
+    families.add_one(("memring_replicas", Gauge, "Copies of each item. 0 means no ring."), whole(stats.replica_count));
     let members = stats.members.iter().map(|(state, count)| (label("state", *state), whole(*count)));
     families.add(("memring_members", Gauge, "Ring members, as this node sees them."), members);
     families.add_one(

@@ -40,8 +40,8 @@ impl<T: Linearizable> Linearizable for Evictable<T> {
         self.operation.changed_nothing()
     }
 
-    fn again(&self) -> Option<Self> {
-        self.operation.again().filter(|_| !self.evicts).map(|operation| Self { operation, evicts: false })
+    fn retry(&self) -> Option<Self> {
+        self.operation.retry().filter(|_| !self.evicts).map(|operation| Self { operation, evicts: false })
     }
 
     fn repeats_max(&self) -> usize {

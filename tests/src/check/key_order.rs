@@ -189,7 +189,7 @@ impl Linearizable for Operation {
         }
     }
 
-    fn again(&self) -> Option<Self> {
+    fn retry(&self) -> Option<Self> {
         let repeated = matches!(self.action, Action::Set(_) | Action::Delete | Action::Touch | Action::ReadAndTouch);
         repeated.then(|| Self { outcome: Outcome::InDoubt, ..self.clone() })
     }

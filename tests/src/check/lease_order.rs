@@ -155,7 +155,7 @@ impl Linearizable for Operation {
         }
     }
 
-    fn again(&self) -> Option<Self> {
+    fn retry(&self) -> Option<Self> {
         let repeated = match self.action {
             Action::Store { .. } | Action::Remove | Action::Read(Reader::Touches) => true,
             // Who may have won before is not told to wait for another.

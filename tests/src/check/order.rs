@@ -27,7 +27,7 @@ pub trait Linearizable: Clone {
     fn changed_nothing(&self) -> bool;
 
     /// The same in doubt, where it may have been tried again, and so have taken effect more than once before it ended.
-    fn again(&self) -> Option<Self>;
+    fn retry(&self) -> Option<Self>;
 
     /// How often that may have been.
     fn repeats_max(&self) -> usize {
@@ -92,17 +92,17 @@ pub fn judge<T: Linearizable>(history: &[T]) -> Verdict<T> {
     }
 }
 
-fn judge_with<T: Linearizable>(history: &[T], repeats: usize) -> Verdict<T> {
+fn judge_with<T: Linearizable>(history: &[T], retries_max: usize) -> Verdict<T> {
     const BEGINS: u8 = 0;
     const ENDS: u8 = 1;
     const RETRY_ENDS: u8 = 2;
     // What is done once more ends with the operation that it is part of.
-    let (again, repeated): (Vec<T>, Vec<u64>) = history
+    let (retries, repeated): (Vec<T>, Vec<u64>) = history
         .iter()
-        .filter_map(|one| Some(((one.again()?, one.ended_us()), one.repeats_max().min(repeats))))
+        .filter_map(|one| Some(((one.retry()?, one.ended_us()), one.repeats_max().min(retries_max))))
         .flat_map(|(repeat, count)| std::iter::repeat_n(repeat, count))
         .unzip();
-    let operations: Vec<&T> = history.iter().chain(&again).collect();
+    let operations: Vec<&T> = history.iter().chain(&retries).collect();
     let mut events = Vec::new();
     for (index, operation) in operations.iter().enumerate() {
         events.push((operation.begun_us(), BEGINS, index));

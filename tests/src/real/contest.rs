@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::clock::{now_us, pause};
 use super::context::{ClientContext, Unmet};
-use super::wire::{Ends, Reply, Wire};
+use super::wire::{Framing, Reply, Wire};
 use crate::check::key_order::{Action, Operation, Outcome};
 use crate::sim::contest::{classic, meta, meta_outcome, mixed};
 use crate::sim::meta::MetaAnswer;
@@ -129,7 +129,7 @@ impl Contest {
 fn request(wire: &mut Wire, key: &str, action: Action, is_meta: bool) -> std::io::Result<Reply> {
     let reads = matches!(action, Action::Read | Action::ReadAndTouch);
     let request = if is_meta || reads { meta(key, action) } else { classic(key, action) };
-    wire.request(&request, Ends::AtOnce)
+    wire.request(&request, Framing::AtOnce)
 }
 
 fn outcome_of(action: Action, reply: &Reply) -> Outcome {

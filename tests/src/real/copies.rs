@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::clock::{now_us, pause, seconds_since};
 use super::history::counters;
 use super::registers::{REGISTERS, Seen, key_name, outcome_of_read};
-use super::wire::{Ends, Reply, Wire};
+use super::wire::{Framing, Reply, Wire};
 use crate::check::checks::{Action, Operation, Outcome};
 use crate::check::evictable::Memory;
 
@@ -125,7 +125,7 @@ fn read(node: SocketAddr, keys: std::ops::Range<usize>, flags: &str) -> Result<V
         let requests: String = some.iter().map(|key| format!("mg {} {flags}\r\n", key_name(*key))).collect();
         wire.send(requests.as_bytes()).map_err(describe)?;
         for _ in some {
-            replies.push(wire.read(Ends::AtOnce).map_err(describe)?);
+            replies.push(wire.read(Framing::AtOnce).map_err(describe)?);
         }
     }
     Ok(replies)
@@ -136,7 +136,7 @@ pub fn create_counters(node: SocketAddr) -> Result<(), String> {
     let describe = |error: std::io::Error| format!("{node}: {error}");
     let mut wire = Wire::connect(node).map_err(describe)?;
     for key in REGISTERS..counters().end {
-        let reply = wire.request(&format!("set {} 0 0 1\r\n0", key_name(key)), Ends::AtOnce).map_err(describe)?;
+        let reply = wire.request(&format!("set {} 0 0 1\r\n0", key_name(key)), Framing::AtOnce).map_err(describe)?;
         if reply.line != "STORED" {
             return Err(format!("a calm cluster answered a set: {}", reply.line));
         }

@@ -12,7 +12,7 @@ use super::context::Unmet;
 use super::history::Findings;
 use super::registers::{Seen, key_name};
 use super::scenarios::Options;
-use super::wire::{Ends, Wire};
+use super::wire::{Framing, Wire};
 use crate::check::checks::{Action, Operation, Outcome};
 use crate::check::evictable::Memory;
 
@@ -107,7 +107,7 @@ impl Client {
                 Action::Delete(_) => format!("md {name}"),
                 Action::Read | Action::Increment => format!("mg {name} v"),
             };
-            let reply = wire.request(&request, Ends::AtOnce)?;
+            let reply = wire.request(&request, Framing::AtOnce)?;
             let outcome = match (reply.line.as_str(), &reply.block) {
                 ("HD" | "NF", _) => Outcome::Acknowledged,
                 ("EN", _) => Outcome::Saw(None),

@@ -32,7 +32,7 @@ struct Strikes {
     rounds: u64,
     kills: u64,
     /// Of a node that had not yet copied everything from the others.
-    again: u64,
+    during_recovery: u64,
     /// With another one frozen meanwhile, so that there was no majority.
     beside: u64,
     freezes: u64,
@@ -52,7 +52,7 @@ impl Strikes {
     fn kill(&mut self, cluster: &mut Cluster, gauges: &mut Gauges, random: &mut StdRng) -> Result<(), String> {
         let victim = random.random_range(0..NODES);
         let other = (victim + random.random_range(1..NODES)) % NODES;
-        let (again, beside) = (self.rounds % 3 == 1, self.rounds % 3 == 2);
+        let (during_recovery, beside) = (self.rounds % 3 == 1, self.rounds % 3 == 2);
         self.rounds += 1;
         gauges.look_last(cluster, victim);
         if beside {
@@ -64,13 +64,13 @@ impl Strikes {
             cluster.nodes[other].go_on()?;
         }
         cluster.nodes[victim].start()?;
-        if again {
+        if during_recovery {
             pause(between(random, 20, 600));
             cluster.nodes[victim].kill();
             cluster.nodes[victim].start()?;
         }
-        self.kills += 1 + u64::from(again);
-        self.again += u64::from(again);
+        self.kills += 1 + u64::from(during_recovery);
+        self.during_recovery += u64::from(during_recovery);
         self.beside += u64::from(beside);
         let started_us = now_us();
         cluster.wait_whole()?;
@@ -104,7 +104,7 @@ pub fn kills(options: &Options) -> Result<(), String> {
     let Strikes { kills, freezes, longest_return_s, .. } = strikes;
     println!(
         "kills: {kills} kills, {} of them of a node that was coming back, {} with another one frozen; {freezes} nodes frozen alone",
-        strikes.again, strikes.beside
+        strikes.during_recovery, strikes.beside
     );
     println!("kills: a node was whole again {longest_return_s:.1} s after its start at most");
     conclude("kills", &mut cluster, &ctx, tale, gauges)

@@ -9,7 +9,7 @@ use super::clock::{now_us, pause, seconds_since};
 use super::cluster::Cluster;
 use super::copies::{Equal, wait_equal};
 use super::namespaces::Namespaces;
-use super::wire::{Ends, Wire};
+use super::wire::{Framing, Wire};
 use crate::check::evictable::Memory;
 
 /// The one that is cut off.
@@ -37,9 +37,9 @@ enum Honest {
 
 /// A command: what is sent, with `{k}` for a key and `{t}` for its cas token; what it is answered where all is well, of a key
 /// that holds 1 or (the second) of none; and what a node may say that does not know.
-struct Case(&'static str, Ends, &'static str, &'static str, Honest);
+struct Case(&'static str, Framing, &'static str, &'static str, Honest);
 
-use Ends::{AtOnce, WithEnd};
+use Framing::{AtOnce, WithEnd};
 use Honest::{Error, Miss, Own};
 
 #[rustfmt::skip]

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use super::clock::{now_us, seconds_since};
 use super::cluster::{Cluster, NODES, Networking};
 use super::scenarios::Options;
-use super::wire::{Ends, Reply, Wire};
+use super::wire::{Framing, Reply, Wire};
 
 /// More nodes than a ring needs: most know a key's homes and are none.
 const MORE_NODES: usize = 3;
@@ -62,24 +62,28 @@ fn read_back(node: SocketAddr, name: &str, pairs: u64) -> io::Result<Wrong> {
     let (mut wrong, keys) = (Wrong::default(), (pairs / WRITES_A_KEY).max(1));
     for number in 0..pairs {
         let (key, value) = (format!("own-{name}-{}", number % keys), number.to_string());
-        expect(&wire.request(&format!("set {key} 0 0 {}\r\n{value}", value.len()), Ends::AtOnce)?, "STORED")?;
+        expect(&wire.request(&format!("set {key} 0 0 {}\r\n{value}", value.len()), Framing::AtOnce)?, "STORED")?;
         let what = format!("{key} after set {value}");
-        wrong.judge(&wire.request(&format!("get {key}"), Ends::WithEnd)?, Some(&value), &what);
+        wrong.judge(&wire.request(&format!("get {key}"), Framing::WithEnd)?, Some(&value), &what);
         match number % 40 {
             10 => {
-                expect(&wire.request(&format!("incr {key} 1"), Ends::AtOnce)?, &(number + 1).to_string())?;
-                let found = wire.request(&format!("mg {key} v"), Ends::AtOnce)?;
+                expect(&wire.request(&format!("incr {key} 1"), Framing::AtOnce)?, &(number + 1).to_string())?;
+                let found = wire.request(&format!("mg {key} v"), Framing::AtOnce)?;
                 wrong.judge(&found, Some(&(number + 1).to_string()), &format!("{key} after incr"));
             }
             20 => {
-                expect(&wire.request(&format!("touch {key} 1000"), Ends::AtOnce)?, "TOUCHED")?;
+                expect(&wire.request(&format!("touch {key} 1000"), Framing::AtOnce)?, "TOUCHED")?;
                 // The one that is asked for first is the first of the reply.
-                let found = wire.request(&format!("get {key} own-{name}-0 own-{name}-1"), Ends::WithEnd)?;
+                let found = wire.request(&format!("get {key} own-{name}-0 own-{name}-1"), Framing::WithEnd)?;
                 wrong.judge(&found, Some(&value), &format!("{key} after touch"));
             }
             30 => {
-                expect(&wire.request(&format!("delete {key}"), Ends::AtOnce)?, "DELETED")?;
-                wrong.judge(&wire.request(&format!("get {key}"), Ends::WithEnd)?, None, &format!("{key} after delete"));
+                expect(&wire.request(&format!("delete {key}"), Framing::AtOnce)?, "DELETED")?;
+                wrong.judge(
+                    &wire.request(&format!("get {key}"), Framing::WithEnd)?,
+                    None,
+                    &format!("{key} after delete"),
+                );
             }
             _ => {}
         }

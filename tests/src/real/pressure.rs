@@ -8,7 +8,7 @@ use rand::{RngExt, SeedableRng};
 use super::clock::pause;
 use super::cluster::{Cluster, NODES};
 use super::context::ClientContext;
-use super::wire::{Ends, Wire};
+use super::wire::{Framing, Wire};
 
 /// `-m` of each node, in megabytes. The registers of the other clients take four.
 const MEGABYTES: [usize; NODES] = [5, 8, 5];
@@ -31,7 +31,7 @@ pub(super) fn limit_memory(cluster: &mut Cluster) {
 pub(super) fn fill(node: SocketAddr) -> std::io::Result<()> {
     let (mut wire, value) = (Wire::connect(node)?, "x".repeat(VALUE_BYTES));
     (0..KEYS).try_for_each(|key| {
-        wire.request(&format!("set filler-{key} 0 0 {VALUE_BYTES}\r\n{value}"), Ends::AtOnce).map(drop)
+        wire.request(&format!("set filler-{key} 0 0 {VALUE_BYTES}\r\n{value}"), Framing::AtOnce).map(drop)
     })
 }
 
@@ -43,8 +43,8 @@ pub(super) fn keep_full(ctx: &ClientContext) {
         let Ok(mut wire) = Wire::connect(*node) else { continue };
         let mut fetch = || {
             let key = format!("filler-{}", random.random_range(0..KEYS));
-            if wire.request(&format!("mg {key}"), Ends::AtOnce)?.line == "EN" {
-                wire.request(&format!("set {key} 0 0 {VALUE_BYTES}\r\n{value}"), Ends::AtOnce)?;
+            if wire.request(&format!("mg {key}"), Framing::AtOnce)?.line == "EN" {
+                wire.request(&format!("set {key} 0 0 {VALUE_BYTES}\r\n{value}"), Framing::AtOnce)?;
             }
             pause(REQUEST_EVERY);
             std::io::Result::Ok(())

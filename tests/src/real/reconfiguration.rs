@@ -16,7 +16,7 @@ use super::clock::{now_us, pause, seconds_since, wait_for};
 use super::cluster::{Cluster, NODES, Networking};
 use super::node::Node;
 use super::scenarios::Options;
-use super::wire::{Ends, Wire};
+use super::wire::{Framing, Wire};
 
 const HOT_KEYS: usize = 2000;
 
@@ -136,7 +136,7 @@ impl Load {
                 _ => format!("hot-{}", random.random_range(0..HOT_KEYS)),
             };
             let outcome = wires.remove(&target).map_or_else(|| Wire::connect(target), Ok).and_then(|mut wire| {
-                let is_hit = wire.request(&format!("get {key}"), Ends::WithEnd)?.block.is_some();
+                let is_hit = wire.request(&format!("get {key}"), Framing::WithEnd)?.block.is_some();
                 if !is_hit {
                     store(&mut wire, &key)?;
                 }
@@ -210,6 +210,7 @@ impl Load {
 }
 
 fn store(wire: &mut Wire, key: &str) -> std::io::Result<()> {
-    let reply = wire.request(&format!("set {key} 0 0 {VALUE_BYTES}\r\n{}", "x".repeat(VALUE_BYTES)), Ends::AtOnce)?;
+    let reply =
+        wire.request(&format!("set {key} 0 0 {VALUE_BYTES}\r\n{}", "x".repeat(VALUE_BYTES)), Framing::AtOnce)?;
     if reply.line == "STORED" { Ok(()) } else { Err(std::io::Error::other(reply.line)) }
 }

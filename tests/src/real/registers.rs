@@ -11,7 +11,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::clock::{now_us, pause};
 use super::context::ClientContext;
-use super::wire::{Ends, Reply, Wire};
+use super::wire::{Framing, Reply, Wire};
 use crate::check::checks::{Action, Operation, Outcome};
 use crate::check::evictable::Memory;
 use crate::check::key_order::flags_of;
@@ -72,7 +72,7 @@ pub struct Client<'a> {
     wire: Option<Wire>,
     /// By register of this client: the number of its last write, and whether something must be there.
     written: Vec<(u64, bool)>,
-    seen: Seen,
+    log: Seen,
 }
 
 impl<'a> Client<'a> {
@@ -80,7 +80,7 @@ impl<'a> Client<'a> {
     pub fn new(ctx: &'a ClientContext, number: usize) -> Self {
         let random = StdRng::seed_from_u64(ctx.seed ^ 0x7265_6700 ^ number as u64);
         let (node, written) = (number, vec![(0, false); REGISTERS.div_ceil(CLIENTS)]);
-        Self { ctx, number, random, node, wire: None, written, seen: Seen::default() }
+        Self { ctx, number, random, node, wire: None, written, log: Seen::default() }
     }
 
     /// Works until the scene is over.
@@ -111,7 +111,7 @@ impl<'a> Client<'a> {
                 self.wire = Some(wire);
             }
         }
-        self.seen
+        self.log
     }
 
     fn move_on(&mut self) {
@@ -166,7 +166,8 @@ impl<'a> Client<'a> {
         for &one in planned {
             let reply = match state {
                 Ok(()) => {
-                    let ends = if one.action == Action::Read && !one.is_meta { Ends::WithEnd } else { Ends::AtOnce };
+                    let ends =
+                        if one.action == Action::Read && !one.is_meta { Framing::WithEnd } else { Framing::AtOnce };
                     wire.read(ends)
                 }
                 Err(error) => Err(error),
@@ -194,7 +195,7 @@ impl<'a> Client<'a> {
         }
         let ended_us = if is_known { now_us() } else { u64::MAX };
         let PlannedOp { key, action, .. } = one;
-        self.seen.history.push(Operation { key, action, node, begun_us, ended_us, outcome });
+        self.log.history.push(Operation { key, action, node, begun_us, ended_us, outcome });
     }
 
     fn outcome_of(&mut self, one: PlannedOp, reply: &Reply) -> Outcome {
@@ -204,14 +205,14 @@ impl<'a> Client<'a> {
         let word = reply.words().next().unwrap_or_default();
         match (one.action, word, &reply.block) {
             (Action::Read, ..) => read_outcome(one.key, reply).unwrap_or_else(|torn| {
-                self.seen.torn.push(torn);
+                self.log.torn.push(torn);
                 Outcome::Unread
             }),
             (Action::Write(_), "STORED" | "HD", _) | (Action::Delete(_), "DELETED" | "HD", _) => Outcome::Acknowledged,
             (Action::Delete(number), "NOT_FOUND" | "NF", _) => {
                 if self.written[one.key / CLIENTS].1 && self.ctx.memory == Memory::Free {
                     let name = key_name(one.key);
-                    self.seen.odd.push(format!("{name}: delete {number} was told {word} of what was stored before"));
+                    self.log.odd.push(format!("{name}: delete {number} was told {word} of what was stored before"));
                 }
                 Outcome::Acknowledged
             }
@@ -219,7 +220,7 @@ impl<'a> Client<'a> {
             // The counter was evicted.
             (Action::Increment, "NOT_FOUND" | "NF", _) if self.ctx.memory == Memory::Full => Outcome::InDoubt,
             _ => {
-                self.seen.odd.push(format!("{}: {:?} was answered {:?}", key_name(one.key), one.action, reply.line));
+                self.log.odd.push(format!("{}: {:?} was answered {:?}", key_name(one.key), one.action, reply.line));
                 Outcome::InDoubt
             }
         }

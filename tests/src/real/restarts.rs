@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::clock::{now_us, pause, seconds_since, wait_for};
 use super::cluster::{Cluster, NODES, Networking};
 use super::scenarios::Options;
-use super::wire::{Ends, Wire};
+use super::wire::{Framing, Wire};
 
 /// Items of [`VALUE_BYTES`].
 const ITEMS: usize = 200_000;
@@ -92,7 +92,7 @@ fn fill(node: SocketAddr) -> std::io::Result<()> {
         let set = |item: usize| format!("set item-{item} 0 0 {VALUE_BYTES}\r\n{value}\r\n");
         wire.send((first..first + TOGETHER).map(set).collect::<String>().as_bytes())?;
         for _ in 0..TOGETHER {
-            let reply = wire.read(Ends::AtOnce)?;
+            let reply = wire.read(Framing::AtOnce)?;
             if reply.line != "STORED" {
                 return Err(std::io::Error::other(reply.line));
             }
@@ -108,7 +108,7 @@ fn kept(node: SocketAddr) -> std::io::Result<usize> {
     for first in (0..ITEMS).step_by(TOGETHER) {
         wire.send((first..first + TOGETHER).map(|item| format!("get item-{item}\r\n")).collect::<String>().as_bytes())?;
         for _ in 0..TOGETHER {
-            let reply = wire.read(Ends::WithEnd)?;
+            let reply = wire.read(Framing::WithEnd)?;
             found += usize::from(reply.block.is_some_and(|block| block.len() == VALUE_BYTES));
         }
     }

@@ -122,9 +122,9 @@ pub fn killed(binary: &str, logs: &Path) -> Result<(), String> {
         (reads.join().expect("the reader does not panic"), outcome)
     });
     outcome?;
-    let Reads { count, failed, missed, longest_us, repeats, first_failure } = reads?;
+    let Reads { count, failed, missed, longest_us, retries, first_failure } = reads?;
     println!(
-        "client: a node killed and back: {count} reads, {failed} failed, {missed} missed, {repeats} asked again, the longest \
+        "client: a node killed and back: {count} reads, {failed} failed, {missed} missed, {retries} asked again, the longest \
          {} ms",
         longest_us / 1000
     );
@@ -143,7 +143,7 @@ struct Reads {
     failed: usize,
     missed: usize,
     longest_us: u64,
-    repeats: u64,
+    retries: u64,
     first_failure: Option<String>,
 }
 
@@ -153,33 +153,33 @@ async fn read_until(client: &Client, is_over: &Arc<AtomicBool>) -> Reads {
     for _ in 0..TASKS {
         let (client, is_over, next) = (client.clone(), Arc::clone(is_over), Arc::clone(&next));
         tasks.spawn(async move {
-            let mut seen = Reads::default();
+            let mut tally = Reads::default();
             while !is_over.load(Ordering::Relaxed) {
                 let began = now_us();
                 let read = client.get(key(next.fetch_add(1, Ordering::Relaxed) % KEYS)).await;
-                seen.count += 1;
-                seen.longest_us = seen.longest_us.max(now_us() - began);
+                tally.count += 1;
+                tally.longest_us = tally.longest_us.max(now_us() - began);
                 match read {
                     Ok(Some(_)) => {}
-                    Ok(None) => seen.missed += 1,
+                    Ok(None) => tally.missed += 1,
                     Err(error) => {
-                        seen.failed += 1;
-                        seen.first_failure.get_or_insert_with(|| error_text(error));
+                        tally.failed += 1;
+                        tally.first_failure.get_or_insert_with(|| error_text(error));
                     }
                 }
             }
-            seen
+            tally
         });
     }
-    let mut all = Reads { repeats: 0, ..Reads::default() };
-    for seen in tasks.join_all().await {
-        all.count += seen.count;
-        all.failed += seen.failed;
-        all.missed += seen.missed;
-        all.longest_us = all.longest_us.max(seen.longest_us);
-        all.first_failure = all.first_failure.or(seen.first_failure);
+    let mut all = Reads { retries: 0, ..Reads::default() };
+    for tally in tasks.join_all().await {
+        all.count += tally.count;
+        all.failed += tally.failed;
+        all.missed += tally.missed;
+        all.longest_us = all.longest_us.max(tally.longest_us);
+        all.first_failure = all.first_failure.or(tally.first_failure);
     }
-    all.repeats = client.calls_and_repeats().1;
+    all.retries = client.calls_and_retries().1;
     all
 }
 

@@ -15,7 +15,7 @@ const LINE_BYTES_MAX: u64 = 64 * 1024;
 
 /// How a reply ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ends {
+pub enum Framing {
     /// After one line, and its block if it has one.
     AtOnce,
     /// With the line END, or an error.
@@ -63,15 +63,15 @@ impl Wire {
     }
 
     /// Sends one request and reads its reply.
-    pub fn request(&mut self, request: &str, ends: Ends) -> io::Result<Reply> {
+    pub fn request(&mut self, request: &str, ends: Framing) -> io::Result<Reply> {
         self.send(format!("{request}\r\n").as_bytes())?;
         self.read(ends)
     }
 
     /// The next reply. Of several values the first.
-    pub fn read(&mut self, ends: Ends) -> io::Result<Reply> {
+    pub fn read(&mut self, ends: Framing) -> io::Result<Reply> {
         let first = self.read_one()?;
-        if ends == Ends::WithEnd && is_followed(&first) {
+        if ends == Framing::WithEnd && is_followed(&first) {
             while is_followed(&self.read_one()?) {}
         }
         Ok(first)

@@ -16,7 +16,7 @@ use memring_engine::state::{Admission, Namespace, Settings, Shared, Unmet};
 use memring_engine::store::{DiskRead, Loaded};
 use memring_engine::worker::Node;
 use memring_protocol::entry::{Expiry, Item, Marks, UnixMillis};
-use memring_protocol::frame::{self, Batch, BorrowedMessage, Ends, LinkRing};
+use memring_protocol::frame::{self, Batch, BorrowedMessage, ExpiryFormat, LinkRing};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::Level;
 use memring_protocol::message::{ControlReply, ControlRequest, Message, Refusal, Reply, Request};
@@ -986,7 +986,7 @@ impl Cluster {
             return self.on_thread(Thread { node: to, generation: to_generation, thread }, |machine, now, effects| {
                 match machine {
                     Machine::Control(_) => panic!("a control thread reads nothing"),
-                    Machine::Worker(node) => node.on_peer_compare(now, link, id, header, compare.holdings(), effects),
+                    Machine::Worker(node) => node.on_peer_compare(now, link, id, header, compare.versions(), effects),
                 }
             });
         }
@@ -998,7 +998,7 @@ impl Cluster {
         {
             // The server of an earlier release refuses a kind of request that it does not know.
             let refused = Message::Reply(id, Reply::Control(ControlReply::Refused(Refusal::Busy)));
-            return self.answer(to, link, &encode(&refused, Ends::Seconds));
+            return self.answer(to, link, &encode(&refused, ExpiryFormat::Seconds));
         }
         self.on_thread(Thread { node: to, generation: to_generation, thread }, |machine, now, effects| match machine {
             Machine::Control(control) => control.on_peer_request(now, link, id, request, effects),
@@ -1095,7 +1095,8 @@ impl Cluster {
                 }
                 Effect::Send(peer, message) => self.send(from, peer, &message),
                 Effect::Answer(link, message) => {
-                    let ends = self.ends.get(&link).map_or(Ends::Seconds, |to| self.expiry_precision(node, to.node));
+                    let ends =
+                        self.ends.get(&link).map_or(ExpiryFormat::Seconds, |to| self.expiry_precision(node, to.node));
                     self.answer(node, link, &encode(&message, ends));
                 }
                 Effect::Replicate(receivers, replicate) => {
@@ -1194,8 +1195,8 @@ impl Cluster {
     }
 
     /// How one node tells another when items end.
-    fn expiry_precision(&self, from: usize, to: usize) -> Ends {
-        if self.in_seconds[from] || self.in_seconds[to] { Ends::Seconds } else { Ends::Milliseconds }
+    fn expiry_precision(&self, from: usize, to: usize) -> ExpiryFormat {
+        if self.in_seconds[from] || self.in_seconds[to] { ExpiryFormat::Seconds } else { ExpiryFormat::Milliseconds }
     }
 
     fn link(&mut self, from: Thread, _to: usize) -> LinkId {
@@ -1271,12 +1272,12 @@ enum Machine<'a> {
 }
 
 /// A peer without milliseconds is of an earlier release, so it knows no eviction marks or prefix flushes either.
-fn encode(message: &Message, ends: Ends) -> BytesMut {
-    let plain = if ends == Ends::Milliseconds { None } else { message.without_eviction_fields() };
+fn encode(message: &Message, ends: ExpiryFormat) -> BytesMut {
+    let plain = if ends == ExpiryFormat::Milliseconds { None } else { message.without_eviction_fields() };
     let message = plain.as_ref().unwrap_or(message);
-    let plain = if ends == Ends::Milliseconds { None } else { message.without_prefix_fields() };
+    let plain = if ends == ExpiryFormat::Milliseconds { None } else { message.without_prefix_fields() };
     let message = plain.as_ref().unwrap_or(message);
     let mut bytes = BytesMut::new();
-    frame::encode_whole(message, ends, &mut bytes).expect("every message of a machine fits its frame");
+    frame::encode_unfragmented(message, ends, &mut bytes).expect("every message of a machine fits its frame");
     bytes
 }

@@ -39,7 +39,7 @@ const BEGINS_MAX_MS: u64 = 4_000;
 const STOP_WAIT: Duration = Duration::from_secs(60);
 
 /// How often is looked whether it has stopped.
-const GOODBYE: Duration = Duration::from_millis(50);
+const STOP_POLL: Duration = Duration::from_millis(50);
 
 /// How long an orchestrator needs to start a node's process again.
 const STARTS_WITHIN_MS: std::ops::Range<u64> = 100..3_000;
@@ -334,7 +334,7 @@ impl EventRun {
     }
 
     /// Whether the other thing that is wrong, or will be, is about this node's process.
-    pub(super) fn is_troubled(&self, node: usize) -> bool {
+    pub(super) fn is_fault_target(&self, node: usize) -> bool {
         matches!(self.trouble, Some((_, _, Trouble::Frozen(frozen))) if frozen == node)
     }
 
@@ -342,7 +342,7 @@ impl EventRun {
     pub(super) fn victim(&mut self) -> usize {
         loop {
             let node = self.any_member();
-            if !self.is_troubled(node) {
+            if !self.is_fault_target(node) {
                 return node;
             }
         }
@@ -392,13 +392,13 @@ impl EventRun {
     fn roll(&mut self) {
         for node in self.all().into_iter().take(ROLLED_MAX) {
             self.until_whole();
-            if self.is_troubled(node) && self.in_trouble {
+            if self.is_fault_target(node) && self.in_trouble {
                 self.end_trouble();
             }
             self.log_step("stop", node);
             self.cluster.terminate(node, STOP_WAIT);
             while self.cluster.is_running(node) {
-                self.pass(GOODBYE);
+                self.pass(STOP_POLL);
             }
             let away = self.random.random_range(STARTS_WITHIN_MS);
             self.pass(Duration::from_millis(away));

@@ -55,7 +55,7 @@ enum Mode {
 
 /// What a key may hold.
 #[derive(Default, Debug)]
-struct Expected {
+struct ExpectedValue {
     /// The last acknowledged value, and when it has certainly expired.
     value: Option<(u64, Option<u64>)>,
     /// Values whose writes were in doubt.
@@ -67,7 +67,7 @@ struct Run {
     cluster: Cluster,
     random: StdRng,
     mode: Mode,
-    keys: BTreeMap<String, Expected>,
+    keys: BTreeMap<String, ExpectedValue>,
     report: Report,
     written: u64,
 }

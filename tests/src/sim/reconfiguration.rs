@@ -88,7 +88,7 @@ fn add(run: &mut EventRun, node: usize) {
 /// Sends SIGTERM to these nodes at once, and waits until they have ended.
 fn stop(run: &mut EventRun, nodes: &[usize]) {
     // A frozen process takes no signal.
-    if nodes.iter().any(|node| run.is_troubled(*node)) {
+    if nodes.iter().any(|node| run.is_fault_target(*node)) {
         run.end_trouble();
     }
     for node in nodes {

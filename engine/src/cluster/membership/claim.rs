@@ -18,7 +18,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use foca::Identity;
-use memring_protocol::gossip::{NodeId, Packet, Remarks};
+use memring_protocol::gossip::{NodeId, Packet, PacketFlags};
 
 use super::roster::HEARD_WITHIN;
 use super::timers::Slot;
@@ -76,9 +76,11 @@ impl Claim {
     }
 
     /// Adds what others must know of this node itself.
-    pub(super) fn remarks(&self, now: Mono, of_others: Remarks, joins_others: bool) -> Remarks {
+    pub(super) fn remarks(&self, now: Mono, of_others: PacketFlags, joins_others: bool) -> PacketFlags {
         let is_new = self.held_since.is_none_or(|since| now.since(since) < NEW_FOR);
-        of_others.and(Remarks::NEW_HERE, is_new).and(Remarks::CHECKING_NAME, !self.is_held() && joins_others)
+        of_others
+            .with(PacketFlags::RECENTLY_STARTED, is_new)
+            .with(PacketFlags::CHECKING_NAME, !self.is_held() && joins_others)
     }
 
     fn remember(&mut self, host: NodeId) {
@@ -120,7 +122,7 @@ impl Membership {
         now: Mono,
         host: &NodeId,
         holder: Option<&NodeId>,
-        remarks: Remarks,
+        remarks: PacketFlags,
         out: &mut Vec<MembershipEffect>,
     ) -> bool {
         if self.claim.is_held() {
@@ -139,7 +141,7 @@ impl Membership {
         match holder {
             Some(holder) => self.weigh_holder(now, holder, remarks, out),
             None if self.claim.contest.is_some() => {}
-            None if !remarks.has(Remarks::NEW_HERE) => self.hold(now, out),
+            None if !remarks.has(PacketFlags::RECENTLY_STARTED) => self.hold(now, out),
             None if is_first => {
                 self.timers.arm(Slot::Claim, now.after(NEWCOMERS_WAIT), None);
                 self.greet(now, out);
@@ -149,14 +151,16 @@ impl Membership {
         false
     }
 
-    fn weigh_holder(&mut self, now: Mono, holder: &NodeId, remarks: Remarks, out: &mut Vec<MembershipEffect>) {
+    fn weigh_holder(&mut self, now: Mono, holder: &NodeId, remarks: PacketFlags, out: &mut Vec<MembershipEffect>) {
         let is_earlier_generation = !holder.is_rival_of(&self.me) && self.claim.owns_address;
-        if is_earlier_generation || remarks.has(Remarks::GOODBYE) {
+        if is_earlier_generation || remarks.has(PacketFlags::STOPPED_CLEANLY) {
             return self.outlast(now, holder, out);
         }
         self.contest(now, holder, out);
         let answers_others = self.claim.contest.as_ref().is_some_and(|contest| {
-            contest.holder.peer == holder.peer && contest.questions >= HEARSAY_FROM && remarks.has(Remarks::HEARD)
+            contest.holder.peer == holder.peer
+                && contest.questions >= HEARSAY_FROM
+                && remarks.has(PacketFlags::RECENTLY_HEARD)
         });
         if answers_others {
             self.give_way(holder, out);
@@ -204,12 +208,18 @@ impl Membership {
     }
 
     /// A process with this node's own name has answered.
-    pub(super) fn on_namesake(&mut self, now: Mono, other: &NodeId, remarks: Remarks, out: &mut Vec<MembershipEffect>) {
+    pub(super) fn on_namesake(
+        &mut self,
+        now: Mono,
+        other: &NodeId,
+        remarks: PacketFlags,
+        out: &mut Vec<MembershipEffect>,
+    ) {
         if *other == self.me {
             return;
         }
         let is_later = other.win_addr_conflict(&self.me);
-        let stands = match (self.claim.is_held(), remarks.has(Remarks::CHECKING_NAME)) {
+        let stands = match (self.claim.is_held(), remarks.has(PacketFlags::CHECKING_NAME)) {
             (true, is_claiming) => !is_claiming && is_later,
             // If two processes ask at the same time, the one that started first goes on.
             (false, true) => !is_later,
@@ -264,7 +274,7 @@ impl Membership {
         let Some(later) = known.filter(|known| known.is_rival_of(sender) && known.win_addr_conflict(sender)) else {
             return false;
         };
-        let welcome = Packet::Welcome { from: self.me.clone(), yours: Some(later) };
+        let welcome = Packet::Welcome { from: self.me.clone(), known_as: Some(later) };
         self.send_with(sender.peer, &welcome, remarks, out);
         true
     }

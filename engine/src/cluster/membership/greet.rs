@@ -6,7 +6,7 @@
 use std::net::SocketAddr;
 
 use foca::Identity;
-use memring_protocol::gossip::{NodeId, Packet, Remarks};
+use memring_protocol::gossip::{NodeId, Packet, PacketFlags};
 
 use super::discovery::{JoinKind, JoinList};
 use super::rumours::Wishes;
@@ -60,7 +60,7 @@ impl Membership {
                 self.say_hello(address, out);
             } else {
                 // The name may be stale, so a probe goes first. Earlier releases do not answer probes.
-                let packet = self.envelope.seal_with(&Packet::Hello(self.me.clone()), Remarks::FALLBACK);
+                let packet = self.envelope.seal_with(&Packet::Hello(self.me.clone()), PacketFlags::FALLBACK);
                 out.push(MembershipEffect::Send { to: address, packet });
             }
         }
@@ -95,7 +95,7 @@ impl Membership {
         }
         let (yours, remarks) = if greeter.name == self.me.name {
             // Two processes with one name meet. This is one of them.
-            (Some(self.me.clone()), Remarks::default())
+            (Some(self.me.clone()), PacketFlags::default())
         } else {
             let mut roster = self.roster.lock();
             roster.note_heard(now, greeter);
@@ -105,7 +105,7 @@ impl Membership {
             // So the asker gets newer information at its next question.
             self.say_hello(holder.peer, out);
         }
-        let welcome = Packet::Welcome { from: self.me.clone(), yours };
+        let welcome = Packet::Welcome { from: self.me.clone(), known_as: yours };
         self.send_with(from, &welcome, self.claim.remarks(now, remarks, !self.discovery.names_nobody_else()), out);
         if !self.claim.is_held() && greeter.name != self.me.name {
             self.meet(greeter.peer, out);
@@ -118,7 +118,7 @@ impl Membership {
         now: Mono,
         host: NodeId,
         yours: Option<NodeId>,
-        remarks: Remarks,
+        remarks: PacketFlags,
         out: &mut Vec<MembershipEffect>,
     ) -> bool {
         if host.name == self.me.name {

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 
 use foca::{Member, State};
-use memring_protocol::gossip::{Envelope, GossipSummary, NodeId, Origin, Packet, Remarks, RingTag};
+use memring_protocol::gossip::{Envelope, GossipSummary, NodeId, Origin, Packet, PacketFlags, RingTag};
 
 use super::claim::later_rival;
 use super::oversize::truncate;
@@ -43,8 +43,8 @@ impl Membership {
         let taken = match packet {
             Packet::Gossip(body) => self.on_gossip(now, body, out),
             Packet::Hello(greeter) => self.on_hello(now, from, &greeter, out),
-            Packet::Welcome { from, yours } => self.on_welcome(now, from, yours, Remarks::of(bytes), out),
-            Packet::Doubt { of, incarnation } => self.on_doubt(now, of, incarnation, out),
+            Packet::Welcome { from, known_as: yours } => self.on_welcome(now, from, yours, PacketFlags::of(bytes), out),
+            Packet::Suspicion { of, incarnation } => self.on_doubt(now, of, incarnation, out),
             // These are valid only with a tag.
             Packet::Probe(_) | Packet::ProbeReply(_) | Packet::Reaches(_) | Packet::Dissolved(_) => false,
         };
@@ -120,7 +120,7 @@ impl Membership {
         if is_suspect {
             // A node that speaks has not failed. Cancel the verdict and let it refute.
             self.timers.disarm(&Slot::Verdict(sender.name.clone()));
-            self.send(sender.peer, &Packet::Doubt { of: sender, incarnation }, out);
+            self.send(sender.peer, &Packet::Suspicion { of: sender, incarnation }, out);
         }
         taken
     }

@@ -34,7 +34,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use foca::{Foca, State};
-use memring_protocol::gossip::{Envelope, GossipCodec, NodeId, Packet, Remarks, Rumour};
+use memring_protocol::gossip::{Envelope, GossipCodec, NodeId, Packet, PacketFlags, Rumour};
 use memring_protocol::ring::{MemberState, NodeName, RingId};
 use memring_protocol::version::SLOTS_MAX;
 use parking_lot::Mutex;
@@ -219,7 +219,7 @@ impl Membership {
     pub fn leave(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
         if self.farewell.is_none() {
             let me = self.me().clone();
-            let rumour = Rumour::BackSoon { subject: me.name, generation: me.generation };
+            let rumour = Rumour::Restarting { subject: me.name, generation: me.generation };
             let mut wishes = Wishes::default();
             // None of these fails: the periods stay, the rumour is legal, and identities fit into packets.
             let _ = self.foca.set_config(self.config.to_foca_farewell());
@@ -351,25 +351,25 @@ impl Membership {
     }
 
     fn send(&self, to: SocketAddr, packet: &Packet<'_>, out: &mut Vec<MembershipEffect>) {
-        self.send_with(to, packet, Remarks::default(), out);
+        self.send_with(to, packet, PacketFlags::default(), out);
     }
 
     /// Sends a packet in each form that the process at the address may need. A greeting is meant for whichever process is there.
-    fn send_with(&self, to: SocketAddr, packet: &Packet<'_>, remarks: Remarks, out: &mut Vec<MembershipEffect>) {
+    fn send_with(&self, to: SocketAddr, packet: &Packet<'_>, remarks: PacketFlags, out: &mut Vec<MembershipEffect>) {
         let knows_tags = self.releases.knows_tags(to).filter(|_| !matches!(packet, Packet::Hello(_)));
         if knows_tags != Some(false) {
             let packet = self.envelope.seal_tagged(packet, remarks, self.identity.ring_tag());
             out.push(MembershipEffect::Send { to, packet });
         }
         if knows_tags != Some(true) {
-            let packet = self.envelope.seal_with(packet, remarks.and(Remarks::FALLBACK, true));
+            let packet = self.envelope.seal_with(packet, remarks.with(PacketFlags::FALLBACK, true));
             out.push(MembershipEffect::Send { to, packet });
         }
     }
 
     /// Sends a packet of a kind that earlier releases do not have.
     fn send_tagged(&self, to: SocketAddr, packet: &Packet<'_>, out: &mut Vec<MembershipEffect>) {
-        let packet = self.envelope.seal_tagged(packet, Remarks::default(), self.identity.ring_tag());
+        let packet = self.envelope.seal_tagged(packet, PacketFlags::default(), self.identity.ring_tag());
         out.push(MembershipEffect::Send { to, packet });
     }
 }

@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use memring_protocol::gossip::{Dissolved, Listed, NodeId, Packet, Probe, RingReport, RingTag};
+use memring_protocol::gossip::{Listed, MergeNotice, NodeId, Packet, Probe, RingReport, RingTag};
 use memring_protocol::level::majority;
 use memring_protocol::ring::{Epoch, RingConfig, RingId};
 
@@ -235,7 +235,7 @@ impl Membership {
         self.merges.notice = Some((ring, now));
     }
 
-    pub(super) fn on_dissolved(&self, tag: RingTag, notice: &Dissolved, out: &mut Vec<MembershipEffect>) {
+    pub(super) fn on_dissolved(&self, tag: RingTag, notice: &MergeNotice, out: &mut Vec<MembershipEffect>) {
         let is_peer = self.roster.lock().id_of(&notice.from.name).is_some_and(|known| known.peer == notice.from.peer);
         let is_own_ring = self.identity.ring_tag().ring == Some(notice.ring);
         if let Some(into) = tag.ring.filter(|into| is_peer && is_own_ring && *into != notice.ring) {
@@ -247,7 +247,7 @@ impl Membership {
     fn send_dissolved(&self, now: Mono, to: SocketAddr, out: &mut Vec<MembershipEffect>) {
         let Some((ring, merge)) = self.merges.left else { return };
         let (from, flush, time_ms) = (self.me.clone(), merge.flush == Flush::Always, self.time_ms(now));
-        self.send_tagged(to, &Packet::Dissolved(Dissolved { from, ring, via: merge.via, flush, time_ms }), out);
+        self.send_tagged(to, &Packet::Dissolved(MergeNotice { from, ring, via: merge.via, flush, time_ms }), out);
     }
 
     fn send_probe(&self, now: Mono, to: SocketAddr, out: &mut Vec<MembershipEffect>) {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use memring_protocol::gossip::{NodeId, Remarks, Rumour};
+use memring_protocol::gossip::{NodeId, PacketFlags, Rumour};
 use memring_protocol::ring::{MemberState, NodeName};
 
 use crate::now::Mono;
@@ -139,7 +139,7 @@ impl Roster {
                     && self.hear_report(subject, *generation, *incarnation, reporter, is_own)
             }
             // A node only has to send its own farewell.
-            Rumour::BackSoon { subject, generation } => is_own || self.hear_farewell(subject, *generation),
+            Rumour::Restarting { subject, generation } => is_own || self.hear_farewell(subject, *generation),
         }
     }
 
@@ -224,12 +224,12 @@ impl Roster {
     }
 
     /// The known life with this name, and what a process that wants the name must know of it.
-    pub(super) fn describe_holder(&self, now: Mono, name: &NodeName) -> (Option<NodeId>, Remarks) {
-        let Some(known) = self.members.get(name) else { return (None, Remarks::default()) };
+    pub(super) fn describe_holder(&self, now: Mono, name: &NodeName) -> (Option<NodeId>, PacketFlags) {
+        let Some(known) = self.members.get(name) else { return (None, PacketFlags::default()) };
         let is_heard = known.heard_at.is_some_and(|at| now.since(at) < HEARD_WITHIN);
         let said_goodbye = known.state() == MemberState::Restarting;
-        let remarks = Remarks::default().and(Remarks::GOODBYE, said_goodbye);
-        (Some(known.id.clone()), remarks.and(Remarks::HEARD, is_heard && !said_goodbye))
+        let remarks = PacketFlags::default().with(PacketFlags::STOPPED_CLEANLY, said_goodbye);
+        (Some(known.id.clone()), remarks.with(PacketFlags::RECENTLY_HEARD, is_heard && !said_goodbye))
     }
 
     /// The known life with this name.

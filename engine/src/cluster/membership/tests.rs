@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use foca::Codec;
 use memring_protocol::gossip::{
-    Envelope, GossipCodec, NodeId, Packet, Remarks, RingTag, Rumour, SENT_PACKET_BYTES_MAX,
+    Envelope, GossipCodec, NodeId, Packet, PacketFlags, RingTag, Rumour, SENT_PACKET_BYTES_MAX,
 };
 use memring_protocol::ring::NodeName;
 use rand::rngs::StdRng;
@@ -544,8 +544,8 @@ fn lie(rng: &mut StdRng, me: &NodeId, era: u64) -> Vec<u8> {
     let envelope = Envelope::new("test");
     match rng.random_range(0..20) {
         0 => return envelope.seal(&Packet::Hello(anyone(rng))),
-        1 => return envelope.seal(&Packet::Welcome { from: anyone(rng), yours: Some(anyone(rng)) }),
-        2 => return envelope.seal(&Packet::Doubt { of: anyone(rng), incarnation: incarnation(rng) }),
+        1 => return envelope.seal(&Packet::Welcome { from: anyone(rng), known_as: Some(anyone(rng)) }),
+        2 => return envelope.seal(&Packet::Suspicion { of: anyone(rng), incarnation: incarnation(rng) }),
         _ => {}
     }
     let (probe_number, target) = (rng.random(), anyone(rng));
@@ -581,7 +581,7 @@ fn lie(rng: &mut StdRng, me: &NodeId, era: u64) -> Vec<u8> {
         let rumour = if rng.random_bool(0.8) {
             Rumour::Report { subject, generation, incarnation: incarnation(rng), reporter: anyone(rng).name }
         } else {
-            Rumour::BackSoon { subject, generation }
+            Rumour::Restarting { subject, generation }
         };
         let rumour = rumour.to_bytes();
         body.extend_from_slice(&(rumour.len() as u16).to_be_bytes());
@@ -650,13 +650,13 @@ fn invented_members_stay_within_the_limit_and_the_real_ones_work_on() {
     let envelope = Envelope::new("test");
     let mut out = Vec::new();
     // Who knows of nobody by its name lets it take part.
-    let host = Packet::Welcome { from: id(1, 1, address(2)), yours: None };
+    let host = Packet::Welcome { from: id(1, 1, address(2)), known_as: None };
     machine.on_packet(Mono(0), address(2), &envelope.seal(&host), &mut out);
     for node in 1..3_000_usize {
         let mut liar = Membership::new(id(node, 1, address(node as u16 + 1)), "test", MembershipConfig::default(), 1);
-        let welcome = Packet::Welcome { from: machine.me().clone(), yours: None };
+        let welcome = Packet::Welcome { from: machine.me().clone(), known_as: None };
         let mut words = Vec::new();
-        let welcome = envelope.seal_tagged(&welcome, Remarks::default(), RingTag::default());
+        let welcome = envelope.seal_tagged(&welcome, PacketFlags::default(), RingTag::default());
         liar.on_packet(Mono(0), address(1), &welcome, &mut words);
         for effect in words {
             if let MembershipEffect::Send { packet, .. } = effect {

@@ -23,11 +23,11 @@ fn new(value: &'static str) -> NewValue {
 }
 
 fn plain(mode: StoreMode, value: &'static str) -> Mutation {
-    Mutation::Store(Store::plain(mode, new(value)))
+    Mutation::Store(StoreMutation::plain(mode, new(value)))
 }
 
 fn cas(mode: StoreMode, token: u64) -> Mutation {
-    Mutation::Store(Store { compare: Some(token), ..Store::plain(mode, new("b")) })
+    Mutation::Store(StoreMutation { compare: Some(token), ..StoreMutation::plain(mode, new("b")) })
 }
 
 fn apply(mutation: &Mutation, held: Option<&Item>) -> (Outcome, Change) {
@@ -91,18 +91,18 @@ fn an_append_keeps_flags_and_expiry_and_creates_only_on_request() {
     let put = put_of(change);
     assert_eq!((put.item.flags, put.item.expiry, put.item.marks), (7, item("").expiry, Marks::NONE));
     assert!(put.stamped && !put.amends);
-    let create = Mutation::Store(Store { create: true, ..Store::plain(StoreMode::Prepend, new("z")) });
+    let create = Mutation::Store(StoreMutation { create: true, ..StoreMutation::plain(StoreMode::Prepend, new("z")) });
     check(&create, None, (stored(1), Some("z")));
 }
 
 #[test]
 fn an_older_token_is_taken_only_with_leave_and_makes_the_value_stale() {
     let older = |token| {
-        Mutation::Store(Store {
+        Mutation::Store(StoreMutation {
             compare: Some(token),
             accept_older: true,
             token: Some(99),
-            ..Store::plain(StoreMode::Set, new("b"))
+            ..StoreMutation::plain(StoreMode::Set, new("b"))
         })
     };
     let held = marked(Marks::WON.with(Marks::STALE));
@@ -121,10 +121,10 @@ fn an_older_token_is_taken_only_with_leave_and_makes_the_value_stale() {
 fn counters_wrap_stop_at_zero_and_never_get_shorter() {
     let at = |value, number, after| {
         let expiry = item(value).expiry;
-        (Outcome::Number(Counted { number, token: 0, before: expiry, expiry }), Some(after))
+        (Outcome::Number(ArithmeticResult { number, token: 0, before: expiry, expiry }), Some(after))
     };
-    let incr = |by| Mutation::Count(Count::plain(Step::Up(by)));
-    let decr = |by| Mutation::Count(Count::plain(Step::Down(by)));
+    let incr = |by| Mutation::Arithmetic(ArithmeticMutation::plain(Step::Up(by)));
+    let decr = |by| Mutation::Arithmetic(ArithmeticMutation::plain(Step::Down(by)));
     for (mutation, value, number, after) in [
         (incr(1), "99", 100, "100"),
         (decr(1), "100", 99, "99 "),
@@ -145,20 +145,29 @@ fn counters_wrap_stop_at_zero_and_never_get_shorter() {
 
 #[test]
 fn a_counter_is_created_checked_and_marked_as_its_flags_say() {
-    let count = |count: Count| Mutation::Count(count);
-    let create = Count { create: Some((13, Expiry::at(9))), token: Some(5), ..Count::plain(Step::Up(1)) };
+    let count = |count: ArithmeticMutation| Mutation::Arithmetic(count);
+    let create = ArithmeticMutation {
+        create: Some((13, Expiry::at(9))),
+        token: Some(5),
+        ..ArithmeticMutation::plain(Step::Up(1))
+    };
     let (outcome, change) = apply(&count(create), None);
     assert_eq!(outcome, Outcome::Stored { token: 5, bytes: 2 });
     let put = put_of(change);
     assert_eq!((&put.item.value[..], put.item.expiry, put.item.cas), (&b"13"[..], Expiry::at(9), 5));
 
     let number = Item { value: Bytes::from_static(b"9"), ..marked(Marks::STALE) };
-    let mismatch = Count { compare: Some(41), ..Count::plain(Step::Up(1)) };
+    let mismatch = ArithmeticMutation { compare: Some(41), ..ArithmeticMutation::plain(Step::Up(1)) };
     assert_eq!(apply(&count(mismatch), Some(&number)), (Outcome::Exists, Change::Keep));
-    let grown =
-        put_of(apply(&count(Count { expiry: Some(Expiry::at(7)), ..Count::plain(Step::Up(1)) }), Some(&number)).1);
+    let grown = put_of(
+        apply(
+            &count(ArithmeticMutation { expiry: Some(Expiry::at(7)), ..ArithmeticMutation::plain(Step::Up(1)) }),
+            Some(&number),
+        )
+        .1,
+    );
     assert_eq!((grown.amends, grown.item.marks, grown.item.expiry), (false, Marks::NONE, Expiry::at(7)));
-    let updated = put_of(apply(&count(Count::plain(Step::Down(1))), Some(&number)).1);
+    let updated = put_of(apply(&count(ArithmeticMutation::plain(Step::Down(1))), Some(&number)).1);
     assert_eq!((updated.amends, updated.item.marks), (true, Marks::STALE));
 }
 
@@ -168,10 +177,10 @@ fn the_first_to_fetch_a_stale_soon_gone_or_absent_item_wins_and_nobody_after_it(
         Outcome::Item(fetched) => fetched.won,
         other => panic!("{other:?}"),
     };
-    let plain = Fetch::default();
-    let soon = Fetch { recache: Some(Expiry::at(2_000_000_001)), ..plain };
-    let late = Fetch { recache: Some(Expiry::at(2_000_000_000)), ..plain };
-    let create = Fetch { create: Some(Expiry::at(30)), ..plain };
+    let plain = GetMutation::default();
+    let soon = GetMutation { recache: Some(Expiry::at(2_000_000_001)), ..plain };
+    let late = GetMutation { recache: Some(Expiry::at(2_000_000_000)), ..plain };
+    let create = GetMutation { create: Some(Expiry::at(30)), ..plain };
     let eternal = Item { expiry: Expiry::NEVER, ..item("a") };
     for (how, held, wins) in [
         (plain, item("a"), false),
@@ -182,25 +191,25 @@ fn the_first_to_fetch_a_stale_soon_gone_or_absent_item_wins_and_nobody_after_it(
         (late, item("a"), false),
         (soon, eternal.clone(), false),
         (create, item("a"), false),
-        (Fetch { expiry: Some(Expiry::at(1_999_999_999)), recache_after_touch: true, ..late }, item("a"), true),
-        (Fetch { expiry: Some(Expiry::at(1_999_999_999)), ..late }, item("a"), false),
+        (GetMutation { expiry: Some(Expiry::at(1_999_999_999)), recache_after_touch: true, ..late }, item("a"), true),
+        (GetMutation { expiry: Some(Expiry::at(1_999_999_999)), ..late }, item("a"), false),
     ] {
-        let (outcome, change) = apply(&Mutation::Fetch(how), Some(&held));
+        let (outcome, change) = apply(&Mutation::MetaGet(how), Some(&held));
         assert_eq!(won(&outcome), wins, "{how:?} on {held:?}");
         if wins {
             let after = put_of(change);
             assert!(after.item.marks.has(Marks::WON) && after.amends && !after.stamped);
-            assert!(!won(&apply(&Mutation::Fetch(how), Some(&after.item)).0), "the second does not win");
+            assert!(!won(&apply(&Mutation::MetaGet(how), Some(&after.item)).0), "the second does not win");
         }
     }
-    let (outcome, change) = apply(&Mutation::Fetch(create), None);
+    let (outcome, change) = apply(&Mutation::MetaGet(create), None);
     let stub = put_of(change);
     assert!(won(&outcome) && stub.stamped && stub.item.value.is_empty());
     assert_eq!((stub.item.marks, stub.item.expiry), (Marks::WON, Expiry::at(30)));
-    assert_eq!(apply(&Mutation::Fetch(plain), None), (Outcome::Miss, Change::Keep));
-    assert_eq!(apply(&Mutation::Fetch(plain), Some(&item("a"))).1, Change::Notice);
-    let unnoticed = Fetch { unnoticed: true, ..plain };
-    assert_eq!(apply(&Mutation::Fetch(unnoticed), Some(&item("a"))).1, Change::Keep);
+    assert_eq!(apply(&Mutation::MetaGet(plain), None), (Outcome::Miss, Change::Keep));
+    assert_eq!(apply(&Mutation::MetaGet(plain), Some(&item("a"))).1, Change::Notice);
+    let unnoticed = GetMutation { is_peek: true, ..plain };
+    assert_eq!(apply(&Mutation::MetaGet(unnoticed), Some(&item("a"))).1, Change::Keep);
 }
 
 #[test]
@@ -211,14 +220,14 @@ fn a_gat_leaves_the_win_to_readers_that_can_be_notified() {
         let after = put_of(change);
         assert_eq!((after.item.marks, after.item.expiry), (marks, Expiry::at(1_999_999_999)));
         assert!(after.amends && after.noticed && !after.stamped);
-        assert!(matches!(outcome, Outcome::Item(Fetched { item, won: false, .. }) if item == after.item));
+        assert!(matches!(outcome, Outcome::Item(ItemResult { item, won: false, .. }) if item == after.item));
     }
     assert_eq!(apply(&touch, None), (Outcome::Miss, Change::Keep));
 }
 
 #[test]
 fn a_delete_can_leave_the_item_stale_or_empty() {
-    let remove = |compare, instead| Mutation::Remove(Remove { compare, instead });
+    let remove = |compare, instead| Mutation::Remove(RemoveMutation { compare, invalidate: instead });
     assert_eq!(apply(&remove(None, None), Some(&item("a"))), (Outcome::Deleted, Change::Delete));
     assert_eq!(apply(&remove(Some(42), None), Some(&item("a"))), (Outcome::Deleted, Change::Delete));
     assert_eq!(apply(&remove(Some(0), None), Some(&item("a"))), (Outcome::Exists, Change::Keep));
@@ -261,8 +270,12 @@ fn a_number_may_stand_before_much_space_but_not_too_much() {
         let mut value = vec![b' '; len];
         value[0] = b'9';
         let held = Item { value: Bytes::from(value.clone()), ..item("") };
-        let (outcome, change) =
-            mutate(&Mutation::Count(Count::plain(Step::Up(1))), Some(&held), Seen::default(), 1 << 20);
+        let (outcome, change) = mutate(
+            &Mutation::Arithmetic(ArithmeticMutation::plain(Step::Up(1))),
+            Some(&held),
+            Seen::default(),
+            1 << 20,
+        );
         if counts {
             value[..2].copy_from_slice(b"10");
             assert!(matches!(outcome, Outcome::Number(counted) if counted.number == 10));

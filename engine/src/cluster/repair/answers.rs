@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use memring_protocol::key::Partition;
 use memring_protocol::limits::BUCKETS;
-use memring_protocol::message::{CopyDigest, Difference, Refusal};
+use memring_protocol::message::{CopyDifference, CopyDigest, Refusal};
 use memring_protocol::version::Stamp;
 
 use super::pair::{Memory, Owed, Pair, Pass, Stage};
@@ -71,8 +71,8 @@ impl Pair {
             }
         };
         let pass = self.passes.remove(&partition);
-        if memory.copy != theirs.copy {
-            *memory = Memory { copy: theirs.copy, ..Memory::default() };
+        if memory.copy_id != theirs.copy_id {
+            *memory = Memory { copy_id: theirs.copy_id, ..Memory::default() };
         } else if let Some(pass) = pass {
             memory.conclude(now, &pass);
             if !pass.whole {
@@ -130,7 +130,7 @@ impl Pair {
         now: Mono,
         partition: Partition,
         next: Option<u64>,
-        found: Result<Difference, Refusal>,
+        found: Result<CopyDifference, Refusal>,
         owed: Owed,
     ) {
         let Some(pass) = self.passes.get_mut(&partition) else { return };
@@ -139,8 +139,8 @@ impl Pair {
             self.marked.insert(partition);
             return;
         };
-        pass.gave |= found.gives > 0 || owed.count > 0;
-        pass.young |= found.young > 0;
+        pass.gave |= found.to_send > 0 || owed.count > 0;
+        pass.has_young |= found.too_recent > 0;
         pass.left |= found.left > 0 || owed.left > 0;
         pass.whole &= found.whole && owed.whole;
         if let Some(next) = next {
@@ -154,7 +154,7 @@ impl Pair {
         let pass = self.passes.remove(&partition);
         if let (Some(pass), Some(memory)) = (pass, self.memory.get_mut(&partition)) {
             memory.conclude(now, &pass);
-            memory.settled = (!pass.young && !pass.left).then_some(pass.digests);
+            memory.settled = (!pass.has_young && !pass.left).then_some(pass.digests);
         }
     }
 }
@@ -176,6 +176,6 @@ impl Memory {
 impl Pass {
     fn new(upto: Stamp, digests: (u64, u64)) -> Self {
         let stage = Stage::Buckets;
-        Self { stage, buckets: 0, upto, digests, gave: false, young: false, left: false, whole: true }
+        Self { stage, buckets: 0, upto, digests, gave: false, has_young: false, left: false, whole: true }
     }
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use memring_protocol::key::Partition;
 use memring_protocol::limits::{BUCKET_PARTITIONS_MAX, DIGEST_PARTITIONS_MAX, LISTED_PARTITIONS_MAX};
-use memring_protocol::message::Agreed;
+use memring_protocol::message::Watermark;
 use memring_protocol::version::Stamp;
 
 use super::SETTLED_AFTER;
@@ -40,7 +40,7 @@ const PASSES_MAX: usize = 4096;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Question {
     /// Digests of these partitions. An empty list only asks for a stamp.
-    Digests(Vec<Agreed>),
+    Digests(Vec<Watermark>),
     /// Digests of their buckets.
     Buckets(Vec<Partition>),
     /// Lists of entries: the first of these, as many as fit into a message. See [`Pair::listed`].
@@ -68,7 +68,7 @@ pub struct Wanted {
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Memory {
     /// The number of the other home's copy.
-    pub(super) copy: u64,
+    pub(super) copy_id: u64,
     /// Everything up to this stamp was offered.
     pub(super) agreed: Stamp,
     /// Both digests, when nothing was missing on either side for the last time.
@@ -108,7 +108,7 @@ pub(super) struct Pass {
     /// Whether any entry must be delivered.
     pub(super) gave: bool,
     /// Whether any entry was too young.
-    pub(super) young: bool,
+    pub(super) has_young: bool,
     /// Whether any entry was left to its maker.
     pub(super) left: bool,
     /// Whether all entries to deliver found room.
@@ -176,7 +176,7 @@ impl Pair {
     /// This node's copy was made anew: its agreement is void.
     pub fn forget_agreed(&mut self, partition: Partition) {
         if let Some(memory) = self.memory.get_mut(&partition) {
-            *memory = Memory { copy: memory.copy, ..Memory::default() };
+            *memory = Memory { copy_id: memory.copy_id, ..Memory::default() };
             self.passes.remove(&partition);
         }
     }
@@ -262,7 +262,7 @@ impl Pair {
         if batch.is_empty() && !wants_stamp {
             return None;
         }
-        let agreed = |partition: Partition| Agreed { partition, upto: self.agreed(partition).unwrap_or_default() };
+        let agreed = |partition: Partition| Watermark { partition, upto: self.agreed(partition).unwrap_or_default() };
         Some(Question::Digests(batch.into_iter().map(agreed).collect()))
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use memring_protocol::key::Partition;
 use memring_protocol::limits::BUCKETS;
-use memring_protocol::message::{CopyDigest, Difference, Refusal};
+use memring_protocol::message::{CopyDifference, CopyDigest, Refusal};
 use memring_protocol::version::{Slot, Stamp};
 
 use super::{Owed, Pair, Question, Repair, SETTLED_AFTER};
@@ -18,7 +18,7 @@ fn partition(number: u16) -> Partition {
 }
 
 fn theirs(digest: u64) -> Result<CopyDigest, Refusal> {
-    Ok(CopyDigest { digest, copy: 1 })
+    Ok(CopyDigest { digest, copy_id: 1 })
 }
 
 /// A pair that shares these partitions, and the moment.
@@ -95,13 +95,13 @@ impl Scenario {
         (wanted[0].agreed.0, wanted[0].upto.0, wanted[0].all)
     }
 
-    fn found(&mut self, number: u16, found: Difference, owed: Owed) {
+    fn found(&mut self, number: u16, found: CopyDifference, owed: Owed) {
         self.pair.on_difference(self.now, partition(number), None, Ok(found), owed);
     }
 }
 
-fn whole() -> Difference {
-    Difference { whole: true, ..Difference::default() }
+fn whole() -> CopyDifference {
+    CopyDifference { whole: true, ..CopyDifference::default() }
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_stamp_settles_before_anything_is_judged_by_it() {
     assert_eq!(scenario.digests(), [(0, 0)]);
     scenario.differ(&[0], (7, 8));
     assert_eq!(scenario.reach_lists(0), (0, 0, false), "nothing is old enough yet");
-    scenario.found(0, Difference { young: 3, ..whole() }, NOTHING);
+    scenario.found(0, CopyDifference { too_recent: 3, ..whole() }, NOTHING);
     scenario.wait(SETTLED_AFTER);
     assert_eq!(scenario.digests(), [(0, 0)]);
     scenario.differ(&[0], (7, 8));
@@ -124,7 +124,7 @@ fn what_was_offered_is_agreed_upon_when_it_is_delivered_and_not_before() {
     assert_eq!(scenario.digests(), [(0, 0)]);
     scenario.differ(&[0], (7, 8));
     scenario.reach_lists(0);
-    scenario.found(0, Difference { gives: 2, ..whole() }, Owed { count: 1, ..NOTHING });
+    scenario.found(0, CopyDifference { to_send: 2, ..whole() }, Owed { count: 1, ..NOTHING });
     for _ in 0..3 {
         assert_eq!(scenario.digests(), [(0, 0)]);
         scenario.answered();
@@ -161,14 +161,14 @@ fn what_another_replica_has_made_is_left_to_it_and_looked_at_again_later() {
     scenario.digests();
     scenario.differ(&[0], (7, 8));
     scenario.reach_lists(0);
-    scenario.found(0, Difference { left: 1, ..whole() }, NOTHING);
+    scenario.found(0, CopyDifference { left: 1, ..whole() }, NOTHING);
     assert_eq!(scenario.pair.agreed(partition(0)), Some(Stamp::ZERO));
     scenario.pair.mark(partition(0));
     scenario.digests();
     scenario.differ(&[0], (7, 8));
     let (_, _, all) = scenario.reach_lists(0);
     assert!(!all, "there is a new reason");
-    scenario.found(0, Difference { left: 1, ..whole() }, NOTHING);
+    scenario.found(0, CopyDifference { left: 1, ..whole() }, NOTHING);
     let since = scenario.now;
     loop {
         scenario.digests();
@@ -192,7 +192,7 @@ fn what_did_not_fit_is_not_agreed_upon_and_compared_again_soon() {
     scenario.digests();
     scenario.differ(&[0], (7, 8));
     scenario.reach_lists(0);
-    scenario.found(0, Difference { gives: 1, whole: false, ..Difference::default() }, NOTHING);
+    scenario.found(0, CopyDifference { to_send: 1, whole: false, ..CopyDifference::default() }, NOTHING);
     scenario.digests();
     scenario.answered();
     scenario.pair.on_digest(scenario.now, partition(0), 8, theirs(8));
@@ -216,7 +216,7 @@ fn a_copy_made_anew_has_nothing_agreed_upon() {
     scenario.digests();
     scenario.answered();
     scenario.pair.on_digest(scenario.now, partition(0), 7, theirs(7));
-    scenario.pair.on_digest(scenario.now, partition(1), 7, Ok(CopyDigest { digest: 8, copy: 2 }));
+    scenario.pair.on_digest(scenario.now, partition(1), 7, Ok(CopyDigest { digest: 8, copy_id: 2 }));
     assert_eq!(scenario.pair.agreed(partition(1)), Some(Stamp::ZERO));
     assert_eq!(scenario.reach_lists(1).0, 0);
 }

@@ -246,7 +246,7 @@ impl RingKeeper {
                     proposal.accept(from.clone(), generation)
                 });
             }
-            VoteStep::Outbid(promised) => self.on_outbid(now, promised),
+            VoteStep::Rejected(promised) => self.on_outbid(now, promised),
             VoteStep::Recover { generation } => self.on_recover(from, generation, out),
             VoteStep::Memory { generation: requester, may_vote, promised, accepted, generations } => {
                 self.note_generations(&generations);
@@ -270,7 +270,7 @@ impl RingKeeper {
         }
         let step = match ring.acceptor.prepare(ballot) {
             Ok(accepted) => VoteStep::Promise { ballot, accepted, generations: ring.generations_by_slot() },
-            Err(promised) => VoteStep::Outbid(promised),
+            Err(promised) => VoteStep::Rejected(promised),
         };
         out.push(vote(ring, from, step));
     }
@@ -283,7 +283,7 @@ impl RingKeeper {
         }
         let step = match ring.acceptor.accept(ballot, config) {
             Ok(()) => VoteStep::Accepted { ballot, generations: ring.generations_by_slot() },
-            Err(promised) => VoteStep::Outbid(promised),
+            Err(promised) => VoteStep::Rejected(promised),
         };
         out.push(vote(ring, from, step));
     }

@@ -227,7 +227,7 @@ impl RingKeeper {
         match message {
             RingMessage::Query { cluster } => self.on_query(from, &cluster, out),
             RingMessage::Config(config) => self.on_config(now, from, config, out),
-            RingMessage::Here { ring, epoch, synced } => self.on_here(from, ring, epoch, synced, out),
+            RingMessage::Position { ring, epoch, synced } => self.on_here(from, ring, epoch, synced, out),
             RingMessage::Join { cluster, share } => self.on_join(now, from, &cluster, share, out),
             RingMessage::OtherCluster { cluster } => self.on_other_cluster(from, &cluster, out),
             RingMessage::FoundProposal { cluster, ring } => self.on_found_proposal(now, from, &cluster, ring, out),

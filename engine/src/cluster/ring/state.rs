@@ -305,7 +305,7 @@ impl RingKeeper {
         if let Some(ring) = &self.ring {
             let synced = ring.synced.contains(&self.own.name);
             let (ring, epoch) = (ring.config.ring_id, ring.config.epoch);
-            out.push(send(to, RingMessage::Here { ring, epoch, synced }));
+            out.push(send(to, RingMessage::Position { ring, epoch, synced }));
         }
     }
 

@@ -150,9 +150,9 @@ impl Space {
         let rank = |pool: &usize| (excess(*pool, 0), pools[*pool].bytes as i64 - shares[*pool].min as i64);
         let giver = (0..pools.len()).filter(|pool| pools[*pool].next.is_some()).max_by_key(rank);
         let is_choosy = |pool: &usize| {
-            let gives =
+            let must_shrink =
                 (free <= FREE_MIN && sparse.is_none() && giver == Some(*pool)) || excess(*pool, self.segment_bytes) > 0;
-            gives && pools[*pool].next.is_some_and(|(is_wanted, _)| is_wanted)
+            must_shrink && pools[*pool].next.is_some_and(|(is_wanted, _)| is_wanted)
         };
         self.choosy = (0..pools.len()).filter(is_choosy).collect();
         let given = giver.and_then(|pool| pools[pool].next).map(|(_, number)| number);

@@ -61,7 +61,7 @@ impl DiskConfig {
 /// Where a value is.
 pub(crate) enum ValueLocation {
     /// In memory still.
-    Here(Bytes),
+    Pending(Bytes),
     /// On the disk.
     There,
     /// Its segment has gone.
@@ -161,7 +161,7 @@ impl DiskTier {
         let mut state = self.lock();
         let Some(segment) = state.space.segments.get_mut(&at.addr.segment()) else { return ValueLocation::Nowhere };
         segment.used_at_s = read_at_s.unwrap_or(segment.used_at_s);
-        state.waiting.get(&at.addr).map_or(ValueLocation::There, |stub| ValueLocation::Here(stub.item.value.clone()))
+        state.waiting.get(&at.addr).map_or(ValueLocation::There, |stub| ValueLocation::Pending(stub.item.value.clone()))
     }
 
     /// What it holds and has done, but for [`DiskStats::items`].

@@ -1,6 +1,6 @@
 //! Tests of what is remembered because another home may have missed it.
 
-use memring_protocol::entry::{Body, Expiry, UnixMillis, WallAhead};
+use memring_protocol::entry::{Body, Expiry, UnixMillis, WallOffset};
 use memring_protocol::version::Stamp;
 
 use super::super::{Applied, TOMBSTONE_TTL_MS};
@@ -37,7 +37,7 @@ fn a_tombstone_goes_when_it_is_old_and_every_replica_has_it() {
 
 #[test]
 fn an_item_that_has_expired_leaves_its_version_where_it_may_have_been_missed() {
-    let entry = item_of(version_at(at(1)), &[b'v'; 900], Expiry::from_exptime(5, at(1), WallAhead::default()));
+    let entry = item_of(version_at(at(1)), &[b'v'; 900], Expiry::from_exptime(5, at(1), WallOffset::default()));
     for settled in [Stamp::ZERO, Stamp::MAX] {
         let (store, name) = (store_of(1 << 20), key("short"));
         store.set_settled(name.partition(), settled);

@@ -1,7 +1,7 @@
 //! Which requests wait for a disk, and what they are answered if it is late.
 
 use memring_protocol::message::{
-    FetchRequest, FetchWant, Message, ReadRequest, ReadResult, Reply, Request, RequestId, Want,
+    FetchRange, FetchRequest, Message, ReadMode, ReadRequest, ReadResult, Reply, Request, RequestId,
 };
 use memring_protocol::text::{Response, Step, parse};
 
@@ -90,16 +90,19 @@ fn a_peer_gets_versions_and_what_is_in_memory_without_waiting_for_the_disk() {
             other => Err(matches!(other, Effect::ReadDisk(_))),
         }
     };
-    assert!(matches!(read(Want::Digest, &["k1"]).as_deref(), Ok([ReadResult::Digest(_)])));
-    assert!(matches!(read(Want::Value, &["k1", "k499"]).as_deref(), Ok([ReadResult::Later, ReadResult::Found(..)])));
-    assert_eq!(read(Want::Value, &["k1"]), Err(true));
+    assert!(matches!(read(ReadMode::Digest, &["k1"]).as_deref(), Ok([ReadResult::Digest(_)])));
+    assert!(matches!(
+        read(ReadMode::Value, &["k1", "k499"]).as_deref(),
+        Ok([ReadResult::Later, ReadResult::Found(..)])
+    ));
+    assert_eq!(read(ReadMode::Value, &["k1"]), Err(true));
 }
 
 /// Only the control thread waits for disks before it sends a page.
 #[test]
 fn a_worker_sends_no_item_without_its_value() {
     let mut run = filled();
-    let wants = vec![FetchWant { partition: key_of("k1").partition(), digest: 0, cursor: 0 }];
+    let wants = vec![FetchRange { partition: key_of("k1").partition(), digest: 0, cursor: 0 }];
     let fetch = FetchRequest { epoch: run.alone.shared.topology().epoch(), wants };
     let effects = as_peer(&mut run, Request::Fetch(fetch));
     assert!(matches!(effects[..], [Effect::Answer(_, Message::Reply(_, Reply::Control(_)))]), "{effects:?}");

@@ -3,7 +3,7 @@
 //! Must not know when a read or a write may be answered alone: `alone` does.
 
 use bytes::BytesMut;
-use memring_protocol::binary::{Plain, PlainGet, PlainSet};
+use memring_protocol::binary::{FastGet, FastRequest, FastSet};
 use memring_protocol::key::KeyRef;
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 
@@ -12,14 +12,14 @@ use crate::store::{ItemView, Look};
 
 impl Alone<'_> {
     /// Appends the answer to `out`. `None` if the request must take the long way.
-    pub(crate) fn answer_binary(&self, request: &Plain<'_>, out: &mut BytesMut) -> Option<Answered> {
+    pub(crate) fn answer_binary(&self, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<Answered> {
         match request {
-            Plain::Get(get) => self.get_binary(get, out),
-            Plain::Set(set) => self.set_binary(set, out),
+            FastRequest::Get(get) => self.get_binary(get, out),
+            FastRequest::Set(set) => self.set_binary(set, out),
         }
     }
 
-    fn get_binary(&self, get: &PlainGet<'_>, out: &mut BytesMut) -> Option<Answered> {
+    fn get_binary(&self, get: &FastGet<'_>, out: &mut BytesMut) -> Option<Answered> {
         let key = KeyRef::new(get.key).ok()?;
         let level = self.shared.read_level(self.topology, get.key);
         if !self.shared.reads_alone(self.topology, key, Some(level)) {
@@ -51,7 +51,7 @@ impl Alone<'_> {
         Some(Answered { status, level: Some(level) })
     }
 
-    fn set_binary(&self, set: &PlainSet<'_>, out: &mut BytesMut) -> Option<Answered> {
+    fn set_binary(&self, set: &FastSet<'_>, out: &mut BytesMut) -> Option<Answered> {
         let key = KeyRef::new(set.key).ok()?;
         let level = self.shared.write_level(self.topology, set.key);
         let expiry = self.shared.exptimes(self.now)(set.exptime);

@@ -62,7 +62,7 @@ impl Alone<'_> {
             }
             Some(value_len)
         };
-        match self.shared.store.look(now, key, !request.is_unnoticed(), put) {
+        match self.shared.store.look(now, key, !request.is_peek(), put) {
             Look::Declined => None,
             Look::Absent if !is_only_copy(self.topology, key.partition()) => None,
             Look::Found(value_len) => {

@@ -84,7 +84,7 @@ enum Unset {
 /// Whether this node answers any commands alone in this view. If not, callers need not try.
 pub(crate) fn answers_alone(shared: &Shared, topology: &Topology) -> bool {
     topology.layout().is_some_and(|layout| {
-        let replicas = layout.replicas();
+        let replicas = layout.replica_count();
         replicas == 1 || shared.levels.has_namespaces() || shared.read_level(topology, b"").needed(replicas) == 1
     })
 }

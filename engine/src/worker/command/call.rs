@@ -2,7 +2,7 @@
 
 use memring_protocol::entry::{Expiry, Seen};
 use memring_protocol::level::Level;
-use memring_protocol::text::{Echo, MetaRequest};
+use memring_protocol::text::{EchoFlags, MetaRequest};
 
 use crate::effect::Ticket;
 use crate::store::Missing;
@@ -12,7 +12,7 @@ use crate::store::Missing;
 pub(crate) struct MetaCall {
     pub(super) ticket: Ticket,
     pub(super) kind: Kind,
-    pub(super) echo: Echo,
+    pub(super) echo: EchoFlags,
     pub(super) quiet: bool,
     /// `v`.
     pub(super) wants_value: bool,
@@ -58,7 +58,7 @@ impl MetaCall {
             known: request.compare(),
             touched: request.exptime().map(&expiry),
             vivified: request.vivify().map(&expiry),
-            unnoticed: request.is_unnoticed(),
+            unnoticed: request.is_peek(),
             takes_lease: !request.only_reads(),
             level: request.level(),
             missing: Missing::Absent,

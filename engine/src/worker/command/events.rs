@@ -2,7 +2,7 @@
 
 use memring_protocol::entry::{Expiry, UnixMillis};
 use memring_protocol::key::Key;
-use memring_protocol::message::{Mutation, Outcome, Remove, Store, StoreMode};
+use memring_protocol::message::{Mutation, Outcome, RemoveMutation, StoreMode, StoreMutation};
 use memring_protocol::text::WatchKinds;
 
 use super::parent::{Parent, Unkept, Who};
@@ -34,7 +34,7 @@ pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &Write<Parent>, end: &Wri
                 ctx.emit_store(ticket, key, (status, word_of(&write.mutation, store.mode)), (size, ttl_s));
             }
         }
-        (Mutation::Count(_), Outcome::Stored { bytes, .. }) => {
+        (Mutation::Arithmetic(_), Outcome::Stored { bytes, .. }) => {
             // memcached looks the key up again before it adds, and sets the expiry afterwards.
             ctx.emit_lookup(ticket, key, before);
             if matches!(before, Before::Missing(_)) {
@@ -43,7 +43,7 @@ pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &Write<Parent>, end: &Wri
             ctx.emit_store(ticket, key, (StoreStatus::Stored, StoreWord::Add), (*bytes as usize, 0));
         }
         (Mutation::Remove(remove), Outcome::Deleted) => emit_removal(ctx, ticket, write, remove),
-        (Mutation::Fetch(fetch), Outcome::Item(fetched)) => {
+        (Mutation::MetaGet(fetch), Outcome::Item(fetched)) => {
             let size = fetched.item.value.len();
             let created = fetch.create.is_some() && fetched.won && size == 0 && !before.is_held();
             ctx.emit_fetch(ticket, key, if created { Err(before.missing()) } else { Ok(size) });
@@ -51,19 +51,19 @@ pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &Write<Parent>, end: &Wri
         (Mutation::GetAndTouch(_), Outcome::Item(fetched)) => {
             ctx.emit_fetch(ticket, key, Ok(fetched.item.value.len()));
         }
-        (Mutation::Fetch(_) | Mutation::GetAndTouch(_), _) => {
+        (Mutation::MetaGet(_) | Mutation::GetAndTouch(_), _) => {
             ctx.emit_fetch(ticket, key, Err(before.missing()));
         }
-        (Mutation::Count(_) | Mutation::Touch(_) | Mutation::Remove(_) | Mutation::Confirm, _) => {
+        (Mutation::Arithmetic(_) | Mutation::Touch(_) | Mutation::Remove(_) | Mutation::Confirm, _) => {
             ctx.emit_lookup(ticket, key, before);
         }
     }
 }
 
-fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &Write<Parent>, remove: &Remove) {
+fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &Write<Parent>, remove: &RemoveMutation) {
     let (key, before) = (&write.key, &write.parent.before);
     ctx.emit_lookup(ticket, key, before);
-    let instead = remove.instead.unwrap_or_default();
+    let instead = remove.invalidate.unwrap_or_default();
     let empties = instead.empty.is_some();
     if empties {
         ctx.emit_lookup(ticket, key, before);
@@ -118,7 +118,7 @@ fn word_of(mutation: &Mutation, mode: StoreMode) -> StoreWord {
 }
 
 /// The result of a store command, and the size of its item.
-fn stored_size(store: &Store, outcome: &Outcome) -> Option<(StoreStatus, usize)> {
+fn stored_size(store: &StoreMutation, outcome: &Outcome) -> Option<(StoreStatus, usize)> {
     let sent = store.new.value.len();
     Some(match outcome {
         Outcome::Stored { bytes, .. } => (StoreStatus::Stored, *bytes as usize),
@@ -132,7 +132,7 @@ fn stored_size(store: &Store, outcome: &Outcome) -> Option<(StoreStatus, usize)>
 }
 
 /// The expiry of a store command's item. An item that was extended, or replaced by an older state, keeps its own.
-fn stored_expiry(store: &Store, outcome: &Outcome, before: &Before) -> Expiry {
+fn stored_expiry(store: &StoreMutation, outcome: &Outcome, before: &Before) -> Expiry {
     let joins = matches!(store.mode, StoreMode::Append | StoreMode::Prepend);
     match before {
         Before::Held(item) if matches!(outcome, Outcome::Stored { .. }) => {

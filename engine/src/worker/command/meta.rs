@@ -7,9 +7,12 @@
 use memring_protocol::entry::{Expiry, Item, Marks, Seen};
 use memring_protocol::key::Key;
 use memring_protocol::message::{
-    Count, Fetch, Fetched, Invalidate, Mutation, NewValue, Outcome, Remove, Step, Store, StoreMode,
+    ArithmeticMutation, GetMutation, Invalidate, ItemResult, Mutation, NewValue, Outcome, RemoveMutation, Step,
+    StoreMode, StoreMutation,
 };
-use memring_protocol::text::{Direction, Echo, MetaCode, MetaKey, MetaReplyFields, MetaRequest, Response, meta_line};
+use memring_protocol::text::{
+    Direction, EchoFlags, MetaCode, MetaKey, MetaReplyFields, MetaRequest, Response, meta_line,
+};
 
 use super::call::{Kind, MetaCall};
 use super::meta_answers::{debug_response, hit_response, respond};
@@ -29,16 +32,16 @@ impl Commands {
         let target = Target::at(request.key().to_key(), request.level());
         if request.has_any(b"NRT") {
             let touched = request.exptime().map(expiry);
-            let fetch = Fetch {
+            let fetch = GetMutation {
                 expiry: touched,
                 // A limit in the past matches no item.
                 recache: request.recache().map(expiry).filter(|recache| !recache.is_past(ctx.cluster())),
                 recache_after_touch: request.recaches_after_touch(),
                 create: request.vivify().map(|exptime| created_expiry(request, expiry(exptime), touched)),
                 token: request.token(),
-                unnoticed: request.is_unnoticed(),
+                is_peek: request.is_peek(),
             };
-            self.start_write(ctx, target, Mutation::Fetch(fetch), Who::Meta(call), None);
+            self.start_write(ctx, target, Mutation::MetaGet(fetch), Who::Meta(call), None);
         } else {
             self.start_meta_read(ctx, target.key, call);
         }
@@ -48,7 +51,7 @@ impl Commands {
         let call = MetaCall {
             ticket,
             kind: Kind::Debug,
-            echo: Echo::default(),
+            echo: EchoFlags::default(),
             quiet: false,
             wants_value: false,
             known: None,
@@ -92,16 +95,16 @@ impl Commands {
         match found {
             Ok(Some((item, seen))) if call.takes_lease && marked(&item) => {
                 call.seen = Some(seen);
-                let fetch = Fetch { unnoticed: call.unnoticed, ..Fetch::default() };
+                let fetch = GetMutation { is_peek: call.unnoticed, ..GetMutation::default() };
                 let target = Target::at(key, call.level);
-                self.start_write(ctx, target, Mutation::Fetch(fetch), Who::Meta(call), None);
+                self.start_write(ctx, target, Mutation::MetaGet(fetch), Who::Meta(call), None);
             }
             Ok(found) => {
                 let size = found.as_ref().map(|(item, _)| item.value.len());
                 ctx.emit_fetch(call.ticket, &key, size.ok_or(call.missing));
                 let fetched = found.map(|(item, seen)| {
                     let before = item.expiry;
-                    Fetched { item, seen, before, won: false, created: false }
+                    ItemResult { item, access: seen, before, won: false, created: false }
                 });
                 self.answer_fetched(ctx, &key, &call, fetched);
             }
@@ -129,7 +132,7 @@ impl Commands {
             expiry: exptime.map_or(Expiry::NEVER, expiry),
             binary_key: request.key().needs_base64(),
         };
-        let store = Store {
+        let store = StoreMutation {
             mode,
             new,
             compare: request.compare().filter(|_| mode != StoreMode::Add),
@@ -150,7 +153,7 @@ impl Commands {
             expiry: request.exptime().map(expiry),
             token: request.token(),
         });
-        let remove = Remove { compare: request.compare(), instead };
+        let remove = RemoveMutation { compare: request.compare(), invalidate: instead };
         let call = MetaCall::new(ticket, Kind::Delete(request.invalidates()), request, expiry);
         let target = Target::at(request.key().to_key(), request.level());
         self.start_write(ctx, target, Mutation::Remove(remove), Who::Meta(call), None);
@@ -166,7 +169,7 @@ impl Commands {
         let expiry = ctx.shared.exptimes(ctx.cluster());
         let touched = request.exptime().map(expiry);
         let created = |exptime| created_expiry(request, expiry(exptime), touched);
-        let count = Count {
+        let count = ArithmeticMutation {
             step: match direction {
                 Direction::Increase => Step::Up(request.delta()),
                 Direction::Decrease => Step::Down(request.delta()),
@@ -178,7 +181,7 @@ impl Commands {
         };
         let call = MetaCall::new(ticket, Kind::Arithmetic, request, expiry);
         let target = Target::at(request.key().to_key(), request.level());
-        self.start_write(ctx, target, Mutation::Count(count), Who::Meta(call), None);
+        self.start_write(ctx, target, Mutation::Arithmetic(count), Who::Meta(call), None);
     }
 
     /// Answers a meta command that ran at the leader.
@@ -223,11 +226,11 @@ impl Commands {
         ctx.effects.push(Effect::Respond(call.ticket, Response::Unmet(text)));
     }
 
-    fn answer_fetched(&mut self, ctx: &mut Context<'_>, key: &Key, call: &MetaCall, fetched: Option<Fetched>) {
+    fn answer_fetched(&mut self, ctx: &mut Context<'_>, key: &Key, call: &MetaCall, fetched: Option<ItemResult>) {
         let response = match (call.kind, fetched) {
             (Kind::Debug, Some(fetched)) => debug_response(ctx.cluster(), key, &fetched),
             (Kind::Debug, None) => {
-                Response::Meta(meta_line(MetaCode::Miss, &Echo::default(), &MetaReplyFields::default()), None)
+                Response::Meta(meta_line(MetaCode::Miss, &EchoFlags::default(), &MetaReplyFields::default()), None)
             }
             (_, Some(fetched)) => {
                 if call.touched.is_some() {

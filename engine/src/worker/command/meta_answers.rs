@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use memring_protocol::entry::{Expiry, Marks, UnixMillis};
 use memring_protocol::key::{KEY_BYTES_MAX, Key};
-use memring_protocol::message::{Fetched, Mutation, Outcome};
+use memring_protocol::message::{ItemResult, Mutation, Outcome};
 use memring_protocol::text::{ErrorReply, MetaCode, MetaReplyFields, Response, meta_line, put_key_as_sent};
 
 use super::call::{Kind, MetaCall};
@@ -16,8 +16,8 @@ pub(crate) fn ttl(expiry: Expiry, now: UnixMillis) -> i64 {
 }
 
 /// The answer to an mg that found an item.
-pub(super) fn hit_response(now: UnixMillis, key: &Key, call: &MetaCall, fetched: Fetched) -> Response {
-    let Fetched { item, seen, before, won, created } = fetched;
+pub(super) fn hit_response(now: UnixMillis, key: &Key, call: &MetaCall, fetched: ItemResult) -> Response {
+    let ItemResult { item, access: seen, before, won, created } = fetched;
     let seen = call.seen.unwrap_or(seen);
     let fields = MetaReplyFields {
         key: key.as_bytes(),
@@ -54,7 +54,7 @@ pub(super) fn respond(now: UnixMillis, key: &Key, call: &MetaCall, mutation: &Mu
         (value.as_ref().map_or(MetaCode::Done, |value| MetaCode::Value(value.len())), value)
     };
     let created = match mutation {
-        Mutation::Count(count) => count.create,
+        Mutation::Arithmetic(count) => count.create,
         _ => None,
     };
     let (code, value) = match outcome {
@@ -91,8 +91,8 @@ pub(super) fn respond(now: UnixMillis, key: &Key, call: &MetaCall, mutation: &Mu
 }
 
 /// `ME <key> exp= la= cas= fetch= cls= size=`
-pub(super) fn debug_response(now: UnixMillis, key: &Key, fetched: &Fetched) -> Response {
-    let Fetched { item, seen, .. } = fetched;
+pub(super) fn debug_response(now: UnixMillis, key: &Key, fetched: &ItemResult) -> Response {
+    let ItemResult { item, access: seen, .. } = fetched;
     let mut shown = Vec::with_capacity(KEY_BYTES_MAX);
     put_key_as_sent(key.as_bytes(), item.marks.has(Marks::BINARY_KEY), &mut shown);
     let size = crate::store::item_size(key.len(), item.value.len());

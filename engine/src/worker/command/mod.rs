@@ -17,7 +17,9 @@ mod sum;
 use bytes::Bytes;
 use memring_protocol::entry::Expiry;
 use memring_protocol::key::Key;
-use memring_protocol::message::{Count, Mutation, NewValue, Outcome, Remove, Step, Store, StoreMode};
+use memring_protocol::message::{
+    ArithmeticMutation, Mutation, NewValue, Outcome, RemoveMutation, Step, StoreMode, StoreMutation,
+};
 use memring_protocol::text::{Command, Direction, ErrorReply, Keys, MetaKey, Response, StoreVerb};
 
 use self::admin::Chore;
@@ -138,7 +140,7 @@ impl Commands {
             }
             Who::Gather(read_id) => {
                 let result = match end {
-                    WriteEnd::Done(Outcome::Item(fetched)) => Ok(Some((fetched.item, fetched.seen))),
+                    WriteEnd::Done(Outcome::Item(fetched)) => Ok(Some((fetched.item, fetched.access))),
                     WriteEnd::Done(_) => Ok(None),
                     WriteEnd::Unmet(..) => Err(()),
                 };
@@ -170,7 +172,7 @@ impl Commands {
                     Direction::Increase => Step::Up(*delta),
                     Direction::Decrease => Step::Down(*delta),
                 };
-                let mutation = Mutation::Count(Count::plain(step));
+                let mutation = Mutation::Arithmetic(ArithmeticMutation::plain(step));
                 self.start_write(ctx, Target::of(key_of(key)), mutation, client, None);
             }
             Command::Touch { key, exptime, .. } => {
@@ -180,7 +182,7 @@ impl Commands {
             }
             Command::Delete { key, .. } => {
                 ctx.shared.details.note_delete(key);
-                let mutation = Mutation::Remove(Remove::default());
+                let mutation = Mutation::Remove(RemoveMutation::default());
                 self.start_write(ctx, Target::of(key_of(key)), mutation, client, None);
             }
             Command::FlushAll { .. } | Command::FlushOver { .. } | Command::FlushPrefix { .. } => {
@@ -297,7 +299,7 @@ impl Commands {
         let key = key.to_key();
         ctx.shared.details.note_store(key.as_bytes());
         if removes {
-            let mutation = Mutation::Remove(Remove::default());
+            let mutation = Mutation::Remove(RemoveMutation::default());
             self.start_write(ctx, Target::of(key), mutation, Who::Refused(ticket, why), None);
         } else {
             emit_rejected(ctx, ticket, key, why, StoreWord::Unknown);
@@ -328,7 +330,7 @@ fn answer_write(ctx: &mut Context<'_>, ticket: Ticket, mutation: &Mutation, end:
     ctx.effects.push(Effect::Respond(ticket, response));
 }
 
-fn store_of(verb: StoreVerb, flags: u32, expiry: Expiry, value: Bytes) -> Store {
+fn store_of(verb: StoreVerb, flags: u32, expiry: Expiry, value: Bytes) -> StoreMutation {
     let new = NewValue { value, flags, expiry, binary_key: false };
     let (mode, compare) = match verb {
         StoreVerb::Set => (StoreMode::Set, None),
@@ -338,7 +340,7 @@ fn store_of(verb: StoreVerb, flags: u32, expiry: Expiry, value: Bytes) -> Store 
         StoreVerb::Prepend => (StoreMode::Prepend, None),
         StoreVerb::Cas(token) => (StoreMode::Set, Some(token)),
     };
-    Store { compare, ..Store::plain(mode, new) }
+    StoreMutation { compare, ..StoreMutation::plain(mode, new) }
 }
 
 fn response_to(outcome: Outcome) -> Response {

@@ -106,7 +106,7 @@ impl<M> Reads<M> {
 
 #[cfg(test)]
 mod tests {
-    use memring_protocol::message::Want;
+    use memring_protocol::message::ReadMode;
     use memring_protocol::ring::Epoch;
 
     use super::*;
@@ -123,20 +123,20 @@ mod tests {
         let key = Key::copy_from(b"key").unwrap();
         for index in 0..7 {
             let read_id = KeyReadId { gather: 1, index };
-            queries.push(slot(1), how(Want::Value, true), read_id, &key);
-            queries.push(slot(2), how(Want::Digest, true), read_id, &key);
+            queries.push(slot(1), how(ReadMode::Value, true), read_id, &key);
+            queries.push(slot(2), how(ReadMode::Digest, true), read_id, &key);
         }
         assert_eq!(sizes(&queries), [(1, 7), (2, 7)]);
-        queries.push(slot(1), how(Want::Value, false), KeyReadId { gather: 2, index: 0 }, &key);
+        queries.push(slot(1), how(ReadMode::Value, false), KeyReadId { gather: 2, index: 0 }, &key);
         queries.push(
             slot(1),
-            How { epoch: Epoch(2), ..how(Want::Value, true) },
+            How { epoch: Epoch(2), ..how(ReadMode::Value, true) },
             KeyReadId { gather: 2, index: 0 },
             &key,
         );
         assert_eq!(sizes(&queries)[2..], [(1, 1), (1, 1)], "others are asked otherwise");
         for index in 0..READ_KEYS_MAX as u32 {
-            queries.push(slot(2), how(Want::Digest, true), KeyReadId { gather: 3, index }, &key);
+            queries.push(slot(2), how(ReadMode::Digest, true), KeyReadId { gather: 3, index }, &key);
         }
         assert_eq!(sizes(&queries)[4..], [(2, 7)], "a message has no more than {READ_KEYS_MAX} keys");
     }
@@ -144,7 +144,7 @@ mod tests {
     #[test]
     fn what_is_held_back_is_sent_when_it_is_a_lot() {
         let mut queries = QueryBatches::new();
-        let how = How { epoch: Epoch(1), want: Want::Digest, noticed: true };
+        let how = How { epoch: Epoch(1), want: ReadMode::Digest, noticed: true };
         let key = Key::copy_from(b"key").unwrap();
         queries.held = true;
         assert!(!queries.are_due());

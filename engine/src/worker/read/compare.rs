@@ -9,7 +9,7 @@
 use bytes::{Bytes, BytesMut};
 use memring_protocol::key::{Key, KeyRef};
 use memring_protocol::limits::{COMPARED_KEYS_MAX, COPIED_VALUE_BYTES_MAX};
-use memring_protocol::message::{CompareRequest, Holding, Holdings, Reply, Request};
+use memring_protocol::message::{CompareRequest, KeyVersion, KeyVersions, Reply, Request};
 use memring_protocol::text::{Keys, Response, WatchKinds};
 use memring_protocol::version::{Slot, Version};
 use smallvec::SmallVec;
@@ -57,7 +57,7 @@ struct Row {
 }
 
 /// The questions to each home, in one or more messages.
-type CompareBatches = SmallVec<[(Slot, Holdings); 2]>;
+type CompareBatches = SmallVec<[(Slot, KeyVersions); 2]>;
 
 impl<M> Reads<M> {
     /// Begins a compared get, if this node has complete copies of all keys and enough other homes can be asked. False:
@@ -96,7 +96,7 @@ impl<M> Reads<M> {
         let id = self.comparisons.insert(Comparing { ticket, with_cas, blocks, keys: keys_bytes, rows, waiting });
         self.comparisons.set_timer(ctx.mono().after(HEDGE_AFTER_MAX), id, ctx);
         for (slot, holdings) in batches {
-            let compare = CompareRequest { epoch: ctx.topology.epoch(), noticed: true, holdings };
+            let compare = CompareRequest { epoch: ctx.topology.epoch(), noticed: true, versions: holdings };
             if !ctx.call(slot, Purpose::Compare(id), Request::Compare(compare)) {
                 self.read_anew(ctx, id);
                 break;
@@ -229,7 +229,7 @@ impl Reader<'_, '_> {
 
     /// Notes a key for `count` other homes. Homes that are already asked come first, which keeps the number of messages
     /// low.
-    fn add_to_batches(&mut self, replicas: &[Slot], me: Slot, count: usize, holding: Holding<'_>) -> bool {
+    fn add_to_batches(&mut self, replicas: &[Slot], me: Slot, count: usize, holding: KeyVersion<'_>) -> bool {
         let is_queried = |queried: &CompareBatches, slot| queried.iter().any(|(queried, _)| *queried == slot);
         let others = replicas.iter().copied().filter(|slot| *slot != me);
         let (queried, mut new): (Slots, Slots) = others.partition(|slot| is_queried(&self.batches, *slot));
@@ -250,7 +250,7 @@ impl Reader<'_, '_> {
         for slot in &chosen {
             let message = self.batches.iter_mut().rev().find(|(queried, _)| queried == slot);
             if !message.is_some_and(|(_, holdings)| holdings.push(self.at, holding)) {
-                let mut holdings = Holdings::of_keys_in(self.keys_bytes.clone(), COMPARED_KEYS_MAX);
+                let mut holdings = KeyVersions::with_key_buffer(self.keys_bytes.clone(), COMPARED_KEYS_MAX);
                 holdings.push(self.at, holding);
                 self.batches.push((*slot, holdings));
             }

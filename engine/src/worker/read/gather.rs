@@ -5,7 +5,7 @@
 use memring_protocol::entry::{Entry, Item, Seen};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::Level;
-use memring_protocol::message::{ReadResult, Want};
+use memring_protocol::message::{ReadMode, ReadResult};
 use memring_protocol::version::{Slot, Version};
 use smallvec::SmallVec;
 
@@ -170,7 +170,7 @@ impl Reader<'_> {
         }
     }
 
-    fn query(&mut self, read_id: KeyReadId, key: &Key, op: &mut ReadOp, slot: Slot, want: Want) {
+    fn query(&mut self, read_id: KeyReadId, key: &Key, op: &mut ReadOp, slot: Slot, want: ReadMode) {
         let how = How { epoch: self.topology.epoch(), want, noticed: self.noticed };
         if !self.topology.is_up(slot) {
             // Gossip counts the home as failed: it will not answer.

@@ -17,7 +17,7 @@ use std::time::Duration;
 use memring_protocol::entry::Seen;
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
-use memring_protocol::message::{Outcome, ReadResult, Refusal, Reply, Want};
+use memring_protocol::message::{Outcome, ReadMode, ReadResult, Refusal, Reply};
 use memring_protocol::text::{Keys, Response, WatchKinds};
 use memring_protocol::version::Slot;
 
@@ -250,7 +250,7 @@ impl<M> Reads<M> {
             // Other keys' values filled the reply, or were nearer than its disk. So the home is not slow.
             gather.deadline = gather.deadline.max(ctx.mono().after(READ_TIMEOUT));
             read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
-            let how = How { epoch: ctx.topology.epoch(), want: Want::Value, noticed };
+            let how = How { epoch: ctx.topology.epoch(), want: ReadMode::Value, noticed };
             return queries.push_again(from, how, read_id, &read.key);
         }
         op.on_result(from, result);
@@ -298,7 +298,7 @@ impl<M> Reads<M> {
                 // read.
                 let seen = match before {
                     Some((cas, seen)) if cas == fetched.item.cas => seen,
-                    _ => Seen { fetched: false, ..fetched.seen },
+                    _ => Seen { fetched: false, ..fetched.access },
                 };
                 Ok(Some((fetched.item, seen)))
             }

@@ -65,7 +65,7 @@ pub(crate) struct Calls {
     /// In order of time. The call of the first one is still open.
     deadlines: VecDeque<(Mono, RequestId)>,
     /// When the waiting calls were last checked.
-    looked_at: Mono,
+    checked_at: Mono,
     /// What the control thread learns about peers' answers.
     replies: Arc<Replies>,
 }
@@ -74,7 +74,7 @@ impl Calls {
     pub(crate) fn new(thread: u16, replies: Arc<Replies>) -> Self {
         let thread = u64::from(thread) << THREAD_SHIFT;
         let (open, deadlines) = (Slab::new(GENERATIONS), VecDeque::new());
-        Self { thread, open, deadlines, looked_at: Mono(0), replies }
+        Self { thread, open, deadlines, checked_at: Mono(0), replies }
     }
 
     /// Opens a call and returns its id. Gives the call back if too many are open.
@@ -135,7 +135,7 @@ impl Calls {
     }
 
     /// Takes out the calls that a lost link leaves without an answer.
-    pub(crate) fn lost(&mut self, peer: SocketAddr) -> Vec<Call> {
+    pub(crate) fn take_lost(&mut self, peer: SocketAddr) -> Vec<Call> {
         let lost = self.open.remove_where(|open| open.call.peer == peer);
         self.give_up(lost)
     }
@@ -158,7 +158,7 @@ impl Calls {
 
     /// The peers of the calls that have waited for [`LOOK_AFTER`], each once.
     pub(crate) fn overdue(&mut self, now: Mono) -> SmallVec<[(Slot, SocketAddr); 4]> {
-        self.looked_at = now;
+        self.checked_at = now;
         let mut peers = SmallVec::new();
         for (deadline, id) in &self.deadlines {
             if *deadline > now.after(CALL_TIMEOUT - LOOK_AFTER) {
@@ -188,7 +188,7 @@ impl Calls {
     pub(crate) fn next_deadline(&self) -> Option<Mono> {
         let (deadline, _) = self.deadlines.front()?;
         let look_at = Mono(deadline.0.saturating_sub((CALL_TIMEOUT - LOOK_AFTER).as_micros() as u64));
-        Some(look_at.max(self.looked_at.after(LOOK_EVERY)))
+        Some(look_at.max(self.checked_at.after(LOOK_EVERY)))
     }
 }
 
@@ -262,7 +262,7 @@ mod tests {
         let second = calls.open(Mono(0), call(2)).unwrap();
         assert_ne!(first, second);
         assert!(calls.answered(Mono(0), peer, first).is_none() && calls.moved(Mono(0), peer, first).is_none());
-        assert_eq!(calls.lost(peer).len(), 1);
+        assert_eq!(calls.take_lost(peer).len(), 1);
         assert!(calls.answered(Mono(0), peer, second).is_none() && calls.next_deadline().is_none());
     }
 
@@ -304,7 +304,7 @@ mod tests {
         let given_up: Vec<Purpose> = calls.unheard(of(1).1).into_iter().map(|call| call.purpose).collect();
         assert!(matches!(given_up[..], [Purpose::Replicate(7), Purpose::Write(_)]), "{given_up:?}");
         assert_eq!([1, 2].map(|number| peers.waiting_since(of(number).0)), [Some(Mono(5_000)), Some(Mono(1_000))]);
-        assert_eq!((calls.lost(of(1).1).len(), peers.waiting_since(of(1).0)), (2, None));
+        assert_eq!((calls.take_lost(of(1).1).len(), peers.waiting_since(of(1).0)), (2, None));
         assert_eq!((calls.expired(Mono(9_000_000)).len(), peers.waiting_since(of(2).0)), (3, None));
     }
 }

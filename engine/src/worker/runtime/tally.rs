@@ -3,7 +3,7 @@
 //! Must not know the answers. The node that takes a command counts it. Only the node that orders a write knows the size
 //! class of the old item, so it counts those hits.
 
-use memring_protocol::message::{Count, Mutation, Outcome, Step};
+use memring_protocol::message::{ArithmeticMutation, Mutation, Outcome, Step};
 
 use crate::cluster::mutation::counts_as_cas;
 use crate::state::{Counters, NamespaceReads, Shared};
@@ -55,14 +55,14 @@ impl Tally<'_> {
                 return;
             }
             // A number that was created was neither found nor missed.
-            Outcome::Stored { .. } if matches!(mutation, Mutation::Count(_)) => return,
+            Outcome::Stored { .. } if matches!(mutation, Mutation::Arithmetic(_)) => return,
             outcome => *outcome != Outcome::NotFound,
         };
         let counter = match mutation {
-            Mutation::Count(Count { step: Step::Up(_), .. }) if found => &counters.incr_hits,
-            Mutation::Count(Count { step: Step::Up(_), .. }) => &counters.incr_misses,
-            Mutation::Count(Count { step: Step::Down(_), .. }) if found => &counters.decr_hits,
-            Mutation::Count(Count { step: Step::Down(_), .. }) => &counters.decr_misses,
+            Mutation::Arithmetic(ArithmeticMutation { step: Step::Up(_), .. }) if found => &counters.incr_hits,
+            Mutation::Arithmetic(ArithmeticMutation { step: Step::Up(_), .. }) => &counters.incr_misses,
+            Mutation::Arithmetic(ArithmeticMutation { step: Step::Down(_), .. }) if found => &counters.decr_hits,
+            Mutation::Arithmetic(ArithmeticMutation { step: Step::Down(_), .. }) => &counters.decr_misses,
             Mutation::Touch(_) if found => &counters.touch_hits,
             Mutation::Touch(_) => &counters.touch_misses,
             Mutation::Remove(_) if found => &counters.delete_hits,
@@ -71,7 +71,7 @@ impl Tally<'_> {
             Mutation::Store(_) if *outcome == Outcome::Exists => &counters.cas_badval,
             Mutation::Store(_) if found => &counters.cas_hits,
             Mutation::Store(_) => &counters.cas_misses,
-            Mutation::Fetch(_) | Mutation::GetAndTouch(_) | Mutation::Confirm => return,
+            Mutation::MetaGet(_) | Mutation::GetAndTouch(_) | Mutation::Confirm => return,
         };
         counter.increment();
     }
@@ -80,12 +80,14 @@ impl Tally<'_> {
     pub(crate) fn count_order(self, key_len: usize, mutation: &Mutation, held_len: Option<usize>, outcome: &Outcome) {
         let class = |value_len| self.counters.class_of(item_size(key_len, value_len));
         match (mutation, outcome, held_len) {
-            (Mutation::Count(Count { step: Step::Up(_), .. }), Outcome::Number(_), Some(held)) => {
+            (Mutation::Arithmetic(ArithmeticMutation { step: Step::Up(_), .. }), Outcome::Number(_), Some(held)) => {
                 class(held).incr_hits.increment();
             }
-            (Mutation::Count(_), Outcome::Number(_), Some(held)) => class(held).decr_hits.increment(),
+            (Mutation::Arithmetic(_), Outcome::Number(_), Some(held)) => class(held).decr_hits.increment(),
             (Mutation::Touch(_), Outcome::Touched, Some(held)) => class(held).touch_hits.increment(),
-            (Mutation::Remove(remove), Outcome::Deleted, Some(held)) if remove.instead.is_none_or(|it| !it.stale) => {
+            (Mutation::Remove(remove), Outcome::Deleted, Some(held))
+                if remove.invalidate.is_none_or(|it| !it.stale) =>
+            {
                 class(held).delete_hits.increment();
             }
             _ => {}

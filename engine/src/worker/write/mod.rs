@@ -118,7 +118,7 @@ impl<P> Writes<P> {
             copies,
             copies_requested: copies_requested(level, copies),
             level,
-            replicas: replicas as u8,
+            replica_count: replicas as u8,
             sent_to: None,
             tried: Slots::new(),
             named: None,
@@ -312,8 +312,8 @@ impl<P> Writes<P> {
                     let attempt = Attempt { write: id, number: write.attempt };
                     self.on_lost(ctx, attempt, slot, true);
                 } else {
-                    let again = ctx.mono().after(ATTEMPT_TIMEOUT).min(write.deadline);
-                    self.writes.set_timer(again, id, ctx);
+                    let retry_at = ctx.mono().after(ATTEMPT_TIMEOUT).min(write.deadline);
+                    self.writes.set_timer(retry_at, id, ctx);
                 }
             }
             Some(_) => {
@@ -356,8 +356,8 @@ impl<P> Writes<P> {
 /// Counts the copies of a retried write again if the ring has changed their number: a quorum of two is out of reach for one replica.
 fn follow_replica_count<P>(ctx: &Context<'_>, write: &mut Write<P>) {
     let replicas = ctx.topology.layout().map_or(0, |layout| layout.replicas(write.key.partition()).len());
-    if replicas != 0 && replicas != usize::from(write.replicas) {
-        write.replicas = replicas as u8;
+    if replicas != 0 && replicas != usize::from(write.replica_count) {
+        write.replica_count = replicas as u8;
         write.copies = ctx.shared.copies_wanted(ctx.topology, &write.key, write.level, &write.mutation);
         write.copies_requested = copies_requested(write.level, write.copies);
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use memring_protocol::entry::Marks;
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
-use memring_protocol::message::{Mutation, Outcome, Remove};
+use memring_protocol::message::{Mutation, Outcome, RemoveMutation};
 use memring_protocol::version::{Ballot, Slot};
 
 use crate::cluster::mutation::is_unordered_at_one;
@@ -50,7 +50,7 @@ pub(crate) struct Write<P> {
     pub(super) copies_requested: u8,
     /// The level and the number of replicas that `copies` follows from.
     pub(super) level: Level,
-    pub(super) replicas: u8,
+    pub(super) replica_count: u8,
     pub(crate) sent_to: Option<Slot>,
     /// Homes that could not take the write. They are asked again only when no other home is left.
     pub(super) tried: Slots,
@@ -105,15 +105,15 @@ pub(super) fn extra_timeout(mutation: &Mutation) -> Duration {
 pub(super) fn after_doubt<P>(write: &Write<P>, outcome: Outcome) -> WriteEnd {
     match (&write.mutation, outcome) {
         // An earlier attempt of this delete has most likely removed the key.
-        (Mutation::Remove(remove), Outcome::NotFound) if *remove == Remove::default() => {
+        (Mutation::Remove(remove), Outcome::NotFound) if *remove == RemoveMutation::default() => {
             WriteEnd::Done(Outcome::Deleted)
         }
         // If this miss comes from a write in doubt, the item may return, and the earlier attempt may have touched it.
-        (Mutation::Touch(_) | Mutation::GetAndTouch(_) | Mutation::Fetch(_), Outcome::NotFound | Outcome::Miss) => {
+        (Mutation::Touch(_) | Mutation::GetAndTouch(_) | Mutation::MetaGet(_), Outcome::NotFound | Outcome::Miss) => {
             WriteEnd::Unmet(0, write.copies)
         }
         // The earlier attempt may have won the lease. The client must not be told to wait for itself.
-        (Mutation::Fetch(_), Outcome::Item(fetched)) if fetched.item.marks.has(Marks::WON) && !fetched.won => {
+        (Mutation::MetaGet(_), Outcome::Item(fetched)) if fetched.item.marks.has(Marks::WON) && !fetched.won => {
             WriteEnd::Unmet(0, write.copies)
         }
         (_, outcome) => WriteEnd::Done(outcome),

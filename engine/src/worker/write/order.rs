@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use memring_protocol::key::Partition;
 use memring_protocol::message::{
-    Message, ReadRequest, ReadResult, Refusal, Reply, Request, RequestId, Want, WriteReply, WriteRequest,
+    Message, ReadMode, ReadRequest, ReadResult, Refusal, Reply, Request, RequestId, WriteReply, WriteRequest,
 };
 use memring_protocol::version::{Ballot, EvictionMark, Slot};
 
@@ -266,8 +266,12 @@ impl Orders {
         let epoch = ctx.topology.epoch();
         order.stage = Stage::Look(Box::new(Lookup { ballot, epoch, look, changes_ended }));
         for slot in layout.replicas(key.partition()).iter().copied().filter(|slot| *slot != me) {
-            let request =
-                Request::Read(ReadRequest { epoch, want: Want::Look(ballot), noticed: false, keys: vec![key.clone()] });
+            let request = Request::Read(ReadRequest {
+                epoch,
+                want: ReadMode::Look(ballot),
+                noticed: false,
+                keys: vec![key.clone()],
+            });
             let is_sent =
                 ctx.shared.can_answer(ctx.topology, slot) && ctx.call(slot, Purpose::Look(id, ballot), request);
             if !is_sent {
@@ -338,8 +342,8 @@ impl Orders {
             Verdict::Impossible => {
                 // Nothing has changed yet. A home may be back in a moment.
                 order.stage = Stage::Lead;
-                let again = ctx.mono().after(LOOK_AGAIN_AFTER).min(order.deadline);
-                self.orders.set_timer(again, id, ctx);
+                let retry_at = ctx.mono().after(LOOK_AGAIN_AFTER).min(order.deadline);
+                self.orders.set_timer(retry_at, id, ctx);
             }
         }
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use memring_protocol::level::majority;
 use memring_protocol::message::{
-    Counted, Fetched, Mutation, Outcome, ReadRequest, ReadResult, Reply, Request, Store, Want,
+    ArithmeticResult, ItemResult, Mutation, Outcome, ReadMode, ReadRequest, ReadResult, Reply, Request, StoreMutation,
 };
 use memring_protocol::version::{Slot, Stamp};
 
@@ -40,7 +40,7 @@ impl<P> Writes<P> {
         }
         let (epoch, keys) = (ctx.topology.epoch(), vec![write.key.clone()]);
         let id = self.fetches.insert(Box::new(Fetching { write, outcome }));
-        let request = Request::Read(ReadRequest { epoch, want: Want::Value, noticed: false, keys });
+        let request = Request::Read(ReadRequest { epoch, want: ReadMode::Value, noticed: false, keys });
         if ctx.call(from, Purpose::Fetch(id), request) {
             self.fetches.set_timer(ctx.mono().after(FETCH_TIMEOUT), id, ctx);
         } else {
@@ -83,7 +83,8 @@ impl<P> Writes<P> {
     /// Whether a read through this node shows the write. If it is a set, it does after this call. If this copy has no
     /// item, reads ask the home that did the write.
     fn shows(&self, ctx: &Context<'_>, write: &Write<P>, outcome: &Outcome) -> bool {
-        if let (Outcome::Stored { token, .. }, Mutation::Store(Store { token: None, .. })) = (outcome, &write.mutation)
+        if let (Outcome::Stored { token, .. }, Mutation::Store(StoreMutation { token: None, .. })) =
+            (outcome, &write.mutation)
             && is_unordered(write)
             && is_plausible_stamp(ctx.cluster(), Stamp(*token))
         {
@@ -98,8 +99,8 @@ impl<P> Writes<P> {
         };
         match (outcome, &write.mutation) {
             (_, Mutation::Confirm) => true,
-            (Outcome::Stored { token, .. } | Outcome::Number(Counted { token, .. }), _) => held.0 == *token,
-            (Outcome::Item(Fetched { item, .. }), _) => held == (item.cas, item.expiry, item.marks),
+            (Outcome::Stored { token, .. } | Outcome::Number(ArithmeticResult { token, .. }), _) => held.0 == *token,
+            (Outcome::Item(ItemResult { item, .. }), _) => held == (item.cas, item.expiry, item.marks),
             (Outcome::Touched, Mutation::Touch(expiry)) => held.1 == *expiry,
             (Outcome::Deleted, _) => false,
             _ => true,

@@ -51,13 +51,13 @@ pub(crate) struct Spread {
     /// A home has promised a later term and has no hint yet.
     fenced: bool,
     /// How often the write was sent again.
-    again: u8,
+    resends: u8,
 }
 
 impl Spread {
     /// A change that nobody has acknowledged yet.
     fn new(quorum: Quorum, fence: Option<Ballot>, outcome: Outcome, entry: Option<Entry>) -> Self {
-        let (changed, answered, outdated, fenced, again) = (true, false, false, false, 0);
+        let (changed, answered, outdated, fenced, resends) = (true, false, false, false, 0);
         Self {
             quorum,
             fence,
@@ -69,7 +69,7 @@ impl Spread {
             answered,
             outdated,
             fenced,
-            again,
+            resends,
         }
     }
 
@@ -230,11 +230,11 @@ impl Orders {
         let Stage::Spread(spread) = &mut order.stage else { return };
         match ack {
             Acknowledgement::Held { synced } => spread.quorum.yes(from, synced),
-            Acknowledgement::Refused(Refusal::Epoch(_)) if !spread.answered || spread.again < SPREAD_AGAIN_MAX => {
+            Acknowledgement::Refused(Refusal::Epoch(_)) if !spread.answered || spread.resends < SPREAD_AGAIN_MAX => {
                 spread.outdated = true;
-                let again = ctx.mono().after(SPREAD_AGAIN_AFTER);
-                let again = if spread.answered { again } else { again.min(order.deadline) };
-                self.orders.set_timer(again, id, ctx);
+                let retry_at = ctx.mono().after(SPREAD_AGAIN_AFTER);
+                let retry_at = if spread.answered { retry_at } else { retry_at.min(order.deadline) };
+                self.orders.set_timer(retry_at, id, ctx);
                 return;
             }
             Acknowledgement::Refused(_) => return self.on_replicate_lost(ctx, id, from),
@@ -301,10 +301,10 @@ impl Orders {
         let (origin, deadline) = (order.origin, order.deadline);
         let hint_at = order.moved_at.map(|at| at.after(HINT_AFTER)).filter(|at| *at > ctx.mono());
         let Stage::Spread(spread) = &mut order.stage else { return };
-        let goes_on = if spread.answered { spread.again < SPREAD_AGAIN_MAX } else { !overdue };
+        let goes_on = if spread.answered { spread.resends < SPREAD_AGAIN_MAX } else { !overdue };
         if spread.outdated && goes_on {
             let Some(quorum) = quorum_of(ctx.topology, &order.request) else { return };
-            let spread = Spread { quorum, again: spread.again.saturating_add(1), ..spread.clone() };
+            let spread = Spread { quorum, resends: spread.resends.saturating_add(1), ..spread.clone() };
             return self.send_spread(ctx, id, spread);
         }
         if let Some(hint_at) = hint_at {

@@ -110,7 +110,7 @@ impl Orders {
                 takeover.whole &= digest == takeover.digest;
                 takeover.quorum.yes(from, synced);
             }
-            Some(PromiseReply::Outbid(higher)) => {
+            Some(PromiseReply::Rejected(higher)) => {
                 ctx.shared.store.raise_promised(partition, higher);
                 takeover.quorum.no(from);
             }

@@ -21,7 +21,7 @@ fn ping(machine: &Membership, updates: u16, rumours: u16) -> Vec<u8> {
         GossipCodec.encode_member(&member, &mut body).expect("fits");
     }
     for node in 2..2 + rumours {
-        let rumour = Rumour::BackSoon { subject: name(node.into()), generation: 0 }.to_bytes();
+        let rumour = Rumour::Restarting { subject: name(node.into()), generation: 0 }.to_bytes();
         body.extend_from_slice(&(rumour.len() as u16).to_be_bytes());
         body.extend_from_slice(&rumour);
     }
@@ -41,7 +41,7 @@ fn the_full_packets_of_earlier_releases_are_answered_with_smaller_ones() {
         }
         tried += 1;
         let mut out = Vec::new();
-        let welcome = Packet::Welcome { from: id(1, 1, address(2)), yours: None };
+        let welcome = Packet::Welcome { from: id(1, 1, address(2)), known_as: None };
         machine.on_packet(Mono(0), address(2), &envelope.seal(&welcome), &mut out);
         out.clear();
         let packet = [envelope.seal(&Packet::Gossip(&[])), body].concat();

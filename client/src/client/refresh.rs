@@ -10,21 +10,21 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-use super::Shared;
+use super::ClientState;
 use super::options::Options;
 use super::view::View;
 use crate::chance::chance;
 use crate::error::Error;
-use crate::link::{Fits, Link, LinkRequest, LinkTerms};
+use crate::link::{AnswerValidator, Link, LinkConfig, LinkRequest};
 use crate::pipeline::Pipeline;
-use crate::topology::{Discovered, Topology, discover};
+use crate::topology::{DiscoveryParams, Topology, discover};
 
 /// The shortest time between two refreshes after failures, so that one client does not add much load to a cluster in
 /// trouble.
-const REFRESH_APART: Duration = Duration::from_millis(100);
+const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// How often the cluster is asked while failures continue: gossip needs some seconds to agree.
-const AFTER_FAILURE: Duration = Duration::from_secs(1);
+const INTERVAL_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 /// How many refreshes at that pace follow a failure.
 const REFRESHES_AFTER_FAILURE: u32 = 5;
@@ -33,8 +33,8 @@ const REFRESHES_AFTER_FAILURE: u32 = 5;
 pub(super) async fn find(
     seeds: &[String],
     options: &Options,
-    terms: &LinkTerms,
-    alarm: &Arc<Notify>,
+    config: &LinkConfig,
+    refresh_signal: &Arc<Notify>,
 ) -> Result<View, Error> {
     if seeds.is_empty() {
         return Err(Error::NotSent("no server was named"));
@@ -42,11 +42,11 @@ pub(super) async fn find(
     let mut failure = Error::NotSent("no server was named");
     let mut links = Vec::new();
     for seed in seeds {
-        let link = Arc::new(Link::new(seed, terms, alarm));
+        let link = Arc::new(Link::new(seed, config, refresh_signal));
         match discover(&link, &known(seeds, options, None)).await {
             Ok(topology) => {
                 links.push(link);
-                return Ok(View::of(topology, &links, terms, alarm));
+                return Ok(View::of(topology, &links, config, refresh_signal));
             }
             Err(error) => failure = error,
         }
@@ -55,12 +55,12 @@ pub(super) async fn find(
     Err(failure)
 }
 
-fn known<'a>(seeds: &'a [String], options: &Options, before: Option<&'a Topology>) -> Discovered<'a> {
-    Discovered { seeds, hash: options.hash, before, within: options.attempt.min(options.deadline) }
+fn known<'a>(seeds: &'a [String], options: &Options, before: Option<&'a Topology>) -> DiscoveryParams<'a> {
+    DiscoveryParams { seeds, hash: options.hash, before, within: options.attempt.min(options.deadline) }
 }
 
 /// Runs as long as the client exists.
-pub(super) async fn tend(client: Weak<Shared>, alarm: Arc<Notify>) {
+pub(super) async fn run(client: Weak<ClientState>, refresh_signal: Arc<Notify>) {
     let mut round = 0;
     let mut after_failure = 0;
     let mut refresh_at = None;
@@ -71,15 +71,15 @@ pub(super) async fn tend(client: Weak<Shared>, alarm: Arc<Notify>) {
             let trials = shared.view.load().links().filter_map(|link| link.trial_at()).min();
             (trials.map_or(due, |trial| trial.min(due)), due)
         };
-        let is_alarm = tokio::select! {
+        let is_signalled = tokio::select! {
             () = sleep_until(wake_at) => false,
-            () = alarm.notified() => true,
+            () = refresh_signal.notified() => true,
         };
         let Some(shared) = client.upgrade() else { return };
         let now = Instant::now();
-        if is_alarm {
+        if is_signalled {
             after_failure = REFRESHES_AFTER_FAILURE;
-            refresh_at = Some(due.min(now + REFRESH_APART));
+            refresh_at = Some(due.min(now + REFRESH_INTERVAL_MIN));
         }
         try_servers(&shared, now);
         if refresh_at.is_some_and(|at| at <= now) {
@@ -87,7 +87,7 @@ pub(super) async fn tend(client: Weak<Shared>, alarm: Arc<Notify>) {
             round += 1;
             let soon = after_failure > 0;
             after_failure = after_failure.saturating_sub(1);
-            let next = if soon { shared.options.refresh.min(AFTER_FAILURE) } else { shared.options.refresh };
+            let next = if soon { shared.options.refresh.min(INTERVAL_AFTER_FAILURE) } else { shared.options.refresh };
             refresh_at = Some(Instant::now() + jittered(next));
         }
     }
@@ -99,7 +99,7 @@ fn jittered(time: Duration) -> Duration {
 }
 
 /// Tries servers that callers may not ask, if that is due, to see whether they are back.
-fn try_servers(shared: &Shared, now: Instant) {
+fn try_servers(shared: &ClientState, now: Instant) {
     for link in shared.view.load().links() {
         if link.trial_at().is_some_and(|at| at <= now) && link.begin_trial() {
             let (link, within) = (Arc::clone(link), shared.options.attempt);
@@ -110,7 +110,7 @@ fn try_servers(shared: &Shared, now: Instant) {
                 // The link notes the result.
                 let _ = link
                     .call(
-                        LinkRequest::Say { bytes, expected, fits: Fits::If(|_| true) },
+                        LinkRequest::Encoded { bytes, expected, fits: AnswerValidator::If(|_| true) },
                         Instant::now() + within,
                         within,
                     )
@@ -122,13 +122,13 @@ fn try_servers(shared: &Shared, now: Instant) {
 }
 
 /// Asks one server after the other, each time beginning with another one, until one answers. Then the seeds.
-async fn refresh(shared: &Shared, round: usize) {
+async fn refresh(shared: &ClientState, round: usize) {
     let view = shared.view.load_full();
     let links: Vec<Arc<Link>> = view.links().cloned().collect();
     let known = known(&shared.seeds, &shared.options, Some(&view.topology));
     for offset in 0..links.len() {
         let link = &links[(round + offset) % links.len()];
-        if !link.is_open_to_calls() {
+        if !link.is_available() {
             continue;
         }
         if let Ok(topology) = discover(link, &known).await {
@@ -136,7 +136,7 @@ async fn refresh(shared: &Shared, round: usize) {
         }
     }
     for seed in shared.seeds.iter().filter(|seed| !links.iter().any(|link| link.address() == *seed)) {
-        let link = Link::new(seed, &shared.link_terms, &Arc::new(Notify::new()));
+        let link = Link::new(seed, &shared.link_config, &Arc::new(Notify::new()));
         if let Ok(topology) = discover(&link, &known).await {
             return take(shared, &view, topology);
         }
@@ -144,12 +144,12 @@ async fn refresh(shared: &Shared, round: usize) {
 }
 
 /// Uses a new topology, unless it equals the present one or is an earlier one of the same ring.
-fn take(shared: &Shared, view: &View, topology: Topology) {
+fn take(shared: &ClientState, view: &View, topology: Topology) {
     if topology == *view.topology || is_outdated(&view.topology, &topology) {
         return;
     }
     let links: Vec<Arc<Link>> = view.links().cloned().collect();
-    shared.view.store(Arc::new(View::of(topology, &links, &shared.link_terms, &shared.alarm)));
+    shared.view.store(Arc::new(View::of(topology, &links, &shared.link_config, &shared.refresh_signal)));
 }
 
 /// Whether the new topology is older, because it came from a node that lags behind.
