@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use criterion::{BatchSize, Criterion};
 use memring_benches::{KEYS, NOW, VALUES, ballot, entry, keys, quick, value};
-use memring_engine::store::{Applied, Change, Store, StoreConfig, Updated, WARMED_MAX};
+use memring_engine::store::{ApplyOutcome, Change, PREFETCH_KEYS_MAX, Store, StoreConfig, UpdateOutcome};
 use memring_protocol::entry::{Body, Entry, Expiry, UnixMillis};
 use memring_protocol::key::{Key, KeyRef, PARTITIONS, Partition};
 
@@ -68,27 +68,27 @@ fn batches(criterion: &mut Criterion) {
     let store = store_of(1 << 30);
     let value = value(100);
     for (number, key) in keys.iter().enumerate() {
-        assert_eq!(store.apply(NOW, key, None, &entry(number as u64, &value)), Applied::Stored);
+        assert_eq!(store.apply(NOW, key, None, &entry(number as u64, &value)), ApplyOutcome::Stored);
     }
-    let mut reply = Vec::with_capacity(WARMED_MAX * 100);
+    let mut reply = Vec::with_capacity(PREFETCH_KEYS_MAX * 100);
     let mut group = criterion.benchmark_group("store/get 32 of 100,000");
     for (name, warms) in [("as they come", false), ("touched before", true)] {
         let mut at = 0;
         group.bench_function(name, |bencher| {
             bencher.iter(|| {
-                let mut batch = [KeyRef::from(&keys[0]); WARMED_MAX];
+                let mut batch = [KeyRef::from(&keys[0]); PREFETCH_KEYS_MAX];
                 for key in &mut batch {
                     at = (at + COLD_STRIDE) % COLD_KEYS;
                     *key = KeyRef::from(&keys[at]);
                 }
                 if warms {
-                    store.warm(&batch);
+                    store.prefetch(&batch);
                 }
                 reply.clear();
                 for key in batch {
                     store.with_item(NOW, key, true, |item| item.copy_value(&mut reply));
                 }
-                assert_eq!(reply.len(), WARMED_MAX * 100);
+                assert_eq!(reply.len(), PREFETCH_KEYS_MAX * 100);
             });
         });
     }
@@ -107,7 +107,7 @@ fn applies(criterion: &mut Criterion) {
                 number += 1;
                 let key = round.next().expect("it goes round");
                 let applied = store.apply(NOW, key, Some(ballot()), &entry(number, &value));
-                assert_eq!(applied, Applied::Stored);
+                assert_eq!(applied, ApplyOutcome::Stored);
             });
         });
     }
@@ -127,7 +127,7 @@ fn updates(criterion: &mut Criterion) {
                 let key = round.next().expect("it goes round");
                 let (updated, version) =
                     store.update(NOW, key, |held| (Change::Put(entry(number, &value)), held.version()));
-                assert_eq!(updated, Updated::Put);
+                assert_eq!(updated, UpdateOutcome::Put);
                 version
             });
         });
@@ -145,7 +145,7 @@ fn lengths(criterion: &mut Criterion) {
             number += 1;
             let (round, at) = (number / KEYS, number % KEYS);
             let applied = store.apply(NOW, &keys[at], Some(ballot()), &entry(number as u64, &values[(round + 1) % 2]));
-            assert_eq!(applied, Applied::Stored);
+            assert_eq!(applied, ApplyOutcome::Stored);
         });
     });
 }
@@ -158,7 +158,7 @@ fn ends(criterion: &mut Criterion) {
         bencher.iter(|| {
             number += 1;
             let entry = ending(number as u64, &value, 10 + (number % 591) as u32);
-            assert_eq!(store.apply(NOW, &keys[number % KEYS], Some(ballot()), &entry), Applied::Stored);
+            assert_eq!(store.apply(NOW, &keys[number % KEYS], Some(ballot()), &entry), ApplyOutcome::Stored);
         });
     });
 }
@@ -191,7 +191,7 @@ fn sweeps(criterion: &mut Criterion) {
     let mut fill = || {
         for key in &keys {
             number += 1;
-            assert_eq!(store.apply(NOW, key, None, &ending(number, &value, 10)), Applied::Stored);
+            assert_eq!(store.apply(NOW, key, None, &ending(number, &value, 10)), ApplyOutcome::Stored);
         }
     };
     group.bench_function("1000 items of 100 B, all ended", |bencher| {
@@ -236,7 +236,7 @@ fn ending(number: u64, value: &Bytes, after_s: u32) -> Entry {
 fn filled(bytes: usize) -> Store {
     let (store, value) = (store_of(ROOMY_BYTES), value(bytes));
     for key in keys(KEYS) {
-        assert_eq!(store.apply(NOW, &key, None, &entry(0, &value)), Applied::Stored);
+        assert_eq!(store.apply(NOW, &key, None, &entry(0, &value)), ApplyOutcome::Stored);
     }
     store
 }

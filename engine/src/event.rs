@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use memring_protocol::text::WatchKinds;
 
-use crate::store::Missing;
+use crate::store::MissReason;
 
 /// One event. Sizes are the values' bytes.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -17,7 +17,7 @@ pub enum Event {
         /// The key.
         key: Bytes,
         /// The item's size, or why this node finds none.
-        found: Result<usize, Missing>,
+        found: Result<usize, MissReason>,
         /// Its class; 0 if there is none.
         class: u32,
     },

@@ -77,7 +77,7 @@ impl<'a> Tracer<'a> {
 
     /// A peer's request.
     pub(crate) fn request(self, link: LinkId, id: RequestId, request: &Request) {
-        self.log(format_args!("link {} asks ({:x}): {}", link.0, id.0, self.described(request)));
+        self.log(format_args!("link {} asks ({:x}): {}", link.0, id.0, self.describe_request(request)));
     }
 
     /// A peer's request for one or several keys that are still in the link's buffer.
@@ -104,7 +104,7 @@ impl<'a> Tracer<'a> {
                     self.log(format_args!("answers client {connection}/{sequence}: {}", responded(response)));
                 }
                 Effect::Send(peer, Message::Request(id, request)) => {
-                    self.log(format_args!("asks {peer} ({:x}): {}", id.0, self.described(request)));
+                    self.log(format_args!("asks {peer} ({:x}): {}", id.0, self.describe_request(request)));
                 }
                 Effect::Answer(link, Message::Reply(id, reply)) => {
                     self.log(format_args!("answers link {} ({:x}): {}", link.0, id.0, answer(reply)));
@@ -130,7 +130,7 @@ impl<'a> Tracer<'a> {
         }
     }
 
-    fn described(self, request: &Request) -> String {
+    fn describe_request(self, request: &Request) -> String {
         match request {
             Request::Read(read) => {
                 let want = match read.want {

@@ -5,7 +5,7 @@
 mod store_world;
 
 use bytes::Bytes;
-use memring_engine::store::{Applied, Change, Held, Store, StoreConfig, Updated};
+use memring_engine::store::{ApplyOutcome, Change, Held, Store, StoreConfig, UpdateOutcome};
 use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, UnixMillis};
 use memring_protocol::key::Key;
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot, Stamp, Version};
@@ -90,22 +90,22 @@ fn item(second: u64, len: usize) -> Entry {
 
 fn scan(store: &Store, names: &str) {
     for number in 0..600 {
-        assert_eq!(store.apply(at(5), &name(&format!("{names}{number}")), None, &item(5, 4000)), Applied::Stored);
+        assert_eq!(store.apply(at(5), &name(&format!("{names}{number}")), None, &item(5, 4000)), ApplyOutcome::Stored);
     }
 }
 
 fn write_over(store: &Store, key: &Key, overwrite: &Overwrite) {
     let entry = item(7, overwrite.after);
     match overwrite.how {
-        How::Applied => assert_eq!(store.apply(at(7), key, None, &entry), Applied::Stored),
-        How::Updated => assert_eq!(store.update(at(7), key, |_| (Change::Put(entry), ())).0, Updated::Put),
+        How::Applied => assert_eq!(store.apply(at(7), key, None, &entry), ApplyOutcome::Stored),
+        How::Updated => assert_eq!(store.update(at(7), key, |_| (Change::Put(entry), ())).0, UpdateOutcome::Put),
         How::Amended => {
             let amend = |held: &Held<'_>| {
                 let Some(Entry { body: Body::Item(held), .. }) = held.entry() else { unreachable!("it is held") };
                 let amended = Entry { version: entry.version, body: Body::Item(Item { flags: 9, ..held }) };
-                (Change::Amend { entry: amended, noticed: false }, ())
+                (Change::Amend { entry: amended, bump: false }, ())
             };
-            assert_eq!(store.update(at(7), key, amend).0, Updated::Put);
+            assert_eq!(store.update(at(7), key, amend).0, UpdateOutcome::Put);
         }
     }
 }
@@ -120,7 +120,7 @@ proptest! {
             (0..overwrites.len()).map(|n| (name(&format!("hot{n}")), name(&format!("cold{n}")))).collect();
         for ((hot, cold), overwrite) in keys.iter().zip(&overwrites) {
             for key in [hot, cold] {
-                assert_eq!(store.apply(at(0), key, None, &item(0, overwrite.before)), Applied::Stored);
+                assert_eq!(store.apply(at(0), key, None, &item(0, overwrite.before)), ApplyOutcome::Stored);
             }
             (0..overwrite.reads).for_each(|_| assert!(store.get(at(1), hot).is_some()));
         }

@@ -39,7 +39,7 @@ impl WallOffset {
     }
 
     /// The moment of cluster time at which the wall clock shows this.
-    pub fn moment(self, shown: UnixMillis) -> UnixMillis {
+    pub fn to_cluster(self, shown: UnixMillis) -> UnixMillis {
         UnixMillis(shown.0.saturating_add_signed(self.0.saturating_neg()))
     }
 }
@@ -53,7 +53,7 @@ pub fn exptime_to_cluster_time(exptime: u64, now: UnixMillis, ahead: WallOffset)
     if exptime <= RELATIVE_EXPTIME_MAX as u64 {
         UnixMillis(now.0.saturating_add(millis))
     } else {
-        ahead.moment(UnixMillis(millis))
+        ahead.to_cluster(UnixMillis(millis))
     }
 }
 
@@ -167,7 +167,7 @@ mod tests {
             let left = Expiry::from_exptime(soon, now, ahead).unix_millis().map(|at| at - now.0);
             assert_eq!(left, Some(59_600), "{ahead:?}");
             assert_eq!(Expiry::from_exptime(60, now, ahead).unix_millis(), Some(now.0 + 60_000), "{ahead:?}");
-            assert_eq!(ahead.moment(ahead.shown(now)), now);
+            assert_eq!(ahead.to_cluster(ahead.shown(now)), now);
         }
         assert_eq!(WallOffset(-HOUR_MS).shown(UnixMillis(5)), UnixMillis(0));
     }

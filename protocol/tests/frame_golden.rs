@@ -31,7 +31,7 @@ const ID: RequestId = RequestId(0x0807_0605_0403_0201);
 
 #[test]
 fn requests_have_these_bytes() {
-    let read = |want, noticed, keys| Request::Read(ReadRequest { epoch: Epoch(9), want, noticed, keys });
+    let read = |want, noticed, keys| Request::Read(ReadRequest { epoch: Epoch(9), want, is_access: noticed, keys });
     check_request(
         read(ReadMode::Digest, true, vec![key("a"), key("bc")]),
         "1100000001010000 0900000000000000020102000161026263",
@@ -45,7 +45,7 @@ fn requests_have_these_bytes() {
         holdings.push(1, ((&key("bc")).into(), Some(entry().version))) && holdings.push(0, ((&key("a")).into(), None))
     );
     check_request(
-        Request::Compare(CompareRequest { epoch: Epoch(9), noticed: true, versions: holdings }),
+        Request::Compare(CompareRequest { epoch: Epoch(9), is_access: true, versions: holdings }),
         "3200000001080000 09000000000000000102000262639eafc59a0305255b01000100000000000003020000000\
          000000161fca7a5fa37e4f78600",
     );

@@ -118,7 +118,7 @@ fn lists_of_reads_stop_at_their_limit_in_both_directions() {
     let key = Key::copy_from(b"k").expect("legal");
     let read = |count| {
         let keys = vec![key.clone(); count];
-        request(Request::Read(ReadRequest { epoch: Epoch(1), want: ReadMode::Value, noticed: true, keys }))
+        request(Request::Read(ReadRequest { epoch: Epoch(1), want: ReadMode::Value, is_access: true, keys }))
     };
     let results = |count| reply(Reply::Read(vec![ReadResult::Absent; count]));
     let count = (READ_KEYS_MAX as u16 + 1).to_le_bytes();

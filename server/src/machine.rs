@@ -101,7 +101,7 @@ impl Machine for Node {
         compare: &CompareRequestRef<'_>,
         fx: &mut Vec<Effect>,
     ) {
-        Self::on_peer_compare(self, now, link, id, (compare.epoch, compare.noticed), compare.versions(), fx);
+        Self::on_peer_compare(self, now, link, id, (compare.epoch, compare.is_access), compare.versions(), fx);
     }
 
     fn on_peer_acknowledgements(

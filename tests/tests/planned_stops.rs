@@ -99,7 +99,7 @@ fn a_member_keeps_its_items_and_fetches_only_what_has_changed_whatever_its_clock
 fn a_whole_cluster_returns_warm_with_any_number_of_copies() {
     for replicas in [1, 2, 3] {
         let mut cluster = filled(ClusterOptions { value_segments: Some(512), ..options(replicas) });
-        cluster.put_away(1);
+        cluster.move_to_disk(1);
         stop(&mut cluster, &ALL);
         start(&mut cluster, &ALL);
         assert_eq!(hits(&mut cluster, 0), KEYS, "{replicas} copies");
@@ -188,7 +188,7 @@ fn saved_items_do_not_enter_a_ring_that_has_served_without_them() {
 #[test]
 fn a_member_whose_file_of_values_was_replaced_fetches_its_values_again() {
     let mut cluster = filled(ClusterOptions { value_segments: Some(512), ..options(3) });
-    cluster.put_away(2);
+    cluster.move_to_disk(2);
     stop(&mut cluster, &[2]);
     cluster.value_files[2] = ValueFile::new(1);
     start(&mut cluster, &[2]);

@@ -113,7 +113,7 @@ fn a_node_that_restarts_has_the_prefix_flushes_before_its_copies_count() {
     let mut cluster = Cluster::started(ClusterOptions { value_segments: Some(64), ..options() }, 4);
     ["old:", "kept:"].iter().for_each(|prefix| write_keys(&mut cluster, 0, prefix));
     cluster.run_for(Duration::from_millis(100));
-    ALL.into_iter().for_each(|node| cluster.put_away(node));
+    ALL.into_iter().for_each(|node| cluster.move_to_disk(node));
     cluster.shut_down(2);
     assert_eq!(flush(&mut cluster, 0, "old:"), Ok(()));
     cluster.start(2);

@@ -30,7 +30,7 @@ fn get(cluster: &mut Cluster, node: usize, key: &str) -> Option<String> {
 
 fn put_away(cluster: &mut Cluster) {
     cluster.run_for(Duration::from_millis(100));
-    ALL.into_iter().for_each(|node| cluster.put_away(node));
+    ALL.into_iter().for_each(|node| cluster.move_to_disk(node));
 }
 
 fn until_whole(cluster: &mut Cluster) {
@@ -94,7 +94,7 @@ fn an_old_value_on_disk_stays_gone_when_one_replica_evicts_the_new_one_and_the_o
         // Long enough for both to agree, so that the eviction leaves no trace.
         cluster.run_for(Duration::from_secs(90));
         cluster.value_files[evicts].suffer(Some(DiskFault::Lost));
-        cluster.put_away(evicts);
+        cluster.move_to_disk(evicts);
         assert_eq!((stat(&mut cluster, evicts, "evictions"), stat(&mut cluster, evicts, "tombstones")), (1, 0));
         cluster.crash(crashes);
         cluster.start(crashes);

@@ -75,18 +75,18 @@ impl Keys {
     /// Removes a key, by default all that do not send: their names.
     pub(super) fn remove(&mut self, wanted: Option<&str>) -> Result<Vec<String>, String> {
         let key_lines = self.key_lines();
-        let gone: Vec<(usize, String)> = match wanted {
+        let removed: Vec<(usize, String)> = match wanted {
             Some(wanted) => key_lines.iter().filter(|(_, name)| name == wanted).cloned().collect(),
             None => key_lines.iter().skip(1).cloned().collect(),
         };
-        if gone.is_empty() && wanted.is_some() {
+        if removed.is_empty() && wanted.is_some() {
             return Err(unknown(wanted));
         }
-        if gone.iter().any(|(at, _)| *at == key_lines[0].0) {
+        if removed.iter().any(|(at, _)| *at == key_lines[0].0) {
             return Err("the key that sends must stay; use another one first".to_owned());
         }
-        gone.iter().rev().for_each(|(at, _)| drop(self.lines.remove(*at)));
-        Ok(gone.into_iter().map(|(_, name)| name).collect())
+        removed.iter().rev().for_each(|(at, _)| drop(self.lines.remove(*at)));
+        Ok(removed.into_iter().map(|(_, name)| name).collect())
     }
 }
 

@@ -165,9 +165,9 @@ impl Rotation {
         let mut by_folder = BTreeSet::new();
         for (name, loaded) in self.poll_nodes().await? {
             let loaded = loaded.map_err(|error| format!("{name}: {error}"))?;
-            let goes_on =
+            let is_compatible =
                 loaded.keys.first().is_some_and(|sends| keys.contains(sends)) && loaded.keys.contains(&keys[0]);
-            if !goes_on {
+            if !is_compatible {
                 let (its, own) = (loaded.keys.join(", "), keys.join(", "));
                 return Err(format!("{name} has the gossip keys {its}, and {} has {own}", self.path.display()));
             }

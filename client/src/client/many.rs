@@ -75,9 +75,9 @@ impl Client {
                 match outcome {
                     Ok(found) => assign_values(keys, &group, found, &mut values),
                     Err(error) => {
-                        let goes_on = call.should_retry(shared, &error);
+                        let retries = call.should_retry(shared, &error);
                         (failure, last_server) = (error, Some(server));
-                        if goes_on { left.extend(group) } else { unread.extend(group.iter().map(|(index, _)| *index)) }
+                        if retries { left.extend(group) } else { unread.extend(group.iter().map(|(index, _)| *index)) }
                     }
                 }
             }

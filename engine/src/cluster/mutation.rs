@@ -32,7 +32,7 @@ pub struct Put {
     /// Whether it is the old item, changed in place. Its reads then still count.
     pub amends: bool,
     /// Whether the change also counts as a read.
-    pub noticed: bool,
+    pub counts_as_read: bool,
 }
 
 /// The longest value that is read as a number. memcached does not count in values that its slabs keep in several
@@ -109,8 +109,8 @@ fn shown(item: Item, before: Expiry, seen: Seen) -> Outcome {
     Outcome::Item(ItemResult { item, access: seen, before, won: false, created: false })
 }
 
-fn amend(item: Item, stamped: bool, noticed: bool) -> Change {
-    Change::Put(Put { item, stamped, amends: true, noticed })
+fn amend(item: Item, stamped: bool, counts_as_read: bool) -> Change {
+    Change::Put(Put { item, stamped, amends: true, counts_as_read })
 }
 
 fn store(new: &StoreMutation, held: Option<&Item>, value_bytes_max: usize) -> (Outcome, Change) {
@@ -165,7 +165,7 @@ fn put(item: Item, token: Option<u64>) -> (Outcome, Change) {
 
 fn replacing(item: Item, token: Option<u64>) -> Put {
     let item = Item { cas: token.unwrap_or(0), ..item };
-    Put { item, stamped: token.is_none(), amends: false, noticed: false }
+    Put { item, stamped: token.is_none(), amends: false, counts_as_read: false }
 }
 
 /// An item without a value.
@@ -233,13 +233,13 @@ fn parse_counter(text: &[u8]) -> Option<u64> {
 
 /// mg. The first client wins the lease, and a mark tells all later ones.
 fn fetch(how: &GetMutation, held: Option<&Item>, seen: Seen) -> (Outcome, Change) {
-    let noticed = !how.is_peek;
+    let counts_as_read = !how.is_peek;
     let Some(item) = held else {
         let Some(expiry) = how.create else { return (Outcome::Miss, Change::Keep) };
         let put = replacing(Item { marks: Marks::WON, ..empty(expiry) }, how.token);
         let (item, seen) = (put.item.clone(), Seen::default());
         let fetched = ItemResult { item, access: seen, before: Expiry::NEVER, won: true, created: true };
-        return (Outcome::Item(fetched), Change::Put(Put { noticed, ..put }));
+        return (Outcome::Item(fetched), Change::Put(Put { counts_as_read, ..put }));
     };
     let expiry = how.expiry.unwrap_or(item.expiry);
     let judged = if how.recache_after_touch { expiry } else { item.expiry };
@@ -248,8 +248,8 @@ fn fetch(how: &GetMutation, held: Option<&Item>, seen: Seen) -> (Outcome, Change
     let won = !item.marks.has(Marks::WON) && (ends_soon || item.marks.has(Marks::STALE));
     let marks = if won { item.marks.with(Marks::WON) } else { item.marks };
     let next = Item { expiry, marks, ..item.clone() };
-    let change = match (expiry == item.expiry && !won, noticed) {
-        (false, noticed) => amend(next.clone(), false, noticed),
+    let change = match (expiry == item.expiry && !won, counts_as_read) {
+        (false, counts_as_read) => amend(next.clone(), false, counts_as_read),
         (true, true) => Change::Notice,
         (true, false) => Change::Keep,
     };
@@ -278,7 +278,7 @@ fn invalidate(instead: &Invalidate, item: &Item) -> Change {
         next.cas = token;
     }
     let stamped = instead.stale && instead.token.is_none();
-    Change::Put(Put { item: next, stamped, amends: instead.empty.is_none(), noticed: false })
+    Change::Put(Put { item: next, stamped, amends: instead.empty.is_none(), counts_as_read: false })
 }
 
 #[cfg(test)]

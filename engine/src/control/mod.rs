@@ -52,7 +52,7 @@ use crate::replica;
 use crate::replica::plausible::{is_plausible_reply, is_plausible_request};
 use crate::report::stats;
 use crate::state::peers::CALL_TIMEOUT;
-use crate::store::{DiskRead, Known, Loaded};
+use crate::store::{DiskRead, Known, LoadOutcome};
 use crate::trace::{self, Tracer};
 
 impl Control {
@@ -143,7 +143,7 @@ impl Control {
     }
 
     /// What has come of a read from a disk.
-    pub fn on_disk_read(&mut self, now: Now, read: DiskRead, loaded: &Loaded, effects: &mut Vec<Effect>) {
+    pub fn on_disk_read(&mut self, now: Now, read: DiskRead, loaded: &LoadOutcome, effects: &mut Vec<Effect>) {
         self.pages.on_read(now.mono, read, loaded, effects);
     }
 

@@ -194,7 +194,7 @@ impl Control {
         self.repair.copied(partition);
         let latest = self.shared.clock.latest();
         self.shared.roles.set_copied(partition, latest.0);
-        self.shared.store.distrust_settled(partition, latest);
+        self.shared.store.reset_settled(partition, latest);
         // In a new ring nobody has any data, so nothing is lost.
         let lost = recovered.refounded && (recovered.sources > 0 || epoch > Epoch(1));
         self.shared.counters.control.partitions_refounded.add(u64::from(lost));

@@ -151,7 +151,8 @@ impl Control {
         let store = &self.shared.store;
         for (key, entry) in named.filter(|(key, _)| self.owned[key.partition().index()]) {
             self.shared.clock.observe(entry.version.stamp);
-            if store.version(now.cluster, &key, false) < Some(entry.version) && !store.adopt(now.cluster, &key, &entry)
+            if store.version(now.cluster, &key, false) < Some(entry.version)
+                && !store.confirm_unverified(now.cluster, &key, &entry)
             {
                 let of_key = page.partitions.iter_mut().filter(|fetched| fetched.partition == key.partition());
                 of_key.for_each(|fetched| fetched.state = Err(Refusal::Busy));

@@ -64,7 +64,7 @@ impl Control {
         let topology = Arc::clone(&self.shared.topology());
         let (Some(peer), Some(me)) = (topology.peer(slot), topology.me()) else { return };
         let shared = Arc::clone(&self.shared);
-        let is_ready = |partition| shared.roles.is_synced(partition) && !shared.owes(slot, partition);
+        let is_ready = |partition| shared.roles.is_synced(partition) && !shared.has_queued_for(slot, partition);
         let Some(pair) = self.repair.pair(slot) else { return };
         let Some(question) = pair.question(now.mono, can_queue_repairs(&shared), is_ready) else { return };
         let (what, pending) = match question {

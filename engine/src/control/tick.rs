@@ -58,7 +58,7 @@ impl Control {
         // A wrong clock would expire saved items.
         if self.time.settled && self.shared.crawler_enabled.load(Ordering::Relaxed) {
             let ticks = if since >= RESTING_TICK { 2 } else { 1 };
-            self.shared.store.tidy(now.cluster, ticks * TIDY_BYTES);
+            self.shared.store.maintain(now.cluster, ticks * TIDY_BYTES);
         }
         let reclaims = self.prefix_sync.on_tick(now, &self.shared);
         let repairs = self.shared.repairs_pending.load(Ordering::Relaxed);

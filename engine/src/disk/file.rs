@@ -5,7 +5,7 @@
 use std::io;
 
 use crate::passing;
-use crate::store::{DiskRead, DiskTier, Loaded};
+use crate::store::{DiskRead, DiskTier, LoadOutcome};
 
 /// A file of a fixed length. What was never written reads as zeros.
 pub trait DiskFile: Send + Sync {
@@ -23,27 +23,27 @@ pub trait DiskFile: Send + Sync {
 }
 
 /// Reads a value and checks it.
-pub fn read(tier: &DiskTier, file: &dyn DiskFile, read: DiskRead) -> Loaded {
+pub fn read(tier: &DiskTier, file: &dyn DiskFile, read: DiskRead) -> LoadOutcome {
     let addr = read.at.addr;
-    let Some(segment) = tier.lock().space.segment(addr.segment()) else { return Loaded::Lost };
-    let Some(mut bytes) = passing::buffer(read.at.len()) else { return Loaded::Late };
+    let Some(segment) = tier.lock().space.segment(addr.segment()) else { return LoadOutcome::Lost };
+    let Some(mut bytes) = passing::buffer(read.at.len()) else { return LoadOutcome::TimedOut };
     let offset = tier.config.start_of(segment.slot) + u64::from(addr.offset());
-    let outcome = file.read(offset, read.at.len(), &mut bytes).map(|()| read.is_met_by(&bytes));
+    let outcome = file.read(offset, read.at.len(), &mut bytes).map(|()| read.verify(&bytes));
     let mut state = tier.lock();
     state.stats.reads += 1;
     state.stats.read_bytes += read.at.len() as u64;
     let (count, why) = match outcome {
         Ok(true) => {
             bytes.truncate(read.value_len());
-            return Loaded::Value(passing::share(bytes));
+            return LoadOutcome::Value(passing::share(bytes));
         }
         // Its slot has another segment by now.
-        Ok(false) if state.space.segment(addr.segment()).is_none() => return Loaded::Lost,
+        Ok(false) if state.space.segment(addr.segment()).is_none() => return LoadOutcome::Lost,
         Ok(false) => (&mut state.stats.damaged, "wrong checksum".to_owned()),
         Err(error) => (&mut state.stats.failed_reads, error.to_string()),
     };
     *count += 1;
     drop(state);
     tracing::warn!("cannot read a value from {}: {why}; it is a miss", file.name());
-    Loaded::Lost
+    LoadOutcome::Lost
 }

@@ -33,16 +33,16 @@ const CLOSED_AT: usize = 28;
 
 /// The planned stop of a ring's only member. Moments are the wall clock's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Closed {
+pub(super) struct CleanShutdown {
     pub(super) run: u64,
     pub(super) at: UnixMillis,
     pub(super) flush: FlushState,
 }
 
 /// What all heads of one node's file begin with.
-pub(super) struct Identity(Vec<u8>);
+pub(super) struct FileIdentity(Vec<u8>);
 
-impl Identity {
+impl FileIdentity {
     pub(super) fn new(settings: &Settings, segment_bytes: usize) -> Self {
         let mut bytes = MAGIC.to_vec();
         bytes.put_u16_le(VERSION);
@@ -56,7 +56,7 @@ impl Identity {
         self.crc_with(&slot.to_le_bytes())
     }
 
-    pub(super) fn head(&self, closed: Option<Closed>, snapshot: u64) -> Vec<u8> {
+    pub(super) fn head(&self, closed: Option<CleanShutdown>, snapshot: u64) -> Vec<u8> {
         let mut rest = Vec::new();
         let closed = closed.map(|closed| (closed.run, closed.at, closed.flush));
         codec::encode(&(closed, snapshot), &mut rest).expect("a few numbers");
@@ -65,7 +65,7 @@ impl Identity {
     }
 
     /// What a head of [`BYTES`] says, or what is wrong with it.
-    pub(super) fn read(&self, head: &[u8]) -> Result<(Option<Closed>, u64), &'static str> {
+    pub(super) fn read(&self, head: &[u8]) -> Result<(Option<CleanShutdown>, u64), &'static str> {
         const DAMAGED: &str = "its head is damaged";
         if head.iter().all(|byte| *byte == 0) {
             return Ok((None, 0));
@@ -84,7 +84,7 @@ impl Identity {
             return Err(DAMAGED);
         }
         let (closed, snapshot): (Option<_>, u64) = codec::decode(&mut rest).map_err(|_| DAMAGED)?;
-        Ok((closed.map(|(run, at, flush)| Closed { run, at, flush }), snapshot))
+        Ok((closed.map(|(run, at, flush)| CleanShutdown { run, at, flush }), snapshot))
     }
 
     fn crc_with(&self, more: &[u8]) -> u32 {

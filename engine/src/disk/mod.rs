@@ -3,7 +3,7 @@
 //! These are the only functions of the engine that wait, and they do so in a [`DiskFile`] that they are given: a real file by
 //! the server, bytes with faults by the simulator. Must not know requests or peers.
 
-mod cleaning;
+mod cleaner;
 mod file;
 mod head;
 mod restart;

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use memring_protocol::key::{PARTITIONS, Partition};
 
-use super::head::{self, Closed};
+use super::head::{self, CleanShutdown};
 use super::writer::DiskWriter;
 use crate::now::Now;
 use crate::store::disk::Stream;
-use crate::store::disk::footer::{END_BYTES, Label, label_of};
+use crate::store::disk::footer::{END_BYTES, SegmentLabel, decode_label};
 
 /// What a file held at the start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -34,12 +34,12 @@ pub struct Found {
 impl DiskWriter {
     /// Reads the footers back, before the node has a ring. `goes_on` is told how many steps of how many are done. If it says
     /// no, the answer is `None`, and the file is as good for the next run.
-    pub fn open(&mut self, now: Now, goes_on: impl FnMut(u64, u64) -> bool) -> Option<Found> {
-        let (closed, snapshot) = self.read_head(now);
+    pub fn open(&mut self, now: Now, keep_going: impl FnMut(u64, u64) -> bool) -> Option<Found> {
+        let (closed, snapshot) = self.read_header(now);
         if !self.begin_run(now) && closed.is_some() {
             return Some(Found { stays_closed: true, ..Found::default() });
         }
-        let found = self.read_footers(now, closed, goes_on);
+        let found = self.read_footers(now, closed, keep_going);
         if found.is_none() {
             // If that fails, the next run starts empty.
             let _ = self.write(0, &[&self.identity.head(closed, snapshot)]);
@@ -50,16 +50,16 @@ impl DiskWriter {
     fn read_footers(
         &self,
         now: Now,
-        closed: Option<Closed>,
-        mut goes_on: impl FnMut(u64, u64) -> bool,
+        closed: Option<CleanShutdown>,
+        mut keep_going: impl FnMut(u64, u64) -> bool,
     ) -> Option<Found> {
         let (store, slots) = (&self.shared.store, self.tier.config.segments);
         let mut found = Found { is_trusted: closed.is_some(), ..Found::default() };
         let mut used = Vec::new();
         for slot in 0..slots {
-            goes_on(slot.into(), 2 * u64::from(slots)).then_some(())?;
-            let end = self.read(self.before_end(slot, END_BYTES), END_BYTES).ok();
-            used.extend(end.filter(|end| *end != [0; END_BYTES]).map(|end| (label_of(&end).segment, slot)));
+            keep_going(slot.into(), 2 * u64::from(slots)).then_some(())?;
+            let end = self.read(self.offset_from_end(slot, END_BYTES), END_BYTES).ok();
+            used.extend(end.filter(|end| *end != [0; END_BYTES]).map(|end| (decode_label(&end).segment, slot)));
         }
         // If memory is too small, the newest stay: stubs push out earlier ones, and leftovers end at a limit.
         used.sort_unstable();
@@ -68,17 +68,17 @@ impl DiskWriter {
             None => used.reverse(),
         }
         for (done, &(_, slot)) in (0..).zip(&used) {
-            goes_on(u64::from(slots) + done * u64::from(slots) / used.len() as u64, 2 * u64::from(slots))
+            keep_going(u64::from(slots) + done * u64::from(slots) / used.len() as u64, 2 * u64::from(slots))
                 .then_some(())?;
             let mut footer = self.read_footer(slot);
             found.damaged += u64::from(footer.is_damaged);
-            let Label { segment, closed_by, proven } = footer.label;
+            let SegmentLabel { segment, closed_by, promoted: proven } = footer.label;
             footer.stubs.truncate(match closed {
                 Some(closed) if closed.run == closed_by => usize::MAX,
                 Some(_) => 0,
                 None => store.unverified_max(&self.tier) - found.count,
             });
-            let stream = footer.stubs.first().map(|stub| Stream { pool: store.pool_of(&stub.key), proven });
+            let stream = footer.stubs.first().map(|stub| Stream { pool: store.pool_of(&stub.key), promoted: proven });
             let now_s = now.cluster.seconds() as u32;
             if !stream.is_some_and(|stream| self.tier.lock().space.inherit(segment, slot, stream, now_s)) {
                 self.erase_footer(slot);
@@ -97,9 +97,9 @@ impl DiskWriter {
     }
 
     /// How the last run has ended, if its footers are to be trusted, and which snapshot it has written.
-    fn read_head(&self, now: Now) -> (Option<Closed>, u64) {
+    fn read_header(&self, now: Now) -> (Option<CleanShutdown>, u64) {
         let Ok(head) = self.read(0, head::BYTES) else { return (None, 0) };
-        let is_old = |closed: Closed| {
+        let is_old = |closed: CleanShutdown| {
             let age = Duration::from_millis(now.cluster.0.abs_diff(closed.at.0));
             self.shared.settings().remove_after.is_some_and(|most| age > most)
         };
@@ -113,14 +113,14 @@ impl DiskWriter {
     }
 
     /// At a planned stop: notes in the file which snapshot this run has written beside it. Any later run erases the note.
-    pub fn note_snapshot(&self, snapshot: u64) -> io::Result<()> {
+    pub fn record_snapshot(&self, snapshot: u64) -> io::Result<()> {
         self.write(0, &[&self.identity.head(None, snapshot)])
     }
 
     /// At a planned stop, when nothing changes any more: writes the values that are only in memory, for as long as `goes_on`
     /// says, which is told how many steps of how many are done.
-    pub fn write_out(&mut self, now: Now, mut goes_on: impl FnMut(u64, u64) -> bool) {
-        for partition in Partition::all().take_while(|at| goes_on(at.index() as u64, PARTITIONS.into())) {
+    pub fn write_out(&mut self, now: Now, mut keep_going: impl FnMut(u64, u64) -> bool) {
+        for partition in Partition::all().take_while(|at| keep_going(at.index() as u64, PARTITIONS.into())) {
             self.shared.store.write_out(now.cluster, &self.tier, partition);
             if self.tier.lock().has_work() {
                 self.work(now);
@@ -130,7 +130,7 @@ impl DiskWriter {
 
     /// The last of a planned stop: writes the footers anew, the newest first, for as long as `goes_on` says. Returns how many
     /// segments were left as they are for want of time.
-    pub fn close(mut self, now: Now, mut goes_on: impl FnMut(u64, u64) -> bool) -> io::Result<usize> {
+    pub fn close(mut self, now: Now, mut keep_going: impl FnMut(u64, u64) -> bool) -> io::Result<usize> {
         self.flush(now);
         // A node that has given its share away, or has not got it back yet, will want values that it does not hold.
         if self.shared.topology().me().is_none() || !self.shared.is_synced() {
@@ -138,24 +138,24 @@ impl DiskWriter {
         }
         let (run, ahead) = (self.shared.settings().seed | 1, self.shared.wall_ahead());
         if self.shared.is_only_member() {
-            let closed = Closed { run, at: ahead.shown(now.cluster), flush: self.shared.flush_state() };
+            let closed = CleanShutdown { run, at: ahead.shown(now.cluster), flush: self.shared.flush_state() };
             self.write(0, &[&self.identity.head(Some(closed), 0)])?;
         }
         let mut numbers = self.tier.lock().space.numbers();
         let all = numbers.len() as u64;
-        while goes_on(all - numbers.len() as u64, all)
+        while keep_going(all - numbers.len() as u64, all)
             && let Some(number) = numbers.pop()
         {
             let segment = self.tier.lock().space.segment(number).expect("only the writer removes segments");
             let written = self.read_footer(segment.slot).stubs;
             let own = written.iter().filter(|stub| stub.at.addr.segment() == number);
-            let mut stubs: Vec<_> = own.filter_map(|stub| self.shared.store.stub_now(now.cluster, stub)).collect();
+            let mut stubs: Vec<_> = own.filter_map(|stub| self.shared.store.current_stub(now.cluster, stub)).collect();
             stubs.iter_mut().for_each(|stub| stub.item.expiry = stub.item.expiry.on_wall(ahead));
             if stubs.is_empty() {
                 self.erase_footer(segment.slot);
             } else {
-                let label = Label { segment: number, closed_by: run, proven: segment.stream.proven };
-                self.write_block(segment.slot, self.chain(segment.slot), label, &stubs)?;
+                let label = SegmentLabel { segment: number, closed_by: run, promoted: segment.stream.promoted };
+                self.write_block(segment.slot, self.new_chain(segment.slot), label, &stubs)?;
             }
         }
         Ok(numbers.len())

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::file::DiskFile;
-use super::head::Identity;
+use super::head::FileIdentity;
 use crate::now::{Mono, Now};
 use crate::state::Shared;
 use crate::store::DiskTier;
 use crate::store::disk::Stub;
-use crate::store::disk::footer::{Chain, END_BYTES, Label, Next};
+use crate::store::disk::footer::{END_BYTES, FooterChain, Next, SegmentLabel};
 
 /// A disk that has failed a write is tried again after this time.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -29,9 +29,9 @@ pub struct DiskWriter {
     pub(super) shared: Arc<Shared>,
     pub(super) tier: Arc<DiskTier>,
     pub(super) file: Arc<dyn DiskFile>,
-    pub(super) identity: Identity,
+    pub(super) identity: FileIdentity,
     /// How far the footers of this run's segments are.
-    pub(super) chains: BTreeMap<u64, Chain>,
+    pub(super) chains: BTreeMap<u64, FooterChain>,
     /// While the disk takes nothing: when it is tried again.
     retry_at: Option<Mono>,
     grow_at: Option<Mono>,
@@ -42,7 +42,7 @@ pub struct DiskWriter {
 /// What a footer says, as far as it can be read.
 #[derive(Default)]
 pub(super) struct Footer {
-    pub(super) label: Label,
+    pub(super) label: SegmentLabel,
     pub(super) stubs: Vec<Stub>,
     pub(super) is_damaged: bool,
 }
@@ -50,7 +50,7 @@ pub(super) struct Footer {
 impl DiskWriter {
     /// The disk takes no value before [`DiskWriter::open`].
     pub fn new(shared: Arc<Shared>, tier: Arc<DiskTier>, file: Arc<dyn DiskFile>) -> Self {
-        let identity = Identity::new(shared.settings(), tier.config.segment_bytes);
+        let identity = FileIdentity::new(shared.settings(), tier.config.segment_bytes);
         Self { shared, tier, file, identity, chains: BTreeMap::new(), retry_at: None, grow_at: None, full_from: None }
     }
 
@@ -68,7 +68,7 @@ impl DiskWriter {
                 self.fail(now, &error);
                 stubs.iter().for_each(|stub| self.shared.store.move_value(now.cluster, stub, None));
             }
-            self.tier.lock().wrote(stubs);
+            self.tier.lock().complete(stubs);
         }
         self.retry_at.is_none()
     }
@@ -92,8 +92,8 @@ impl DiskWriter {
         let segment = self.tier.lock().space.segment(number).expect("a segment is written before it goes");
         let trailers: Vec<_> = stubs.iter().map(|stub| stub.read().trailer(&stub.item.value)).collect();
         let parts = stubs.iter().zip(&trailers).flat_map(|(stub, trailer)| [&stub.item.value[..], trailer]);
-        let chain = self.chains.get(&number).copied().unwrap_or(self.chain(segment.slot));
-        let label = Label { segment: number, closed_by: 0, proven: segment.stream.proven };
+        let chain = self.chains.get(&number).copied().unwrap_or(self.new_chain(segment.slot));
+        let label = SegmentLabel { segment: number, closed_by: 0, promoted: segment.stream.promoted };
         let written = self
             .write(self.tier.config.start_of(segment.slot) + u64::from(offset), &parts.collect::<Vec<_>>())
             .and_then(|()| self.write_block(segment.slot, chain, label, stubs));
@@ -115,22 +115,28 @@ impl DiskWriter {
     }
 
     /// An empty footer.
-    pub(super) fn chain(&self, slot: u32) -> Chain {
-        Chain::new(self.identity.seed(slot))
+    pub(super) fn new_chain(&self, slot: u32) -> FooterChain {
+        FooterChain::new(self.identity.seed(slot))
     }
 
-    pub(super) fn write_block(&self, slot: u32, mut chain: Chain, label: Label, stubs: &[Stub]) -> io::Result<Chain> {
+    pub(super) fn write_block(
+        &self,
+        slot: u32,
+        mut chain: FooterChain,
+        label: SegmentLabel,
+        stubs: &[Stub],
+    ) -> io::Result<FooterChain> {
         let block = chain.write(label, stubs);
-        self.write(self.before_end(slot, chain.len + END_BYTES), &[&block]).map(|()| chain)
+        self.write(self.offset_from_end(slot, chain.len + END_BYTES), &[&block]).map(|()| chain)
     }
 
     /// Has the next run find no segment in a slot. If that fails, it finds values that nobody names.
     pub(super) fn erase_footer(&self, slot: u32) {
-        let _ = self.write(self.before_end(slot, END_BYTES), &[&[0; END_BYTES]]);
+        let _ = self.write(self.offset_from_end(slot, END_BYTES), &[&[0; END_BYTES]]);
     }
 
     pub(super) fn read_footer(&self, slot: u32) -> Footer {
-        let (mut footer, mut chain, mut last) = (Footer::default(), self.chain(slot), Vec::new());
+        let (mut footer, mut chain, mut last) = (Footer::default(), self.new_chain(slot), Vec::new());
         let segment_bytes = self.tier.config.segment_bytes;
         loop {
             match chain.read(self.tier.number, &last) {
@@ -140,7 +146,7 @@ impl DiskWriter {
                 }
                 Next::Needs(len) if len <= segment_bytes => {
                     let len = (len + END_BYTES).max(4 * last.len()).max(FOOTER_READ_BYTES).min(segment_bytes);
-                    let Ok(more) = self.read(self.before_end(slot, len), len) else { break };
+                    let Ok(more) = self.read(self.offset_from_end(slot, len), len) else { break };
                     last = more;
                 }
                 Next::Needs(_) | Next::Damaged => break,
@@ -151,7 +157,7 @@ impl DiskWriter {
     }
 
     /// Where the last bytes of a slot begin.
-    pub(super) fn before_end(&self, slot: u32, len: usize) -> u64 {
+    pub(super) fn offset_from_end(&self, slot: u32, len: usize) -> u64 {
         self.tier.config.start_of(slot + 1) - len as u64
     }
 

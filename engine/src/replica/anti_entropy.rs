@@ -17,7 +17,7 @@ use super::admit;
 use crate::cluster::quorum::Slots;
 use crate::cluster::repair::{Owed, Wanted, differing};
 use crate::state::{REPAIR_QUEUE_BYTES_MAX, Shared, Topology};
-use crate::store::Versions;
+use crate::store::VersionPage;
 
 /// A message with less room than this begins no new list.
 const LIST_ENTRIES_MIN: usize = 64;
@@ -72,7 +72,7 @@ fn digest(shared: &Shared, topology: &Topology, sender: Sender, agreed: &Waterma
     let partition = agreed.partition;
     stands(shared, topology, sender, partition)?;
     shared.agree(partition, sender.slot, agreed.upto);
-    if shared.owes(sender.slot, partition) {
+    if shared.has_queued_for(sender.slot, partition) {
         // Entries on their way would look missing, and go out twice.
         return Err(Refusal::Busy);
     }
@@ -131,7 +131,8 @@ pub(crate) fn lists(shared: &Shared, now: UnixMillis, wanted: &[Wanted]) -> (Vec
         if budget < LIST_ENTRIES_MIN {
             break;
         }
-        let Versions { entries, next, evicted } = shared.store.versions(now, partition, buckets, Token(first), budget);
+        let VersionPage { entries, next, evicted } =
+            shared.store.versions(now, partition, buckets, Token(first), budget);
         let entries: Vec<_> = entries.into_iter().map(|(token, version)| (token.0, version)).collect();
         budget = budget.saturating_sub(entries.len());
         let next = next.map(|token| token.0);

@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 
 use super::admit;
 use crate::state::{Shared, Topology};
-use crate::store::WARMED_MAX;
+use crate::store::PREFETCH_KEYS_MAX;
 
 /// Whether this node is a home of each key and holds exactly these versions.
 pub(crate) fn holds_the_same<'k>(
@@ -19,12 +19,13 @@ pub(crate) fn holds_the_same<'k>(
     mut holdings: impl Iterator<Item = KeyVersion<'k>>,
 ) -> bool {
     loop {
-        let together: SmallVec<[KeyVersion<'_>; WARMED_MAX]> = holdings.by_ref().take(WARMED_MAX).collect();
+        let together: SmallVec<[KeyVersion<'_>; PREFETCH_KEYS_MAX]> =
+            holdings.by_ref().take(PREFETCH_KEYS_MAX).collect();
         if together.is_empty() {
             return true;
         }
-        let keys: SmallVec<[KeyRef<'_>; WARMED_MAX]> = together.iter().map(|(key, _)| *key).collect();
-        shared.store.warm(&keys);
+        let keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = together.iter().map(|(key, _)| *key).collect();
+        shared.store.prefetch(&keys);
         let is_same = |(key, version): &KeyVersion<'_>| {
             admit(topology, epoch, key.partition()).is_ok()
                 && shared.is_counted(topology, key.partition())

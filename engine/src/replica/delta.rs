@@ -17,7 +17,7 @@ use memring_protocol::version::{EvictionMark, Version};
 
 use super::admit;
 use crate::state::{Shared, Topology};
-use crate::store::{Hole, Known, Paged, Store, bucket_of, digest_share};
+use crate::store::{EntryPage, Known, MissingValue, Store, bucket_of, entry_digest};
 
 /// About how many entries share one digest.
 const ENTRIES_PER_DIGEST: usize = 16;
@@ -76,7 +76,7 @@ pub(crate) fn wants(
             let until = held.get(budget).map(|(token, _)| token.0);
             held.truncate(budget);
             budget -= held.len();
-            let fingerprints = held.iter().map(|(token, version)| digest_share(token.0, *version)).collect();
+            let fingerprints = held.iter().map(|(token, version)| entry_digest(token.0, *version)).collect();
             let EvictionMark { ballot, stamp } = store.eviction_mark(partition);
             let evicted = Version { ballot, stamp };
             DeltaQuery::Entries(HeldEntries { equal_buckets: !buckets, first: cursor, until, fingerprints, evicted })
@@ -109,7 +109,7 @@ pub(crate) fn answer(
     now: UnixMillis,
     request: &DeltaRequest,
     offer: &dyn Fn(Partition) -> Result<(), Denial>,
-) -> (FetchReply, Vec<Hole>) {
+) -> (FetchReply, Vec<MissingValue>) {
     let store = &shared.store;
     let (mut answer, mut partitions, mut findings) = (Answer::default(), Vec::new(), Vec::new());
     for (partition, want) in &request.wants {
@@ -141,7 +141,7 @@ pub(crate) fn answer(
             break;
         }
     }
-    let Paged { entries, away, mut popular, .. } = answer.page;
+    let EntryPage { entries, away, mut popular, .. } = answer.page;
     popular.truncate(POPULAR_ITEMS_MAX);
     let delta = Some(Box::new(Delta { findings, acknowledges_single_copies: false }));
     let (prefixes, flush) = (shared.pending_prefixes(), store.flush());
@@ -151,7 +151,7 @@ pub(crate) fn answer(
 /// A reply that is being put together.
 #[derive(Default)]
 struct Answer {
-    page: Paged,
+    page: EntryPage,
     bytes: usize,
     walked: usize,
     withheld: usize,
@@ -191,7 +191,7 @@ impl Answer {
             if held.equal_buckets >> bucket_of(token) & 1 == 1 {
                 return true;
             }
-            if let Some(index) = indexes.get(&digest_share(token.0, version)) {
+            if let Some(index) = indexes.get(&entry_digest(token.0, version)) {
                 shared[index / 8] |= 1 << (index % 8);
                 return true;
             }
@@ -201,15 +201,15 @@ impl Answer {
             withholds
         };
         let known = Known { versions: &[], until: held.until, omits: Some(&omits) };
-        let Paged { entries, next, away, popular } =
-            store.page_with_away(now, partition, held.first, FETCH_REPLY_BYTES - self.bytes, known);
+        let EntryPage { entries, next, away, popular } =
+            store.page_with_disk_reads(now, partition, held.first, FETCH_REPLY_BYTES - self.bytes, known);
         let (shared, withheld, walked) = found.into_inner();
         self.walked += walked;
         self.withheld += withheld.len();
         self.bytes += entries.iter().map(|(key, entry)| key.len() + entry.value_len() + ENTRY_BYTES).sum::<usize>();
         self.bytes += away.iter().map(|hole| hole.read.value_len()).sum::<usize>();
         let before = self.page.entries.len();
-        self.page.away.extend(away.into_iter().map(|hole| Hole { entry: before + hole.entry, ..hole }));
+        self.page.away.extend(away.into_iter().map(|hole| MissingValue { entry: before + hole.entry, ..hole }));
         self.page.entries.extend(entries);
         self.page.popular.extend(popular);
         (next, Finding::Compared { shared, withheld })
@@ -220,7 +220,7 @@ impl Answer {
 fn digests(held: &[(Token, Version)], count: usize) -> Vec<u64> {
     let mut digests = vec![0; count];
     for (token, version) in held {
-        digests[bucket_of(*token) * count / BUCKETS] ^= digest_share(token.0, *version);
+        digests[bucket_of(*token) * count / BUCKETS] ^= entry_digest(token.0, *version);
     }
     digests
 }

@@ -24,7 +24,7 @@ use smallvec::SmallVec;
 
 use self::compare::holds_the_same;
 use crate::state::{Shared, Topology};
-use crate::store::{Applied, Hole, Known, Look, Paged, Store, WARMED_MAX};
+use crate::store::{ApplyOutcome, EntryPage, Known, Look, MissingValue, PREFETCH_KEYS_MAX, Store};
 
 /// A reply to a read ends after this many bytes of values, and the rest is asked for again. One value may exceed it.
 pub(crate) const READ_REPLY_BYTES: usize = FRAME_BYTES_MAX / 4;
@@ -57,7 +57,7 @@ pub(crate) fn admit(topology: &Topology, epoch: Epoch, partition: Partition) -> 
 pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Request) -> Option<Reply> {
     match request {
         Request::Compare(compare) => {
-            let CompareRequest { epoch, noticed, versions: holdings } = &compare;
+            let CompareRequest { epoch, is_access: noticed, versions: holdings } = &compare;
             let same = holds_the_same(shared, topology, now, (*epoch, *noticed), holdings.iter());
             Some(Reply::Compare(same))
         }
@@ -101,12 +101,12 @@ pub(crate) fn answer_read(
     now: UnixMillis,
     read: &ReadRequest,
 ) -> Vec<ReadResult> {
-    let how = How { epoch: read.epoch, want: read.want, noticed: read.noticed };
+    let how = How { epoch: read.epoch, want: read.want, noticed: read.is_access };
     let mut results = Vec::with_capacity(read.keys.len());
     let mut budget = READ_REPLY_BYTES;
-    for together in read.keys.chunks(WARMED_MAX) {
+    for together in read.keys.chunks(PREFETCH_KEYS_MAX) {
         if budget > 0 {
-            warm(&shared.store, together.iter());
+            prefetch(&shared.store, together.iter());
         }
         for key in together {
             let result = if budget == 0 { ReadResult::Later } else { read_key(shared, topology, now, how, key) };
@@ -120,10 +120,10 @@ pub(crate) fn answer_read(
 }
 
 /// Lets the store prefetch the first [`WARMED_MAX`] of these keys, if there are several.
-pub(crate) fn warm<'a>(store: &Store, keys: impl Iterator<Item = &'a Key>) {
-    let keys: SmallVec<[KeyRef<'_>; WARMED_MAX]> = keys.take(WARMED_MAX).map(KeyRef::from).collect();
+pub(crate) fn prefetch<'a>(store: &Store, keys: impl Iterator<Item = &'a Key>) {
+    let keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = keys.take(PREFETCH_KEYS_MAX).map(KeyRef::from).collect();
     if keys.len() > 1 {
-        store.warm(&keys);
+        store.prefetch(&keys);
     }
 }
 
@@ -143,7 +143,7 @@ pub(crate) fn read_key(shared: &Shared, topology: &Topology, now: UnixMillis, ho
         shared.store.raise_promised(key.partition(), ballot);
     }
     match how.want {
-        ReadMode::Value | ReadMode::Look(_) => match shared.store.read_here(now, key, how.noticed) {
+        ReadMode::Value | ReadMode::Look(_) => match shared.store.read_in_memory(now, key, how.noticed) {
             Look::Found((entry, seen)) => ReadResult::Found(entry, seen),
             Look::Absent if how.want == ReadMode::Value => ReadResult::Absent,
             // Read after the key, so that the mark covers its eviction.
@@ -201,7 +201,7 @@ fn apply_resent(
     replicate: &ReplicateRef<'_>,
     entry: &EntryRef<'_>,
     resend: Resend,
-) -> Applied {
+) -> ApplyOutcome {
     let ReplicateRef { key, fence, .. } = *replicate;
     match resend {
         Resend::Restore(newest_at) => store.apply_as_of(now, key, fence, entry, Stamp(newest_at.0.saturating_add(1))),
@@ -231,16 +231,16 @@ fn touch(shared: &Shared, topology: &Topology, now: UnixMillis, request: &TouchR
 }
 
 #[inline(always)]
-fn acknowledge(shared: &Shared, topology: &Topology, applied: Applied, held: Acknowledgement) -> Acknowledgement {
+fn acknowledge(shared: &Shared, topology: &Topology, applied: ApplyOutcome, held: Acknowledgement) -> Acknowledgement {
     match applied {
         // A node that has copied from here since this view was taken may lack the entry.
-        Applied::Stored | Applied::Superseded if !shared.is_current(topology) => {
+        ApplyOutcome::Stored | ApplyOutcome::Superseded if !shared.is_current(topology) => {
             Acknowledgement::Refused(Refusal::Epoch(shared.epoch()))
         }
-        Applied::Stored | Applied::Superseded => held,
-        Applied::Fenced(ballot) => Acknowledgement::Fenced(ballot),
+        ApplyOutcome::Stored | ApplyOutcome::Superseded => held,
+        ApplyOutcome::Fenced(ballot) => Acknowledgement::Fenced(ballot),
         // A node with less room stores what it can. For it the entry is evicted at once.
-        Applied::TooLarge | Applied::OutOfMemory => Acknowledgement::Refused(Refusal::Busy),
+        ApplyOutcome::TooLarge | ApplyOutcome::OutOfMemory => Acknowledgement::Refused(Refusal::Busy),
     }
 }
 
@@ -264,7 +264,7 @@ pub(crate) fn answer_fetch(
     now: UnixMillis,
     fetch: &FetchRequest,
     known: Known<'_>,
-) -> (FetchReply, Vec<Hole>) {
+) -> (FetchReply, Vec<MissingValue>) {
     let mut holes = Vec::new();
     let (prefixes, flush) = (shared.pending_prefixes(), shared.store.flush());
     let mut reply =
@@ -294,7 +294,7 @@ fn fetch_partition(
     epoch: Epoch,
     (want, known): (&FetchRange, Known<'_>),
     budget: usize,
-    (reply, holes): (&mut FetchReply, &mut Vec<Hole>),
+    (reply, holes): (&mut FetchReply, &mut Vec<MissingValue>),
 ) -> FetchedPartition {
     let partition = want.partition;
     let refused = |refusal| FetchedPartition { partition, state: Err(refusal), cursor: None };
@@ -313,9 +313,9 @@ fn fetch_partition(
     let (digest, dropped) = (shared.store.digest(partition), shared.store.dropped(partition));
     let mut cursor = None;
     if want.cursor != 0 || want.digest != digest {
-        let Paged { entries, next, away, popular } =
-            shared.store.page_with_away(now, partition, want.cursor, budget, known);
-        holes.extend(away.into_iter().map(|hole| Hole { entry: reply.entries.len() + hole.entry, ..hole }));
+        let EntryPage { entries, next, away, popular } =
+            shared.store.page_with_disk_reads(now, partition, want.cursor, budget, known);
+        holes.extend(away.into_iter().map(|hole| MissingValue { entry: reply.entries.len() + hole.entry, ..hole }));
         reply.entries.extend(entries);
         reply.popular.extend(popular);
         cursor = next;

@@ -11,7 +11,7 @@ use memring_protocol::version::EvictionMark;
 
 use crate::effect::{Effect, LinkId};
 use crate::now::Mono;
-use crate::store::{DiskRead, Hole, Loaded};
+use crate::store::{DiskRead, LoadOutcome, MissingValue};
 
 /// The most pages that wait. Each home asks for one at a time; further ones ask again.
 const PAGES_MAX: usize = 64;
@@ -26,7 +26,7 @@ struct Page {
     reply: FetchReply,
     missing: usize,
     /// Entries whose values could not be read.
-    lost: Vec<Hole>,
+    lost: Vec<MissingValue>,
     is_late: bool,
 }
 
@@ -34,7 +34,7 @@ struct Page {
 #[derive(Default)]
 pub(crate) struct Pages {
     pages: BTreeMap<u64, Page>,
-    holes: BTreeMap<DiskRead, Vec<(u64, Hole)>>,
+    holes: BTreeMap<DiskRead, Vec<(u64, MissingValue)>>,
     next: u64,
     late_since: Option<Mono>,
 }
@@ -44,7 +44,7 @@ impl Pages {
     pub(crate) fn send(
         &mut self,
         (link, id): (LinkId, RequestId),
-        (reply, holes): (FetchReply, Vec<Hole>),
+        (reply, holes): (FetchReply, Vec<MissingValue>),
         effects: &mut Vec<Effect>,
     ) {
         let page = Page { link, id, reply, missing: holes.len(), lost: Vec::new(), is_late: false };
@@ -65,14 +65,14 @@ impl Pages {
         self.pages.insert(self.next, page);
     }
 
-    pub(crate) fn on_read(&mut self, now: Mono, read: DiskRead, loaded: &Loaded, effects: &mut Vec<Effect>) {
+    pub(crate) fn on_read(&mut self, now: Mono, read: DiskRead, loaded: &LoadOutcome, effects: &mut Vec<Effect>) {
         for (number, hole) in self.holes.remove(&read).unwrap_or_default() {
             let Some(page) = self.pages.get_mut(&number) else { continue };
             match (&mut page.reply.entries[hole.entry].1.body, loaded) {
-                (Body::Item(item), Loaded::Value(value)) => item.value = value.clone(),
+                (Body::Item(item), LoadOutcome::Value(value)) => item.value = value.clone(),
                 _ => page.lost.push(hole),
             }
-            page.is_late |= matches!(loaded, Loaded::Late);
+            page.is_late |= matches!(loaded, LoadOutcome::TimedOut);
             page.missing -= 1;
             if page.missing == 0
                 && let Some(page) = self.pages.remove(&number)

@@ -7,7 +7,7 @@ use memring_protocol::key::Partition;
 
 use crate::now::Now;
 use crate::state::Shared;
-use crate::store::Listing;
+use crate::store::ItemMetadata;
 
 /// The most partitions in one page, which limits its time if the store is nearly empty.
 const DUMP_PARTITIONS_MAX: usize = 512;
@@ -21,7 +21,12 @@ pub struct DumpCursor {
 /// The next items of this node's whole store, with copies that belong to other homes too: about `items_wanted`, up to
 /// the end of a partition, and where to continue; `None` at the end. Items that are written meanwhile may be missing.
 /// No value is copied and no read is counted.
-pub fn dump(shared: &Shared, now: Now, from: DumpCursor, items_wanted: usize) -> (Vec<Listing>, Option<DumpCursor>) {
+pub fn dump(
+    shared: &Shared,
+    now: Now,
+    from: DumpCursor,
+    items_wanted: usize,
+) -> (Vec<ItemMetadata>, Option<DumpCursor>) {
     let mut listings = Vec::new();
     let end = from.partition + DUMP_PARTITIONS_MAX;
     for (index, partition) in Partition::all().enumerate().skip(from.partition) {

@@ -229,7 +229,7 @@ impl Counters {
 pub(crate) struct CounterSets {
     /// Only the control thread adds to these.
     pub(crate) control: Counters,
-    ledger: Mutex<Ledger>,
+    registry: Mutex<Ledger>,
 }
 
 #[derive(Debug, Default)]
@@ -243,15 +243,15 @@ struct Ledger {
 impl CounterSets {
     /// The set of a worker; only its thread may add to it.
     pub(crate) fn of_worker(&self, worker: u16) -> Arc<Counters> {
-        Arc::clone(self.ledger.lock().workers.entry(worker).or_default())
+        Arc::clone(self.registry.lock().workers.entry(worker).or_default())
     }
 
     /// The sums since the start, or since the last reset where clients' commands are counted.
     pub(crate) fn sums(&self) -> Counters {
-        let ledger = self.ledger.lock();
-        let sums = self.since_the_start(&ledger);
+        let registry = self.registry.lock();
+        let sums = self.since_the_start(&registry);
         // Never below zero: the lock makes this reading later than that of the reset.
-        sums.leave_out_all(&ledger.at_reset);
+        sums.leave_out_all(&registry.at_reset);
         sums
     }
 
@@ -262,19 +262,19 @@ impl CounterSets {
             let others = [&set.cmd_set, &set.cmd_touch, &set.cmd_flush, &set.delete_hits, &set.delete_misses];
             numeric.into_iter().chain(others).map(Counter::value).sum::<u64>()
         };
-        self.ledger.lock().workers.values().map(writes).sum()
+        self.registry.lock().workers.values().map(writes).sum()
     }
 
     /// Starts the counts of clients' commands at zero.
     pub(crate) fn reset(&self) {
-        let mut ledger = self.ledger.lock();
-        ledger.at_reset = self.since_the_start(&ledger);
+        let mut registry = self.registry.lock();
+        registry.at_reset = self.since_the_start(&registry);
     }
 
-    fn since_the_start(&self, ledger: &Ledger) -> Counters {
+    fn since_the_start(&self, registry: &Ledger) -> Counters {
         let sums = Counters::default();
         sums.take_in_all(&self.control);
-        for worker in ledger.workers.values() {
+        for worker in registry.workers.values() {
             sums.take_in_all(worker);
         }
         sums

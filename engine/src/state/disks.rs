@@ -20,8 +20,8 @@ impl Shared {
     }
 
     /// Leaves on disk what is in memory, as far as the disks take it: simulated nodes hold too little to evict.
-    pub fn put_away(&self, now: UnixMillis) {
-        self.store.put_away(now);
+    pub fn move_to_disk(&self, now: UnixMillis) {
+        self.store.demote_all(now);
     }
 
     /// Evicts one item, to a disk if one takes it: the simulator chooses which replicas lose a key.

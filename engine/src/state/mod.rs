@@ -300,7 +300,7 @@ impl Shared {
     /// Makes nodes give events of these kinds, and of no others.
     pub fn set_watched(&self, kinds: WatchKinds) {
         self.watched.store(kinds.bits(), Ordering::Relaxed);
-        self.store.note_evictions(kinds.has(WatchKinds::EVICTIONS));
+        self.store.watch_evictions(kinds.has(WatchKinds::EVICTIONS));
     }
 
     /// Which kinds of events are wanted.
@@ -338,7 +338,7 @@ impl Shared {
     }
 
     /// Whether something of a partition is still to be sent to that home.
-    pub(crate) fn owes(&self, target: Slot, partition: Partition) -> bool {
+    pub(crate) fn has_queued_for(&self, target: Slot, partition: Partition) -> bool {
         let repairs = self.repairs.lock().has_any(target, partition);
         repairs || self.hints.lock().has_any(target, partition)
     }

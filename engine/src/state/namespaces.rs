@@ -19,7 +19,7 @@ pub(super) type Entitled = (Option<Portion>, Option<Portion>);
 
 /// Keys that were read in one namespace.
 #[derive(Debug, Default)]
-struct Reads {
+struct HitCounts {
     hits: Counter,
     misses: Counter,
 }
@@ -27,13 +27,13 @@ struct Reads {
 /// The reads of one worker by namespace. The first place is for keys without one. Empty if no namespace is configured.
 #[derive(Debug, Default)]
 pub(crate) struct NamespaceReads {
-    each: Box<[Reads]>,
+    each: Box<[HitCounts]>,
 }
 
 impl NamespaceReads {
     fn new(namespaces: usize) -> Self {
         let len = if namespaces == 0 { 0 } else { namespaces + 1 };
-        Self { each: (0..len).map(|_| Reads::default()).collect() }
+        Self { each: (0..len).map(|_| HitCounts::default()).collect() }
     }
 
     /// Whether no namespace is configured.

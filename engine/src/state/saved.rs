@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use super::Shared;
 pub use super::saved_copies::SavedCopies;
 use super::snapshot::{self, ItemHead, PAGE_BYTES, Restored, SnapshotPage};
-use crate::store::{Applied, Handed, Handover, Reads};
+use crate::store::{AccessState, ApplyOutcome, Handover, HandoverItem};
 
 const STOP: u8 = 1;
 const ENTRIES: u8 = 2;
@@ -91,7 +91,7 @@ impl<'a> Saving<'a> {
     fn advance(&mut self) -> bool {
         let Self { shared: Shared { store, .. }, saved, sections, .. } = self;
         if let Some(handover) = &mut self.handover {
-            let put = |handed: &Handed<'_>| {
+            let put = |handed: &HandoverItem<'_>| {
                 if saved.partitions.binary_search(&handed.partition).is_ok() {
                     sections.put_item(handed);
                 }
@@ -133,7 +133,7 @@ impl Iterator for Saving<'_> {
 }
 
 impl Sections {
-    fn put_item(&mut self, handed: &Handed<'_>) {
+    fn put_item(&mut self, handed: &HandoverItem<'_>) {
         let head = ItemHead::of(handed, WallOffset(0));
         if let Some(value) = handed.item.large_value() {
             let mut own = SnapshotPage { items: 0, bytes: BytesMut::new(), value };
@@ -150,7 +150,7 @@ impl Sections {
             Body::Item(item) => (ON_DISK, item.flags, item.cas, item.expiry, item.marks),
             Body::Tombstone => (TOMBSTONE, 0, 0, Expiry::NEVER, Marks::NONE),
         };
-        let (stamp, reads) = (entry.version.stamp, Reads::default());
+        let (stamp, reads) = (entry.version.stamp, AccessState::default());
         let head = ItemHead { key, stamp, reads, marks, value_len: 0, flags, cas, expiry };
         put_head(&mut self.open, kind, entry.version.ballot, &head);
         self.close_if_full();
@@ -234,20 +234,24 @@ impl<'a> Loading<'a> {
             ON_DISK => self.load_stub(&key, &entry),
             _ => return None,
         };
-        if applied != Applied::Stored {
+        if applied != ApplyOutcome::Stored {
             store.raise_eviction_mark(key.partition(), EvictionMark::of(entry.version));
         }
         restored.items += u64::from(kind != TOMBSTONE);
-        restored.too_large += u64::from(applied == Applied::TooLarge);
+        restored.too_large += u64::from(applied == ApplyOutcome::TooLarge);
         Some(())
     }
 
-    fn load_stub(&self, key: &KeyRef<'_>, entry: &EntryRef<'_>) -> Applied {
+    fn load_stub(&self, key: &KeyRef<'_>, entry: &EntryRef<'_>) -> ApplyOutcome {
         let (store, now) = (&self.shared.store, self.saved.at);
-        let is_found = store.adopt(now, &key.to_key(), &entry.to_entry());
+        let is_found = store.confirm_unverified(now, &key.to_key(), &entry.to_entry());
         self.on_disk.fetch_add(1, Ordering::Relaxed);
         self.lost_on_disk.fetch_add(u64::from(!is_found), Ordering::Relaxed);
-        if store.version(now, *key, false) == Some(entry.version) { Applied::Stored } else { Applied::OutOfMemory }
+        if store.version(now, *key, false) == Some(entry.version) {
+            ApplyOutcome::Stored
+        } else {
+            ApplyOutcome::OutOfMemory
+        }
     }
 
     /// Hands the copies to the node's [`Control`](crate::control::Control), which must be made afterwards, or clears them.

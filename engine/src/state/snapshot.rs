@@ -19,7 +19,7 @@ use memring_protocol::message::FetchReply;
 use memring_protocol::version::{Ballot, Stamp, Version};
 
 use super::Shared;
-use crate::store::{Applied, Handed, Handover, Reads};
+use crate::store::{AccessState, ApplyOutcome, Handover, HandoverItem};
 
 /// A page is full from this size on. With its last item, whose value is in the store's log, it stays below
 /// [`PAGE_BYTES_MAX`].
@@ -132,7 +132,7 @@ impl Shared {
         self.take_flush(page.flush);
         let mut restored = Restored::default();
         for (key, entry) in &page.entries {
-            let reads = Reads { accessed_s: now.seconds() as u32, ..Reads::default() };
+            let reads = AccessState { accessed_s: now.seconds() as u32, ..AccessState::default() };
             // A slice would keep the whole page in memory.
             restored.count(self.inherit(now, &key.into(), &EntryRef::part(entry), reads));
         }
@@ -148,10 +148,10 @@ impl Shared {
         }
     }
 
-    fn inherit(&self, now: UnixMillis, key: &KeyRef<'_>, entry: &EntryRef<'_>, reads: Reads) -> Applied {
+    fn inherit(&self, now: UnixMillis, key: &KeyRef<'_>, entry: &EntryRef<'_>, reads: AccessState) -> ApplyOutcome {
         self.clock.observe(entry.version.stamp);
         if matches!(&entry.body, BodyRef::Item(item) if item.expiry.is_past(now)) {
-            return Applied::Superseded;
+            return ApplyOutcome::Superseded;
         }
         let version = Version { ballot: Ballot::NONE, stamp: entry.version.stamp };
         self.store.inherit(now, key, &EntryRef { version, ..*entry }, reads)
@@ -159,10 +159,10 @@ impl Shared {
 }
 
 impl Restored {
-    fn count(&mut self, applied: Applied) {
+    fn count(&mut self, applied: ApplyOutcome) {
         self.items += 1;
-        self.over += u64::from(applied == Applied::Superseded);
-        self.too_large += u64::from(applied == Applied::TooLarge);
+        self.over += u64::from(applied == ApplyOutcome::Superseded);
+        self.too_large += u64::from(applied == ApplyOutcome::TooLarge);
     }
 }
 
@@ -181,7 +181,7 @@ pub fn item_head_len(page: &[u8]) -> usize {
 }
 
 /// Adds an item to a page. A large value that need not be copied gets a page of its own.
-fn put(handed: &Handed<'_>, ahead: WallOffset, page: &mut SnapshotPage, full: &mut VecDeque<SnapshotPage>) {
+fn put(handed: &HandoverItem<'_>, ahead: WallOffset, page: &mut SnapshotPage, full: &mut VecDeque<SnapshotPage>) {
     if let Some(value) = handed.item.large_value() {
         let mut own = SnapshotPage { items: 1, bytes: BytesMut::with_capacity(ITEM_HEAD_BYTES_MAX), value };
         ItemHead::of(handed, ahead).put(&mut own.bytes);
@@ -203,7 +203,7 @@ fn put(handed: &Handed<'_>, ahead: WallOffset, page: &mut SnapshotPage, full: &m
 pub(super) struct ItemHead<'a> {
     pub(super) key: &'a [u8],
     pub(super) stamp: Stamp,
-    pub(super) reads: Reads,
+    pub(super) reads: AccessState,
     pub(super) marks: Marks,
     pub(super) value_len: usize,
     pub(super) flags: u32,
@@ -213,12 +213,12 @@ pub(super) struct ItemHead<'a> {
 
 impl<'a> ItemHead<'a> {
     /// With its moments on a clock that is so far ahead of cluster time.
-    pub(super) fn of(handed: &Handed<'a>, ahead: WallOffset) -> Self {
-        let Handed { key, version, reads, item, .. } = handed;
+    pub(super) fn of(handed: &HandoverItem<'a>, ahead: WallOffset) -> Self {
+        let HandoverItem { key, version, access: reads, item, .. } = handed;
         Self {
             key,
             stamp: version.stamp,
-            reads: Reads { accessed_s: ahead.to_wall_second(reads.accessed_s), ..*reads },
+            reads: AccessState { accessed_s: ahead.to_wall_second(reads.accessed_s), ..*reads },
             marks: item.marks(),
             value_len: item.value_len(),
             flags: item.flags(),
@@ -231,7 +231,7 @@ impl<'a> ItemHead<'a> {
         let Self { key, reads, .. } = self;
         let bit = |wanted: bool, bit: u8| if wanted { bit } else { 0 };
         into.put_u8(key.len() as u8);
-        into.put_u8(reads.frequency & FREQUENCY | bit(reads.fetched, FETCHED) | bit(reads.proven, PROVEN));
+        into.put_u8(reads.frequency & FREQUENCY | bit(reads.fetched, FETCHED) | bit(reads.promoted, PROVEN));
         into.put_u8(self.marks.bits());
         into.put_u8(0);
         into.put_u32_le(self.value_len as u32);
@@ -245,7 +245,7 @@ impl<'a> ItemHead<'a> {
 }
 
 /// Takes the first item off a page. Its value is `apart` if it follows the page.
-pub(super) fn take<'a>(page: &mut &'a [u8], apart: &'a Bytes) -> Option<(KeyRef<'a>, EntryRef<'a>, Reads)> {
+pub(super) fn take<'a>(page: &mut &'a [u8], apart: &'a Bytes) -> Option<(KeyRef<'a>, EntryRef<'a>, AccessState)> {
     let (mut head, rest) = page.split_at_checked(FIXED_BYTES)?;
     let (key_len, bits, marks, _) = (head.get_u8(), head.get_u8(), Marks::from_bits(head.get_u8())?, head.get_u8());
     let (value_len, flags, accessed_s) = (head.get_u32_le() as usize, head.get_u32_le(), head.get_u32_le());
@@ -262,8 +262,12 @@ pub(super) fn take<'a>(page: &mut &'a [u8], apart: &'a Bytes) -> Option<(KeyRef<
     }
     *page = rest;
     let expiry = if expiry == 0 { Expiry::NEVER } else { Expiry::at_millis(expiry) };
-    let reads =
-        Reads { proven: bits & PROVEN != 0, fetched: bits & FETCHED != 0, frequency: bits & FREQUENCY, accessed_s };
+    let reads = AccessState {
+        promoted: bits & PROVEN != 0,
+        fetched: bits & FETCHED != 0,
+        frequency: bits & FREQUENCY,
+        accessed_s,
+    };
     let body = BodyRef::Item(ItemRef { value, flags, cas, expiry, marks });
     Some((KeyRef::new(key).ok()?, EntryRef { version: Version { ballot: Ballot::NONE, stamp }, body }, reads))
 }

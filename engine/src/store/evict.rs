@@ -20,34 +20,34 @@ use super::log::{Log, Tail};
 use super::queue::Queue;
 use super::record::set_frequency;
 use super::segments::EXPIRIES_BYTES;
-use super::shard::{Moment, Shard};
+use super::shard::{AccessContext, Shard};
 
 /// The small queue's part of the memory. In the paper it is a tenth, but what was read once goes at its end; here that goes
 /// round again, so half of it is enough.
-const SMALL_SHARE: usize = 20;
+const SMALL_QUEUE_DIVISOR: usize = 20;
 
 /// Frequency above which an item of the small queue is proven.
-const PROVEN_ABOVE: u8 = 1;
+const PROMOTE_ABOVE: u8 = 1;
 
 /// Records that one write may move before it drops whatever is oldest: bounds the time under the lock.
 const MOVES_MAX: u32 = 256;
 
 /// What looking at a record counts as that is not moved, in bytes.
-const LOOK_BYTES: usize = 32;
+const EXAMINE_COST_BYTES: usize = 32;
 
 /// Passing over a dead byte is so much cheaper than copying a live one.
-const DEAD_DISCOUNT: usize = 16;
+const GARBAGE_DISCOUNT: usize = 16;
 
 /// Above this part of the memory dead bytes are cleaned.
-const DEAD_SHARE: usize = 16;
+const GARBAGE_DIVISOR: usize = 16;
 
 /// What work at a tail is for.
 #[derive(Clone, Copy)]
-enum Aim {
+enum TailGoal {
     /// Something live goes.
     Evict,
     /// What is dead goes, and nothing live.
-    Clean,
+    Compact,
 }
 
 /// What one piece of work came to.
@@ -63,7 +63,7 @@ pub(super) enum Step {
 
 /// What making room has come to.
 #[derive(Default)]
-pub(super) struct Work {
+pub(super) struct EvictionWork {
     /// Bytes of records that were looked at.
     pub(super) bytes: usize,
     /// So many bytes are enough: from there on whatever is oldest goes.
@@ -80,7 +80,7 @@ pub(super) struct Work {
     pub(super) is_ahead: bool,
 }
 
-impl Work {
+impl EvictionWork {
     pub(super) fn is_exhausted(&self) -> bool {
         self.bytes > self.quota || self.moves >= MOVES_MAX
     }
@@ -88,19 +88,19 @@ impl Work {
 
 impl Shard {
     /// Does one piece of work at a tail, so that something goes. False when nothing may.
-    pub(super) fn make_way(&mut self, moment: Moment, work: &mut Work) -> bool {
-        if !self.evicts && self.clean(moment, work) {
+    pub(super) fn evict_step(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
+        if !self.evicts && self.compact_step(ctx, work) {
             return true;
         }
         if self.disks.is_some() && self.has_too_many_stubs() {
             work.changed = true;
-            return self.give_up_stub(moment);
+            return self.evict_oldest_stub(ctx);
         }
         if self.evicts {
             let step = if self.has_one_pool() {
-                self.take_next(moment, work, 0)
+                self.take_next(ctx, work, 0)
             } else {
-                self.take_from(moment, work, self.giving_pool())
+                self.evict_from_pool(ctx, work, self.victim_pool())
             };
             if step != Step::Empty {
                 return step == Step::Done;
@@ -108,28 +108,28 @@ impl Shard {
         }
         // An item does not push tombstones out of a store that may refuse: they hold back what was deleted.
         work.changed = true;
-        if self.give_up_stub(moment) {
+        if self.evict_oldest_stub(ctx) {
             return true;
         }
-        !work.is_ahead && (self.evicts || work.for_tombstone) && self.give_up_tombstone()
+        !work.is_ahead && (self.evicts || work.for_tombstone) && self.evict_oldest_tombstone()
     }
 
     /// Does one piece of work towards dropping something live of one of several pools.
     #[cold]
-    pub(super) fn take_from(&mut self, moment: Moment, work: &mut Work, pool: usize) -> Step {
-        let step = self.take_next(moment, work, pool);
+    pub(super) fn evict_from_pool(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> Step {
+        let step = self.take_next(ctx, work, pool);
         self.report_pool_usage(pool);
         step
     }
 
     #[inline(always)] // With one pool, which is every write's way, all of it is known.
-    fn take_next(&mut self, moment: Moment, work: &mut Work, pool: usize) -> Step {
+    fn take_next(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> Step {
         // When all that may be moved was hot, something on probation goes, and nothing hot.
-        let is_small = self.takes_from_small(pool) || work.is_exhausted();
+        let is_small = self.evicts_from_small(pool) || work.is_exhausted();
         let first = if is_small { Queue::small(pool) } else { Queue::main(pool) };
         let other = if first == Queue::small(pool) { Queue::main(pool) } else { Queue::small(pool) };
         for queue in [first, other] {
-            match self.step(moment, work, queue, Aim::Evict) {
+            match self.step(ctx, work, queue, TailGoal::Evict) {
                 Step::Empty => {}
                 step => return step,
             }
@@ -138,80 +138,82 @@ impl Shard {
     }
 
     /// Does one piece of work at the tail of the queue that wastes most, or else of the next. False when that is of no use.
-    pub(super) fn clean(&mut self, moment: Moment, work: &mut Work) -> bool {
+    pub(super) fn compact_step(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
         if !self.has_one_pool() {
-            return self.clean_pools(moment, work);
+            return self.compact_pools(ctx, work);
         }
         let (small, main) = (self.log(Queue::SMALL), self.log(Queue::MAIN));
-        let share = |log: &Log, other: &Log| log.dead() as u64 * (other.live() + other.dead() + 1) as u64;
+        let share = |log: &Log, other: &Log| log.garbage() as u64 * (other.live() + other.garbage() + 1) as u64;
         let is_main_first = share(main, small) > share(small, main);
         let queues = if is_main_first { [Queue::MAIN, Queue::SMALL] } else { [Queue::SMALL, Queue::MAIN] };
-        queues.into_iter().any(|queue| self.step(moment, work, queue, Aim::Clean) == Step::Done)
+        queues.into_iter().any(|queue| self.step(ctx, work, queue, TailGoal::Compact) == Step::Done)
     }
 
     /// [`Shard::clean`] among many queues: only the most wasteful one is worth it.
     #[cold]
-    fn clean_pools(&mut self, moment: Moment, work: &mut Work) -> bool {
-        let wasteful = self.item_queues().max_by_key(|queue| self.log(*queue).dead());
-        wasteful.is_some_and(|queue| self.step(moment, work, queue, Aim::Clean) == Step::Done)
+    fn compact_pools(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
+        let wasteful = self.item_queues().max_by_key(|queue| self.log(*queue).garbage());
+        wasteful.is_some_and(|queue| self.step(ctx, work, queue, TailGoal::Compact) == Step::Done)
     }
 
     /// Which queue of a pool has to give something live: the small one above its share.
     #[inline(always)]
-    fn takes_from_small(&self, pool: usize) -> bool {
+    fn evicts_from_small(&self, pool: usize) -> bool {
         let (small, main) = (self.log(Queue::small(pool)), self.log(Queue::main(pool)));
         let whole = if self.has_one_pool() { self.share.max(self.budget) } else { small.weight() + main.weight() };
-        small.weight() > whole / SMALL_SHARE || main.len() == 0
+        small.weight() > whole / SMALL_QUEUE_DIVISOR || main.len() == 0
     }
 
-    pub(super) fn has_many_dead(&self) -> bool {
-        self.logs.sum_of_items(Log::dead) > self.share / DEAD_SHARE
+    pub(super) fn has_much_garbage(&self) -> bool {
+        self.logs.sum_of_items(Log::garbage) > self.share / GARBAGE_DIVISOR
     }
 
-    fn step(&mut self, moment: Moment, work: &mut Work, queue: Queue, aim: Aim) -> Step {
+    fn step(&mut self, ctx: AccessContext, work: &mut EvictionWork, queue: Queue, goal: TailGoal) -> Step {
         match self.logs[queue].tail(&mut self.segments) {
             Tail::Empty => Step::Empty,
-            Tail::Dead(bytes) => {
-                work.bytes += bytes / DEAD_DISCOUNT;
+            Tail::Garbage(bytes) => {
+                work.bytes += bytes / GARBAGE_DISCOUNT;
                 Step::Done
             }
-            Tail::Live(addr) if self.judge(moment, work, queue, addr, aim) => Step::Done,
+            Tail::Live(addr) if self.judge(ctx, work, queue, addr, goal) => Step::Done,
             Tail::Live(_) => Step::Stuck,
         }
     }
 
     /// Decides what becomes of the oldest record of a queue. False if it must stay where it is.
-    fn judge(&mut self, moment: Moment, work: &mut Work, queue: Queue, addr: u32, aim: Aim) -> bool {
+    fn judge(&mut self, ctx: AccessContext, work: &mut EvictionWork, queue: Queue, addr: u32, goal: TailGoal) -> bool {
         let record = self.record(addr);
         let (len, frequency) = (record.len(), record.frequency());
-        work.bytes += LOOK_BYTES;
-        if moment.is_dead(record) {
+        work.bytes += EXAMINE_COST_BYTES;
+        if ctx.is_dead(record) {
             self.count_eviction_reclaim(addr);
-            self.reclaim(moment, addr);
+            self.reclaim(ctx, addr);
             work.changed = true;
             return true;
         }
-        let onward = match (aim, queue) {
+        let reinsertion = match (goal, queue) {
             // Going round is of use only for what lies dead there.
-            (Aim::Clean, _) if self.log(queue).dead() + self.log(queue).passed() < work.wanted => return false,
-            (Aim::Clean, _) => Some((queue, frequency)),
-            (Aim::Evict, _) if queue.is_small() => match frequency {
+            (TailGoal::Compact, _) if self.log(queue).garbage() + self.log(queue).passed() < work.wanted => {
+                return false;
+            }
+            (TailGoal::Compact, _) => Some((queue, frequency)),
+            (TailGoal::Evict, _) if queue.is_small() => match frequency {
                 0 => None,
-                1..=PROVEN_ABOVE => Some((queue, 0)),
-                _ => Some((self.proven(addr), 0)),
+                1..=PROMOTE_ABOVE => Some((queue, 0)),
+                _ => Some((self.main_queue_for(addr), 0)),
             },
-            (Aim::Evict, _) => frequency.checked_sub(1).map(|frequency| (self.proven(addr), frequency)),
+            (TailGoal::Evict, _) => frequency.checked_sub(1).map(|frequency| (self.main_queue_for(addr), frequency)),
         };
-        match onward {
+        match reinsertion {
             Some((to, frequency))
-                if !work.is_exhausted() && self.can_move_to(to, len) && self.can_note_move(addr, to) =>
+                if !work.is_exhausted() && self.can_move_to(to, len) && self.can_track_expiry_in(addr, to) =>
             {
                 work.bytes += len;
-                self.pass(moment, work, addr, to, frequency);
+                self.pass(ctx, work, addr, to, frequency);
             }
-            Some(_) if work.is_ahead || matches!(aim, Aim::Clean) => return false,
+            Some(_) if work.is_ahead || matches!(goal, TailGoal::Compact) => return false,
             _ => {
-                self.evict(moment, addr, queue);
+                self.evict(ctx, addr, queue);
                 work.changed = true;
             }
         }
@@ -219,7 +221,7 @@ impl Shard {
     }
 
     /// The queue that an item goes to when it has proven itself.
-    fn proven(&self, addr: u32) -> Queue {
+    fn main_queue_for(&self, addr: u32) -> Queue {
         Queue::main(if self.has_one_pool() { 0 } else { self.pool_of(self.record(addr).key()) })
     }
 
@@ -230,40 +232,40 @@ impl Shard {
 
     /// Whether what is known of expiries where a record would be moved to can be paid for. A store that evicts pays with
     /// what goes next; one that may refuse has nothing else that goes.
-    fn can_note_move(&self, addr: u32, to: Queue) -> bool {
+    fn can_track_expiry_in(&self, addr: u32, to: Queue) -> bool {
         let record = self.record(addr);
         if self.evicts || record.expiry() == Expiry::NEVER {
             return true;
         }
         let (log, len) = (self.log(to), record.len());
         match log.segments_for(&self.segments, len.min(self.segments.size()), len) {
-            0 => self.can_note_expiry(log.newest_segment()),
+            0 => self.can_track_expiry(log.newest_segment()),
             taken => self.segments.free() > taken || self.used() + EXPIRIES_BYTES <= self.budget,
         }
     }
 
     /// Moves a record on to the head of a queue.
-    fn pass(&mut self, moment: Moment, work: &mut Work, addr: u32, to: Queue, frequency: u8) {
+    fn pass(&mut self, ctx: AccessContext, work: &mut EvictionWork, addr: u32, to: Queue, frequency: u8) {
         self.count_move(addr, to);
-        let moved = self.relocate(moment, addr, to);
+        let moved = self.relocate(ctx, addr, to);
         set_frequency(self.segments.bytes_mut(moved), frequency);
         work.moves += 1;
         work.changed = true;
     }
 
     /// What goes from memory: to the disk, if there is one that it is worth a place on.
-    pub(super) fn evict(&mut self, moment: Moment, addr: u32, queue: Queue) {
-        if self.disks.is_none() || !self.leave_on_disk(moment, addr) {
-            self.note_loss(moment, addr, queue);
+    pub(super) fn evict(&mut self, ctx: AccessContext, addr: u32, queue: Queue) {
+        if self.disks.is_none() || !self.demote(ctx, addr) {
+            self.record_eviction(ctx, addr, queue);
             self.remove(addr);
         }
     }
 
     /// Drops the oldest tombstone, or passes over dead bytes before it. False when there is none.
-    fn give_up_tombstone(&mut self) -> bool {
+    fn evict_oldest_tombstone(&mut self) -> bool {
         match self.logs[Queue::TOMBSTONES].tail(&mut self.segments) {
             Tail::Empty => return false,
-            Tail::Dead(_) => {}
+            Tail::Garbage(_) => {}
             Tail::Live(addr) => self.drop_tombstone(addr),
         }
         true

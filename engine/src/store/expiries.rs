@@ -26,7 +26,7 @@ const UNIT: i32 = 64;
 
 /// See the top of the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Expiries {
+pub(super) struct ExpiryHistogram {
     base_s: u32,
     /// Bytes added that no count tells yet; below 0 when counts tell more.
     rest: i16,
@@ -34,7 +34,7 @@ pub(super) struct Expiries {
     counts: [u16; BUCKETS],
 }
 
-impl Expiries {
+impl ExpiryHistogram {
     pub(super) fn new(now_s: u32) -> Self {
         Self { base_s: now_s, rest: 0, counts: [0; BUCKETS] }
     }
@@ -80,7 +80,7 @@ impl Expiries {
 
     /// Whether something may have ended that [`Expiries::due`] does not tell, for it lay beyond the last octave: then
     /// the segment must be walked, and what is left added again after [`Expiries::clear`].
-    pub(super) fn is_outlived(&self, now_s: u32) -> bool {
+    pub(super) fn needs_rebuild(&self, now_s: u32) -> bool {
         self.counts[BEYOND] > 0 && now_s.saturating_sub(self.base_s) >= start_of(BEYOND)
     }
 }
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn it_is_small_and_its_buckets_have_no_gaps() {
-        assert!(size_of::<Expiries>() <= 72);
+        assert!(size_of::<ExpiryHistogram>() <= 72);
         for bucket in 0..BUCKETS {
             let start_s = start_of(bucket);
             assert_eq!(bucket_of(start_s), bucket);
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn a_single_small_item_is_due_when_its_bucket_has_passed_and_not_before_it() {
         for after_s in [0, 1, 2, 3, 5, 10, 59, 600, 3600, 86_400, 131_071] {
-            let mut expiries = Expiries::new(BASE_S);
+            let mut expiries = ExpiryHistogram::new(BASE_S);
             assert_eq!((expiries.next(), expiries.due(u32::MAX)), (None, 0));
             expiries.add(BASE_S + after_s, 1);
             let bucket = bucket_of(after_s);
@@ -140,18 +140,18 @@ mod tests {
 
     #[test]
     fn what_ends_beyond_the_last_octave_is_never_due_but_outlived() {
-        let mut expiries = Expiries::new(BASE_S);
+        let mut expiries = ExpiryHistogram::new(BASE_S);
         expiries.add(BASE_S + (1 << 17) - 1, 1000);
-        assert!(!expiries.is_outlived(u32::MAX));
+        assert!(!expiries.needs_rebuild(u32::MAX));
         expiries.clear(BASE_S);
         expiries.add(u32::MAX, 1000);
         assert_eq!((expiries.due(u32::MAX), expiries.next()), (0, Some(BASE_S + (1 << 17))));
-        assert!(!expiries.is_outlived(BASE_S + (1 << 17) - 1) && expiries.is_outlived(BASE_S + (1 << 17)));
+        assert!(!expiries.needs_rebuild(BASE_S + (1 << 17) - 1) && expiries.needs_rebuild(BASE_S + (1 << 17)));
     }
 
     #[test]
     fn a_bucket_that_is_full_stays_full() {
-        let mut expiries = Expiries::new(BASE_S);
+        let mut expiries = ExpiryHistogram::new(BASE_S);
         for _ in 0..10 {
             expiries.add(BASE_S + 5, 1 << 20);
         }
@@ -160,8 +160,8 @@ mod tests {
         assert_eq!(expiries.due(BASE_S + 6), u32::from(u16::MAX) * 64);
     }
 
-    fn added(items: &[(u32, u32)]) -> Expiries {
-        let mut expiries = Expiries::new(BASE_S);
+    fn added(items: &[(u32, u32)]) -> ExpiryHistogram {
+        let mut expiries = ExpiryHistogram::new(BASE_S);
         for &(after_s, bytes) in items {
             expiries.add(BASE_S + after_s, bytes);
         }

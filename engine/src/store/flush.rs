@@ -11,7 +11,7 @@ use memring_protocol::key::{PARTITIONS, Partition};
 use memring_protocol::prefix_flush::{PREFIXES_MAX, PrefixTable};
 use memring_protocol::version::Stamp;
 
-use super::prefixes::{Passes, Prefixes};
+use super::prefixes::{Prefixes, ReclaimPasses};
 use super::sync::{AtomicU64, Mutex, Ordering};
 
 /// Nothing is to come.
@@ -48,7 +48,7 @@ struct State {
     applied: Option<Stamp>,
     /// How many partitions the paced flush has been through here: a clock that is set back takes none of them back.
     reached: u16,
-    passes: Passes,
+    passes: ReclaimPasses,
 }
 
 impl FlushRegister {
@@ -64,7 +64,7 @@ impl FlushRegister {
                 flush: FlushState::default(),
                 applied: None,
                 reached: 0,
-                passes: Passes::default(),
+                passes: ReclaimPasses::default(),
             }),
         }
     }
@@ -160,7 +160,7 @@ impl FlushRegister {
     #[cold]
     fn apply_due(&self, now: UnixMillis) {
         let mut state = self.state.lock();
-        if let Some((identity, at)) = state.to_come()
+        if let Some((identity, at)) = state.pending()
             && at <= now
         {
             state.flush.floor = state.flush.floor.max(Stamp::end_of(at.0));
@@ -195,13 +195,13 @@ impl FlushRegister {
         self.highest.store(paced.max(prefixes.newest()).0, Ordering::Release);
         let next_step = running.map_or(NEVER, |paced| paced.reaches(state.reached + 1).0);
         let next_step = next_step.min(prefixes.table().next_due().map_or(NEVER, |at| at.0));
-        self.due.store(state.to_come().map_or(NEVER, |(_, at)| at.0).min(next_step), Ordering::Release);
+        self.due.store(state.pending().map_or(NEVER, |(_, at)| at.0).min(next_step), Ordering::Release);
     }
 }
 
 impl State {
     /// The flush to come.
-    fn to_come(&self) -> Option<(Stamp, UnixMillis)> {
+    fn pending(&self) -> Option<(Stamp, UnixMillis)> {
         self.flush.pending.filter(|(identity, _)| self.applied != Some(*identity))
     }
 

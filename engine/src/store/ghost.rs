@@ -27,10 +27,10 @@ const CHUNK_BUCKETS: usize = 1024;
 
 /// So many keys more than there are items are remembered, as a part of these: some of their places are empty, those of keys
 /// that came back.
-const EMPTY_SHARE: usize = 4;
+const HEADROOM_DIVISOR: usize = 4;
 
 /// A size is kept while the items differ from it by less than an eighth.
-const SLACK_SHARE: usize = 8;
+const SLACK_DIVISOR: usize = 8;
 
 /// Buckets that one [`Ghost::fit`] carries over. Items come one a write, and an eighth more of them is one for each
 /// bucket: at four a write, the new size is there when the items have grown by a thirtieth more.
@@ -41,7 +41,7 @@ const ONE: u64 = 1 << 32;
 
 /// See the top of the file.
 #[derive(Debug)]
-pub(super) struct Ghost {
+pub(super) struct GhostQueue {
     /// Of [`CHUNK_BUCKETS`] each but the last; empty while growing has not come to it.
     chunks: Vec<Box<[Bucket]>>,
     /// Bytes of the chunks and of their list.
@@ -54,7 +54,7 @@ pub(super) struct Ghost {
     frontier: usize,
 }
 
-impl Ghost {
+impl GhostQueue {
     pub(super) fn new() -> Self {
         let chunks = vec![chunk(BUCKETS_MIN)];
         let mut ghost = Self { chunks, bytes: 0, buckets: BUCKETS_MIN, wanted: BUCKETS_MIN, frontier: 0 };
@@ -74,7 +74,7 @@ impl Ghost {
             let next = (self.frontier - 1) / CHUNK_BUCKETS;
             return if self.chunks[next].is_empty() { chunk_bytes(chunk_len(next, self.wanted)) } else { 0 };
         }
-        let Some(wanted) = self.other_size(items).filter(|&wanted| wanted > self.buckets) else { return 0 };
+        let Some(wanted) = self.resize_target(items).filter(|&wanted| wanted > self.buckets) else { return 0 };
         let (last, list) = (self.chunks.len() - 1, wanted.div_ceil(CHUNK_BUCKETS));
         let longer = chunk_bytes(chunk_len(last, wanted)) - chunk_bytes(self.chunks[last].len());
         longer + list_bytes(list.max(self.chunks.capacity())) - self.list_bytes()
@@ -84,16 +84,16 @@ impl Ghost {
     /// A resize that was begun is finished first.
     pub(super) fn fit(&mut self, items: usize) {
         if self.wanted != self.buckets {
-            return self.carry_over();
+            return self.migrate();
         }
-        if let Some(wanted) = self.other_size(items) {
+        if let Some(wanted) = self.resize_target(items) {
             self.begin(wanted);
         }
     }
 
-    pub(super) fn remember(&mut self, hash: u64, was_proven: bool) {
+    pub(super) fn remember(&mut self, hash: u64, was_promoted: bool) {
         let bucket = self.bucket(hash);
-        *bucket = *bucket << FINGERPRINT_BITS | Bucket::from(fingerprint(hash) | u16::from(was_proven));
+        *bucket = *bucket << FINGERPRINT_BITS | Bucket::from(fingerprint(hash) | u16::from(was_promoted));
     }
 
     /// If the key is remembered, whether it was proven; it is forgotten with that. Its place stays empty, so that the others go in
@@ -113,36 +113,36 @@ impl Ghost {
         let (low, high) = (low & HIGHEST_BITS, high & HIGHEST_BITS);
         let last_bit = if low != 0 { low.trailing_zeros() } else { 64 + high.trailing_zeros() };
         let first_bit = last_bit + 1 - FINGERPRINT_BITS;
-        let was_proven = *bucket >> first_bit & 1 == 1;
+        let was_promoted = *bucket >> first_bit & 1 == 1;
         *bucket &= !(Bucket::from(u16::MAX) << first_bit);
-        Some(was_proven)
+        Some(was_promoted)
     }
 
     /// Whether the key is remembered. Unlike [`Ghost::take`], it changes nothing.
     #[cold]
     pub(super) fn contains(&self, hash: u64) -> bool {
-        let at = if self.wanted == self.buckets { scale(hash, self.wanted) } else { self.at_of_either(hash) };
+        let at = if self.wanted == self.buckets { scale(hash, self.wanted) } else { self.bucket_during_resize(hash) };
         let bucket = self.chunks[at / CHUNK_BUCKETS][at % CHUNK_BUCKETS];
         (0..BUCKET_LEN as u32).any(|slot| (bucket >> (slot * FINGERPRINT_BITS)) as u16 & !1 == fingerprint(hash))
     }
 
     fn bucket(&mut self, hash: u64) -> &mut Bucket {
-        let at = if self.wanted == self.buckets { scale(hash, self.wanted) } else { self.at_of_either(hash) };
+        let at = if self.wanted == self.buckets { scale(hash, self.wanted) } else { self.bucket_during_resize(hash) };
         &mut self.chunks[at / CHUNK_BUCKETS][at % CHUNK_BUCKETS]
     }
 
     /// Where a hash falls while a resize is under way.
     #[inline(never)]
-    fn at_of_either(&self, hash: u64) -> usize {
+    fn bucket_during_resize(&self, hash: u64) -> usize {
         let at = scale(hash, self.wanted);
         let is_there = if self.wanted > self.buckets { at >= self.frontier } else { at < self.frontier };
         if is_there { at } else { scale(hash, self.buckets) }
     }
 
     /// The size for so many items in buckets, if it is another; at most double or half of what it is.
-    fn other_size(&self, items: usize) -> Option<usize> {
-        let (held, keys) = (self.buckets * BUCKET_LEN, items + items / EMPTY_SHARE);
-        if keys.abs_diff(held) <= held / SLACK_SHARE {
+    fn resize_target(&self, items: usize) -> Option<usize> {
+        let (current, keys) = (self.buckets * BUCKET_LEN, items + items / HEADROOM_DIVISOR);
+        if keys.abs_diff(current) <= current / SLACK_DIVISOR {
             return None;
         }
         let wanted = keys.div_ceil(BUCKET_LEN).clamp(self.buckets / 2, self.buckets * 2).max(BUCKETS_MIN);
@@ -166,7 +166,7 @@ impl Ghost {
 
     /// Fills the next few buckets of the wanted size, in one chunk; takes that size when all are filled.
     #[inline(never)]
-    fn carry_over(&mut self) {
+    fn migrate(&mut self) {
         let grows = self.wanted > self.buckets;
         if grows {
             let at = (self.frontier - 1) / CHUNK_BUCKETS;
@@ -181,7 +181,7 @@ impl Ghost {
             self.chunks[at / CHUNK_BUCKETS][at % CHUNK_BUCKETS] = self.merged(at as u64 * width, width);
             self.frontier = if grows { at } else { at + 1 };
             if self.frontier == if grows { 0 } else { self.wanted } {
-                return self.finish();
+                return self.finish_resize();
             }
             if grows && at.is_multiple_of(CHUNK_BUCKETS) {
                 return;
@@ -189,7 +189,7 @@ impl Ghost {
         }
     }
 
-    fn finish(&mut self) {
+    fn finish_resize(&mut self) {
         let list = self.wanted.div_ceil(CHUNK_BUCKETS);
         for at in list..self.chunks.len() {
             self.set_chunk_len(at, 0);
@@ -219,13 +219,13 @@ impl Ghost {
     }
 
     fn set_chunk_len(&mut self, at: usize, len: usize) {
-        let held = self.chunks[at].len();
-        if len != held {
+        let current = self.chunks[at].len();
+        if len != current {
             let mut other = chunk(len);
-            let kept = len.min(held);
+            let kept = len.min(current);
             other[..kept].copy_from_slice(&self.chunks[at][..kept]);
             self.chunks[at] = other;
-            self.bytes = self.bytes + chunk_bytes(len) - chunk_bytes(held);
+            self.bytes = self.bytes + chunk_bytes(len) - chunk_bytes(current);
         }
     }
 
@@ -291,7 +291,7 @@ mod tests {
     }
 
     /// Fits until nothing changes any more, and checks every step; the number of steps.
-    fn settle(ghost: &mut Ghost, items: usize) -> usize {
+    fn settle(ghost: &mut GhostQueue, items: usize) -> usize {
         for step in 0.. {
             let (bytes, growth) = (ghost.bytes(), ghost.growth(items));
             assert!(growth <= chunk_bytes(CHUNK_BUCKETS) + list_bytes(ghost.wanted * 2 / CHUNK_BUCKETS));
@@ -306,17 +306,17 @@ mod tests {
         unreachable!("it settles")
     }
 
-    fn counted(ghost: &Ghost) -> usize {
+    fn counted(ghost: &GhostQueue) -> usize {
         ghost.chunks.iter().map(|chunk| chunk_bytes(chunk.len())).sum::<usize>() + ghost.list_bytes()
     }
 
-    fn taken(ghost: &mut Ghost, keys: std::ops::Range<u64>) -> usize {
+    fn taken(ghost: &mut GhostQueue, keys: std::ops::Range<u64>) -> usize {
         keys.filter(|&key| ghost.take(hash(key)).is_some()).count()
     }
 
     #[test]
     fn it_remembers_once_and_forgets_the_oldest_first() {
-        let mut ghost = Ghost::new();
+        let mut ghost = GhostQueue::new();
         ghost.remember(hash(0), false);
         assert!(ghost.take(hash(0)).is_some());
         assert!(ghost.take(hash(0)).is_none());
@@ -329,22 +329,22 @@ mod tests {
     #[test]
     fn a_fingerprint_taken_leaves_the_others_in_their_order() {
         // The same bucket: the high bits are equal.
-        for gone in 1..=8 {
-            let mut ghost = Ghost::new();
+        for freed in 1..=8 {
+            let mut ghost = GhostQueue::new();
             (1..=8).for_each(|hash| ghost.remember(hash, hash % 3 == 0));
-            assert_eq!([ghost.take(gone), ghost.take(gone)], [Some(gone % 3 == 0), None], "{gone}");
+            assert_eq!([ghost.take(freed), ghost.take(freed)], [Some(freed % 3 == 0), None], "{freed}");
             // Its place stays empty: the next two push the oldest two out, there or not.
             ghost.remember(9, false);
             ghost.remember(10, false);
             let left: Vec<u64> = (1..=10).filter(|&hash| ghost.take(hash).is_some()).collect();
-            let expected: Vec<u64> = (3..=10).filter(|&hash| hash != gone).collect();
+            let expected: Vec<u64> = (3..=10).filter(|&hash| hash != freed).collect();
             assert_eq!(left, expected);
         }
     }
 
     #[test]
     fn strangers_are_taken_for_known_in_eight_of_32768_cases() {
-        let mut ghost = Ghost::new();
+        let mut ghost = GhostQueue::new();
         settle(&mut ghost, 100);
         (0..100_000).for_each(|key| ghost.remember(hash(key), false));
         let strangers = 2_000_000;
@@ -355,23 +355,23 @@ mod tests {
 
     #[test]
     fn its_size_follows_the_items_within_an_eighth() {
-        let mut ghost = Ghost::new();
+        let mut ghost = GhostQueue::new();
         for items in [64, 72, 73, 1000, 1120, 1130, 100_000, 90_000, 50_000, 8192, 9300, 8193, 10, 0] {
             settle(&mut ghost, items);
-            let (capacity, items) = (ghost.buckets * BUCKET_LEN, items + items / EMPTY_SHARE);
+            let (capacity, items) = (ghost.buckets * BUCKET_LEN, items + items / HEADROOM_DIVISOR);
             let most = (items + items / 7 + BUCKET_LEN).max(BUCKETS_MIN * BUCKET_LEN);
             assert!(capacity + capacity / 8 >= items && capacity <= most, "{items} items, {capacity}");
             assert!(ghost.bytes() <= capacity * 2 + capacity / 100 + 64, "{items} items, {} bytes", ghost.bytes());
         }
-        assert_eq!(ghost.bytes(), Ghost::new().bytes());
+        assert_eq!(ghost.bytes(), GhostQueue::new().bytes());
     }
 
     #[test]
     fn it_keeps_up_with_items_that_come_one_a_write() {
-        let mut ghost = Ghost::new();
+        let mut ghost = GhostQueue::new();
         for items in 0..300_000 {
             ghost.fit(items);
-            let (capacity, items) = (ghost.buckets * BUCKET_LEN, items + items / EMPTY_SHARE);
+            let (capacity, items) = (ghost.buckets * BUCKET_LEN, items + items / HEADROOM_DIVISOR);
             assert!(items < 64 || items <= capacity + capacity / 5 + BUCKET_LEN, "{items} items, {capacity}");
         }
     }
@@ -381,11 +381,11 @@ mod tests {
         for (before, after) in
             [(20_000, 23_000), (20_000, 17_000), (20_000, 30_000), (20_000, 40_000), (20_000, 10_100)]
         {
-            let mut ghost = Ghost::new();
+            let mut ghost = GhostQueue::new();
             settle(&mut ghost, before);
             let newest = before.min(after) as u64 / 2;
             (0..newest).for_each(|key| ghost.remember(hash(key), false));
-            let mut same = Ghost::new();
+            let mut same = GhostQueue::new();
             settle(&mut same, before);
             (0..newest).for_each(|key| same.remember(hash(key), false));
             let steps = settle(&mut ghost, after);
@@ -398,7 +398,7 @@ mod tests {
     #[test]
     fn what_is_remembered_during_a_resize_is_found_during_and_after_it() {
         for after in [23_000, 17_000, 40_000] {
-            let mut ghost = Ghost::new();
+            let mut ghost = GhostQueue::new();
             settle(&mut ghost, 20_000);
             let mut found = 0;
             for key in 0..500 {

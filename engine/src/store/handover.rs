@@ -10,10 +10,10 @@ use memring_protocol::version::Version;
 
 use super::partitions::Heat;
 use super::reading::ItemView;
-use super::record::{History, set_history};
+use super::record::{AccessHistory, set_history};
 use super::segments::NONE;
-use super::shard::{Moment, Shard, WriteError};
-use super::{Applied, Store};
+use super::shard::{AccessContext, Shard, WriteError};
+use super::{ApplyOutcome, Store};
 
 /// In which order items are handed over, what eviction would drop last first: those that are proven, then those on probation by
 /// their heat.
@@ -21,9 +21,9 @@ const PASSES: [(bool, Heat); 4] = [(true, Heat::Hot), (false, Heat::Hot), (false
 
 /// How a copy of an item has been read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Reads {
+pub struct AccessState {
     /// Whether it is in the main queue.
-    pub proven: bool,
+    pub promoted: bool,
     /// Whether a client has read it since it was stored.
     pub fetched: bool,
     /// Reads since it was stored or last moved, up to 3.
@@ -33,7 +33,7 @@ pub struct Reads {
 }
 
 /// An item that is handed over, seen under its shard's lock.
-pub struct Handed<'a> {
+pub struct HandoverItem<'a> {
     /// Its key.
     pub key: &'a [u8],
     /// The partition of its key.
@@ -41,7 +41,7 @@ pub struct Handed<'a> {
     /// Its version.
     pub version: Version,
     /// How it has been read.
-    pub reads: Reads,
+    pub access: AccessState,
     /// Its value, and what memcached keeps beside it.
     pub item: ItemView<'a>,
 }
@@ -60,17 +60,17 @@ pub struct Handover {
 impl Store {
     /// Shows the live items of the next segment, in the order of their queue; the newest segments come first. False when
     /// there are no more.
-    pub fn hand_over(&self, now: UnixMillis, handover: &mut Handover, show: impl FnMut(&Handed<'_>)) -> bool {
+    pub fn hand_over(&self, now: UnixMillis, handover: &mut Handover, visit: impl FnMut(&HandoverItem<'_>)) -> bool {
         while handover.left.iter().all(Vec::is_empty) {
-            let Some((proven, _)) = PASSES.get(handover.begun) else { return false };
-            handover.left = self.shards.iter().map(|shard| shard.lock().segments_of(*proven)).collect();
+            let Some((promoted, _)) = PASSES.get(handover.begun) else { return false };
+            handover.left = self.shards.iter().map(|shard| shard.lock().segments_of(*promoted)).collect();
             (handover.begun, handover.shard) = (handover.begun + 1, 0);
         }
         let shard = handover.shard;
         handover.shard = (shard + 1) % self.shards.len();
         if let Some(number) = handover.left[shard].pop() {
-            let (proven, heat) = PASSES[handover.begun - 1];
-            self.shards[shard].lock().show(self.moment(now), number, proven, heat, show);
+            let (promoted, heat) = PASSES[handover.begun - 1];
+            self.shards[shard].lock().visit(self.context(now), number, promoted, heat, visit);
         }
         true
     }
@@ -81,74 +81,93 @@ impl Store {
         &self,
         now: UnixMillis,
         partition: Partition,
-        mut show: impl FnMut(&[u8], &Entry),
+        mut visit: impl FnMut(&[u8], &Entry),
     ) {
-        let (moment, mut shard) = (self.moment(now), self.lock(partition));
-        shard.reclaim_dead_of(moment, partition);
+        let (ctx, mut shard) = (self.context(now), self.lock(partition));
+        shard.reclaim_dead_of(ctx, partition);
         for addr in shard.members_where(partition, |record| !record.has_value()) {
-            show(shard.record(addr).key(), &shard.entry_with(addr, Bytes::new()));
+            visit(shard.record(addr).key(), &shard.entry_with(addr, Bytes::new()));
         }
     }
 
     /// Takes an item that an earlier store has handed over, unless there is a newer one.
-    pub fn inherit(&self, now: UnixMillis, key: &KeyRef<'_>, entry: &EntryRef<'_>, reads: Reads) -> Applied {
-        self.with_shard(now, key.partition(), |shard, moment| shard.inherit(moment, key, entry, reads))
+    pub fn inherit(
+        &self,
+        now: UnixMillis,
+        key: &KeyRef<'_>,
+        entry: &EntryRef<'_>,
+        access: AccessState,
+    ) -> ApplyOutcome {
+        self.with_shard(now, key.partition(), |shard, ctx| shard.inherit(ctx, key, entry, access))
     }
 }
 
 impl Shard {
     /// The segments of the queues of proven items, or of the others, the oldest of each first.
-    fn segments_of(&self, proven: bool) -> Vec<u32> {
+    fn segments_of(&self, promoted: bool) -> Vec<u32> {
         let older = |number: &u32| Some(self.segments.get(*number).older).filter(|&older| older != NONE);
-        let newest = self.item_queues().filter(|queue| queue.is_main() == proven);
+        let newest = self.item_queues().filter(|queue| queue.is_main() == promoted);
         let newest = newest.map(|queue| self.log(queue).newest_segment()).filter(|&newest| newest != NONE);
         let mut numbers: Vec<u32> = newest.flat_map(|newest| std::iter::successors(Some(newest), older)).collect();
         numbers.reverse();
         numbers
     }
 
-    fn show(&self, moment: Moment, number: u32, proven: bool, heat: Heat, mut show: impl FnMut(&Handed<'_>)) {
-        if !self.segments.is_mapped(number) || self.segments.get(number).queue.is_main() != proven {
+    fn visit(
+        &self,
+        ctx: AccessContext,
+        number: u32,
+        promoted: bool,
+        heat: Heat,
+        mut visit: impl FnMut(&HandoverItem<'_>),
+    ) {
+        if !self.segments.is_mapped(number) || self.segments.get(number).queue.is_main() != promoted {
             return;
         }
         for addr in self.addrs_in(number) {
             let record = self.record(addr);
-            if record.is_dead() || record.is_tombstone() || moment.is_dead(record) || self.heat(addr) != heat {
+            if record.is_removed() || record.is_tombstone() || ctx.is_dead(record) || self.heat(addr) != heat {
                 continue;
             }
-            let History { fetched, frequency, accessed_s } = record.history();
-            let reads = Reads { proven, fetched, frequency, accessed_s };
-            let item = ItemView::new(self, addr, moment.now);
-            show(&Handed {
+            let AccessHistory { fetched, frequency, accessed_s } = record.history();
+            let access = AccessState { promoted, fetched, frequency, accessed_s };
+            let item = ItemView::new(self, addr, ctx.now);
+            visit(&HandoverItem {
                 key: record.key(),
                 partition: record.partition(),
                 version: self.version(addr),
-                reads,
+                access,
                 item,
             });
         }
     }
 
-    fn inherit(&mut self, moment: Moment, key: &KeyRef<'_>, entry: &EntryRef<'_>, reads: Reads) -> Applied {
+    fn inherit(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        entry: &EntryRef<'_>,
+        access: AccessState,
+    ) -> ApplyOutcome {
         // A value that was in memory and on disk returns to memory.
-        if let Some((stub, _)) = self.stub_of(moment, key).filter(|(stub, _)| self.version(*stub) <= entry.version) {
+        if let Some((stub, _)) = self.stub_of(ctx, key).filter(|(stub, _)| self.version(*stub) <= entry.version) {
             self.remove(stub);
         }
-        if self.find(key).is_some() || moment.flushes(key, entry.version.stamp) {
-            return Applied::Superseded;
+        if self.find(key).is_some() || ctx.flushes(key, entry.version.stamp) {
+            return ApplyOutcome::Superseded;
         }
-        if reads.proven {
+        if access.promoted {
             // Whom the ghost queue remembers goes to the main one.
             self.ghost.remember(self.index.hash(key.digest().token()), true);
         }
-        match self.keep(moment, key, None, entry, false) {
+        match self.keep(ctx, key, None, entry, false) {
             Ok(addr) => {
-                let Reads { fetched, frequency, accessed_s, .. } = reads;
-                set_history(self.segments.bytes_mut(addr), History { fetched, frequency, accessed_s });
-                Applied::Stored
+                let AccessState { fetched, frequency, accessed_s, .. } = access;
+                set_history(self.segments.bytes_mut(addr), AccessHistory { fetched, frequency, accessed_s });
+                ApplyOutcome::Stored
             }
-            Err(WriteError::TooLarge) => Applied::TooLarge,
-            Err(WriteError::OutOfMemory) => Applied::OutOfMemory,
+            Err(WriteError::TooLarge) => ApplyOutcome::TooLarge,
+            Err(WriteError::OutOfMemory) => ApplyOutcome::OutOfMemory,
         }
     }
 }

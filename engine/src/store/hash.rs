@@ -19,7 +19,7 @@ pub(super) fn table_hash(token: u64, seed: u64) -> u64 {
 
 /// What a held entry adds to (and, being an XOR, takes from) its partition's digest. Compared between nodes: changing it
 /// changes the peer protocol.
-pub(crate) fn digest_share(token: u64, version: Version) -> u64 {
+pub(crate) fn entry_digest(token: u64, version: Version) -> u64 {
     let key = fold(token ^ 0xa076_1d64_78bd_642f, 0xe703_7ed1_a0b4_28db);
     let term = fold(key ^ version.ballot.0, 0x8ebc_6af0_9c88_c6e3);
     fold(term ^ version.stamp.0, 0x5899_65cc_7537_4cc3).wrapping_add(key)
@@ -34,9 +34,9 @@ mod tests {
     #[test]
     fn the_share_of_an_entry_is_the_same_on_every_node() {
         let version = |ballot, stamp| Version { ballot: Ballot(ballot), stamp: Stamp(stamp) };
-        let share = digest_share(1, version(2, 3));
+        let share = entry_digest(1, version(2, 3));
         assert_eq!(share, GOLDEN, "{share:#x}: nodes of two builds would never agree");
-        for other in [digest_share(2, version(2, 3)), digest_share(1, version(3, 3)), digest_share(1, version(2, 4))] {
+        for other in [entry_digest(2, version(2, 3)), entry_digest(1, version(3, 3)), entry_digest(1, version(2, 4))] {
             assert_ne!(share, other);
         }
     }

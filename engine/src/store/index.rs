@@ -12,7 +12,7 @@ use memring_protocol::key::{KeyRef, PARTITIONS, Partition, Token};
 use memring_protocol::version::{Ballot, Version};
 
 use super::accounting::allocation;
-use super::hash::{digest_share, table_hash};
+use super::hash::{entry_digest, table_hash};
 use super::segments::Segments;
 
 /// Store memory for which there is one table, until every partition has its own (from 1 GiB on): some hundred small items, or
@@ -27,7 +27,7 @@ const SHRINK_CAPACITY_MIN: usize = 28;
 
 /// What a write asks of its partition: side by side, for it asks for both.
 #[derive(Clone, Copy)]
-struct OfPartition {
+struct PartitionSummary {
     digest: u64,
     promised: Ballot,
 }
@@ -35,7 +35,7 @@ struct OfPartition {
 /// See the top of the file.
 pub(super) struct Index {
     tables: Box<[HashTable<u32>]>,
-    partitions: Box<[OfPartition]>,
+    partitions: Box<[PartitionSummary]>,
     /// Bytes of the tables' contents.
     tables_bytes: usize,
     /// The low bits of a partition's number say the shard, the rest is its place here.
@@ -55,7 +55,7 @@ impl Index {
         let split = (memory_bytes / BYTES_PER_TABLE_MAX / shards / partitions).next_power_of_two();
         Self {
             tables: std::iter::repeat_with(HashTable::new).take(grouped * split).collect(),
-            partitions: vec![OfPartition { digest: 0, promised: Ballot::NONE }; partitions].into(),
+            partitions: vec![PartitionSummary { digest: 0, promised: Ballot::NONE }; partitions].into(),
             tables_bytes: 0,
             shard_bits: shards.trailing_zeros(),
             group_bits: (partitions / grouped).trailing_zeros(),
@@ -102,7 +102,7 @@ impl Index {
         if segments.record(addr).has_key(key.as_bytes()) {
             return Some(addr);
         }
-        Self::find_among_alike(table, hash, segments, key)
+        Self::find_colliding(table, hash, segments, key)
     }
 
     /// A record with this token, if there is one.
@@ -113,17 +113,17 @@ impl Index {
     }
 
     /// How many entries are in the table where a token's would be.
-    pub(super) fn entries_beside(&self, token: Token) -> usize {
+    pub(super) fn table_len(&self, token: Token) -> usize {
         self.tables[self.table_of(token)].len()
     }
 
     /// A record that is most likely the one of a token, if there is one: its record was not looked at.
-    pub(super) fn likely(&self, token: Token) -> Option<u32> {
+    pub(super) fn probe(&self, token: Token) -> Option<u32> {
         self.tables[self.table_of(token)].find(self.hash(token), |_| true).copied()
     }
 
     #[cold]
-    fn find_among_alike(table: &HashTable<u32>, hash: u64, segments: &Segments, key: &KeyRef<'_>) -> Option<u32> {
+    fn find_colliding(table: &HashTable<u32>, hash: u64, segments: &Segments, key: &KeyRef<'_>) -> Option<u32> {
         table.find(hash, |&addr| segments.record(addr).has_key(key.as_bytes())).copied()
     }
 
@@ -144,10 +144,10 @@ impl Index {
         let at = self.table_of(token);
         let table = &mut self.tables[at];
         let before = table.allocation_size();
-        let held = table.find_entry(table_hash(token.0, seed), |&held| held == addr);
-        held.expect("every live record is in the index").remove();
-        let is_roomy = table.capacity() >= SHRINK_CAPACITY_MIN && table.len() < table.capacity() * 7 / 16;
-        if table.is_empty() || is_roomy {
+        let entry = table.find_entry(table_hash(token.0, seed), |&entry| entry == addr);
+        entry.expect("every live record is in the index").remove();
+        let is_sparse = table.capacity() >= SHRINK_CAPACITY_MIN && table.len() < table.capacity() * 7 / 16;
+        if table.is_empty() || is_sparse {
             table.shrink_to(table.len(), |&addr| table_hash(segments.record(addr).token().0, seed));
         }
         let after = table.allocation_size();
@@ -159,20 +159,20 @@ impl Index {
         let token = segments.record(to).token();
         let hash = self.hash(token);
         let at = self.table_of(token);
-        let held = self.tables[at].find_mut(hash, |&held| held == from);
-        *held.expect("every live record is in the index") = to;
+        let entry = self.tables[at].find_mut(hash, |&entry| entry == from);
+        *entry.expect("every live record is in the index") = to;
     }
 
     /// The entry of a token is another version now.
-    pub(super) fn note_exchange(&mut self, token: Token, from: Version, to: Version) {
+    pub(super) fn replace_in_digest(&mut self, token: Token, from: Version, to: Version) {
         let local = self.local(token.partition());
-        self.partitions[local].digest ^= digest_share(token.0, from) ^ digest_share(token.0, to);
+        self.partitions[local].digest ^= entry_digest(token.0, from) ^ entry_digest(token.0, to);
     }
 
     /// Takes the share of an entry into its partition's digest, or out of it: called when it comes and when it goes.
-    pub(super) fn note_change(&mut self, token: Token, version: Version) {
+    pub(super) fn toggle_in_digest(&mut self, token: Token, version: Version) {
         let local = self.local(token.partition());
-        self.partitions[local].digest ^= digest_share(token.0, version);
+        self.partitions[local].digest ^= entry_digest(token.0, version);
     }
 
     /// The records of a partition, in no order. Walks the partition's tables, which a small store shares among partitions.

@@ -21,18 +21,18 @@ const PAGE_BYTES: usize = 4096;
 
 /// See the top of the file.
 #[derive(Debug)]
-pub(super) struct Larges {
+pub(super) struct LargeValues {
     values: Vec<Option<Bytes>>,
     free: Vec<u32>,
     /// Removed, and not yet let go of: see [`Larges::take_gone`].
-    gone: Vec<Bytes>,
+    freed: Vec<Bytes>,
     /// Bytes of the values with what they are rounded to.
     bytes: usize,
 }
 
-impl Larges {
+impl LargeValues {
     pub(super) fn new() -> Self {
-        Self { values: Vec::new(), free: Vec::new(), gone: Vec::new(), bytes: 0 }
+        Self { values: Vec::new(), free: Vec::new(), freed: Vec::new(), bytes: 0 }
     }
 
     /// Bytes of all it holds.
@@ -76,15 +76,15 @@ impl Larges {
 
     /// What was removed since the last call: to be let go of when no lock is held.
     #[inline]
-    pub(super) fn take_gone(&mut self) -> Option<Vec<Bytes>> {
-        if self.gone.is_empty() { None } else { Some(std::mem::take(&mut self.gone)) }
+    pub(super) fn take_freed(&mut self) -> Option<Vec<Bytes>> {
+        if self.freed.is_empty() { None } else { Some(std::mem::take(&mut self.freed)) }
     }
 
     /// Removes a value: its memory is free once it is taken by [`Larges::take_gone`] and nobody sends it any more.
     pub(super) fn remove(&mut self, number: u32) {
         let value = self.values[number as usize].take().expect("a value is removed once");
         self.bytes -= cost_of(value.len());
-        self.gone.push(value);
+        self.freed.push(value);
         self.free.push(number);
     }
 
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn large_values_are_counted_and_shared_and_small_ones_copied() {
-        let mut larges = Larges::new();
+        let mut larges = LargeValues::new();
         let own = Bytes::from(vec![1; OWN_BYTES]);
         let part = Bytes::from(vec![2; 4 * OWN_BYTES]).slice(7..70_007);
         let numbers: Vec<u32> = [&own, &part, &own]

@@ -10,7 +10,7 @@ use super::namespaces::NamespaceStats;
 use super::shard::Shard;
 use super::shares::{OTHERS, Share};
 use super::sync::Ordering;
-use super::{Listing, MEMORY_LIMIT_MIN_BYTES, Store, StoreStats};
+use super::{ItemMetadata, MEMORY_LIMIT_MIN_BYTES, Store, StoreStats};
 
 impl Store {
     /// Sets another memory limit, in bytes; the shards stay as many as they are. False, and nothing is changed, if what
@@ -46,7 +46,7 @@ impl Store {
     /// Goes towards a limit that was lowered: drops up to `records_max` records of each shard that is over its share. True
     /// when it is kept to.
     pub fn fit(&self, now: UnixMillis, records_max: usize) -> bool {
-        let moment = self.moment(now);
+        let ctx = self.context(now);
         let mut fits = true;
         for shard in &self.shards {
             let excess = self.shared_pool.excess();
@@ -55,22 +55,21 @@ impl Store {
             }
             let mut shard = shard.lock();
             let budget = shard.share.max(shard.budget.saturating_sub(excess));
-            fits &= shard.fit(moment, budget, records_max);
-            self.heed_evictions(&shard);
-            let gone = shard.take_gone();
+            fits &= shard.fit(ctx, budget, records_max);
+            self.flag_evictions(&shard);
+            let freed = shard.take_freed();
             drop(shard);
-            drop(gone);
+            drop(freed);
         }
         fits
     }
 
     /// Evicts one item as if memory were full.
     pub(crate) fn evict(&self, now: UnixMillis, key: &Key) {
-        self.with_shard(now, key.partition(), |shard, moment| {
-            if let Some(addr) =
-                shard.find_live(moment, &key.into(), false).filter(|addr| shard.record(*addr).has_value())
+        self.with_shard(now, key.partition(), |shard, ctx| {
+            if let Some(addr) = shard.find_live(ctx, &key.into(), false).filter(|addr| shard.record(*addr).has_value())
             {
-                shard.evict(moment, addr, shard.queue(addr));
+                shard.evict(ctx, addr, shard.queue(addr));
             }
         });
     }
@@ -111,11 +110,11 @@ impl Store {
     }
 
     /// Up to `items_max` live items of a class, those written last in each shard first.
-    pub fn newest_of_class(&self, now: UnixMillis, class: u32, items_max: usize) -> Vec<Listing> {
-        let moment = self.moment(now);
+    pub fn newest_of_class(&self, now: UnixMillis, class: u32, items_max: usize) -> Vec<ItemMetadata> {
+        let ctx = self.context(now);
         let mut listed = Vec::new();
         for shard in &self.shards {
-            listed.extend(shard.lock().newest_of_class(moment, class, items_max - listed.len()));
+            listed.extend(shard.lock().newest_of_class(ctx, class, items_max - listed.len()));
         }
         listed
     }

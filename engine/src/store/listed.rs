@@ -11,7 +11,7 @@ const EVICTIONS_MAX: usize = 128;
 
 /// An item but for its value.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Listing {
+pub struct ItemMetadata {
     /// Its key, 1 to 250 bytes.
     pub key: Bytes,
     /// When it ends.
@@ -32,7 +32,7 @@ pub struct Listing {
 
 /// Why an item is not there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Missing {
+pub enum MissReason {
     /// It never was, was deleted, or went long ago.
     #[default]
     Absent,
@@ -42,7 +42,7 @@ pub enum Missing {
     Flushed,
 }
 
-impl Listing {
+impl ItemMetadata {
     /// Its bytes as `stats` tells them.
     pub fn size(&self) -> usize {
         item_size(self.key.len(), self.value_bytes)
@@ -58,14 +58,14 @@ impl Listing {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Evictions {
     /// The items, in the order in which each shard dropped them.
-    pub items: Vec<Listing>,
+    pub items: Vec<ItemMetadata>,
     /// How many more there were than are kept.
     pub missed: u64,
 }
 
 impl Evictions {
     /// Notes an item; tombstones are `None`, and are nobody's business.
-    pub(super) fn note(&mut self, listing: Option<Listing>) {
+    pub(super) fn note(&mut self, listing: Option<ItemMetadata>) {
         let Some(listing) = listing else { return };
         if self.items.len() < EVICTIONS_MAX {
             self.items.push(listing);

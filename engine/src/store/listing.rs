@@ -6,36 +6,36 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Key, Partition};
 
 use super::Store;
-use super::listed::{Evictions, Listing, Missing};
+use super::listed::{Evictions, ItemMetadata, MissReason};
 use super::shard::Shard;
 use super::sync::Ordering;
 
 impl Store {
     /// The live items of a partition, in no order. All of them: to find where a part begins would take a walk over all for
     /// each part. Nothing is counted, and no value is copied.
-    pub fn list(&self, now: UnixMillis, partition: Partition) -> Vec<Listing> {
-        let moment = self.moment(now);
+    pub fn list(&self, now: UnixMillis, partition: Partition) -> Vec<ItemMetadata> {
+        let ctx = self.context(now);
         let shard = self.lock(partition);
         let members = shard.index.members(&shard.segments, partition);
-        members.filter(|&addr| !moment.is_dead(shard.record(addr))).filter_map(|addr| shard.listing_of(addr)).collect()
+        members.filter(|&addr| !ctx.is_dead(shard.record(addr))).filter_map(|addr| shard.metadata(addr)).collect()
     }
 
     /// What [`Store::list`] would say of one key.
-    pub fn listing(&self, now: UnixMillis, key: &Key) -> Result<Listing, Missing> {
-        let moment = self.moment(now);
+    pub fn listing(&self, now: UnixMillis, key: &Key) -> Result<ItemMetadata, MissReason> {
+        let ctx = self.context(now);
         let shard = self.lock(key.partition());
-        let addr = shard.find(&key.into()).ok_or(Missing::Absent)?;
+        let addr = shard.find(&key.into()).ok_or(MissReason::Absent)?;
         let record = shard.record(addr);
-        match shard.listing_of(addr).ok_or(Missing::Absent)? {
-            _ if moment.is_flushed(record) => Err(Missing::Flushed),
-            _ if moment.is_dead(record) => Err(Missing::Expired),
+        match shard.metadata(addr).ok_or(MissReason::Absent)? {
+            _ if ctx.is_flushed(record) => Err(MissReason::Flushed),
+            _ if ctx.is_dead(record) => Err(MissReason::Expired),
             listing => Ok(listing),
         }
     }
 
     /// Whether live items that are evicted from now on are noted, for [`Store::take_evictions`].
-    pub fn note_evictions(&self, wanted: bool) {
-        self.notes_evictions.store(wanted, Ordering::Relaxed);
+    pub fn watch_evictions(&self, wanted: bool) {
+        self.watches_evictions.store(wanted, Ordering::Relaxed);
         if !wanted {
             self.has_evictions.store(true, Ordering::Relaxed);
             self.take_evictions();
@@ -47,16 +47,16 @@ impl Store {
         let mut taken = Evictions::default();
         if self.has_evictions.swap(false, Ordering::Relaxed) {
             for shard in &self.shards {
-                let noted = std::mem::take(&mut shard.lock().evictions);
-                taken.items.extend(noted.items);
-                taken.missed += noted.missed;
+                let evicted = std::mem::take(&mut shard.lock().evictions);
+                taken.items.extend(evicted.items);
+                taken.missed += evicted.missed;
             }
         }
         taken
     }
 
     /// Called with a shard that may have evicted, still locked: what it notes afterwards sets the flag again.
-    pub(super) fn heed_evictions(&self, shard: &Shard) {
+    pub(super) fn flag_evictions(&self, shard: &Shard) {
         if !shard.evictions.is_empty() {
             self.has_evictions.store(true, Ordering::Relaxed);
         }

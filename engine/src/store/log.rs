@@ -16,7 +16,7 @@
 use memring_protocol::version::Stamp;
 
 use super::queue::Queue;
-use super::record::{FILLER, FILLER_BYTE, set_dead};
+use super::record::{FILLER, FILLER_BYTE, set_removed};
 use super::segments::{NONE, Segments};
 
 /// Bytes of a filler that says its length.
@@ -38,7 +38,7 @@ pub(super) struct Log {
     newest: u32,
     segments: usize,
     /// Whether its tail has ever moved on. In a store with room, what is newest may be days old.
-    has_turned: bool,
+    has_wrapped: bool,
     /// In the oldest segment: what is before it is done with.
     cursor: u32,
     /// Bytes written from the cursor on, dead ones too.
@@ -58,7 +58,7 @@ pub(super) enum Tail {
     /// Nothing: the log is empty.
     Empty,
     /// So many dead bytes, which are gone now.
-    Dead(usize),
+    Garbage(usize),
     /// A record.
     Live(u32),
 }
@@ -71,7 +71,7 @@ impl Log {
             oldest,
             newest,
             segments: 0,
-            has_turned: false,
+            has_wrapped: false,
             cursor: 0,
             written: 0,
             records: 0,
@@ -97,7 +97,7 @@ impl Log {
     }
 
     /// Bytes of records that were removed, and of what fills gaps.
-    pub(super) fn dead(&self) -> usize {
+    pub(super) fn garbage(&self) -> usize {
         self.written - self.live
     }
 
@@ -153,7 +153,7 @@ impl Log {
             segments.get_mut(number).bytes_mut()[at as usize..at as usize + copied].copy_from_slice(&value[..copied]);
             value = &value[copied..];
         }
-        self.count_in(len);
+        self.count_append(len);
         addr
     }
 
@@ -175,7 +175,7 @@ impl Log {
             source.1 += copied as u32;
             left -= copied;
         }
-        self.count_in(len);
+        self.count_append(len);
         addr
     }
 
@@ -217,10 +217,10 @@ impl Log {
     }
 
     /// Marks a record dead.
-    pub(super) fn kill(&mut self, segments: &mut Segments, addr: u32) {
+    pub(super) fn remove(&mut self, segments: &mut Segments, addr: u32) {
         self.live -= segments.record(addr).len();
         self.len -= 1;
-        set_dead(segments.bytes_mut(addr));
+        set_removed(segments.bytes_mut(addr));
     }
 
     /// The oldest live record; or passes over dead bytes, to the end of a segment at most, which is free then.
@@ -232,7 +232,7 @@ impl Log {
         let before = self.cursor;
         let mut at = self.cursor;
         while let Some(offset) = segment.record_from(at) {
-            if !segment.record(offset).is_dead() {
+            if !segment.record(offset).is_removed() {
                 self.written -= (offset - before) as usize;
                 self.cursor = offset;
                 return Tail::Live(segments.addr(self.oldest, offset));
@@ -243,7 +243,7 @@ impl Log {
         let passed = (segment.used - before) as usize;
         self.written -= passed;
         self.free_oldest(segments);
-        Tail::Dead(passed)
+        Tail::Garbage(passed)
     }
 
     /// Its records, dead ones too, from the oldest on.
@@ -321,7 +321,7 @@ impl Log {
         }
         self.newest = number;
         self.segments += 1;
-        segments.get_mut(number).counts_reads = self.segments < LONG_SEGMENTS || !self.has_turned;
+        segments.get_mut(number).counts_reads = self.segments < LONG_SEGMENTS || !self.has_wrapped;
         if self.segments > FRESH_SEGMENTS {
             let aged = (0..FRESH_SEGMENTS).fold(number, |number, _| segments.get(number).older);
             segments.get_mut(aged).counts_reads = true;
@@ -333,7 +333,7 @@ impl Log {
         segments.give_back(self.oldest);
         self.segments -= 1;
         self.oldest = next;
-        self.has_turned = true;
+        self.has_wrapped = true;
         self.cursor = 0;
         if next == NONE {
             self.newest = NONE;
@@ -343,7 +343,7 @@ impl Log {
         }
     }
 
-    fn count_in(&mut self, len: usize) {
+    fn count_append(&mut self, len: usize) {
         self.records += 1;
         self.written += len;
         self.live += len;

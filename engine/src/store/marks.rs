@@ -37,7 +37,7 @@ impl Store {
 impl Shard {
     /// Allocates what only a store with other replicas needs. This is one of so many shards.
     pub(super) fn begin_replication(&mut self, shards: usize) {
-        self.proofs.allocate(
+        self.watermarks.allocate(
             usize::from(PARTITIONS) / shards,
             EvictionMark { stamp: self.evicted_upto, ..EvictionMark::NONE },
         );
@@ -47,11 +47,11 @@ impl Shard {
 
     #[inline]
     pub(super) fn eviction_mark(&self, partition: Partition) -> EvictionMark {
-        self.proofs.get(self.index.local(partition)).eviction_mark
+        self.watermarks.get(self.index.local(partition)).eviction_mark
     }
 
     pub(super) fn raise_eviction_mark(&mut self, partition: Partition, mark: EvictionMark) {
-        if let Some(proof) = self.proofs.of.get_mut(self.index.local(partition)) {
+        if let Some(proof) = self.watermarks.of.get_mut(self.index.local(partition)) {
             proof.eviction_mark = proof.eviction_mark.merge(mark);
         }
     }

@@ -21,13 +21,13 @@
 
 mod accounting;
 mod away;
-mod background;
-mod changes;
+mod budget;
+mod change;
 mod classes;
 mod config;
-mod counting;
+mod counters;
+mod current;
 pub(crate) mod disk;
-mod disks;
 mod evict;
 mod expiries;
 mod explain;
@@ -35,31 +35,31 @@ mod flush;
 mod ghost;
 mod handover;
 mod hash;
-mod held;
 mod hot;
 mod index;
 mod large;
-mod lending;
+mod layout;
 mod limit;
 mod listed;
 mod listing;
 mod log;
+mod maintenance;
 mod marks;
 mod namespaces;
 mod partitions;
 mod pools;
 mod popularity;
+mod prefetch;
 mod prefixes;
-mod proofs;
 mod queue;
 mod reading;
+mod rebalance;
 mod record;
 mod records;
 mod removals;
 mod reserve;
+mod scan;
 mod segments;
-mod settling;
-mod shape;
 mod shard;
 mod shards;
 mod shared_pool;
@@ -71,9 +71,9 @@ mod sync;
 mod terms;
 #[cfg(test)]
 mod tests;
+mod tiering;
 mod tombstones;
-mod walk;
-mod warm;
+mod watermarks;
 mod writing;
 
 use std::cell::Cell;
@@ -85,27 +85,27 @@ use memring_protocol::key::{Key, KeyRef};
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::version::{Ballot, Stamp, Version};
 
-pub use self::background::HotKey;
-pub use self::changes::{Applied, Change, Look, Updated};
+pub use self::change::{ApplyOutcome, Change, Look, UpdateOutcome};
 pub use self::classes::{CLASSES, ClassStats, class_bytes, class_of, item_size};
 pub use self::config::{MEMORY_LIMIT_MIN_BYTES, StoreConfig};
-pub use self::disk::{DiskConfig, DiskRead, DiskStats, DiskTier, Loaded};
-pub use self::handover::{Handed, Handover, Reads};
-pub(crate) use self::hash::digest_share;
-pub use self::held::Held;
-pub use self::listed::{Evictions, Listing, Missing};
+pub use self::current::Held;
+pub use self::disk::{DiskConfig, DiskRead, DiskStats, DiskTier, LoadOutcome};
+pub use self::handover::{AccessState, Handover, HandoverItem};
+pub(crate) use self::hash::entry_digest;
+pub use self::listed::{Evictions, ItemMetadata, MissReason};
+pub use self::maintenance::HotKey;
 pub use self::namespaces::NamespaceStats;
 pub(crate) use self::partitions::bucket_of;
-pub use self::partitions::{Heat, Paged, Versions};
+pub use self::partitions::{EntryPage, Heat, VersionPage};
+pub use self::prefetch::PREFETCH_KEYS_MAX;
 pub use self::prefixes::Prefixes;
 pub use self::reading::ItemView;
+pub use self::scan::{Known, MissingValue};
 use self::shard::WriteError;
 pub use self::shards::Store;
 pub use self::shares::Share;
 pub use self::stats::StoreStats;
 pub use self::tombstones::TOMBSTONE_TTL_MS;
-pub use self::walk::{Hole, Known};
-pub use self::warm::WARMED_MAX;
 
 impl Store {
     /// A live item for a client's read: bumps its frequency and counts a hit or a miss.
@@ -114,8 +114,8 @@ impl Store {
     }
 
     /// As [`Store::get`], with how the item had been read before; bumps only if the read is to be noticed.
-    pub fn fetch(&self, now: UnixMillis, key: &Key, noticed: bool) -> Option<(Item, Seen)> {
-        self.with_item(now, key, noticed, |item| (item.to_item(), item.seen()))
+    pub fn fetch(&self, now: UnixMillis, key: &Key, bump: bool) -> Option<(Item, Seen)> {
+        self.with_item(now, key, bump, |item| (item.to_item(), item.seen()))
     }
 
     /// A live item for a client's read, as by [`Store::fetch`], shown under its shard's lock: `look` must be short and
@@ -124,10 +124,10 @@ impl Store {
         &self,
         now: UnixMillis,
         key: impl Into<KeyRef<'k>>,
-        noticed: bool,
+        bump: bool,
         look: impl FnOnce(&ItemView<'_>) -> R,
     ) -> Option<R> {
-        match self.look(now, key, noticed, |item| Some(look(item))) {
+        match self.look(now, key, bump, |item| Some(look(item))) {
             Look::Found(found) => Some(found),
             Look::Absent | Look::Declined => None,
         }
@@ -140,41 +140,41 @@ impl Store {
         &self,
         now: UnixMillis,
         key: impl Into<KeyRef<'k>>,
-        noticed: bool,
+        bump: bool,
         look: impl FnOnce(&ItemView<'_>) -> Option<R>,
     ) -> Look<R> {
-        let (moment, key) = (self.moment(now), key.into());
+        let (ctx, key) = (self.context(now), key.into());
         let mut shard = self.lock(key.partition());
-        let Some(addr) = shard.fetch(moment, &key) else {
-            return if shard.disks.is_some() && shard.is_away(moment, &key) { Look::Declined } else { Look::Absent };
+        let Some(addr) = shard.fetch(ctx, &key) else {
+            return if shard.disks.is_some() && shard.is_away(ctx, &key) { Look::Declined } else { Look::Absent };
         };
         let view = ItemView::new(&shard, addr, now);
         let (found, size) = (look(&view), view.size());
         let Some(found) = found else { return Look::Declined };
         shard.count_hit();
-        if noticed {
-            shard.notice_item(moment, addr, size);
+        if bump {
+            shard.bump_item(ctx, addr, size);
         }
         Look::Found(found)
     }
 
     /// What is held, a tombstone too, for a peer's read: no count. Expired and flushed entries are `None`. With it, how
     /// it had been read before; bumps the frequency only if the read is to be noticed.
-    pub fn read(&self, now: UnixMillis, key: &Key, noticed: bool) -> Option<(Entry, Seen)> {
-        if let Look::Found(found) = self.read_here(now, key, noticed) { Some(found) } else { None }
+    pub fn read(&self, now: UnixMillis, key: &Key, bump: bool) -> Option<(Entry, Seen)> {
+        if let Look::Found(found) = self.read_in_memory(now, key, bump) { Some(found) } else { None }
     }
 
     /// As [`Store::read`], but declines an item whose value is on disk alone.
-    pub fn read_here(&self, now: UnixMillis, key: &Key, noticed: bool) -> Look<(Entry, Seen)> {
-        let moment = self.moment(now);
+    pub fn read_in_memory(&self, now: UnixMillis, key: &Key, bump: bool) -> Look<(Entry, Seen)> {
+        let ctx = self.context(now);
         let mut shard = self.lock(key.partition());
-        let Some(addr) = shard.find_live(moment, &key.into(), noticed) else { return Look::Absent };
+        let Some(addr) = shard.find_live(ctx, &key.into(), bump) else { return Look::Absent };
         if shard.record(addr).is_away() {
             return Look::Declined;
         }
         let found = (shard.entry(addr), shard.record(addr).seen(now));
-        if noticed {
-            shard.notice(moment, addr);
+        if bump {
+            shard.bump(ctx, addr);
         }
         Look::Found(found)
     }
@@ -185,27 +185,27 @@ impl Store {
     }
 
     /// The version of what [`Store::read`] would return, without a copy of the value.
-    pub fn version<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>, noticed: bool) -> Option<Version> {
-        let (moment, key) = (self.moment(now), key.into());
+    pub fn version<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>, bump: bool) -> Option<Version> {
+        let (ctx, key) = (self.context(now), key.into());
         let mut shard = self.lock(key.partition());
-        let addr = shard.find_live(moment, &key, noticed)?;
-        if noticed {
-            shard.notice(moment, addr);
+        let addr = shard.find_live(ctx, &key, bump)?;
+        if bump {
+            shard.bump(ctx, addr);
         }
         Some(shard.version(addr))
     }
 
     /// As [`Store::version`], with an item shown under the same lock, as by [`Store::look`]; no hit or miss is counted.
-    pub fn look_held<'k, R>(
+    pub fn lookup_with_version<'k, R>(
         &self,
         now: UnixMillis,
         key: impl Into<KeyRef<'k>>,
-        noticed: bool,
+        bump: bool,
         look: impl FnOnce(&ItemView<'_>) -> Option<R>,
     ) -> (Option<Version>, Look<R>) {
-        let (moment, key) = (self.moment(now), key.into());
+        let (ctx, key) = (self.context(now), key.into());
         let mut shard = self.lock(key.partition());
-        let Some(addr) = shard.find_live(moment, &key, noticed) else { return (None, Look::Absent) };
+        let Some(addr) = shard.find_live(ctx, &key, bump) else { return (None, Look::Absent) };
         let version = Some(shard.version(addr));
         if !shard.record(addr).has_value() {
             let is_away = shard.record(addr).is_away();
@@ -214,8 +214,8 @@ impl Store {
         let view = ItemView::new(&shard, addr, now);
         let (found, size) = (look(&view), view.size());
         let Some(found) = found else { return (version, Look::Declined) };
-        if noticed {
-            shard.notice_item(moment, addr, size);
+        if bump {
+            shard.bump_item(ctx, addr, size);
         }
         (version, Look::Found(found))
     }
@@ -231,7 +231,7 @@ impl Store {
         key: impl Into<KeyRef<'a>>,
         fence: Option<Ballot>,
         entry: impl Into<EntryRef<'a>>,
-    ) -> Applied {
+    ) -> ApplyOutcome {
         let entry = entry.into();
         self.apply_as_of(now, key.into(), fence, &entry, entry.version.stamp)
     }
@@ -246,11 +246,11 @@ impl Store {
         fence: Option<Ballot>,
         entry: &EntryRef<'_>,
         as_of: Stamp,
-    ) -> Applied {
-        let moment = self.moment(now);
+    ) -> ApplyOutcome {
+        let ctx = self.context(now);
         let mut shard = self.lock(key.partition());
-        let applied = shard.apply(moment, &key, fence, entry, as_of);
-        self.let_go(moment, key.partition(), shard);
+        let applied = shard.apply(ctx, &key, fence, entry, as_of);
+        self.let_go(ctx, key.partition(), shard);
         applied
     }
 
@@ -265,47 +265,47 @@ impl Store {
         now: UnixMillis,
         key: impl Into<KeyRef<'a>>,
         decide: impl FnOnce(&Held<'_>) -> (Change<'a>, R),
-    ) -> (Updated, R) {
-        let (moment, key) = (self.moment(now), key.into());
+    ) -> (UpdateOutcome, R) {
+        let (ctx, key) = (self.context(now), key.into());
         let mut shard = self.lock(key.partition());
         let addr = shard.index.find(&shard.segments, &key);
         let (version, partition) = (addr.map(|addr| shard.version(addr)), key.partition());
-        let held = Held { addr, version, shard: &shard, partition, moment, met_dead: Cell::new(false) };
-        let (change, result) = decide(&held);
-        if held.met_dead.get()
+        let current = Held { addr, version, shard: &shard, partition, ctx, found_dead: Cell::new(false) };
+        let (change, result) = decide(&current);
+        if current.found_dead.get()
             && let Some(addr) = addr
         {
-            shard.count_dead(moment, addr);
+            shard.count_dead(ctx, addr);
         }
         let made;
-        let (entry, amends, noticed) = match &change {
-            Change::Keep => return (Updated::Kept, result),
+        let (entry, amends, bump) = match &change {
+            Change::Keep => return (UpdateOutcome::Kept, result),
             Change::Notice => {
                 if let Some(addr) = addr {
-                    shard.notice(moment, addr);
+                    shard.bump(ctx, addr);
                 }
-                return (Updated::Kept, result);
+                return (UpdateOutcome::Kept, result);
             }
             Change::Write(entry) => (entry, false, false),
             Change::Put(entry) => {
                 made = EntryRef::from(entry);
                 (&made, false, false)
             }
-            Change::Amend { entry, noticed } => {
+            Change::Amend { entry, bump } => {
                 made = EntryRef::from(entry);
-                (&made, true, *noticed)
+                (&made, true, *bump)
             }
         };
         assert!(version.is_none_or(|version| entry.version > version), "a new version is above the one it replaces");
-        let kept = shard.keep(moment, &key, addr.zip(version), entry, amends);
-        if noticed && let Ok(addr) = kept {
-            shard.notice(moment, addr);
+        let kept = shard.keep(ctx, &key, addr.zip(version), entry, amends);
+        if bump && let Ok(addr) = kept {
+            shard.bump(ctx, addr);
         }
-        self.let_go(moment, partition, shard);
+        self.let_go(ctx, partition, shard);
         let updated = match kept {
-            Ok(_) => Updated::Put,
-            Err(WriteError::TooLarge) => Updated::TooLarge,
-            Err(WriteError::OutOfMemory) => Updated::OutOfMemory,
+            Ok(_) => UpdateOutcome::Put,
+            Err(WriteError::TooLarge) => UpdateOutcome::TooLarge,
+            Err(WriteError::OutOfMemory) => UpdateOutcome::OutOfMemory,
         };
         (updated, result)
     }
@@ -340,6 +340,6 @@ impl Store {
 
     /// Whether an entry with this key and stamp is flushed, by a flush of all keys or of a prefix.
     pub fn is_flushed(&self, now: UnixMillis, key: &Key, stamp: Stamp) -> bool {
-        self.moment(now).flushes(&key.into(), stamp)
+        self.context(now).flushes(&key.into(), stamp)
     }
 }

@@ -6,7 +6,7 @@ use std::ops::AddAssign;
 use std::sync::Arc;
 
 use super::accounting::allocation;
-use super::shares::Shares;
+use super::shares::NamespaceShares;
 
 /// What is held and was evicted of one namespace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -34,15 +34,15 @@ impl AddAssign for NamespaceStats {
 }
 
 /// What a shard knows of namespaces.
-pub(super) struct Namespaces {
-    pub(super) shares: Arc<Shares>,
+pub(super) struct ShardNamespaces {
+    pub(super) shares: Arc<NamespaceShares>,
     pub(super) stats: Box<[NamespaceStats]>,
     /// What the shares know of each pool here.
     pub(super) reported: Vec<usize>,
 }
 
-impl Namespaces {
-    pub(super) fn new(shares: &Arc<Shares>) -> Self {
+impl ShardNamespaces {
+    pub(super) fn new(shares: &Arc<NamespaceShares>) -> Self {
         let stats = vec![NamespaceStats::default(); shares.count()].into();
         Self { shares: Arc::clone(shares), stats, reported: vec![0] }
     }

@@ -10,8 +10,8 @@ use memring_protocol::popularity::PopularItems;
 use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 
 use super::Store;
-use super::hash::digest_share;
-use super::walk::{Hole, Known, Page};
+use super::hash::entry_digest;
+use super::scan::{Known, MissingValue, Page};
 
 impl Store {
     /// Promises a term: lower ballots are refused from now on. Returns a digest of the partition's entries and eviction mark at this
@@ -50,25 +50,25 @@ impl Store {
         cursor: u64,
         limit_bytes: usize,
     ) -> (Vec<(Key, Entry)>, Option<u64>) {
-        let Paged { mut entries, next, away, .. } =
-            self.page_with_away(now, partition, cursor, limit_bytes, Known::default());
-        for hole in away.into_iter().rev() {
-            entries.remove(hole.entry);
+        let EntryPage { mut entries, next, away, .. } =
+            self.page_with_disk_reads(now, partition, cursor, limit_bytes, Known::default());
+        for missing in away.into_iter().rev() {
+            entries.remove(missing.entry);
         }
         (entries, next)
     }
 
     /// The same, with those whose values are on disk alone, which come without them.
-    pub fn page_with_away(
+    pub fn page_with_disk_reads(
         &self,
         now: UnixMillis,
         partition: Partition,
         cursor: u64,
         limit_bytes: usize,
         known: Known<'_>,
-    ) -> Paged {
-        let moment = self.moment(now);
-        let page = self.lock(partition).page(moment, partition, None, cursor, limit_bytes, known);
+    ) -> EntryPage {
+        let ctx = self.context(now);
+        let page = self.lock(partition).page(ctx, partition, None, cursor, limit_bytes, known);
         with_keys(page)
     }
 
@@ -103,13 +103,13 @@ impl Store {
     /// behind the partition's own. Reclaims the dead ones first, so that their XOR is [`Store::digest`] from then on. Walks
     /// the partition.
     pub fn bucket_digests(&self, now: UnixMillis, partition: Partition) -> [u64; BUCKETS] {
-        let moment = self.moment(now);
+        let ctx = self.context(now);
         let mut shard = self.lock(partition);
-        shard.reclaim_dead_of(moment, partition);
+        shard.reclaim_dead_of(ctx, partition);
         let mut digests = [0; BUCKETS];
         for addr in shard.index.members(&shard.segments, partition) {
             let token = shard.record(addr).token();
-            digests[bucket_of(token)] ^= digest_share(token.0, shard.version(addr));
+            digests[bucket_of(token)] ^= entry_digest(token.0, shard.version(addr));
         }
         digests
     }
@@ -124,16 +124,16 @@ impl Store {
         buckets: u64,
         first: Token,
         entries_max: usize,
-    ) -> Versions {
-        let moment = self.moment(now);
+    ) -> VersionPage {
+        let ctx = self.context(now);
         let mut shard = self.lock(partition);
-        shard.reclaim_dead_of(moment, partition);
+        shard.reclaim_dead_of(ctx, partition);
         let addrs = shard.index.members(&shard.segments, partition);
         let listed = addrs.map(|addr| (shard.record(addr).token(), shard.version(addr)));
         let mut listed: Vec<_> =
             listed.filter(|(token, _)| *token >= first && buckets >> bucket_of(*token) & 1 != 0).collect();
         let evicted =
-            if shard.proofs.of.is_empty() { shard.evicted_upto } else { shard.eviction_mark(partition).stamp };
+            if shard.watermarks.of.is_empty() { shard.evicted_upto } else { shard.eviction_mark(partition).stamp };
         drop(shard);
         listed.sort_unstable();
         let beyond = listed.get(entries_max).map(|(token, _)| *token);
@@ -144,7 +144,7 @@ impl Store {
         });
         let next = listed.get(end).map(|(token, _)| *token);
         listed.truncate(end);
-        Versions { entries: listed, next, evicted }
+        VersionPage { entries: listed, next, evicted }
     }
 
     /// Key and version of what is held under these tokens, which must be sorted. Walks the partition.
@@ -169,29 +169,29 @@ impl Store {
         cursor: u64,
         limit_bytes: usize,
     ) -> (Vec<(Key, Entry)>, Option<u64>) {
-        let moment = self.moment(now);
-        let page = self.lock(partition).page(moment, partition, Some(heat), cursor, limit_bytes, Known::default());
-        let Paged { entries, next, .. } = with_keys(page);
+        let ctx = self.context(now);
+        let page = self.lock(partition).page(ctx, partition, Some(heat), cursor, limit_bytes, Known::default());
+        let EntryPage { entries, next, .. } = with_keys(page);
         (entries, next)
     }
 }
 
 /// Some entries of a partition, in order.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Paged {
+pub struct EntryPage {
     /// With their keys.
     pub entries: Vec<(Key, Entry)>,
     /// Where to go on; `None` at the end.
     pub next: Option<u64>,
     /// Those whose values are to be read from a disk.
-    pub away: Vec<Hole>,
+    pub away: Vec<MissingValue>,
     /// Those that are read.
     pub popular: PopularItems,
 }
 
 /// What a replica holds of some buckets of a partition, without keys and values.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Versions {
+pub struct VersionPage {
     /// Token and version of each entry, in this order.
     pub entries: Vec<(Token, Version)>,
     /// Where to go on; `None` at the end.
@@ -222,7 +222,7 @@ pub(crate) fn bucket_of(token: Token) -> usize {
 }
 
 /// Hashing keys is left to when the lock is free.
-fn with_keys(Page { entries, next, away, popular }: Page) -> Paged {
+fn with_keys(Page { entries, next, away, popular }: Page) -> EntryPage {
     let with_key = |(bytes, entry)| (Key::new(bytes).expect("the store holds keys only"), entry);
-    Paged { entries: entries.into_iter().map(with_key).collect(), next, away, popular }
+    EntryPage { entries: entries.into_iter().map(with_key).collect(), next, away, popular }
 }

@@ -3,7 +3,7 @@
 //! Must not know which record of a pool goes: `evict` does.
 
 use super::log::Log;
-use super::namespaces::{NamespaceStats, Namespaces};
+use super::namespaces::{NamespaceStats, ShardNamespaces};
 use super::queue::Queue;
 use super::shard::Shard;
 use super::shares::OTHERS;
@@ -13,7 +13,7 @@ const REPORT_STEP_BYTES: usize = 4 << 10;
 
 impl Shard {
     /// Tells items of these namespaces apart from now on.
-    pub(super) fn name(&mut self, namespaces: Namespaces) {
+    pub(super) fn name(&mut self, namespaces: ShardNamespaces) {
         self.fixed_bytes += namespaces.bytes();
         self.namespaces = Some(Box::new(namespaces));
     }
@@ -60,12 +60,12 @@ impl Shard {
 
     /// The pool that gives way next.
     #[inline]
-    pub(super) fn giving_pool(&self) -> usize {
-        if self.has_one_pool() { OTHERS } else { self.giving_among_many() }
+    pub(super) fn victim_pool(&self) -> usize {
+        if self.has_one_pool() { OTHERS } else { self.victim_among_many() }
     }
 
     #[cold]
-    fn giving_among_many(&self) -> usize {
+    fn victim_among_many(&self) -> usize {
         let Some(namespaces) = &self.namespaces else { return OTHERS };
         let is_there = |pool: &usize| self.pool(*pool).iter().any(|log| log.segments() > 0);
         let pools = (0..namespaces.reported.len()).filter(is_there);
@@ -108,7 +108,7 @@ impl Shard {
 
     /// Notes a change of what is held of a key's namespace.
     #[cold]
-    pub(super) fn note_namespace(&mut self, addr: u32, change: impl FnOnce(&mut NamespaceStats)) {
+    pub(super) fn update_namespace(&mut self, addr: u32, change: impl FnOnce(&mut NamespaceStats)) {
         if let Some(namespaces) = &mut self.namespaces {
             change(&mut namespaces.stats[namespaces.shares.namespace_of(self.segments.record(addr).key())]);
         }

@@ -50,7 +50,7 @@ impl Prefixes {
 
 /// Passes over the tables of the index. They go round in a circle, so a new pass begins where the current one is.
 #[derive(Debug, Default)]
-pub(super) struct Passes {
+pub(super) struct ReclaimPasses {
     /// The number of tables that were handed out.
     steps: u64,
     /// The step at which the newest pass began.
@@ -59,7 +59,7 @@ pub(super) struct Passes {
     last_begun: Option<u64>,
 }
 
-impl Passes {
+impl ReclaimPasses {
     /// Begins a pass. `is_last`: flushes have ended, and wait for it.
     pub(super) fn begin(&mut self, is_last: bool) {
         self.begun = Some(self.steps);

@@ -6,9 +6,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, Seen, UnixMillis};
 use memring_protocol::version::{Ballot, Version};
 
-use super::listed::Listing;
+use super::listed::ItemMetadata;
 use super::log::Log;
-use super::record::{Record, Term};
+use super::record::{Record, TermRef};
 use super::shard::Shard;
 use crate::passing;
 
@@ -22,8 +22,8 @@ impl Shard {
     pub(super) fn version(&self, addr: u32) -> Version {
         let record = self.record(addr);
         let ballot: Ballot = match record.term() {
-            Term::Number(number) => self.terms.ballot(number),
-            Term::Whole(ballot) => ballot,
+            TermRef::Number(number) => self.terms.ballot(number),
+            TermRef::Whole(ballot) => ballot,
         };
         Version { ballot, stamp: record.stamp() }
     }
@@ -31,11 +31,11 @@ impl Shard {
     /// Bytes of a record's value, wherever it is.
     #[inline(always)]
     pub(super) fn value_len(&self, record: Record<'_>) -> usize {
-        if record.is_whole() { record.value_len() } else { self.len_elsewhere(record) }
+        if record.is_whole() { record.value_len() } else { self.external_len(record) }
     }
 
     #[inline(never)]
-    fn len_elsewhere(&self, record: Record<'_>) -> usize {
+    fn external_len(&self, record: Record<'_>) -> usize {
         match record.large() {
             Some(number) => self.larges.get(number).len(),
             None => record.disk().map_or(0, |disk| disk.value_len as usize),
@@ -69,9 +69,9 @@ impl Shard {
     }
 
     /// All that can be told of an item without its value; `None` for a tombstone.
-    pub(super) fn listing_of(&self, addr: u32) -> Option<Listing> {
+    pub(super) fn metadata(&self, addr: u32) -> Option<ItemMetadata> {
         let record = self.record(addr);
-        Some(Listing {
+        Some(ItemMetadata {
             cas: record.cas()?,
             key: Bytes::copy_from_slice(record.key()),
             expiry: record.expiry(),

@@ -18,7 +18,7 @@ use memring_protocol::entry::{Expiry, Marks, Seen, UnixMillis};
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::version::{Ballot, Stamp};
 
-use super::disk::{DiskAddr, OnDisk};
+use super::disk::{DiskAddr, Extent};
 
 pub(super) const KEY_LEN_AT: usize = 2;
 pub(super) const VALUE_LEN_AT: usize = 3;
@@ -31,7 +31,7 @@ pub(super) const STAMP_AT: usize = 19;
 pub(super) const FIXED_BYTES: usize = 27;
 
 pub(super) const TOMBSTONE: u16 = 1;
-const DEAD: u16 = 1 << 1;
+const REMOVED: u16 = 1 << 1;
 pub(super) const HAS_BALLOT: u16 = 1 << 2;
 pub(super) const HAS_FLAGS: u16 = 1 << 3;
 pub(super) const HAS_CAS: u16 = 1 << 4;
@@ -47,15 +47,15 @@ const FREQUENCY_BITS: u16 = 0b11 << FREQUENCY_SHIFT;
 
 /// Its value is on disk, and in memory too unless it is away.
 pub(super) const HAS_DISK: u16 = 1 << 13;
-pub(super) const AWAY: u16 = 1 << 14;
+pub(super) const DISK_ONLY: u16 = 1 << 14;
 
-pub(super) const RARE_BITS: u16 =
+pub(super) const OPTIONAL_BITS: u16 =
     HAS_BALLOT | HAS_FLAGS | HAS_CAS | HAS_EXPIRY | HAS_MARKS | HAS_LONG | HAS_LARGE | HAS_DISK;
 
 /// Milliseconds since 1970 fit for eight thousand years.
 pub(super) const EXPIRY_BYTES: usize = 6;
 
-const RARE: [(u16, u8); 8] = [
+const OPTIONAL: [(u16, u8); 8] = [
     (HAS_BALLOT, 8),
     (HAS_FLAGS, 4),
     (HAS_CAS, 8),
@@ -78,7 +78,7 @@ pub(super) const FREQUENCY_MAX: u8 = 3;
 
 /// How an entry's ballot is kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Term {
+pub(super) enum TermRef {
     /// By the number that the shard gave it.
     Number(u16),
     /// As it is: the shard has no number left.
@@ -87,14 +87,14 @@ pub(super) enum Term {
 
 /// How a record was read, to be handed on to the record that takes its place.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct History {
+pub(super) struct AccessHistory {
     pub(super) fetched: bool,
     pub(super) frequency: u8,
     /// Unix seconds.
     pub(super) accessed_s: u32,
 }
 
-impl History {
+impl AccessHistory {
     /// Of what is stored now.
     pub(super) fn beginning(now: UnixMillis) -> Self {
         Self { fetched: false, frequency: 0, accessed_s: second_of(now) }
@@ -103,13 +103,13 @@ impl History {
 
 /// Bytes of the rare fields that a tag names.
 #[inline]
-pub(super) fn rare_len(tag: u16) -> usize {
-    if tag & RARE_BITS == 0 { 0 } else { some_rare_len(tag) }
+pub(super) fn optional_len(tag: u16) -> usize {
+    if tag & OPTIONAL_BITS == 0 { 0 } else { sum_optional_len(tag) }
 }
 
 #[cold]
-fn some_rare_len(tag: u16) -> usize {
-    RARE.iter().map(|&(bit, len)| if tag & bit == 0 { 0 } else { usize::from(len) }).sum()
+fn sum_optional_len(tag: u16) -> usize {
+    OPTIONAL.iter().map(|&(bit, len)| if tag & bit == 0 { 0 } else { usize::from(len) }).sum()
 }
 
 /// A record as it lies in the log: its head, in one piece, and as much of the value as lies behind it.
@@ -144,11 +144,11 @@ impl<'a> Record<'a> {
     }
 
     #[inline]
-    pub(super) fn term(self) -> Term {
+    pub(super) fn term(self) -> TermRef {
         if self.tag() & HAS_BALLOT == 0 {
-            Term::Number(u16::from_le_bytes([self.fixed[TERM_AT], self.fixed[TERM_AT + 1]]))
+            TermRef::Number(u16::from_le_bytes([self.fixed[TERM_AT], self.fixed[TERM_AT + 1]]))
         } else {
-            Term::Whole(Ballot(self.word(FIXED_BYTES)))
+            TermRef::Whole(Ballot(self.word(FIXED_BYTES)))
         }
     }
 
@@ -180,7 +180,7 @@ impl<'a> Record<'a> {
     #[inline]
     pub(super) fn value_len(self) -> usize {
         let low = usize::from(u16::from_le_bytes([self.fixed[VALUE_LEN_AT], self.fixed[VALUE_LEN_AT + 1]]));
-        if self.tag() & HAS_LONG == 0 { low } else { low | usize::from(self.short(self.rare(HAS_LONG))) << 16 }
+        if self.tag() & HAS_LONG == 0 { low } else { low | usize::from(self.short(self.offset_of(HAS_LONG))) << 16 }
     }
 
     /// Its bytes in the log, all told.
@@ -192,7 +192,7 @@ impl<'a> Record<'a> {
     /// Whether its value, if it has one, is in the log.
     #[inline]
     pub(super) fn is_whole(self) -> bool {
-        self.tag() & (HAS_LARGE | AWAY) == 0
+        self.tag() & (HAS_LARGE | DISK_ONLY) == 0
     }
 
     /// Whether it is an item whose value is in the log and nowhere else.
@@ -204,27 +204,27 @@ impl<'a> Record<'a> {
     /// The number of its value, if that is beside the log.
     #[inline]
     pub(super) fn large(self) -> Option<u32> {
-        (self.tag() & HAS_LARGE != 0).then(|| self.half(self.rare(HAS_LARGE)))
+        (self.tag() & HAS_LARGE != 0).then(|| self.half(self.offset_of(HAS_LARGE)))
     }
 
     /// Where the value is on disk, if it is there.
-    pub(super) fn disk(self) -> Option<OnDisk> {
+    pub(super) fn disk(self) -> Option<Extent> {
         (self.tag() & HAS_DISK != 0).then(|| {
-            let at = self.rare(HAS_DISK);
-            OnDisk { addr: DiskAddr(self.word(at)), value_len: self.half(at + 8) }
+            let at = self.offset_of(HAS_DISK);
+            Extent { addr: DiskAddr(self.word(at)), value_len: self.half(at + 8) }
         })
     }
 
     /// Whether the value is on disk alone.
     #[inline]
     pub(super) fn is_away(self) -> bool {
-        self.tag() & AWAY != 0
+        self.tag() & DISK_ONLY != 0
     }
 
     /// Whether it is an item whose value is in memory.
     #[inline]
     pub(super) fn has_value(self) -> bool {
-        self.tag() & (TOMBSTONE | AWAY) == 0
+        self.tag() & (TOMBSTONE | DISK_ONLY) == 0
     }
 
     #[inline]
@@ -234,13 +234,13 @@ impl<'a> Record<'a> {
 
     /// Whether it was removed or replaced: only its bytes are still there.
     #[inline]
-    pub(super) fn is_dead(self) -> bool {
-        self.tag() & DEAD != 0
+    pub(super) fn is_removed(self) -> bool {
+        self.tag() & REMOVED != 0
     }
 
     #[inline]
     pub(super) fn flags(self) -> u32 {
-        if self.tag() & HAS_FLAGS == 0 { 0 } else { self.half(self.rare(HAS_FLAGS)) }
+        if self.tag() & HAS_FLAGS == 0 { 0 } else { self.half(self.offset_of(HAS_FLAGS)) }
     }
 
     /// The cas token; `None` for a tombstone.
@@ -249,7 +249,7 @@ impl<'a> Record<'a> {
         match self.tag() {
             tag if tag & TOMBSTONE != 0 => None,
             tag if tag & HAS_CAS == 0 => Some(self.fixed_stamp()),
-            _ => Some(self.word(self.rare(HAS_CAS))),
+            _ => Some(self.word(self.offset_of(HAS_CAS))),
         }
     }
 
@@ -258,7 +258,7 @@ impl<'a> Record<'a> {
         if self.tag() & HAS_EXPIRY == 0 {
             return Expiry::NEVER;
         }
-        let (at, mut millis) = (self.rare(HAS_EXPIRY), [0; 8]);
+        let (at, mut millis) = (self.offset_of(HAS_EXPIRY), [0; 8]);
         millis[..EXPIRY_BYTES].copy_from_slice(&self.bytes[at..at + EXPIRY_BYTES]);
         Expiry::at_millis(u64::from_le_bytes(millis))
     }
@@ -274,7 +274,7 @@ impl<'a> Record<'a> {
         if self.tag() & HAS_MARKS == 0 {
             return Marks::NONE;
         }
-        Marks::from_bits(self.bytes[self.rare(HAS_MARKS)]).expect("they were encoded from marks")
+        Marks::from_bits(self.bytes[self.offset_of(HAS_MARKS)]).expect("they were encoded from marks")
     }
 
     #[inline]
@@ -295,8 +295,8 @@ impl<'a> Record<'a> {
     }
 
     #[inline]
-    pub(super) fn history(self) -> History {
-        History { fetched: self.was_fetched(), frequency: self.frequency(), accessed_s: self.accessed_s() }
+    pub(super) fn history(self) -> AccessHistory {
+        AccessHistory { fetched: self.was_fetched(), frequency: self.frequency(), accessed_s: self.accessed_s() }
     }
 
     /// How it has been read so far.
@@ -318,13 +318,13 @@ impl<'a> Record<'a> {
 
     #[inline]
     fn key_start(self) -> usize {
-        FIXED_BYTES + rare_len(self.tag())
+        FIXED_BYTES + optional_len(self.tag())
     }
 
     /// Where a rare field begins that the record has: behind those whose bits come before its own in [`RARE`].
     #[inline]
-    fn rare(self, field: u16) -> usize {
-        FIXED_BYTES + rare_len(self.tag() & (field - 1))
+    fn offset_of(self, field: u16) -> usize {
+        FIXED_BYTES + optional_len(self.tag() & (field - 1))
     }
 
     #[inline]
@@ -350,7 +350,7 @@ impl<'a> Record<'a> {
 
 /// Notes a client's read of the record that begins here; if it `counts`, in the frequency too. Returns whether that changed.
 #[inline]
-pub(super) fn note_fetch(bytes: &mut [u8], now: UnixMillis, counts: bool) -> bool {
+pub(super) fn record_fetch(bytes: &mut [u8], now: UnixMillis, counts: bool) -> bool {
     let tag = Record::new(bytes).tag();
     let more = if tag & FREQUENCY_BITS == FREQUENCY_BITS || !counts { tag } else { tag + (1 << FREQUENCY_SHIFT) };
     bytes[..2].copy_from_slice(&(more | FETCHED).to_le_bytes());
@@ -364,7 +364,7 @@ pub(super) fn set_frequency(bytes: &mut [u8], frequency: u8) {
 }
 
 /// Has the record that begins here been read as another one was.
-pub(super) fn set_history(bytes: &mut [u8], history: History) {
+pub(super) fn set_history(bytes: &mut [u8], history: AccessHistory) {
     let fetched = if history.fetched { FETCHED } else { 0 };
     set_tag(bytes, Record::new(bytes).tag() & !FETCHED | fetched);
     set_frequency(bytes, history.frequency);
@@ -373,13 +373,13 @@ pub(super) fn set_history(bytes: &mut [u8], history: History) {
 
 /// The value of the stub that begins here has another place on disk.
 pub(super) fn set_disk(bytes: &mut [u8], addr: DiskAddr) {
-    let at = Record::new(bytes).rare(HAS_DISK);
+    let at = Record::new(bytes).offset_of(HAS_DISK);
     bytes[at..at + 8].copy_from_slice(&addr.0.to_le_bytes());
 }
 
 /// Notes that the record that begins here is no more.
-pub(super) fn set_dead(bytes: &mut [u8]) {
-    set_tag(bytes, Record::new(bytes).tag() | DEAD);
+pub(super) fn set_removed(bytes: &mut [u8]) {
+    set_tag(bytes, Record::new(bytes).tag() | REMOVED);
 }
 
 #[inline]
@@ -393,7 +393,7 @@ pub(super) fn second_of(now: UnixMillis) -> u32 {
     u32::try_from(now.seconds()).unwrap_or(u32::MAX)
 }
 
-const _: () = assert!(FREQUENCY_BITS & (AWAY | DEAD | FETCHED | RARE_BITS | ALWAYS_ZERO | TOMBSTONE) == 0);
+const _: () = assert!(FREQUENCY_BITS & (DISK_ONLY | REMOVED | FETCHED | OPTIONAL_BITS | ALWAYS_ZERO | TOMBSTONE) == 0);
 
 #[cfg(test)]
 mod tests {
@@ -402,7 +402,7 @@ mod tests {
     use memring_protocol::key::Key;
     use memring_protocol::version::Version;
 
-    use super::super::shape::{Shape, ValueStorage, Written};
+    use super::super::layout::{RecordLayout, ValueStorage, Written};
     use super::*;
 
     const NOW: UnixMillis = UnixMillis(1_800_000_000_000);
@@ -426,12 +426,12 @@ mod tests {
         ];
         let replicas = [(ValueStorage::Log, None), (ValueStorage::Large(77), Some(77))];
         for (flags, cas, expiry, marks) in cases {
-            for term in [Term::Number(513), Term::Whole(Ballot(u64::MAX))] {
+            for term in [TermRef::Number(513), TermRef::Whole(Ballot(u64::MAX))] {
                 for (value_len, (replica, large)) in [0, 1, 3000, 70_000].into_iter().zip(replicas.into_iter().cycle())
                 {
                     let entry = entry(flags, cas, expiry, marks, &vec![1; value_len]);
-                    let shape = Shape::of(&(&key).into(), &(&entry).into(), term, large.is_some());
-                    let history = History { fetched: true, frequency: 2, accessed_s: 5 };
+                    let shape = RecordLayout::of(&(&key).into(), &(&entry).into(), term, large.is_some());
+                    let history = AccessHistory { fetched: true, frequency: 2, accessed_s: 5 };
                     let mut head = vec![0; shape.head_len];
                     shape.write_head(
                         &mut head,
@@ -447,14 +447,18 @@ mod tests {
                     assert_eq!((record.large(), record.history()), (large, history));
                     assert_eq!(record.value_len(), if large.is_some() { 0 } else { value_len });
                     assert_eq!((record.len(), record.head_len()), (shape.len(), shape.head_len));
-                    assert!(!record.is_dead() && !record.is_tombstone() && head[0] < FILLER_BYTE);
+                    assert!(!record.is_removed() && !record.is_tombstone() && head[0] < FILLER_BYTE);
                 }
             }
         }
         let tombstone = Entry { version: Version::default(), body: Body::Tombstone };
-        let shape = Shape::of(&(&key).into(), &(&tombstone).into(), Term::Number(0), false);
-        let written =
-            Written { term: Term::Number(0), storage: ValueStorage::Log, disk: None, history: History::beginning(NOW) };
+        let shape = RecordLayout::of(&(&key).into(), &(&tombstone).into(), TermRef::Number(0), false);
+        let written = Written {
+            term: TermRef::Number(0),
+            storage: ValueStorage::Log,
+            disk: None,
+            history: AccessHistory::beginning(NOW),
+        };
         let mut head = vec![0; shape.head_len];
         shape.write_head(&mut head, &(&key).into(), &(&tombstone).into(), &written);
         let record = Record::new(&head);
@@ -465,17 +469,17 @@ mod tests {
     fn reads_and_death_do_not_disturb_the_rest() {
         let key = Key::copy_from(b"k").expect("a key");
         let entry = entry(1, 2, Expiry::at(3), Marks::WON, b"v");
-        let shape = Shape::of(&(&key).into(), &(&entry).into(), Term::Number(1), false);
+        let shape = RecordLayout::of(&(&key).into(), &(&entry).into(), TermRef::Number(1), false);
         let written = Written {
-            term: Term::Number(1),
+            term: TermRef::Number(1),
             storage: ValueStorage::Log,
             disk: None,
-            history: History::beginning(UnixMillis(0)),
+            history: AccessHistory::beginning(UnixMillis(0)),
         };
         let mut bytes = vec![0; shape.head_len];
         shape.write_head(&mut bytes, &(&key).into(), &(&entry).into(), &written);
         for expected in [1, 2, 3, 3] {
-            note_fetch(&mut bytes, NOW, true);
+            record_fetch(&mut bytes, NOW, true);
             let record = Record::new(&bytes);
             assert_eq!(
                 (record.frequency(), record.was_fetched(), record.accessed_s()),
@@ -483,9 +487,9 @@ mod tests {
             );
         }
         set_frequency(&mut bytes, 1);
-        set_dead(&mut bytes);
+        set_removed(&mut bytes);
         let record = Record::new(&bytes);
-        assert!(record.is_dead() && record.frequency() == 1 && record.was_fetched());
+        assert!(record.is_removed() && record.frequency() == 1 && record.was_fetched());
         assert_eq!((record.flags(), record.cas(), record.key()), (1, Some(2), &b"k"[..]));
     }
 }

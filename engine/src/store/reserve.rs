@@ -3,9 +3,9 @@
 //! Each write does some of this work ahead of need, in proportion to its bytes, so that [`SLACK_SEGMENTS`] stay free. Cleaning
 //! wins back the first missing segment, and eviction the others. Must not know which record goes: `evict` does.
 
-use super::evict::{Step, Work};
+use super::evict::{EvictionWork, Step};
 use super::queue::Queue;
-use super::shard::{Moment, Shard};
+use super::shard::{AccessContext, Shard};
 
 /// Bytes that a write may move for each byte that it takes: once ahead of need, and once before it drops whatever is
 /// oldest.
@@ -29,7 +29,7 @@ const RESERVE_SEGMENTS: usize = 2;
 const SEARCH_BYTES_MAX: usize = 1 << 20;
 
 /// What a write takes.
-pub(super) struct Need {
+pub(super) struct SpaceRequest {
     pub(super) queue: Queue,
     /// Bytes that lie in one piece.
     pub(super) head_len: usize,
@@ -46,15 +46,15 @@ pub(super) struct Need {
 impl Shard {
     /// Drops records until a write has what it needs, and some more towards the next one. `None` if it cannot have it;
     /// else whether any record is gone or somewhere else.
-    pub(super) fn reserve_space(&mut self, moment: Moment, need: &Need) -> Option<bool> {
+    pub(super) fn reserve_space(&mut self, ctx: AccessContext, need: &SpaceRequest) -> Option<bool> {
         let for_tombstone = need.queue == Queue::TOMBSTONES;
         self.largest = self.largest.max(need.len);
         let quota = if self.evicts { WORK_FACTOR * need.len + WORK_BYTES_MIN } else { SEARCH_BYTES_MAX };
-        let mut work = Work { quota, wanted: need.len, for_tombstone, ..Work::default() };
+        let mut work = EvictionWork { quota, wanted: need.len, for_tombstone, ..EvictionWork::default() };
         let beside = need.extra + need.large;
         let items = self.keys() + 1;
         let extra = beside + self.ghost.growth(items);
-        self.provide(need, extra);
+        self.grow_budget_for(need, extra);
         // What can never be had is not tried for at the expense of all the others.
         if self.fixed() + beside + need.len + RESERVE_SEGMENTS * self.unit() + self.segments.size() > self.budget {
             return None;
@@ -66,12 +66,12 @@ impl Shard {
         let reserve = RESERVE_SEGMENTS * self.unit().div_ceil(self.segments.size());
         let reserve = if is_touch { 0 } else { reserve + usize::from(for_first_tombstone) };
         work.is_ahead = true;
-        while self.evicts && !work.is_exhausted() && self.work_ahead(moment, &mut work, extra) {}
+        while self.evicts && !work.is_exhausted() && self.work_ahead(ctx, &mut work, extra) {}
         // What was moved ahead of need is no reason to drop something hot now.
         (work.is_ahead, work.bytes, work.moves) = (false, 0, 0);
         work.quota = quota.max(RESCUE_BYTES_MIN);
         if !self.has_one_pool() && self.evicts && !for_tombstone && need.queue != Queue::STUBS {
-            self.keep_to_maximum(moment, &mut work, need);
+            self.enforce_pool_maximum(ctx, &mut work, need);
         }
         loop {
             let missing = self.log(need.queue).segments_for(&self.segments, need.head_len, need.len) + reserve;
@@ -87,8 +87,8 @@ impl Shard {
             if self.segments.free() >= missing && !over {
                 break;
             }
-            if !self.make_way(moment, &mut work) {
-                self.give_back_excess();
+            if !self.evict_step(ctx, &mut work) {
+                self.unmap_excess();
                 return None;
             }
         }
@@ -98,10 +98,10 @@ impl Shard {
 
     /// Goes towards another budget, dropping up to `records_max` records. True once the shard keeps to it, or when there
     /// is nothing left to drop.
-    pub(super) fn fit(&mut self, moment: Moment, budget: usize, records_max: usize) -> bool {
+    pub(super) fn fit(&mut self, ctx: AccessContext, budget: usize, records_max: usize) -> bool {
         // A tail that goes round for less than a segment gives nothing back, and would for ever.
         let wanted = self.segments.size();
-        let mut work = Work { quota: usize::MAX, wanted, for_tombstone: true, ..Work::default() };
+        let mut work = EvictionWork { quota: usize::MAX, wanted, for_tombstone: true, ..EvictionWork::default() };
         let mut may_go_on = true;
         for _ in 0..records_max {
             if self.used() <= budget {
@@ -113,7 +113,7 @@ impl Shard {
                 continue;
             }
             work.moves = 0;
-            may_go_on = self.make_way(moment, &mut work) || self.segments.unmap();
+            may_go_on = self.evict_step(ctx, &mut work) || self.segments.unmap();
             if !may_go_on {
                 break;
             }
@@ -124,13 +124,13 @@ impl Shard {
     }
 
     /// Pays for what has grown a little without room being made for it, a list or a table, out of the free segments.
-    pub(super) fn give_back_excess(&mut self) {
+    pub(super) fn unmap_excess(&mut self) {
         while self.used() > self.budget && self.segments.unmap() {}
     }
 
     /// Whether [`Shard::fit`] can come down to this share, beside large values, with room to work in.
     pub(super) fn can_fit(&self, share: usize) -> bool {
-        if self.evicts { self.fixed() < share - share / 8 } else { self.least() - self.lent() <= share }
+        if self.evicts { self.fixed() < share - share / 8 } else { self.least() - self.large_bytes() <= share }
     }
 
     /// What is used when all has gone that may go.
@@ -145,29 +145,30 @@ impl Shard {
 
     /// Moves up to `bytes_max` bytes of live records from the tail to the head of their queue, while too many bytes are
     /// dead. What is over by now goes.
-    pub(super) fn clean_dead(&mut self, moment: Moment, bytes_max: usize) {
-        let mut work = Work { quota: bytes_max, for_tombstone: true, is_ahead: true, ..Work::default() };
-        while work.bytes < bytes_max && self.has_many_dead() && self.clean(moment, &mut work) {}
-        self.give_back_excess();
+    pub(super) fn compact(&mut self, ctx: AccessContext, bytes_max: usize) {
+        let mut work =
+            EvictionWork { quota: bytes_max, for_tombstone: true, is_ahead: true, ..EvictionWork::default() };
+        while work.bytes < bytes_max && self.has_much_garbage() && self.compact_step(ctx, &mut work) {}
+        self.unmap_excess();
     }
 
     /// Does one piece of work towards the slack that should be. False when it is there, or nothing can be done.
-    fn work_ahead(&mut self, moment: Moment, work: &mut Work, extra: usize) -> bool {
+    fn work_ahead(&mut self, ctx: AccessContext, work: &mut EvictionWork, extra: usize) -> bool {
         let (slack, unit) = (self.slack(extra), self.unit());
         if slack >= SLACK_SEGMENTS * unit {
             return false;
         }
-        let cleaned = self.has_many_dead() && slack >= (SLACK_SEGMENTS - 1) * unit && self.clean(moment, work);
-        cleaned || (slack < (SLACK_SEGMENTS - 1) * unit && self.make_way(moment, work))
+        let cleaned = self.has_much_garbage() && slack >= (SLACK_SEGMENTS - 1) * unit && self.compact_step(ctx, work);
+        cleaned || (slack < (SLACK_SEGMENTS - 1) * unit && self.evict_step(ctx, work))
     }
 
     /// Has a namespace that is above its maximum make room in itself for what is written to it, and as much again.
     #[cold]
-    fn keep_to_maximum(&mut self, moment: Moment, work: &mut Work, need: &Need) {
+    fn enforce_pool_maximum(&mut self, ctx: AccessContext, work: &mut EvictionWork, need: &SpaceRequest) {
         let (pool, wanted) = (need.queue.pool(), need.len + need.large);
         let excess = self.excess_of(pool, wanted).min(2 * wanted);
-        let aim = self.pool_weight(pool).saturating_sub(excess);
-        while self.pool_weight(pool) > aim && self.take_from(moment, work, pool) == Step::Done {}
+        let target = self.pool_weight(pool).saturating_sub(excess);
+        while self.pool_weight(pool) > target && self.evict_from_pool(ctx, work, pool) == Step::Done {}
     }
 
     /// What slack and reserve are counted in: a segment, or the largest record there was, which a move may have to copy.

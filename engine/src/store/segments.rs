@@ -8,7 +8,7 @@
 use memring_protocol::version::Stamp;
 
 use super::accounting::allocation;
-use super::expiries::Expiries;
+use super::expiries::ExpiryHistogram;
 use super::queue::Queue;
 use super::record::{FILLER, FILLER_BYTE, Record};
 
@@ -16,7 +16,7 @@ use super::record::{FILLER, FILLER_BYTE, Record};
 pub(super) const NONE: u32 = u32::MAX;
 
 /// Segments in a shard's share. Five of them are slack: half a percent of the memory.
-const SEGMENTS_A_SHARE: usize = 1024;
+const SEGMENTS_PER_SHARE: usize = 1024;
 
 /// The smallest segment: a page, which is what the system gives.
 const SEGMENT_BYTES_MIN: usize = 4 << 10;
@@ -25,10 +25,10 @@ const SEGMENT_BYTES_MIN: usize = 4 << 10;
 const SEGMENT_BYTES_MAX: usize = 1 << 20;
 
 /// Bytes of what is known of the expiries of one segment.
-pub(super) const EXPIRIES_BYTES: usize = allocation(size_of::<Expiries>());
+pub(super) const EXPIRIES_BYTES: usize = allocation(size_of::<ExpiryHistogram>());
 
 /// Descriptors that are added at once, at least; else an eighth of what there is.
-const DESCRIBED_MIN: usize = 64;
+const DESCRIPTORS_STEP_MIN: usize = 64;
 
 /// One piece of memory, and what is known of it: on a cache line of its own, for every access to a record comes here.
 #[repr(align(64))]
@@ -51,7 +51,7 @@ pub(super) struct Segment {
     /// The flush floor when it was last looked through.
     pub(super) floor: Stamp,
     /// When the bytes of its records end, if any do.
-    pub(super) expiries: Option<Box<Expiries>>,
+    pub(super) expiries: Option<Box<ExpiryHistogram>>,
 }
 
 impl Segment {
@@ -129,7 +129,7 @@ pub(super) struct Segments {
 impl Segments {
     /// None yet, of a size for a share of so many bytes.
     pub(super) fn new(share_bytes: usize) -> Self {
-        let size_bits = (share_bytes / SEGMENTS_A_SHARE).clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX).ilog2();
+        let size_bits = (share_bytes / SEGMENTS_PER_SHARE).clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX).ilog2();
         Self {
             size_bits,
             all: Vec::new(),
@@ -153,8 +153,8 @@ impl Segments {
 
     /// Bytes that the next [`Segments::map`] adds to [`Segments::bytes`].
     pub(super) fn cost_of_next(&self) -> usize {
-        let described = if self.vacant.is_empty() { self.more() } else { self.all.len() };
-        self.size() + descriptors_bytes(described) - self.descriptors_bytes
+        let descriptors = if self.vacant.is_empty() { self.more() } else { self.all.len() };
+        self.size() + descriptors_bytes(descriptors) - self.descriptors_bytes
     }
 
     /// How many have memory and no queue.
@@ -164,7 +164,7 @@ impl Segments {
 
     /// Asks the system for the memory of one more; false if there is none to be had, or all places are taken.
     pub(super) fn map(&mut self) -> bool {
-        if self.vacant.is_empty() && !self.describe_more() {
+        if self.vacant.is_empty() && !self.grow_descriptors() {
             return false;
         }
         let mut memory = Vec::new();
@@ -203,11 +203,11 @@ impl Segments {
     }
 
     /// Notes that so many bytes of a segment end at a second.
-    pub(super) fn note_expiry(&mut self, number: u32, now_s: u32, at_s: u32, bytes: u32) {
+    pub(super) fn track_expiry(&mut self, number: u32, now_s: u32, at_s: u32, bytes: u32) {
         let segment = &mut self.all[number as usize];
         let expiries = segment.expiries.get_or_insert_with(|| {
             self.expiries_bytes += EXPIRIES_BYTES;
-            Box::new(Expiries::new(now_s))
+            Box::new(ExpiryHistogram::new(now_s))
         });
         expiries.add(at_s, bytes);
     }
@@ -286,11 +286,11 @@ impl Segments {
 
     /// How many are described once it is more.
     fn more(&self) -> usize {
-        self.all.len() + (self.all.len() / 8).max(DESCRIBED_MIN)
+        self.all.len() + (self.all.len() / 8).max(DESCRIPTORS_STEP_MIN)
     }
 
     /// Describes more segments, all vacant; false if all places are taken.
-    fn describe_more(&mut self) -> bool {
+    fn grow_descriptors(&mut self) -> bool {
         let (count, more) = (self.all.len(), self.more());
         // The last place is no place.
         if more << self.size_bits >= u32::MAX as usize {

@@ -13,15 +13,14 @@ use super::classes::Classes;
 use super::config::StoreConfig;
 use super::disk::Disks;
 use super::flush::{Floors, FlushRegister};
-use super::ghost::Ghost;
+use super::ghost::GhostQueue;
 use super::hot::{HOT_SAMPLE, HotKeys};
 use super::index::Index;
-use super::large::Larges;
+use super::large::LargeValues;
 use super::listed::Evictions;
 use super::log::Log;
-use super::namespaces::Namespaces;
+use super::namespaces::ShardNamespaces;
 use super::popularity::Reports;
-use super::proofs::Proofs;
 use super::queue::{Logs, Queue};
 use super::record::{Record, second_of};
 use super::removals::Removals;
@@ -30,9 +29,10 @@ use super::shared_pool::SharedPool;
 use super::stats::StoreStats;
 use super::sync::Mutex;
 use super::terms::TermTable;
+use super::watermarks::WatermarkTable;
 
 /// The part of a shard's memory up to which a value lies in the log: room for moving some is kept free.
-const LOG_VALUE_SHARE: usize = 256;
+const LOG_VALUE_DIVISOR: usize = 256;
 
 /// … and within these bounds, in bytes: a small value beside the log costs more than it is worth, a large one in it is
 /// copied under the lock.
@@ -40,16 +40,16 @@ const LOG_VALUE_BYTES: std::ops::Range<usize> = 16 << 10..256 << 10;
 
 /// What decides whether a record is gone.
 #[derive(Clone, Copy)]
-pub(super) struct Moment<'a> {
+pub(super) struct AccessContext<'a> {
     /// Cluster time.
     pub(super) now: UnixMillis,
     /// What is flushed.
     pub(super) floors: Floors<'a>,
     /// Whether somebody wants to be told what is evicted.
-    pub(super) notes_evictions: bool,
+    pub(super) watches_evictions: bool,
 }
 
-impl Moment<'_> {
+impl AccessContext<'_> {
     #[inline]
     pub(super) fn is_flushed(self, record: Record<'_>) -> bool {
         record.stamp() <= self.floors.highest && covers_record(self.floors.register, record)
@@ -91,7 +91,7 @@ pub(super) enum WriteError {
 
 /// Where a sweep goes on: a segment, and an offset in it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Cursor {
+pub(super) struct SweepCursor {
     pub(super) segment: u32,
     /// The life of the segment that the offset is of.
     pub(super) generation: u32,
@@ -102,16 +102,16 @@ pub(super) struct Cursor {
 pub(super) struct Shard {
     pub(super) segments: Segments,
     pub(super) logs: Logs,
-    pub(super) larges: Larges,
+    pub(super) larges: LargeValues,
     pub(super) terms: TermTable,
-    pub(super) proofs: Proofs,
+    pub(super) watermarks: WatermarkTable,
     pub(super) reports: Reports,
     pub(super) index: Index,
-    pub(super) ghost: Ghost,
+    pub(super) ghost: GhostQueue,
     pub(super) removals: Removals,
     pub(super) hot: HotKeys,
     /// After so many reads the next one is sampled.
-    pub(super) hot_in: u64,
+    pub(super) reads_until_sample: u64,
     /// When the counts of hot keys are to be halved, in unix seconds.
     pub(super) hot_age_at_s: u32,
     pub(super) stats: StoreStats,
@@ -121,9 +121,9 @@ pub(super) struct Shard {
     /// Evicted and not told yet.
     pub(super) evictions: Evictions,
     /// Where the next sweep goes on.
-    pub(super) sweep_from: Cursor,
+    pub(super) sweep_from: SweepCursor,
     /// The segment that the next tidying starts from.
-    pub(super) tidy_from: u32,
+    pub(super) maintain_from: u32,
     /// What all shards share.
     pub(super) shared_pool: Arc<SharedPool>,
     /// Bytes that this shard may use now: so many of the commons are its own.
@@ -131,14 +131,14 @@ pub(super) struct Shard {
     /// Its equal share of the limit, to which its budget may always grow.
     pub(super) share: usize,
     /// Whether it has taken more than there was since others last gave way.
-    pub(super) owes: bool,
+    pub(super) has_debt: bool,
     /// Whether live items are dropped for room.
     pub(super) evicts: bool,
     pub(super) item_bytes_max: usize,
     /// For values that memory has no room for.
     pub(super) disks: Option<Arc<Disks>>,
     /// What it holds of each namespace, if there are any.
-    pub(super) namespaces: Option<Box<Namespaces>>,
+    pub(super) namespaces: Option<Box<ShardNamespaces>>,
     /// See [`Shard::fixed`].
     pub(super) fixed_bytes: usize,
     /// The largest value that lies in the log.
@@ -158,32 +158,32 @@ impl Shard {
         Self {
             segments: Segments::new(share),
             logs: Logs::new(),
-            larges: Larges::new(),
+            larges: LargeValues::new(),
             terms: TermTable::new(),
-            proofs: Proofs::default(),
+            watermarks: WatermarkTable::default(),
             reports: Reports::default(),
             index,
-            ghost: Ghost::new(),
+            ghost: GhostQueue::new(),
             removals,
             hot,
-            hot_in: HOT_SAMPLE,
+            reads_until_sample: HOT_SAMPLE,
             hot_age_at_s: 0,
             stats: StoreStats::default(),
             classes: Classes::new(),
             evicted_upto: Stamp::ZERO,
             evictions: Evictions::default(),
-            sweep_from: Cursor::default(),
-            tidy_from: 0,
+            sweep_from: SweepCursor::default(),
+            maintain_from: 0,
             shared_pool: Arc::clone(shared_pool),
             budget: 0,
             share,
-            owes: false,
+            has_debt: false,
             evicts: config.evict,
             item_bytes_max: config.item_bytes_max,
             disks: None,
             namespaces: None,
             fixed_bytes,
-            log_value_max: (share / LOG_VALUE_SHARE).clamp(LOG_VALUE_BYTES.start, LOG_VALUE_BYTES.end),
+            log_value_max: (share / LOG_VALUE_DIVISOR).clamp(LOG_VALUE_BYTES.start, LOG_VALUE_BYTES.end),
             largest: 0,
         }
     }
@@ -195,7 +195,7 @@ impl Shard {
 
     /// What is used beside the memory of records.
     pub(super) fn overhead(&self) -> usize {
-        self.fixed() + self.index.tables_bytes() + self.ghost.bytes() + self.terms.bytes() + self.proofs.bytes()
+        self.fixed() + self.index.tables_bytes() + self.ghost.bytes() + self.terms.bytes() + self.watermarks.bytes()
     }
 
     /// What is used whatever it holds.
@@ -236,22 +236,22 @@ impl Shard {
     }
 
     /// Whether what is known of a segment's expiries is there, or can be paid for.
-    pub(super) fn can_note_expiry(&self, number: u32) -> bool {
+    pub(super) fn can_track_expiry(&self, number: u32) -> bool {
         let is_there = self.segments.get(number).expiries.is_some();
         is_there || self.segments.free() > 0 || self.used() + EXPIRIES_BYTES <= self.budget
     }
 
     /// Notes when the bytes of a record will end.
-    pub(super) fn note_expiry(&mut self, addr: u32, now_s: u32) {
+    pub(super) fn track_expiry(&mut self, addr: u32, now_s: u32) {
         let record = self.record(addr);
-        let Some(at_s) = end_of(record) else { return };
+        let Some(at_s) = expiry_second(record) else { return };
         let len = record.len() as u32;
         let (number, _) = self.segments.split(addr);
-        self.segments.note_expiry(number, now_s, at_s, len);
+        self.segments.track_expiry(number, now_s, at_s, len);
     }
 }
 
 /// The second within which a record ends; `None`: never.
-pub(super) fn end_of(record: Record<'_>) -> Option<u32> {
+pub(super) fn expiry_second(record: Record<'_>) -> Option<u32> {
     record.expiry().unix_millis().map(|at| second_of(UnixMillis(at)))
 }

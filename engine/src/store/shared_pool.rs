@@ -10,7 +10,7 @@ use super::sync::{AtomicBool, AtomicUsize, Mutex, Ordering};
 /// See the top of the file. Locked last, and for a few additions.
 pub(super) struct SharedPool {
     limit_bytes: AtomicUsize,
-    ledger: Mutex<Ledger>,
+    balance: Mutex<Ledger>,
     /// Whether a large value has found too little since all were last asked for what they do not use.
     short: AtomicBool,
 }
@@ -27,8 +27,8 @@ struct Ledger {
 
 impl SharedPool {
     pub(super) fn new(limit_bytes: usize) -> Self {
-        let ledger = Ledger { free: limit_bytes, owed: 0, excess: 0 };
-        Self { limit_bytes: AtomicUsize::new(limit_bytes), ledger: Mutex::new(ledger), short: AtomicBool::new(false) }
+        let balance = Ledger { free: limit_bytes, owed: 0, excess: 0 };
+        Self { limit_bytes: AtomicUsize::new(limit_bytes), balance: Mutex::new(balance), short: AtomicBool::new(false) }
     }
 
     pub(super) fn limit_bytes(&self) -> usize {
@@ -37,37 +37,37 @@ impl SharedPool {
 
     /// Sets another limit. What is held above a lower one is given back first of all, before anybody can take it again.
     pub(super) fn set_limit(&self, limit_bytes: usize) {
-        let mut ledger = self.ledger.lock();
+        let mut balance = self.balance.lock();
         let before = self.limit_bytes.swap(limit_bytes, Ordering::Relaxed);
         if limit_bytes < before {
             let less = before - limit_bytes;
-            let at_once = less.min(ledger.free);
-            ledger.free -= at_once;
-            ledger.excess += less - at_once;
+            let at_once = less.min(balance.free);
+            balance.free -= at_once;
+            balance.excess += less - at_once;
         } else {
-            ledger.give(limit_bytes - before);
+            balance.give(limit_bytes - before);
         }
     }
 
     /// Takes so many bytes. Those beyond what there is are owed: true if there are any.
     pub(super) fn take(&self, bytes: usize) -> bool {
-        let mut ledger = self.ledger.lock();
-        let there = bytes.min(ledger.free);
-        ledger.free -= there;
-        ledger.owed += bytes - there;
+        let mut balance = self.balance.lock();
+        let there = bytes.min(balance.free);
+        balance.free -= there;
+        balance.owed += bytes - there;
         there < bytes
     }
 
     /// Takes so many bytes, or what there is of them, and says how many.
     pub(super) fn take_free(&self, bytes: usize) -> usize {
-        let mut ledger = self.ledger.lock();
-        let there = bytes.min(ledger.free);
-        ledger.free -= there;
+        let mut balance = self.balance.lock();
+        let there = bytes.min(balance.free);
+        balance.free -= there;
         there
     }
 
     /// Notes that there is too little for a large value; whether that is so for the first time of late.
-    pub(super) fn note_shortage(&self) -> bool {
+    pub(super) fn flag_shortage(&self) -> bool {
         !self.short.swap(true, Ordering::Relaxed)
     }
 
@@ -77,17 +77,17 @@ impl SharedPool {
     }
 
     pub(super) fn give(&self, bytes: usize) {
-        self.ledger.lock().give(bytes);
+        self.balance.lock().give(bytes);
     }
 
     /// Bytes that were taken beyond what there is.
     pub(super) fn owed(&self) -> usize {
-        self.ledger.lock().owed
+        self.balance.lock().owed
     }
 
     /// Bytes by which a limit that was lowered is exceeded still.
     pub(super) fn excess(&self) -> usize {
-        self.ledger.lock().excess
+        self.balance.lock().excess
     }
 }
 

@@ -29,7 +29,7 @@ impl Share {
 pub(super) const OTHERS: usize = 0;
 
 /// See the top of the file.
-pub(super) struct Shares {
+pub(super) struct NamespaceShares {
     /// Prefixes and the places of their namespaces, the longest first.
     prefixes: Box<[(Box<[u8]>, usize)]>,
     /// The account of each place.
@@ -37,19 +37,19 @@ pub(super) struct Shares {
 }
 
 struct Account {
-    held: AtomicUsize,
+    used: AtomicUsize,
     min: AtomicUsize,
     max: AtomicUsize,
 }
 
-impl Shares {
+impl NamespaceShares {
     /// One place for each prefix, and the first one for all other keys.
     pub(super) fn new(prefixes: &[Vec<u8>]) -> Self {
         let mut sorted: Vec<(Box<[u8]>, usize)> =
             prefixes.iter().enumerate().map(|(index, prefix)| (prefix.as_slice().into(), index + 1)).collect();
         // Of two that are the same the last one counts.
         sorted.sort_by_key(|(prefix, namespace)| std::cmp::Reverse((prefix.len(), *namespace)));
-        let account = || Account { held: 0.into(), min: 0.into(), max: usize::MAX.into() };
+        let account = || Account { used: 0.into(), min: 0.into(), max: usize::MAX.into() };
         Self { prefixes: sorted.into(), accounts: (0..=prefixes.len()).map(|_| account()).collect() }
     }
 
@@ -76,20 +76,20 @@ impl Shares {
     /// What a shard holds in a place is another size now.
     pub(super) fn note(&self, namespace: usize, from: usize, to: usize) {
         // Modulo 2^64, so a loss is a gain too.
-        self.accounts[namespace].held.fetch_add(to.wrapping_sub(from), Ordering::Relaxed);
+        self.accounts[namespace].used.fetch_add(to.wrapping_sub(from), Ordering::Relaxed);
     }
 
     /// Bytes by which a place would be above its maximum with so many more.
     pub(super) fn excess(&self, namespace: usize, more: usize) -> usize {
         let account = &self.accounts[namespace];
-        let held = account.held.load(Ordering::Relaxed);
-        held.saturating_add(more).saturating_sub(account.max.load(Ordering::Relaxed))
+        let used = account.used.load(Ordering::Relaxed);
+        used.saturating_add(more).saturating_sub(account.max.load(Ordering::Relaxed))
     }
 
     /// Who gives way first: the highest.
     pub(super) fn rank(&self, namespace: usize) -> (usize, isize) {
         let account = &self.accounts[namespace];
-        let above_min = account.held.load(Ordering::Relaxed) as isize - account.min.load(Ordering::Relaxed) as isize;
+        let above_min = account.used.load(Ordering::Relaxed) as isize - account.min.load(Ordering::Relaxed) as isize;
         (self.excess(namespace, 0), above_min)
     }
 }
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn the_longest_prefix_selects_the_namespace() {
-        let shares = Shares::new(&[b"a".to_vec(), b"a:b".to_vec(), b"a".to_vec()]);
+        let shares = NamespaceShares::new(&[b"a".to_vec(), b"a:b".to_vec(), b"a".to_vec()]);
         for (key, namespace) in [(&b"b"[..], 0), (b"a", 3), (b"a:", 3), (b"a:bc", 2), (b"", 0)] {
             assert_eq!(shares.namespace_of(key), namespace, "{key:?}");
         }
@@ -108,14 +108,14 @@ mod tests {
 
     #[test]
     fn who_is_above_its_maximum_gives_way_first_then_who_is_furthest_above_its_minimum() {
-        let shares = Shares::new(&[b"a".to_vec(), b"b".to_vec(), b"c".to_vec()]);
+        let shares = NamespaceShares::new(&[b"a".to_vec(), b"b".to_vec(), b"c".to_vec()]);
         shares.set(1, Share { min: 50, max: usize::MAX });
         shares.set(2, Share { min: 0, max: 20 });
-        let order = |held: [usize; 4]| {
-            held.iter().enumerate().for_each(|(namespace, &held)| shares.note(namespace, 0, held));
+        let order = |used: [usize; 4]| {
+            used.iter().enumerate().for_each(|(namespace, &used)| shares.note(namespace, 0, used));
             let mut addrs = [0, 1, 2, 3];
             addrs.sort_by_key(|&namespace| std::cmp::Reverse(shares.rank(namespace)));
-            held.iter().enumerate().for_each(|(namespace, &held)| shares.note(namespace, held, 0));
+            used.iter().enumerate().for_each(|(namespace, &used)| shares.note(namespace, used, 0));
             addrs
         };
         assert_eq!(order([30, 60, 15, 20]), [0, 3, 2, 1]);

@@ -8,81 +8,81 @@ use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, Item, Item
 use memring_protocol::key::{KEY_BYTES_MAX, KeyRef};
 use memring_protocol::version::Ballot;
 
-use super::disk::{DiskAddr, DiskTier, OnDisk, Reason, Stream, Stub};
+use super::disk::{DiskAddr, DiskTier, Extent, Stream, Stub, WriteReason};
+use super::layout::{RecordLayout, ValueStorage, Written};
 use super::log::Tail;
 use super::queue::Queue;
-use super::record::{FIXED_BYTES, History, Record, Term, second_of};
-use super::shape::{Shape, ValueStorage, Written};
-use super::shard::{Moment, Shard};
+use super::record::{AccessHistory, FIXED_BYTES, Record, TermRef, second_of};
+use super::shard::{AccessContext, Shard};
 
 /// The part of a shard's memory that stubs may take.
-pub(super) const STUBS_SHARE: usize = 2;
+pub(super) const STUBS_DIVISOR: usize = 2;
 
 /// Stubs move up while dead ones are more than this part of the live ones: each read from disk leaves one.
-const DEAD_SHARE: usize = 32;
+const STUB_GARBAGE_DIVISOR: usize = 32;
 
 /// Stubs that move for one that comes or goes: enough to pass two dead ones.
-const MOVES_MAX: usize = 2 * DEAD_SHARE;
+const STUB_MOVES_MAX: usize = 2 * STUB_GARBAGE_DIVISOR;
 
 /// No head of a stub is longer: fixed fields, rare ones, a key.
-const HEAD_BYTES_MAX: usize = FIXED_BYTES + size_of::<Ballot>() + 4 + 8 + 6 + 1 + 12 + KEY_BYTES_MAX;
+const STUB_HEAD_BYTES_MAX: usize = FIXED_BYTES + size_of::<Ballot>() + 4 + 8 + 6 + 1 + 12 + KEY_BYTES_MAX;
 
 impl Shard {
     /// Leaves a stub in the place of an item, and its value on disk. False if that is not worth it, or if there is no room.
     #[inline(never)]
-    pub(super) fn leave_on_disk(&mut self, moment: Moment, addr: u32) -> bool {
-        if !self.has_space_in(Queue::STUBS, HEAD_BYTES_MAX) {
+    pub(super) fn demote(&mut self, ctx: AccessContext, addr: u32) -> bool {
+        if !self.has_space_in(Queue::STUBS, STUB_HEAD_BYTES_MAX) {
             return false;
         }
-        let Some(at) = self.write_to_disk(moment, addr) else { return false };
+        let Some(at) = self.write_to_disk(ctx, addr) else { return false };
         let version = self.version(addr);
-        let term = self.terms.enter(version.ballot).map_or(Term::Whole(version.ballot), Term::Number);
+        let term = self.terms.enter(version.ballot).map_or(TermRef::Whole(version.ballot), TermRef::Number);
         let record = self.segments.record(addr);
         let key = KeyRef::of_token(record.key(), record.token()).expect("the store holds keys only");
         let entry = EntryRef { version, body: BodyRef::Item(item_of(record)) };
-        let shape = Shape::of(&key, &entry, term, false).on_disk(&key, true);
+        let layout = RecordLayout::of(&key, &entry, term, false).on_disk(&key, true);
         // A stub's frequency says whether the value was read since it was written there.
-        let history = History { frequency: (record.disk() == Some(at)).into(), ..record.history() };
-        let mut head = [0; HEAD_BYTES_MAX];
-        shape.write_head(
+        let history = AccessHistory { frequency: (record.disk() == Some(at)).into(), ..record.history() };
+        let mut head = [0; STUB_HEAD_BYTES_MAX];
+        layout.write_head(
             &mut head,
             &key,
             &entry,
             &Written { term, storage: ValueStorage::Log, disk: Some(&at), history },
         );
-        let stub = self.replace_by_head(moment, addr, Queue::STUBS, &head[..shape.head_len]);
-        self.note_expiry(stub, second_of(moment.now));
-        self.clean_stubs(moment);
+        let stub = self.replace_by_head(ctx, addr, Queue::STUBS, &head[..layout.head_len]);
+        self.track_expiry(stub, second_of(ctx.now));
+        self.compact_stubs(ctx);
         true
     }
 
     /// Where the value of an item is on disk, held once more. It is written unless it is there.
-    pub(super) fn write_to_disk(&self, moment: Moment, addr: u32) -> Option<OnDisk> {
+    pub(super) fn write_to_disk(&self, ctx: AccessContext, addr: u32) -> Option<Extent> {
         let record = self.record(addr);
         if let Some(at) = record.disk() {
             let space = &mut self.disks().with(at).lock().space;
-            if space.keeps(at) {
+            if space.contains(at) {
                 space.hold(at);
                 return Some(at);
             }
         }
-        let (tier, now_s) = (self.disks().of(record.partition()), second_of(moment.now));
+        let (tier, now_s) = (self.disks().of(record.partition()), second_of(ctx.now));
         let (value_len, stream) = (self.value_len(record), self.stream_of(addr));
         if !is_worth_writing(tier, value_len, record.expiry(), now_s)
             || !tier.admits(stream, record.key_len(), value_len)
         {
             return None;
         }
-        let nowhere = OnDisk { addr: DiskAddr(0), value_len: value_len as u32 };
-        tier.append(stream, self.stub(addr, nowhere, self.value(addr)), Reason::Evicted, now_s)
+        let nowhere = Extent { addr: DiskAddr(0), value_len: value_len as u32 };
+        tier.append(stream, self.stub(addr, nowhere, self.value(addr)), WriteReason::Evicted, now_s)
     }
 
     /// Writes the value of an entry that is not stored yet, and returns its place, held once. `None` if no disk takes it, or if
     /// the entry is not newer than what is stored.
-    pub(super) fn write_cold(&self, moment: Moment, key: &KeyRef<'_>, entry: &Entry) -> Option<OnDisk> {
+    pub(super) fn write_cold(&self, ctx: AccessContext, key: &KeyRef<'_>, entry: &Entry) -> Option<Extent> {
         let Body::Item(item) = &entry.body else { return None };
-        let (tier, now_s) = (self.disks.as_ref().filter(|_| self.evicts)?.of(key.partition()), second_of(moment.now));
-        let (value_len, stream) = (item.value.len(), Stream { pool: self.pool_of(key.as_bytes()), proven: false });
+        let (tier, now_s) = (self.disks.as_ref().filter(|_| self.evicts)?.of(key.partition()), second_of(ctx.now));
+        let (value_len, stream) = (item.value.len(), Stream { pool: self.pool_of(key.as_bytes()), promoted: false });
         let is_superseded = match self.find(key) {
             Some(addr) => self.version(addr) >= entry.version,
             None => self.may_have_evicted(key.partition(), entry.version),
@@ -94,17 +94,17 @@ impl Shard {
             return None;
         }
         let item = Item { value: Bytes::copy_from_slice(&item.value), ..item.clone() };
-        let nowhere = OnDisk { addr: DiskAddr(0), value_len: value_len as u32 };
+        let nowhere = Extent { addr: DiskAddr(0), value_len: value_len as u32 };
         let stub = Stub { key: Bytes::copy_from_slice(key.as_bytes()), version: entry.version, item, at: nowhere };
-        tier.append(stream, stub, Reason::Evicted, now_s)
+        tier.append(stream, stub, WriteReason::Evicted, now_s)
     }
 
     pub(super) fn stream_of(&self, addr: u32) -> Stream {
         let record = self.record(addr);
-        Stream { pool: self.pool_of(record.key()), proven: record.was_fetched() || self.queue(addr).is_main() }
+        Stream { pool: self.pool_of(record.key()), promoted: record.was_fetched() || self.queue(addr).is_main() }
     }
 
-    pub(super) fn stub(&self, addr: u32, at: OnDisk, value: Bytes) -> Stub {
+    pub(super) fn stub(&self, addr: u32, at: Extent, value: Bytes) -> Stub {
         let record = self.record(addr);
         let ItemRef { flags, cas, expiry, marks, .. } = item_of(record);
         let item = Item { value, flags, cas, expiry, marks };
@@ -112,48 +112,48 @@ impl Shard {
     }
 
     /// Wins back the bytes of dead stubs, if they are many.
-    pub(super) fn clean_stubs(&mut self, moment: Moment) {
-        for _ in 0..MOVES_MAX {
+    pub(super) fn compact_stubs(&mut self, ctx: AccessContext) {
+        for _ in 0..STUB_MOVES_MAX {
             let log = self.log(Queue::STUBS);
-            if log.dead() <= log.live() / DEAD_SHARE {
+            if log.garbage() <= log.live() / STUB_GARBAGE_DIVISOR {
                 return;
             }
             if let Tail::Live(addr) = self.logs[Queue::STUBS].tail(&mut self.segments) {
-                if !self.has_space_in(Queue::STUBS, HEAD_BYTES_MAX) {
+                if !self.has_space_in(Queue::STUBS, STUB_HEAD_BYTES_MAX) {
                     return;
                 }
-                self.relocate(moment, addr, Queue::STUBS);
+                self.relocate(ctx, addr, Queue::STUBS);
             }
         }
     }
 
     pub(super) fn has_too_many_stubs(&self) -> bool {
-        self.log(Queue::STUBS).segments() * self.segments.size() > self.share / STUBS_SHARE
+        self.log(Queue::STUBS).segments() * self.segments.size() > self.share / STUBS_DIVISOR
     }
 
     /// Drops the oldest stub, or passes over dead bytes before it. Those of a namespace below its minimum go round instead.
     /// False when there is none.
     #[cold]
-    pub(super) fn give_up_stub(&mut self, moment: Moment) -> bool {
+    pub(super) fn evict_oldest_stub(&mut self, ctx: AccessContext) -> bool {
         let mut moves = 0;
         loop {
             let addr = match self.logs[Queue::STUBS].tail(&mut self.segments) {
                 Tail::Empty => return false,
-                Tail::Dead(_) => return true,
+                Tail::Garbage(_) => return true,
                 Tail::Live(addr) => addr,
             };
-            let is_spared = moves < MOVES_MAX && self.has_few_items(self.record(addr).key());
-            if !is_spared || !self.has_space_in(Queue::STUBS, HEAD_BYTES_MAX) {
-                self.drop_stub(moment, addr);
+            let is_spared = moves < STUB_MOVES_MAX && self.is_below_minimum(self.record(addr).key());
+            if !is_spared || !self.has_space_in(Queue::STUBS, STUB_HEAD_BYTES_MAX) {
+                self.drop_stub(ctx, addr);
                 return true;
             }
-            self.relocate(moment, addr, Queue::STUBS);
+            self.relocate(ctx, addr, Queue::STUBS);
             moves += 1;
         }
     }
 
     /// Whether a key's namespace has a smaller part of the items here than its minimum is of the memory.
-    fn has_few_items(&self, key: &[u8]) -> bool {
+    fn is_below_minimum(&self, key: &[u8]) -> bool {
         let Some(namespaces) = &self.namespaces else { return false };
         let (namespace, all) = (namespaces.shares.namespace_of(key), self.keys());
         namespaces.stats[namespace].items
@@ -161,12 +161,12 @@ impl Shard {
     }
 
     /// Evicts an item whose value is on disk.
-    pub(super) fn drop_stub(&mut self, moment: Moment, addr: u32) {
-        if moment.is_dead(self.record(addr)) {
-            self.reclaim(moment, addr);
+    pub(super) fn drop_stub(&mut self, ctx: AccessContext, addr: u32) {
+        if ctx.is_dead(self.record(addr)) {
+            self.reclaim(ctx, addr);
             return;
         }
-        self.note_loss(moment, addr, Queue::STUBS);
+        self.record_eviction(ctx, addr, Queue::STUBS);
         self.remove(addr);
     }
 }

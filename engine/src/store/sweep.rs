@@ -5,19 +5,19 @@
 use super::queue::Queue;
 use super::record::second_of;
 use super::segments::Segment;
-use super::shard::{Cursor, Moment, Shard, end_of};
+use super::shard::{AccessContext, Shard, SweepCursor, expiry_second};
 
 /// The part of a segment that must have ended for tidying to look through it.
-const WORTH_SHARE: usize = 32;
+const EXPIRED_DIVISOR: usize = 32;
 
 /// Bytes of live records that one tidying moves, at most, to clean what is dead: well under a millisecond.
-const CLEANED_BYTES_MAX: usize = 128 << 10;
+const COMPACT_BYTES_MAX: usize = 128 << 10;
 
 /// Seconds after which what is known of hot keys counts half.
 const HOT_DECAY_S: u32 = 60;
 
 /// What one tidying of a shard came to.
-pub(super) struct Tidied {
+pub(super) struct MaintainProgress {
     /// Segments gone past.
     pub(super) segments: usize,
     /// Bytes of those looked through.
@@ -30,7 +30,7 @@ pub(super) struct Tidied {
 
 /// What one sweep of a shard came to.
 #[derive(Default)]
-pub(super) struct Swept {
+pub(super) struct SweepProgress {
     /// Places looked at.
     pub(super) examined: usize,
     /// Records removed.
@@ -41,9 +41,9 @@ pub(super) struct Swept {
 
 impl Shard {
     /// Looks at up to `places_max` places, segments and records, from where the last sweep stopped, up to the last one.
-    pub(super) fn sweep(&mut self, moment: Moment, examined_max: usize) -> Swept {
-        let mut swept = Swept::default();
-        let Cursor { segment: mut number, generation, mut offset } = self.sweep_from;
+    pub(super) fn sweep(&mut self, ctx: AccessContext, examined_max: usize) -> SweepProgress {
+        let mut swept = SweepProgress::default();
+        let SweepCursor { segment: mut number, generation, mut offset } = self.sweep_from;
         if offset > 0 && self.segments.get(number).generation != generation {
             offset = 0;
         }
@@ -51,76 +51,76 @@ impl Shard {
             if offset == 0 && self.is_in_use(number) {
                 swept.examined += 1;
             }
-            if self.is_in_use(number) && (offset > 0 || self.may_hold_dead(moment, number)) {
+            if self.is_in_use(number) && (offset > 0 || self.may_hold_dead(ctx, number)) {
                 let (from, left) = (offset, examined_max - swept.examined);
-                let end = self.look_through(moment, number, &mut offset, left, &mut swept);
+                let end = self.scan_segment(ctx, number, &mut offset, left, &mut swept);
                 if !end {
                     break;
                 }
                 if from == 0 {
-                    self.looked_through(moment, number);
+                    self.finish_scan(ctx, number);
                 }
             }
             (number, offset) = (number + 1, 0);
         }
         swept.finished = number >= self.segments.end();
         self.sweep_from = if swept.finished {
-            Cursor::default()
+            SweepCursor::default()
         } else {
-            Cursor { segment: number, generation: self.segments.get(number).generation, offset }
+            SweepCursor { segment: number, generation: self.segments.get(number).generation, offset }
         };
         swept
     }
 
     /// Goes past up to `segments_max` segments from where the last tidying stopped, up to the last one, and looks through
     /// those that are worth it, about `bytes_max` bytes of them. Then cleans dead bytes, if there are many.
-    pub(super) fn tidy(&mut self, moment: Moment, segments_max: usize, bytes_max: usize) -> Tidied {
-        let mut swept = Swept::default();
+    pub(super) fn maintain(&mut self, ctx: AccessContext, segments_max: usize, bytes_max: usize) -> MaintainProgress {
+        let mut swept = SweepProgress::default();
         let (end, size) = (self.segments.end(), self.segments.size());
-        let (from, mut bytes) = (self.tidy_from.min(end), 0);
+        let (from, mut bytes) = (self.maintain_from.min(end), 0);
         let mut number = from;
         while number < end && ((number - from) as usize) < segments_max && bytes < bytes_max {
-            if self.is_worth_a_look(moment, number) {
-                self.look_through(moment, number, &mut 0, usize::MAX, &mut swept);
-                self.looked_through(moment, number);
+            if self.is_worth_scanning(ctx, number) {
+                self.scan_segment(ctx, number, &mut 0, usize::MAX, &mut swept);
+                self.finish_scan(ctx, number);
                 bytes += size;
             }
             number += 1;
         }
         let finished = number == end;
-        self.tidy_from = if finished { 0 } else { number };
-        self.drop_old_tombstones(moment);
-        self.cap_tombstones(moment);
-        self.clean_dead(moment, CLEANED_BYTES_MAX);
-        self.clean_stubs(moment);
+        self.maintain_from = if finished { 0 } else { number };
+        self.drop_old_tombstones(ctx);
+        self.cap_tombstones(ctx);
+        self.compact(ctx, COMPACT_BYTES_MAX);
+        self.compact_stubs(ctx);
         self.report_usage();
-        if second_of(moment.now) >= self.hot_age_at_s {
-            self.hot_age_at_s = second_of(moment.now) + HOT_DECAY_S;
+        if second_of(ctx.now) >= self.hot_age_at_s {
+            self.hot_age_at_s = second_of(ctx.now) + HOT_DECAY_S;
             self.hot.age();
         }
-        Tidied { segments: (number - from) as usize, bytes, removed: swept.removed, finished }
+        MaintainProgress { segments: (number - from) as usize, bytes, removed: swept.removed, finished }
     }
 
     /// Whether a record in this segment could be dead, or a tombstone too old.
-    fn may_hold_dead(&self, moment: Moment, number: u32) -> bool {
+    fn may_hold_dead(&self, ctx: AccessContext, number: u32) -> bool {
         let segment = self.segments.get(number);
         let next = segment.expiries.as_ref().and_then(|expiries| expiries.next());
-        let ends = next.is_some_and(|second| second <= second_of(moment.now));
+        let ends = next.is_some_and(|second| second <= second_of(ctx.now));
         // While a paced flush goes on or a prefix is pending, any record up to its stamp.
-        ends || segment.floor < moment.floors.highest || segment.queue == Queue::TOMBSTONES
+        ends || segment.floor < ctx.floors.highest || segment.queue == Queue::TOMBSTONES
     }
 
-    fn is_worth_a_look(&self, moment: Moment, number: u32) -> bool {
+    fn is_worth_scanning(&self, ctx: AccessContext, number: u32) -> bool {
         let segment = self.segments.get(number);
-        let worth = self.segments.size() / WORTH_SHARE;
-        let now_s = second_of(moment.now);
+        let worth = self.segments.size() / EXPIRED_DIVISOR;
+        let now_s = second_of(ctx.now);
         // What ends within this second may not have ended yet.
-        let ended_s = now_s.saturating_sub(1);
+        let expired_s = now_s.saturating_sub(1);
         let is_due = segment
             .expiries
             .as_ref()
-            .is_some_and(|expiries| expiries.due(ended_s) as usize >= worth || expiries.is_outlived(now_s));
-        self.is_in_use(number) && (segment.floor < moment.floors.everywhere || is_due)
+            .is_some_and(|expiries| expiries.due(expired_s) as usize >= worth || expiries.needs_rebuild(now_s));
+        self.is_in_use(number) && (segment.floor < ctx.floors.everywhere || is_due)
     }
 
     fn is_in_use(&self, number: u32) -> bool {
@@ -129,7 +129,14 @@ impl Shard {
 
     /// Removes what is over among the records of a segment from `offset` on, `left` of them at most. True at its end; if
     /// not, `offset` says where to go on.
-    fn look_through(&mut self, moment: Moment, number: u32, offset: &mut u32, left: usize, swept: &mut Swept) -> bool {
+    fn scan_segment(
+        &mut self,
+        ctx: AccessContext,
+        number: u32,
+        offset: &mut u32,
+        left: usize,
+        swept: &mut SweepProgress,
+    ) -> bool {
         let mut left = left;
         while let Some(at) = self.segments.get(number).record_from(*offset) {
             *offset = at;
@@ -141,12 +148,12 @@ impl Shard {
             let addr = self.segments.addr(number, at);
             let (record, behind) = (self.record(addr), self.segments.get(number).behind(at));
             *offset = behind;
-            if record.is_dead() {
+            if record.is_removed() {
                 continue;
             }
-            let over = moment.is_dead(record) || (record.is_tombstone() && self.is_outlived(record, moment));
-            if self.count_look(addr, over) {
-                self.reclaim(moment, addr);
+            let over = ctx.is_dead(record) || (record.is_tombstone() && self.is_obsolete(record, ctx));
+            if self.count_examined(addr, over) {
+                self.reclaim(ctx, addr);
                 swept.removed += 1;
             }
         }
@@ -154,10 +161,10 @@ impl Shard {
     }
 
     /// A segment holds nothing that is over now: what is known of it is made anew.
-    fn looked_through(&mut self, moment: Moment, number: u32) {
-        let now_s = second_of(moment.now);
+    fn finish_scan(&mut self, ctx: AccessContext, number: u32) {
+        let now_s = second_of(ctx.now);
         let segment = self.segments.get_mut(number);
-        segment.floor = moment.floors.everywhere;
+        segment.floor = ctx.floors.everywhere;
         let Some(mut expiries) = segment.expiries.take() else { return };
         expiries.clear(now_s);
         for (at_s, len) in ends(segment) {
@@ -174,7 +181,7 @@ fn ends(segment: &Segment) -> impl Iterator<Item = (u32, u32)> {
         while let Some(offset) = segment.record_from(at) {
             at = segment.behind(offset);
             let record = segment.record(offset);
-            if let (false, Some(at_s)) = (record.is_dead(), end_of(record)) {
+            if let (false, Some(at_s)) = (record.is_removed(), expiry_second(record)) {
                 return Some((at_s, record.len() as u32));
             }
         }

@@ -23,10 +23,10 @@ const NO_TERM: u16 = u16::MAX;
 const SEED: u64 = 0;
 
 #[derive(Clone, Copy, Debug)]
-struct Term {
+struct TermSlot {
     ballot: Ballot,
     /// Records, each tens of bytes: fewer than 32 bits can count. 0: the number is free.
-    users: u32,
+    references: u32,
     /// The next free number, if it is free.
     next_free: u16,
 }
@@ -35,7 +35,7 @@ struct Term {
 #[derive(Debug)]
 pub(super) struct TermTable {
     /// By number.
-    terms: Vec<Term>,
+    terms: Vec<TermSlot>,
     /// Numbers in use, by their ballot.
     numbers: HashTable<u16>,
     /// The number entered last: the next record is often of the same term.
@@ -54,12 +54,12 @@ impl TermTable {
     pub(super) fn enter(&mut self, ballot: Ballot) -> Option<u16> {
         if let Some(term) = self.terms.get_mut(usize::from(self.last))
             && term.ballot == ballot
-            && term.users > 0
+            && term.references > 0
         {
-            term.users += 1;
+            term.references += 1;
             return Some(self.last);
         }
-        self.enter_other(ballot)
+        self.acquire_other(ballot)
     }
 
     /// One user less.
@@ -69,9 +69,9 @@ impl TermTable {
     /// When the number has no users.
     pub(super) fn leave(&mut self, number: u16) {
         let term = &mut self.terms[usize::from(number)];
-        assert!(term.users > 0, "who leaves has entered");
-        term.users -= 1;
-        if term.users == 0 {
+        assert!(term.references > 0, "who leaves has entered");
+        term.references -= 1;
+        if term.references == 0 {
             self.free(number);
         }
     }
@@ -79,7 +79,7 @@ impl TermTable {
     /// The ballot of a number in use.
     pub(super) fn ballot(&self, number: u16) -> Ballot {
         let term = &self.terms[usize::from(number)];
-        debug_assert!(term.users > 0, "a record has entered its term");
+        debug_assert!(term.references > 0, "a record has entered its term");
         term.ballot
     }
 
@@ -89,10 +89,10 @@ impl TermTable {
     }
 
     #[inline(never)]
-    fn enter_other(&mut self, ballot: Ballot) -> Option<u16> {
+    fn acquire_other(&mut self, ballot: Ballot) -> Option<u16> {
         let hash = table_hash(ballot.0, SEED);
-        let held = self.numbers.find(hash, |&number| self.terms[usize::from(number)].ballot == ballot).copied();
-        let number = match held {
+        let found = self.numbers.find(hash, |&number| self.terms[usize::from(number)].ballot == ballot).copied();
+        let number = match found {
             Some(number) => number,
             None => {
                 let number = self.unused()?;
@@ -103,7 +103,7 @@ impl TermTable {
                 number
             }
         };
-        self.terms[usize::from(number)].users += 1;
+        self.terms[usize::from(number)].references += 1;
         self.last = number;
         Some(number)
     }
@@ -122,7 +122,7 @@ impl TermTable {
         if number == self.terms.capacity() {
             self.terms.reserve_exact(grown(number) - number);
         }
-        self.terms.push(Term { ballot: Ballot::NONE, users: 0, next_free: NO_TERM });
+        self.terms.push(TermSlot { ballot: Ballot::NONE, references: 0, next_free: NO_TERM });
         Some(number as u16)
     }
 
@@ -131,8 +131,8 @@ impl TermTable {
         let term = &mut self.terms[usize::from(number)];
         term.next_free = self.first_free;
         self.first_free = number;
-        let held = self.numbers.find_entry(table_hash(term.ballot.0, SEED), |&held| held == number);
-        held.expect("every number in use is in the table").remove();
+        let found = self.numbers.find_entry(table_hash(term.ballot.0, SEED), |&found| found == number);
+        found.expect("every number in use is in the table").remove();
     }
 }
 
@@ -142,7 +142,7 @@ fn grown(capacity: usize) -> usize {
 }
 
 fn terms_bytes(capacity: usize) -> usize {
-    allocation(capacity * size_of::<Term>())
+    allocation(capacity * size_of::<TermSlot>())
 }
 
 #[cfg(test)]
@@ -197,21 +197,21 @@ mod tests {
     fn any_order_of_entering_and_leaving_keeps_ballots_counts_and_bytes() {
         let mut random = StdRng::seed_from_u64(3);
         let mut terms = TermTable::new();
-        let mut users: Vec<(u64, u16)> = Vec::new();
+        let mut references: Vec<(u64, u16)> = Vec::new();
         for step in 0..200_000u64 {
             // Waves, so that it grows, empties and grows again, with ever new ballots.
             let enters = random.random_ratio(if step / 20_000 % 2 == 0 { 2 } else { 1 }, 3);
             if enters {
                 let ballot = step / 50_000 * 3_000 + random.random_range(0..3_000);
                 let number = terms.enter(Ballot(ballot));
-                users.extend(number.map(|number| (ballot, number)));
-            } else if !users.is_empty() {
-                let (_, number) = users.swap_remove(random.random_range(0..users.len()));
+                references.extend(number.map(|number| (ballot, number)));
+            } else if !references.is_empty() {
+                let (_, number) = references.swap_remove(random.random_range(0..references.len()));
                 terms.leave(number);
             }
             if step % 1_000 == 0 {
                 let mut by_ballot = BTreeMap::new();
-                for &(ballot, number) in &users {
+                for &(ballot, number) in &references {
                     assert_eq!(
                         (terms.ballot(number), *by_ballot.entry(ballot).or_insert(number)),
                         (Ballot(ballot), number)

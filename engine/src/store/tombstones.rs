@@ -4,11 +4,11 @@ use memring_protocol::entry::{BodyRef, EntryRef, Expiry};
 use memring_protocol::key::{KEY_BYTES_MAX, KeyRef, Partition};
 use memring_protocol::version::{Ballot, Stamp};
 
+use super::layout::{RecordLayout, ValueStorage, Written};
 use super::log::Tail;
 use super::queue::Queue;
-use super::record::{FIXED_BYTES, History, Record, Term};
-use super::shape::{Shape, ValueStorage, Written};
-use super::shard::{Moment, Shard};
+use super::record::{AccessHistory, FIXED_BYTES, Record, TermRef};
+use super::shard::{AccessContext, Shard};
 use super::shards::Store;
 
 /// How long, in milliseconds, a tombstone is kept, by the stamp of its version: 10 minutes, far longer than any message
@@ -16,13 +16,13 @@ use super::shards::Store;
 pub const TOMBSTONE_TTL_MS: u64 = 10 * 60 * 1000;
 
 /// The part of a shard's memory that tombstones may take: 2 %.
-const TOMBSTONES_SHARE: usize = 50;
+const TOMBSTONES_DIVISOR: usize = 50;
 
 /// Tombstones that one tidying looks at.
 const OLD_TOMBSTONES_MAX: usize = 64;
 
 /// No head of a tombstone is longer: fixed fields, a ballot, a key.
-const HEAD_BYTES_MAX: usize = FIXED_BYTES + size_of::<Ballot>() + KEY_BYTES_MAX;
+const TOMBSTONE_HEAD_BYTES_MAX: usize = FIXED_BYTES + size_of::<Ballot>() + KEY_BYTES_MAX;
 
 impl Store {
     /// Every replica of the partition has what was written up to this stamp, or something newer: that may be forgotten once
@@ -30,13 +30,13 @@ impl Store {
     pub fn set_settled(&self, partition: Partition, settled: Stamp) {
         let mut shard = self.lock(partition);
         let local = shard.index.local(partition);
-        if shard.proofs.of.is_empty() {
+        if shard.watermarks.of.is_empty() {
             if settled == Stamp::MAX {
                 return;
             }
             shard.begin_replication(self.shards.len());
         }
-        let proof = &mut shard.proofs.of[local];
+        let proof = &mut shard.watermarks.of[local];
         proof.settled = if settled < proof.late { Stamp::ZERO } else { settled };
         if proof.dropped <= settled {
             proof.dropped = Stamp::ZERO;
@@ -44,10 +44,10 @@ impl Store {
     }
 
     /// The copy was made anew: nothing that replicas agreed upon before this stamp was said of what it holds.
-    pub fn distrust_settled(&self, partition: Partition, now: Stamp) {
+    pub fn reset_settled(&self, partition: Partition, now: Stamp) {
         let mut shard = self.lock(partition);
         let local = shard.index.local(partition);
-        if let Some(proof) = shard.proofs.of.get_mut(local)
+        if let Some(proof) = shard.watermarks.of.get_mut(local)
             && proof.settled != Stamp::MAX
         {
             (proof.settled, proof.late) = (Stamp::ZERO, now);
@@ -58,83 +58,85 @@ impl Store {
     /// [`Stamp::ZERO`] if there is none. A replica that was away then may hold what it held back.
     pub fn dropped(&self, partition: Partition) -> Stamp {
         let shard = self.lock(partition);
-        shard.proofs.get(shard.index.local(partition)).dropped
+        shard.watermarks.get(shard.index.local(partition)).dropped
     }
 }
 
 impl Shard {
     /// Whether every replica is known to have this, or something newer.
     pub(super) fn is_settled(&self, record: Record<'_>) -> bool {
-        record.stamp() <= self.proofs.get(self.index.local(record.partition())).settled
+        record.stamp() <= self.watermarks.get(self.index.local(record.partition())).settled
     }
 
     /// Another node's tombstone, or item that ends, is about to be kept. If all replicas agreed further than its stamp before
     /// it came here, that says nothing of it: they must agree anew.
     #[inline]
-    pub(super) fn note_late(&mut self, moment: Moment, key: &KeyRef<'_>, entry: &EntryRef<'_>) {
+    pub(super) fn unsettle_if_late(&mut self, ctx: AccessContext, key: &KeyRef<'_>, entry: &EntryRef<'_>) {
         let ends = match &entry.body {
             BodyRef::Tombstone => true,
             BodyRef::Item(item) => item.expiry != Expiry::NEVER,
         };
-        if ends && !self.proofs.of.is_empty() {
-            self.note_ending_late(moment, key, entry);
+        if ends && !self.watermarks.of.is_empty() {
+            self.unsettle(ctx, key, entry);
         }
     }
 
-    fn note_ending_late(&mut self, moment: Moment, key: &KeyRef<'_>, entry: &EntryRef<'_>) {
+    fn unsettle(&mut self, ctx: AccessContext, key: &KeyRef<'_>, entry: &EntryRef<'_>) {
         let local = self.index.local(key.partition());
-        if let Some(proof) = self.proofs.of.get_mut(local)
+        if let Some(proof) = self.watermarks.of.get_mut(local)
             && entry.version.stamp <= proof.settled
         {
-            (proof.settled, proof.late) = (Stamp::ZERO, Stamp::end_of(moment.now.0));
+            (proof.settled, proof.late) = (Stamp::ZERO, Stamp::end_of(ctx.now.0));
         }
     }
 
     /// Drops the oldest tombstones over their share; the last one stays. If most of what is in their queue is dead, they
     /// move up instead.
     #[inline]
-    pub(super) fn cap_tombstones(&mut self, moment: Moment) {
+    pub(super) fn cap_tombstones(&mut self, ctx: AccessContext) {
         if self.has_tombstones_above_cap() {
-            self.drop_tombstones_above_cap(moment);
+            self.drop_tombstones_above_cap(ctx);
         }
     }
 
     #[inline]
     fn has_tombstones_above_cap(&self) -> bool {
         let (log, size) = (self.log(Queue::TOMBSTONES), self.segments.size());
-        log.segments() * size > (self.share / TOMBSTONES_SHARE).max(2 * size) && log.len() > 1
+        log.segments() * size > (self.share / TOMBSTONES_DIVISOR).max(2 * size) && log.len() > 1
     }
 
     #[cold]
-    fn drop_tombstones_above_cap(&mut self, moment: Moment) {
+    fn drop_tombstones_above_cap(&mut self, ctx: AccessContext) {
         while self.has_tombstones_above_cap() {
             let log = self.log(Queue::TOMBSTONES);
-            let is_mostly_dead = log.dead() > log.live();
+            let is_mostly_garbage = log.garbage() > log.live();
             match self.logs[Queue::TOMBSTONES].tail(&mut self.segments) {
-                Tail::Live(addr) if is_mostly_dead && self.can_move_to(Queue::TOMBSTONES, self.record(addr).len()) => {
-                    self.relocate(moment, addr, Queue::TOMBSTONES);
+                Tail::Live(addr)
+                    if is_mostly_garbage && self.can_move_to(Queue::TOMBSTONES, self.record(addr).len()) =>
+                {
+                    self.relocate(ctx, addr, Queue::TOMBSTONES);
                 }
                 Tail::Live(addr) => self.drop_tombstone(addr),
-                Tail::Dead(_) | Tail::Empty => {}
+                Tail::Garbage(_) | Tail::Empty => {}
             }
         }
     }
 
     /// Whether a tombstone has been kept for long enough, and no replica can have missed it.
-    pub(super) fn is_outlived(&self, tombstone: Record<'_>, moment: Moment) -> bool {
-        let age_ms = moment.now.0.saturating_sub(tombstone.stamp().unix_ms());
+    pub(super) fn is_obsolete(&self, tombstone: Record<'_>, ctx: AccessContext) -> bool {
+        let age_ms = ctx.now.0.saturating_sub(tombstone.stamp().unix_ms());
         age_ms > TOMBSTONE_TTL_MS && self.is_settled(tombstone)
     }
 
     /// Removes the oldest tombstones that have been kept for long enough, [`OLD_TOMBSTONES_MAX`] at most.
-    pub(super) fn drop_old_tombstones(&mut self, moment: Moment) {
+    pub(super) fn drop_old_tombstones(&mut self, ctx: AccessContext) {
         for _ in 0..OLD_TOMBSTONES_MAX {
             match self.logs[Queue::TOMBSTONES].tail(&mut self.segments) {
-                Tail::Live(addr) if self.is_outlived(self.record(addr), moment) => {
-                    self.note_removal(moment, addr);
+                Tail::Live(addr) if self.is_obsolete(self.record(addr), ctx) => {
+                    self.record_removal(ctx, addr);
                     self.remove(addr);
                 }
-                Tail::Dead(_) => {}
+                Tail::Garbage(_) => {}
                 Tail::Live(_) | Tail::Empty => return,
             }
         }
@@ -146,7 +148,7 @@ impl Shard {
         if !self.is_settled(record) {
             let (local, stamp) = (self.index.local(record.partition()), record.stamp());
             // Not settled: so there is memory for it.
-            let proof = &mut self.proofs.of[local];
+            let proof = &mut self.watermarks.of[local];
             proof.dropped = proof.dropped.max(stamp);
             self.mark_evicted(addr);
         }
@@ -156,28 +158,28 @@ impl Shard {
 
     /// Puts a tombstone of the same version in the place of an expired item, and says where it is; or drops it, where
     /// there is no room.
-    pub(super) fn entomb(&mut self, moment: Moment, addr: u32) -> Option<u32> {
+    pub(super) fn replace_by_tombstone(&mut self, ctx: AccessContext, addr: u32) -> Option<u32> {
         let version = self.version(addr);
         // The most that its head can be: its term may have no number.
-        let len_max = HEAD_BYTES_MAX - KEY_BYTES_MAX + self.record(addr).key_len();
+        let len_max = TOMBSTONE_HEAD_BYTES_MAX - KEY_BYTES_MAX + self.record(addr).key_len();
         if !self.has_space_in(Queue::TOMBSTONES, len_max) {
             self.drop_tombstone(addr);
             return None;
         }
-        let term = self.terms.enter(version.ballot).map_or(Term::Whole(version.ballot), Term::Number);
+        let term = self.terms.enter(version.ballot).map_or(TermRef::Whole(version.ballot), TermRef::Number);
         let record = self.segments.record(addr);
         let key = KeyRef::of_token(record.key(), record.token()).expect("the store holds keys only");
         let entry = EntryRef { version, body: BodyRef::Tombstone };
-        let shape = Shape::of(&key, &entry, term, false);
-        let mut head = [0; HEAD_BYTES_MAX];
-        let history = History::beginning(moment.now);
-        shape.write_head(&mut head, &key, &entry, &Written { term, storage: ValueStorage::Log, disk: None, history });
-        Some(self.replace_by_head(moment, addr, Queue::TOMBSTONES, &head[..shape.head_len]))
+        let layout = RecordLayout::of(&key, &entry, term, false);
+        let mut head = [0; TOMBSTONE_HEAD_BYTES_MAX];
+        let history = AccessHistory::beginning(ctx.now);
+        layout.write_head(&mut head, &key, &entry, &Written { term, storage: ValueStorage::Log, disk: None, history });
+        Some(self.replace_by_head(ctx, addr, Queue::TOMBSTONES, &head[..layout.head_len]))
     }
 
     /// Whether a head of so many bytes has room in a queue without anything else making way for it.
     pub(super) fn has_space_in(&mut self, queue: Queue, len: usize) -> bool {
         let fits = |shard: &Self| shard.log(queue).segments_for(&shard.segments, len, len) <= shard.segments.free();
-        fits(self) || (self.affords(self.segments.cost_of_next()) && self.segments.map() && fits(self))
+        fits(self) || (self.try_reserve(self.segments.cost_of_next()) && self.segments.map() && fits(self))
     }
 }

@@ -5,7 +5,7 @@ use memring_protocol::text::{ErrorReply, Response, Step, WatchKinds, parse};
 use super::{Alone, LIMITS};
 use crate::event::{Event, StoreStatus, StoreWord};
 use crate::report::{self, DumpCursor};
-use crate::store::Missing;
+use crate::store::MissReason;
 use crate::worker::Unkept;
 
 fn watched(kinds: &[WatchKinds]) -> Alone {
@@ -43,7 +43,7 @@ fn an_event_names_connection_key_size_and_outcome() {
     let lookup = |size: Option<usize>| Event::Fetched {
         connection: 9,
         key: "key".into(),
-        found: size.ok_or(Missing::Absent),
+        found: size.ok_or(MissReason::Absent),
         class: u32::from(size.is_some()) * crate::store::class_of(crate::store::item_size(3, size.unwrap_or(0))),
     };
     let stored = |status, word, ttl_s, size| Event::Stored {
@@ -81,14 +81,14 @@ fn a_lookup_of_a_dead_item_reports_why_it_is_missing() {
     let mut alone = watched(&[WatchKinds::FETCHERS]);
     for read in ["get k\r\n", "gat 0 k\r\n", "mg k v\r\n", "touch k 0\r\n", "delete k\r\n"] {
         alone.request("set k 0 -1 1\r\nx\r\n");
-        assert_eq!(status(&alone.request(read).1), Err(Missing::Expired), "{read:?}");
+        assert_eq!(status(&alone.request(read).1), Err(MissReason::Expired), "{read:?}");
         // A get reclaims it, if it still lies there.
         alone.request("get k\r\n");
-        assert_eq!(status(&alone.request("get k\r\n").1), Err(Missing::Absent), "{read:?}");
+        assert_eq!(status(&alone.request("get k\r\n").1), Err(MissReason::Absent), "{read:?}");
         alone.request("set k 0 0 1\r\nx\r\n");
         alone.request("flush_all\r\n");
         alone.now.cluster.0 += 1;
-        assert_eq!(status(&alone.request(read).1), Err(Missing::Flushed), "{read:?}");
+        assert_eq!(status(&alone.request(read).1), Err(MissReason::Flushed), "{read:?}");
         alone.request("delete k\r\n");
     }
 }

@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use super::Node;
 use super::command::Who;
-use super::read::Shape;
+use super::read::ReplyShape;
 use super::runtime::ops::OpId;
 use super::runtime::purpose::{Attempt, Purpose};
 use super::write::order::Origin;
@@ -62,8 +62,8 @@ impl Node {
 
     fn cause_of_gather(&self, gather: OpId) -> Option<Cause> {
         let ticket = match self.machine.commands.reads.shape(gather)? {
-            Shape::Values { ticket, .. } => *ticket,
-            Shape::Meta(call) => call.ticket(),
+            ReplyShape::Values { ticket, .. } => *ticket,
+            ReplyShape::Meta(call) => call.ticket(),
         };
         Some(Cause::Client(ticket))
     }

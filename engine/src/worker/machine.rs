@@ -24,7 +24,7 @@ use super::write::Target;
 use super::write::order::Origin;
 use super::write::replay::Replays;
 use crate::effect::Effect;
-use crate::store::{DiskRead, Loaded};
+use crate::store::{DiskRead, LoadOutcome};
 
 /// A read whose large value has stopped for this long asks one more home.
 const HEDGE_STOPPED_AFTER: Duration = Duration::from_millis(500);
@@ -71,19 +71,20 @@ impl Machine {
     }
 
     /// A value is here again, or will not come: whoever waits goes on.
-    pub(super) fn on_disk_read(&mut self, ctx: &mut Context<'_>, read: DiskRead, loaded: &Loaded) {
+    pub(super) fn on_disk_read(&mut self, ctx: &mut Context<'_>, read: DiskRead, loaded: &LoadOutcome) {
         let Some((key, waiters)) = ctx.loads.end(read) else { return };
-        if let Loaded::Value(value) = loaded
+        if let LoadOutcome::Value(value) = loaded
             && waiters.iter().all(|waiter| self.is_background(ctx, waiter))
             && let Some(found) = ctx.shared.store.entry_from_disk(ctx.cluster(), &key, read, value)
         {
             return waiters.into_iter().for_each(|waiter| self.resume(ctx, waiter, &key, Some(&found)));
         }
         // A write cannot ask another home instead: rather than fail, it finds the item evicted.
-        let stays = matches!(loaded, Loaded::Late) && !waiters.iter().any(|waiter| matches!(waiter, Waiter::Order(_)));
+        let stays =
+            matches!(loaded, LoadOutcome::TimedOut) && !waiters.iter().any(|waiter| matches!(waiter, Waiter::Order(_)));
         if !stays {
-            let value = if let Loaded::Value(value) = loaded { Some(value) } else { None };
-            ctx.shared.store.bring_back(ctx.cluster(), &key, read, value);
+            let value = if let LoadOutcome::Value(value) = loaded { Some(value) } else { None };
+            ctx.shared.store.load_value(ctx.cluster(), &key, read, value);
         }
         for waiter in waiters {
             // The value may have moved meanwhile, or a newer one have gone there.

@@ -51,7 +51,7 @@ use crate::now::{Mono, Now};
 use crate::report::StatusText;
 use crate::state::topology::TopologyView;
 use crate::state::{Counters, NamespaceReads, Shared};
-use crate::store::{DiskRead, Loaded};
+use crate::store::{DiskRead, LoadOutcome};
 use crate::trace::{self, Tracer};
 
 /// The machine of one worker.
@@ -172,7 +172,7 @@ impl Node {
     }
 
     /// What has come of a read from a disk.
-    pub fn on_disk_read(&mut self, now: Now, read: DiskRead, loaded: &Loaded, effects: &mut Vec<Effect>) {
+    pub fn on_disk_read(&mut self, now: Now, read: DiskRead, loaded: &LoadOutcome, effects: &mut Vec<Effect>) {
         self.run_step(now, effects, |machine, ctx| machine.on_disk_read(ctx, read, loaded));
     }
 
@@ -262,7 +262,7 @@ impl Node {
 
     /// Has the processor fetch what is needed to answer these keys soon: all of them are waited for together.
     pub fn look_ahead(&self, keys: &[KeyRef<'_>]) {
-        self.shared.store.warm(keys);
+        self.shared.store.prefetch(keys);
     }
 
     /// Whether this node answers any commands alone. If not, callers need not try.

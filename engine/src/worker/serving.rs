@@ -40,11 +40,11 @@ fn answer_with_disks(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request
     let mut bytes = 0;
     let fits = |key: &&Key| {
         let before = bytes;
-        bytes += ctx.shared.store.version_away(ctx.cluster(), key).map_or(0, |(_, len)| len);
+        bytes += ctx.shared.store.version_on_disk(ctx.cluster(), key).map_or(0, |(_, len)| len);
         before < READ_REPLY_BYTES
     };
     let missing = request.keys.iter().take_while(fits).count();
-    let how = How { epoch: request.epoch, want: request.want, noticed: request.noticed };
+    let how = How { epoch: request.epoch, want: request.want, noticed: request.is_access };
     let read = ctx.loads.peer_reads.last_key_value().map_or(0, |(last, _)| last + 1);
     ctx.loads.peer_reads.insert(read, PeerRead { link, id, how, results, missing });
     for (index, key) in request.keys[..missing].iter().enumerate() {

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use memring_engine::store::{CLASSES, Listing, Missing, Store, StoreConfig, class_bytes, class_of, item_size};
+use memring_engine::store::{CLASSES, ItemMetadata, MissReason, Store, StoreConfig, class_bytes, class_of, item_size};
 use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, UnixMillis};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::version::Version;
@@ -85,12 +85,12 @@ impl World {
             (Ok(listing), Some(record)) => assert_same(&listing, record, self.now),
             (Ok(listing), None) => panic!("key {key} is listed: {listing:?}"),
             (Err(missing), Some(record)) => panic!("key {key} is {missing:?}, not {record:?}"),
-            (Err(Missing::Absent), None) => {}
+            (Err(MissReason::Absent), None) => {}
             (Err(missing), None) => {
                 let is_flushed = |version: Version| version.stamp <= self.model.flush.floor;
                 let record = self.model.records.get(&key).filter(|record| record.is_item());
                 let record = record.unwrap_or_else(|| panic!("key {key} is {missing:?}, and was never held"));
-                let why = if is_flushed(record.entry.version) { Missing::Flushed } else { Missing::Expired };
+                let why = if is_flushed(record.entry.version) { MissReason::Flushed } else { MissReason::Expired };
                 assert_eq!(missing, why, "why key {key} is not there");
             }
         }
@@ -137,7 +137,7 @@ impl World {
     }
 
     /// What is listed is live and wanted; if `all`, it is all that is.
-    fn check_listed(&self, listed: &[Listing], wanted: &dyn Fn(u16, &Listing) -> bool, all: bool) {
+    fn check_listed(&self, listed: &[ItemMetadata], wanted: &dyn Fn(u16, &ItemMetadata) -> bool, all: bool) {
         assert!(are_different(listed), "listed twice");
         for listing in listed {
             let key = number_of(&listing.key);

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use memring_engine::store::{Evictions, Listing, Missing, StoreStats};
+use memring_engine::store::{Evictions, ItemMetadata, MissReason, StoreStats};
 use memring_protocol::entry::{Body, UnixMillis};
 
 use super::World;
@@ -67,7 +67,7 @@ impl World {
         flow
     }
 
-    fn take_evicted(&mut self, listing: &Listing) -> u16 {
+    fn take_evicted(&mut self, listing: &ItemMetadata) -> u16 {
         let key = number_of(&listing.key);
         let record = self.model.live_item(self.now, key).unwrap_or_else(|| panic!("key {key} was evicted, not live"));
         assert_same(listing, record, self.now);
@@ -79,7 +79,7 @@ impl World {
     /// one that was written over is one of them.
     fn find_missed(&mut self, own: Option<u16>, missed: u64) -> bool {
         let (now, store) = (self.now, &self.store);
-        let is_gone = |key: u16| store.listing(now, name(key)) == Err(Missing::Absent);
+        let is_gone = |key: u16| store.listing(now, name(key)) == Err(MissReason::Absent);
         let others = self.model.all_live(now).filter(|(key, record)| record.is_item() && Some(*key) != own);
         let gone: Vec<u16> = others.map(|(key, _)| key).filter(|key| is_gone(*key)).collect();
         for key in &gone {
@@ -112,7 +112,7 @@ impl World {
 }
 
 /// What is told of an item is what the map has of it.
-pub(crate) fn assert_same(listing: &Listing, record: &Record, now: UnixMillis) {
+pub(crate) fn assert_same(listing: &ItemMetadata, record: &Record, now: UnixMillis) {
     let Body::Item(item) = &record.entry.body else { panic!("a tombstone is listed: {listing:?}") };
     let key = number_of(&listing.key);
     let listed = (listing.cas, listing.value_bytes, listing.flags, listing.expiry, listing.marks);
@@ -122,7 +122,7 @@ pub(crate) fn assert_same(listing: &Listing, record: &Record, now: UnixMillis) {
 }
 
 /// Whether all are of different keys.
-pub(crate) fn are_different(listings: &[Listing]) -> bool {
+pub(crate) fn are_different(listings: &[ItemMetadata]) -> bool {
     let keys: BTreeSet<&[u8]> = listings.iter().map(|listing| &listing.key[..]).collect();
     keys.len() == listings.len()
 }

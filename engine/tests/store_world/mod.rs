@@ -13,7 +13,7 @@ mod writes;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use memring_engine::store::{Change, Missing, Store, StoreConfig, StoreStats, TOMBSTONE_TTL_MS};
+use memring_engine::store::{Change, MissReason, Store, StoreConfig, StoreStats, TOMBSTONE_TTL_MS};
 use memring_protocol::entry::{Body, UnixMillis};
 use memring_protocol::flush::FlushState;
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot, Stamp};
@@ -77,7 +77,7 @@ impl World {
             evict: evicts,
             hash_seed: 0x5eed,
         });
-        store.note_evictions(true);
+        store.watch_evictions(true);
         let now = UnixMillis(STAMP_EPOCH_UNIX_MS + 1_000_000_000);
         if shards == 2 {
             assert!(
@@ -326,7 +326,7 @@ impl World {
     }
 
     /// The store's word on one item, without touching it.
-    fn listing(&self, key: u16) -> Result<memring_engine::store::Listing, Missing> {
+    fn listing(&self, key: u16) -> Result<memring_engine::store::ItemMetadata, MissReason> {
         self.store.listing(self.now, name(key))
     }
 

@@ -3,7 +3,7 @@
 //! Must not know the order in which calls come.
 
 use bytes::Bytes;
-use memring_engine::store::{Applied, Change, Missing, Updated};
+use memring_engine::store::{ApplyOutcome, Change, MissReason, UpdateOutcome};
 use memring_protocol::entry::{Body, Entry, EntryRef, Expiry, Item, Marks, WallOffset};
 use memring_protocol::version::{Slot, Stamp, Version};
 
@@ -81,7 +81,7 @@ impl World {
         item.expiry = self.expiry(seconds);
         item.marks = Marks::from_bits(marks).expect("two marks");
         let amended = |version| Entry { version, body: Body::Item(item) };
-        self.update(key, move |_, version| Change::Amend { entry: amended(version), noticed });
+        self.update(key, move |_, version| Change::Amend { entry: amended(version), bump: noticed });
     }
 
     fn apply_entry(&mut self, key: u16, fence: Option<u64>, entry: Entry) {
@@ -97,30 +97,30 @@ impl World {
         let is_late = held >= Some(entry.version) || entry.version.stamp <= self.model.flush.floor;
         let (applied, flow) = self.call(Some(key), |store| store.apply(now, name(key), fence, &entry));
         let end = match applied {
-            Applied::Fenced(above) => {
+            ApplyOutcome::Fenced(above) => {
                 assert_eq!(promised, Err(above), "fenced, key {key}");
                 End::Kept
             }
-            Applied::Superseded => {
+            ApplyOutcome::Superseded => {
                 let perhaps = before == Before::DeadTombstone;
                 assert!(is_late || perhaps, "key {key}: {entry:?} is superseded, {before:?}");
                 End::Kept
             }
-            Applied::Stored => {
+            ApplyOutcome::Stored => {
                 assert!(!is_late && fits(key, &entry), "key {key}: {entry:?} is stored over {held:?}");
                 End::Stored
             }
-            Applied::TooLarge => {
+            ApplyOutcome::TooLarge => {
                 assert!(!is_late && !fits(key, &entry), "key {key}: {} bytes are too many", entry.value_len());
                 End::Dropped
             }
-            Applied::OutOfMemory => {
+            ApplyOutcome::OutOfMemory => {
                 assert!(!is_late && !self.is_sure(key, &entry), "key {key}: no room for {} bytes", entry.value_len());
                 End::Dropped
             }
         };
-        assert_eq!(promised.is_err(), matches!(applied, Applied::Fenced(_)), "key {key}: {applied:?}");
-        let refused = (i64::from(applied == Applied::TooLarge), i64::from(applied == Applied::OutOfMemory));
+        assert_eq!(promised.is_err(), matches!(applied, ApplyOutcome::Fenced(_)), "key {key}: {applied:?}");
+        let refused = (i64::from(applied == ApplyOutcome::TooLarge), i64::from(applied == ApplyOutcome::OutOfMemory));
         assert_eq!((flow.too_large, flow.out_of_memory), refused, "refusals counted, key {key}: {applied:?}");
         self.settle(key, before, &entry, end, amends, flow);
     }
@@ -154,29 +154,29 @@ impl World {
         assert_eq!(seen.3, self.model.promised(partition_of(key)), "promised for key {key}");
         let (entry, amends, noticed) = match wanted {
             Change::Keep | Change::Notice => {
-                assert_eq!((updated, flow), (Updated::Kept, Flow::default()), "keeping key {key}");
+                assert_eq!((updated, flow), (UpdateOutcome::Kept, Flow::default()), "keeping key {key}");
                 return;
             }
             Change::Put(entry) => (entry, false, false),
             Change::Write(entry) => (entry.to_entry(), false, false),
-            Change::Amend { entry, noticed } => (entry, before == Before::Item, noticed),
+            Change::Amend { entry, bump: noticed } => (entry, before == Before::Item, noticed),
         };
         let end = match updated {
-            Updated::Put => {
+            UpdateOutcome::Put => {
                 assert!(fits(key, &entry), "key {key}: {} bytes are put", entry.value_len());
                 End::Stored
             }
-            Updated::TooLarge => {
+            UpdateOutcome::TooLarge => {
                 assert!(!fits(key, &entry), "key {key}: {} bytes are too many", entry.value_len());
                 End::Kept
             }
-            Updated::OutOfMemory => {
+            UpdateOutcome::OutOfMemory => {
                 assert!(!self.is_sure(key, &entry), "key {key}: no room for {} bytes", entry.value_len());
                 End::Kept
             }
-            Updated::Kept => panic!("key {key}: {entry:?} was kept out"),
+            UpdateOutcome::Kept => panic!("key {key}: {entry:?} was kept out"),
         };
-        let refused = (i64::from(updated == Updated::TooLarge), i64::from(updated == Updated::OutOfMemory));
+        let refused = (i64::from(updated == UpdateOutcome::TooLarge), i64::from(updated == UpdateOutcome::OutOfMemory));
         assert_eq!((flow.too_large, flow.out_of_memory), refused, "refusals counted, key {key}: {updated:?}");
         self.settle(key, before, &entry, end, amends, flow);
         if noticed
@@ -258,21 +258,21 @@ impl World {
                 super::flow::assert_same(&listing, record, self.now);
                 Before::Item
             }
-            (Err(Missing::Expired | Missing::Flushed), Some(record)) if !is_live && record.is_item() => {
+            (Err(MissReason::Expired | MissReason::Flushed), Some(record)) if !is_live && record.is_item() => {
                 Before::DeadItem(record.entry.version)
             }
-            (Err(Missing::Absent), Some(record)) if record.is_item() && !is_live => {
+            (Err(MissReason::Absent), Some(record)) if record.is_item() && !is_live => {
                 self.model.records.remove(&key);
                 Before::Nothing
             }
-            (Err(Missing::Absent), Some(record)) if !record.is_item() => {
+            (Err(MissReason::Absent), Some(record)) if !record.is_item() => {
                 if is_live {
                     Before::Tombstone
                 } else {
                     Before::DeadTombstone
                 }
             }
-            (Err(Missing::Absent), None) => Before::Nothing,
+            (Err(MissReason::Absent), None) => Before::Nothing,
             (listing, record) => panic!("key {key} is listed as {listing:?}, and is {record:?}"),
         }
     }

@@ -30,7 +30,7 @@ pub struct CompareRequestRef<'a> {
     /// As [`CompareRequest::epoch`].
     pub epoch: Epoch,
     /// As [`CompareRequest::noticed`].
-    pub noticed: bool,
+    pub is_access: bool,
     count: usize,
     rows: &'a [u8],
 }
@@ -57,14 +57,14 @@ impl<'a> CompareRequestRef<'a> {
             versions.push(start, (key, version));
             start += key.len();
         }
-        CompareRequest { epoch: self.epoch, noticed: self.noticed, versions }
+        CompareRequest { epoch: self.epoch, is_access: self.is_access, versions }
     }
 }
 
 pub(super) fn put_request(request: &CompareRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     check_key_count(request.versions.len())?;
     writer.u64(request.epoch.0);
-    writer.truth(request.noticed);
+    writer.truth(request.is_access);
     writer.u16(request.versions.len() as u16);
     for (key, version) in request.versions.iter() {
         writer.key(key)?;
@@ -78,7 +78,7 @@ pub(super) fn put_request(request: &CompareRequest, writer: &mut Writer<'_>) -> 
 }
 
 pub(super) fn take_borrowed<'a>(reader: &mut Reader<'a>) -> Result<CompareRequestRef<'a>, FrameError> {
-    let (epoch, noticed) = (Epoch(reader.u64()?), reader.truth()?);
+    let (epoch, is_access) = (Epoch(reader.u64()?), reader.truth()?);
     let count = usize::from(reader.u16()?);
     check_key_count(count)?;
     reader.check_count(count, ROW_BYTES_MIN)?;
@@ -86,7 +86,7 @@ pub(super) fn take_borrowed<'a>(reader: &mut Reader<'a>) -> Result<CompareReques
     for _ in 0..count {
         take_row(reader)?;
     }
-    Ok(CompareRequestRef { epoch, noticed, count, rows })
+    Ok(CompareRequestRef { epoch, is_access, count, rows })
 }
 
 fn take_row<'a>(reader: &mut Reader<'a>) -> Result<KeyVersion<'a>, FrameError> {
@@ -123,7 +123,7 @@ mod tests {
                 assert!(versions.push(start, (KeyRef::new(word).unwrap(), (number != 1).then_some(version))));
                 start += word.len();
             }
-            let request = CompareRequest { epoch: Epoch(7), noticed: true, versions };
+            let request = CompareRequest { epoch: Epoch(7), is_access: true, versions };
             let mut body = BytesMut::new();
             put_request(&request, &mut Writer::new(&mut body)).unwrap();
             let view = take_borrowed(&mut Reader::new(&body)).unwrap();
@@ -135,7 +135,7 @@ mod tests {
         }
         let mut none = BytesMut::new();
         let empty = KeyVersions::with_key_buffer(Bytes::new(), 0);
-        let request = CompareRequest { epoch: Epoch(1), noticed: false, versions: empty };
+        let request = CompareRequest { epoch: Epoch(1), is_access: false, versions: empty };
         assert!(put_request(&request, &mut Writer::new(&mut none)).is_err());
     }
 }

@@ -205,8 +205,8 @@ impl<'a> Writer<'a> {
     /// An option: a byte 0 or 1, then what it holds.
     pub(super) fn option<T>(&mut self, option: Option<T>, put: impl FnOnce(&mut Self, T)) {
         self.truth(option.is_some());
-        if let Some(held) = option {
-            put(self, held);
+        if let Some(value) = option {
+            put(self, value);
         }
     }
 

@@ -17,7 +17,7 @@ pub struct CompareRequest {
     /// The sender's ring config.
     pub epoch: Epoch,
     /// Whether a client reads: the copies take note of it.
-    pub noticed: bool,
+    pub is_access: bool,
     /// What the sender holds.
     pub versions: KeyVersions,
 }

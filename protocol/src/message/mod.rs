@@ -128,7 +128,7 @@ pub struct ReadRequest {
     /// How much of each.
     pub want: ReadMode,
     /// Whether a client reads: the copies take note of it, for eviction and for what meta commands tell.
-    pub noticed: bool,
+    pub is_access: bool,
     /// 1 to [`crate::limits::READ_KEYS_MAX`] keys.
     pub keys: Vec<Key>,
 }

@@ -107,7 +107,7 @@ fn read_request() -> BoxedStrategy<ReadRequest> {
         any::<u64>().prop_map(|ballot| ReadMode::Look(Ballot(ballot)))
     ];
     (epoch(), want, any::<bool>(), vec(key(), 1..LIST_MAX))
-        .prop_map(|(epoch, want, noticed, keys)| ReadRequest { epoch, want, noticed, keys })
+        .prop_map(|(epoch, want, noticed, keys)| ReadRequest { epoch, want, is_access: noticed, keys })
         .boxed()
 }
 
@@ -121,7 +121,7 @@ fn compare_request() -> BoxedStrategy<CompareRequest> {
                 assert!(holdings.push(start, (key.into(), *version)));
                 start += key.len();
             }
-            CompareRequest { epoch, noticed, versions: holdings }
+            CompareRequest { epoch, is_access: noticed, versions: holdings }
         })
         .boxed()
 }

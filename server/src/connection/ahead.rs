@@ -5,7 +5,7 @@
 
 use std::cell::RefCell;
 
-use memring_engine::store::WARMED_MAX;
+use memring_engine::store::PREFETCH_KEYS_MAX;
 use memring_protocol::key::{KeyRef, Token};
 use smallvec::SmallVec;
 
@@ -47,8 +47,9 @@ impl Ahead {
         let Keys { bytes, ends, tokens } = &mut *self.0.borrow_mut();
         if index >= tokens.len() {
             let start = |index: usize| if index == 0 { 0 } else { ends[index - 1] };
-            let next = (tokens.len()..ends.len()).take(WARMED_MAX).map(|index| &bytes[start(index)..ends[index]]);
-            let next: SmallVec<[KeyRef<'_>; WARMED_MAX]> = KeyRef::each_of(next);
+            let next =
+                (tokens.len()..ends.len()).take(PREFETCH_KEYS_MAX).map(|index| &bytes[start(index)..ends[index]]);
+            let next: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = KeyRef::each_of(next);
             look(&next);
             tokens.extend(next.iter().map(|key| key.digest().token()));
         }
@@ -64,13 +65,13 @@ mod tests {
     fn keys_are_looked_for_a_group_at_a_time_and_have_their_own_tokens() {
         let (ahead, mut looks) = (Ahead::default(), Vec::new());
         for round in 0..2 {
-            let keys: Vec<String> = (0..WARMED_MAX + 5).map(|number| format!("{round}-{number}")).collect();
+            let keys: Vec<String> = (0..PREFETCH_KEYS_MAX + 5).map(|number| format!("{round}-{number}")).collect();
             let indexes: Vec<PrefetchIndex> = keys.iter().map(|key| ahead.add(key.as_bytes())).collect();
             for (key, index) in keys.iter().zip(indexes) {
                 let token = ahead.token(index, |keys| looks.push(keys.len()));
                 assert_eq!(token, Some(Token::of(key.as_bytes())), "{key}");
             }
         }
-        assert_eq!(looks, [WARMED_MAX, 5, WARMED_MAX, 5]);
+        assert_eq!(looks, [PREFETCH_KEYS_MAX, 5, PREFETCH_KEYS_MAX, 5]);
     }
 }

@@ -8,7 +8,7 @@ use std::slice;
 use bytes::Bytes;
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::Now;
-use memring_engine::store::WARMED_MAX;
+use memring_engine::store::PREFETCH_KEYS_MAX;
 use memring_engine::worker::{Node, Unkept};
 use memring_protocol::text::{Command, Keys, MetaKey, Step, parse};
 use smallvec::SmallVec;
@@ -24,7 +24,7 @@ use super::{Connection, Mode, Stall, footprint};
 use crate::stopwatch::{CommandLabel, Outcome};
 
 /// Commands that are read ahead.
-type Ahead<T> = SmallVec<[T; WARMED_MAX]>;
+type Ahead<T> = SmallVec<[T; PREFETCH_KEYS_MAX]>;
 
 /// What a node is asked.
 pub(super) enum WorkerRequest<'a> {
@@ -57,8 +57,9 @@ impl Connection {
             if stalled.is_some() {
                 break stalled;
             }
-            let goes_on = !self.ending && self.long_get.is_none() && matches!(self.mode, Mode::Commands | Mode::Binary);
-            if !goes_on {
+            let continues =
+                !self.ending && self.long_get.is_none() && matches!(self.mode, Mode::Commands | Mode::Binary);
+            if !continues {
                 break None;
             }
             if self.mailbox.replies.borrow().is_full() {

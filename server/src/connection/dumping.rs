@@ -7,7 +7,7 @@ use std::io::Write;
 
 use memring_engine::now::Now;
 use memring_engine::report::{self, DumpCursor};
-use memring_engine::store::Listing;
+use memring_engine::store::ItemMetadata;
 use memring_protocol::entry::{Marks, WallOffset};
 use memring_protocol::text::{ErrorReply, Response, SlabClasses, put_key_as_sent, put_uri_encoded};
 
@@ -90,7 +90,7 @@ impl Connection {
 }
 
 impl Form {
-    fn put(self, listing: &Listing, ahead: WallOffset, page: &mut Vec<u8>) {
+    fn put(self, listing: &ItemMetadata, ahead: WallOffset, page: &mut Vec<u8>) {
         match self {
             Self::Metadump => {
                 page.extend_from_slice(b"key=");

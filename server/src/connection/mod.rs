@@ -313,10 +313,10 @@ impl Connection {
         if self.ending && unsent == 0 && self.long_get.is_none() && self.mailbox.replies.borrow().is_idle() {
             return self.close(now);
         }
-        let goes_on = unsent > 0 && self.socket.is_writable()
+        let continues = unsent > 0 && self.socket.is_writable()
             || stall == Stall::Yield && unsent < DUMP_AHEAD_BYTES
             || stall == Stall::Output && !self.mailbox.replies.borrow().is_full();
-        if goes_on {
+        if continues {
             return Ok(Next::Again);
         }
         self.takes_input = stall == Stall::Input && !self.ending;

@@ -65,7 +65,7 @@ impl Connection {
     /// listens.
     pub(super) fn listen(&mut self, now: Now) -> io::Result<Next> {
         let Some(mut listener) = self.listener.take() else { return Ok(Next::End) };
-        let goes_on = self.send_lines(&mut listener)?;
+        let has_more = self.send_lines(&mut listener)?;
         let is_over = match listener.silent_until {
             None => {
                 if self.socket.is_readable() && !self.ignore_input()? {
@@ -87,8 +87,8 @@ impl Connection {
         }
         let (deadline, speaks) = (listener.silent_until, listener.silent_until.is_none());
         self.listener = Some(listener);
-        let goes_on = goes_on || speaks && self.socket.is_readable();
-        Ok(if goes_on { Next::Again } else { Next::Wait(deadline) })
+        let has_more = has_more || speaks && self.socket.is_readable();
+        Ok(if has_more { Next::Again } else { Next::Wait(deadline) })
     }
 
     /// Sends as much as the socket takes now, and one turn may; whether there is more for the next one.

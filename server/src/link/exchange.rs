@@ -183,9 +183,9 @@ impl Exchange {
         self.check_timeouts(now)?;
         let is_full = self.is_full();
         // What the socket has taken at once leaves whole frames to decode, or more to read or send.
-        let goes_on = !is_full && (was_full || self.socket.is_readable())
+        let continues = !is_full && (was_full || self.socket.is_readable())
             || self.outbox.has_sendable() && self.socket.is_writable();
-        Ok(if goes_on { Next::Again } else { Next::Wait(self.next_look().map(|wait| now.mono.after(wait))) })
+        Ok(if continues { Next::Again } else { Next::Wait(self.next_look().map(|wait| now.mono.after(wait))) })
     }
 
     /// Hands over whole messages; true if it stopped because too much is unsent.

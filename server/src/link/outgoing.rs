@@ -139,9 +139,9 @@ impl<M: Machine, S: EffectHandler> OutgoingLink<M, S> {
                 if now.mono >= deadline {
                     return Err(LinkEnd::Socket(io::ErrorKind::TimedOut.into()));
                 }
-                let goes_on = dialled.is_readable();
+                let continues = dialled.is_readable();
                 *socket = Some(dialled);
-                return Ok(if goes_on { Next::Again } else { Next::Wait(Some(deadline)) });
+                return Ok(if continues { Next::Again } else { Next::Wait(Some(deadline)) });
             }
             tracing::debug!(%peer, "link up");
             tune(&dialled);

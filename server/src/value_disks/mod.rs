@@ -14,7 +14,7 @@ use std::time::Duration;
 use memring_engine::disk::{self, DiskFile, DiskWriter};
 use memring_engine::now::Mono;
 use memring_engine::state::Shared;
-use memring_engine::store::{DiskConfig, DiskRead, DiskTier, Loaded};
+use memring_engine::store::{DiskConfig, DiskRead, DiskTier, LoadOutcome};
 use parking_lot::{Condvar, Mutex};
 
 use self::file::ValueFile;
@@ -32,7 +32,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Where a thread finds what it wanted.
 #[derive(Default)]
 struct Inbox {
-    found: Mutex<Vec<(DiskRead, Loaded)>>,
+    found: Mutex<Vec<(DiskRead, LoadOutcome)>>,
     call: OnceLock<Call>,
 }
 
@@ -146,7 +146,7 @@ impl ValueDisks {
     }
 
     /// What was read for a thread since the last call.
-    pub(crate) fn take(&self, thread: usize) -> Vec<(DiskRead, Loaded)> {
+    pub(crate) fn take(&self, thread: usize) -> Vec<(DiskRead, LoadOutcome)> {
         std::mem::take(&mut *self.inboxes[thread].found.lock())
     }
 }
@@ -184,10 +184,10 @@ impl Disk {
 
     fn deliver_late(&self, read: DiskRead, threads: &[usize]) {
         self.tier.count_late();
-        self.deliver(read, &Loaded::Late, threads);
+        self.deliver(read, &LoadOutcome::TimedOut, threads);
     }
 
-    fn deliver(&self, read: DiskRead, loaded: &Loaded, threads: &[usize]) {
+    fn deliver(&self, read: DiskRead, loaded: &LoadOutcome, threads: &[usize]) {
         for inbox in threads.iter().map(|thread| &self.inboxes[*thread]) {
             inbox.found.lock().push((read, loaded.clone()));
             inbox.call.get().inspect(|call| call());

@@ -72,11 +72,11 @@ impl ValueDisks {
 
 impl Disk {
     fn open(&self, attempt: &Attempt) {
-        let goes_on = |done: u64, total: u64| {
+        let on_progress = |done: u64, total: u64| {
             attempt.set_progress(done * 100 / total, 100);
             !attempt.is_called_off()
         };
-        let found = self.writer.lock().as_mut().and_then(|writer| writer.open(attempt.clock.now(), goes_on));
+        let found = self.writer.lock().as_mut().and_then(|writer| writer.open(attempt.clock.now(), on_progress));
         let Some(Found { count, is_trusted, damaged, stays_closed, snapshot }) = found else { return };
         self.snapshot.store(snapshot, Ordering::Relaxed);
         self.stays_closed.store(stays_closed, Ordering::Relaxed);
@@ -102,22 +102,22 @@ impl Disk {
         let Some(mut writer) = self.writer.lock().take() else { return };
         let (clock, name) = (attempt.clock, self.file.name());
         // Each of the two parts has half of the time and of the progress.
-        let goes_on = |from: u64, until: Mono| {
+        let on_progress = |from: u64, until: Mono| {
             move |done: u64, total: u64| {
                 attempt.set_progress(from + done * 50 / total.max(1), 100);
                 !attempt.is_called_off() && clock.mono() < until
             }
         };
         match kept {
-            Kept::Nothing => writer.write_out(clock.now(), goes_on(0, clock.mono().after(clock.until(until) / 2))),
+            Kept::Nothing => writer.write_out(clock.now(), on_progress(0, clock.mono().after(clock.until(until) / 2))),
             Kept::Items => {}
             Kept::Copies(snapshot) => {
-                if let Err(error) = writer.note_snapshot(snapshot) {
+                if let Err(error) = writer.record_snapshot(snapshot) {
                     tracing::error!("cannot write to {name}: {error}");
                 }
             }
         }
-        match writer.close(clock.now(), goes_on(50, until)) {
+        match writer.close(clock.now(), on_progress(50, until)) {
             Ok(0) => tracing::info!("closed {name} in {} ms", attempt.took().as_millis()),
             Ok(left) => tracing::warn!("no time to close the {left} oldest segments of {name}; raise --stop-wait"),
             Err(error) => tracing::error!("cannot close {name}: {error}"),

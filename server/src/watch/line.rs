@@ -6,7 +6,7 @@ use std::fmt::Write;
 
 use bytes::BytesMut;
 use memring_engine::event::{Event, StoreStatus, StoreWord};
-use memring_engine::store::Missing;
+use memring_engine::store::MissReason;
 use memring_protocol::text::put_uri_encoded;
 
 use super::CloseReason;
@@ -45,9 +45,9 @@ pub(super) fn put_event(event: &Event, line: &mut BytesMut) {
             put_key("item_get", key, line);
             let (status, size) = match found {
                 Ok(size) => ("found", *size),
-                Err(Missing::Absent) => ("not_found", 0),
-                Err(Missing::Expired) => ("expired", 0),
-                Err(Missing::Flushed) => ("flushed", 0),
+                Err(MissReason::Absent) => ("not_found", 0),
+                Err(MissReason::Expired) => ("expired", 0),
+                Err(MissReason::Flushed) => ("flushed", 0),
             };
             put(line, format_args!("status={status} clsid={class} cfd={connection} size={size}\n"));
         }

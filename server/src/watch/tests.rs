@@ -6,7 +6,7 @@ use std::task::Waker;
 use bytes::{Bytes, BytesMut};
 use memring_engine::event::Event;
 use memring_engine::state::Shared;
-use memring_engine::store::Missing;
+use memring_engine::store::MissReason;
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::WatchKinds;
 
@@ -30,7 +30,7 @@ fn watchers() -> (Arc<Shared>, Arc<Watchers>) {
 }
 
 fn lookup(key: &[u8]) -> Event {
-    Event::Fetched { connection: 7, key: Bytes::copy_from_slice(key), found: Err(Missing::Absent), class: 0 }
+    Event::Fetched { connection: 7, key: Bytes::copy_from_slice(key), found: Err(MissReason::Absent), class: 0 }
 }
 
 /// All that a watcher has waiting.

@@ -15,7 +15,7 @@ use std::time::Duration;
 use memring_tests::check::evictable::Memory;
 use memring_tests::real::disks;
 use memring_tests::real::kills;
-use memring_tests::real::namespaces::{Namespaces, Owned};
+use memring_tests::real::namespaces::{NetNamespaces, Owned};
 use memring_tests::real::own_writes;
 use memring_tests::real::reconfiguration;
 use memring_tests::real::restarts;
@@ -120,7 +120,7 @@ fn run(arguments: &Arguments) -> Result<usize, String> {
     {
         let outcome = match (needs_namespaces, inside) {
             (false, _) => run_scenario(scenario, options, None),
-            (true, Some(made_by)) => run_scenario(scenario, options, Some(&Namespaces::made_by(*made_by))),
+            (true, Some(made_by)) => run_scenario(scenario, options, Some(&NetNamespaces::made_by(*made_by))),
             (true, None) => run_in_namespaces(scenario, options),
         };
         if let Err(why) = outcome {
@@ -136,7 +136,7 @@ fn run(arguments: &Arguments) -> Result<usize, String> {
     Ok(wrong)
 }
 
-fn run_scenario(scenario: &str, options: &Options, namespaces: Option<&Namespaces>) -> Result<(), String> {
+fn run_scenario(scenario: &str, options: &Options, namespaces: Option<&NetNamespaces>) -> Result<(), String> {
     match (scenario, namespaces) {
         ("calm", _) => scenarios::calm(options),
         ("weak", _) => scenarios::weak(options),

@@ -126,44 +126,44 @@ fn stored(number: u64) -> Held {
 
 impl Action {
     /// The key afterwards, and what the client is told, but for tokens and what it sees.
-    fn apply(self, held: Option<&Held>) -> (Option<Held>, Outcome) {
+    fn apply(self, item: Option<&Held>) -> (Option<Held>, Outcome) {
         let done = |after: Held| (Some(after), Outcome::Done(None));
-        let as_it_was = |outcome: Outcome| (held.cloned(), outcome);
+        let as_it_was = |outcome: Outcome| (item.cloned(), outcome);
         let missing = match self {
             Self::Replace(_) | Self::Append(_) | Self::Prepend(_) => Outcome::NotStored,
             _ => Outcome::Missing,
         };
-        match (self, held) {
+        match (self, item) {
             (Self::Set(number), _) | (Self::Add(number), None) => done(stored(number)),
             (_, None) => as_it_was(missing),
             (Self::Add(_), Some(_)) => as_it_was(Outcome::NotStored),
             (Self::Replace(number), Some(_)) => done(stored(number)),
-            (Self::Swap { to, token }, Some(held)) if held.token == Some(token) => done(stored(to)),
+            (Self::Swap { to, token }, Some(item)) if item.token == Some(token) => done(stored(to)),
             (Self::Swap { .. }, Some(_)) => as_it_was(Outcome::Exists),
-            (Self::Append(number), Some(held)) => {
-                done(Held { value: format!("{}{}", held.value, piece(number)), token: None, ..held.clone() })
+            (Self::Append(number), Some(item)) => {
+                done(Held { value: format!("{}{}", item.value, piece(number)), token: None, ..item.clone() })
             }
-            (Self::Prepend(number), Some(held)) => {
-                done(Held { value: format!("{}{}", piece(number), held.value), token: None, ..held.clone() })
+            (Self::Prepend(number), Some(item)) => {
+                done(Held { value: format!("{}{}", piece(number), item.value), token: None, ..item.clone() })
             }
-            (Self::Increment(by), Some(held)) => count(held, |number| number.wrapping_add(by)),
-            (Self::Decrement(by), Some(held)) => count(held, |number| number.saturating_sub(by)),
-            (Self::Touch, Some(held)) => done(Held { expires: true, ..held.clone() }),
-            (Self::ReadAndTouch, Some(held)) => done(Held { expires: true, ..held.clone() }),
-            (Self::Read, Some(held)) => done(held.clone()),
+            (Self::Increment(by), Some(item)) => count(item, |number| number.wrapping_add(by)),
+            (Self::Decrement(by), Some(item)) => count(item, |number| number.saturating_sub(by)),
+            (Self::Touch, Some(item)) => done(Held { expires: true, ..item.clone() }),
+            (Self::ReadAndTouch, Some(item)) => done(Held { expires: true, ..item.clone() }),
+            (Self::Read, Some(item)) => done(item.clone()),
             (Self::Delete, Some(_)) => (None, Outcome::Done(None)),
         }
     }
 }
 
 /// A number ends at the first space. The text never gets shorter: spaces fill it up.
-fn count(held: &Held, step: impl Fn(u64) -> u64) -> (Option<Held>, Outcome) {
-    let digits = held.value.split(' ').next().unwrap_or_default();
+fn count(item: &Held, step: impl Fn(u64) -> u64) -> (Option<Held>, Outcome) {
+    let digits = item.value.split(' ').next().unwrap_or_default();
     let Ok(number) = digits.parse().map(step) else {
-        return (Some(held.clone()), Outcome::NotNumeric);
+        return (Some(item.clone()), Outcome::NotNumeric);
     };
-    let value = format!("{:<width$}", number, width = held.value.len());
-    (Some(Held { value, token: None, ..held.clone() }), Outcome::Counted(number, None))
+    let value = format!("{:<width$}", number, width = item.value.len());
+    (Some(Held { value, token: None, ..item.clone() }), Outcome::Counted(number, None))
 }
 
 impl Linearizable for Operation {
@@ -199,28 +199,28 @@ impl Linearizable for Operation {
         3
     }
 
-    fn effect(&self, held: &Self::State) -> Option<Self::State> {
-        let (after, expected_outcome) = self.action.apply(held.as_ref());
+    fn effect(&self, item: &Self::State) -> Option<Self::State> {
+        let (after, expected_outcome) = self.action.apply(item.as_ref());
         let explained = match (&self.outcome, &expected_outcome) {
             (Outcome::InDoubt, _) => return Some(after),
             // One that was tried again says so whatever it met the second time.
             (Outcome::Done(_), Outcome::Missing) => return (self.action == Action::Delete).then_some(None),
             (Outcome::Done(_), Outcome::Done(_)) => !matches!(self.action, Action::Read | Action::ReadAndTouch),
             (Outcome::Counted(number, _), Outcome::Counted(expected, _)) => number == expected,
-            (Outcome::Saw(saw), Outcome::Done(_)) => after.as_ref().is_some_and(|held| self.shows(held, saw)),
+            (Outcome::Saw(saw), Outcome::Done(_)) => after.as_ref().is_some_and(|item| self.shows(item, saw)),
             (outcome, other) => outcome == other,
         };
         let token = self.outcome.token();
-        explained.then(|| after.map(|held| Held { token: token.or(held.token), ..held }))
+        explained.then(|| after.map(|item| Held { token: token.or(item.token), ..item }))
     }
 }
 
 impl Operation {
     /// Who touches an item is shown when it ended before, or when it ends now.
-    fn shows(&self, held: &Held, saw: &Saw) -> bool {
-        (&held.value, held.flags) == (&saw.value, saw.flags)
-            && (held.expires == saw.expires || self.action == Action::ReadAndTouch)
-            && held.token.is_none_or(|token| token == saw.token)
+    fn shows(&self, item: &Held, saw: &Saw) -> bool {
+        (&item.value, item.flags) == (&saw.value, saw.flags)
+            && (item.expires == saw.expires || self.action == Action::ReadAndTouch)
+            && item.token.is_none_or(|token| token == saw.token)
     }
 }
 

@@ -172,23 +172,23 @@ impl Linearizable for Operation {
         3
     }
 
-    fn effect(&self, held: &Self::State) -> Option<Self::State> {
+    fn effect(&self, item: &Self::State) -> Option<Self::State> {
         let store = |after: Held| match self.outcome {
             Outcome::Done(token) => Some(Some(Held { token, ..after })),
             Outcome::InDoubt => Some(Some(after)),
             _ => None,
         };
-        let refused = |outcome: Outcome| (self.outcome == outcome).then(|| held.clone());
-        match (self.action, held) {
-            (Action::Read(reader), _) => self.read(reader, held),
+        let refused = |outcome: Outcome| (self.outcome == outcome).then(|| item.clone());
+        match (self.action, item) {
+            (Action::Read(reader), _) => self.read(reader, item),
             (Action::Store { number, expires, .. }, _) => store(Held::new(number, None, expires)),
             (Action::StoreIf { .. }, None) => refused(Outcome::Missing),
-            (Action::StoreIf { number, token, older, expires }, Some(held)) => {
-                if held.token == Some(token) {
+            (Action::StoreIf { number, token, older, expires }, Some(item)) => {
+                if item.token == Some(token) {
                     store(Held::new(number, None, expires))
-                } else if older && held.token.is_none_or(|newer| token < newer) {
+                } else if older && item.token.is_none_or(|newer| token < newer) {
                     // Tokens rise, and one that nobody was told is newer than one that somebody was.
-                    store(Held { stale: true, won: held.won, ..Held::new(number, None, held.expires) })
+                    store(Held { stale: true, won: item.won, ..Held::new(number, None, item.expires) })
                 } else {
                     refused(Outcome::Differs)
                 }
@@ -197,9 +197,9 @@ impl Linearizable for Operation {
             (Action::Add { .. }, Some(_)) => refused(Outcome::Differs),
             (Action::Invalidate { .. } | Action::Remove, None) if self.outcome == Outcome::Missing => Some(None),
             (Action::Invalidate { .. }, None) => None,
-            (Action::Invalidate { expires }, Some(held)) => {
-                let expires = expires || held.expires;
-                store(Held { stale: true, won: false, expires, token: None, ..held.clone() })
+            (Action::Invalidate { expires }, Some(item)) => {
+                let expires = expires || item.expires;
+                store(Held { stale: true, won: false, expires, token: None, ..item.clone() })
             }
             // A delete that was tried again says HD whatever it met the second time.
             (Action::Remove, _) => matches!(self.outcome, Outcome::Done(_) | Outcome::InDoubt).then_some(None),
@@ -208,9 +208,9 @@ impl Linearizable for Operation {
 }
 
 impl Operation {
-    fn read(&self, reader: Reader, held: &Option<Held>) -> Option<Option<Held>> {
-        let (before, creates) = match (held, reader) {
-            (Some(held), _) => (held.clone(), false),
+    fn read(&self, reader: Reader, item: &Option<Held>) -> Option<Option<Held>> {
+        let (before, creates) = match (item, reader) {
+            (Some(item), _) => (item.clone(), false),
             (None, Reader::Creates) => (Held::new(0, None, true), true),
             (None, _) => return matches!(self.outcome, Outcome::Missing | Outcome::InDoubt).then_some(None),
         };

@@ -8,7 +8,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::clock::wait_for;
-use super::namespaces::Namespaces;
+use super::namespaces::NetNamespaces;
 use super::node::Node;
 
 /// How many nodes.
@@ -31,7 +31,7 @@ pub enum Networking<'a> {
     /// Each node's peer port on [`peer_address`], told to the others as [`relay_address`].
     Relayed,
     /// Each in its namespace.
-    Apart(&'a Namespaces),
+    Apart(&'a NetNamespaces),
 }
 
 /// Where node number `node` listens for the others when a relay is between them.

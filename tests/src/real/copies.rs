@@ -57,10 +57,10 @@ pub fn wait_equal(nodes: &[SocketAddr], memory: Memory) -> Result<Equal, String>
     }
 }
 
-type Listing = BTreeMap<String, String>;
+type ItemListing = BTreeMap<String, String>;
 
 /// What a node itself holds: by key its expiry, cas token and size.
-fn listing(node: SocketAddr) -> Result<Listing, String> {
+fn listing(node: SocketAddr) -> Result<ItemListing, String> {
     let lines = Wire::connect(node).and_then(|mut wire| wire.lines("lru_crawler metadump all"));
     let lines = lines.map_err(|error| format!("{node} lru_crawler metadump: {error}"))?;
     let names = ["exp=", "cas=", "size="];
@@ -74,7 +74,7 @@ fn listing(node: SocketAddr) -> Result<Listing, String> {
     lines.iter().skip(1).map(|line| row(line).ok_or_else(|| format!("{node} lists {line:?}"))).collect()
 }
 
-fn differing(one: &Listing, other: &Listing, memory: Memory) -> Vec<String> {
+fn differing(one: &ItemListing, other: &ItemListing, memory: Memory) -> Vec<String> {
     let keys = one.keys().chain(other.keys().filter(|key| !one.contains_key(*key)));
     let differs = keys.filter(|key| one.get(*key) != other.get(*key));
     let differs = differs.filter(|key| memory == Memory::Free || (one.contains_key(*key) && other.contains_key(*key)));

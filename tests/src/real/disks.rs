@@ -24,7 +24,7 @@ const VALUE_BYTES: usize = 40_000;
 /// Keys that are overwritten in each absence, and keys that are deleted.
 const CHANGED: usize = 25;
 
-const AWAY: Duration = Duration::from_secs(10);
+const DOWNTIME: Duration = Duration::from_secs(10);
 
 /// Two copies mean level one: a write is on both after this time.
 const SPREAD: Duration = Duration::from_secs(1);
@@ -60,7 +60,7 @@ fn run_scenario(cluster: &mut Cluster) -> Result<(), Box<dyn std::error::Error>>
         } else {
             node.kill()
         }
-        let (back, first) = (Deadline::after(AWAY), 2 * round * CHANGED);
+        let (back, first) = (Deadline::after(DOWNTIME), 2 * round * CHANGED);
         client.read_all(0)?;
         client.run(0, (first..first + 2 * CHANGED).map(|key| (key, [Action::Write(2), Action::Delete(2)][key % 2])))?;
         pause(SPREAD);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::clock::{now_us, pause, seconds_since};
 use super::cluster::Cluster;
 use super::copies::{Equal, wait_equal};
-use super::namespaces::Namespaces;
+use super::namespaces::NetNamespaces;
 use super::wire::{Framing, Wire};
 use crate::check::evictable::Memory;
 
@@ -89,7 +89,7 @@ const COMMANDS: &[Case] = &[
 ];
 
 /// Tells both sides' answers, and how soon all copies are equal after the heal.
-pub fn run(cluster: &mut Cluster, namespaces: &Namespaces, memory: Memory) -> Result<(), String> {
+pub fn run(cluster: &mut Cluster, namespaces: &NetNamespaces, memory: Memory) -> Result<(), String> {
     let nodes = cluster.clients();
     fill(nodes[0], "before", 0)?;
     let tokens = prepare(nodes[0])?;
@@ -127,7 +127,7 @@ pub fn run(cluster: &mut Cluster, namespaces: &Namespaces, memory: Memory) -> Re
     Err(format!("{} wrong answers:\n  {}", wrong.len(), wrong.join("\n  ")))
 }
 
-fn cut_off(namespaces: &Namespaces) -> Result<(), String> {
+fn cut_off(namespaces: &NetNamespaces) -> Result<(), String> {
     (0..LONE).try_for_each(|node| namespaces.cut(node, LONE))
 }
 
@@ -295,7 +295,7 @@ fn query_majority(majority: &[SocketAddr], cut_us: u64) -> Result<Vec<String>, S
 }
 
 /// A flush, last of all: one in doubt may come true later and leave nothing to compare.
-fn flush(cluster: &mut Cluster, namespaces: &Namespaces) -> Result<Vec<String>, String> {
+fn flush(cluster: &mut Cluster, namespaces: &NetNamespaces) -> Result<Vec<String>, String> {
     let nodes = cluster.clients();
     cut_off(namespaces)?;
     let mut wrong = Vec::new();

@@ -15,19 +15,19 @@ const FOLDER: &str = "/run/netns";
 
 /// The namespaces of one process.
 #[derive(Clone, Debug)]
-pub struct Namespaces {
+pub struct NetNamespaces {
     made_by: u32,
 }
 
 /// Removes them in the end.
 #[derive(Debug)]
-pub struct Owned(Namespaces);
+pub struct Owned(NetNamespaces);
 
 impl Owned {
     /// Makes them, after removing those of processes that are gone.
     pub fn make() -> Result<Self, String> {
         remove_left_over();
-        let made = Self(Namespaces::made_by(std::process::id()));
+        let made = Self(NetNamespaces::made_by(std::process::id()));
         made.0.build()?;
         Ok(made)
     }
@@ -46,7 +46,7 @@ impl Drop for Owned {
     }
 }
 
-impl Namespaces {
+impl NetNamespaces {
     /// Those that process `made_by` has made.
     pub fn made_by(made_by: u32) -> Self {
         Self { made_by }

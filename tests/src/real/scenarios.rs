@@ -16,7 +16,7 @@ use super::copies::{Equal, create_counters, read_everything, values_that_differ,
 use super::gauges::{Gauges, MIB};
 use super::history::Findings;
 use super::minority;
-use super::namespaces::Namespaces;
+use super::namespaces::NetNamespaces;
 use super::pressure;
 use super::registers::{CLIENTS, Client, Seen};
 use super::relay::{self, Switch, Weather};
@@ -230,14 +230,14 @@ pub(super) fn print_speed(name: &str, ctx: &ClientContext, seconds: f64) {
 }
 
 /// One node cut off: what both sides answer, and how soon all is equal again.
-pub fn minority(options: &Options, namespaces: &Namespaces) -> Result<(), String> {
+pub fn minority(options: &Options, namespaces: &NetNamespaces) -> Result<(), String> {
     let mut cluster = options.cluster("minority", Networking::Apart(namespaces), Unmet::Miss)?;
     let logs = cluster.logs.clone();
     minority::run(&mut cluster, namespaces, options.memory).map_err(|why| format!("{why}; logs: {}", logs.display()))
 }
 
 /// Links that fail in part: one way, between two of three, and for one packet in ten.
-pub fn partitions(options: &Options, namespaces: &Namespaces) -> Result<(), String> {
+pub fn partitions(options: &Options, namespaces: &NetNamespaces) -> Result<(), String> {
     namespaces.heal()?;
     let mut cluster = options.cluster("partitions", Networking::Apart(namespaces), Unmet::Error)?;
     let ctx = options.context(&cluster, Unmet::Error);

@@ -41,7 +41,7 @@ const SECURE_PORT: u16 = 3;
 const HITS_PERCENT: u64 = 99;
 
 /// What a node's clients can have of it now.
-const AWAY: u8 = 0;
+const DOWN: u8 = 0;
 const OPEN: u8 = 1;
 const SECURE: u8 = 2;
 
@@ -56,7 +56,7 @@ enum Links {
 
 /// What clients see, and what they may.
 #[derive(Default)]
-struct Work {
+struct MigrationLoad {
     nodes: [AtomicU8; NODES],
     is_over: AtomicBool,
     hits: AtomicU64,
@@ -74,7 +74,7 @@ pub fn securing(options: &Options) -> Result<(), String> {
     memring(options, &["certs", "create", &folder.to_string_lossy(), "--node", "n1", "--node", "n2", "--node", "n3"])?;
     options.start(&mut cluster)?;
     let tls = Tls::with_ca(folder.join("ca.crt")).map_err(|error| error.to_string())?;
-    let (runtime, work) = (runtime()?, Work::default());
+    let (runtime, work) = (runtime()?, MigrationLoad::default());
     runtime.block_on(fill(cluster.nodes[0].client)).map_err(|error| format!("filling: {error}"))?;
     work.nodes.iter().for_each(|node| node.store(OPEN, Ordering::Relaxed));
     let nodes = cluster.clients();
@@ -115,7 +115,7 @@ struct Moves<'a> {
     folder: &'a Path,
     cluster: &'a mut Cluster,
     links: [Links; NODES],
-    work: &'a Work,
+    work: &'a MigrationLoad,
 }
 
 impl Moves<'_> {
@@ -141,7 +141,7 @@ impl Moves<'_> {
     }
 
     fn restart(&mut self, number: usize, links: Links) -> Result<(), String> {
-        self.work.nodes[number].store(AWAY, Ordering::Relaxed);
+        self.work.nodes[number].store(DOWN, Ordering::Relaxed);
         let (from, to) = match links {
             Links::Plain => (self.options.binary.as_str(), self.plain),
             _ => (self.plain, self.options.binary.as_str()),
@@ -235,7 +235,7 @@ async fn fill(node: SocketAddr) -> Result<(), memring_client::Error> {
     Ok(())
 }
 
-impl Work {
+impl MigrationLoad {
     /// A client with and one without TLS at each node, until it is over.
     async fn go_on(&self, nodes: &[SocketAddr], tls: &Tls) {
         let [one, two, three] = [0, 1, 2].map(|node| async move {

@@ -95,7 +95,7 @@ pub fn killed(binary: &str, logs: &Path) -> Result<(), String> {
     let (ready, filled) = std::sync::mpsc::channel();
     let reads = {
         let is_over = Arc::clone(&is_over);
-        move || -> Result<Reads, String> {
+        move || -> Result<ReadTally, String> {
             let runtime = runtime()?;
             runtime.block_on(async move {
                 let client = Client::connect(seeds).await.map_err(error_text)?;
@@ -122,7 +122,7 @@ pub fn killed(binary: &str, logs: &Path) -> Result<(), String> {
         (reads.join().expect("the reader does not panic"), outcome)
     });
     outcome?;
-    let Reads { count, failed, missed, longest_us, retries, first_failure } = reads?;
+    let ReadTally { count, failed, missed, longest_us, retries, first_failure } = reads?;
     println!(
         "client: a node killed and back: {count} reads, {failed} failed, {missed} missed, {retries} asked again, the longest \
          {} ms",
@@ -138,7 +138,7 @@ pub fn killed(binary: &str, logs: &Path) -> Result<(), String> {
 
 /// What readers saw.
 #[derive(Debug, Default)]
-struct Reads {
+struct ReadTally {
     count: usize,
     failed: usize,
     missed: usize,
@@ -147,13 +147,13 @@ struct Reads {
     first_failure: Option<String>,
 }
 
-async fn read_until(client: &Client, is_over: &Arc<AtomicBool>) -> Reads {
+async fn read_until(client: &Client, is_over: &Arc<AtomicBool>) -> ReadTally {
     let next = Arc::new(AtomicUsize::new(0));
     let mut tasks = JoinSet::new();
     for _ in 0..TASKS {
         let (client, is_over, next) = (client.clone(), Arc::clone(is_over), Arc::clone(&next));
         tasks.spawn(async move {
-            let mut tally = Reads::default();
+            let mut tally = ReadTally::default();
             while !is_over.load(Ordering::Relaxed) {
                 let began = now_us();
                 let read = client.get(key(next.fetch_add(1, Ordering::Relaxed) % KEYS)).await;
@@ -171,7 +171,7 @@ async fn read_until(client: &Client, is_over: &Arc<AtomicBool>) -> Reads {
             tally
         });
     }
-    let mut all = Reads { retries: 0, ..Reads::default() };
+    let mut all = ReadTally { retries: 0, ..ReadTally::default() };
     for tally in tasks.join_all().await {
         all.count += tally.count;
         all.failed += tally.failed;

@@ -13,7 +13,7 @@ use memring_engine::effect::{Effect, LinkId, Ticket};
 use memring_engine::now::{ClusterTime, Mono, Now, OwnClock};
 use memring_engine::report::{ClusterView, DumpCursor, cluster_view, dump};
 use memring_engine::state::{Admission, Namespace, Settings, Shared, Unmet};
-use memring_engine::store::{DiskRead, Loaded};
+use memring_engine::store::{DiskRead, LoadOutcome};
 use memring_engine::worker::Node;
 use memring_protocol::entry::{Expiry, Item, Marks, UnixMillis};
 use memring_protocol::frame::{self, Batch, BorrowedMessage, ExpiryFormat, LinkRing};
@@ -156,7 +156,7 @@ enum Event {
     Join { node: usize, generation: u64 },
     Clock { node: usize, generation: u64 },
     HintDisk { node: usize, generation: u64, answer: DiskAnswer },
-    DiskRead { to: Thread, read: DiskRead, loaded: Loaded },
+    DiskRead { to: Thread, read: DiskRead, loaded: LoadOutcome },
     Depart { node: usize, generation: u64 },
     End { node: usize, generation: u64 },
     GiveWay { node: usize, generation: u64 },
@@ -414,10 +414,10 @@ impl Cluster {
     }
 
     /// Has a node leave all values on its disk.
-    pub fn put_away(&mut self, node: usize) {
+    pub fn move_to_disk(&mut self, node: usize) {
         let now = self.node_now(node);
         if let Some(Running { shared, values: Some(disk), .. }) = &mut self.hosts[node].running {
-            shared.put_away(now.cluster);
+            shared.move_to_disk(now.cluster);
             disk.write(now);
         }
     }
@@ -982,7 +982,7 @@ impl Cluster {
             });
         }
         if let Ok(Some((BorrowedMessage::Compare(id, compare), _))) = frame::decode_borrowed(&bytes) {
-            let header = (compare.epoch, compare.noticed);
+            let header = (compare.epoch, compare.is_access);
             return self.on_thread(Thread { node: to, generation: to_generation, thread }, |machine, now, effects| {
                 match machine {
                     Machine::Control(_) => panic!("a control thread reads nothing"),

@@ -121,7 +121,7 @@ impl Fault {
 }
 
 /// Lets clients work for some time.
-pub type Work<'a> = dyn FnMut(&mut Cluster, Duration) + 'a;
+pub type ClientRunner<'a> = dyn FnMut(&mut Cluster, Duration) + 'a;
 
 /// A cluster's faults, and which nodes are to be its members.
 pub struct Troubles {
@@ -161,7 +161,7 @@ impl Troubles {
     }
 
     /// One to four faults that may overlap, and then peace, until all copies are whole.
-    pub fn suffer(&mut self, cluster: &mut Cluster, random: &mut StdRng, work: &mut Work<'_>) {
+    pub fn suffer(&mut self, cluster: &mut Cluster, random: &mut StdRng, work: &mut ClientRunner<'_>) {
         self.emptied.clear();
         let plan = self.plan(random, cluster.size());
         let began = cluster.now_us() / 1000;
@@ -333,7 +333,7 @@ impl Troubles {
     }
 
     /// The next fault may take another node's memory: all copies must be whole before it.
-    fn recover(&mut self, cluster: &mut Cluster, work: &mut Work<'_>, plan: &[(u64, u64, Fault)]) {
+    fn recover(&mut self, cluster: &mut Cluster, work: &mut ClientRunner<'_>, plan: &[(u64, u64, Fault)]) {
         let members = self.members();
         let mut waited = Duration::ZERO;
         let step = Duration::from_millis(200);

@@ -69,7 +69,7 @@ fn live_putting_away(
         let mut left = time;
         while !left.is_zero() {
             also(cluster, &mut disks);
-            cluster.put_away(disks.random_range(0..cluster.size()));
+            cluster.move_to_disk(disks.random_range(0..cluster.size()));
             let part = Duration::from_millis(disks.random_range(1..80)).min(left);
             clients.run(cluster, part);
             left -= part;

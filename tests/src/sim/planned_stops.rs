@@ -173,7 +173,7 @@ impl Run {
                 keeps = false;
             } else {
                 if self.cluster.options().value_segments.is_some() && self.random.random_bool(0.7) {
-                    self.cluster.put_away(*node);
+                    self.cluster.move_to_disk(*node);
                 }
                 self.cluster.terminate(*node, STOP_WAIT);
             }

@@ -133,7 +133,7 @@ impl Clients {
             };
             self.send(cluster, node, kind, key);
             if self.random.random_bool(0.02) {
-                cluster.put_away(node);
+                cluster.move_to_disk(node);
             }
             let pause = self.random.random_range(1_000..20_000).min(until - cluster.now_us());
             self.wait(cluster, pause);

@@ -8,7 +8,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
 use super::contest::Contest;
-use super::faults::{Troubles, Work};
+use super::faults::{ClientRunner, Troubles};
 use super::leases::Leases;
 use super::network::Met;
 use super::pressure::{Pressure, check_agreement, check_hits, memory_of};
@@ -243,7 +243,7 @@ fn undecided(contest: &Contest, first: usize, what: &str) -> Vec<Violation> {
     doubtful.map(|operation| Violation(format!("{what} did not answer: {operation:?}"))).collect()
 }
 
-pub(super) fn live(cluster: &mut Cluster, troubles: &mut Troubles, random: &mut StdRng, work: &mut Work<'_>) {
+pub(super) fn live(cluster: &mut Cluster, troubles: &mut Troubles, random: &mut StdRng, work: &mut ClientRunner<'_>) {
     for _ in 0..random.random_range(1..4) {
         work(cluster, Duration::from_millis(random.random_range(200..1500)));
         troubles.suffer(cluster, random, work);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use memring_engine::disk::{self, DiskFile, DiskWriter};
 use memring_engine::now::Now;
 use memring_engine::state::Shared;
-use memring_engine::store::{DiskConfig, DiskRead, DiskTier, Loaded};
+use memring_engine::store::{DiskConfig, DiskRead, DiskTier, LoadOutcome};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -127,11 +127,11 @@ impl ValueDisk {
     }
 
     /// How many microseconds a read takes, and what it finds.
-    pub(super) fn read(&self, read: DiskRead) -> (u64, Loaded) {
+    pub(super) fn read(&self, read: DiskRead) -> (u64, LoadOutcome) {
         let loaded = disk::read(&self.tier, &*self.file, read);
         let mut platter = self.file.0.lock();
         let most = if platter.fault == Some(DiskFault::Slow) { 2 * READ_TIMEOUT_US } else { 20_000 };
         let takes = platter.random.random_range(20..most);
-        if takes < READ_TIMEOUT_US { (takes, loaded) } else { (READ_TIMEOUT_US, Loaded::Late) }
+        if takes < READ_TIMEOUT_US { (takes, loaded) } else { (READ_TIMEOUT_US, LoadOutcome::TimedOut) }
     }
 }

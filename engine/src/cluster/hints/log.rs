@@ -154,8 +154,8 @@ impl HintLog {
 
     /// Drops segments for members that have left, and segments that are too old. Repair finds the latter's writes.
     fn drop_outdated(&mut self, config: &RingConfig, ctx: &DiskContext<'_>) {
-        let gone: Vec<Slot> = self.targets.keys().copied().filter(|slot| config.member(*slot).is_none()).collect();
-        gone.into_iter().for_each(|slot| self.forget(slot));
+        let removed: Vec<Slot> = self.targets.keys().copied().filter(|slot| config.member(*slot).is_none()).collect();
+        removed.into_iter().for_each(|slot| self.forget(slot));
         let Some(age_max) = ctx.age_max else { return };
         let age_max_ms = u64::try_from(age_max.as_millis()).unwrap_or(u64::MAX);
         for (slot, log) in &mut self.targets {

@@ -236,18 +236,18 @@ impl Membership {
     }
 
     /// The process that had the name is gone.
-    fn outlast(&mut self, now: Mono, gone: &NodeId, out: &mut Vec<MembershipEffect>) {
+    fn outlast(&mut self, now: Mono, previous: &NodeId, out: &mut Vec<MembershipEffect>) {
         self.claim.contest = None;
         self.timers.disarm(&Slot::Claim);
-        let is_rival = gone.is_rival_of(&self.me);
-        let least = gone.generation.checked_add(if is_rival { TAKEOVER_GENERATIONS } else { 1 });
-        let outranks = self.me.win_addr_conflict(gone) && (!is_rival || Some(self.me.generation) >= least);
+        let is_rival = previous.is_rival_of(&self.me);
+        let least = previous.generation.checked_add(if is_rival { TAKEOVER_GENERATIONS } else { 1 });
+        let outranks = self.me.win_addr_conflict(previous) && (!is_rival || Some(self.me.generation) >= least);
         if let Some(generation) = least.filter(|_| !outranks) {
             self.live_on_as(now, generation, out);
         }
         if self.claim.is_held() {
             self.claim.hosts.clear();
-            out.push(MembershipEffect::Doubted(gone.clone()));
+            out.push(MembershipEffect::Doubted(previous.clone()));
         } else {
             self.hold(now, out);
         }

@@ -219,7 +219,7 @@ fn a_gat_leaves_the_win_to_readers_that_can_be_notified() {
         let (outcome, change) = apply(&touch, Some(&marked(marks)));
         let after = put_of(change);
         assert_eq!((after.item.marks, after.item.expiry), (marks, Expiry::at(1_999_999_999)));
-        assert!(after.amends && after.noticed && !after.stamped);
+        assert!(after.amends && after.counts_as_read && !after.stamped);
         assert!(matches!(outcome, Outcome::Item(ItemResult { item, won: false, .. }) if item == after.item));
     }
     assert_eq!(apply(&touch, None), (Outcome::Miss, Change::Keep));

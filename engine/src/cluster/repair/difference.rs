@@ -23,7 +23,7 @@ pub struct Differing {
 /// have evicted entries up to the stamp `evicted`.
 pub fn differing(list: &List, mine: &[Listed], evicted: Stamp) -> Differing {
     let mut found = Differing::default();
-    let gone = Gone { here: list.agreed.max(evicted), there: list.agreed.max(list.evicted) };
+    let horizon = Gone { here: list.agreed.max(evicted), there: list.agreed.max(list.evicted) };
     let (mut theirs, mut mine) = (&list.entries[..], mine);
     loop {
         let token = match (theirs.first(), mine.first()) {
@@ -34,7 +34,7 @@ pub fn differing(list: &List, mine: &[Listed], evicted: Stamp) -> Differing {
         let (of_theirs, rest_of_theirs) = split(theirs, token);
         let (of_mine, rest_of_mine) = split(mine, token);
         (theirs, mine) = (rest_of_theirs, rest_of_mine);
-        found.note(list.upto, gone, token, of_theirs, of_mine);
+        found.note(list.upto, horizon, token, of_theirs, of_mine);
     }
 }
 
@@ -46,30 +46,30 @@ struct Gone {
 }
 
 impl Differing {
-    fn note(&mut self, upto: Stamp, gone: Gone, token: u64, theirs: &[Listed], mine: &[Listed]) {
+    fn note(&mut self, upto: Stamp, horizon: Gone, token: u64, theirs: &[Listed], mine: &[Listed]) {
         let (their_newest, my_newest) = (newest_beside(theirs, mine), newest_beside(mine, theirs));
         let newer = match (their_newest, my_newest) {
             (None, None) => return,
             // Two keys share this token, and nobody knows which entry is whose.
             (Some(one), Some(other)) if theirs.len().max(mine.len()) > 1 => {
-                self.judge(upto, one, absent_up_to(mine, gone.here), |found| found.lacks.push(token));
-                return self.judge(upto, other, absent_up_to(theirs, gone.there), |found| found.gives.push(token));
+                self.judge(upto, one, absent_up_to(mine, horizon.here), |found| found.lacks.push(token));
+                return self.judge(upto, other, absent_up_to(theirs, horizon.there), |found| found.gives.push(token));
             }
             (their_newest, my_newest) => their_newest.max(my_newest),
         };
         let Some(version) = newer else { return };
         if newer == their_newest {
-            self.judge(upto, version, absent_up_to(mine, gone.here), |found| found.lacks.push(token));
+            self.judge(upto, version, absent_up_to(mine, horizon.here), |found| found.lacks.push(token));
         } else {
-            self.judge(upto, version, absent_up_to(theirs, gone.there), |found| found.gives.push(token));
+            self.judge(upto, version, absent_up_to(theirs, horizon.there), |found| found.gives.push(token));
         }
     }
 
     /// Mends an entry that is not too young and was never there.
-    fn judge(&mut self, upto: Stamp, version: Version, gone: Stamp, repair: impl FnOnce(&mut Self)) {
+    fn judge(&mut self, upto: Stamp, version: Version, horizon: Stamp, repair: impl FnOnce(&mut Self)) {
         if version.stamp > upto {
             self.young += 1;
-        } else if version.stamp > gone {
+        } else if version.stamp > horizon {
             repair(self);
         }
     }
@@ -77,8 +77,8 @@ impl Differing {
 
 /// The stamp up to which a home has had what it lacks now. It never had the newer version of an entry that it still has
 /// in an older one.
-fn absent_up_to(held: &[Listed], gone: Stamp) -> Stamp {
-    if held.is_empty() { gone } else { Stamp::ZERO }
+fn absent_up_to(held: &[Listed], horizon: Stamp) -> Stamp {
+    if held.is_empty() { horizon } else { Stamp::ZERO }
 }
 
 /// The entries with this token, which is not above the first one's, and the rest.

@@ -142,12 +142,13 @@ pub struct Pair {
 impl Pair {
     /// The partitions that the two homes share from now on. New ones are compared soon.
     pub fn share(&mut self, now: Mono, partitions: &BTreeSet<Partition>) {
-        for gone in self.memory.keys().filter(|partition| !partitions.contains(*partition)).copied().collect::<Vec<_>>()
+        for removed in
+            self.memory.keys().filter(|partition| !partitions.contains(*partition)).copied().collect::<Vec<_>>()
         {
-            self.memory.remove(&gone);
-            self.passes.remove(&gone);
+            self.memory.remove(&removed);
+            self.passes.remove(&removed);
             for set in [&mut self.marked, &mut self.waiting, &mut self.urgent] {
-                set.remove(&gone);
+                set.remove(&removed);
             }
         }
         if self.memory.is_empty() {

@@ -216,8 +216,8 @@ impl RingKeeper {
         let was_voting_for_good = match old {
             None => false,
             Some(old) => {
-                let gone = |slot: &Slot| config.member(*slot).is_none();
-                ring.freed = old.config.members.iter().map(|member| member.slot).filter(gone).collect();
+                let is_removed = |slot: &Slot| config.member(*slot).is_none();
+                ring.freed = old.config.members.iter().map(|member| member.slot).filter(is_removed).collect();
                 let stays = |name: &NodeName| config.member_named(name).is_some();
                 ring.generations = old.generations.into_iter().filter(|(name, _)| stays(name)).collect();
                 ring.joins = old.joins.into_iter().filter(|(name, _)| !stays(name)).collect();

@@ -47,13 +47,13 @@ impl DiskAddr {
 
 /// Where a value is on disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(crate) struct OnDisk {
+pub(crate) struct Extent {
     pub(crate) addr: DiskAddr,
     /// Never 0.
     pub(crate) value_len: u32,
 }
 
-impl OnDisk {
+impl Extent {
     /// Bytes that it takes there.
     pub(crate) fn len(self) -> usize {
         self.value_len as usize + TRAILER_BYTES
@@ -67,7 +67,7 @@ pub(crate) struct Stub {
     pub(crate) version: Version,
     /// Its value is empty, except on the way to the disk.
     pub(crate) item: Item,
-    pub(crate) at: OnDisk,
+    pub(crate) at: Extent,
 }
 
 impl Stub {
@@ -79,13 +79,13 @@ impl Stub {
 /// A value that is to be read from a disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct DiskRead {
-    pub(crate) at: OnDisk,
+    pub(crate) at: Extent,
     /// The checksum as far as the value. It has the cas token and not the version, which a touch changes.
     owner: u32,
 }
 
 impl DiskRead {
-    pub(crate) fn new(at: OnDisk, key: &[u8], cas: u64) -> Self {
+    pub(crate) fn new(at: Extent, key: &[u8], cas: u64) -> Self {
         let mut crc = Hasher::new();
         crc.update(&cas.to_le_bytes());
         crc.update(key);
@@ -114,20 +114,20 @@ impl DiskRead {
     }
 
     /// Whether these bytes are the value and its trailer.
-    pub(crate) fn is_met_by(self, bytes: &[u8]) -> bool {
+    pub(crate) fn verify(self, bytes: &[u8]) -> bool {
         bytes.split_at_checked(self.value_len()).is_some_and(|(value, trailer)| trailer == self.trailer(value))
     }
 }
 
 /// What has come of a [`DiskRead`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Loaded {
+pub enum LoadOutcome {
     /// The value, checked.
     Value(Bytes),
     /// It is not there any more.
     Lost,
     /// The disk is too slow now.
-    Late,
+    TimedOut,
 }
 
 #[cfg(test)]
@@ -136,17 +136,17 @@ mod tests {
 
     #[test]
     fn only_the_complete_value_of_its_key_at_its_address_is_taken() {
-        let at = |disk, segment| OnDisk { addr: DiskAddr::new(disk, segment, 4096), value_len: 6 };
+        let at = |disk, segment| Extent { addr: DiskAddr::new(disk, segment, 4096), value_len: 6 };
         let read = DiskRead::new(at(0, 7), b"key", 9);
         let whole = [&b"value!"[..], &read.trailer(b"value!")].concat();
-        assert!(read.is_met_by(&whole) && DiskRead::new(at(15, 7), b"key", 9).is_met_by(&whole));
+        assert!(read.verify(&whole) && DiskRead::new(at(15, 7), b"key", 9).verify(&whole));
         for (at, key, cas) in [(at(0, 8), b"key", 9), (at(0, 7), b"kez", 9), (at(0, 7), b"key", 10)] {
-            assert!(!DiskRead::new(at, key, cas).is_met_by(&whole));
+            assert!(!DiskRead::new(at, key, cas).verify(&whole));
         }
         for at in 0..whole.len() {
             let mut bad = whole.clone();
             bad[at] ^= 0x10;
-            assert!(!read.is_met_by(&bad) && !read.is_met_by(&whole[..at]), "byte {at}");
+            assert!(!read.verify(&bad) && !read.verify(&whole[..at]), "byte {at}");
         }
     }
 }

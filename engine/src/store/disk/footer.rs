@@ -18,7 +18,7 @@ use crc32fast::Hasher;
 use memring_protocol::entry::{Expiry, Item, Marks};
 use memring_protocol::version::{Ballot, Stamp, Version};
 
-use super::address::{DiskAddr, OFFSET_BITS, OnDisk, Stub};
+use super::address::{DiskAddr, Extent, OFFSET_BITS, Stub};
 
 /// Bytes of a block behind its stubs.
 pub(crate) const END_BYTES: usize = 25;
@@ -28,16 +28,16 @@ const STUB_BYTES: usize = 46;
 
 /// What each block says of its segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Label {
+pub(crate) struct SegmentLabel {
     pub(crate) segment: u64,
     /// The run at whose end these were all live items of the segment.
     pub(crate) closed_by: u64,
-    pub(crate) proven: bool,
+    pub(crate) promoted: bool,
 }
 
 /// How far a footer is written or read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Chain {
+pub(crate) struct FooterChain {
     /// Bytes of its blocks.
     pub(crate) len: usize,
     crc: u32,
@@ -46,7 +46,7 @@ pub(crate) struct Chain {
 /// What stands before the blocks that were read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Next {
-    Block(Label, Vec<Stub>),
+    Block(SegmentLabel, Vec<Stub>),
     /// It takes so many of the segment's last bytes to tell.
     Needs(usize),
     End,
@@ -59,23 +59,23 @@ pub(super) fn bytes_per_value(key_len: usize) -> usize {
 }
 
 /// What a block's end says, unchecked.
-pub(crate) fn label_of(mut end: &[u8]) -> Label {
-    Label { segment: end.get_u64_le(), closed_by: end.get_u64_le(), proven: end.get_u8() != 0 }
+pub(crate) fn decode_label(mut end: &[u8]) -> SegmentLabel {
+    SegmentLabel { segment: end.get_u64_le(), closed_by: end.get_u64_le(), promoted: end.get_u8() != 0 }
 }
 
-impl Chain {
+impl FooterChain {
     pub(crate) fn new(seed: u32) -> Self {
         Self { len: 0, crc: seed }
     }
 
     /// The bytes to put before the blocks so far.
-    pub(crate) fn write(&mut self, label: Label, stubs: &[Stub]) -> Vec<u8> {
+    pub(crate) fn write(&mut self, label: SegmentLabel, stubs: &[Stub]) -> Vec<u8> {
         let mut bytes = vec![0; END_BYTES];
         stubs.iter().for_each(|stub| put(stub, &mut bytes));
         let stubs_len = bytes.len() - END_BYTES;
         bytes.put_u64_le(label.segment);
         bytes.put_u64_le(label.closed_by);
-        bytes.put_u8(label.proven.into());
+        bytes.put_u8(label.promoted.into());
         bytes.put_u32_le(stubs_len as u32);
         *self = self.behind(&bytes[END_BYTES..]);
         bytes.put_u32_le(self.crc);
@@ -89,7 +89,7 @@ impl Chain {
         if *end == [0; END_BYTES] {
             return Next::End;
         }
-        let (label, mut fields) = (label_of(end), &end[END_BYTES - 8..]);
+        let (label, mut fields) = (decode_label(end), &end[END_BYTES - 8..]);
         let (len, crc) = (fields.get_u32_le() as usize + END_BYTES, fields.get_u32_le());
         let Some(start) = rest.len().checked_sub(len) else { return Next::Needs(self.len + len) };
         let behind = self.behind(&rest[start..rest.len() - 4]);
@@ -137,6 +137,6 @@ fn take(bytes: &mut Bytes, disk: u8, segment: u64) -> Option<Stub> {
         key: bytes.split_to(key_len.into()),
         version,
         item: Item { value: Bytes::new(), flags, cas, expiry, marks },
-        at: OnDisk { addr: DiskAddr::new(disk, segment, offset), value_len },
+        at: Extent { addr: DiskAddr::new(disk, segment, offset), value_len },
     })
 }

@@ -8,25 +8,25 @@ use std::collections::BTreeMap;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::version::Version;
 
-use super::address::OnDisk;
+use super::address::Extent;
 
 /// One of them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Left {
+pub(crate) struct UnverifiedValue {
     pub(crate) token: Token,
     pub(crate) version: Version,
-    pub(crate) at: OnDisk,
+    pub(crate) at: Extent,
 }
 
 /// All of them.
 #[derive(Default)]
 pub(crate) struct UnverifiedValues {
     /// Each list in order, once [`Leftovers::sort`] was called.
-    partitions: BTreeMap<Partition, Vec<Left>>,
+    partitions: BTreeMap<Partition, Vec<UnverifiedValue>>,
 }
 
 impl UnverifiedValues {
-    pub(crate) fn add(&mut self, left: Left) {
+    pub(crate) fn add(&mut self, left: UnverifiedValue) {
         self.partitions.entry(left.token.partition()).or_default().push(left);
     }
 
@@ -38,12 +38,16 @@ impl UnverifiedValues {
     }
 
     /// Those of a partition from a token on.
-    pub(crate) fn of(&self, partition: Partition, first: Token) -> &[Left] {
+    pub(crate) fn of(&self, partition: Partition, first: Token) -> &[UnverifiedValue] {
         self.partitions.get(&partition).map_or(&[], |list| &list[list.partition_point(|left| left.token < first)..])
     }
 
     /// Takes out those of one partition that is not awaited.
-    pub(crate) fn take(&mut self, from: Partition, is_awaited: impl Fn(Partition) -> bool) -> Option<Vec<Left>> {
+    pub(crate) fn take(
+        &mut self,
+        from: Partition,
+        is_awaited: impl Fn(Partition) -> bool,
+    ) -> Option<Vec<UnverifiedValue>> {
         self.partitions.extract_if(from.., |partition, _| !is_awaited(*partition)).next().map(|(_, list)| list)
     }
 }

@@ -14,10 +14,10 @@ mod space;
 mod stats;
 mod tier;
 
-pub(crate) use self::address::{DiskAddr, OnDisk, Stub};
-pub use self::address::{DiskRead, Loaded};
-pub(crate) use self::left::Left;
+pub(crate) use self::address::{DiskAddr, Extent, Stub};
+pub use self::address::{DiskRead, LoadOutcome};
+pub(crate) use self::left::UnverifiedValue;
 pub(crate) use self::space::{HEAD_BYTES, Stream, Victim};
 pub use self::stats::DiskStats;
 pub use self::tier::{DiskConfig, DiskTier};
-pub(crate) use self::tier::{Disks, Reason, ValueLocation};
+pub(crate) use self::tier::{Disks, ValueLocation, WriteReason};

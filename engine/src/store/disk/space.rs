@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::address::{DiskAddr, OnDisk};
+use super::address::{DiskAddr, Extent};
 use super::footer::END_BYTES;
 use crate::store::shares::Share;
 
@@ -23,7 +23,7 @@ const IDLE_S: u32 = 600;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Stream {
     pub(crate) pool: usize,
-    pub(crate) proven: bool,
+    pub(crate) promoted: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +54,7 @@ pub(crate) struct Victim {
 }
 
 /// See the top of the file.
-pub(crate) struct Space {
+pub(crate) struct DiskSpace {
     segment_bytes: usize,
     /// By their numbers: the oldest first.
     pub(super) segments: BTreeMap<u64, Segment>,
@@ -63,16 +63,16 @@ pub(crate) struct Space {
     /// The file system has no room for the slots from this one on.
     pub(crate) slots_end: u32,
     next: u64,
-    going: Option<u64>,
+    cleaning: Option<u64>,
     /// Pools that take only proven values.
-    choosy: BTreeSet<usize>,
+    promoted_only: BTreeSet<usize>,
 }
 
-impl Space {
+impl DiskSpace {
     /// Without a slot yet.
     pub(super) fn new(segment_bytes: usize) -> Self {
-        let (segments, open, free, choosy) = Default::default();
-        Self { segment_bytes, segments, open, free, slots_end: u32::MAX, next: 0, going: None, choosy }
+        let (segments, open, free, promoted_only) = Default::default();
+        Self { segment_bytes, segments, open, free, slots_end: u32::MAX, next: 0, cleaning: None, promoted_only }
     }
 
     /// Bytes of a segment for values and their part of the footer.
@@ -103,7 +103,7 @@ impl Space {
     }
 
     pub(super) fn admits(&self, stream: Stream) -> bool {
-        stream.proven || !self.choosy.contains(&stream.pool)
+        stream.promoted || !self.promoted_only.contains(&stream.pool)
     }
 
     /// Segment and offset for `len` bytes, with `footer` bytes more in the footer. `None` if no slot is free.
@@ -122,17 +122,17 @@ impl Space {
     }
 
     /// Whether a value is there, and not about to go.
-    pub(crate) fn keeps(&self, at: OnDisk) -> bool {
-        self.going != Some(at.addr.segment()) && self.segments.contains_key(&at.addr.segment())
+    pub(crate) fn contains(&self, at: Extent) -> bool {
+        self.cleaning != Some(at.addr.segment()) && self.segments.contains_key(&at.addr.segment())
     }
 
     /// One more knows the place of a value.
-    pub(crate) fn hold(&mut self, at: OnDisk) {
+    pub(crate) fn hold(&mut self, at: Extent) {
         self.segments.entry(at.addr.segment()).and_modify(|segment| segment.live += at.len());
     }
 
     /// One fewer does.
-    pub(crate) fn release(&mut self, at: OnDisk) {
+    pub(crate) fn release(&mut self, at: Extent) {
         self.segments.entry(at.addr.segment()).and_modify(|segment| segment.live -= at.len());
     }
 
@@ -148,22 +148,22 @@ impl Space {
         let free = self.free.range(..self.slots_end).take(FREE_MIN + 1).count();
         let excess = |pool: usize, more: usize| (pools[pool].bytes + more).saturating_sub(shares[pool].max);
         let rank = |pool: &usize| (excess(*pool, 0), pools[*pool].bytes as i64 - shares[*pool].min as i64);
-        let giver = (0..pools.len()).filter(|pool| pools[*pool].next.is_some()).max_by_key(rank);
-        let is_choosy = |pool: &usize| {
-            let must_shrink =
-                (free <= FREE_MIN && sparse.is_none() && giver == Some(*pool)) || excess(*pool, self.segment_bytes) > 0;
+        let victim_pool = (0..pools.len()).filter(|pool| pools[*pool].next.is_some()).max_by_key(rank);
+        let is_promoted_only = |pool: &usize| {
+            let must_shrink = (free <= FREE_MIN && sparse.is_none() && victim_pool == Some(*pool))
+                || excess(*pool, self.segment_bytes) > 0;
             must_shrink && pools[*pool].next.is_some_and(|(is_wanted, _)| is_wanted)
         };
-        self.choosy = (0..pools.len()).filter(is_choosy).collect();
-        let given = giver.and_then(|pool| pools[pool].next).map(|(_, number)| number);
-        let number = match giver {
+        self.promoted_only = (0..pools.len()).filter(is_promoted_only).collect();
+        let given = victim_pool.and_then(|pool| pools[pool].next).map(|(_, number)| number);
+        let number = match victim_pool {
             Some(pool) if excess(pool, 0) > 0 => given,
             _ if free >= FREE_MIN => None,
             // With more streams than segments all may be open.
             _ => sparse.or(given).or(self.segments.keys().next().copied().filter(|_| free == 0)),
         }?;
         self.seal(number);
-        self.going = Some(number);
+        self.cleaning = Some(number);
         Some(Victim { number, slot: self.segments[&number].slot, is_sparse: sparse == Some(number) })
     }
 
@@ -171,18 +171,18 @@ impl Space {
     pub(crate) fn remove(&mut self, victim: Victim) {
         self.segments.remove(&victim.number);
         self.free.insert(victim.slot);
-        self.going = None;
+        self.cleaning = None;
     }
 
     /// What each pool has, and the emptiest of the sparse segments.
-    fn usage(&self, pools: usize, sparse_below: usize, now_s: u32) -> (Vec<Pool>, Option<u64>) {
-        let mut pools = vec![Pool::default(); pools];
+    fn usage(&self, pools: usize, sparse_below: usize, now_s: u32) -> (Vec<PoolUsage>, Option<u64>) {
+        let mut pools = vec![PoolUsage::default(); pools];
         let mut sparse = (sparse_below.max(1), None);
         for (&number, segment) in &self.segments {
             let pool = &mut pools[segment.stream.pool];
             pool.bytes += self.segment_bytes;
             if self.open.get(&segment.stream).is_none_or(|open| open.number != number) {
-                let priority = (segment.stream.proven && now_s.saturating_sub(segment.used_at_s) < IDLE_S, number);
+                let priority = (segment.stream.promoted && now_s.saturating_sub(segment.used_at_s) < IDLE_S, number);
                 pool.next = Some(pool.next.map_or(priority, |next| next.min(priority)));
                 sparse = sparse.min((segment.live, Some(number)));
             }
@@ -192,7 +192,7 @@ impl Space {
 }
 
 #[derive(Clone, Copy, Default)]
-struct Pool {
+struct PoolUsage {
     bytes: usize,
     /// The segment that it would give: whether it is proven and in use, and its number.
     next: Option<(bool, u64)>,

@@ -9,15 +9,15 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use memring_protocol::key::{PARTITIONS, Partition};
 
-use super::address::{DiskAddr, OFFSET_BITS, OnDisk, Stub, TRAILER_BYTES};
+use super::address::{DiskAddr, Extent, OFFSET_BITS, Stub, TRAILER_BYTES};
 use super::footer;
 use super::left::UnverifiedValues;
-use super::space::{HEAD_BYTES, Space, Stream};
+use super::space::{DiskSpace, HEAD_BYTES, Stream};
 use super::stats::DiskStats;
 use crate::store::sync::{Mutex, MutexGuard};
 
 /// The part of what may wait that is worth a write: 1 MiB.
-const WRITE_SHARE: usize = 32;
+const WRITE_BATCH_DIVISOR: usize = 32;
 
 /// A file has so many segments, unless they would be smaller or larger than allowed: about four are free or not full.
 const SEGMENTS: u64 = 128;
@@ -63,14 +63,14 @@ pub(crate) enum ValueLocation {
     /// In memory still.
     Pending(Bytes),
     /// On the disk.
-    There,
+    Written,
     /// Its segment has gone.
-    Nowhere,
+    Lost,
 }
 
 /// Why a value is written.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reason {
+pub(crate) enum WriteReason {
     /// It leaves memory.
     Evicted,
     /// Its segment goes.
@@ -86,10 +86,10 @@ pub struct DiskTier {
 }
 
 pub(crate) struct State {
-    pub(crate) space: Space,
+    pub(crate) space: DiskSpace,
     pub(crate) stats: DiskStats,
     waiting: BTreeMap<DiskAddr, Stub>,
-    write_bytes: u64,
+    batch_bytes: u64,
 }
 
 impl DiskTier {
@@ -119,15 +119,15 @@ impl DiskTier {
         if value_len + TRAILER_BYTES + footer::bytes_per_value(key_len) > space.capacity() || stats.failing > 0 {
             return false;
         }
-        let (is_worth_it, is_behind) =
+        let (is_admitted, is_behind) =
             (space.admits(stream), stats.waiting_bytes >= self.config.waiting_bytes_max as u64);
-        stats.declined += u64::from(!is_worth_it);
-        stats.refused += u64::from(is_worth_it && is_behind);
-        is_worth_it && !is_behind
+        stats.declined += u64::from(!is_admitted);
+        stats.refused += u64::from(is_admitted && is_behind);
+        is_admitted && !is_behind
     }
 
     /// Takes a stub with its value, and gives it a place, which counts as held once. `None` if no segment is free.
-    pub(crate) fn append(&self, stream: Stream, mut stub: Stub, reason: Reason, now_s: u32) -> Option<OnDisk> {
+    pub(crate) fn append(&self, stream: Stream, mut stub: Stub, reason: WriteReason, now_s: u32) -> Option<Extent> {
         let mut state = self.lock();
         let State { space, stats, waiting, .. } = &mut *state;
         let (key_len, value_len) = (stub.key.len(), stub.item.value.len());
@@ -139,13 +139,13 @@ impl DiskTier {
             return None;
         };
         let (count, bytes) = match reason {
-            Reason::Evicted => (&mut stats.admitted, &mut stats.admitted_bytes),
-            Reason::Moved => (&mut stats.moved, &mut stats.moved_bytes),
+            WriteReason::Evicted => (&mut stats.admitted, &mut stats.admitted_bytes),
+            WriteReason::Moved => (&mut stats.moved, &mut stats.moved_bytes),
         };
         (*count, *bytes) = (*count + 1, *bytes + (key_len + value_len) as u64);
         stats.opened_segments += u64::from(offset as usize == HEAD_BYTES);
         stats.waiting_bytes += value_len as u64;
-        let at = OnDisk { addr: DiskAddr::new(self.number, segment, offset), value_len: value_len as u32 };
+        let at = Extent { addr: DiskAddr::new(self.number, segment, offset), value_len: value_len as u32 };
         stub.at = at;
         waiting.insert(at.addr, stub);
         let has_work = state.has_work();
@@ -157,11 +157,14 @@ impl DiskTier {
     }
 
     /// Finds a value; `read_at_s`: for a client.
-    pub(crate) fn find(&self, at: OnDisk, read_at_s: Option<u32>) -> ValueLocation {
+    pub(crate) fn find(&self, at: Extent, read_at_s: Option<u32>) -> ValueLocation {
         let mut state = self.lock();
-        let Some(segment) = state.space.segments.get_mut(&at.addr.segment()) else { return ValueLocation::Nowhere };
+        let Some(segment) = state.space.segments.get_mut(&at.addr.segment()) else { return ValueLocation::Lost };
         segment.used_at_s = read_at_s.unwrap_or(segment.used_at_s);
-        state.waiting.get(&at.addr).map_or(ValueLocation::There, |stub| ValueLocation::Pending(stub.item.value.clone()))
+        state
+            .waiting
+            .get(&at.addr)
+            .map_or(ValueLocation::Written, |stub| ValueLocation::Pending(stub.item.value.clone()))
     }
 
     /// What it holds and has done, but for [`DiskStats::items`].
@@ -184,7 +187,7 @@ impl DiskTier {
 impl State {
     /// Whether enough waits for a write.
     pub(crate) fn has_work(&self) -> bool {
-        self.stats.waiting_bytes >= self.write_bytes
+        self.stats.waiting_bytes >= self.batch_bytes
     }
 
     /// All that waits, in the order of its places.
@@ -193,7 +196,7 @@ impl State {
     }
 
     /// These values are written, or never will be.
-    pub(crate) fn wrote(&mut self, stubs: &[Stub]) {
+    pub(crate) fn complete(&mut self, stubs: &[Stub]) {
         for stub in stubs {
             self.waiting.remove(&stub.at.addr);
             self.stats.waiting_bytes -= u64::from(stub.at.value_len);
@@ -212,10 +215,10 @@ impl Disks {
         assert!((1..=16).contains(&configs.len()), "a place has four bits for its disk");
         let tier = |(number, config): (u8, &DiskConfig)| {
             let state = State {
-                space: Space::new(config.segment_bytes),
+                space: DiskSpace::new(config.segment_bytes),
                 stats: DiskStats::default(),
                 waiting: BTreeMap::new(),
-                write_bytes: (config.waiting_bytes_max / WRITE_SHARE) as u64,
+                batch_bytes: (config.waiting_bytes_max / WRITE_BATCH_DIVISOR) as u64,
             };
             Arc::new(DiskTier { number, config: *config, state: Mutex::new(state), call: OnceLock::new() })
         };
@@ -223,7 +226,7 @@ impl Disks {
     }
 
     /// The disk that a value is on.
-    pub(crate) fn with(&self, at: OnDisk) -> &DiskTier {
+    pub(crate) fn with(&self, at: Extent) -> &DiskTier {
         &self.tiers[at.addr.disk()]
     }
 

@@ -9,7 +9,7 @@ use memring_protocol::key::{Key, Partition};
 use memring_protocol::version::{Ballot, Stamp, Version};
 
 use super::{at, ballot, check_sound, config_of, item, item_of, key, store_of, tombstone, value_of, version_at};
-use crate::store::{Applied, Change, MEMORY_LIMIT_MIN_BYTES, Store, StoreConfig, TOMBSTONE_TTL_MS, Updated};
+use crate::store::{ApplyOutcome, Change, MEMORY_LIMIT_MIN_BYTES, Store, StoreConfig, TOMBSTONE_TTL_MS, UpdateOutcome};
 
 #[test]
 fn an_item_comes_back_with_all_that_was_stored() {
@@ -17,7 +17,7 @@ fn an_item_comes_back_with_all_that_was_stored() {
     let marks = Marks::STALE.with(Marks::BINARY_KEY);
     let stored = Item { value: Bytes::from_static(b"v"), flags: 7, cas: 42, expiry: Expiry::at(u32::MAX), marks };
     let entry = Entry { version: version_at(at(0)), body: Body::Item(stored.clone()) };
-    assert_eq!(store.apply(at(0), &key("a"), None, &entry), Applied::Stored);
+    assert_eq!(store.apply(at(0), &key("a"), None, &entry), ApplyOutcome::Stored);
     assert_eq!(store.get(at(1), &key("a")), Some(stored));
     assert_eq!(store.peek(at(1), &key("a")), Some(entry.clone()));
     assert_eq!(store.version(at(1), &key("a"), false), Some(entry.version));
@@ -28,11 +28,11 @@ fn an_item_comes_back_with_all_that_was_stored() {
 #[test]
 fn the_newer_version_stays_whatever_comes_first() {
     let (old, new) = (item(at(1), b"old"), item(at(2), b"new"));
-    for (first, second, expected) in [(&old, &new, Applied::Stored), (&new, &old, Applied::Superseded)] {
+    for (first, second, expected) in [(&old, &new, ApplyOutcome::Stored), (&new, &old, ApplyOutcome::Superseded)] {
         let store = store_of(1 << 20);
-        assert_eq!(store.apply(at(3), &key("a"), None, first), Applied::Stored);
+        assert_eq!(store.apply(at(3), &key("a"), None, first), ApplyOutcome::Stored);
         assert_eq!(store.apply(at(3), &key("a"), None, second), expected);
-        assert_eq!(store.apply(at(3), &key("a"), None, &new), Applied::Superseded, "the same again");
+        assert_eq!(store.apply(at(3), &key("a"), None, &new), ApplyOutcome::Superseded, "the same again");
         assert_eq!(store.peek(at(3), &key("a")), Some(new.clone()));
         check_sound(&store, at(3));
     }
@@ -44,7 +44,7 @@ fn a_higher_ballot_beats_a_later_stamp() {
     let version = |round, second| Version { ballot: ballot(round), ..version_at(at(second)) };
     store.apply(at(9), &key("a"), None, &item_of(version(1, 9), b"late", Expiry::NEVER));
     let entry = item_of(version(2, 1), b"led", Expiry::NEVER);
-    assert_eq!(store.apply(at(9), &key("a"), None, &entry), Applied::Stored);
+    assert_eq!(store.apply(at(9), &key("a"), None, &entry), ApplyOutcome::Stored);
     assert_eq!(value_of(&store, at(9), &key("a")), Some(Bytes::from_static(b"led")));
 }
 
@@ -55,10 +55,10 @@ fn a_tombstone_hides_an_item_and_an_item_a_tombstone() {
         store.apply(at(round), &key("a"), None, &item_of(version_at(at(round * 2)), b"v", Expiry::NEVER));
         assert!(store.get(at(round), &key("a")).is_some());
         assert_eq!((store.stats().curr_items, store.stats().tombstones), (1, 0));
-        let gone = tombstone(at(round * 2 + 1));
-        assert_eq!(store.apply(at(round), &key("a"), None, &gone), Applied::Stored);
+        let freed = tombstone(at(round * 2 + 1));
+        assert_eq!(store.apply(at(round), &key("a"), None, &freed), ApplyOutcome::Stored);
         assert_eq!(store.get(at(round), &key("a")), None);
-        assert_eq!(store.peek(at(round), &key("a")), Some(gone));
+        assert_eq!(store.peek(at(round), &key("a")), Some(freed));
         assert_eq!((store.stats().curr_items, store.stats().tombstones, store.stats().bytes), (0, 1, 0));
         check_sound(&store, at(round));
     }
@@ -69,10 +69,10 @@ fn a_fence_below_the_promise_is_refused_and_one_above_raises_it() {
     let store = store_of(1 << 20);
     let (name, partition) = (key("a"), key("a").partition());
     assert_eq!(store.promise(partition, ballot(5)), Ok(0));
-    assert_eq!(store.apply(at(0), &name, Some(ballot(4)), &item(at(0), b"v")), Applied::Fenced(ballot(5)));
+    assert_eq!(store.apply(at(0), &name, Some(ballot(4)), &item(at(0), b"v")), ApplyOutcome::Fenced(ballot(5)));
     assert_eq!(store.peek(at(0), &name), None);
-    assert_eq!(store.apply(at(0), &name, None, &item(at(0), b"v")), Applied::Stored, "by version alone");
-    assert_eq!(store.apply(at(0), &name, Some(ballot(7)), &item(at(0), b"v")), Applied::Superseded);
+    assert_eq!(store.apply(at(0), &name, None, &item(at(0), b"v")), ApplyOutcome::Stored, "by version alone");
+    assert_eq!(store.apply(at(0), &name, Some(ballot(7)), &item(at(0), b"v")), ApplyOutcome::Superseded);
     assert_eq!(store.promised(partition), ballot(7), "also by an entry that is superseded");
 }
 
@@ -107,13 +107,15 @@ fn an_expired_item_is_absent_but_its_version_is_held_until_reclaimed() {
     let second = at(10).seconds() as u32;
     store.apply(at(0), &name, None, &item_of(version_at(at(0)), b"v", Expiry::at(second)));
     assert!(store.get(UnixMillis(at(10).0 - 1), &name).is_some());
-    let ((_, seen), held) =
-        (store.update(at(10), &name, |held| (Change::Keep, (held.entry(), held.version()))), store.stats().curr_items);
-    assert_eq!((seen, held), ((None, Some(version_at(at(0)))), 1));
+    let ((_, seen), current) = (
+        store.update(at(10), &name, |current| (Change::Keep, (current.entry(), current.version()))),
+        store.stats().curr_items,
+    );
+    assert_eq!((seen, current), ((None, Some(version_at(at(0)))), 1));
     assert_eq!(store.get(at(10), &name), None);
     let stats = store.stats();
     assert_eq!((stats.curr_items, stats.get_expired, stats.reclaimed, stats.expired_unfetched), (0, 2, 1, 0));
-    let (_, version) = store.update(at(10), &name, |held| (Change::Keep, held.version()));
+    let (_, version) = store.update(at(10), &name, |current| (Change::Keep, current.version()));
     assert_eq!(version, None);
 }
 
@@ -122,13 +124,14 @@ fn an_update_sees_what_is_held_and_puts_what_it_decides() {
     let store = store_of(1 << 20);
     let name = key("a");
     store.raise_promised(name.partition(), ballot(6));
-    let (updated, seen) = store
-        .update(at(0), &name, |held| (Change::Put(item(at(0), b"1")), (held.entry(), held.version(), held.promised())));
-    assert_eq!((updated, seen), (Updated::Put, (None, None, ballot(6))));
-    let (updated, seen) = store.update(at(1), &name, |held| (Change::Keep, held.entry()));
-    assert_eq!((updated, seen), (Updated::Kept, Some(item(at(0), b"1"))));
+    let (updated, seen) = store.update(at(0), &name, |current| {
+        (Change::Put(item(at(0), b"1")), (current.entry(), current.version(), current.promised()))
+    });
+    assert_eq!((updated, seen), (UpdateOutcome::Put, (None, None, ballot(6))));
+    let (updated, seen) = store.update(at(1), &name, |current| (Change::Keep, current.entry()));
+    assert_eq!((updated, seen), (UpdateOutcome::Kept, Some(item(at(0), b"1"))));
     let (updated, ()) = store.update(at(1), &name, |_| (Change::Put(tombstone(at(1))), ()));
-    assert_eq!((updated, store.peek(at(1), &name)), (Updated::Put, Some(tombstone(at(1)))));
+    assert_eq!((updated, store.peek(at(1), &name)), (UpdateOutcome::Put, Some(tombstone(at(1)))));
 }
 
 #[test]
@@ -143,11 +146,11 @@ fn an_update_that_loses_the_order_of_writes_is_our_own_bug() {
 fn an_item_over_the_limit_is_refused_and_leaves_nothing_stale() {
     let store = Store::new(StoreConfig { item_bytes_max: 100, ..config_of(1 << 20) });
     let name = key("a");
-    assert_eq!(store.apply(at(0), &name, None, &item(at(0), &[0; 99])), Applied::Stored, "key and value");
+    assert_eq!(store.apply(at(0), &name, None, &item(at(0), &[0; 99])), ApplyOutcome::Stored, "key and value");
     let (updated, ()) = store.update(at(1), &name, |_| (Change::Put(item(at(1), &[0; 100])), ()));
-    assert_eq!(updated, Updated::TooLarge);
+    assert_eq!(updated, UpdateOutcome::TooLarge);
     assert_eq!(store.peek(at(1), &name), Some(item(at(0), &[0; 99])), "an update decides itself what to do then");
-    assert_eq!(store.apply(at(2), &name, None, &item(at(2), &[0; 100])), Applied::TooLarge);
+    assert_eq!(store.apply(at(2), &name, None, &item(at(2), &[0; 100])), ApplyOutcome::TooLarge);
     assert_eq!(store.peek(at(2), &name), None, "others hold a newer one");
     assert_eq!(store.stats().too_large, 2);
 }
@@ -201,7 +204,7 @@ fn a_flush_hides_what_was_stamped_up_to_its_floor() {
     store.merge_flush(FlushState { floor: version_at(at(2)).stamp, ..FlushState::default() });
     assert_eq!(["a", "b", "c"].map(|name| store.get(at(3), &key(name)).is_some()), [false, false, true]);
     assert_eq!(store.stats().get_flushed, 2);
-    assert_eq!(store.apply(at(3), &key("a"), None, &item(at(2), b"late")), Applied::Superseded);
+    assert_eq!(store.apply(at(3), &key("a"), None, &item(at(2), b"late")), ApplyOutcome::Superseded);
     store.merge_flush(FlushState::default());
     assert_eq!(store.flush().floor, version_at(at(2)).stamp, "a floor does not sink");
     check_sound(&store, at(3));
@@ -271,7 +274,7 @@ fn keys_in_order(count: usize) -> Vec<Key> {
     keys
 }
 
-fn held(store: &Store, now: UnixMillis, keys: &[Key]) -> Vec<bool> {
+fn current(store: &Store, now: UnixMillis, keys: &[Key]) -> Vec<bool> {
     keys.iter().map(|key| store.peek(now, key).is_some()).collect()
 }
 
@@ -286,19 +289,25 @@ fn a_paced_flush_goes_from_partition_to_partition_and_leaves_what_came_after_it(
     store.apply(at(6), &later, None, &item(at(6), b"v"));
     let mut left = 400;
     for second in 5..=65 {
-        let held = held(&store, at(second), &keys);
-        let (gone, kept) = held.split_at(held.iter().position(|held| *held).unwrap_or(400));
-        assert!(gone.iter().all(|held| !held) && kept.iter().all(|held| *held), "in the order of partitions");
+        let current = current(&store, at(second), &keys);
+        let (freed, kept) = current.split_at(current.iter().position(|current| *current).unwrap_or(400));
+        assert!(
+            freed.iter().all(|current| !current) && kept.iter().all(|current| *current),
+            "in the order of partitions"
+        );
         let expected = 400 * (65 - second as usize) / 60;
         assert!(kept.len().abs_diff(expected) <= 40 && kept.len() <= left, "{second}: {} of {left} held", kept.len());
         left = kept.len();
         // What is flushed is not taken back, and what is not yet flushed is taken.
         let old = item_of(version_at(at(4)), b"old", Expiry::NEVER);
         let applied = [&keys[0], &keys[399]].map(|key| store.apply(at(second), key, None, &old));
-        let first =
-            if keys[0].partition().index() < 273 * (second as usize - 5) { Applied::Superseded } else { applied[0] };
+        let first = if keys[0].partition().index() < 273 * (second as usize - 5) {
+            ApplyOutcome::Superseded
+        } else {
+            applied[0]
+        };
         assert_eq!(applied[0], first, "{second}");
-        assert!(second < 60 || !kept.is_empty() || applied[1] == Applied::Superseded, "{second}");
+        assert!(second < 60 || !kept.is_empty() || applied[1] == ApplyOutcome::Superseded, "{second}");
     }
     assert_eq!((left, store.flush().floor), (0, Stamp::end_of(at(5).0)));
     assert!(store.peek(at(66), &later).is_some());
@@ -322,8 +331,8 @@ fn a_paced_flush_that_another_flush_overtakes_is_done_at_once() {
         store.apply(at(8), &key("later"), None, &item(at(8), b"v"));
         store.merge_flush(paced(5));
         store.merge_flush(overtakes);
-        let held = held(&store, at(8), &keys).into_iter().filter(|held| *held).count();
-        assert_eq!(held > 0, survives, "{overtakes:?}: {held}");
+        let current = current(&store, at(8), &keys).into_iter().filter(|current| *current).count();
+        assert_eq!(current > 0, survives, "{overtakes:?}: {current}");
         assert!(store.peek(at(8), &key("later")).is_some());
     }
 }
@@ -394,7 +403,7 @@ fn hits_and_misses_add_up() {
 fn a_limit_below_the_least_counts_as_the_least() {
     let store = store_of(1);
     assert_eq!(store.stats().limit_maxbytes, MEMORY_LIMIT_MIN_BYTES as u64);
-    assert_eq!(store.apply(at(0), &key("a"), None, &item(at(0), b"v")), Applied::Stored);
+    assert_eq!(store.apply(at(0), &key("a"), None, &item(at(0), b"v")), ApplyOutcome::Stored);
 }
 
 #[test]

@@ -5,12 +5,15 @@ use memring_protocol::key::Partition;
 use memring_protocol::version::Ballot;
 
 use super::{at, check_sound, config_of, item, item_of, key, store_of, tombstone, version_at};
-use crate::store::{Applied, Change, Store, StoreConfig, Updated};
+use crate::store::{ApplyOutcome, Change, Store, StoreConfig, UpdateOutcome};
 
 /// Writes `count` items of 100 bytes that nobody reads.
 fn scan(store: &Store, name: &str, count: usize) {
     for n in 0..count {
-        assert_eq!(store.apply(at(0), &key(&format!("{name}-{n}")), None, &item(at(0), &[b's'; 100])), Applied::Stored);
+        assert_eq!(
+            store.apply(at(0), &key(&format!("{name}-{n}")), None, &item(at(0), &[b's'; 100])),
+            ApplyOutcome::Stored
+        );
     }
 }
 
@@ -100,8 +103,8 @@ fn what_was_read_once_goes_round_the_small_queue_again() {
         scan(&store, &format!("more-{written}"), 100);
         written += 100;
     }
-    let held = store.stats().curr_items as usize;
-    assert!(2 * written > 3 * held, "they go in the first round: {written} others came, and {held} are held");
+    let current = store.stats().curr_items as usize;
+    assert!(2 * written > 3 * current, "they go in the first round: {written} others came, and {current} are held");
 }
 
 #[test]
@@ -140,27 +143,27 @@ fn dead_items_go_before_live_ones() {
 #[test]
 fn without_eviction_a_full_store_refuses_and_a_delete_or_an_expiry_frees_memory() {
     let store = Store::new(StoreConfig { evict: false, ..config_of(1 << 20) });
-    let (mut held, last) = (0, Expiry::at(at(5).seconds() as u32));
+    let (mut current, last) = (0, Expiry::at(at(5).seconds() as u32));
     loop {
         let entry = item_of(version_at(at(0)), &[b'v'; 1000], last);
-        match store.apply(at(0), &key(&held.to_string()), None, &entry) {
-            Applied::Stored => held += 1,
-            refused => break assert_eq!(refused, Applied::OutOfMemory),
+        match store.apply(at(0), &key(&current.to_string()), None, &entry) {
+            ApplyOutcome::Stored => current += 1,
+            refused => break assert_eq!(refused, ApplyOutcome::OutOfMemory),
         }
     }
-    assert!(held > 500 && store.stats().evictions == 0 && store.stats().curr_items == held);
+    assert!(current > 500 && store.stats().evictions == 0 && store.stats().curr_items == current);
     let put = |now, name: &str| store.update(now, &key(name), |_| (Change::Put(item(now, &[b'w'; 1000])), ())).0;
     // Items without an expiry cost less, so a few of them may still fit.
-    assert!((0..10).any(|n| put(at(1), &format!("e{n}")) == Updated::OutOfMemory));
-    assert_eq!(put(at(1), "new"), Updated::OutOfMemory);
-    assert_eq!(put(at(1), "0"), Updated::Put, "an overwrite of the same size needs no room");
+    assert!((0..10).any(|n| put(at(1), &format!("e{n}")) == UpdateOutcome::OutOfMemory));
+    assert_eq!(put(at(1), "new"), UpdateOutcome::OutOfMemory);
+    assert_eq!(put(at(1), "0"), UpdateOutcome::Put, "an overwrite of the same size needs no room");
     // What is deleted among others makes room segment by segment.
     for name in ["1", "2", "4"] {
-        assert_eq!(store.apply(at(2), &key(name), None, &tombstone(at(2))), Applied::Stored);
+        assert_eq!(store.apply(at(2), &key(name), None, &tombstone(at(2))), ApplyOutcome::Stored);
     }
-    let stored = (0..10).take_while(|n| put(at(3), &format!("new-{n}")) == Updated::Put).count();
+    let stored = (0..10).take_while(|n| put(at(3), &format!("new-{n}")) == UpdateOutcome::Put).count();
     assert!((2..=3).contains(&stored), "{stored}");
-    assert_eq!(put(at(6), "newer"), Updated::Put, "in place of an expired item");
+    assert_eq!(put(at(6), "newer"), UpdateOutcome::Put, "in place of an expired item");
     check_sound(&store, at(6));
 }
 
@@ -170,8 +173,8 @@ fn an_overwrite_that_fits_nowhere_changes_nothing_in_an_update() {
     scan(&store, "k", 10);
     let entry = item(at(1), &vec![0; 2 << 20]);
     let (updated, ()) = store.update(at(1), &key("k-1"), |_| (Change::Put(entry.clone()), ()));
-    assert_eq!((updated, live_of(&store, "k", 10)), (Updated::OutOfMemory, 10));
-    assert_eq!(store.apply(at(1), &key("k-1"), None, &entry), Applied::OutOfMemory);
+    assert_eq!((updated, live_of(&store, "k", 10)), (UpdateOutcome::OutOfMemory, 10));
+    assert_eq!(store.apply(at(1), &key("k-1"), None, &entry), ApplyOutcome::OutOfMemory);
     assert_eq!((live_of(&store, "k", 10), store.stats().out_of_memory), (9, 2));
 }
 

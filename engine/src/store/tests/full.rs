@@ -12,7 +12,7 @@ use proptest::{prop_assert, prop_assert_eq, prop_oneof, proptest};
 
 use super::model::{What, entry_of, slot, what};
 use super::{at, ballot, check_sound, config_of, key};
-use crate::store::{Applied, Change, Store, StoreConfig, Updated};
+use crate::store::{ApplyOutcome, Change, Store, StoreConfig, UpdateOutcome};
 
 #[derive(Clone, Debug)]
 enum Call {
@@ -61,12 +61,12 @@ impl World {
         let version = Version { ballot: ballot(1), stamp: Stamp::at(self.now.0 - age_ms, slot(1)) };
         let entry = entry_of(what, version, self.now);
         match self.store.apply(self.now, &Self::name(number), None, &entry) {
-            Applied::Stored => drop(self.taken.insert(number, entry)),
-            Applied::Superseded => {
+            ApplyOutcome::Stored => drop(self.taken.insert(number, entry)),
+            ApplyOutcome::Superseded => {
                 let newer = self.taken.get(&number).is_some_and(|taken| taken.version >= version);
                 assert!(newer || version.stamp <= self.floor);
             }
-            Applied::OutOfMemory => {
+            ApplyOutcome::OutOfMemory => {
                 assert!(!self.evicts);
                 self.taken.remove(&number);
             }
@@ -77,15 +77,15 @@ impl World {
     fn update(&mut self, number: u32, what: &What) {
         let now = self.now;
         let taken = self.taken.get(&number).cloned();
-        let (updated, entry) = self.store.update(now, &Self::name(number), |held| {
-            assert!(held.version().is_none() || held.version() == taken.as_ref().map(|taken| taken.version));
-            let stamp = Stamp::at(now.0, slot(2)).max(held.version().unwrap_or_default().stamp).next(slot(2));
+        let (updated, entry) = self.store.update(now, &Self::name(number), |current| {
+            assert!(current.version().is_none() || current.version() == taken.as_ref().map(|taken| taken.version));
+            let stamp = Stamp::at(now.0, slot(2)).max(current.version().unwrap_or_default().stamp).next(slot(2));
             let entry = entry_of(what, Version { ballot: ballot(1), stamp }, now);
             (Change::Put(entry.clone()), entry)
         });
         match updated {
-            Updated::Put => drop(self.taken.insert(number, entry)),
-            refused => assert!(refused == Updated::OutOfMemory && !self.evicts),
+            UpdateOutcome::Put => drop(self.taken.insert(number, entry)),
+            refused => assert!(refused == UpdateOutcome::OutOfMemory && !self.evicts),
         }
     }
 

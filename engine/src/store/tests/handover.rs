@@ -6,16 +6,16 @@ use memring_protocol::key::Key;
 use memring_protocol::version::Stamp;
 
 use super::{at, check_sound, config_of, item, item_of, key, store_of, tombstone, version_at};
-use crate::store::{Applied, Handover, Reads, Store, StoreConfig};
+use crate::store::{AccessState, ApplyOutcome, Handover, Store, StoreConfig};
 
 /// An item as it was shown.
-type Shown = (Bytes, Stamp, Reads, Bytes);
+type Shown = (Bytes, Stamp, AccessState, Bytes);
 
 fn hand_over(store: &Store, now: UnixMillis) -> Vec<Shown> {
     let (mut handover, mut shown) = (Handover::default(), Vec::new());
     while store.hand_over(now, &mut handover, |handed| {
         let value = handed.item.to_item().value;
-        shown.push((Bytes::copy_from_slice(handed.key), handed.version.stamp, handed.reads, value));
+        shown.push((Bytes::copy_from_slice(handed.key), handed.version.stamp, handed.access, value));
     }) {}
     shown
 }
@@ -49,7 +49,7 @@ fn every_live_item_is_handed_over_once_whatever_its_size_and_nothing_else() {
     }
     store.apply(at(0), &key("ends"), None, &item_of(version_at(at(0)), b"v", Expiry::at((at(5).0 / 1000) as u32)));
     store.apply(at(0), &key("deleted"), None, &tombstone(at(0)));
-    assert_eq!(store.apply(at(9), &key("small-7"), None, &item(at(9), b"newer")), Applied::Stored);
+    assert_eq!(store.apply(at(9), &key("small-7"), None, &item(at(9), b"newer")), ApplyOutcome::Stored);
     let shown = hand_over(&store, at(9));
     let mut names: Vec<_> = shown.iter().map(|(name, ..)| name.clone()).collect();
     names.sort();

@@ -6,9 +6,9 @@ use memring_protocol::entry::Expiry;
 use memring_protocol::key::{Key, Partition};
 
 use super::{at, item, item_of, key, store_of, tombstone, version_at};
-use crate::store::{Heat, Listing, Missing, Store};
+use crate::store::{Heat, ItemMetadata, MissReason, Store};
 
-fn list_all(store: &Store, seconds: u64) -> Vec<Listing> {
+fn list_all(store: &Store, seconds: u64) -> Vec<ItemMetadata> {
     Partition::all().flat_map(|partition| store.list(at(seconds), partition)).collect()
 }
 
@@ -33,13 +33,15 @@ fn what_expired_was_flushed_or_deleted_is_not_listed() {
     store.apply(at(0), &key("expires"), None, &item_of(version_at(at(0)), b"v", ends));
     store.apply(at(0), &key("deleted"), None, &tombstone(at(0)));
     store.apply(at(0), &key("stays"), None, &item(at(0), b"four"));
-    let keys = |listed: Vec<Listing>| listed.into_iter().map(|listing| listing.key).collect::<BTreeSet<_>>();
+    let keys = |listed: Vec<ItemMetadata>| listed.into_iter().map(|listing| listing.key).collect::<BTreeSet<_>>();
     assert_eq!(keys(list_all(&store, 4)), ["expires".into(), "stays".into()].into());
     assert_eq!(keys(list_all(&store, 5)), ["stays".into()].into());
     let listing = store.listing(at(5), &key("stays")).expect("listed");
     assert_eq!((listing.value_bytes, listing.fetched, listing.expiry), (4, false, Expiry::NEVER));
     assert_eq!(u64::from(listing.accessed_s), at(0).seconds());
-    for (name, why) in [("expires", Missing::Expired), ("deleted", Missing::Absent), ("other", Missing::Absent)] {
+    for (name, why) in
+        [("expires", MissReason::Expired), ("deleted", MissReason::Absent), ("other", MissReason::Absent)]
+    {
         assert_eq!(store.listing(at(5), &key(name)), Err(why), "{name}");
     }
     store.get(at(9), &key("stays"));
@@ -57,7 +59,7 @@ fn evictions_are_noted_while_they_are_wanted_up_to_a_bound() {
     let store = store_of(1 << 20);
     fill(&store, "unseen");
     assert_eq!(store.take_evictions().items, []);
-    store.note_evictions(true);
+    store.watch_evictions(true);
     let before = store.stats().evictions;
     fill(&store, "seen");
     let noted = store.take_evictions();
@@ -66,7 +68,7 @@ fn evictions_are_noted_while_they_are_wanted_up_to_a_bound() {
     assert!(noted.items.iter().all(|listing| listing.value_bytes == 1000));
     assert_eq!(store.take_evictions().missed, 0);
     fill(&store, "again");
-    store.note_evictions(false);
+    store.watch_evictions(false);
     assert_eq!(store.take_evictions().items, [], "nobody wants them any more");
 }
 

@@ -1,19 +1,19 @@
 //! Tests of the store as others see it, and the words they are told in. Must not know how records lie in memory.
 
 mod behaviour;
+mod budget;
 mod eviction;
 mod full;
 mod handover;
-mod lending;
 mod limit;
 mod listing;
 mod model;
 mod prefixes;
-mod proofs;
 #[cfg(shuttle)]
 mod schedules;
 mod shares;
 mod threads;
+mod watermarks;
 
 use bytes::Bytes;
 use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, UnixMillis};
@@ -86,24 +86,24 @@ fn page_all(store: &Store, now: UnixMillis) -> Vec<(Key, Entry)> {
 
 /// What must be true of every store at every moment between calls.
 fn check_sound(store: &Store, now: UnixMillis) {
-    let held = page_all(store, now);
+    let current = page_all(store, now);
     let stats = store.stats();
     assert!(stats.used_bytes <= stats.limit_maxbytes, "{stats:?}");
-    let items = held.iter().filter(|(_, entry)| matches!(entry.body, Body::Item(_))).count();
+    let items = current.iter().filter(|(_, entry)| matches!(entry.body, Body::Item(_))).count();
     let versions = |partition| store.versions(now, partition, u64::MAX, Token(0), usize::MAX).entries;
     let all: Vec<_> = Partition::all().flat_map(versions).collect();
     assert_eq!(
         (stats.curr_items + stats.tombstones, stats.tombstones),
-        (all.len() as u64, (held.len() - items) as u64)
+        (all.len() as u64, (current.len() - items) as u64)
     );
-    assert_eq!(all.len(), held.len());
+    assert_eq!(all.len(), current.len());
     let classes = store.class_stats(now);
     assert_eq!(classes.iter().map(|class| class.number).sum::<u64>(), stats.curr_items);
     assert_eq!(classes.iter().map(|class| class.bytes).sum::<u64>(), stats.bytes);
     assert!(classes.iter().all(|class| class.small <= class.number), "{classes:?}");
     let mut digests = vec![0; Partition::all().len()];
     for (token, version) in &all {
-        digests[token.partition().index()] ^= super::hash::digest_share(token.0, *version);
+        digests[token.partition().index()] ^= super::hash::entry_digest(token.0, *version);
     }
     for partition in Partition::all() {
         assert_eq!(store.digest(partition), digests[partition.index()], "{partition:?}");

@@ -15,7 +15,7 @@ use proptest::test_runner::TestCaseError;
 use proptest::{prop_assert_eq, prop_oneof, proptest};
 
 use super::{at, ballot, check_sound, config_of, key};
-use crate::store::{Applied, Change, Store, StoreConfig, TOMBSTONE_TTL_MS, Updated};
+use crate::store::{ApplyOutcome, Change, Store, StoreConfig, TOMBSTONE_TTL_MS, UpdateOutcome};
 
 /// Key and value of an item in these stories.
 const ITEM_BYTES_MAX: usize = 64;
@@ -94,7 +94,7 @@ pub(super) fn slot(number: u64) -> Slot {
 /// The plain store: what is held, dead or alive, and the rules in their plainest words.
 #[derive(Default)]
 struct Model {
-    held: BTreeMap<Key, Entry>,
+    current: BTreeMap<Key, Entry>,
     promised: BTreeMap<Partition, Ballot>,
     flush: FlushState,
     applied_flush: Option<Stamp>,
@@ -130,16 +130,16 @@ impl Model {
     }
 
     fn peek(&mut self, now: UnixMillis, key: &Key) -> Option<Entry> {
-        let entry = self.held.get(key)?.clone();
+        let entry = self.current.get(key)?.clone();
         if self.is_dead(now, key, &entry) {
-            self.held.remove(key);
+            self.current.remove(key);
             return None;
         }
         Some(entry)
     }
 
     fn get(&mut self, now: UnixMillis, key: &Key) -> Option<Item> {
-        let is_item = matches!(self.held.get(key), Some(Entry { body: Body::Item(_), .. }));
+        let is_item = matches!(self.current.get(key), Some(Entry { body: Body::Item(_), .. }));
         let item = if is_item { self.peek(now, key).and_then(|entry| entry.live_item(now).cloned()) } else { None };
         if item.is_some() {
             self.hits += 1
@@ -168,25 +168,25 @@ impl Model {
 
     fn put(&mut self, key: &Key, entry: &Entry) {
         self.total_items += u64::from(entry.body != Body::Tombstone);
-        self.held.insert(key.clone(), entry.clone());
+        self.current.insert(key.clone(), entry.clone());
     }
 
-    fn apply(&mut self, now: UnixMillis, key: &Key, fence: Option<Ballot>, entry: &Entry) -> Applied {
+    fn apply(&mut self, now: UnixMillis, key: &Key, fence: Option<Ballot>, entry: &Entry) -> ApplyOutcome {
         if let Some(ballot) = fence
             && let Err(promised) = self.promise(key.partition(), ballot)
         {
-            return Applied::Fenced(promised);
+            return ApplyOutcome::Fenced(promised);
         }
-        let is_old = self.held.get(key).is_some_and(|held| held.version >= entry.version);
+        let is_old = self.current.get(key).is_some_and(|current| current.version >= entry.version);
         if is_old || self.is_flushed(now, key, entry.version.stamp) {
-            return Applied::Superseded;
+            return ApplyOutcome::Superseded;
         }
         if !Self::fits(key, entry) {
-            self.held.remove(key);
-            return Applied::TooLarge;
+            self.current.remove(key);
+            return ApplyOutcome::TooLarge;
         }
         self.put(key, entry);
-        Applied::Stored
+        ApplyOutcome::Stored
     }
 
     fn merge_flush(&mut self, other: FlushState) {
@@ -209,13 +209,13 @@ impl Model {
             model.is_dead(now, key, entry) || (entry.body == Body::Tombstone && age > TOMBSTONE_TTL_MS)
         };
         let over: Vec<_> =
-            self.held.iter().filter(|(key, entry)| is_over(self, key, entry)).map(|(key, _)| key.clone()).collect();
-        over.iter().for_each(|key| drop(self.held.remove(key)));
+            self.current.iter().filter(|(key, entry)| is_over(self, key, entry)).map(|(key, _)| key.clone()).collect();
+        over.iter().for_each(|key| drop(self.current.remove(key)));
         over.len()
     }
 
     fn partition(&mut self, now: UnixMillis, partition: Partition) -> Vec<(Key, Entry)> {
-        let members: Vec<_> = self.held.keys().filter(|key| key.partition() == partition).cloned().collect();
+        let members: Vec<_> = self.current.keys().filter(|key| key.partition() == partition).cloned().collect();
         members.into_iter().filter_map(|key| self.peek(now, &key).map(|entry| (key, entry))).collect()
     }
 }
@@ -238,7 +238,7 @@ fn step(store: &Store, model: &mut Model, now: &mut UnixMillis, call: &Call) -> 
         Call::Clear(key) => {
             let partition = key_of(*key).partition();
             store.clear_partition(partition);
-            model.held.retain(|key, _| key.partition() != partition);
+            model.current.retain(|key, _| key.partition() != partition);
             model.promised.remove(&partition);
         }
         Call::Floor { age_ms } => {
@@ -310,22 +310,26 @@ fn step_update(
     key: &Key,
     what: Option<&What>,
 ) -> Result<(), TestCaseError> {
-    let held = model.held.get(key).cloned();
+    let current = model.current.get(key).cloned();
     let promised = model.promised(key.partition());
-    let stamp =
-        held.as_ref().map_or(Stamp::ZERO, |held| held.version.stamp).max(Stamp::at(now.0, slot(2))).next(slot(2));
-    let top = held.as_ref().map_or(Ballot::NONE, |held| held.version.ballot).max(promised);
+    let stamp = current
+        .as_ref()
+        .map_or(Stamp::ZERO, |current| current.version.stamp)
+        .max(Stamp::at(now.0, slot(2)))
+        .next(slot(2));
+    let top = current.as_ref().map_or(Ballot::NONE, |current| current.version.ballot).max(promised);
     let put = what.map(|what| entry_of(what, Version { ballot: top, stamp }, now));
     let change = put.clone().map_or(Change::Keep, Change::Put);
-    let (updated, seen) = store.update(now, key, |held| (change, (held.version(), held.entry(), held.promised())));
-    let live = held.clone().filter(|held| !model.is_dead(now, key, held));
-    prop_assert_eq!(seen, (held.map(|held| held.version), live, promised));
+    let (updated, seen) =
+        store.update(now, key, |current| (change, (current.version(), current.entry(), current.promised())));
+    let live = current.clone().filter(|current| !model.is_dead(now, key, current));
+    prop_assert_eq!(seen, (current.map(|current| current.version), live, promised));
     let expected = match &put {
-        None => Updated::Kept,
-        Some(entry) if !Model::fits(key, entry) => Updated::TooLarge,
+        None => UpdateOutcome::Kept,
+        Some(entry) if !Model::fits(key, entry) => UpdateOutcome::TooLarge,
         Some(entry) => {
             model.put(key, entry);
-            Updated::Put
+            UpdateOutcome::Put
         }
     };
     prop_assert_eq!(updated, expected);
@@ -341,8 +345,8 @@ proptest! {
             step(&store, &mut model, &mut now, call)?;
         }
         let stats = store.stats();
-        let items = model.held.values().filter(|entry| entry.body != Body::Tombstone).count();
-        prop_assert_eq!((stats.curr_items, stats.tombstones), (items as u64, (model.held.len() - items) as u64));
+        let items = model.current.values().filter(|entry| entry.body != Body::Tombstone).count();
+        prop_assert_eq!((stats.curr_items, stats.tombstones), (items as u64, (model.current.len() - items) as u64));
         prop_assert_eq!((stats.get_hits, stats.get_misses), (model.hits, model.misses));
         prop_assert_eq!((stats.total_items, stats.evictions, stats.out_of_memory), (model.total_items, 0, 0));
         check_sound(&store, now);

@@ -3,7 +3,7 @@
 use memring_protocol::prefix_flush::PrefixTable;
 
 use super::{at, check_sound, item, key, page_all, store_of, version_at};
-use crate::store::{Applied, Handover, Missing, Store};
+use crate::store::{ApplyOutcome, Handover, MissReason, Store};
 
 const KEYS: usize = 200;
 
@@ -11,7 +11,7 @@ const KEYS: usize = 200;
 fn flushed() -> Store {
     let store = store_of(64 << 20);
     for name in (0..KEYS).flat_map(|number| [format!("a:{number}"), format!("b:{number}")]) {
-        assert_eq!(store.apply(at(1), &key(&name), None, &item(at(1), b"old")), Applied::Stored);
+        assert_eq!(store.apply(at(1), &key(&name), None, &item(at(1), b"old")), ApplyOutcome::Stored);
     }
     assert!(store.add_prefix(&PrefixTable::single(b"a:", version_at(at(2)).stamp)));
     store
@@ -20,12 +20,12 @@ fn flushed() -> Store {
 #[test]
 fn a_flushed_prefix_is_gone_at_once_and_takes_only_later_writes() {
     let (store, now) = (flushed(), at(3));
-    assert_eq!(store.listing(now, &key("a:1")), Err(Missing::Flushed));
+    assert_eq!(store.listing(now, &key("a:1")), Err(MissReason::Flushed));
     assert!(store.get(now, &key("a:1")).is_none() && store.get(now, &key("b:1")).is_some());
     assert_eq!(store.stats().get_flushed, 1);
-    assert_eq!(store.apply(now, &key("a:late"), None, &item(at(2), b"late")), Applied::Superseded);
-    assert_eq!(store.apply(now, &key("b:late"), None, &item(at(2), b"late")), Applied::Stored);
-    assert_eq!(store.apply(now, &key("a:2"), None, &item(now, b"new")), Applied::Stored);
+    assert_eq!(store.apply(now, &key("a:late"), None, &item(at(2), b"late")), ApplyOutcome::Superseded);
+    assert_eq!(store.apply(now, &key("b:late"), None, &item(at(2), b"late")), ApplyOutcome::Stored);
+    assert_eq!(store.apply(now, &key("a:2"), None, &item(now, b"new")), ApplyOutcome::Stored);
     assert!(store.get(now, &key("a:2")).is_some());
 }
 

@@ -212,7 +212,7 @@ fn every_eviction_is_reported_once_while_others_evict() {
     check(|| {
         let store = small_store();
         fill(&store, "first", 12);
-        store.note_evictions(true);
+        store.watch_evictions(true);
         let before = store.stats().evictions;
         let writer = |names: &'static str| {
             let store = Arc::clone(&store);

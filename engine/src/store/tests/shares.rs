@@ -81,7 +81,7 @@ fn memory_that_a_namespace_does_not_use_is_lent() {
     assert!(least * 100 >= stats.limit_maxbytes * 95, "{least} of {}", stats.limit_maxbytes);
     assert!(stats.bytes * 100 >= stats.limit_maxbytes * 90, "{stats:?}");
     // Nobody is below what it is entitled to by more than what the store needs for itself.
-    assert!(by[1..].iter().all(|held| held.bytes * 100 >= memory as u64 / 4 * 90), "{by:?}");
+    assert!(by[1..].iter().all(|current| current.bytes * 100 >= memory as u64 / 4 * 90), "{by:?}");
 }
 
 #[test]
@@ -90,17 +90,17 @@ fn a_namespace_above_its_maximum_evicts_its_own_items() {
     for number in 0..40_000 {
         read_through(&store, at(0), &format!("a:{number}"), 1000);
     }
-    let held = |addr: usize| store.namespace_stats()[addr].bytes as usize;
-    assert!((3 * MIB..=4 * MIB + MIB / 8).contains(&held(1)), "{}", held(1));
+    let current = |addr: usize| store.namespace_stats()[addr].bytes as usize;
+    assert!((3 * MIB..=4 * MIB + MIB / 8).contains(&current(1)), "{}", current(1));
     assert!(store.stats().used_bytes < 6 * MIB as u64, "nobody else wants the rest");
     // A lower one in a running store is gone towards as the namespace is written to, a higher one at once.
     store.set_shares(&[Share { min: 0, max: MIB }]);
     (0..6_000).for_each(|number| _ = read_through(&store, at(0), &format!("a:+{number}"), 1000));
-    assert!(held(1) <= MIB + MIB / 8, "{}", held(1));
+    assert!(current(1) <= MIB + MIB / 8, "{}", current(1));
     store.set_shares(&[]);
     store.set_shares(&[Share::NONE]);
     (0..40_000).for_each(|number| _ = read_through(&store, at(0), &format!("a:-{number}"), 1000));
-    assert!(held(1) > 14 * MIB, "{}", held(1));
+    assert!(current(1) > 14 * MIB, "{}", current(1));
     check_sound(&store, at(0));
 }
 
@@ -127,10 +127,13 @@ fn what_is_held_and_evicted_is_counted_by_namespace() {
     }
     let (all, by) = (store.stats(), store.namespace_stats());
     let sum = |of: fn(&crate::store::NamespaceStats) -> u64| by.iter().map(of).sum::<u64>();
-    assert_eq!(sum(|held| held.items), all.curr_items);
-    assert_eq!(sum(|held| held.bytes), all.bytes);
-    assert_eq!(sum(|held| held.evictions), all.evictions);
-    assert!(by[..3].iter().all(|held| held.items > 0 && held.evictions > 0 && held.evicted_age_s > 0), "{by:?}");
+    assert_eq!(sum(|current| current.items), all.curr_items);
+    assert_eq!(sum(|current| current.bytes), all.bytes);
+    assert_eq!(sum(|current| current.evictions), all.evictions);
+    assert!(
+        by[..3].iter().all(|current| current.items > 0 && current.evictions > 0 && current.evicted_age_s > 0),
+        "{by:?}"
+    );
     assert_eq!(by[3], Default::default());
     store.reset_stats();
     assert_eq!(store.namespace_stats()[1].items, by[1].items);

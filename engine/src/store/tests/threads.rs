@@ -8,7 +8,7 @@ use memring_protocol::key::Partition;
 use memring_protocol::version::{Stamp, Version};
 
 use super::{at, check_sound, config_of, item, key};
-use crate::store::{Applied, Change, Store};
+use crate::store::{ApplyOutcome, Change, Store};
 
 const ROUNDS: u64 = 3000;
 
@@ -16,12 +16,12 @@ const ROUNDS: u64 = 3000;
 fn threads_that_count_the_same_keys_lose_no_step() {
     let store = Store::new(config_of(64 << 20));
     let count_up = |name: &str, now| {
-        store.update(now, &key(name), |held| {
-            let before = held.entry().and_then(|entry| entry.live_item(now).map(|item| item.value.clone()));
+        store.update(now, &key(name), |current| {
+            let before = current.entry().and_then(|entry| entry.live_item(now).map(|item| item.value.clone()));
             let count = before.map_or(0, |value| u64::from_le_bytes(value[..].try_into().expect("8 bytes")));
-            let held = held.version().unwrap_or_default();
+            let current = current.version().unwrap_or_default();
             let mut entry = item(now, &(count + 1).to_le_bytes());
-            entry.version = Version { ballot: entry.version.ballot, stamp: Stamp(held.stamp.0 + 1) };
+            entry.version = Version { ballot: entry.version.ballot, stamp: Stamp(current.stamp.0 + 1) };
             (Change::Put(entry), ())
         });
     };
@@ -48,7 +48,7 @@ fn threads_that_fill_sweep_and_read_leave_a_sound_store() {
                     // Every third key is the other thread's too.
                     let name = if n % 3 == 0 { key(&format!("both-{n}")) } else { key(&format!("{writer}-{n}")) };
                     let applied = store.apply(at(n), &name, None, &item(at(n), &[writer; 5000]));
-                    assert!(matches!(applied, Applied::Stored | Applied::Superseded));
+                    assert!(matches!(applied, ApplyOutcome::Stored | ApplyOutcome::Superseded));
                     if let Some(item) = store.get(at(n), &name) {
                         assert!(item.value.iter().all(|byte| *byte == item.value[0]), "not torn");
                     }

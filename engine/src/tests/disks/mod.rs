@@ -19,7 +19,7 @@ use super::{Alone, START, found_on};
 use crate::disk::{self, DiskFile, DiskWriter, Found};
 use crate::now::{Mono, Now};
 use crate::state::{Settings, Shared};
-use crate::store::{DiskConfig, DiskStats, DiskTier, Loaded};
+use crate::store::{DiskConfig, DiskStats, DiskTier, LoadOutcome};
 use crate::worker::Node;
 
 /// Room for about 1,800 values, below a memory for 150.
@@ -134,7 +134,7 @@ impl Run {
         let (store, now, key) = (&self.alone.shared.store, self.alone.now.cluster, key_of(key));
         if let Some(read) = store.away(now, &key) {
             let loaded = disk::read(&self.tier, &*self.file, read);
-            store.bring_back(now, &key, read, if let Loaded::Value(value) = &loaded { Some(value) } else { None });
+            store.load_value(now, &key, read, if let LoadOutcome::Value(value) = &loaded { Some(value) } else { None });
         }
         let item = store.get(now, &key);
         self.writer.work(self.alone.now);

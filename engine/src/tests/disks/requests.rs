@@ -8,7 +8,7 @@ use memring_protocol::text::{Response, Step, parse};
 use super::{Run, key_of};
 use crate::disk;
 use crate::effect::{Effect, LinkId, Ticket};
-use crate::store::Loaded;
+use crate::store::LoadOutcome;
 use crate::tests::LIMITS;
 
 fn filled() -> Run {
@@ -18,7 +18,7 @@ fn filled() -> Run {
 }
 
 /// Starts requests that share one read, ends that, and gives their answers.
-fn after_one_read(run: &mut Run, lines: &[&str], loaded: Option<Loaded>) -> Vec<Response> {
+fn after_one_read(run: &mut Run, lines: &[&str], loaded: Option<LoadOutcome>) -> Vec<Response> {
     let mut effects = Vec::new();
     for (sequence, line) in (0..).zip(lines) {
         let Step::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("{line}") };
@@ -62,8 +62,11 @@ fn readers_of_one_value_share_one_read() {
 #[test]
 fn a_late_value_is_a_miss_for_a_read_and_evicted_for_a_write() {
     let mut run = filled();
-    assert_eq!(hits(&after_one_read(&mut run, &["get k1 k499\r\n"], Some(Loaded::Late))[0]), 1);
-    assert_eq!(after_one_read(&mut run, &["append k2 0 0 1\r\nx\r\n"], Some(Loaded::Late)), [Response::NotStored]);
+    assert_eq!(hits(&after_one_read(&mut run, &["get k1 k499\r\n"], Some(LoadOutcome::TimedOut))[0]), 1);
+    assert_eq!(
+        after_one_read(&mut run, &["append k2 0 0 1\r\nx\r\n"], Some(LoadOutcome::TimedOut)),
+        [Response::NotStored]
+    );
     assert_eq!((run.has("k1"), run.has("k2")), (true, false));
 }
 
@@ -72,10 +75,10 @@ fn a_value_that_was_overwritten_while_it_was_read_stays_so() {
     let mut run = filled();
     let (now, key) = (run.alone.now.cluster, key_of("k1"));
     let read = run.alone.shared.store.away(now, &key).expect("it is on disk");
-    let Loaded::Value(old) = disk::read(&run.tier, &*run.file, read) else { panic!("it is lost") };
+    let LoadOutcome::Value(old) = disk::read(&run.tier, &*run.file, read) else { panic!("it is lost") };
     run.request(&format!("set k1 0 0 600\r\n{}", "n".repeat(600)));
     run.fill("more", 0..500);
-    run.alone.shared.store.bring_back(now, &key, read, Some(&old));
+    run.alone.shared.store.load_value(now, &key, read, Some(&old));
     assert_eq!(run.get("k1"), Some("n".repeat(600).into()));
 }
 
@@ -85,7 +88,7 @@ fn a_peer_gets_versions_and_what_is_in_memory_without_waiting_for_the_disk() {
     let epoch = run.alone.shared.topology().epoch();
     let mut read = |want, keys: &[&str]| {
         let keys = keys.iter().map(|key| key_of(key)).collect();
-        match as_peer(&mut run, Request::Read(ReadRequest { epoch, want, noticed: true, keys })).remove(0) {
+        match as_peer(&mut run, Request::Read(ReadRequest { epoch, want, is_access: true, keys })).remove(0) {
             Effect::Answer(_, Message::Reply(_, Reply::Read(results))) => Ok(results),
             other => Err(matches!(other, Effect::ReadDisk(_))),
         }

@@ -21,7 +21,7 @@ use smallvec::SmallVec;
 use super::runtime::block::put_block;
 use super::runtime::tally::Tally;
 use crate::state::{Layout, Shared, Topology};
-use crate::store::{self, ItemView, Look, Updated, WARMED_MAX};
+use crate::store::{self, ItemView, Look, PREFETCH_KEYS_MAX, UpdateOutcome};
 
 /// What all commands that are answered together share.
 pub(crate) struct Alone<'a> {
@@ -105,8 +105,8 @@ impl Alone<'_> {
             };
             return usize::from(self.answer_next(command, only_key(command).map(hashed), out, &mut on_answered));
         }
-        let keys: SmallVec<[KeyRef<'_>; WARMED_MAX]> = KeyRef::each_of(commands.iter().filter_map(only_key));
-        self.shared.store.warm(&keys);
+        let keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = KeyRef::each_of(commands.iter().filter_map(only_key));
+        self.shared.store.prefetch(&keys);
         let (mut keys, mut answered) = (keys.into_iter(), 0);
         for command in commands {
             let key = only_key(command).and_then(|_| keys.next());
@@ -191,11 +191,12 @@ impl Alone<'_> {
     fn put_values(&self, get: &mut Answering, keys: &Keys<'_>, out: &mut BytesMut) -> bool {
         let (mut rest, mut found) = (keys.iter(), Sizes::new());
         loop {
-            let together: SmallVec<[KeyRef<'_>; WARMED_MAX]> = KeyRef::each_of(rest.by_ref().take(WARMED_MAX));
+            let together: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> =
+                KeyRef::each_of(rest.by_ref().take(PREFETCH_KEYS_MAX));
             if together.is_empty() {
                 break;
             }
-            self.shared.store.warm(&together);
+            self.shared.store.prefetch(&together);
             for key in together {
                 match self.put_value(get, key, out) {
                     Some(value_len) => found.extend(value_len.map(|value_len| (key.len(), value_len))),
@@ -276,9 +277,9 @@ impl Alone<'_> {
         }
         self.tally.count_store(key.len(), new.value.len());
         match updated {
-            Updated::Put | Updated::Kept => Ok(token),
-            Updated::TooLarge => Err(Unset::Refused(ErrorReply::ObjectTooLarge)),
-            Updated::OutOfMemory => {
+            UpdateOutcome::Put | UpdateOutcome::Kept => Ok(token),
+            UpdateOutcome::TooLarge => Err(Unset::Refused(ErrorReply::ObjectTooLarge)),
+            UpdateOutcome::OutOfMemory => {
                 self.tally.counters.store_no_memory.increment();
                 Err(Unset::Refused(ErrorReply::OutOfMemoryStoring))
             }

@@ -5,7 +5,7 @@ use memring_protocol::level::Level;
 use memring_protocol::text::{EchoFlags, MetaRequest};
 
 use crate::effect::Ticket;
-use crate::store::Missing;
+use crate::store::MissReason;
 
 /// A meta command that waits for its result.
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ pub(crate) struct MetaCall {
     /// `L`.
     pub(super) level: Option<Level>,
     /// Why the read found nothing, if somebody watches.
-    pub(super) missing: Missing,
+    pub(super) missing: MissReason,
     /// How the item had been read, if it was read before the leader was asked for a lease.
     pub(super) seen: Option<Seen>,
 }
@@ -61,7 +61,7 @@ impl MetaCall {
             unnoticed: request.is_peek(),
             takes_lease: !request.only_reads(),
             level: request.level(),
-            missing: Missing::Absent,
+            missing: MissReason::Absent,
             seen: None,
         }
     }

@@ -9,7 +9,7 @@ use super::parent::{Parent, Unkept, Who};
 use crate::cluster::mutation::counts_as_cas;
 use crate::effect::{Effect, Ticket};
 use crate::event::{Event, StoreStatus, StoreWord};
-use crate::store::Missing;
+use crate::store::MissReason;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::watching::{Before, class};
 use crate::worker::write::{Write, WriteEnd};
@@ -38,7 +38,7 @@ pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &Write<Parent>, end: &Wri
             // memcached looks the key up again before it adds, and sets the expiry afterwards.
             ctx.emit_lookup(ticket, key, before);
             if matches!(before, Before::Missing(_)) {
-                ctx.emit_lookup(ticket, key, &Before::Missing(Missing::Absent));
+                ctx.emit_lookup(ticket, key, &Before::Missing(MissReason::Absent));
             }
             ctx.emit_store(ticket, key, (StoreStatus::Stored, StoreWord::Add), (*bytes as usize, 0));
         }

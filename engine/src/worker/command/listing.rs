@@ -31,7 +31,7 @@ const QUERY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A list that waits for its version.
 #[derive(Debug)]
-pub(crate) struct Listing {
+pub(crate) struct NodeListOp {
     ticket: Ticket,
     list: String,
     /// The lowest version to give.
@@ -60,7 +60,7 @@ impl Commands {
         let waiting: Slots =
             slots.filter(|slot| Some(*slot) != ctx.topology.me() && ctx.topology.is_up(*slot)).collect();
         let least = seconds_of(newest_start.min(ctx.cluster().0));
-        let id = self.lists.insert(Listing { ticket, list, least, others: Vec::new(), waiting: waiting.clone() });
+        let id = self.lists.insert(NodeListOp { ticket, list, least, others: Vec::new(), waiting: waiting.clone() });
         self.lists.set_timer(ctx.mono().after(QUERY_TIMEOUT), id, ctx);
         for slot in waiting {
             if !ctx.call(slot, Purpose::List(id), Request::Control(ControlRequest::Stats)) {
@@ -88,7 +88,7 @@ impl Commands {
 
     /// Answers with the versions that have arrived.
     pub(crate) fn finish_listing(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(Listing { ticket, list, least, others, waiting }) = self.lists.close(id, ctx) else { return };
+        let Some(NodeListOp { ticket, list, least, others, waiting }) = self.lists.close(id, ctx) else { return };
         let mut last = ctx.shared.advertised_list.lock();
         let advertised = next_version(digest_of(&list), least, last.list, &others);
         // If an answer is missing, ask again next time.

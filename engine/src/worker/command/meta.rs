@@ -20,8 +20,8 @@ use super::{Commands, Who};
 use crate::cluster::mutation::counts_as_cas;
 use crate::effect::{Effect, Ticket};
 use crate::state::Unmet;
-use crate::store::Missing;
-use crate::worker::read::{KeyReads, Read, Shape};
+use crate::store::MissReason;
+use crate::worker::read::{KeyReads, Read, ReplyShape};
 use crate::worker::runtime::context::Context;
 use crate::worker::write::{Target, WriteEnd};
 
@@ -60,7 +60,7 @@ impl Commands {
             unnoticed: true,
             takes_lease: false,
             level: None,
-            missing: Missing::Absent,
+            missing: MissReason::Absent,
             seen: None,
         };
         ctx.counters.cmd_meta.increment();
@@ -75,7 +75,7 @@ impl Commands {
             Some(found) => self.end_meta_read(ctx, target.key, call, Ok(Some(found))),
             None => self.reads.start(
                 ctx,
-                Shape::Meta(call),
+                ReplyShape::Meta(call),
                 KeyReads::from_buf([Read::of(target.key)]),
                 target.level,
                 noticed,

@@ -27,11 +27,11 @@ use self::call::MetaCall;
 use self::events::{emit_rejected, emit_write};
 use self::explain::Inquiries;
 use self::flush::{Flush, When};
-use self::listing::Listing;
+use self::listing::NodeListOp;
 pub use self::parent::Unkept;
 pub(crate) use self::parent::{Parent, Who};
 use self::sum::Sum;
-use super::read::{Read, Reads, Shape, key_of};
+use super::read::{Read, Reads, ReplyShape, key_of};
 use super::runtime::context::Context;
 use super::runtime::ops::Ops;
 use super::runtime::purpose::KeyReadId;
@@ -49,7 +49,7 @@ pub(crate) struct Commands {
     pub(crate) writes: Writes<Parent>,
     flushes: Ops<Flush>,
     sums: Ops<Sum>,
-    lists: Ops<Listing>,
+    lists: Ops<NodeListOp>,
     pub(crate) inquiries: Inquiries,
     chores: Ops<Chore>,
     /// Writes the answer to `config get status`. Without it the command is unknown.
@@ -271,7 +271,7 @@ impl Commands {
         let keys: Vec<Key> = keys.iter().map(key_of).collect();
         ctx.counters.cmd_touch.add(keys.len() as u64);
         let reads = keys.iter().cloned().map(Read::of).collect();
-        let gather = self.reads.open(ctx, Shape::Values { ticket, with_cas, touching: true }, reads);
+        let gather = self.reads.open(ctx, ReplyShape::Values { ticket, with_cas, touching: true }, reads);
         for (index, key) in keys.into_iter().enumerate() {
             let parent = Who::Gather(KeyReadId { gather, index: index as u32 });
             self.start_write(ctx, Target::of(key), Mutation::GetAndTouch(expiry), parent, None);

@@ -90,7 +90,7 @@ impl<M> Reads<M> {
         self.queries.waiting = 0;
         let mut batches = std::mem::take(&mut self.queries.batches);
         for Batch { slot, how: How { epoch, want, noticed }, keys, read_ids, .. } in batches.drain(..) {
-            let request = Request::Read(ReadRequest { epoch, want, noticed, keys });
+            let request = Request::Read(ReadRequest { epoch, want, is_access: noticed, keys });
             if let Err(Purpose::Read(read_ids)) = ctx.call_or_give_back(slot, Purpose::Read(read_ids), request) {
                 for read_id in read_ids {
                     self.on_lost(ctx, read_id, slot);

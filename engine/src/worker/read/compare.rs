@@ -16,11 +16,11 @@ use smallvec::SmallVec;
 
 use super::gather::{Read, preferred_leader};
 use super::hedging::HEDGE_AFTER_MAX;
-use super::{Reads, Shape};
+use super::{Reads, ReplyShape};
 use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::state::Shared;
-use crate::store::{Look, WARMED_MAX};
+use crate::store::{Look, PREFETCH_KEYS_MAX};
 use crate::worker::runtime::block::put_block;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
@@ -96,7 +96,7 @@ impl<M> Reads<M> {
         let id = self.comparisons.insert(Comparing { ticket, with_cas, blocks, keys: keys_bytes, rows, waiting });
         self.comparisons.set_timer(ctx.mono().after(HEDGE_AFTER_MAX), id, ctx);
         for (slot, holdings) in batches {
-            let compare = CompareRequest { epoch: ctx.topology.epoch(), noticed: true, versions: holdings };
+            let compare = CompareRequest { epoch: ctx.topology.epoch(), is_access: true, versions: holdings };
             if !ctx.call(slot, Purpose::Compare(id), Request::Compare(compare)) {
                 self.read_anew(ctx, id);
                 break;
@@ -147,7 +147,7 @@ impl<M> Reads<M> {
             Read::of(Key::new(bytes).expect("it was a key when it was asked for"))
         };
         let reads = rows.iter().map(read).collect();
-        let shape = Shape::Values { ticket, with_cas, touching: false };
+        let shape = ReplyShape::Values { ticket, with_cas, touching: false };
         self.start(ctx, shape, reads, None, true);
     }
 }
@@ -170,7 +170,8 @@ impl Reader<'_, '_> {
     fn read_all(&mut self, keys: &Keys<'_>) -> bool {
         let mut rest = keys.iter();
         loop {
-            let together: SmallVec<[KeyRef<'_>; WARMED_MAX]> = KeyRef::each_of(rest.by_ref().take(WARMED_MAX));
+            let together: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> =
+                KeyRef::each_of(rest.by_ref().take(PREFETCH_KEYS_MAX));
             if together.is_empty() {
                 return true;
             }
@@ -182,7 +183,7 @@ impl Reader<'_, '_> {
             if !together.iter().all(|key| is_here(key.partition())) {
                 return false;
             }
-            self.shared.store.warm(&together);
+            self.shared.store.prefetch(&together);
             let mut keys = together.iter();
             if !keys.all(|key| self.read(*key, layout.replicas(key.partition()), me))
                 || self.blocks.len() > BLOCKS_BYTES_MAX
@@ -212,7 +213,7 @@ impl Reader<'_, '_> {
     /// large to copy.
     fn put_block(&mut self, key: KeyRef<'_>) -> Option<(Option<Version>, Option<u32>)> {
         let Self { blocks, with_cas, .. } = self;
-        let (version, look) = self.shared.store.look_held(self.ctx.cluster(), key, true, |item| {
+        let (version, look) = self.shared.store.lookup_with_version(self.ctx.cluster(), key, true, |item| {
             let value_len = item.value_len();
             if value_len > COPIED_VALUE_BYTES_MAX {
                 return None;

@@ -9,7 +9,7 @@ use memring_protocol::message::{ReadMode, ReadResult};
 use memring_protocol::version::{Slot, Version};
 use smallvec::SmallVec;
 
-use super::Shape;
+use super::ReplyShape;
 use super::batches::QueryBatches;
 use super::hedging::{HEDGE_AFTER_MAX, Hedging};
 use crate::cluster::quorum::Slots;
@@ -18,7 +18,7 @@ use crate::now::{Mono, Now};
 use crate::replica::{self, How};
 use crate::state::roles::Writer;
 use crate::state::{Counters, Shared, Topology};
-use crate::store::Missing;
+use crate::store::MissReason;
 use crate::worker::runtime::purpose::KeyReadId;
 
 /// The time of an event that must not happen.
@@ -30,13 +30,13 @@ pub(crate) type Found = Option<(Item, Seen)>;
 /// A client's read, with the results so far.
 #[derive(Debug)]
 pub(crate) struct Gather<M> {
-    pub(super) shape: Shape<M>,
+    pub(super) shape: ReplyShape<M>,
     /// The level that the request itself asks for.
     pub(super) level: Option<Level>,
     pub(super) noticed: bool,
     pub(super) reads: KeyReads,
     /// Why missing keys are missing; empty if nobody watches.
-    pub(super) missing: Vec<Missing>,
+    pub(super) missing: Vec<MissReason>,
     pub(super) waiting: usize,
     pub(super) unmet: bool,
     /// When other homes were asked.

@@ -37,9 +37,9 @@ use super::runtime::timers::Timer;
 use super::write::Target;
 use crate::effect::{Effect, Ticket};
 use crate::now::Mono;
-use crate::replica::{How, warm};
+use crate::replica::{How, prefetch};
 use crate::state::Unmet;
-use crate::store::WARMED_MAX;
+use crate::store::PREFETCH_KEYS_MAX;
 
 /// A read that too few homes have answered after this time is unmet.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -49,7 +49,7 @@ const LOADED_BYTES_MIN: usize = 64 << 20;
 
 /// The form of the answer.
 #[derive(Clone, Debug)]
-pub(crate) enum Shape<M> {
+pub(crate) enum ReplyShape<M> {
     /// get, gets; gat and gats, which touch.
     Values { ticket: Ticket, with_cas: bool, touching: bool },
     /// One key of a meta command, which gets the result.
@@ -98,7 +98,7 @@ impl<M> Reads<M> {
     }
 
     /// The form of the answer that a gather is for.
-    pub(crate) fn shape(&self, gather: OpId) -> Option<&Shape<M>> {
+    pub(crate) fn shape(&self, gather: OpId) -> Option<&ReplyShape<M>> {
         self.gathers.get(gather).map(|gather| &gather.shape)
     }
 
@@ -130,7 +130,7 @@ impl<M> Reads<M> {
         if self.start_comparing(ctx, ticket, keys, with_cas) {
             return;
         }
-        let shape = Shape::Values { ticket, with_cas, touching: false };
+        let shape = ReplyShape::Values { ticket, with_cas, touching: false };
         self.start(ctx, shape, reads_of(keys), None, true);
     }
 
@@ -138,7 +138,7 @@ impl<M> Reads<M> {
     pub(crate) fn start(
         &mut self,
         ctx: &mut Context<'_>,
-        shape: Shape<M>,
+        shape: ReplyShape<M>,
         reads: KeyReads,
         level: Option<Level>,
         noticed: bool,
@@ -154,8 +154,8 @@ impl<M> Reads<M> {
         let mut load_budget =
             if shared.store.has_disks() { LOADED_BYTES_MIN.max(shared.store.limit_bytes() / 8) } else { 0 };
         for index in 0..gather.reads.len() {
-            if index % WARMED_MAX == 0 {
-                warm(&shared.store, gather.reads[index..].iter().map(|read| &read.key));
+            if index % PREFETCH_KEYS_MAX == 0 {
+                prefetch(&shared.store, gather.reads[index..].iter().map(|read| &read.key));
             }
             let (read_id, read) = (KeyReadId { gather: id, index: index as u32 }, &mut gather.reads[index]);
             read.hedge_at = hedge_at;
@@ -191,7 +191,7 @@ impl<M> Reads<M> {
     }
 
     /// A gather that gets its results from writes.
-    pub(crate) fn open(&mut self, ctx: &Context<'_>, shape: Shape<M>, reads: KeyReads) -> OpId {
+    pub(crate) fn open(&mut self, ctx: &Context<'_>, shape: ReplyShape<M>, reads: KeyReads) -> OpId {
         let gather = self.new_gather(ctx, shape, reads, None, true);
         self.gathers.insert(gather)
     }
@@ -199,7 +199,7 @@ impl<M> Reads<M> {
     fn new_gather(
         &self,
         ctx: &Context<'_>,
-        shape: Shape<M>,
+        shape: ReplyShape<M>,
         reads: KeyReads,
         level: Option<Level>,
         noticed: bool,
@@ -340,7 +340,7 @@ impl<M> Reads<M> {
             self.hedging.on_ended(ctx.mono().since(begun));
         }
         match shape {
-            Shape::Values { ticket, with_cas, touching } => {
+            ReplyShape::Values { ticket, with_cas, touching } => {
                 for (read, why) in reads.iter().zip(&missing) {
                     let size = read.found().map(|(item, _)| item.value.len());
                     ctx.emit_fetch(ticket, &read.key, size.ok_or(*why));
@@ -352,7 +352,7 @@ impl<M> Reads<M> {
                 };
                 ctx.effects.push(Effect::Respond(ticket, response));
             }
-            Shape::Meta(call) => {
+            ReplyShape::Meta(call) => {
                 if let Some(Read { key, progress, .. }) = reads.pop() {
                     let found = if let Progress::Done(found) = progress { found } else { None };
                     self.ended.push_back((key, call, if unmet { Err(()) } else { Ok(found) }));

@@ -35,7 +35,7 @@ pub(crate) struct Slab<T> {
     chunks: Vec<Chunk<T>>,
     /// Chunks with a free place; the last one is filled first.
     roomy: Vec<u32>,
-    held: usize,
+    len: usize,
     /// Counts everything that was ever held. So a number comes back only when the count wraps around.
     generation: u32,
     generations: u32,
@@ -47,12 +47,12 @@ impl<T> Slab<T> {
     /// `generations` is the highest generation: a number whose bits are all set.
     pub(crate) fn new(generations: u32) -> Self {
         assert!((generations & generations.wrapping_add(1)) == 0, "a mask: {generations:x}");
-        Self { chunks: Vec::new(), roomy: Vec::new(), held: 0, generation: 0, generations, spare: None }
+        Self { chunks: Vec::new(), roomy: Vec::new(), len: 0, generation: 0, generations, spare: None }
     }
 
     /// How many things are held.
     pub(crate) fn len(&self) -> usize {
-        self.held
+        self.len
     }
 
     #[inline]
@@ -74,7 +74,7 @@ impl<T> Slab<T> {
             self.roomy.pop();
         }
         self.generation = self.generation.wrapping_add(1) & self.generations;
-        self.held += 1;
+        self.len += 1;
         chunk.slots[at as usize] = Held { generation: self.generation, thing: Some(thing) };
         SlabKey { index: number * CHUNK_SLOTS as u32 + at, generation: self.generation }
     }
@@ -89,8 +89,8 @@ impl<T> Slab<T> {
 
     #[inline]
     pub(crate) fn get(&self, key: SlabKey) -> Option<&T> {
-        let held = self.chunks.get(key.index as usize / CHUNK_SLOTS)?.slots.get(key.index as usize % CHUNK_SLOTS)?;
-        if held.generation == key.generation { held.thing.as_ref() } else { None }
+        let slot = self.chunks.get(key.index as usize / CHUNK_SLOTS)?.slots.get(key.index as usize % CHUNK_SLOTS)?;
+        if slot.generation == key.generation { slot.thing.as_ref() } else { None }
     }
 
     #[inline]
@@ -116,8 +116,8 @@ impl<T> Slab<T> {
     /// The thing, if it is still there.
     fn named(&mut self, key: SlabKey) -> Option<&mut Option<T>> {
         let chunk = self.chunks.get_mut(key.index as usize / CHUNK_SLOTS)?;
-        let held = chunk.slots.get_mut(key.index as usize % CHUNK_SLOTS)?;
-        (held.generation == key.generation && held.thing.is_some()).then_some(&mut held.thing)
+        let slot = chunk.slots.get_mut(key.index as usize % CHUNK_SLOTS)?;
+        (slot.generation == key.generation && slot.thing.is_some()).then_some(&mut slot.thing)
     }
 
     fn vacate(&mut self, key: SlabKey) {
@@ -127,7 +127,7 @@ impl<T> Slab<T> {
             self.roomy.push(number);
         }
         chunk.vacant |= 1 << at;
-        self.held -= 1;
+        self.len -= 1;
         // The chunk that became empty last is most likely filled next.
         if chunk.vacant == u64::MAX
             && let Some(former) = self.spare.replace(number)
@@ -140,10 +140,10 @@ impl<T> Slab<T> {
     pub(crate) fn remove_where(&mut self, wanted: impl Fn(&T) -> bool) -> Vec<T> {
         let mut keys = Vec::new();
         for (number, chunk) in self.chunks.iter().enumerate() {
-            for (at, held) in chunk.slots.iter().enumerate() {
-                if held.thing.as_ref().is_some_and(&wanted) {
+            for (at, slot) in chunk.slots.iter().enumerate() {
+                if slot.thing.as_ref().is_some_and(&wanted) {
                     let index = (number * CHUNK_SLOTS + at) as u32;
-                    keys.push(SlabKey { index, generation: held.generation });
+                    keys.push(SlabKey { index, generation: slot.generation });
                 }
             }
         }

@@ -9,15 +9,15 @@ use memring_protocol::text::WatchKinds;
 use super::context::Context;
 use crate::effect::{Effect, Ticket};
 use crate::event::{Event, StoreStatus, StoreWord};
-use crate::store::{Listing, Missing, class_of, item_size};
+use crate::store::{ItemMetadata, MissReason, class_of, item_size};
 
 /// What this node held of a key when a write of it arrived.
 #[derive(Clone, Debug)]
 pub(crate) enum Before {
     /// Nobody watches, or this node is not a home of the key.
     Unknown,
-    Missing(Missing),
-    Held(Box<Listing>),
+    Missing(MissReason),
+    Held(Box<ItemMetadata>),
 }
 
 impl Before {
@@ -31,7 +31,7 @@ impl Before {
 
 impl Context<'_> {
     /// Tells of a client's lookup of a key.
-    pub(crate) fn emit_fetch(&mut self, ticket: Ticket, key: &Key, found: Result<usize, Missing>) {
+    pub(crate) fn emit_fetch(&mut self, ticket: Ticket, key: &Key, found: Result<usize, MissReason>) {
         if self.shared.watched().has(WatchKinds::FETCHERS) {
             let class = found.map_or(0, |size| class(key, size));
             let (connection, key) = (ticket.connection, key.to_bytes());
@@ -41,9 +41,9 @@ impl Context<'_> {
 
     /// Why a read would find nothing. It must be asked before the read: a read removes a dead item, and the reason with
     /// it.
-    pub(crate) fn missing_before(&self, key: &Key) -> Missing {
+    pub(crate) fn missing_before(&self, key: &Key) -> MissReason {
         if !self.shared.watched().has(WatchKinds::FETCHERS) {
-            return Missing::Absent;
+            return MissReason::Absent;
         }
         self.shared.store.listing(self.cluster(), key).err().unwrap_or_default()
     }
@@ -110,10 +110,10 @@ impl Context<'_> {
 }
 
 impl Before {
-    pub(crate) fn missing(&self) -> Missing {
+    pub(crate) fn missing(&self) -> MissReason {
         match self {
             Self::Missing(why) => *why,
-            Self::Unknown | Self::Held(_) => Missing::Absent,
+            Self::Unknown | Self::Held(_) => MissReason::Absent,
         }
     }
 

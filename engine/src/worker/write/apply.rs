@@ -17,11 +17,11 @@ use super::order::Order;
 use crate::cluster::look::{Look, OwnCopy};
 use crate::cluster::mutation::{Change, Put, is_blind, is_unordered_at_one, mutate, with_token};
 use crate::state::roles::Lead;
-use crate::store::{self, Held, Updated};
+use crate::store::{self, Held, UpdateOutcome};
 use crate::worker::runtime::context::Context;
 
 /// The result of applying an order to the store.
-pub(crate) enum Applied {
+pub(crate) enum ApplyResult {
     /// The term is over.
     Deposed,
     /// The leader must look at the other replicas first: this term has not seen the key, or the leader may have evicted it.
@@ -77,12 +77,12 @@ enum Knowledge {
 }
 
 /// Applies the mutation under the shard lock, in the term of `lead`.
-pub(crate) fn apply_order(ctx: &Context<'_>, order: &Order, lead: Lead) -> Applied {
+pub(crate) fn apply_order(ctx: &Context<'_>, order: &Order, lead: Lead) -> ApplyResult {
     let (shared, request, now) = (ctx.shared, &order.request, ctx.cluster());
     let (me, partition, blind) = (member(ctx), request.key.partition(), is_blind(&request.mutation));
-    let decide = |held: &Held<'_>| -> (store::Change<'_>, Applied) {
+    let decide = |held: &Held<'_>| -> (store::Change<'_>, ApplyResult) {
         if held.promised() != lead.ballot {
-            return (store::Change::Keep, Applied::Deposed);
+            return (store::Change::Keep, ApplyResult::Deposed);
         }
         let (knowledge, found) = if blind || knows_newest(ctx, request, held, lead) {
             (Knowledge::Newest, None)
@@ -91,12 +91,12 @@ pub(crate) fn apply_order(ctx: &Context<'_>, order: &Order, lead: Lead) -> Appli
             let found = lookup.look.newest().filter(|entry| held.version() < Some(entry.version));
             (weigh(ctx, request, lookup, held), found)
         } else {
-            return (store::Change::Keep, Applied::Look);
+            return (store::Change::Keep, ApplyResult::Look);
         };
         let is_proven = knowledge == Knowledge::Newest;
         // A plain delete does not look at the value.
         if is_proven && !blind && held.is_away() && !is_unordered_at_one(&request.mutation) {
-            return (store::Change::Keep, Applied::Away);
+            return (store::Change::Keep, ApplyResult::Away);
         }
         let base = if is_proven && !blind { newest(held.entry(), found.cloned()) } else { None };
         let item = base.as_ref().and_then(|entry| entry.live_item(now));
@@ -122,37 +122,41 @@ pub(crate) fn apply_order(ctx: &Context<'_>, order: &Order, lead: Lead) -> Appli
                 if is_dropped {
                     shared.dropped_keys.note(&request.key, entry.version.stamp);
                 }
-                (change, Applied::Changed(outcome, entry))
+                (change, ApplyResult::Changed(outcome, entry))
             }
-            Made::Same(outcome) if knowledge == Knowledge::NoCopy => (store::Change::Keep, Applied::Absent(outcome)),
+            Made::Same(outcome) if knowledge == Knowledge::NoCopy => {
+                (store::Change::Keep, ApplyResult::Absent(outcome))
+            }
             Made::Same(outcome) if knowledge == Knowledge::Incomplete => {
-                (store::Change::Keep, Applied::Undecided(outcome))
+                (store::Change::Keep, ApplyResult::Undecided(outcome))
             }
             Made::Same(outcome) => {
                 let entry = base.map(|entry| Entry { version: version(entry.version.stamp), ..entry });
                 let kept =
                     entry.as_ref().filter(|entry| !request.is_background || !held.may_have_evicted(entry.version));
                 let change = unchanged(held, kept, noticed);
-                (change, Applied::Unchanged(outcome, entry.map(|entry| (entry, shared.clock.latest()))))
+                (change, ApplyResult::Unchanged(outcome, entry.map(|entry| (entry, shared.clock.latest()))))
             }
         }
     };
     let (outcome, applied) = match shared.store.update(now, &request.key, decide) {
-        (Updated::Kept | Updated::Put, applied) => return applied,
-        (Updated::TooLarge, applied) => (Outcome::TooLarge, applied),
-        (Updated::OutOfMemory, applied) => (Outcome::OutOfMemory, applied),
+        (UpdateOutcome::Kept | UpdateOutcome::Put, applied) => return applied,
+        (UpdateOutcome::TooLarge, applied) => (Outcome::TooLarge, applied),
+        (UpdateOutcome::OutOfMemory, applied) => (Outcome::OutOfMemory, applied),
     };
-    if matches!(applied, Applied::Changed(..)) {
+    if matches!(applied, ApplyResult::Changed(..)) {
         shared.roles.end_change(partition);
     }
-    Applied::Unchanged(outcome, None)
+    ApplyResult::Unchanged(outcome, None)
 }
 
 /// What the store does with the entry of a write that has changed nothing.
 fn unchanged<'a>(held: &Held<'_>, entry: Option<&Entry>, noticed: bool) -> store::Change<'a> {
     match entry {
         // The same entry, in this term: replicas with an older entry must take it.
-        Some(entry) if held.version() < Some(entry.version) => store::Change::Amend { entry: entry.clone(), noticed },
+        Some(entry) if held.version() < Some(entry.version) => {
+            store::Change::Amend { entry: entry.clone(), bump: noticed }
+        }
         _ if noticed => store::Change::Notice,
         _ => store::Change::Keep,
     }
@@ -214,9 +218,9 @@ pub(crate) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (Out
         }
     };
     match shared.store.update(now, &request.key, decide) {
-        (Updated::Kept | Updated::Put, applied) => applied,
-        (Updated::TooLarge, _) => (Outcome::TooLarge, None),
-        (Updated::OutOfMemory, _) => (Outcome::OutOfMemory, None),
+        (UpdateOutcome::Kept | UpdateOutcome::Put, applied) => applied,
+        (UpdateOutcome::TooLarge, _) => (Outcome::TooLarge, None),
+        (UpdateOutcome::OutOfMemory, _) => (Outcome::OutOfMemory, None),
     }
 }
 
@@ -237,7 +241,7 @@ pub(crate) fn apply_alike(ctx: &Context<'_>, key: &Key, mutation: &Mutation, sta
         }
     };
     let (updated, ()) = ctx.shared.store.update(ctx.cluster(), key, decide);
-    matches!(updated, Updated::Kept | Updated::Put)
+    matches!(updated, UpdateOutcome::Kept | UpdateOutcome::Put)
 }
 
 fn has_other_replicas(ctx: &Context<'_>, request: &WriteRequest) -> bool {
@@ -269,11 +273,11 @@ fn make(mutation: &Mutation, outcome: Outcome, change: Change, next_version: imp
         }
         Change::Put(put) => {
             let version = next_version();
-            let (amends, noticed) = (put.amends, put.noticed);
+            let (amends, noticed) = (put.amends, put.counts_as_read);
             let (outcome, item) = stamped(outcome, put, version.stamp);
             let entry = Entry { version, body: Body::Item(item) };
             let change = if amends || noticed {
-                store::Change::Amend { entry: entry.clone(), noticed }
+                store::Change::Amend { entry: entry.clone(), bump: noticed }
             } else {
                 holding(mutation, &entry)
             };

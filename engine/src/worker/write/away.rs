@@ -9,7 +9,7 @@ use memring_protocol::version::{Slot, Version};
 
 use super::order::{Order, Orders, Stage};
 use crate::state::roles::Lead;
-use crate::store::Applied;
+use crate::store::ApplyOutcome;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::loads::Waiter;
 use crate::worker::runtime::ops::OpId;
@@ -77,13 +77,13 @@ impl Orders {
 fn touch(ctx: &Context<'_>, order: &Order, lead: Lead) -> Option<(Version, Version)> {
     let (shared, request, now) = (ctx.shared, &order.request, ctx.cluster());
     let Mutation::Touch(expiry) = request.mutation else { return None };
-    let (from, value_len) = shared.store.version_away(now, &request.key)?;
+    let (from, value_len) = shared.store.version_on_disk(now, &request.key)?;
     if order.looked.as_deref().and_then(|lookup| lookup.look.newest()).is_some_and(|found| found.version > from) {
         return None;
     }
     let to = Version { ballot: lead.ballot, stamp: shared.clock.stamp(now, ctx.topology.me()?, from.stamp) };
     shared.roles.begin_change(request.key.partition());
-    if shared.store.touch(now, &request.key, from, to, expiry) != Some(Applied::Stored) {
+    if shared.store.touch(now, &request.key, from, to, expiry) != Some(ApplyOutcome::Stored) {
         shared.roles.end_change(request.key.partition());
         return None;
     }

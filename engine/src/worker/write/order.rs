@@ -15,7 +15,7 @@ use memring_protocol::message::{
 };
 use memring_protocol::version::{Ballot, EvictionMark, Slot};
 
-use super::apply::{Applied, Lookup, apply_order, apply_unordered, confirm_again_later};
+use super::apply::{ApplyResult, Lookup, apply_order, apply_unordered, confirm_again_later};
 use super::contact::Renewal;
 use super::spread::Spread;
 use super::takeover::Takeover;
@@ -180,16 +180,18 @@ impl Orders {
                 return self.refuse(ctx, id, Refusal::Fenced(lead.ballot));
             }
             match apply_order(ctx, order, lead) {
-                Applied::Deposed => ctx.shared.roles.end_lead(partition, lead.ballot),
-                Applied::Away => return self.on_away(ctx, id, lead),
-                Applied::Look => return self.start_look(ctx, id, lead.ballot),
-                Applied::Changed(outcome, entry) => return self.spread_change(ctx, id, lead.ballot, outcome, entry),
-                Applied::Unchanged(outcome, newest) => return self.confirm(ctx, id, lead.ballot, outcome, newest),
-                Applied::Undecided(outcome) => {
+                ApplyResult::Deposed => ctx.shared.roles.end_lead(partition, lead.ballot),
+                ApplyResult::Away => return self.on_away(ctx, id, lead),
+                ApplyResult::Look => return self.start_look(ctx, id, lead.ballot),
+                ApplyResult::Changed(outcome, entry) => {
+                    return self.spread_change(ctx, id, lead.ballot, outcome, entry);
+                }
+                ApplyResult::Unchanged(outcome, newest) => return self.confirm(ctx, id, lead.ballot, outcome, newest),
+                ApplyResult::Undecided(outcome) => {
                     confirm_again_later(ctx, order, lead.ballot);
                     return self.confirm(ctx, id, lead.ballot, outcome, None);
                 }
-                Applied::Absent(outcome) => return self.conclude(ctx, id, WriteReply::Done(outcome)),
+                ApplyResult::Absent(outcome) => return self.conclude(ctx, id, WriteReply::Done(outcome)),
             }
         }
         self.gain_lead(ctx, id);
@@ -269,7 +271,7 @@ impl Orders {
             let request = Request::Read(ReadRequest {
                 epoch,
                 want: ReadMode::Look(ballot),
-                noticed: false,
+                is_access: false,
                 keys: vec![key.clone()],
             });
             let is_sent =

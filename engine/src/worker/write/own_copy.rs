@@ -40,7 +40,7 @@ impl<P> Writes<P> {
         }
         let (epoch, keys) = (ctx.topology.epoch(), vec![write.key.clone()]);
         let id = self.fetches.insert(Box::new(Fetching { write, outcome }));
-        let request = Request::Read(ReadRequest { epoch, want: ReadMode::Value, noticed: false, keys });
+        let request = Request::Read(ReadRequest { epoch, want: ReadMode::Value, is_access: false, keys });
         if ctx.call(from, Purpose::Fetch(id), request) {
             self.fetches.set_timer(ctx.mono().after(FETCH_TIMEOUT), id, ctx);
         } else {
@@ -91,7 +91,7 @@ impl<P> Writes<P> {
             return apply_alike(ctx, &write.key, &write.mutation, Stamp(*token));
         }
         let look = |item: &ItemView<'_>| Some((item.cas(), item.expiry(), item.marks()));
-        let held = match ctx.shared.store.look_held(ctx.cluster(), &write.key, false, look).1 {
+        let held = match ctx.shared.store.lookup_with_version(ctx.cluster(), &write.key, false, look).1 {
             Look::Found(held) => held,
             Look::Absent => return true,
             // Its value is on disk, and may be the one before.

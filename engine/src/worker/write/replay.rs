@@ -146,7 +146,7 @@ impl Replays {
             replaying.after = Some(key.clone());
             if replaying.keys.insert(key.clone()) {
                 let missed = Missed { kind, target, key, version, inherited };
-                let away = ctx.shared.store.version_away(ctx.cluster(), &missed.key);
+                let away = ctx.shared.store.version_on_disk(ctx.cluster(), &missed.key);
                 match away.filter(|_| ctx.load(&missed.key, Waiter::Replay(missed.clone()))) {
                     Some((_, bytes)) => loading += bytes,
                     None => self.replay(ctx, missed, None),
@@ -177,7 +177,7 @@ impl Replays {
             // This node's own copy is incomplete: the hint waits until it says more.
             return self.end(ctx, &missed, false);
         }
-        let held = match ctx.shared.store.read_here(ctx.cluster(), &missed.key, false) {
+        let held = match ctx.shared.store.read_in_memory(ctx.cluster(), &missed.key, false) {
             Look::Found((entry, _)) => Some(entry),
             Look::Absent => None,
             Look::Declined if from_disk.is_some() => from_disk.cloned(),

@@ -301,8 +301,8 @@ impl Orders {
         let (origin, deadline) = (order.origin, order.deadline);
         let hint_at = order.moved_at.map(|at| at.after(HINT_AFTER)).filter(|at| *at > ctx.mono());
         let Stage::Spread(spread) = &mut order.stage else { return };
-        let goes_on = if spread.answered { spread.resends < SPREAD_AGAIN_MAX } else { !overdue };
-        if spread.outdated && goes_on {
+        let may_resend = if spread.answered { spread.resends < SPREAD_AGAIN_MAX } else { !overdue };
+        if spread.outdated && may_resend {
             let Some(quorum) = quorum_of(ctx.topology, &order.request) else { return };
             let spread = Spread { quorum, resends: spread.resends.saturating_add(1), ..spread.clone() };
             return self.send_spread(ctx, id, spread);

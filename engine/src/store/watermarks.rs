@@ -27,12 +27,12 @@ const ALONE: Proof =
 
 /// Of the partitions of a shard. Takes no memory until there is another replica.
 #[derive(Debug, Default)]
-pub(super) struct Proofs {
+pub(super) struct WatermarkTable {
     pub(super) of: Box<[Proof]>,
     bytes: usize,
 }
 
-impl Proofs {
+impl WatermarkTable {
     /// Bytes of its memory.
     pub(super) fn bytes(&self) -> usize {
         self.bytes

@@ -6,7 +6,7 @@ use memring_protocol::entry::UnixMillis;
 
 use super::classes::{CLASSES, ClassStats};
 use super::queue::Queue;
-use super::shard::{Moment, Shard};
+use super::shard::{AccessContext, Shard};
 use super::stats::StoreStats;
 
 /// Items at the tail of each queue whose ages are looked at: old items are there, and the lock is held.
@@ -19,7 +19,7 @@ impl Shard {
             tombstones: self.log(Queue::TOMBSTONES).len() as u64,
             used_bytes: self.used() as u64,
             index_bytes: self.index.bytes() as u64,
-            dead_bytes: self.logs.all().map(|log| log.dead() as u64).sum(),
+            dead_bytes: self.logs.all().map(|log| log.garbage() as u64).sum(),
             ..self.stats
         }
     }
@@ -34,12 +34,12 @@ impl Shard {
     }
 
     /// A client's command met a dead item.
-    pub(super) fn count_dead(&mut self, moment: Moment, addr: u32) {
+    pub(super) fn count_dead(&mut self, ctx: AccessContext, addr: u32) {
         let record = self.record(addr);
         if record.is_tombstone() {
             return;
         }
-        if moment.is_flushed(record) {
+        if ctx.is_flushed(record) {
             self.stats.get_flushed += 1;
         } else {
             self.stats.get_expired += 1;
@@ -47,7 +47,7 @@ impl Shard {
     }
 
     /// Counts an item that has its place.
-    pub(super) fn count_in(&mut self, addr: u32) {
+    pub(super) fn count_insert(&mut self, addr: u32) {
         let Some(counted) = self.counted(addr) else { return };
         self.stats.bytes += counted.bytes;
         let class = self.classes.of_size(counted.size);
@@ -57,15 +57,15 @@ impl Shard {
         class.used = 1;
         if self.namespaces.is_some() {
             let on_disk = self.bytes_on_disk(addr);
-            self.note_namespace(addr, |held| {
-                (held.items, held.bytes) = (held.items + 1, held.bytes + counted.bytes);
-                held.disk_bytes += on_disk;
+            self.update_namespace(addr, |stats| {
+                (stats.items, stats.bytes) = (stats.items + 1, stats.bytes + counted.bytes);
+                stats.disk_bytes += on_disk;
             });
         }
     }
 
     /// Counts an item out that is held still.
-    pub(super) fn count_out(&mut self, addr: u32) {
+    pub(super) fn count_remove(&mut self, addr: u32) {
         let Some(counted) = self.counted(addr) else { return };
         self.stats.bytes -= counted.bytes;
         let class = self.classes.of_size(counted.size);
@@ -74,9 +74,9 @@ impl Shard {
         class.bytes -= counted.bytes;
         if self.namespaces.is_some() {
             let on_disk = self.bytes_on_disk(addr);
-            self.note_namespace(addr, |held| {
-                (held.items, held.bytes) = (held.items - 1, held.bytes - counted.bytes);
-                held.disk_bytes -= on_disk;
+            self.update_namespace(addr, |stats| {
+                (stats.items, stats.bytes) = (stats.items - 1, stats.bytes - counted.bytes);
+                stats.disk_bytes -= on_disk;
             });
         }
     }
@@ -87,7 +87,7 @@ impl Shard {
     }
 
     /// Counts an item that is another one where it stands.
-    pub(super) fn recount(&mut self, addr: u32, from: &ItemFootprint, to: &ItemFootprint) {
+    pub(super) fn count_overwrite(&mut self, addr: u32, from: &ItemFootprint, to: &ItemFootprint) {
         self.stats.bytes = self.stats.bytes + to.bytes - from.bytes;
         let class = self.classes.of_size(from.size);
         class.number -= 1;
@@ -99,7 +99,7 @@ impl Shard {
         class.bytes += to.bytes;
         class.used = 1;
         if self.namespaces.is_some() {
-            self.note_namespace(addr, |held| held.bytes = held.bytes + to.bytes - from.bytes);
+            self.update_namespace(addr, |stats| stats.bytes = stats.bytes + to.bytes - from.bytes);
         }
     }
 
@@ -119,10 +119,10 @@ impl Shard {
     }
 
     /// Counts a live item that is about to be dropped for room.
-    pub(super) fn count_eviction(&mut self, moment: Moment, addr: u32, queue: Queue) {
+    pub(super) fn count_eviction(&mut self, ctx: AccessContext, addr: u32, queue: Queue) {
         let record = self.record(addr);
         let (unfetched, active) = (u64::from(!record.was_fetched()), u64::from(record.frequency() > 0));
-        let (expires, idle_s) = (record.expiry().unix_seconds().is_some(), record.seen(moment.now).idle_s);
+        let (expires, idle_s) = (record.expiry().unix_seconds().is_some(), record.seen(ctx.now).idle_s);
         let size = self.item_size(record);
         self.stats.evictions += 1;
         self.stats.evictions_small += u64::from(queue.is_small());
@@ -135,9 +135,9 @@ impl Shard {
         class.evicted_active += active;
         class.evicted_time_s = u64::from(idle_s);
         if self.namespaces.is_some() {
-            self.note_namespace(addr, |held| {
-                held.evictions += 1;
-                held.evicted_age_s = u64::from(idle_s);
+            self.update_namespace(addr, |stats| {
+                stats.evictions += 1;
+                stats.evicted_age_s = u64::from(idle_s);
             });
         }
     }
@@ -152,7 +152,7 @@ impl Shard {
     }
 
     /// Counts an item that a sweep looks at; `over`, which it returns: and removes.
-    pub(super) fn count_look(&mut self, addr: u32, over: bool) -> bool {
+    pub(super) fn count_examined(&mut self, addr: u32, over: bool) -> bool {
         if !self.record(addr).is_tombstone() {
             let size = self.item_size(self.record(addr));
             let class = self.classes.of_size(size);
@@ -170,7 +170,7 @@ impl Shard {
         for queue in self.item_queues() {
             for addr in self.log(queue).oldest_first(&self.segments).take(AGES_MAX) {
                 let record = self.record(addr);
-                if record.is_dead() {
+                if record.is_removed() {
                     continue;
                 }
                 let age = u64::from(record.seen(now).idle_s);
@@ -192,10 +192,10 @@ impl Shard {
             return None;
         }
         let value_len = self.value_len(record);
-        let held_here = if record.is_away() { 0 } else { value_len };
+        let in_memory = if record.is_away() { 0 } else { value_len };
         Some(ItemFootprint {
             size: super::item_size(record.key_len(), value_len),
-            bytes: (record.head_len() + held_here) as u64,
+            bytes: (record.head_len() + in_memory) as u64,
             small: u64::from(segment.queue.is_small()),
         })
     }

@@ -9,14 +9,14 @@ use memring_protocol::entry::{Entry, UnixMillis};
 use memring_protocol::key::{Key, KeyRef, Partition, Token};
 use memring_protocol::version::Version;
 
-use super::changes::Applied;
-use super::disk::{DiskConfig, DiskStats, DiskTier, Disks, Left, OnDisk, Reason, Stub};
+use super::change::ApplyOutcome;
+use super::disk::{DiskConfig, DiskStats, DiskTier, Disks, Extent, Stub, UnverifiedValue, WriteReason};
 use super::queue::Queue;
 use super::record::{FIXED_BYTES, second_of, set_disk, set_frequency};
-use super::shard::{Moment, Shard};
+use super::shard::{AccessContext, Shard};
 use super::shards::Store;
 use super::shares::Share;
-use super::stubs::STUBS_SHARE;
+use super::stubs::STUBS_DIVISOR;
 
 impl Store {
     /// Has values that memory has no room for go to these disks, 1 to 16, once their writers have started.
@@ -36,15 +36,15 @@ impl Store {
     }
 
     /// Leaves on disk what is in memory, as far as the disks take it.
-    pub fn put_away(&self, now: UnixMillis) {
-        let moment = self.moment(now);
+    pub fn demote_all(&self, now: UnixMillis) {
+        let ctx = self.context(now);
         for shard in &self.shards {
             let mut shard = shard.lock();
             let addrs: Vec<u32> =
                 shard.item_queues().flat_map(|queue| shard.log(queue).oldest_first(&shard.segments)).collect();
             for addr in addrs {
-                if !shard.record(addr).is_dead() && !moment.is_dead(shard.record(addr)) {
-                    shard.leave_on_disk(moment, addr);
+                if !shard.record(addr).is_removed() && !ctx.is_dead(shard.record(addr)) {
+                    shard.demote(ctx, addr);
                 }
             }
         }
@@ -52,13 +52,13 @@ impl Store {
 
     /// For the next run: gives a disk the values in memory of a partition, if it is one of its own.
     pub(crate) fn write_out(&self, now: UnixMillis, tier: &DiskTier, partition: Partition) {
-        let (moment, shard) = (self.moment(now), self.lock(partition));
+        let (ctx, shard) = (self.context(now), self.lock(partition));
         if shard.disks().of(partition).number != tier.number {
             return;
         }
         for addr in shard.index.members(&shard.segments, partition) {
-            if shard.record(addr).has_value() && !moment.is_dead(shard.record(addr)) {
-                shard.write_to_disk(moment, addr);
+            if shard.record(addr).has_value() && !ctx.is_dead(shard.record(addr)) {
+                shard.write_to_disk(ctx, addr);
             }
         }
     }
@@ -76,13 +76,14 @@ impl Store {
     }
 
     /// The live item that has the value of a footer's stub, as it is now.
-    pub(crate) fn stub_now(&self, now: UnixMillis, stub: &Stub) -> Option<Stub> {
-        let (moment, key) = (self.moment(now), KeyRef::new(&stub.key).ok()?);
+    pub(crate) fn current_stub(&self, now: UnixMillis, stub: &Stub) -> Option<Stub> {
+        let (ctx, key) = (self.context(now), KeyRef::new(&stub.key).ok()?);
         let shard = self.lock(key.partition());
         let addr = shard.find(&key)?;
         let record = shard.record(addr);
-        let is_it = record.disk() == Some(stub.at) || (record.has_value() && shard.version(addr) == stub.version);
-        (is_it && !moment.is_dead(record)).then(|| shard.stub(addr, stub.at, Bytes::new()))
+        let is_same_value =
+            record.disk() == Some(stub.at) || (record.has_value() && shard.version(addr) == stub.version);
+        (is_same_value && !ctx.is_dead(record)).then(|| shard.stub(addr, stub.at, Bytes::new()))
     }
 
     /// Whether a value was read since it was written there; `None` if no item depends on it.
@@ -92,33 +93,39 @@ impl Store {
 
     /// Writes a value anew whose segment goes. Without the value, or without room, its item is evicted.
     pub(crate) fn move_value(&self, now: UnixMillis, stub: &Stub, value: Option<Bytes>) {
-        self.with_stub(now, stub, |shard, moment, addr| {
+        self.with_stub(now, stub, |shard, ctx, addr| {
             let (tier, stream) = (shard.disks().with(stub.at), shard.stream_of(addr));
-            let append = |value| tier.append(stream, shard.stub(addr, stub.at, value), Reason::Moved, second_of(now));
+            let append =
+                |value| tier.append(stream, shard.stub(addr, stub.at, value), WriteReason::Moved, second_of(now));
             let Some(at) = value.and_then(append) else {
                 let mut state = tier.lock();
                 state.stats.evicted += 1;
                 state.stats.evicted_bytes += u64::from(stub.at.value_len);
                 drop(state);
-                return shard.drop_stub(moment, addr);
+                return shard.drop_stub(ctx, addr);
             };
             set_disk(shard.segments.bytes_mut(addr), at.addr);
             set_frequency(shard.segments.bytes_mut(addr), 0);
         });
     }
 
-    fn with_stub<R>(&self, now: UnixMillis, stub: &Stub, work: impl FnOnce(&mut Shard, Moment, u32) -> R) -> Option<R> {
+    fn with_stub<R>(
+        &self,
+        now: UnixMillis,
+        stub: &Stub,
+        work: impl FnOnce(&mut Shard, AccessContext, u32) -> R,
+    ) -> Option<R> {
         let key = KeyRef::new(&stub.key).ok()?;
-        self.with_shard(now, key.partition(), |shard, moment| {
-            let (addr, _) = shard.stub_of(moment, &key).filter(|(_, at)| *at == stub.at)?;
-            Some(work(shard, moment, addr))
+        self.with_shard(now, key.partition(), |shard, ctx| {
+            let (addr, _) = shard.stub_of(ctx, &key).filter(|(_, at)| *at == stub.at)?;
+            Some(work(shard, ctx, addr))
         })
     }
 
     /// Keeps an item, given without its value, that an earlier run has left on disk; unless there is a newer one.
-    pub(crate) fn restore_stub(&self, now: UnixMillis, key: &KeyRef<'_>, entry: &Entry, at: OnDisk) {
-        self.with_shard(now, key.partition(), |shard, moment| {
-            if shard.apply_on_disk(moment, key, &entry.into(), at) == Applied::Stored {
+    pub(crate) fn restore_stub(&self, now: UnixMillis, key: &KeyRef<'_>, entry: &Entry, at: Extent) {
+        self.with_shard(now, key.partition(), |shard, ctx| {
+            if shard.apply_on_disk(ctx, key, &entry.into(), at) == ApplyOutcome::Stored {
                 shard.disks().with(at).lock().stats.restored_bytes += u64::from(at.value_len);
             }
         });
@@ -126,7 +133,7 @@ impl Store {
 
     /// More values of a disk than this could not have stubs.
     pub(crate) fn unverified_max(&self, tier: &DiskTier) -> usize {
-        let all = (self.shared_pool.limit_bytes() / STUBS_SHARE / (2 * FIXED_BYTES)) as u128;
+        let all = (self.shared_pool.limit_bytes() / STUBS_DIVISOR / (2 * FIXED_BYTES)) as u128;
         self.disks.get().map_or(0, |disks| all * u128::from(tier.config.file_bytes()) / u128::from(disks.file_bytes()))
             as usize
     }
@@ -135,7 +142,7 @@ impl Store {
     pub(crate) fn add_unverified(&self, stubs: &[Stub]) {
         let Some(disks) = self.disks.get() else { return };
         for Stub { key, version, at, .. } in stubs {
-            let left = Left { token: Token::of(key), version: *version, at: *at };
+            let left = UnverifiedValue { token: Token::of(key), version: *version, at: *at };
             disks.with(*at).lock().space.hold(*at);
             disks.unverified.lock().add(left);
         }
@@ -150,16 +157,17 @@ impl Store {
         let Some(disks) = self.disks.get() else { return Vec::new() };
         let unverified = disks.unverified.lock();
         let kept =
-            unverified.of(partition, first).iter().filter(|left| disks.with(left.at).lock().space.keeps(left.at));
+            unverified.of(partition, first).iter().filter(|left| disks.with(left.at).lock().space.contains(left.at));
         kept.take(count).map(|left| (left.token, left.version)).collect()
     }
 
     /// Another home holds this entry, given without its value: so that value of an earlier run counts. False if it has gone.
-    pub(crate) fn adopt(&self, now: UnixMillis, key: &Key, entry: &Entry) -> bool {
+    pub(crate) fn confirm_unverified(&self, now: UnixMillis, key: &Key, entry: &Entry) -> bool {
         let (Some(disks), token) = (self.disks.get(), key.digest().token()) else { return false };
         let unverified = disks.unverified.lock();
         let mut of_key = unverified.of(key.partition(), token).iter().take_while(|left| left.token == token);
-        let left = of_key.find(|left| left.version == entry.version && disks.with(left.at).lock().space.keeps(left.at));
+        let left =
+            of_key.find(|left| left.version == entry.version && disks.with(left.at).lock().space.contains(left.at));
         left.inspect(|left| self.restore_stub(now, &key.into(), entry, left.at)).is_some()
     }
 

@@ -5,11 +5,11 @@
 use memring_protocol::entry::{BodyRef, EntryRef, Expiry, Marks};
 use memring_protocol::key::KeyRef;
 
-use super::disk::OnDisk;
+use super::disk::Extent;
 use super::record::{
-    ACCESS_AT, AWAY, EXPIRY_BYTES, FETCHED, FIXED_BYTES, FREQUENCY_SHIFT, HAS_BALLOT, HAS_CAS, HAS_DISK, HAS_EXPIRY,
-    HAS_FLAGS, HAS_LARGE, HAS_LONG, HAS_MARKS, History, KEY_LEN_AT, RARE_BITS, STAMP_AT, TERM_AT, TOKEN_AT, TOMBSTONE,
-    Term, VALUE_LEN_AT, rare_len,
+    ACCESS_AT, AccessHistory, DISK_ONLY, EXPIRY_BYTES, FETCHED, FIXED_BYTES, FREQUENCY_SHIFT, HAS_BALLOT, HAS_CAS,
+    HAS_DISK, HAS_EXPIRY, HAS_FLAGS, HAS_LARGE, HAS_LONG, HAS_MARKS, KEY_LEN_AT, OPTIONAL_BITS, STAMP_AT, TERM_AT,
+    TOKEN_AT, TOMBSTONE, TermRef, VALUE_LEN_AT, optional_len,
 };
 
 /// Where the bytes of a value are.
@@ -23,7 +23,7 @@ pub(super) enum ValueStorage {
 
 /// What a record will take up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Shape {
+pub(super) struct RecordLayout {
     tag: u16,
     /// Bytes of the head, which lies in one piece.
     pub(super) head_len: usize,
@@ -31,10 +31,10 @@ pub(super) struct Shape {
     pub(super) value_len: usize,
 }
 
-impl Shape {
+impl RecordLayout {
     /// Of an entry whose value goes beside the log if `is_large`.
-    pub(super) fn of(key: &KeyRef<'_>, entry: &EntryRef<'_>, term: Term, is_large: bool) -> Self {
-        let mut tag = if matches!(term, Term::Whole(_)) { HAS_BALLOT } else { 0 };
+    pub(super) fn of(key: &KeyRef<'_>, entry: &EntryRef<'_>, term: TermRef, is_large: bool) -> Self {
+        let mut tag = if matches!(term, TermRef::Whole(_)) { HAS_BALLOT } else { 0 };
         let mut value_len = 0;
         match &entry.body {
             BodyRef::Tombstone => tag |= TOMBSTONE,
@@ -50,20 +50,20 @@ impl Shape {
                     | set(HAS_LARGE, is_large);
             }
         }
-        Self { tag, head_len: FIXED_BYTES + rare_len(tag) + key.len(), value_len }
+        Self { tag, head_len: FIXED_BYTES + optional_len(tag) + key.len(), value_len }
     }
 
     /// The same with a place on disk, where all of the value is if it is `away`.
     pub(super) fn on_disk(self, key: &KeyRef<'_>, away: bool) -> Self {
-        let gone = if away { HAS_LONG | HAS_LARGE } else { 0 };
-        let tag = self.tag & !gone | HAS_DISK | if away { AWAY } else { 0 };
+        let cleared = if away { HAS_LONG | HAS_LARGE } else { 0 };
+        let tag = self.tag & !cleared | HAS_DISK | if away { DISK_ONLY } else { 0 };
         let value_len = if away { 0 } else { self.value_len };
-        Self { tag, head_len: FIXED_BYTES + rare_len(tag) + key.len(), value_len }
+        Self { tag, head_len: FIXED_BYTES + optional_len(tag) + key.len(), value_len }
     }
 
     /// Whether it is an item whose value is in memory.
     pub(super) fn has_value(&self) -> bool {
-        self.tag & (TOMBSTONE | AWAY) == 0
+        self.tag & (TOMBSTONE | DISK_ONLY) == 0
     }
 
     /// Whether it ends.
@@ -81,30 +81,30 @@ impl Shape {
     pub(super) fn write_head(&self, into: &mut [u8], key: &KeyRef<'_>, entry: &EntryRef<'_>, written: &Written<'_>) {
         let into = &mut into[..self.head_len];
         let (fixed, mut rest) = into.split_first_chunk_mut::<FIXED_BYTES>().expect("a head has the fixed fields");
-        let History { fetched, frequency, accessed_s } = written.history;
+        let AccessHistory { fetched, frequency, accessed_s } = written.history;
         let tag = self.tag | if fetched { FETCHED } else { 0 } | u16::from(frequency) << FREQUENCY_SHIFT;
         fixed[..KEY_LEN_AT].copy_from_slice(&tag.to_le_bytes());
         fixed[KEY_LEN_AT] = key.len() as u8;
         fixed[VALUE_LEN_AT..ACCESS_AT].copy_from_slice(&(self.value_len as u16).to_le_bytes());
         fixed[ACCESS_AT..TOKEN_AT].copy_from_slice(&accessed_s.to_le_bytes());
         fixed[TOKEN_AT..TERM_AT].copy_from_slice(&key.digest().token().0.to_le_bytes());
-        let number = if let Term::Number(number) = written.term { number } else { 0 };
+        let number = if let TermRef::Number(number) = written.term { number } else { 0 };
         fixed[TERM_AT..STAMP_AT].copy_from_slice(&number.to_le_bytes());
         fixed[STAMP_AT..].copy_from_slice(&entry.version.stamp.0.to_le_bytes());
-        if self.tag & RARE_BITS != 0 {
-            rest = self.write_rare(rest, entry, written);
+        if self.tag & OPTIONAL_BITS != 0 {
+            rest = self.write_optional(rest, entry, written);
         }
         rest.copy_from_slice(key.as_bytes());
     }
 
     #[cold]
-    fn write_rare<'a>(&self, mut into: &'a mut [u8], entry: &EntryRef<'_>, written: &Written<'_>) -> &'a mut [u8] {
+    fn write_optional<'a>(&self, mut into: &'a mut [u8], entry: &EntryRef<'_>, written: &Written<'_>) -> &'a mut [u8] {
         let mut put = |field: &[u8]| {
             let (at, rest) = std::mem::take(&mut into).split_at_mut(field.len());
             at.copy_from_slice(field);
             into = rest;
         };
-        if let Term::Whole(ballot) = written.term {
+        if let TermRef::Whole(ballot) = written.term {
             put(&ballot.0.to_le_bytes());
         }
         if let BodyRef::Item(item) = &entry.body {
@@ -128,7 +128,7 @@ impl Shape {
             {
                 put(&number.to_le_bytes());
             }
-            if let Some(OnDisk { addr, value_len }) = written.disk {
+            if let Some(Extent { addr, value_len }) = written.disk {
                 put(&addr.0.to_le_bytes());
                 put(&value_len.to_le_bytes());
             }
@@ -140,9 +140,9 @@ impl Shape {
 /// What a record says beside its entry.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Written<'a> {
-    pub(super) term: Term,
+    pub(super) term: TermRef,
     pub(super) storage: ValueStorage,
     /// Only of a shape that is on disk.
-    pub(super) disk: Option<&'a OnDisk>,
-    pub(super) history: History,
+    pub(super) disk: Option<&'a Extent>,
+    pub(super) history: AccessHistory,
 }

@@ -5,12 +5,12 @@
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Partition;
 
-use super::shard::{Moment, Shard};
-use super::shards::{Padded, Store};
+use super::shard::{AccessContext, Shard};
+use super::shards::{PaddedShard, Store};
 use super::sync::MutexGuard;
 
 /// Records that one shard drops at a time while it makes way for others: then its lock is free for a moment.
-const GIVE_WAY_RECORDS: usize = 256;
+const SHRINK_STEP_RECORDS: usize = 256;
 
 impl Store {
     /// Does work that may take or free memory under the lock of a partition's shard.
@@ -18,67 +18,68 @@ impl Store {
         &self,
         now: UnixMillis,
         partition: Partition,
-        work: impl FnOnce(&mut Shard, Moment) -> R,
+        work: impl FnOnce(&mut Shard, AccessContext) -> R,
     ) -> R {
-        let (moment, mut shard) = (self.moment(now), self.lock(partition));
-        let result = work(&mut shard, moment);
-        self.let_go(moment, partition, shard);
+        let (ctx, mut shard) = (self.context(now), self.lock(partition));
+        let result = work(&mut shard, ctx);
+        self.let_go(ctx, partition, shard);
         result
     }
 
     /// What is to be done when a shard's lock is free again: large values that were removed are dropped now, for freeing a
     /// gigabyte takes its time; and where a write took more memory than there was, others give way.
     #[inline]
-    pub(super) fn let_go(&self, moment: Moment, partition: Partition, mut shard: MutexGuard<'_, Shard>) {
-        self.heed_evictions(&shard);
-        let gone = shard.take_gone();
-        let owes = std::mem::take(&mut shard.owes);
+    pub(super) fn let_go(&self, ctx: AccessContext, partition: Partition, mut shard: MutexGuard<'_, Shard>) {
+        self.flag_evictions(&shard);
+        let freed = shard.take_freed();
+        let has_debt = std::mem::take(&mut shard.has_debt);
         drop(shard);
-        drop(gone);
-        if owes {
-            self.settle(moment, Some(self.shard_of(partition)));
+        drop(freed);
+        if has_debt {
+            self.settle(ctx, Some(self.shard_of(partition)));
         }
     }
 
     /// Has shards give back memory until nothing is owed: first what they do not use; then those that hold most give up what
     /// they would drop next, and `taker`, which took it, is the last.
     #[cold]
-    pub(super) fn settle(&self, moment: Moment, taker: Option<usize>) {
+    pub(super) fn settle(&self, ctx: AccessContext, debtor: Option<usize>) {
         // Two that settle the same debt would have twice as much dropped.
-        let _settling = self.settling.lock();
+        let _repaying = self.repaying.lock();
         for shard in &self.shards {
             if self.shared_pool.owed() == 0 {
                 return;
             }
-            shard.lock().give_unused();
+            shard.lock().release_unused();
         }
         let mut left = true;
         while self.shared_pool.owed() > 0 && left {
-            let held = |(at, shard): (usize, &Padded)| (if Some(at) == taker { 0 } else { shard.lock().budget }, at);
-            let mut budgets: Vec<_> = self.shards.iter().enumerate().map(held).collect();
+            let budget_of =
+                |(at, shard): (usize, &PaddedShard)| (if Some(at) == debtor { 0 } else { shard.lock().budget }, at);
+            let mut budgets: Vec<_> = self.shards.iter().enumerate().map(budget_of).collect();
             budgets.sort_unstable_by(|a, b| b.cmp(a));
             let level = level_below(&budgets, self.shared_pool.owed());
             let highest = budgets.iter().take_while(|(budget, _)| *budget > level);
-            left = highest.fold(false, |left, &(_, at)| self.give_way(moment, at, level) || left);
+            left = highest.fold(false, |left, &(_, at)| self.give_way(ctx, at, level) || left);
         }
-        if let Some(taker) = taker {
-            while self.give_way(moment, taker, 0) {}
+        if let Some(debtor) = debtor {
+            while self.give_way(ctx, debtor, 0) {}
         }
     }
 
     /// Has a shard go towards a lower budget, as far as something is owed. Whether it could go on.
-    fn give_way(&self, moment: Moment, at: usize, budget: usize) -> bool {
+    fn give_way(&self, ctx: AccessContext, at: usize, budget: usize) -> bool {
         let owed = self.shared_pool.owed();
         if owed == 0 {
             return false;
         }
         let mut shard = self.shards[at].lock();
         let budget = budget.max(shard.budget.saturating_sub(owed));
-        let fits = shard.fit(moment, budget, GIVE_WAY_RECORDS);
-        self.heed_evictions(&shard);
-        let gone = shard.take_gone();
+        let fits = shard.fit(ctx, budget, SHRINK_STEP_RECORDS);
+        self.flag_evictions(&shard);
+        let freed = shard.take_freed();
         drop(shard);
-        drop(gone);
+        drop(freed);
         !fits
     }
 }

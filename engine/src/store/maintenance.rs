@@ -6,14 +6,14 @@ use bytes::Bytes;
 use memring_protocol::entry::UnixMillis;
 
 use super::hot::HOT_SAMPLE;
-use super::shards::{Padded, Store};
+use super::shards::{PaddedShard, Store};
 use super::sync::Ordering;
 
 /// Bytes that tidying looks through under one lock.
-const TIDY_STEP_BYTES: usize = 256 << 10;
+const MAINTAIN_STEP_BYTES: usize = 256 << 10;
 
 /// Segments that one tidying goes past: some 50 ns each.
-const TIDY_SEGMENTS_MAX: usize = 4096;
+const MAINTAIN_SEGMENTS_MAX: usize = 4096;
 
 /// Searching a table of the index costs as much as this many of its entries, even if it is empty.
 const TABLE_COST_ENTRIES: usize = 4;
@@ -35,14 +35,14 @@ impl Store {
     /// `entries_max` places for entries from where the last call stopped, one lap at most, and returns how many entries
     /// it removed.
     pub fn sweep(&self, now: UnixMillis, entries_max: usize) -> usize {
-        let moment = self.moment(now);
+        let ctx = self.context(now);
         let (mut left, mut removed) = (entries_max, 0);
         let first = self.sweep_from.load(Ordering::Relaxed);
         // Once around and, for what the last call left out of the first shard, that one again.
         for step in 0..=self.shards.len() {
             let at = (first + step) % self.shards.len();
             let mut shard = self.shards[at].lock();
-            let swept = shard.sweep(moment, left);
+            let swept = shard.sweep(ctx, left);
             left -= swept.examined;
             removed += swept.removed;
             drop(shard);
@@ -61,35 +61,35 @@ impl Store {
     /// Keeps the store tidy in the background: looks through what is known to hold much that is over, about `bytes_max`
     /// bytes of it, and cleans up where too much is dead. No shard is locked for longer than a millisecond. Returns how
     /// many entries it removed. To be called every 50 ms or so.
-    pub fn tidy(&self, now: UnixMillis, bytes_max: usize) -> usize {
-        let moment = self.moment(now);
-        let first = self.tidy_from.load(Ordering::Relaxed);
+    pub fn maintain(&self, now: UnixMillis, bytes_max: usize) -> usize {
+        let ctx = self.context(now);
+        let first = self.maintain_from.load(Ordering::Relaxed);
         let (mut segments, mut bytes, mut removed) = (0, 0, 0);
         let was_short = self.shared_pool.take_shortage();
         for step in 0..self.shards.len() {
             let at = (first + step) % self.shards.len();
-            self.tidy_from.store(at, Ordering::Relaxed);
-            if bytes >= bytes_max || segments >= TIDY_SEGMENTS_MAX {
+            self.maintain_from.store(at, Ordering::Relaxed);
+            if bytes >= bytes_max || segments >= MAINTAIN_SEGMENTS_MAX {
                 break;
             }
-            let bytes_max = TIDY_STEP_BYTES.min(bytes_max - bytes);
+            let bytes_max = MAINTAIN_STEP_BYTES.min(bytes_max - bytes);
             let mut shard = self.shards[at].lock();
-            let tidied = shard.tidy(moment, TIDY_SEGMENTS_MAX - segments, bytes_max);
-            let gone = shard.take_gone();
+            let progress = shard.maintain(ctx, MAINTAIN_SEGMENTS_MAX - segments, bytes_max);
+            let freed = shard.take_freed();
             if was_short {
-                shard.give_unused();
+                shard.release_unused();
             }
             drop(shard);
-            drop(gone);
-            segments += tidied.segments;
-            bytes += tidied.bytes;
-            removed += tidied.removed;
-            if tidied.finished && at + 1 == self.shards.len() {
+            drop(freed);
+            segments += progress.segments;
+            bytes += progress.bytes;
+            removed += progress.removed;
+            if progress.finished && at + 1 == self.shards.len() {
                 self.laps.fetch_add(1, Ordering::Relaxed);
             }
         }
         if self.shared_pool.owed() > 0 {
-            self.settle(moment, None);
+            self.settle(ctx, None);
         }
         removed
     }
@@ -104,19 +104,19 @@ impl Store {
         let mut searched = 0;
         while searched < entries_max {
             let Some(table) = self.flush.next_table(tables as u64).map(|table| table as usize) else { return false };
-            let (moment, mut shard) = (self.moment(now), self.shards[table % self.shards.len()].lock());
-            searched += shard.reclaim_flushed_in(moment, table / self.shards.len()) + TABLE_COST_ENTRIES;
+            let (ctx, mut shard) = (self.context(now), self.shards[table % self.shards.len()].lock());
+            searched += shard.reclaim_flushed_in(ctx, table / self.shards.len()) + TABLE_COST_ENTRIES;
             // Large values are freed without the lock.
-            let gone = shard.take_gone();
+            let freed = shard.take_freed();
             drop(shard);
-            drop(gone);
+            drop(freed);
         }
         true
     }
 
     /// The keys that clients have read most of late, hottest first, `keys_max` of them at most.
     pub fn hot_keys(&self, keys_max: usize) -> Vec<HotKey> {
-        let of_shard = |shard: &Padded| {
+        let of_shard = |shard: &PaddedShard| {
             let hot = shard.lock().hot.top(keys_max);
             hot.into_iter().map(|(key, reads, error)| HotKey {
                 key,

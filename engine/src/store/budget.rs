@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::config::StoreConfig;
 use super::log::Tail;
-use super::reserve::{Need, SLACK_SEGMENTS};
+use super::reserve::{SLACK_SEGMENTS, SpaceRequest};
 use super::shard::Shard;
 use super::shared_pool::SharedPool;
 
@@ -18,19 +18,19 @@ const STEP_SEGMENTS: usize = 4;
 
 impl Shard {
     /// One of `shards` equal shards of a store whose limit is that of its commons, with some room to begin with.
-    pub(super) fn funded(config: &StoreConfig, shared_pool: &Arc<SharedPool>, shards: usize) -> Self {
+    pub(super) fn with_initial_budget(config: &StoreConfig, shared_pool: &Arc<SharedPool>, shards: usize) -> Self {
         let mut shard = Self::new(config, shared_pool, shards);
         shard.budget = shard.shared_pool.take_free(shard.used().min(shard.share));
-        shard.affords(2 * STEP_SEGMENTS * shard.segments.size());
+        shard.try_reserve(2 * STEP_SEGMENTS * shard.segments.size());
         shard
     }
 
     /// Takes what a write needs, with `extra` bytes beside the log, and some room to work in, if the budget does not cover it
     /// and more can be had.
     #[inline]
-    pub(super) fn provide(&mut self, need: &Need, extra: usize) {
+    pub(super) fn grow_budget_for(&mut self, need: &SpaceRequest, extra: usize) {
         // A full store of small values has its share, and need not look further.
-        if self.budget < self.share + self.lent() + need.large {
+        if self.budget < self.share + self.large_bytes() + need.large {
             let wanted = self.used() + extra + need.len + self.headroom();
             if wanted > self.budget {
                 self.claim(wanted, need);
@@ -39,9 +39,9 @@ impl Shard {
     }
 
     /// Whether so many more bytes may be used, without anybody else giving way.
-    pub(super) fn affords(&mut self, bytes: usize) -> bool {
+    pub(super) fn try_reserve(&mut self, bytes: usize) -> bool {
         let wanted = self.used() + bytes;
-        if wanted > self.budget && wanted <= self.share + self.lent() {
+        if wanted > self.budget && wanted <= self.share + self.large_bytes() {
             self.budget += self.shared_pool.take_free(wanted - self.budget);
         }
         wanted <= self.budget
@@ -49,16 +49,16 @@ impl Shard {
 
     /// Large values that were removed, to be dropped when no lock is held.
     #[inline]
-    pub(super) fn take_gone(&mut self) -> Option<Vec<Bytes>> {
-        let gone = self.larges.take_gone();
-        if gone.is_some() {
-            self.release();
+    pub(super) fn take_freed(&mut self) -> Option<Vec<Bytes>> {
+        let freed = self.larges.take_freed();
+        if freed.is_some() {
+            self.trim_budget();
         }
-        gone
+        freed
     }
 
     /// Gives back what it will not need soon.
-    pub(super) fn release(&mut self) {
+    pub(super) fn trim_budget(&mut self) {
         let step = STEP_SEGMENTS * self.segments.size();
         let kept = self.used() + self.headroom() + step;
         if self.budget > kept + step {
@@ -82,14 +82,14 @@ impl Shard {
     }
 
     /// Bytes of large values: by so much it may be above its share, if there is memory.
-    pub(super) fn lent(&self) -> usize {
+    pub(super) fn large_bytes(&self) -> usize {
         self.larges.weights()
     }
 
     #[cold]
-    fn claim(&mut self, wanted: usize, need: &Need) {
+    fn claim(&mut self, wanted: usize, need: &SpaceRequest) {
         let wanted = wanted + STEP_SEGMENTS * self.segments.size();
-        let most = wanted.min(self.share + self.lent() + need.large);
+        let most = wanted.min(self.share + self.large_bytes() + need.large);
         self.budget += self.shared_pool.take_free(most.saturating_sub(self.budget));
         if !self.evicts || self.budget >= most {
             return;
@@ -98,7 +98,7 @@ impl Shard {
         let limit = self.shared_pool.limit_bytes();
         let own = if self.share == limit || alone > limit / 2 {
             self.share
-        } else if need.large > 0 && self.shared_pool.note_shortage() {
+        } else if need.large > 0 && self.shared_pool.flag_shortage() {
             // Before anything here goes for it, all are asked for what they do not use.
             most
         } else {
@@ -107,15 +107,15 @@ impl Shard {
         };
         let entitled = most.min(own);
         if entitled > self.budget {
-            self.owes |= self.shared_pool.take(entitled - self.budget);
+            self.has_debt |= self.shared_pool.take(entitled - self.budget);
             self.budget = entitled;
         }
     }
 
     /// Gives back all that holds nothing, but for room to work in.
-    pub(super) fn give_unused(&mut self) {
+    pub(super) fn release_unused(&mut self) {
         for log in self.logs.of_items() {
-            while matches!(log.tail(&mut self.segments), Tail::Dead(_)) {}
+            while matches!(log.tail(&mut self.segments), Tail::Garbage(_)) {}
         }
         while self.segments.free() * self.segments.size() > SLACK_SEGMENTS * self.unit() && self.segments.unmap() {}
         self.lower_budget(self.used() + self.headroom());

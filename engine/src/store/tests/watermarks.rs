@@ -3,7 +3,7 @@
 use memring_protocol::entry::{Body, Expiry, UnixMillis, WallOffset};
 use memring_protocol::version::Stamp;
 
-use super::super::{Applied, TOMBSTONE_TTL_MS};
+use super::super::{ApplyOutcome, TOMBSTONE_TTL_MS};
 use super::{at, check_sound, item, item_of, key, store_of, tombstone, version_at};
 
 /// The last stamp of a moment.
@@ -17,22 +17,22 @@ fn later(now: UnixMillis) -> UnixMillis {
 
 /// Looks through everything.
 fn tidy_up(store: &super::Store, now: UnixMillis) {
-    while store.tidy(now, 1 << 20) > 0 {}
+    while store.maintain(now, 1 << 20) > 0 {}
     store.sweep(now, usize::MAX);
 }
 
 #[test]
 fn a_tombstone_goes_when_it_is_old_and_every_replica_has_it() {
-    let (store, gone) = (store_of(1 << 20), key("gone"));
-    store.set_settled(gone.partition(), Stamp::ZERO);
-    store.apply(at(0), &gone, None, &tombstone(at(0)));
+    let (store, freed) = (store_of(1 << 20), key("gone"));
+    store.set_settled(freed.partition(), Stamp::ZERO);
+    store.apply(at(0), &freed, None, &tombstone(at(0)));
     tidy_up(&store, later(at(0)));
     assert_eq!(store.stats().tombstones, 1, "it is old, but somebody may not know");
-    store.set_settled(gone.partition(), upto(at(0)));
+    store.set_settled(freed.partition(), upto(at(0)));
     tidy_up(&store, at(5));
     assert_eq!(store.stats().tombstones, 1, "everybody knows, but a late write may be under way");
     tidy_up(&store, later(at(0)));
-    assert_eq!((store.stats().tombstones, store.dropped(gone.partition())), (0, Stamp::ZERO));
+    assert_eq!((store.stats().tombstones, store.dropped(freed.partition())), (0, Stamp::ZERO));
 }
 
 #[test]
@@ -45,9 +45,9 @@ fn an_item_that_has_expired_leaves_its_version_where_it_may_have_been_missed() {
         let digest = store.digest(name.partition());
         tidy_up(&store, at(20));
         let is_known = settled == Stamp::ZERO;
-        let held = store.peek(at(20), &name);
+        let current = store.peek(at(20), &name);
         assert_eq!(
-            held.as_ref().map(|held| (held.version, held.body == Body::Tombstone)),
+            current.as_ref().map(|current| (current.version, current.body == Body::Tombstone)),
             is_known.then_some((entry.version, true))
         );
         assert_eq!(store.digest(name.partition()) == digest, is_known);
@@ -56,7 +56,7 @@ fn an_item_that_has_expired_leaves_its_version_where_it_may_have_been_missed() {
         assert!(store.get(at(20), &name).is_none());
         check_sound(&store, at(20));
         let older = store.apply(at(21), &name, None, &item(at(0), b"older"));
-        assert_eq!(older, if is_known { Applied::Superseded } else { Applied::Stored });
+        assert_eq!(older, if is_known { ApplyOutcome::Superseded } else { ApplyOutcome::Stored });
     }
 }
 

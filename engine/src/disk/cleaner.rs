@@ -6,11 +6,11 @@
 use super::file;
 use super::writer::DiskWriter;
 use crate::now::Now;
-use crate::store::Loaded;
+use crate::store::LoadOutcome;
 use crate::store::disk::Victim;
 
 /// Cleaning writes at most this part of the bytes that were admitted: it bounds the wear of the disk.
-const MOVED_SHARE: u64 = 4;
+const MOVE_BUDGET_DIVISOR: u64 = 4;
 
 impl DiskWriter {
     /// Writes what waits, and makes room for more. Call it when [`DiskTier::on_work`](crate::store::DiskTier::on_work) says
@@ -32,7 +32,7 @@ impl DiskWriter {
 
     fn movable_bytes(&self) -> u64 {
         let stats = &self.tier.lock().stats;
-        (stats.admitted_bytes / MOVED_SHARE).saturating_sub(stats.moved_bytes)
+        (stats.admitted_bytes / MOVE_BUDGET_DIVISOR).saturating_sub(stats.moved_bytes)
     }
 
     fn clean(&mut self, now: Now, victim: Victim) {
@@ -54,7 +54,7 @@ impl DiskWriter {
             let (bytes, mut value) = (stub.key.len() as u64 + u64::from(stub.at.value_len), None);
             if (was_read || victim.is_sparse)
                 && bytes <= budget
-                && let Loaded::Value(read) = file::read(&self.tier, &*self.file, stub.read())
+                && let LoadOutcome::Value(read) = file::read(&self.tier, &*self.file, stub.read())
             {
                 (budget, value) = (budget - bytes, Some(read));
             }

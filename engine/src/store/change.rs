@@ -7,7 +7,7 @@ use memring_protocol::version::Ballot;
 
 /// What became of an entry from elsewhere.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Applied {
+pub enum ApplyOutcome {
     /// It is held now.
     Stored,
     /// The same or a newer version is held, or it is flushed: nothing was changed.
@@ -32,7 +32,7 @@ pub enum Change<'a> {
         /// As for [`Change::Put`].
         entry: Entry,
         /// Whether to take note that it was read, too.
-        noticed: bool,
+        bump: bool,
     },
     /// Hold this instead. Its version must be above [`Held::version`](super::Held::version) (asserted), and its stamp above the flush floor
     /// (else it is absent at once).
@@ -43,7 +43,7 @@ pub enum Change<'a> {
 
 /// What became of a [`Change`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Updated {
+pub enum UpdateOutcome {
     /// It was [`Change::Keep`].
     Kept,
     /// The entry is held now.

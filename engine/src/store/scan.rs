@@ -9,30 +9,30 @@ use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::version::{Ballot, EvictionMark, Version};
 
 use super::disk::DiskRead;
-use super::listed::Listing;
+use super::listed::ItemMetadata;
 use super::partitions::Heat;
 use super::record::Record;
 use super::segments::NONE;
-use super::shard::{Moment, Shard};
+use super::shard::{AccessContext, Shard};
 
 /// What an entry counts in a page beside key and value: its version, flags, expiry and lengths on a wire.
 const PAGE_ENTRY_BYTES: usize = 32;
 
 /// How many items of a queue one listing looks at.
-const LISTED_LOOKS_MAX: usize = 65_536;
+const LIST_EXAMINED_MAX: usize = 65_536;
 
 /// Some entries of a partition.
 pub(super) struct Page {
     pub(super) entries: Vec<(Bytes, Entry)>,
     /// Where the next one begins.
     pub(super) next: Option<u64>,
-    pub(super) away: Vec<Hole>,
+    pub(super) away: Vec<MissingValue>,
     pub(super) popular: PopularItems,
 }
 
 /// An entry of a page whose value is to be read from a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Hole {
+pub struct MissingValue {
     /// Its place among the entries.
     pub entry: usize,
     /// Where the value is.
@@ -54,7 +54,7 @@ impl Shard {
     /// See `Store::page`. Keys come as bytes: hashing them is left to when the lock is free.
     pub(super) fn page(
         &mut self,
-        moment: Moment,
+        ctx: AccessContext,
         partition: Partition,
         heat: Option<Heat>,
         cursor: u64,
@@ -62,7 +62,7 @@ impl Shard {
         known: Known<'_>,
     ) -> Page {
         let until = known.until.filter(|until| *until > cursor && Token(*until).partition() == partition);
-        self.reclaim_dead_of(moment, partition);
+        self.reclaim_dead_of(ctx, partition);
         let token = |addr| self.record(addr).token().0;
         let mut members = self.members_where(partition, |record| record.token().0 >= cursor);
         members.retain(|&addr| heat.is_none_or(|heat| self.heat(addr) == heat));
@@ -81,10 +81,10 @@ impl Shard {
             let is_known = known.versions.binary_search(&(token(addr), self.version(addr))).is_ok();
             bytes += key.len() + PAGE_ENTRY_BYTES + if is_known { 0 } else { self.value_len(self.record(addr)) };
             last = token(addr);
-            let entry = match if is_known { Some(Ok(Bytes::new())) } else { self.where_away(addr) } {
+            let entry = match if is_known { Some(Ok(Bytes::new())) } else { self.locate_value(addr) } {
                 Some(Ok(value)) => self.entry_with(addr, value),
                 Some(Err(read)) => {
-                    away.push(Hole { entry: entries.len(), read });
+                    away.push(MissingValue { entry: entries.len(), read });
                     self.entry_with(addr, Bytes::new())
                 }
                 None => self.entry(addr),
@@ -98,21 +98,21 @@ impl Shard {
     }
 
     /// Reclaims what is over of a partition.
-    pub(super) fn reclaim_dead_of(&mut self, moment: Moment, partition: Partition) {
-        for addr in self.members_where(partition, |record| moment.is_dead(record)) {
-            self.reclaim(moment, addr);
+    pub(super) fn reclaim_dead_of(&mut self, ctx: AccessContext, partition: Partition) {
+        for addr in self.members_where(partition, |record| ctx.is_dead(record)) {
+            self.reclaim(ctx, addr);
         }
     }
 
     /// Reclaims the flushed entries of one table of the index, and returns how many entries it has looked at. Unlike a walk over
     /// segments, this cannot miss a record that moves between two calls.
-    pub(super) fn reclaim_flushed_in(&mut self, moment: Moment, table: usize) -> usize {
+    pub(super) fn reclaim_flushed_in(&mut self, ctx: AccessContext, table: usize) -> usize {
         let addrs = &self.index.tables()[table];
         let searched = addrs.len();
-        let flushed: Vec<u32> = addrs.iter().copied().filter(|&addr| moment.is_flushed(self.record(addr))).collect();
+        let flushed: Vec<u32> = addrs.iter().copied().filter(|&addr| ctx.is_flushed(self.record(addr))).collect();
         for addr in flushed {
-            self.count_look(addr, true);
-            self.reclaim(moment, addr);
+            self.count_examined(addr, true);
+            self.reclaim(ctx, addr);
         }
         searched
     }
@@ -132,7 +132,7 @@ impl Shard {
             self.remove(addr);
         }
         self.index.set_promised(partition, Ballot::NONE);
-        if let Some(proof) = self.proofs.of.get_mut(self.index.local(partition)) {
+        if let Some(proof) = self.watermarks.of.get_mut(self.index.local(partition)) {
             proof.eviction_mark = EvictionMark::NONE;
         }
         assert_eq!(self.index.digest(partition), 0, "the digest of nothing is 0");
@@ -140,21 +140,21 @@ impl Shard {
 
     /// Live items of a class, the newest segments of each queue first. Looks at up to [`LISTED_LOOKS_MAX`] items of each
     /// queue, for the lock is held, and lists up to `items_max`.
-    pub(super) fn newest_of_class(&self, moment: Moment, class: u32, items_max: usize) -> Vec<Listing> {
+    pub(super) fn newest_of_class(&self, ctx: AccessContext, class: u32, items_max: usize) -> Vec<ItemMetadata> {
         let mut listed = Vec::new();
         for queue in self.item_queues() {
             let mut looks = 0;
             let mut number = self.log(queue).newest_segment();
-            while number != NONE && looks < LISTED_LOOKS_MAX {
+            while number != NONE && looks < LIST_EXAMINED_MAX {
                 let mut of_segment = self.addrs_in(number);
                 looks += of_segment.len();
                 of_segment.retain(|&addr| {
                     let record = self.record(addr);
-                    let is_live = !record.is_dead() && !moment.is_dead(record);
+                    let is_live = !record.is_removed() && !ctx.is_dead(record);
                     is_live && super::class_of(self.item_size(self.record(addr))) == class
                 });
                 let newest_first = of_segment.iter().rev().take(items_max - listed.len());
-                listed.extend(newest_first.filter_map(|&addr| self.listing_of(addr)));
+                listed.extend(newest_first.filter_map(|&addr| self.metadata(addr)));
                 number = self.segments.get(number).older;
             }
         }

@@ -1,7 +1,7 @@
 //! Large values in a store of many shards: they share all of its memory, and small ones get their share back.
 
 use super::*;
-use crate::store::{Applied, Change, Updated};
+use crate::store::{ApplyOutcome, Change, UpdateOutcome};
 
 const MIB: usize = 1 << 20;
 
@@ -17,7 +17,7 @@ fn size(number: usize) -> usize {
     MIB / 5 + (number * 7919) % 29 * MIB / 10
 }
 
-fn put(store: &Store, block: &Bytes, number: usize, bytes: usize) -> Applied {
+fn put(store: &Store, block: &Bytes, number: usize, bytes: usize) -> ApplyOutcome {
     let now = at(number as u64);
     let version = version_at(now);
     let value = block.slice(..bytes);
@@ -33,7 +33,7 @@ fn large_values_fill_the_whole_store_before_one_goes() {
     let (store, block) = (store_with(true), Bytes::from(vec![b'v'; 4 * MIB]));
     let (mut written, mut number) = (0, 0);
     while written < 5 * 64 * MIB {
-        assert_eq!(put(&store, &block, number, size(number)), Applied::Stored);
+        assert_eq!(put(&store, &block, number, size(number)), ApplyOutcome::Stored);
         (written, number) = (written + size(number), number + 1);
         let stats = store.stats();
         let is_full = stats.bytes >= 64 * MIB as u64 / 10 * 9;
@@ -46,18 +46,18 @@ fn large_values_fill_the_whole_store_before_one_goes() {
 #[test]
 fn small_values_get_the_share_back_that_was_lent() {
     let (store, block) = (store_with(true), Bytes::from(vec![b'v'; 4 * MIB]));
-    (0..60).for_each(|number| assert_eq!(put(&store, &block, number, 3 * MIB), Applied::Stored));
+    (0..60).for_each(|number| assert_eq!(put(&store, &block, number, 3 * MIB), ApplyOutcome::Stored));
     for number in 0..50_000 {
         let now = at(1000 + number);
         assert_eq!(
             store.apply(now, &key(&format!("small-{number}")), None, &item(now, &[b'v'; 1500])),
-            Applied::Stored
+            ApplyOutcome::Stored
         );
     }
     let stats = store.stats();
     assert!(stats.used_bytes <= stats.limit_maxbytes && stats.curr_items > 35_000, "{stats:?}");
     // And large ones push small ones out again.
-    (60..200).for_each(|number| assert_eq!(put(&store, &block, 100_000 + number, 3 * MIB), Applied::Stored));
+    (60..200).for_each(|number| assert_eq!(put(&store, &block, 100_000 + number, 3 * MIB), ApplyOutcome::Stored));
     check_sound(&store, at(200_000));
     assert!(store.stats().bytes > 64 * MIB as u64 / 10 * 9, "{:?}", store.stats());
 }
@@ -71,8 +71,8 @@ fn what_was_deleted_frees_memory_for_any_shard() {
     Partition::all().for_each(|partition| store.clear_partition(partition));
     for number in 30_000..30_018 {
         // As the server does, many times a second.
-        store.tidy(at(number as u64), MIB);
-        assert_eq!(put(&store, &block, number, 3 * MIB), Applied::Stored);
+        store.maintain(at(number as u64), MIB);
+        assert_eq!(put(&store, &block, number, 3 * MIB), ApplyOutcome::Stored);
     }
     assert_eq!((store.stats().evictions, store.stats().curr_items), (0, 18), "{:?}", store.stats());
 }
@@ -80,11 +80,11 @@ fn what_was_deleted_frees_memory_for_any_shard() {
 #[test]
 fn a_value_larger_than_a_share_is_kept_after_the_limit_was_lowered() {
     let (store, block) = (store_with(true), Bytes::from(vec![b'v'; 4 * MIB]));
-    (0..40).for_each(|number| assert_eq!(put(&store, &block, number, size(number)), Applied::Stored));
+    (0..40).for_each(|number| assert_eq!(put(&store, &block, number, size(number)), ApplyOutcome::Stored));
     assert!(store.set_limit(10 * MIB));
     while !store.fit(at(40), 2) {}
     for number in 41..80 {
-        assert_eq!(put(&store, &block, number, 4 * MIB - 100), Applied::Stored);
+        assert_eq!(put(&store, &block, number, 4 * MIB - 100), ApplyOutcome::Stored);
         assert!(store.get(at(number as u64), &key(&format!("large-{number}"))).is_some());
     }
     check_sound(&store, at(80));
@@ -93,12 +93,12 @@ fn a_value_larger_than_a_share_is_kept_after_the_limit_was_lowered() {
 #[test]
 fn a_store_that_may_drop_nothing_is_filled_too() {
     let (store, block) = (store_with(false), Bytes::from(vec![b'v'; 4 * MIB]));
-    let kept = (0..100).take_while(|&number| put(&store, &block, number, 2 * MIB) == Applied::Stored).count();
+    let kept = (0..100).take_while(|&number| put(&store, &block, number, 2 * MIB) == ApplyOutcome::Stored).count();
     assert!(kept >= 29, "{kept}");
     let now = at(1000);
     let refused = store.update(now, &key("other"), |_| (Change::Put(item(now, &block[..3 * MIB])), ())).0;
-    assert_eq!((refused, store.stats().curr_items as usize), (Updated::OutOfMemory, kept));
+    assert_eq!((refused, store.stats().curr_items as usize), (UpdateOutcome::OutOfMemory, kept));
     store.apply(now, &key("large-0"), None, &tombstone(now));
-    assert_eq!(put(&store, &block, 2000, 2 * MIB), Applied::Stored);
+    assert_eq!(put(&store, &block, 2000, 2 * MIB), ApplyOutcome::Stored);
     check_sound(&store, at(3000));
 }

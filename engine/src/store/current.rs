@@ -8,7 +8,7 @@ use memring_protocol::entry::{Entry, Seen};
 use memring_protocol::key::Partition;
 use memring_protocol::version::{Ballot, EvictionMark, Version};
 
-use super::shard::{Moment, Shard};
+use super::shard::{AccessContext, Shard};
 
 /// What is held for one key, seen under the shard's lock.
 pub struct Held<'a> {
@@ -16,9 +16,9 @@ pub struct Held<'a> {
     pub(super) addr: Option<u32>,
     pub(super) version: Option<Version>,
     pub(super) partition: Partition,
-    pub(super) moment: Moment<'a>,
+    pub(super) ctx: AccessContext<'a>,
     /// Whether it was asked for and found dead.
-    pub(super) met_dead: Cell<bool>,
+    pub(super) found_dead: Cell<bool>,
 }
 
 impl Held<'_> {
@@ -33,15 +33,15 @@ impl Held<'_> {
     /// empty if it [is away](Held::is_away).
     pub fn entry(&self) -> Option<Entry> {
         let addr = self.addr?;
-        let dead = self.moment.is_dead(self.shard.record(addr));
-        self.met_dead.set(dead);
+        let dead = self.ctx.is_dead(self.shard.record(addr));
+        self.found_dead.set(dead);
         (!dead).then(|| self.shard.entry(addr))
     }
 
     /// Whether it is a live item whose value is on disk alone.
     pub fn is_away(&self) -> bool {
         let record = self.addr.map(|addr| self.shard.record(addr));
-        record.is_some_and(|record| record.is_away() && !self.moment.is_dead(record))
+        record.is_some_and(|record| record.is_away() && !self.ctx.is_dead(record))
     }
 
     /// See [`Store::eviction_mark`](super::Store::eviction_mark).
@@ -56,7 +56,7 @@ impl Held<'_> {
 
     /// How the entry has been read.
     pub fn seen(&self) -> Seen {
-        self.addr.map_or(Seen::default(), |addr| self.shard.record(addr).seen(self.moment.now))
+        self.addr.map_or(Seen::default(), |addr| self.shard.record(addr).seen(self.ctx.now))
     }
 
     /// The ballot that the key's partition has promised.

@@ -14,37 +14,37 @@ use super::Store;
 use super::shard::Shard;
 
 /// Keys that are touched together: more would push each other out of the nearest cache again.
-pub const WARMED_MAX: usize = 32;
+pub const PREFETCH_KEYS_MAX: usize = 32;
 
 /// Bytes of a record behind its head that are touched: the head, a key and the first of the value.
-const TOUCHED_AT: [usize; 2] = [0, 64];
+const PREFETCH_OFFSETS: [usize; 2] = [0, 64];
 
 impl Store {
     /// Touches what lookups of these keys will touch, of the first [`WARMED_MAX`] of them. Locks each shard once.
-    pub fn warm(&self, keys: &[KeyRef<'_>]) {
-        let keys = &keys[..keys.len().min(WARMED_MAX)];
-        let tokens = &mut [(0, Token(0)); WARMED_MAX][..keys.len()];
+    pub fn prefetch(&self, keys: &[KeyRef<'_>]) {
+        let keys = &keys[..keys.len().min(PREFETCH_KEYS_MAX)];
+        let tokens = &mut [(0, Token(0)); PREFETCH_KEYS_MAX][..keys.len()];
         for (token, key) in tokens.iter_mut().zip(keys) {
             *token = (self.shard_of(key.partition()), key.digest().token());
         }
         tokens.sort_unstable_by_key(|(shard, _)| *shard);
         for group in tokens.chunk_by(|(one, _), (other, _)| one == other) {
-            black_box(self.shards[group[0].0].lock().touch(group));
+            black_box(self.shards[group[0].0].lock().prefetch(group));
         }
     }
 }
 
 impl Shard {
-    fn touch(&self, tokens: &[(usize, Token)]) -> usize {
-        let mut touched: usize = tokens.iter().map(|(_, token)| self.index.entries_beside(*token)).sum();
-        let (mut addrs, mut count) = ([0; WARMED_MAX], 0);
-        for addr in tokens.iter().filter_map(|(_, token)| self.index.likely(*token)) {
+    fn prefetch(&self, tokens: &[(usize, Token)]) -> usize {
+        let mut touched: usize = tokens.iter().map(|(_, token)| self.index.table_len(*token)).sum();
+        let (mut addrs, mut count) = ([0; PREFETCH_KEYS_MAX], 0);
+        for addr in tokens.iter().filter_map(|(_, token)| self.index.probe(*token)) {
             addrs[count] = addr;
             count += 1;
         }
         let addrs = &addrs[..count];
         touched += addrs.iter().map(|&addr| usize::from(self.segments.queue(addr).is_main())).sum::<usize>();
-        for at in TOUCHED_AT {
+        for at in PREFETCH_OFFSETS {
             let byte = |&addr: &u32| self.record(addr).bytes().get(at).map_or(0, |byte| usize::from(*byte));
             touched += addrs.iter().map(byte).sum::<usize>();
         }
