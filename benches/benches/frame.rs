@@ -7,7 +7,7 @@ use std::hint::black_box;
 use bytes::BytesMut;
 use criterion::{BatchSize, Criterion};
 use memring_benches::{ballot, entry, key, keys, quick, value};
-use memring_protocol::entry::Seen;
+use memring_protocol::entry::AccessInfo;
 use memring_protocol::frame::{decode, encode};
 use memring_protocol::message::{
     Acknowledgement, Message, ReadMode, ReadRequest, ReadResult, Replicate, Reply, Request, RequestId,
@@ -78,6 +78,7 @@ fn read_of(count: usize) -> Message {
 
 fn found(count: usize, bytes: usize) -> Message {
     let value = value(bytes);
-    let results = (0..count).map(|number| ReadResult::Found(entry(number as u64, &value), Seen::default())).collect();
+    let results =
+        (0..count).map(|number| ReadResult::Found(entry(number as u64, &value), AccessInfo::default())).collect();
     Message::Reply(ID, Reply::Read(results))
 }

@@ -46,7 +46,7 @@ impl ClusterHealth {
         let replicas = self.replicas;
         let copies = match (self.next_replicas, self.wanted_replicas) {
             (Some(next), _) => Some(format!("copies: changing from {replicas} to {next}")),
-            (None, Some(wanted)) => Some(format!("copies: {replicas}, until all nodes run with --replicas {wanted}")),
+            (None, Some(target)) => Some(format!("copies: {replicas}, until all nodes run with --replicas {target}")),
             (None, None) => None,
         };
         safe.into_iter().chain(copies).map(|line| one_line(&line) + "\n").collect()

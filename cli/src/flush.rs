@@ -107,7 +107,7 @@ async fn flush(servers: &Servers, over: Option<u32>, as_json: bool) -> Result<Ex
     tokio::select! {
         done = watch(servers, &mut progress) => done?,
         _ = tokio::signal::ctrl_c() => {
-            eprintln!("{}memring: {}", progress.line_end(), progress.farewell());
+            eprintln!("{}memring: {}", progress.line_end(), progress.summary());
             return Ok(ExitCode::from(INTERRUPTED));
         }
     }
@@ -127,7 +127,7 @@ async fn watch(servers: &Servers, progress: &mut Progress) -> Result<(), String>
                 progress.show(done, left);
             }
             Err(error) if silent >= SILENCE_MAX => {
-                return Err(format!("{}; {error}", progress.farewell()));
+                return Err(format!("{}; {error}", progress.summary()));
             }
             Err(_) => silent += LOOK_EVERY,
         }
@@ -137,9 +137,9 @@ async fn watch(servers: &Servers, progress: &mut Progress) -> Result<(), String>
 /// How many partitions are done and how many are left.
 async fn look(connection: &mut Connection) -> Result<(u32, u32), String> {
     let stats = connection.stats("").await.map_err(servers::describe_error)?;
-    let count = |wanted: &str| {
-        let found = stats.iter().find(|(name, _)| name == wanted).and_then(|(_, value)| value.parse().ok());
-        found.ok_or_else(|| format!("the server does not report {wanted}; is it a memring node?"))
+    let count = |stat: &str| {
+        let found = stats.iter().find(|(name, _)| name == stat).and_then(|(_, value)| value.parse().ok());
+        found.ok_or_else(|| format!("the server does not report {stat}; is it a memring node?"))
     };
     Ok((count("flush_over_partitions")?, count("flush_over_left")?))
 }
@@ -208,7 +208,7 @@ impl Progress {
     }
 
     /// What was done and what was not, for whoever stops watching.
-    fn farewell(&self) -> String {
+    fn summary(&self) -> String {
         let (done, left) = (self.done, self.left_shown());
         format!(
             "{} % is flushed ({done} of {} partitions); the nodes flush the rest within {left} without this command \
@@ -242,7 +242,7 @@ mod tests {
         (progress.done, progress.left) = (6717, 9667);
         assert_eq!((progress.percent(), progress.left_shown()), (40, "5 min 55 s".to_owned()));
         assert_eq!(
-            progress.farewell(),
+            progress.summary(),
             "40 % is flushed (6717 of 16384 partitions); the nodes flush the rest within 5 min 55 s without this command \
              (memring flush does it at once)"
         );

@@ -233,7 +233,7 @@ pub(crate) fn describe_error(error: Error) -> String {
     if matches!(&error, Error::OutOfProtocol(words) if words.starts_with("it speaks TLS")) {
         return SPEAKS_TLS.to_owned();
     }
-    tls::why(error)
+    tls::error_message(error)
 }
 
 /// A value without blanks at its ends, as variables may have them; one that is empty in the environment is none.

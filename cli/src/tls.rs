@@ -143,7 +143,7 @@ impl Trust {
     /// Shakes hands with the server at this address.
     pub(crate) async fn secure(&self, stream: TcpStream, address: &str) -> io::Result<SecureStream<TcpStream>> {
         let session = match self {
-            Self::Servers(tls) => tls.session(address).map_err(|error| io::Error::other(why(error)))?,
+            Self::Servers(tls) => tls.session(address).map_err(|error| io::Error::other(error_message(error)))?,
             Self::OwnNode(NodeFiles { cert, key, ca }) => {
                 let config = own_node_config(cert, key.as_deref(), ca.as_deref())?;
                 // Any name will do: the certificate is known.
@@ -155,7 +155,7 @@ impl Trust {
 }
 
 /// An error without the server, which is told anyway.
-pub(crate) fn why(error: Error) -> String {
+pub(crate) fn error_message(error: Error) -> String {
     match error {
         Error::Tls { why, .. } => why,
         Error::Connect(why) => format!("cannot connect: {why}"),

@@ -27,8 +27,8 @@ pub(crate) async fn run(server: &str) -> Result<(), Error> {
     };
     let minute = Loading::keep_for(Duration::from_secs(60));
     let reports = cache.typed::<Report>();
-    let wanted = || reports.get_or_load("report", minute, compute);
-    let (one, two, three) = tokio::join!(wanted(), wanted(), wanted());
+    let load = || reports.get_or_load("report", minute, compute);
+    let (one, two, three) = tokio::join!(load(), load(), load());
     println!("{:?} {:?} {:?}, computed {} time(s)", one?, two?, three?, computed.get());
     assert_eq!(computed.get(), 1);
     Ok(())

@@ -6,7 +6,7 @@ use memring_protocol::message::{Acknowledgement, Message, Replicate, RequestId};
 use memring_protocol::text::Response;
 use smallvec::SmallVec;
 
-use crate::cluster::hints::DiskCall;
+use crate::cluster::hints::HintDiskCall;
 use crate::event::Event;
 use crate::now::ClusterTime;
 use crate::store::DiskRead;
@@ -47,7 +47,7 @@ pub enum Effect {
     /// Send a gossip packet by UDP from the peer port. Control thread only.
     Packet(SocketAddr, Vec<u8>),
     /// Change or read files of hints, in the order of these effects, and report the result. Control thread only.
-    HintDisk(DiskCall),
+    HintDisk(HintDiskCall),
     /// End the process for this reason: another one has the node's name. Control thread only.
     End(String),
     /// Read this from a disk, and report the result once, within a second: as late if the disk does not answer.

@@ -76,8 +76,8 @@ pub fn buffer(bytes: usize) -> Option<Vec<u8>> {
 
 /// The bytes of a full buffer, for any number of readers.
 pub fn share(buffer: Vec<u8>) -> Bytes {
-    let is_kept = KEPT_BYTES.contains(&buffer.capacity()) || shared_for(buffer.capacity()).is_some();
-    if is_kept { Bytes::from_owner(Passing(buffer)) } else { buffer.into() }
+    let is_pooled = KEPT_BYTES.contains(&buffer.capacity()) || shared_for(buffer.capacity()).is_some();
+    if is_pooled { Bytes::from_owner(Passing(buffer)) } else { buffer.into() }
 }
 
 /// A copy that takes no more memory than its length.

@@ -136,7 +136,7 @@ impl<'a> Tracer<'a> {
                 let want = match read.want {
                     ReadMode::Value => "read",
                     ReadMode::Digest => "read the version of",
-                    ReadMode::Look(_) => "look at",
+                    ReadMode::Lookup(_) => "look at",
                 };
                 format!("{want} {}", self.keys(read.keys.iter().map(|key| key.as_bytes())))
             }

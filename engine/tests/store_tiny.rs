@@ -5,7 +5,7 @@
 mod store_world;
 
 use bytes::Bytes;
-use memring_engine::store::{ApplyOutcome, Change, Held, Store, StoreConfig, UpdateOutcome};
+use memring_engine::store::{ApplyOutcome, Change, CurrentEntry, Store, StoreConfig, UpdateOutcome};
 use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, UnixMillis};
 use memring_protocol::key::Key;
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot, Stamp, Version};
@@ -100,7 +100,7 @@ fn write_over(store: &Store, key: &Key, overwrite: &Overwrite) {
         How::Applied => assert_eq!(store.apply(at(7), key, None, &entry), ApplyOutcome::Stored),
         How::Updated => assert_eq!(store.update(at(7), key, |_| (Change::Put(entry), ())).0, UpdateOutcome::Put),
         How::Amended => {
-            let amend = |held: &Held<'_>| {
+            let amend = |held: &CurrentEntry<'_>| {
                 let Some(Entry { body: Body::Item(held), .. }) = held.entry() else { unreachable!("it is held") };
                 let amended = Entry { version: entry.version, body: Body::Item(Item { flags: 9, ..held }) };
                 (Change::Amend { entry: amended, bump: false }, ())

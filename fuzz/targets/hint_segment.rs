@@ -4,7 +4,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use memring_engine::cluster::hints::{Front, Header, read_record, scan, write_record};
+use memring_engine::cluster::hints::{Front, Header, parse_record, scan, write_record};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::ring::{NodeName, RingId};
 
@@ -23,7 +23,7 @@ fn check(bytes: &[u8]) {
     assert_eq!(written.len() as u64, found.begins);
     let mut rest = &bytes[written.len()..];
     let mut hints = 0;
-    while let Front::Hint(key, version, length) = read_record(rest) {
+    while let Front::Hint(key, version, length) = parse_record(rest) {
         assert!(found.partitions.contains(key.partition()), "a hint of a partition that was not told");
         write_record(&key, version, &mut written);
         rest = &rest[length..];
@@ -32,5 +32,5 @@ fn check(bytes: &[u8]) {
     assert_eq!((hints, written.len() as u64), (found.hints, found.ends));
     assert_eq!(written, bytes[..written.len()], "what was read is not what is written");
     assert_eq!(found.file_bytes, bytes.len() as u64);
-    assert_eq!(found.changed, matches!(read_record(rest), Front::Changed));
+    assert_eq!(found.changed, matches!(parse_record(rest), Front::Corrupt));
 }

@@ -52,7 +52,7 @@ impl Marks {
 
 /// How one copy of an item has been read: each node's own, never sent with the item.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Seen {
+pub struct AccessInfo {
     /// Whether a client has read it since it was stored.
     pub fetched: bool,
     /// Whole seconds since it was last read or stored.

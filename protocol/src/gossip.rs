@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub use self::envelope::{
     Envelope, GOSSIP_BYTES_MAX, PACKET_BYTES_MAX, PacketError, PacketFlags, SENT_PACKET_BYTES_MAX,
 };
-pub use self::rings::{Listed, MergeNotice, Origin, Probe, RingReport, RingTag};
+pub use self::rings::{MergeNotice, Origin, Probe, RingListing, RingReport, RingTag};
 /// Why a piece of gossip does not read.
 pub use crate::codec::CodecError as GossipError;
 use crate::codec::{CodecError, decode_limited, encode_limited};

@@ -4,7 +4,7 @@
 
 use bytes::BytesMut;
 use memring_protocol::frame::{
-    Batch, BorrowedMessage, FrameDecoder, FrameError, HEADER_BYTES, decode, decode_borrowed,
+    AckBatch, BorrowedMessage, FrameDecoder, FrameError, HEADER_BYTES, decode, decode_borrowed,
 };
 use memring_protocol::limits::ACKNOWLEDGEMENTS_BYTES_MAX;
 use memring_protocol::message::{Acknowledgement, Message, Request, RequestId};
@@ -124,7 +124,7 @@ fn an_older_reader_takes_a_batch_for_the_end() {
 }
 
 fn batched(words: &[Word]) -> BytesMut {
-    let (mut batch, mut out) = (Batch::default(), BytesMut::new());
+    let (mut batch, mut out) = (AckBatch::default(), BytesMut::new());
     for (id, acknowledgement) in words {
         batch.push(*id, *acknowledgement, &mut out);
     }

@@ -3,7 +3,7 @@
 //! What the bytes are is `frame_golden`'s.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, Seen};
+use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, Marks};
 use memring_protocol::frame::{
     DecodedFrame, ExpiryFormat, FRAGMENT_FIELDS_BYTES, FragmentedMessage, FrameDecoder, FrameError, HEADER_BYTES,
     Leave, decode, encode, encode_or_fragment, put_credit,
@@ -148,7 +148,7 @@ fn a_peer_that_does_not_know_fragments_gets_one_frame_or_nothing() {
 #[test]
 fn a_reply_of_many_values_goes_in_fragments_too() {
     let value = Bytes::from(vec![b'v'; 10_000]);
-    let found = |_| ReadResult::Found(entry(&value), Seen::default());
+    let found = |_| ReadResult::Found(entry(&value), AccessInfo::default());
     let message = Message::Reply(RequestId(3), Reply::Read((0..200).map(found).collect()));
     let (mut wire, mut streams) = (BytesMut::from(&b""[..]), FrameDecoder::default());
     let mut message_in_pieces = long(&message);

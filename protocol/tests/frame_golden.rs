@@ -4,10 +4,10 @@
 //! Must not compute what it expects.
 
 use bytes::{Bytes, BytesMut};
-use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, Seen, UnixMillis};
+use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, Marks, UnixMillis};
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::frame::{
-    Batch, ExpiryFormat, Leave, Preamble, decode, decode_preamble, encode, encode_or_fragment, encode_preamble,
+    AckBatch, ExpiryFormat, Leave, Preamble, decode, decode_preamble, encode, encode_or_fragment, encode_preamble,
     encode_unfragmented, put_credit,
 };
 use memring_protocol::key::{Key, Partition, Token};
@@ -37,7 +37,7 @@ fn requests_have_these_bytes() {
         "1100000001010000 0900000000000000020102000161026263",
     );
     check_request(
-        read(ReadMode::Look(Ballot(7)), false, vec![key("a")]),
+        read(ReadMode::Lookup(Ballot(7)), false, vec![key("a")]),
         "1600000001010000 09000000000000000307000000000000000001000161",
     );
     let mut holdings = KeyVersions::with_key_buffer(Bytes::from_static(b"abc"), 2);
@@ -174,7 +174,7 @@ fn replies_have_these_bytes() {
             ReadResult::Absent,
             ReadResult::Digest(version()),
             ReadResult::Found(entry(), seen()),
-            ReadResult::Found(Entry { version: version(), body: Body::Tombstone }, Seen::default()),
+            ReadResult::Found(Entry { version: version(), body: Body::Tombstone }, AccessInfo::default()),
             ReadResult::Refused(Refusal::Epoch(Epoch(9))),
             ReadResult::Later,
         ]),
@@ -293,7 +293,7 @@ fn anti_entropy_messages_have_these_bytes() {
 
 #[test]
 fn acknowledgements_in_one_frame_have_these_bytes() {
-    let (mut batch, mut bytes) = (Batch::default(), BytesMut::new());
+    let (mut batch, mut bytes) = (AckBatch::default(), BytesMut::new());
     for (behind, said) in [
         (0, Acknowledgement::Held { synced: true }),
         (3, Acknowledgement::Held { synced: true }),
@@ -490,8 +490,8 @@ fn item() -> Item {
     Item { value: Bytes::from_static(b"value"), flags: 0x11, cas: 0x22, expiry: Expiry::NEVER, marks }
 }
 
-fn seen() -> Seen {
-    Seen { fetched: true, idle_s: 7 }
+fn seen() -> AccessInfo {
+    AccessInfo { fetched: true, idle_s: 7 }
 }
 
 fn new_value() -> NewValue {
@@ -515,7 +515,7 @@ fn status() -> NodeStatus {
         epoch: Epoch(9),
         synced_permille: 1000,
         now: UnixMillis(0x1_0000_0000),
-        settled: true,
+        is_cluster_time: true,
         wall: None,
         prefix_digest: None,
         flush: flush(),

@@ -5,7 +5,7 @@
 
 use bytes::{BufMut, BytesMut};
 use memring_protocol::frame::{
-    Batch, BorrowedMessage, DecodedFrame, ExpiryFormat, FrameDecoder, HEADER_BYTES, PREAMBLE_BYTES_MAX, Preamble,
+    AckBatch, BorrowedMessage, DecodedFrame, ExpiryFormat, FrameDecoder, HEADER_BYTES, PREAMBLE_BYTES_MAX, Preamble,
     WIRE_VERSION, decode, decode_borrowed, decode_preamble, encode, encode_preamble, encode_unfragmented,
 };
 use memring_protocol::limits::{FRAME_BYTES_MAX, MESSAGE_BYTES_MAX};
@@ -88,7 +88,7 @@ fn check_hostile_borrowed(bytes: &[u8]) {
             assert_eq!(decode(&mut BytesMut::from(&bytes[..frame_len])), Ok(Some(message)));
         }
         Ok(Some((BorrowedMessage::Acknowledgements(read), frame_len))) => {
-            let (mut batch, mut again) = (Batch::default(), BytesMut::new());
+            let (mut batch, mut again) = (AckBatch::default(), BytesMut::new());
             for (id, acknowledgement) in read.clone() {
                 batch.push(id, acknowledgement, &mut again);
             }

@@ -4,7 +4,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use memring_protocol::codec;
-use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, Seen};
+use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, Marks};
 use memring_protocol::flush::FlushState;
 use memring_protocol::frame::{
     ExpiryFormat, FrameError, HEADER_BYTES, PREAMBLE_BYTES_MAX, Preamble, WIRE_VERSION, decode, decode_preamble,
@@ -236,7 +236,7 @@ fn a_message_that_passes_the_frame_leaves_the_buffer_alone() {
     let tombstone = Entry { version: Version::default(), body: Body::Tombstone };
     let value = Bytes::from(vec![b'v'; FRAME_BYTES_MAX / 2]);
     let item = Item { value, flags: 0, cas: 0, expiry: Expiry::NEVER, marks: Marks::NONE };
-    let half = ReadResult::Found(Entry { version: Version::default(), body: Body::Item(item) }, Seen::default());
+    let half = ReadResult::Found(Entry { version: Version::default(), body: Body::Item(item) }, AccessInfo::default());
     let entries = vec![(Key::copy_from(b"k").expect("legal"), tombstone); FRAME_BYTES_MAX / 19 + 1];
     for message in [too_long, fetch_reply(Vec::new(), entries), reply(Reply::Read(vec![half.clone(), half]))] {
         let mut buffer = BytesMut::from(&b"before"[..]);

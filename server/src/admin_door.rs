@@ -48,14 +48,14 @@ impl Visitor {
     /// Makes an answer that takes long.
     pub(crate) async fn wait_for<T>(&self, answer: impl Future<Output = T>) -> T {
         self.promised.fetch_add(1, Ordering::Relaxed);
-        let made = answer.await;
+        let result = answer.await;
         let promised = Arc::clone(&self.promised);
         // So long it may take to arrive.
         tokio::spawn(async move {
             tokio::time::sleep(IDLE_MAX).await;
             promised.fetch_sub(1, Ordering::Relaxed);
         });
-        made
+        result
     }
 }
 

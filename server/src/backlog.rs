@@ -58,12 +58,12 @@ impl Backlog {
 
 /// One connection's part; nothing once it is dropped.
 #[derive(Debug)]
-pub(crate) struct Owed {
+pub(crate) struct BacklogShare {
     backlog: Arc<Backlog>,
     bytes: usize,
 }
 
-impl Owed {
+impl BacklogShare {
     /// A connection that owes nothing.
     pub(crate) fn none(backlog: &Arc<Backlog>) -> Self {
         Self { backlog: Arc::clone(backlog), bytes: 0 }
@@ -85,7 +85,7 @@ impl Owed {
     }
 }
 
-impl Drop for Owed {
+impl Drop for BacklogShare {
     fn drop(&mut self) {
         self.is_now(0);
     }
@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn what_connections_owe_is_summed_and_given_back() {
         let backlog = Backlog::new(0);
-        let (mut one, mut other) = (Owed::none(&backlog), Owed::none(&backlog));
+        let (mut one, mut other) = (BacklogShare::none(&backlog), BacklogShare::none(&backlog));
         one.is_now(LIMIT_BYTES_MIN);
         assert_eq!((backlog.is_over(), backlog.allowance(1 << 20)), (false, 1 << 20));
         other.is_now(5);
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn a_node_with_more_memory_may_owe_more() {
         let backlog = Backlog::new(8 << 30);
-        let mut owed = Owed::none(&backlog);
+        let mut owed = BacklogShare::none(&backlog);
         owed.is_now(1 << 30);
         assert!(!backlog.is_over());
         owed.is_now((1 << 30) + 1);

@@ -29,7 +29,7 @@ pub(crate) struct Budget {
 
 /// Who wants something of a budget.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Claim {
+pub(crate) enum Priority {
     /// Gets something while anything is left.
     First,
     /// Gets something while more than half is left.
@@ -56,12 +56,12 @@ impl Budget {
     }
 
     /// Whether there is something left for this claim.
-    pub(crate) fn has_some_for(&self, now: Mono, claim: Claim) -> bool {
+    pub(crate) fn has_some_for(&self, now: Mono, priority: Priority) -> bool {
         let spent = self.spent_until.load(Ordering::Relaxed).saturating_sub(nanoseconds(now));
         let budget = self.allowance.over_ns;
-        match claim {
-            Claim::First => spent < budget,
-            Claim::Second => spent < budget / 2,
+        match priority {
+            Priority::First => spent < budget,
+            Priority::Second => spent < budget / 2,
         }
     }
 
@@ -94,10 +94,10 @@ mod tests {
     }
 
     /// Tries as many as there may be, one every `every_ms`, for so many seconds; how many got through.
-    fn served(budget: &Budget, claim: Claim, every_ms: u64, seconds: u64) -> usize {
+    fn served(budget: &Budget, priority: Priority, every_ms: u64, seconds: u64) -> usize {
         let times = (0..seconds * 1000).step_by(every_ms as usize).map(at);
         let tries = times.filter(|&now| {
-            let served = budget.has_some_for(now, claim);
+            let served = budget.has_some_for(now, priority);
             if served {
                 budget.spend(now, 1);
             }
@@ -110,12 +110,12 @@ mod tests {
     fn a_budget_lasts_for_its_rate_and_one_burst() {
         for rate in [1, 3, 10, 100] {
             let budget = Budget::new(Allowance::new(rate, SECOND));
-            let first = served(&budget, Claim::First, 1, 10) as u64;
+            let first = served(&budget, Priority::First, 1, 10) as u64;
             assert!((rate * 11 - 1..=rate * 11 + 1).contains(&first), "{rate} a second: {first} in 10 s");
         }
         // Whoever asks for less is never refused.
         let budget = Budget::new(Allowance::new(100, SECOND));
-        assert_eq!(served(&budget, Claim::Second, 11, 10), 10_000_usize.div_ceil(11));
+        assert_eq!(served(&budget, Priority::Second, 11, 10), 10_000_usize.div_ceil(11));
     }
 
     #[test]
@@ -125,11 +125,11 @@ mod tests {
         // Both together want twice what there is; the first alone wants 80 of 100.
         for ms in 0..20_000 {
             if ms % 25 < 2 {
-                assert!(budget.has_some_for(at(ms), Claim::First), "at {ms} ms");
+                assert!(budget.has_some_for(at(ms), Priority::First), "at {ms} ms");
                 budget.spend(at(ms), 1);
                 first += 1;
             }
-            if ms % 8 == 0 && budget.has_some_for(at(ms), Claim::Second) {
+            if ms % 8 == 0 && budget.has_some_for(at(ms), Priority::Second) {
                 budget.spend(at(ms), 1);
                 second += 1;
             }
@@ -143,12 +143,14 @@ mod tests {
         let budget = Budget::new(Allowance::new(1000, SECOND));
         assert!(budget.is_full(at(5)));
         budget.spend(at(5), 4000);
-        assert!(!budget.has_some_for(at(3005), Claim::First) && budget.has_some_for(at(3006), Claim::First));
+        assert!(!budget.has_some_for(at(3005), Priority::First) && budget.has_some_for(at(3006), Priority::First));
         assert!(!budget.is_full(at(4004)) && budget.is_full(at(4005)));
         // But not for ever.
         for _ in 0..2 {
             budget.spend(at(5000), u64::MAX);
-            assert!(!budget.has_some_for(at(14_000), Claim::First) && budget.has_some_for(at(14_001), Claim::First));
+            assert!(
+                !budget.has_some_for(at(14_000), Priority::First) && budget.has_some_for(at(14_001), Priority::First)
+            );
         }
     }
 
@@ -160,7 +162,7 @@ mod tests {
                 for now in [Mono(0), Mono(u64::MAX)] {
                     budget.spend(now, u64::MAX);
                     budget.spend(now, 0);
-                    budget.has_some_for(now, Claim::First);
+                    budget.has_some_for(now, Priority::First);
                 }
             }
         }

@@ -10,7 +10,7 @@ use crate::client_socket::ClientListener;
 use crate::config::{Config, unknown_variables};
 
 /// Says them, once everything is open.
-pub(crate) fn say_hello(
+pub(crate) fn log_banner(
     config: &Config,
     settings: &Settings,
     clients: &[ClientListener],

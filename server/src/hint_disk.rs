@@ -12,7 +12,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use memring_engine::cluster::hints::{DiskAnswer, DiskCall, SEGMENT_BYTES_MAX, SegmentError, SegmentId, scan};
+use memring_engine::cluster::hints::{HintDiskCall, HintDiskResult, SEGMENT_BYTES_MAX, SegmentError, SegmentId, scan};
 use memring_engine::control::Control;
 use memring_engine::state::Shared;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -32,13 +32,13 @@ const SAVE_POLL: Duration = Duration::from_millis(5);
 
 /// Where the control thread leaves its calls.
 pub(crate) struct HintDisk {
-    calls: mpsc::Sender<DiskCall>,
+    calls: mpsc::Sender<HintDiskCall>,
 }
 
 impl HintDisk {
     /// Starts the thread, which ends when this is dropped and everything asked for is done. Nobody waits for that: a disk may
     /// hang.
-    pub(crate) fn start(dir: &DataDir) -> io::Result<(Self, UnboundedReceiver<DiskAnswer>)> {
+    pub(crate) fn start(dir: &DataDir) -> io::Result<(Self, UnboundedReceiver<HintDiskResult>)> {
         let (calls, requests) = mpsc::channel();
         let (answers, responses) = unbounded_channel();
         let files = Files { folder: dir.folder(FOLDER)?, is_listed: false, is_failing: false };
@@ -46,14 +46,14 @@ impl HintDisk {
         Ok((Self { calls }, responses))
     }
 
-    pub(crate) fn call(&self, call: DiskCall) {
+    pub(crate) fn call(&self, call: HintDiskCall) {
         if self.calls.send(call).is_err() {
             tracing::error!("the thread that writes hints to disk has ended");
         }
     }
 }
 
-fn serve(mut files: Files, requests: &mpsc::Receiver<DiskCall>, answers: &UnboundedSender<DiskAnswer>) {
+fn serve(mut files: Files, requests: &mpsc::Receiver<HintDiskCall>, answers: &UnboundedSender<HintDiskResult>) {
     while let Ok(call) = requests.recv() {
         if answers.send(files.perform(call)).is_err() {
             return;
@@ -62,7 +62,7 @@ fn serve(mut files: Files, requests: &mpsc::Receiver<DiskCall>, answers: &Unboun
 }
 
 /// Hands answers to the engine for ever.
-pub(crate) async fn receive_answers(thread: Rc<ControlLoop>, mut responses: UnboundedReceiver<DiskAnswer>) {
+pub(crate) async fn receive_answers(thread: Rc<ControlLoop>, mut responses: UnboundedReceiver<HintDiskResult>) {
     while let Some(answer) = responses.recv().await {
         thread.call(|control, now, fx| control.on_hint_disk(now, answer, fx));
     }
@@ -90,18 +90,18 @@ struct Files {
 }
 
 impl Files {
-    fn perform(&mut self, call: DiskCall) -> DiskAnswer {
+    fn perform(&mut self, call: HintDiskCall) -> HintDiskResult {
         match call {
-            DiskCall::List => {
+            HintDiskCall::List => {
                 let segments = log_error(&self.folder, list(&self.folder));
                 self.is_listed = segments.is_some();
-                DiskAnswer::Listed(segments.unwrap_or_default())
+                HintDiskResult::Listed(segments.unwrap_or_default())
             }
-            DiskCall::Scan(id) => {
+            HintDiskCall::Scan(id) => {
                 let bytes = log_error(&self.path(id), read_all(&self.path(id)));
-                DiskAnswer::Scanned(id, bytes.ok_or(SegmentError::Unreadable).and_then(|bytes| scan(&bytes)))
+                HintDiskResult::Scanned(id, bytes.ok_or(SegmentError::Unreadable).and_then(|bytes| scan(&bytes)))
             }
-            DiskCall::Append(id, bytes) => {
+            HintDiskCall::Append(id, bytes) => {
                 let written = match self.is_listed {
                     true => append(&self.path(id), &bytes),
                     false => Err(io::Error::other("cannot list the folder")),
@@ -117,13 +117,13 @@ impl Files {
                     _ => {}
                 }
                 self.is_failing = written.is_err();
-                DiskAnswer::Appended(id, written.is_ok())
+                HintDiskResult::Appended(id, written.is_ok())
             }
-            DiskCall::Read(id, from, length) => {
-                DiskAnswer::Read(id, log_error(&self.path(id), read(&self.path(id), from, length)))
+            HintDiskCall::Read(id, from, length) => {
+                HintDiskResult::Read(id, log_error(&self.path(id), read(&self.path(id), from, length)))
             }
-            DiskCall::Remove(id) => {
-                DiskAnswer::Removed(id, log_error(&self.path(id), remove(&self.path(id))).is_some())
+            HintDiskCall::Remove(id) => {
+                HintDiskResult::Removed(id, log_error(&self.path(id), remove(&self.path(id))).is_some())
             }
         }
     }
@@ -142,7 +142,7 @@ fn list(folder: &Path) -> io::Result<Vec<(SegmentId, u64)>> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder)? {
         let entry = entry?;
-        let id = entry.file_name().to_str().and_then(SegmentId::of_file_name);
+        let id = entry.file_name().to_str().and_then(SegmentId::from_file_name);
         if let Some(id) = id {
             found.push((id, entry.metadata()?.len()));
         }
@@ -183,7 +183,7 @@ fn remove(path: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use memring_engine::cluster::hints::Header;
+    use memring_engine::cluster::hints::SegmentHeader;
     use memring_protocol::entry::UnixMillis;
     use memring_protocol::ring::{NodeName, RingId};
 
@@ -195,27 +195,30 @@ mod tests {
         let mut files = Files { folder: top.path().to_owned(), is_listed: false, is_failing: false };
         let (id, none) = (SegmentId(7), SegmentId(8));
         let target = NodeName::new("n2").expect("a legal name");
-        let header = Header { ring: RingId(1), target, made: UnixMillis(5) }.to_bytes();
+        let header = SegmentHeader { ring: RingId(1), target, created: UnixMillis(5) }.to_bytes();
         std::fs::write(top.path().join("something else"), "text").expect("can be written");
-        let early = files.perform(DiskCall::Append(id, Bytes::from_static(b"x")));
-        assert_eq!(early, DiskAnswer::Appended(id, false), "nobody knows yet whether there is one of this number");
+        let early = files.perform(HintDiskCall::Append(id, Bytes::from_static(b"x")));
+        assert_eq!(early, HintDiskResult::Appended(id, false), "nobody knows yet whether there is one of this number");
         let mut perform = |call| files.perform(call);
-        assert_eq!(perform(DiskCall::List), DiskAnswer::Listed(Vec::new()));
-        assert_eq!(perform(DiskCall::Append(id, header[..10].to_vec().into())), DiskAnswer::Appended(id, true));
-        assert_eq!(perform(DiskCall::Scan(id)), DiskAnswer::Scanned(id, Err(SegmentError::Cut)));
-        assert_eq!(perform(DiskCall::Append(id, header[10..].to_vec().into())), DiskAnswer::Appended(id, true));
-        assert_eq!(perform(DiskCall::List), DiskAnswer::Listed(vec![(id, header.len() as u64)]));
-        let DiskAnswer::Scanned(_, Ok(found)) = perform(DiskCall::Scan(id)) else { panic!("a whole one") };
+        assert_eq!(perform(HintDiskCall::List), HintDiskResult::Listed(Vec::new()));
+        assert_eq!(perform(HintDiskCall::Append(id, header[..10].to_vec().into())), HintDiskResult::Appended(id, true));
+        assert_eq!(perform(HintDiskCall::Scan(id)), HintDiskResult::Scanned(id, Err(SegmentError::Cut)));
+        assert_eq!(perform(HintDiskCall::Append(id, header[10..].to_vec().into())), HintDiskResult::Appended(id, true));
+        assert_eq!(perform(HintDiskCall::List), HintDiskResult::Listed(vec![(id, header.len() as u64)]));
+        let HintDiskResult::Scanned(_, Ok(found)) = perform(HintDiskCall::Scan(id)) else { panic!("a whole one") };
         assert_eq!((found.hints, found.file_bytes), (0, header.len() as u64));
         let part = Bytes::copy_from_slice(&header[3..9]);
-        assert_eq!(perform(DiskCall::Read(id, 3, 6)), DiskAnswer::Read(id, Some(part)));
-        assert_eq!(perform(DiskCall::Read(none, 0, 6)), DiskAnswer::Read(none, None));
-        assert_eq!(perform(DiskCall::Scan(none)), DiskAnswer::Scanned(none, Err(SegmentError::Unreadable)));
+        assert_eq!(perform(HintDiskCall::Read(id, 3, 6)), HintDiskResult::Read(id, Some(part)));
+        assert_eq!(perform(HintDiskCall::Read(none, 0, 6)), HintDiskResult::Read(none, None));
+        assert_eq!(perform(HintDiskCall::Scan(none)), HintDiskResult::Scanned(none, Err(SegmentError::Unreadable)));
         for id in [id, none] {
-            assert_eq!(perform(DiskCall::Remove(id)), DiskAnswer::Removed(id, true));
+            assert_eq!(perform(HintDiskCall::Remove(id)), HintDiskResult::Removed(id, true));
         }
-        assert_eq!(perform(DiskCall::List), DiskAnswer::Listed(Vec::new()));
+        assert_eq!(perform(HintDiskCall::List), HintDiskResult::Listed(Vec::new()));
         std::fs::remove_dir_all(top.path()).expect("can be removed");
-        assert_eq!(files.perform(DiskCall::Append(id, Bytes::from_static(b"x"))), DiskAnswer::Appended(id, false));
+        assert_eq!(
+            files.perform(HintDiskCall::Append(id, Bytes::from_static(b"x"))),
+            HintDiskResult::Appended(id, false)
+        );
     }
 }

@@ -171,7 +171,7 @@ impl Joining {
         let mut findings = Vec::new();
         let mut are_all_own = true;
         for resolved in targets {
-            let finding = self.judge(resolved).await;
+            let finding = self.diagnose_target(resolved).await;
             are_all_own &= matches!(finding, Finding::Own);
             if let Finding::Wrong(why) = finding {
                 findings.push(why);
@@ -191,7 +191,7 @@ impl Joining {
         }
     }
 
-    async fn judge(&self, resolved: &ResolvedTarget) -> Finding {
+    async fn diagnose_target(&self, resolved: &ResolvedTarget) -> Finding {
         let target = &resolved.target;
         let addresses = match &resolved.addresses {
             Ok(addresses) => addresses,
@@ -214,7 +214,7 @@ impl Joining {
             // What is wrong with our own files was told when they were read.
             let session = self.security.dial(address).and_then(Result::ok);
             let resident = knock(address, &self.hello, &self.shared.settings().cluster, session).await;
-            if matches!(&resident, Resident::Node(node, _) if !self.is_here(node)) {
+            if matches!(&resident, Resident::Node(node, _) if !self.is_known(node)) {
                 // It may have started only now.
                 tokio::time::sleep(ANSWER_TIME).await;
             }
@@ -233,8 +233,8 @@ impl Joining {
     }
 
     /// Whether this node hears of that one; with a place in a ring it need not ask.
-    fn is_here(&self, node: &NodeName) -> bool {
-        self.shared.waiting().is_none_or(|waiting| waiting.here.contains(node))
+    fn is_known(&self, node: &NodeName) -> bool {
+        self.shared.waiting().is_none_or(|waiting| waiting.present.contains(node))
     }
 
     fn weigh(&self, at: &str, resident: Resident) -> Finding {
@@ -245,7 +245,7 @@ impl Joining {
                 return Finding::Own;
             }
             Resident::Node(node, _) if node == *name => format!("the node at {at} is also called {node} (--name)"),
-            Resident::Node(node, _) if self.is_here(&node) => return Finding::Well,
+            Resident::Node(node, _) if self.is_known(&node) => return Finding::Well,
             Resident::Node(node, _) => {
                 format!(
                     "{node} at {at} answers over TCP but not over UDP: check its UDP port and its --advertise address"

@@ -10,7 +10,7 @@ use std::time::Duration;
 use memring_engine::now::Mono;
 use parking_lot::Mutex;
 
-use crate::budget::{Allowance, Budget, Claim};
+use crate::budget::{Allowance, Budget, Priority};
 use crate::ledger::Ledger;
 
 /// Failed logins of an address that slow nobody down, …
@@ -35,15 +35,15 @@ impl Failures {
 
     /// Whether a login from there has to wait.
     pub(crate) fn slow_down(&self, now: Mono, from: Option<IpAddr>) -> bool {
-        self.0.lock().find(&from).is_some_and(|limiter| !limiter.has_some_for(now, Claim::First))
+        self.0.lock().find(&from).is_some_and(|limiter| !limiter.has_some_for(now, Priority::First))
     }
 
     /// Notes a failed login; whether it is the one after which others wait.
     pub(crate) fn note(&self, now: Mono, from: Option<IpAddr>) -> bool {
         let limiter = self.0.lock().open(now, from, new_limiter);
-        let had_some = limiter.has_some_for(now, Claim::First);
+        let had_some = limiter.has_some_for(now, Priority::First);
         limiter.spend(now, 1);
-        had_some && !limiter.has_some_for(now, Claim::First)
+        had_some && !limiter.has_some_for(now, Priority::First)
     }
 }
 

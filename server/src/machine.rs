@@ -79,7 +79,7 @@ impl Machine for Node {
     }
 
     fn on_peer_moved(&mut self, now: Now, from: SocketAddr, id: RequestId, fx: &mut Vec<Effect>) {
-        Self::on_peer_moved(self, now, from, id, fx);
+        Self::on_peer_progress(self, now, from, id, fx);
     }
 
     fn on_peer_replicate(
@@ -131,7 +131,7 @@ impl Machine for Node {
     }
 
     fn awaits(&self, id: RequestId) -> bool {
-        Self::awaits(self, id)
+        Self::is_awaited(self, id)
     }
 }
 
@@ -145,7 +145,7 @@ impl Machine for Control {
     }
 
     fn on_peer_moved(&mut self, now: Now, from: SocketAddr, id: RequestId, fx: &mut Vec<Effect>) {
-        Self::on_peer_moved(self, now, from, id, fx);
+        Self::on_peer_progress(self, now, from, id, fx);
     }
 
     fn on_peer_lost(&mut self, now: Now, peer: SocketAddr, fx: &mut Vec<Effect>) {

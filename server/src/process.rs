@@ -60,9 +60,9 @@ const OTHER_FILES: u64 = 256;
 
 /// How many of `wanted` connections there may be, if so many files may be open: the other nodes need some too, and a node
 /// that cannot reach them is worse than one that turns a client away.
-pub(crate) fn connections_that_fit(wanted: usize, open_files_max: Option<u64>) -> usize {
+pub(crate) fn connections_that_fit(requested: usize, open_files_max: Option<u64>) -> usize {
     let available = open_files_max.map_or(u64::MAX, |files| files - OTHER_FILES.min(files / 2));
-    usize::try_from(available).map_or(wanted, |available| wanted.min(available.max(1)))
+    usize::try_from(available).map_or(requested, |available| requested.min(available.max(1)))
 }
 
 /// The host's name.
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn clients_leave_files_for_other_nodes() {
-        for (wanted, files, fit) in [
+        for (requested, files, fit) in [
             (16_384, None, 16_384),
             (16_384, Some(1 << 20), 16_384),
             (16_384, Some(16_640), 16_384),
@@ -96,7 +96,7 @@ mod tests {
             (16_384, Some(64), 32),
             (16_384, Some(0), 1),
         ] {
-            assert_eq!(connections_that_fit(wanted, files), fit, "{wanted} with {files:?} files");
+            assert_eq!(connections_that_fit(requested, files), fit, "{requested} with {files:?} files");
         }
     }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use memring_engine::now::Mono;
 use parking_lot::Mutex;
 
-use crate::budget::{Allowance, Budget, Claim};
+use crate::budget::{Allowance, Budget, Priority};
 use crate::config::{Limit, Whose};
 use crate::gauges::SharedCounter;
 use crate::ledger::{Account, Ledger};
@@ -150,13 +150,13 @@ impl Share {
     }
 
     /// Whether a request may begin; counts it as refused if not.
-    pub(crate) fn admits(&self, now: Mono, claim: Claim) -> bool {
+    pub(crate) fn admits(&self, now: Mono, priority: Priority) -> bool {
         let Purse { operations, bytes } = &*self.purse;
-        let admits = [operations, bytes].into_iter().flatten().all(|budget| budget.has_some_for(now, claim));
+        let admits = [operations, bytes].into_iter().flatten().all(|budget| budget.has_some_for(now, priority));
         if !admits {
-            match claim {
-                Claim::First => self.rule.refused.reads.increment(),
-                Claim::Second => self.rule.refused.writes.increment(),
+            match priority {
+                Priority::First => self.rule.refused.reads.increment(),
+                Priority::Second => self.rule.refused.writes.increment(),
             }
             self.rule.refused_total.increment();
         }

@@ -63,19 +63,19 @@ impl Reloader {
         tracing::info!(target: UNLIMITED, "reloaded --config {path}: {applied} applied, {refused} not applied");
     }
 
-    fn apply_memory_limit(&mut self, wanted: usize, is_default: bool, report: &mut Report) {
+    fn apply_memory_limit(&mut self, requested: usize, is_default: bool, report: &mut Report) {
         let current = self.context.shared.memory_limit_bytes();
-        if wanted == self.memory_limit_bytes || wanted == current {
-            self.memory_limit_bytes = wanted;
+        if requested == self.memory_limit_bytes || requested == current {
+            self.memory_limit_bytes = requested;
             return;
         }
         let size = |bytes: usize| Portion::Bytes(bytes as u64).to_string();
         let change = |from, to| [Change { name: "memory-limit".to_owned(), from: size(from), to: size(to) }];
-        let allowed = cgroup::memory_limit_max(&self.started).map_or(wanted, |max| wanted.min(max.max(current)));
-        let refusal = if is_default && wanted < current {
+        let allowed = cgroup::memory_limit_max(&self.started).map_or(requested, |max| requested.min(max.max(current)));
+        let refusal = if is_default && requested < current {
             // A file that an editor has only half written must not empty the cache.
             Some("the file no longer sets it; set it to evict items".to_owned())
-        } else if wanted / 2 < self.started.item_bytes_max {
+        } else if requested / 2 < self.started.item_bytes_max {
             Some(format!("it is less than twice the max-item-size in force, {}", size(self.started.item_bytes_max)))
         } else if self.context.shared.set_memory_limit(allowed) {
             None
@@ -85,13 +85,13 @@ impl Reloader {
             Some("the store cannot shrink so far without a restart".to_owned())
         };
         if let Some(reason) = refusal {
-            return report.refused(&change(current, wanted), &reason);
+            return report.refused(&change(current, requested), &reason);
         }
         if allowed != current {
             report.applied(&change(current, allowed));
         }
-        if allowed < wanted {
-            report.refused(&change(allowed, wanted), "the memory limit of the control group allows no more");
+        if allowed < requested {
+            report.refused(&change(allowed, requested), "the memory limit of the control group allows no more");
         }
         self.memory_limit_bytes = allowed;
         let context = Arc::clone(&self.context);
@@ -103,26 +103,26 @@ impl Reloader {
     }
 
     /// Applies all levels or none, because read and write levels are chosen to fit each other.
-    fn apply_levels(&self, wanted: Levels, report: &mut Report) {
+    fn apply_levels(&self, requested: Levels, report: &mut Report) {
         let shared = &self.context.shared;
         let current = shared.levels();
-        let changes = level_changes(&current, &wanted);
+        let changes = level_changes(&current, &requested);
         let replicas = shared.topology().layout().map_or(self.started.replicas, |layout| layout.config.replicas);
         let already_above = current.above(replicas);
-        match wanted.above(replicas).into_iter().find(|level| !already_above.contains(level)) {
+        match requested.above(replicas).into_iter().find(|level| !already_above.contains(level)) {
             Some(level) => {
                 report.refused(&changes, &format!("{level} needs more copies than the ring has ({replicas})"))
             }
             None => {
-                shared.set_levels(wanted);
+                shared.set_levels(requested);
                 report.applied(&changes);
             }
         }
     }
 
-    fn apply_shares(&mut self, wanted: &[Namespace], report: &mut Report) {
+    fn apply_shares(&mut self, requested: &[Namespace], report: &mut Report) {
         let is_known = |namespace: &Namespace| self.started.namespaces.iter().any(|own| own.prefix == namespace.prefix);
-        let (known, new): (Vec<_>, Vec<_>) = wanted.iter().cloned().partition(is_known);
+        let (known, new): (Vec<_>, Vec<_>) = requested.iter().cloned().partition(is_known);
         report.refused(&share_changes(&[], &new), "the share of a new prefix needs a restart");
         let (shared, changes) = (&self.context.shared, share_changes(&self.shares, &known));
         match config::check_shares(&known, shared.memory_limit_bytes(), !self.started.disable_evictions) {
@@ -135,11 +135,11 @@ impl Reloader {
         }
     }
 
-    fn apply_limits(&mut self, wanted: Vec<Limit>, report: &mut Report) {
-        let changes = limit_changes(&self.limits, &wanted);
+    fn apply_limits(&mut self, requested: Vec<Limit>, report: &mut Report) {
+        let changes = limit_changes(&self.limits, &requested);
         if !changes.is_empty() {
-            self.context.resources.rates.replace(&wanted);
-            self.limits = wanted;
+            self.context.resources.rates.replace(&requested);
+            self.limits = requested;
             report.applied(&changes);
         }
     }

@@ -162,7 +162,7 @@ async fn run(
         return Ok(());
     }
     let (clients, peers) = sockets::open(sockets.clients, sockets.peers, config.repeated.backlog)?;
-    hello::say_hello(config, process.shared.settings(), &clients, sockets.local_addresses);
+    hello::log_banner(config, process.shared.settings(), &clients, sockets.local_addresses);
     let traces = Traces::start(config, &process.context, clock);
     let (workers, handles) = start_workers(&process, config.io, traces.as_ref())?;
     let disk = dir.as_ref().map(HintDisk::start).transpose();
@@ -345,11 +345,11 @@ async fn until_one_ends(handles: &[JoinHandle<io::Result<()>>]) {
 }
 
 /// As many connections as are wanted, unless too few files may be open: a line says so.
-fn connections_max(wanted: usize) -> usize {
+fn connections_max(requested: usize) -> usize {
     let open_files_max = process::raise_open_files_max();
-    let fit = process::connections_that_fit(wanted, open_files_max);
-    if let Some(files) = open_files_max.filter(|_| fit < wanted) {
-        tracing::warn!("--conn-limit {wanted}: using {fit}, because only {files} files can be open (ulimit -Hn)");
+    let fit = process::connections_that_fit(requested, open_files_max);
+    if let Some(files) = open_files_max.filter(|_| fit < requested) {
+        tracing::warn!("--conn-limit {requested}: using {fit}, because only {files} files can be open (ulimit -Hn)");
     }
     fit
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use socket2::{Domain, SockAddr, Socket, TcpKeepalive, Type};
 use tokio::net::{TcpListener, UnixListener, lookup_host};
 
-use self::overlap::Wanted;
+use self::overlap::ResolvedListen;
 use crate::client_socket::{ClientListener, KeyPrefix, SocketFile};
 use crate::config::{BoundAddresses, Config, ListenAddress, ListenTls};
 use crate::gossip_socket::GossipSocket;
@@ -214,8 +214,10 @@ async fn bind_for_clients(config: &Config, binder: &mut Binder) -> Result<Vec<Cl
         let found = all_addresses(entry, config.port).await.map_err(|why| format!("--listen {entry}: {why}"))?;
         resolved.push((entry, found));
     }
-    let all: Vec<Wanted<'_>> =
-        resolved.iter().flat_map(|(entry, found)| found.iter().map(|&address| Wanted { address, entry })).collect();
+    let all: Vec<ResolvedListen<'_>> = resolved
+        .iter()
+        .flat_map(|(entry, found)| found.iter().map(|&address| ResolvedListen { address, entry }))
+        .collect();
     let (mut sockets, mut index) = (Vec::new(), 0);
     for (entry, found) in &resolved {
         let (bound_before, flag) = (sockets.len(), format!("listen {entry}"));
@@ -226,7 +228,7 @@ async fn bind_for_clients(config: &Config, binder: &mut Binder) -> Result<Vec<Cl
             if !needs_socket {
                 continue;
             }
-            match binder.bind(address, overlap::is_only_v6(Wanted { address, entry }, &all), &flag) {
+            match binder.bind(address, overlap::is_only_v6(ResolvedListen { address, entry }, &all), &flag) {
                 Ok(bound) => {
                     let prefix = Some(entry.prefix.as_bytes().into()).filter(|prefix: &KeyPrefix| !prefix.is_empty());
                     sockets.push(ClientSocket::Tcp(BoundTcp {

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use memring_engine::cluster::health::FORGIVEN_AFTER;
+use memring_engine::cluster::health::RELAPSE_WINDOW;
 use memring_engine::state::Settings;
 use memring_protocol::key::KeyRef;
 use memring_protocol::text::Response;
@@ -91,7 +91,7 @@ fn for_keys(options: &ClusterOptions, scenario: impl Fn(&mut Cluster, &str, [usi
             cluster.network.heal();
             whole(&mut cluster, &(0..options.nodes).collect::<Vec<_>>());
             // Peers that fall silent again and again are let back ever later: each story begins with a clean slate.
-            cluster.run_for(FORGIVEN_AFTER + seconds(1));
+            cluster.run_for(RELAPSE_WINDOW + seconds(1));
         }
     }
 }

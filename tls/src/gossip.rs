@@ -254,9 +254,9 @@ impl GossipSeal {
     fn key_of(&self, key: &crate::keyring::Key, sender: &Sender) -> LessSafeKey {
         let secret = Salt::new(HKDF_SHA256, sender).extract(key.bytes());
         let mut own = [0; KEY_BYTES];
-        let filled = secret.expand(&[b"memring gossip"], HKDF_SHA256).and_then(|made| made.fill(&mut own));
-        let made = filled.and_then(|()| UnboundKey::new(&AES_256_GCM, &own));
-        LessSafeKey::new(made.expect("SHA-256 makes as many bytes as the cipher takes"))
+        let filled = secret.expand(&[b"memring gossip"], HKDF_SHA256).and_then(|derived| derived.fill(&mut own));
+        let derived = filled.and_then(|()| UnboundKey::new(&AES_256_GCM, &own));
+        LessSafeKey::new(derived.expect("SHA-256 makes as many bytes as the cipher takes"))
     }
 
     /// What a packet is bound to besides its key.

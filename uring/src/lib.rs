@@ -36,7 +36,7 @@ pub enum Happened {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Written {
     /// All of it leaves with the next wait.
-    All,
+    Queued,
     /// The one before is not over: [`Happened::Writable`] will tell.
     Later,
     /// It is for the caller to write by itself: the bytes are many, or the ring has no room for them.

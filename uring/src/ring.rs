@@ -199,7 +199,7 @@ impl Ring {
         let send = opcode::Send::new(fd, bytes.as_ptr(), bytes.len() as u32);
         let send = send.flags(libc::MSG_WAITALL | libc::MSG_NOSIGNAL).build();
         self.push(send, self.name(SEND, index));
-        Written::All
+        Written::Queued
     }
 
     /// Whether all that was written has left; if not, [`Happened::Writable`] will tell.

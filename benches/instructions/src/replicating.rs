@@ -3,7 +3,7 @@
 //! Must not know how a message is laid out, but for the header of its frame.
 
 use bytes::BytesMut;
-use memring_protocol::frame::{Batch, HEADER_BYTES};
+use memring_protocol::frame::{AckBatch, HEADER_BYTES};
 use memring_protocol::message::{Acknowledgement, RequestId};
 use memring_protocol::text::{Command, Step, StoreVerb, TextLimits, encode_store, parse};
 
@@ -119,7 +119,7 @@ fn led_by_the_first<'a, 'b>(ring: &mut Ring, commands: &'a [Command<'b>]) -> Vec
 
 /// Acknowledges all that is on the way to `home`, in place of it, and lets the first node hear it.
 fn acknowledge(ring: &mut Ring, replica: usize) {
-    let (mut batch, mut said) = (Batch::default(), BytesMut::new());
+    let (mut batch, mut said) = (AckBatch::default(), BytesMut::new());
     ring.show_requests(0, replica, |mut rest| {
         while let Some((header, _)) = rest.split_first_chunk::<HEADER_BYTES>() {
             let number =

@@ -15,7 +15,7 @@ use memring_engine::state::{Settings, Shared};
 use memring_engine::worker::Node;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::frame::{
-    Batch, BorrowedMessage, DecodedFrame, ExpiryFormat, FrameDecoder, decode_borrowed, encode_or_fragment,
+    AckBatch, BorrowedMessage, DecodedFrame, ExpiryFormat, FrameDecoder, decode_borrowed, encode_or_fragment,
     encode_replicate,
 };
 use memring_protocol::message::Message;
@@ -45,7 +45,7 @@ struct BenchNode {
 struct Way {
     bytes: BytesMut,
     streams: FrameDecoder,
-    batch: Batch,
+    batch: AckBatch,
 }
 
 /// The ring.
@@ -96,7 +96,7 @@ impl Ring {
         let way = || Way {
             bytes: BytesMut::with_capacity(LINK_BYTES),
             streams: FrameDecoder::default(),
-            batch: Batch::default(),
+            batch: AckBatch::default(),
         };
         let ways = || std::array::from_fn(|_| std::array::from_fn(|_| way()));
         let mut ring = Self {

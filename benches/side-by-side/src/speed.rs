@@ -29,7 +29,7 @@ use std::io::Result;
 use std::path::Path;
 
 use crate::servers::{Contestant, Settings};
-use compared::{Row, Seen, measured};
+use compared::{MeasuredRow, Row, measured};
 pub(crate) use rounds::Plan;
 use targets::Target;
 use workloads::{GET_1K, GET_PIPELINE, Items, MULTIGET_1K, SET_1K, SINGLE, Workload};
@@ -95,7 +95,7 @@ fn titled(title: &str, table: Option<String>) -> Option<String> {
 }
 
 /// A part of the page, or nothing if no row was asked for.
-fn part(title: &str, names: &[String], rows: &[Seen]) -> Option<String> {
+fn part(title: &str, names: &[String], rows: &[MeasuredRow]) -> Option<String> {
     titled(title, (!rows.is_empty()).then(|| compared::table(names, rows)))
 }
 

@@ -206,17 +206,17 @@ async fn connect(plan: &Plan) -> Result<Vec<Socket>, String> {
 }
 
 async fn connect_one(plan: &Plan, server: &str) -> Result<Socket, String> {
-    let why = |error: io::Error| error.to_string();
+    let describe = |error: io::Error| error.to_string();
     let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(server)).await;
-    let mut stream = stream.map_err(|_elapsed| "no answer in time".to_owned())?.map_err(why)?;
-    let address = stream.peer_addr().map_err(why)?;
+    let mut stream = stream.map_err(|_elapsed| "no answer in time".to_owned())?.map_err(describe)?;
+    let address = stream.peer_addr().map_err(describe)?;
     let mut security = None;
     let login = match plan.servers.tls() {
         Some(tls) => {
             let session = tls.session(server).map_err(servers::describe_error)?;
             let secured = timeout(CONNECT_TIMEOUT, SecureStream::establish(stream, session)).await;
             let mut secured =
-                secured.map_err(|_elapsed| "no answer to the TLS handshake in time".to_owned())?.map_err(why)?;
+                secured.map_err(|_elapsed| "no answer to the TLS handshake in time".to_owned())?.map_err(describe)?;
             let login = log_in(plan, &mut secured).await?;
             let session;
             (stream, session) = secured.into_parts();
@@ -225,16 +225,16 @@ async fn connect_one(plan: &Plan, server: &str) -> Result<Socket, String> {
         }
         None => log_in(plan, &mut stream).await?,
     };
-    Ok(Socket { stream: stream.into_std().map_err(why)?, address, login, security })
+    Ok(Socket { stream: stream.into_std().map_err(describe)?, address, login, security })
 }
 
 /// What the server wants to be told first, also by later connections.
 async fn log_in(plan: &Plan, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Result<Option<Bytes>, String> {
     let Some(own) = plan.servers.login() else { return Ok(None) };
     let log_in = async { if plan.is_binary { own.on_binary(stream).await } else { own.on(stream).await } };
-    let wanted = timeout(CONNECT_TIMEOUT, log_in).await;
-    let wanted = wanted.map_err(|_elapsed| "no answer to the login in time".to_owned())?;
-    Ok(wanted
+    let required = timeout(CONNECT_TIMEOUT, log_in).await;
+    let required = required.map_err(|_elapsed| "no answer to the login in time".to_owned())?;
+    Ok(required
         .map_err(servers::describe_error)?
         .then(|| if plan.is_binary { own.sasl_request() } else { own.request() }.clone()))
 }

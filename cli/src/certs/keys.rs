@@ -62,25 +62,25 @@ impl Keys {
     }
 
     /// Makes a key the one that sends, by default the last one: its name.
-    pub(super) fn use_key(&mut self, wanted: Option<&str>) -> Result<String, String> {
+    pub(super) fn use_key(&mut self, selected: Option<&str>) -> Result<String, String> {
         let key_lines = self.key_lines();
         let first = key_lines.first().map_or(0, |(at, _)| *at);
-        let chosen = wanted.map_or(key_lines.last(), |wanted| key_lines.iter().find(|(_, name)| name == wanted));
-        let (at, name) = chosen.ok_or_else(|| unknown(wanted))?;
+        let chosen = selected.map_or(key_lines.last(), |selected| key_lines.iter().find(|(_, name)| name == selected));
+        let (at, name) = chosen.ok_or_else(|| unknown(selected))?;
         let line = self.lines.remove(*at);
         self.lines.insert(first, line);
         Ok(name.clone())
     }
 
     /// Removes a key, by default all that do not send: their names.
-    pub(super) fn remove(&mut self, wanted: Option<&str>) -> Result<Vec<String>, String> {
+    pub(super) fn remove(&mut self, selected: Option<&str>) -> Result<Vec<String>, String> {
         let key_lines = self.key_lines();
-        let removed: Vec<(usize, String)> = match wanted {
-            Some(wanted) => key_lines.iter().filter(|(_, name)| name == wanted).cloned().collect(),
+        let removed: Vec<(usize, String)> = match selected {
+            Some(selected) => key_lines.iter().filter(|(_, name)| name == selected).cloned().collect(),
             None => key_lines.iter().skip(1).cloned().collect(),
         };
-        if removed.is_empty() && wanted.is_some() {
-            return Err(unknown(wanted));
+        if removed.is_empty() && selected.is_some() {
+            return Err(unknown(selected));
         }
         if removed.iter().any(|(at, _)| *at == key_lines[0].0) {
             return Err("the key that sends must stay; use another one first".to_owned());
@@ -90,8 +90,8 @@ impl Keys {
     }
 }
 
-fn unknown(wanted: Option<&str>) -> String {
-    format!("no key is called {}", wanted.unwrap_or_default())
+fn unknown(selected: Option<&str>) -> String {
+    format!("no key is called {}", selected.unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -169,7 +169,7 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
         nodes.push(EVERY_NODE.to_owned());
     }
     // All are checked before anything is written.
-    let mut wanted = Vec::new();
+    let mut planned = Vec::new();
     for node in nodes {
         let file = if node == EVERY_NODE { EVERY_NODE_FILE.to_owned() } else { node.clone() };
         if node == EVERY_NODE_FILE || node == folder::CA {
@@ -181,12 +181,12 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
         names.extend(Some(node).filter(|node| node != EVERY_NODE));
         names.extend(LOCAL.map(str::to_owned));
         add(&mut names, &hosts);
-        wanted.push((file, names));
+        planned.push((file, names));
     }
     let (authority, is_new) = folder.authority()?;
     let ends = folder.cert_info(folder::CA)?.expires;
     print_file(&folder, "ca.crt", &format!("{}, ends on {}", if is_new { "new" } else { "kept" }, day(ends)));
-    for (file, names) in wanted {
+    for (file, names) in planned {
         let shown = format!("{file}.crt");
         if folder.has(&file) {
             let info = folder.cert_info(&file)?;
@@ -255,18 +255,18 @@ fn client(matches: &ArgMatches) -> Result<(), Failure> {
 
 fn renew(matches: &ArgMatches) -> Result<(), Failure> {
     let folder = Folder::existing(&folder_of(matches))?;
-    let (wanted, hosts) = (words(matches, NAME), hosts(matches)?);
-    renew_all(&folder, &wanted, &hosts, days_of(matches)).map_err(Failure::Failed)
+    let (names, hosts) = (words(matches, NAME), hosts(matches)?);
+    renew_all(&folder, &names, &hosts, days_of(matches)).map_err(Failure::Failed)
 }
 
 /// Those that are wanted, or all if none is named; they are for these hosts too.
-fn renew_all(folder: &Folder, wanted: &[String], hosts: &[String], days: u32) -> Result<(), String> {
+fn renew_all(folder: &Folder, selected: &[String], hosts: &[String], days: u32) -> Result<(), String> {
     let known = folder.signed()?;
-    if let Some(name) = wanted.iter().find(|name| !known.iter().any(|known| known.name == **name)) {
+    if let Some(name) = selected.iter().find(|name| !known.iter().any(|known| known.name == **name)) {
         return Err(format!("{name}.crt: not there, or without its key"));
     }
     let (authority, _) = folder.authority()?;
-    for mut known in known.into_iter().filter(|known| wanted.is_empty() || wanted.contains(&known.name)) {
+    for mut known in known.into_iter().filter(|known| selected.is_empty() || selected.contains(&known.name)) {
         add(&mut known.info.names, hosts);
         let expires = folder.sign(&authority, &known.name, &known.info.names, days)?;
         print_file(folder, &format!("{}.crt", known.name), &format!("renewed, ends on {}", day(expires)));
@@ -281,11 +281,11 @@ fn change_keys(matches: &ArgMatches) -> Result<(), String> {
         folder = Folder::existing(&folder_of(matches))?;
     }
     let mut keys = Keys::read(&folder)?;
-    let wanted = matches.get_one::<String>(NAME).map(|name| name.trim());
+    let key_name = matches.get_one::<String>(NAME).map(|name| name.trim());
     match matches.get_one::<String>("step").map_or("", String::as_str) {
         "add" => drop(keys.add()?),
-        "use" => drop(keys.use_key(wanted)?),
-        _ => drop(keys.remove(wanted)?),
+        "use" => drop(keys.use_key(key_name)?),
+        _ => drop(keys.remove(key_name)?),
     }
     keys.write(&folder)?;
     print_file(&folder, keys::FILE, &shown(&keys));

@@ -197,7 +197,7 @@ impl Rotation {
     async fn poll_node(&self, address: &str) -> Result<LoadedKeys, String> {
         let mut connection: Connection = self.servers.connect(address).await?;
         let stats = connection.stats("tls").await.map_err(servers::describe_error)?;
-        let value = |wanted: &str| stats.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str());
+        let value = |stat: &str| stats.iter().find(|(name, _)| name == stat).map(|(_, value)| value.as_str());
         let keys = value("gossip_keys").filter(|keys| !keys.is_empty()).ok_or("it has no --gossip-keys")?;
         let expires = value("cert_expires").and_then(|seconds| seconds.parse().ok());
         Ok(LoadedKeys { keys: keys.split(',').map(|key| key.trim().to_owned()).collect(), expires })

@@ -18,7 +18,7 @@ const WAITS: &str = "MEMRING_BACKGROUND_OF";
 const LISTENS: &[u8] = b"\n";
 
 /// Whether this process is to be the one in the background.
-pub(super) fn is_here() -> bool {
+pub(super) fn is_daemon_child() -> bool {
     env::var_os(WAITS).is_some_and(|process| process == *parent_id().to_string())
 }
 

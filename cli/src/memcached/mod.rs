@@ -89,7 +89,7 @@ fn start(program: &str, arguments: Vec<OsString>) -> Result<ExitCode, UsageError
     let user = SystemUser::to_become(&name).map_err(|why| UsageError::value(format!("-u {name}: {why}")))?;
     let config = config::from_memcached(&meant, all_addresses(), pid_file, user, repeated);
     let config = config.map_err(|error| UsageError::value(error.to_string()))?;
-    if daemon && background::is_here() {
+    if daemon && background::is_daemon_child() {
         background::keep_name();
         let keeps_stderr = config.verbosity > 0;
         let config = Config { only_warns: !keeps_stderr, ..config };

@@ -110,7 +110,7 @@ impl Node {
 
     /// Takes what the node says.
     pub(super) fn on_answer(&mut self, groups: Vec<(Group, Reply)>, now: Duration) {
-        let stats_of = |wanted| groups.iter().find(|(group, _)| *group == wanted)?.1.as_ref().ok();
+        let stats_of = |requested| groups.iter().find(|(group, _)| *group == requested)?.1.as_ref().ok();
         let other = stats_of(Group::Settings).and_then(|stats| {
             let (_, name) = stats.iter().find(|(name, _)| name == "node_name")?;
             (plain(name.as_bytes()) != self.member.name).then_some(name)

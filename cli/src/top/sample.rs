@@ -15,8 +15,8 @@ pub(super) type Stats = Vec<(String, String)>;
 const SHORTEST: Duration = Duration::from_millis(20);
 
 /// The figure of this name.
-pub(super) fn parse_stat(stats: &[(String, String)], wanted: &str) -> Option<u64> {
-    stats.iter().find(|(name, _)| name == wanted)?.1.parse().ok()
+pub(super) fn parse_stat(stats: &[(String, String)], stat: &str) -> Option<u64> {
+    stats.iter().find(|(name, _)| name == stat)?.1.parse().ok()
 }
 
 /// Counts at one moment.

@@ -67,9 +67,9 @@ impl Client {
         let unreachable = || {
             let replicas = view.topology.replica_indices(key);
             let mut links = replicas.into_iter().filter_map(|replica| view.link(replica));
-            let why = links.find_map(|link| Some(link.unreachable()?.at(link.address())));
+            let cause = links.find_map(|link| Some(link.unreachable()?.at(link.address())));
             // This call has sent nothing.
-            why.filter(|why| !why.may_have_been_applied())
+            cause.filter(|cause| !cause.may_have_been_applied())
         };
         match (last_server.and_then(|server| view.link(server)), error) {
             (None, Error::NotSent(NO_SERVER)) => unreachable().unwrap_or(Error::NotSent(NO_SERVER)),

@@ -15,7 +15,7 @@ use crate::error::Error;
 
 /// A request whose answer is due.
 #[derive(Debug)]
-struct Due {
+struct SentRequest {
     /// The place of its first byte in everything sent on the connection.
     start: u64,
     what: RequestKind,
@@ -47,7 +47,7 @@ impl RequestKind {
 /// All open requests in the order of sending.
 #[derive(Debug, Default)]
 pub(crate) struct InFlight {
-    due: VecDeque<Due>,
+    due: VecDeque<SentRequest>,
     /// The number of bytes so far.
     said: u64,
 }
@@ -92,7 +92,7 @@ impl InFlight {
     }
 
     fn push(&mut self, bytes: usize, what: RequestKind) {
-        self.due.push_back(Due { start: self.said, what });
+        self.due.push_back(SentRequest { start: self.said, what });
         self.said += bytes as u64;
     }
 
@@ -128,7 +128,7 @@ impl InFlight {
 
     /// The first line is complete: its readers get their values.
     fn complete_batch(&mut self) -> usize {
-        let Some(Due { what: RequestKind::Line { line, waiting }, .. }) = self.due.pop_front() else {
+        let Some(SentRequest { what: RequestKind::Line { line, waiting }, .. }) = self.due.pop_front() else {
             unreachable!("a line is due");
         };
         let count = waiting.len();

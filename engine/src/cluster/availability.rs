@@ -81,7 +81,7 @@ impl Default for Availability {
 }
 
 /// A ring and the state of its members.
-pub struct Census<'a> {
+pub struct RingSnapshot<'a> {
     /// The ring.
     pub config: &'a RingConfig,
     /// The replicas of a partition.
@@ -102,7 +102,7 @@ struct Totals {
     indispensable: BTreeSet<Slot>,
 }
 
-impl Census<'_> {
+impl RingSnapshot<'_> {
     /// The cluster's health.
     pub fn availability(&self) -> Availability {
         let Totals { without_quorum, at_risk, indispensable } = self.totals();
@@ -229,8 +229,13 @@ mod tests {
         let config = RingConfig { ring_id: RingId(1), epoch: Epoch(1), cluster, replicas, vnodes: 64, members };
         let placement = Placement::current(&config);
         let presence = config.members.iter().map(|member| member.slot).zip(states.iter().copied()).collect();
-        Census { config: &config, replicas: &|partition| placement.replicas_of(partition), presence: &presence, level }
-            .availability()
+        RingSnapshot {
+            config: &config,
+            replicas: &|partition| placement.replicas_of(partition),
+            presence: &presence,
+            level,
+        }
+        .availability()
     }
 
     #[test]

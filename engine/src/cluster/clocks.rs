@@ -22,7 +22,7 @@ use memring_protocol::ring::NodeName;
 use crate::now::Mono;
 
 /// How far apart clocks may be, in milliseconds. Above it a node warns of its own clock, and founds no ring.
-pub const APART_MAX_MS: u64 = 2000;
+pub const SKEW_MAX_MS: u64 = 2000;
 
 /// How far a node's time may be from the median before it follows, in milliseconds: more than delays can pretend, and
 /// much less than an expiry may be wrong.
@@ -33,10 +33,10 @@ pub const FOLLOW_ABOVE_MS: u64 = 100;
 const SAMPLE_TTL: Duration = Duration::from_secs(60);
 
 /// How long a starting node listens for more clocks after the first.
-const LISTEN_FOR: Duration = Duration::from_millis(300);
+const SAMPLING_TIME: Duration = Duration::from_millis(300);
 
 /// How long a starting node waits for the clock of a visible node that does not answer.
-const SILENT_FOR: Duration = Duration::from_secs(2);
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The last reading of one node's clocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,17 +45,17 @@ struct Reading {
     /// The base of its wall clock.
     wall_ms: u64,
     /// Whether this is the cluster's time, and not only that node's own clock.
-    settled: bool,
-    way_ms: u64,
+    is_synchronized: bool,
+    rtt_ms: u64,
     at: Mono,
 }
 
 impl Reading {
     /// Whether the other node's clocks must have changed since the last reading, because delays cannot explain the
     /// difference.
-    fn shows_a_change(&self, before: &Self) -> bool {
-        let by_delays_ms = (self.way_ms + before.way_ms) / 2 + 1;
-        self.settled != before.settled
+    fn differs_from(&self, before: &Self) -> bool {
+        let by_delays_ms = (self.rtt_ms + before.rtt_ms) / 2 + 1;
+        self.is_synchronized != before.is_synchronized
             || self.base_ms.abs_diff(before.base_ms) > by_delays_ms
             || self.wall_ms.abs_diff(before.wall_ms) > by_delays_ms
     }
@@ -69,43 +69,43 @@ pub struct Shown {
     /// Its wall clock, or the same time if it does not tell one.
     pub wall: UnixMillis,
     /// Whether `time` is the cluster's time.
-    pub settled: bool,
+    pub is_synchronized: bool,
 }
 
 /// What a starting node may do.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Start {
     /// Wait: too few clocks have been heard.
-    Listen,
+    Wait,
     /// Use this base.
-    Settle(u64),
+    Synchronize(u64),
     /// Found no ring with these clocks, for this reason.
-    Apart(String),
+    Skewed(String),
 }
 
 /// The clocks of other nodes.
 #[derive(Clone, Debug, Default)]
-pub struct Clocks {
+pub struct PeerClocks {
     readings: BTreeMap<NodeName, Reading>,
     /// When the first clock of a ring was heard.
-    heard_at: Option<Mono>,
+    ring_time_seen_at: Option<Mono>,
     /// Since when each node is visible.
     seen_since: BTreeMap<NodeName, Mono>,
 }
 
-impl Clocks {
+impl PeerClocks {
     /// A node was asked at `sent`, has answered at `now`, and shows this time.
     pub fn hear(&mut self, name: &NodeName, shows: &Shown, sent: Mono, now: Mono) {
-        let way_ms = now.since(sent).as_millis() as u64;
-        let base = |shown: UnixMillis| (shown.0.saturating_add(way_ms / 2)).saturating_sub(now.0 / 1000);
-        let Shown { time, wall, settled } = *shows;
-        let reading = Reading { base_ms: base(time), wall_ms: base(wall), settled, way_ms, at: now };
-        let known = self.readings.get(name).filter(|known| is_fresh(known, now) && !reading.shows_a_change(known));
-        if known.is_none_or(|known| way_ms <= known.way_ms) {
+        let rtt_ms = now.since(sent).as_millis() as u64;
+        let base = |shown: UnixMillis| (shown.0.saturating_add(rtt_ms / 2)).saturating_sub(now.0 / 1000);
+        let Shown { time, wall, is_synchronized } = *shows;
+        let reading = Reading { base_ms: base(time), wall_ms: base(wall), is_synchronized, rtt_ms, at: now };
+        let known = self.readings.get(name).filter(|known| is_fresh(known, now) && !reading.differs_from(known));
+        if known.is_none_or(|known| rtt_ms <= known.rtt_ms) {
             self.readings.insert(name.clone(), reading);
         }
-        if settled {
-            self.heard_at.get_or_insert(now);
+        if is_synchronized {
+            self.ring_time_seen_at.get_or_insert(now);
         }
     }
 
@@ -117,8 +117,8 @@ impl Clocks {
     }
 
     /// Whether the time of a ring has been heard.
-    pub fn has_settled(&self) -> bool {
-        self.heard_at.is_some()
+    pub fn has_ring_time(&self) -> bool {
+        self.ring_time_seen_at.is_some()
     }
 
     /// Whether no other clock has been heard recently.
@@ -129,32 +129,33 @@ impl Clocks {
     /// What a starting node may do; `own` is its own clock's base. If a ring is visible, the node uses the ring's time,
     /// whatever its own clock shows. Otherwise more than half of all clocks must be near their median: nobody can tell
     /// which of two clocks is right.
-    pub fn start(&self, now: Mono, own: u64) -> Start {
-        if let Some(heard_at) = self.heard_at {
-            let settled: Vec<u64> = self.fresh(now).filter(|reading| reading.settled).map(|r| r.base_ms).collect();
-            return match median(settled) {
-                Some(base) if now.since(heard_at) >= LISTEN_FOR => Start::Settle(base),
-                _ => Start::Listen,
+    pub fn decide_startup(&self, now: Mono, own: u64) -> Start {
+        if let Some(ring_time_seen_at) = self.ring_time_seen_at {
+            let synchronized: Vec<u64> =
+                self.fresh(now).filter(|reading| reading.is_synchronized).map(|r| r.base_ms).collect();
+            return match median(synchronized) {
+                Some(base) if now.since(ring_time_seen_at) >= SAMPLING_TIME => Start::Synchronize(base),
+                _ => Start::Wait,
             };
         }
         let is_awaited = |(name, since): (&NodeName, &Mono)| {
             let heard = self.readings.get(name).is_some_and(|reading| is_fresh(reading, now));
-            !heard && now.since(*since) < SILENT_FOR
+            !heard && now.since(*since) < SAMPLE_TIMEOUT
         };
         if self.seen_since.iter().any(is_awaited) {
-            return Start::Listen;
+            return Start::Wait;
         }
         let all: Vec<u64> = self.fresh(now).map(|reading| reading.base_ms).chain([own]).collect();
         let count = all.len();
-        let Some(base) = median(all.clone()) else { return Start::Settle(own) };
-        let near = all.iter().filter(|other| other.abs_diff(base) <= APART_MAX_MS).count();
-        if near * 2 > count { Start::Settle(base) } else { Start::Apart(self.describe_skew(now, own)) }
+        let Some(base) = median(all.clone()) else { return Start::Synchronize(own) };
+        let near = all.iter().filter(|other| other.abs_diff(base) <= SKEW_MAX_MS).count();
+        if near * 2 > count { Start::Synchronize(base) } else { Start::Skewed(self.describe_skew(now, own)) }
     }
 
     /// The base that a node with a settled time should move to; `None`: stay.
     pub fn follow(&self, now: Mono, own: u64) -> Option<u64> {
-        let settled = self.fresh(now).filter(|reading| reading.settled).map(|reading| reading.base_ms);
-        median(settled.chain([own]).collect()).filter(|base| base.abs_diff(own) > FOLLOW_ABOVE_MS)
+        let synchronized = self.fresh(now).filter(|reading| reading.is_synchronized).map(|reading| reading.base_ms);
+        median(synchronized.chain([own]).collect()).filter(|base| base.abs_diff(own) > FOLLOW_ABOVE_MS)
     }
 
     /// How far the clients' wall clock is ahead of a time with this base. `own` is the base of this node's wall clock,
@@ -183,8 +184,8 @@ impl Clocks {
     }
 
     fn describe_skew(&self, now: Mono, own: u64) -> String {
-        let apart = self.readings.iter().filter(|(_, reading)| is_fresh(reading, now));
-        let apart: Vec<String> = apart
+        let skews = self.readings.iter().filter(|(_, reading)| is_fresh(reading, now));
+        let skews: Vec<String> = skews
             .map(|(name, reading)| {
                 let seconds = (reading.base_ms as f64 - own as f64) / 1000.0;
                 format!("{name} {:.1} s {}", seconds.abs(), if seconds < 0.0 { "behind" } else { "ahead" })
@@ -192,8 +193,8 @@ impl Clocks {
             .collect();
         format!(
             "no ring can be founded while clocks differ by more than {} s ({}): correct them, for example with NTP",
-            APART_MAX_MS / 1000,
-            apart.join(", ")
+            SKEW_MAX_MS / 1000,
+            skews.join(", ")
         )
     }
 }
@@ -221,18 +222,18 @@ mod tests {
     }
 
     /// The same on both clocks.
-    fn shown(time: u64, settled: bool) -> Shown {
-        Shown { time: UnixMillis(time), wall: UnixMillis(time), settled }
+    fn shown(time: u64, is_synchronized: bool) -> Shown {
+        Shown { time: UnixMillis(time), wall: UnixMillis(time), is_synchronized }
     }
 
     /// Other nodes whose clocks are off by so much, heard at a second.
-    fn heard(offsets: &[i64], settled: bool) -> Clocks {
-        let mut clocks = Clocks::default();
+    fn heard(offsets: &[i64], is_synchronized: bool) -> PeerClocks {
+        let mut clocks = PeerClocks::default();
         let names: Vec<NodeName> = (1..=offsets.len()).map(name).collect();
         clocks.see(Mono(0), names.iter());
         for (name, offset) in names.iter().zip(offsets) {
             let shows = UnixMillis((OWN + 1000).saturating_add_signed(*offset));
-            clocks.hear(name, &shown(shows.0, settled), Mono(1_000_000), Mono(1_000_000));
+            clocks.hear(name, &shown(shows.0, is_synchronized), Mono(1_000_000), Mono(1_000_000));
         }
         clocks
     }
@@ -247,10 +248,10 @@ mod tests {
             (&[0, 5, 3_600_000], OWN + 5),
         ] {
             let clocks = heard(offsets, true);
-            assert_eq!(clocks.start(Mono(1_299_999), OWN), Start::Listen, "{offsets:?}: others may answer yet");
-            assert_eq!(clocks.start(late, OWN), Start::Settle(base), "{offsets:?}");
+            assert_eq!(clocks.decide_startup(Mono(1_299_999), OWN), Start::Wait, "{offsets:?}: others may answer yet");
+            assert_eq!(clocks.decide_startup(late, OWN), Start::Synchronize(base), "{offsets:?}");
         }
-        assert_eq!(heard(&[0], true).start(Mono(61_100_000), OWN), Start::Listen, "what it heard is too old");
+        assert_eq!(heard(&[0], true).decide_startup(Mono(61_100_000), OWN), Start::Wait, "what it heard is too old");
     }
 
     #[test]
@@ -268,13 +269,13 @@ mod tests {
             (&[-3_600_000, 3_600_000], None),
             (&[0, 3_600_000, 3_600_000], None),
         ] {
-            let start = heard(offsets, false).start(now, OWN);
+            let start = heard(offsets, false).decide_startup(now, OWN);
             match base {
-                Some(base) => assert_eq!(start, Start::Settle(base), "{offsets:?}"),
-                None => assert!(matches!(start, Start::Apart(_)), "{offsets:?}: {start:?}"),
+                Some(base) => assert_eq!(start, Start::Synchronize(base), "{offsets:?}"),
+                None => assert!(matches!(start, Start::Skewed(_)), "{offsets:?}: {start:?}"),
             }
         }
-        let Start::Apart(why) = heard(&[-3_600_000], false).start(now, OWN) else { panic!("an hour apart") };
+        let Start::Skewed(why) = heard(&[-3_600_000], false).decide_startup(now, OWN) else { panic!("an hour apart") };
         assert_eq!(
             why,
             "no ring can be founded while clocks differ by more than 2 s (n1 3600.0 s behind): correct them, for example \
@@ -284,13 +285,13 @@ mod tests {
 
     #[test]
     fn a_node_that_is_seen_is_listened_to_for_a_while() {
-        let mut clocks = Clocks::default();
+        let mut clocks = PeerClocks::default();
         clocks.see(Mono(0), [name(1), name(2)].iter());
         clocks.hear(&name(1), &shown(OWN + 1000, false), Mono(1_000_000), Mono(1_000_000));
-        assert_eq!(clocks.start(Mono(1_999_999), OWN), Start::Listen);
-        assert_eq!(clocks.start(Mono(2_000_000), OWN), Start::Settle(OWN), "n2 may never answer");
+        assert_eq!(clocks.decide_startup(Mono(1_999_999), OWN), Start::Wait);
+        assert_eq!(clocks.decide_startup(Mono(2_000_000), OWN), Start::Synchronize(OWN), "n2 may never answer");
         clocks.see(Mono(1_000_000), [name(1)].iter());
-        assert_eq!(clocks.start(Mono(1_000_000), OWN), Start::Settle(OWN), "n2 is not seen any more");
+        assert_eq!(clocks.decide_startup(Mono(1_000_000), OWN), Start::Synchronize(OWN), "n2 is not seen any more");
     }
 
     #[test]
@@ -313,9 +314,9 @@ mod tests {
 
     #[test]
     fn the_quickest_of_several_readings_counts_until_it_is_old() {
-        let mut clocks = Clocks::default();
+        let mut clocks = PeerClocks::default();
         clocks.see(Mono(0), [name(1)].iter());
-        let base = |clocks: &Clocks| clocks.readings[&name(1)].base_ms;
+        let base = |clocks: &PeerClocks| clocks.readings[&name(1)].base_ms;
         clocks.hear(&name(1), &shown(OWN + 1000, true), Mono(1_000_000), Mono(1_020_000));
         assert_eq!(base(&clocks), OWN - 10);
         clocks.hear(&name(1), &shown(OWN + 1100, true), Mono(1_100_000), Mono(1_500_000));

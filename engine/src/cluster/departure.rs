@@ -30,7 +30,7 @@ pub fn needed_to_stop(count: usize) -> usize {
 
 /// A partition that this node holds, and the homes that must hold it when the node goes.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Claim {
+pub struct CopyRequirement {
     /// Which.
     pub partition: Partition,
     /// Its homes without this node, as far as they can be relied on.
@@ -39,23 +39,23 @@ pub struct Claim {
     pub needed: usize,
 }
 
-impl Claim {
+impl CopyRequirement {
     /// For a node that will be back. If `others` are too few, the claim is unmet until a replica returns or is replaced.
-    pub fn of_stop(partition: Partition, replica_count: usize, others: Slots) -> Self {
+    pub fn for_stop(partition: Partition, replica_count: usize, others: Slots) -> Self {
         let needed = needed_to_stop(replica_count);
         Self { partition, others, needed }
     }
 
     /// For a node that leaves the ring: all its successors must have a complete copy.
-    pub fn of_leave(partition: Partition, heirs: Slots) -> Self {
-        let needed = heirs.len();
-        Self { partition, others: heirs, needed }
+    pub fn for_leave(partition: Partition, successors: Slots) -> Self {
+        let needed = successors.len();
+        Self { partition, others: successors, needed }
     }
 }
 
 /// What one home has said of its copies.
 #[derive(Clone, Debug, Default)]
-struct Held {
+struct ReportedCopies {
     partitions: BTreeSet<Partition>,
     /// Its copies are all complete.
     all: bool,
@@ -68,12 +68,12 @@ struct Held {
 #[derive(Debug, Default)]
 pub struct OtherCopies {
     epoch: Epoch,
-    held: BTreeMap<Slot, Held>,
+    held: BTreeMap<Slot, ReportedCopies>,
 }
 
 impl OtherCopies {
     /// Forgets what was said for another ring config.
-    pub fn go_by(&mut self, epoch: Epoch) {
+    pub fn set_epoch(&mut self, epoch: Epoch) {
         if self.epoch != epoch {
             *self = Self { epoch, held: BTreeMap::new() };
         }
@@ -85,7 +85,7 @@ impl OtherCopies {
     }
 
     /// A home says for this ring config whether all its copies are complete.
-    pub fn note_all(&mut self, slot: Slot, all: bool) {
+    pub fn set_all_complete(&mut self, slot: Slot, all: bool) {
         self.held.entry(slot).or_default().all = all;
     }
 
@@ -94,20 +94,20 @@ impl OtherCopies {
     }
 
     /// How many claims are not met yet.
-    pub fn unmet(&self, claims: &[Claim]) -> usize {
-        claims.iter().filter(|claim| !self.is_met(claim)).count()
+    pub fn unmet(&self, requirements: &[CopyRequirement]) -> usize {
+        requirements.iter().filter(|requirement| !self.is_met(requirement)).count()
     }
 
-    fn is_met(&self, claim: &Claim) -> bool {
-        claim.others.iter().filter(|slot| self.holds(**slot, claim.partition)).count() >= claim.needed
+    fn is_met(&self, requirement: &CopyRequirement) -> bool {
+        requirement.others.iter().filter(|slot| self.holds(**slot, requirement.partition)).count() >= requirement.needed
     }
 
     /// What to ask now: at most one question at a time for each home.
-    pub fn questions(&mut self, now: Mono, claims: &[Claim]) -> Vec<(Slot, Vec<Partition>)> {
+    pub fn questions(&mut self, now: Mono, requirements: &[CopyRequirement]) -> Vec<(Slot, Vec<Partition>)> {
         let mut open: BTreeMap<Slot, Vec<Partition>> = BTreeMap::new();
-        for claim in claims.iter().filter(|claim| !self.is_met(claim)) {
-            for slot in claim.others.iter().filter(|slot| !self.holds(**slot, claim.partition)) {
-                open.entry(*slot).or_default().push(claim.partition);
+        for requirement in requirements.iter().filter(|requirement| !self.is_met(requirement)) {
+            for slot in requirement.others.iter().filter(|slot| !self.holds(**slot, requirement.partition)) {
+                open.entry(*slot).or_default().push(requirement.partition);
             }
         }
         let mut questions = Vec::new();
@@ -130,7 +130,7 @@ impl OtherCopies {
     }
 
     /// A home's answer for each of these partitions.
-    pub fn on_answer(&mut self, now: Mono, epoch: Epoch, slot: Slot, answers: &[(Partition, bool)]) {
+    pub fn on_reply(&mut self, now: Mono, epoch: Epoch, slot: Slot, answers: &[(Partition, bool)]) {
         let Some(held) = self.held.get_mut(&slot).filter(|_| epoch == self.epoch) else { return };
         held.partitions.extend(answers.iter().filter(|(_, holds)| *holds).map(|(partition, _)| *partition));
         held.next = answers.last().and_then(|(last, _)| Partition::new(last.number() + 1));
@@ -159,46 +159,50 @@ mod tests {
 
     #[test]
     fn a_stop_needs_a_majority_of_others_or_all_there_are() {
-        let needed = |replica_count, others: &[u16]| Claim::of_stop(partition(1), replica_count, slots(others)).needed;
+        let needed = |replica_count, others: &[u16]| {
+            CopyRequirement::for_stop(partition(1), replica_count, slots(others)).needed
+        };
         assert_eq!([needed(3, &[1, 2]), needed(2, &[1]), needed(5, &[1, 2, 3, 4]), needed(1, &[])], [2, 1, 3, 0]);
         assert_eq!([needed(3, &[1]), needed(3, &[]), needed(5, &[1, 2])], [2, 2, 3], "also while replicas are down");
     }
 
     #[test]
     fn each_partition_counts_by_itself_and_what_is_held_is_not_queried_again() {
-        let claims = [1, 2].map(|number| Claim::of_stop(partition(number), 3, slots(&[1, 2])));
+        let requirements = [1, 2].map(|number| CopyRequirement::for_stop(partition(number), 3, slots(&[1, 2])));
         let mut copies = OtherCopies::default();
-        copies.go_by(Epoch(4));
+        copies.set_epoch(Epoch(4));
         let both = vec![partition(1), partition(2)];
-        let queries = copies.questions(Mono(0), &claims);
+        let queries = copies.questions(Mono(0), &requirements);
         assert_eq!(queries.iter().map(|(_, partitions)| partitions).collect::<Vec<_>>(), [&both, &both]);
-        assert_eq!(copies.questions(Mono(0), &claims), [], "one question at a time");
+        assert_eq!(copies.questions(Mono(0), &requirements), [], "one question at a time");
         let [one, two] = [1, 2].map(|number| Slot::new(number).unwrap());
-        copies.on_answer(Mono(1), Epoch(4), one, &[(partition(1), true), (partition(2), false)]);
-        copies.on_answer(Mono(1), Epoch(3), two, &[(partition(1), true), (partition(2), true)]);
-        assert_eq!(copies.unmet(&claims), 2, "an answer about another config counts for nothing");
-        copies.on_answer(Mono(1), Epoch(4), two, &[(partition(1), true), (partition(2), true)]);
-        assert_eq!(copies.unmet(&claims), 1);
+        copies.on_reply(Mono(1), Epoch(4), one, &[(partition(1), true), (partition(2), false)]);
+        copies.on_reply(Mono(1), Epoch(3), two, &[(partition(1), true), (partition(2), true)]);
+        assert_eq!(copies.unmet(&requirements), 2, "an answer about another config counts for nothing");
+        copies.on_reply(Mono(1), Epoch(4), two, &[(partition(1), true), (partition(2), true)]);
+        assert_eq!(copies.unmet(&requirements), 1);
         let later = Mono(2).after(RETRY_AFTER);
-        let queries: Vec<_> = [Mono(2), later].into_iter().flat_map(|now| copies.questions(now, &claims)).collect();
+        let queries: Vec<_> =
+            [Mono(2), later].into_iter().flat_map(|now| copies.questions(now, &requirements)).collect();
         assert_eq!(queries, [(one, vec![partition(2)])]);
-        copies.note_all(one, true);
-        assert_eq!(copies.unmet(&claims), 0);
-        copies.go_by(Epoch(5));
-        assert_eq!(copies.unmet(&claims), 2);
+        copies.set_all_complete(one, true);
+        assert_eq!(copies.unmet(&requirements), 0);
+        copies.set_epoch(Epoch(5));
+        assert_eq!(copies.unmet(&requirements), 2);
     }
 
     #[test]
     fn many_partitions_are_queried_in_batches() {
         let many = LISTED_PARTITIONS_MAX as u16 + 10;
-        let claims: Vec<Claim> = (0..many).map(|number| Claim::of_leave(partition(number), slots(&[1]))).collect();
+        let requirements: Vec<CopyRequirement> =
+            (0..many).map(|number| CopyRequirement::for_leave(partition(number), slots(&[1]))).collect();
         let mut copies = OtherCopies::default();
         let (one, mut queries) = (Slot::new(1).unwrap(), 0);
         for round in 0..3 {
-            for (_, partitions) in copies.questions(Mono(round), &claims) {
+            for (_, partitions) in copies.questions(Mono(round), &requirements) {
                 queries += partitions.len();
                 let answers: Vec<_> = partitions.into_iter().map(|partition| (partition, false)).collect();
-                copies.on_answer(Mono(round), Epoch(0), one, &answers);
+                copies.on_reply(Mono(round), Epoch(0), one, &answers);
             }
         }
         assert_eq!(queries, usize::from(many), "and then not at once again");

@@ -18,7 +18,7 @@ pub const SILENCE_MAX: Duration = Duration::from_millis(350);
 pub const PING_EVERY: Duration = Duration::from_millis(100);
 
 /// How many pings in a row an avoided peer must answer in time before it is asked again.
-pub const GOOD_ANSWERS: u32 = 3;
+pub const TRIAL_PONGS: u32 = 3;
 
 /// How long these must take at least, …
 pub const TRIAL_MIN: Duration = Duration::from_millis(200);
@@ -27,7 +27,7 @@ pub const TRIAL_MIN: Duration = Duration::from_millis(200);
 pub const TRIAL_MAX: Duration = Duration::from_secs(3);
 
 /// After this time without a fault, the next one counts as the first.
-pub const FORGIVEN_AFTER: Duration = Duration::from_secs(10);
+pub const RELAPSE_WINDOW: Duration = Duration::from_secs(10);
 
 /// How far this node trusts a peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -101,7 +101,7 @@ impl PeerHealth {
             open.good_since = now;
         }
         open.good += 1;
-        if open.good >= GOOD_ANSWERS && now.since(open.good_since) >= trial {
+        if open.good >= TRIAL_PONGS && now.since(open.good_since) >= trial {
             self.open = None;
             self.closed_at = Some(now);
         }
@@ -115,10 +115,10 @@ impl PeerHealth {
     /// Judges the peer. `asked_since`: since when a question that it could answer at once has had no answer, with no
     /// other answer after it. `awake_since`: since when this node itself was never late, because a node that sleeps
     /// hears no answers.
-    pub fn judge(&mut self, now: Mono, unanswered_since: Option<Mono>, awake_since: Mono) -> Trust {
+    pub fn evaluate(&mut self, now: Mono, unanswered_since: Option<Mono>, awake_since: Mono) -> Trust {
         // A question from before the breaker opened says nothing new.
-        let is_news = |since: &Mono| self.open.is_none_or(|open| *since > open.since);
-        let mut waits = [self.waiting_since, unanswered_since].into_iter().flatten().filter(is_news);
+        let is_recent = |since: &Mono| self.open.is_none_or(|open| *since > open.since);
+        let mut waits = [self.waiting_since, unanswered_since].into_iter().flatten().filter(is_recent);
         if waits.any(|since| now.since(since.max(awake_since)) >= SILENCE_MAX) {
             self.trip(now, true);
             // Pings in flight count from now on.
@@ -144,7 +144,7 @@ impl PeerHealth {
     fn trip(&mut self, now: Mono, is_silent: bool) {
         if self.open.is_none() {
             self.trips += 1;
-            let is_relapse = self.closed_at.is_some_and(|at| now.since(at) < FORGIVEN_AFTER);
+            let is_relapse = self.closed_at.is_some_and(|at| now.since(at) < RELAPSE_WINDOW);
             self.relapses = if is_relapse { self.relapses.saturating_add(1) } else { 0 };
         }
         // Only an answer of the peer ends its silence.
@@ -170,7 +170,7 @@ mod tests {
         for ms in (from_ms..upto_ms).step_by(100) {
             health.on_ping(at(ms));
             health.on_pong(at(ms + delay_ms), at(ms));
-            if health.judge(at(ms + delay_ms), None, at(0)) == Trust::Trusted {
+            if health.evaluate(at(ms + delay_ms), None, at(0)) == Trust::Trusted {
                 return Some(ms + delay_ms);
             }
         }
@@ -181,10 +181,14 @@ mod tests {
     fn a_lost_connection_is_doubted_until_three_later_pings_are_answered() {
         let mut health = PeerHealth::default();
         health.on_ping(at(1));
-        assert_eq!(health.judge(at(10), None, at(0)), Trust::Trusted);
+        assert_eq!(health.evaluate(at(10), None, at(0)), Trust::Trusted);
         health.on_lost(at(20));
         health.on_pong(at(21), at(1));
-        assert_eq!(health.judge(at(30), None, at(0)), Trust::Doubted, "the answer to an earlier ping proves nothing");
+        assert_eq!(
+            health.evaluate(at(30), None, at(0)),
+            Trust::Doubted,
+            "the answer to an earlier ping proves nothing"
+        );
         assert_eq!(heal(&mut health, 120, 1, 5_000), Some(321));
         assert_eq!(health.trips(), 1);
     }
@@ -194,41 +198,41 @@ mod tests {
         let mut health = PeerHealth::default();
         for ms in [1, 101, 201, 301] {
             health.on_ping(at(ms));
-            assert_eq!(health.judge(at(ms), None, at(0)), Trust::Trusted);
+            assert_eq!(health.evaluate(at(ms), None, at(0)), Trust::Trusted);
         }
         assert!(health.is_awaited() && health.answers());
-        assert_eq!(health.judge(at(351), None, at(0)), Trust::Silent);
+        assert_eq!(health.evaluate(at(351), None, at(0)), Trust::Silent);
         assert!(!health.answers());
         health.on_ping(at(401));
         health.on_pong(at(402), at(401));
-        assert_eq!(health.judge(at(402), None, at(0)), Trust::Doubted, "it lives");
+        assert_eq!(health.evaluate(at(402), None, at(0)), Trust::Doubted, "it lives");
         assert!(!health.is_awaited() && health.answers());
 
         let mut health = PeerHealth::default();
         health.on_ping(at(5));
         health.on_pong(at(6), at(5));
-        assert_eq!(health.judge(at(359), Some(at(10)), at(0)), Trust::Trusted);
-        assert_eq!(health.judge(at(360), Some(at(10)), at(0)), Trust::Silent, "requests wait, whatever pings say");
+        assert_eq!(health.evaluate(at(359), Some(at(10)), at(0)), Trust::Trusted);
+        assert_eq!(health.evaluate(at(360), Some(at(10)), at(0)), Trust::Silent, "requests wait, whatever pings say");
         assert_eq!(heal(&mut health, 400, 1, 5_000), Some(601), "that request is held against it once");
-        assert_eq!(health.judge(at(700), Some(at(10)), at(0)), Trust::Silent, "unless nothing gave it up");
+        assert_eq!(health.evaluate(at(700), Some(at(10)), at(0)), Trust::Silent, "unless nothing gave it up");
     }
 
     #[test]
     fn a_node_that_slept_holds_its_own_silence_against_nobody() {
         let mut health = PeerHealth::default();
         health.on_ping(at(1));
-        assert_eq!(health.judge(at(30_000), Some(at(2)), at(29_990)), Trust::Trusted);
-        assert_eq!(health.judge(at(30_340), Some(at(2)), at(29_990)), Trust::Silent);
+        assert_eq!(health.evaluate(at(30_000), Some(at(2)), at(29_990)), Trust::Trusted);
+        assert_eq!(health.evaluate(at(30_340), Some(at(2)), at(29_990)), Trust::Silent);
     }
 
     #[test]
     fn what_a_stopped_peer_answers_late_brings_it_on_trial_and_not_back() {
         let mut health = PeerHealth::default();
         health.on_ping(at(1));
-        assert_eq!(health.judge(at(400), None, at(0)), Trust::Silent);
+        assert_eq!(health.evaluate(at(400), None, at(0)), Trust::Silent);
         (500..900).step_by(100).for_each(|ms| health.on_ping(at(ms)));
         (500..900).step_by(100).for_each(|ms| health.on_pong(at(10_000), at(ms)));
-        assert_eq!(health.judge(at(10_000), None, at(0)), Trust::Doubted);
+        assert_eq!(health.evaluate(at(10_000), None, at(0)), Trust::Doubted);
         assert_eq!(heal(&mut health, 10_100, 1, 20_000), Some(10_301));
     }
 
@@ -243,7 +247,7 @@ mod tests {
             now_ms = back_ms + 500;
         }
         assert_eq!(trials, [202, 402, 802, 1602, 3002, 3002, 3002]);
-        now_ms += FORGIVEN_AFTER.as_millis() as u64;
+        now_ms += RELAPSE_WINDOW.as_millis() as u64;
         health.on_lost(at(now_ms));
         assert_eq!(heal(&mut health, now_ms + 1, 1, now_ms + 60_000), Some(now_ms + 202));
     }

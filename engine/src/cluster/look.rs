@@ -15,19 +15,19 @@ use super::witness::witnesses_needed;
 
 /// What the leader itself has of the key.
 #[derive(Clone, Copy, Debug)]
-pub struct OwnCopy {
+pub struct LeaderCopy {
     /// The version that it holds.
     pub version: Option<Version>,
     /// Its eviction mark for the key's partition.
     pub eviction_mark: EvictionMark,
     /// Whether it had no write of the partition in flight during the look. It could have evicted such a write before any other
     /// replica had it.
-    pub was_quiet: bool,
+    pub was_idle: bool,
 }
 
 /// The answers of a key's replicas to its leader.
 #[derive(Debug)]
-pub struct Look {
+pub struct QuorumLookup {
     quorum: Quorum,
     /// The other replicas that may still answer.
     pending: Slots,
@@ -39,10 +39,10 @@ pub struct Look {
     newest: Option<Entry>,
 }
 
-impl Look {
+impl QuorumLookup {
     /// Starts before any other replica has answered.
     pub fn new(replicas: &[Slot], leader: Slot) -> Self {
-        let mut quorum = Quorum::of_promises(replicas, None);
+        let mut quorum = Quorum::for_promises(replicas, None);
         quorum.yes(leader, true);
         Self {
             quorum,
@@ -88,11 +88,11 @@ impl Look {
 
     /// Whether every replica has answered, so that none holds an entry unseen.
     pub fn is_complete(&self) -> bool {
-        self.unheard().next().is_none()
+        self.unanswered().next().is_none()
     }
 
     /// The replicas that have not said what they hold.
-    pub fn unheard(&self) -> impl Iterator<Item = Slot> {
+    pub fn unanswered(&self) -> impl Iterator<Item = Slot> {
         self.pending.iter().chain(&self.failed).copied()
     }
 
@@ -103,12 +103,12 @@ impl Look {
 
     /// Whether no acknowledged write is newer than the newest version found, the leader's own included. If none was found:
     /// whether no write was acknowledged at all.
-    pub fn proves_newest(&self, own: OwnCopy) -> bool {
+    pub fn proves_newest(&self, own: LeaderCopy) -> bool {
         let newest = own.version.max(self.newest.as_ref().map(|entry| entry.version)).unwrap_or_default();
         let is_witness = |mark: EvictionMark| !mark.covers(newest);
         let leader_is_witness = own.version.is_some() || is_witness(own.eviction_mark);
         let others = self.marks.iter().filter(|mark| is_witness(**mark)).count();
-        others + usize::from(leader_is_witness) >= self.witnesses_needed && (leader_is_witness || own.was_quiet)
+        others + usize::from(leader_is_witness) >= self.witnesses_needed && (leader_is_witness || own.was_idle)
     }
 
     fn count_answer(&mut self, from: Slot, mark: EvictionMark) -> bool {
@@ -150,9 +150,9 @@ mod tests {
     }
 
     /// The first replica is the leader.
-    fn is_proven(replicas: &[Replica], was_quiet: bool) -> bool {
+    fn is_proven(replicas: &[Replica], was_idle: bool) -> bool {
         let slots: Vec<Slot> = (0..replicas.len() as u16).map(|number| Slot::new(number).unwrap()).collect();
-        let mut look = Look::new(&slots, slots[0]);
+        let mut look = QuorumLookup::new(&slots, slots[0]);
         // Each answer comes twice, and counts once.
         for (slot, replica) in slots.iter().zip(replicas).skip(1).flat_map(|answer| [answer; 2]) {
             match *replica {
@@ -163,8 +163,8 @@ mod tests {
         }
         assert_eq!(look.is_complete(), !replicas.iter().any(|replica| matches!(replica, Down)));
         look.proves_newest(match replicas[0] {
-            Holds(stamp) => OwnCopy { version: Some(version(stamp)), eviction_mark: mark_at(99), was_quiet },
-            EvictedUpTo(mark) => OwnCopy { version: None, eviction_mark: mark_at(mark), was_quiet },
+            Holds(stamp) => LeaderCopy { version: Some(version(stamp)), eviction_mark: mark_at(99), was_idle },
+            EvictedUpTo(mark) => LeaderCopy { version: None, eviction_mark: mark_at(mark), was_idle },
             Down => panic!("the leader runs"),
         })
     }

@@ -19,5 +19,5 @@ pub mod recovery;
 pub mod repair;
 pub mod ring;
 pub mod rounds;
-pub mod succession;
+pub mod saved_copies;
 pub mod witness;

@@ -3,7 +3,7 @@
 //! Must not know replication: the leader passes in the newest live item, and carries out the result.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use memring_protocol::entry::{Expiry, Item, Marks, Seen};
+use memring_protocol::entry::{AccessInfo, Expiry, Item, Marks};
 use memring_protocol::message::{
     ArithmeticMutation, ArithmeticResult, GetMutation, Invalidate, ItemResult, Mutation, NewValue, Outcome,
     RemoveMutation, Step, StoreMode, StoreMutation,
@@ -15,22 +15,22 @@ pub enum Change {
     /// None.
     Keep,
     /// None, but the item counts as read.
-    Notice,
+    MarkRead,
     /// It gets this item.
-    Put(Put),
+    Put(NewItem),
     /// The item is deleted.
     Delete,
 }
 
 /// A new item for a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Put {
+pub struct NewItem {
     /// The item. If `stamped`, its cas token is not set yet.
     pub item: Item,
     /// Whether the new version's stamp becomes its cas token.
     pub stamped: bool,
     /// Whether it is the old item, changed in place. Its reads then still count.
-    pub amends: bool,
+    pub is_update: bool,
     /// Whether the change also counts as a read.
     pub counts_as_read: bool,
 }
@@ -52,7 +52,7 @@ pub fn is_unordered_at_one(mutation: &Mutation) -> bool {
 /// Whether doing it twice is as good as doing it once, so that a write with an unknown fate may be repeated. A fetch
 /// is: if the first attempt took the lease, the second one finds it taken, and the client hears that the outcome is in
 /// doubt.
-pub fn is_repeatable(mutation: &Mutation) -> bool {
+pub fn is_idempotent(mutation: &Mutation) -> bool {
     match mutation {
         Mutation::Store(_) => is_blind(mutation),
         Mutation::Remove(remove) => *remove == RemoveMutation::default(),
@@ -81,23 +81,23 @@ pub fn with_token(outcome: Outcome, token: u64) -> Outcome {
 
 /// Applies `mutation` to the newest live item. `seen` says how that was read. `value_bytes_max` is the item limit minus
 /// the key.
-pub fn mutate(mutation: &Mutation, held: Option<&Item>, seen: Seen, value_bytes_max: usize) -> (Outcome, Change) {
+pub fn mutate(mutation: &Mutation, held: Option<&Item>, seen: AccessInfo, value_bytes_max: usize) -> (Outcome, Change) {
     match mutation {
         Mutation::Store(new) => store(new, held, value_bytes_max),
         Mutation::Arithmetic(by) => count(by, held),
-        Mutation::MetaGet(how) => fetch(how, held, seen),
+        Mutation::MetaGet(options) => fetch(options, held, seen),
         Mutation::Touch(expiry) => match held {
-            Some(item) => (Outcome::Touched, amend(Item { expiry: *expiry, ..item.clone() }, false, true)),
+            Some(item) => (Outcome::Touched, update_item(Item { expiry: *expiry, ..item.clone() }, false, true)),
             None => (Outcome::NotFound, Change::Keep),
         },
         Mutation::GetAndTouch(expiry) => match held {
             Some(item) => {
                 let touched = Item { expiry: *expiry, ..item.clone() };
-                (shown(touched.clone(), item.expiry, seen), amend(touched, false, true))
+                (shown(touched.clone(), item.expiry, seen), update_item(touched, false, true))
             }
             None => (Outcome::Miss, Change::Keep),
         },
-        Mutation::Remove(how) => remove(how, held),
+        Mutation::Remove(options) => remove(options, held),
         Mutation::Confirm => match held {
             Some(item) => (shown(item.clone(), item.expiry, seen), Change::Keep),
             None => (Outcome::Miss, Change::Keep),
@@ -105,12 +105,12 @@ pub fn mutate(mutation: &Mutation, held: Option<&Item>, seen: Seen, value_bytes_
     }
 }
 
-fn shown(item: Item, before: Expiry, seen: Seen) -> Outcome {
+fn shown(item: Item, before: Expiry, seen: AccessInfo) -> Outcome {
     Outcome::Item(ItemResult { item, access: seen, before, won: false, created: false })
 }
 
-fn amend(item: Item, stamped: bool, counts_as_read: bool) -> Change {
-    Change::Put(Put { item, stamped, amends: true, counts_as_read })
+fn update_item(item: Item, stamped: bool, counts_as_read: bool) -> Change {
+    Change::Put(NewItem { item, stamped, is_update: true, counts_as_read })
 }
 
 fn store(new: &StoreMutation, held: Option<&Item>, value_bytes_max: usize) -> (Outcome, Change) {
@@ -132,8 +132,8 @@ fn store(new: &StoreMutation, held: Option<&Item>, value_bytes_max: usize) -> (O
         (StoreMode::Append | StoreMode::Prepend, Some(item), Some(token)) if token != 0 && token != item.cas => {
             (Outcome::Exists, Change::Keep)
         }
-        (StoreMode::Append, Some(item), _) => join(new, item, &item.value, &new.new.value, value_bytes_max),
-        (StoreMode::Prepend, Some(item), _) => join(new, item, &new.new.value, &item.value, value_bytes_max),
+        (StoreMode::Append, Some(item), _) => concatenate(new, item, &item.value, &new.new.value, value_bytes_max),
+        (StoreMode::Prepend, Some(item), _) => concatenate(new, item, &new.new.value, &item.value, value_bytes_max),
         (StoreMode::Append | StoreMode::Prepend, None, _) if new.create => put_new(new, None, value_bytes_max),
         (StoreMode::Replace | StoreMode::Append | StoreMode::Prepend, None, _) => (Outcome::NotStored, Change::Keep),
     }
@@ -163,9 +163,9 @@ fn put(item: Item, token: Option<u64>) -> (Outcome, Change) {
     (Outcome::Stored { token: token.unwrap_or(0), bytes }, Change::Put(replacing(item, token)))
 }
 
-fn replacing(item: Item, token: Option<u64>) -> Put {
+fn replacing(item: Item, token: Option<u64>) -> NewItem {
     let item = Item { cas: token.unwrap_or(0), ..item };
-    Put { item, stamped: token.is_none(), amends: false, counts_as_read: false }
+    NewItem { item, stamped: token.is_none(), is_update: false, counts_as_read: false }
 }
 
 /// An item without a value.
@@ -174,7 +174,13 @@ fn empty(expiry: Expiry) -> Item {
 }
 
 /// append and prepend: flags and expiry stay. A result above the limit is NOT_STORED, as in memcached.
-fn join(new: &StoreMutation, item: &Item, first: &Bytes, second: &Bytes, value_bytes_max: usize) -> (Outcome, Change) {
+fn concatenate(
+    new: &StoreMutation,
+    item: &Item,
+    first: &Bytes,
+    second: &Bytes,
+    value_bytes_max: usize,
+) -> (Outcome, Change) {
     if first.len() + second.len() > value_bytes_max {
         return (Outcome::NotStored, Change::Keep);
     }
@@ -211,11 +217,11 @@ fn count(by: &ArithmeticMutation, held: Option<&Item>) -> (Outcome, Change) {
     let mut text = number.to_string().into_bytes();
     text.resize(width.max(text.len()), b' ');
     let value = Bytes::from(text);
-    let amends = value.len() == width;
-    let marks = if amends { item.marks } else { Marks::NONE };
+    let is_update = value.len() == width;
+    let marks = if is_update { item.marks } else { Marks::NONE };
     let before = held.map_or(Expiry::NEVER, |item| item.expiry);
     let counted = ArithmeticResult { number, token: by.token.unwrap_or(0), before, expiry: item.expiry };
-    let put = Put { amends, ..replacing(Item { value, marks, ..item }, by.token) };
+    let put = NewItem { is_update, ..replacing(Item { value, marks, ..item }, by.token) };
     (Outcome::Number(counted), Change::Put(put))
 }
 
@@ -232,34 +238,34 @@ fn parse_counter(text: &[u8]) -> Option<u64> {
 }
 
 /// mg. The first client wins the lease, and a mark tells all later ones.
-fn fetch(how: &GetMutation, held: Option<&Item>, seen: Seen) -> (Outcome, Change) {
-    let counts_as_read = !how.is_peek;
+fn fetch(options: &GetMutation, held: Option<&Item>, seen: AccessInfo) -> (Outcome, Change) {
+    let counts_as_read = !options.is_peek;
     let Some(item) = held else {
-        let Some(expiry) = how.create else { return (Outcome::Miss, Change::Keep) };
-        let put = replacing(Item { marks: Marks::WON, ..empty(expiry) }, how.token);
-        let (item, seen) = (put.item.clone(), Seen::default());
+        let Some(expiry) = options.create else { return (Outcome::Miss, Change::Keep) };
+        let put = replacing(Item { marks: Marks::WON, ..empty(expiry) }, options.token);
+        let (item, seen) = (put.item.clone(), AccessInfo::default());
         let fetched = ItemResult { item, access: seen, before: Expiry::NEVER, won: true, created: true };
-        return (Outcome::Item(fetched), Change::Put(Put { counts_as_read, ..put }));
+        return (Outcome::Item(fetched), Change::Put(NewItem { counts_as_read, ..put }));
     };
-    let expiry = how.expiry.unwrap_or(item.expiry);
-    let judged = if how.recache_after_touch { expiry } else { item.expiry };
+    let expiry = options.expiry.unwrap_or(item.expiry);
+    let compared = if options.recache_after_touch { expiry } else { item.expiry };
     // memcached compares whole seconds. After setting 30 s, a client that asks for less than 30 s left gets a no.
-    let ends_soon = how.recache.is_some_and(|recache| judged.is_seconds_before(recache));
-    let won = !item.marks.has(Marks::WON) && (ends_soon || item.marks.has(Marks::STALE));
+    let expires_soon = options.recache.is_some_and(|recache| compared.is_seconds_before(recache));
+    let won = !item.marks.has(Marks::WON) && (expires_soon || item.marks.has(Marks::STALE));
     let marks = if won { item.marks.with(Marks::WON) } else { item.marks };
     let next = Item { expiry, marks, ..item.clone() };
     let change = match (expiry == item.expiry && !won, counts_as_read) {
-        (false, counts_as_read) => amend(next.clone(), false, counts_as_read),
-        (true, true) => Change::Notice,
+        (false, counts_as_read) => update_item(next.clone(), false, counts_as_read),
+        (true, true) => Change::MarkRead,
         (true, false) => Change::Keep,
     };
     (Outcome::Item(ItemResult { item: next, access: seen, before: item.expiry, won, created: false }), change)
 }
 
-fn remove(how: &RemoveMutation, held: Option<&Item>) -> (Outcome, Change) {
-    match (held, how.invalidate) {
+fn remove(options: &RemoveMutation, held: Option<&Item>) -> (Outcome, Change) {
+    match (held, options.invalidate) {
         (None, _) => (Outcome::NotFound, Change::Keep),
-        (Some(item), _) if how.compare.is_some_and(|token| token != item.cas) => (Outcome::Exists, Change::Keep),
+        (Some(item), _) if options.compare.is_some_and(|token| token != item.cas) => (Outcome::Exists, Change::Keep),
         (Some(_), None) => (Outcome::Deleted, Change::Delete),
         (Some(item), Some(instead)) => (Outcome::Deleted, invalidate(&instead, item)),
     }
@@ -278,7 +284,7 @@ fn invalidate(instead: &Invalidate, item: &Item) -> Change {
         next.cas = token;
     }
     let stamped = instead.stale && instead.token.is_none();
-    Change::Put(Put { item: next, stamped, amends: instead.empty.is_none(), counts_as_read: false })
+    Change::Put(NewItem { item: next, stamped, is_update: instead.empty.is_none(), counts_as_read: false })
 }
 
 #[cfg(test)]

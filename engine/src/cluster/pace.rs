@@ -18,14 +18,14 @@ const SLOW_FACTOR: u64 = 5;
 const SLOW_MIN: Duration = Duration::from_millis(5);
 
 /// A slow peer becomes normal below both limits divided by this.
-const WELL_DIVISOR: u64 = 2;
+const HYSTERESIS_DIVISOR: u64 = 2;
 
 /// How many windows in a row must agree before a change.
 const WINDOWS: u8 = 2;
 
 /// One peer's pace.
 #[derive(Clone, Copy, Debug)]
-struct PeerPace {
+struct PeerLatency {
     smoothed_us: u64,
     is_slow: bool,
     /// How many windows in a row have shown the opposite.
@@ -35,7 +35,7 @@ struct PeerPace {
 /// All peers' paces.
 #[derive(Clone, Debug)]
 pub struct Pace<K> {
-    peers: BTreeMap<K, PeerPace>,
+    peers: BTreeMap<K, PeerLatency>,
 }
 
 impl<K: Ord + Copy> Default for Pace<K> {
@@ -48,7 +48,7 @@ impl<K: Ord + Copy> Pace<K> {
     /// A peer's average time in the window that ends. Call it before [`Pace::judge`].
     pub fn note(&mut self, peer: K, took: Duration) {
         let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX / 2);
-        let fresh = PeerPace { smoothed_us: took_us, is_slow: false, against: 0 };
+        let fresh = PeerLatency { smoothed_us: took_us, is_slow: false, against: 0 };
         let pace = self.peers.entry(peer).or_insert(fresh);
         pace.smoothed_us = pace.smoothed_us / 2 + took_us / 2;
     }
@@ -59,7 +59,7 @@ impl<K: Ord + Copy> Pace<K> {
     }
 
     /// Compares all peers, once a window. [`Pace::slow`] gives the result.
-    pub fn judge(&mut self) {
+    pub fn evaluate(&mut self) {
         let mut sorted: Vec<u64> = self.peers.values().map(|pace| pace.smoothed_us).collect();
         sorted.sort_unstable();
         for pace in self.peers.values_mut() {
@@ -69,7 +69,7 @@ impl<K: Ord + Copy> Pace<K> {
                 continue;
             };
             let limit_us = (SLOW_FACTOR * median_us).max(SLOW_MIN.as_micros() as u64);
-            let limit_us = if pace.is_slow { limit_us / WELL_DIVISOR } else { limit_us };
+            let limit_us = if pace.is_slow { limit_us / HYSTERESIS_DIVISOR } else { limit_us };
             if (pace.smoothed_us >= limit_us) == pace.is_slow {
                 pace.against = 0;
                 continue;
@@ -102,7 +102,7 @@ mod tests {
     fn windows(pace: &mut Pace<u8>, times: &[(u8, u64)], count: usize) -> Vec<u8> {
         for _ in 0..count {
             times.iter().for_each(|(peer, us)| pace.note(*peer, Duration::from_micros(*us)));
-            pace.judge();
+            pace.evaluate();
         }
         pace.slow().collect()
     }

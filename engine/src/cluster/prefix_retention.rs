@@ -22,18 +22,18 @@ pub const PREFIX_RETENTION: Duration = Duration::from_secs(10 * 60);
 
 /// The flushes that are on their way out of the table.
 #[derive(Debug, Default)]
-pub struct PrefixRetention(Option<Batch>);
+pub struct PrefixRetention(Option<RetiringBatch>);
 
 #[derive(Debug)]
-struct Batch {
+struct RetiringBatch {
     newest: Stamp,
-    round: Round,
+    round: ComparisonRound,
     /// Only comparisons that began after this count for the round.
     begins: Mono,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Round {
+enum ComparisonRound {
     Collect,
     Spread,
     Confirm,
@@ -55,14 +55,14 @@ impl PrefixRetention {
             self.0 = None;
             return None;
         };
-        let batch = self.0.get_or_insert(Batch { newest, round: Round::Collect, begins: now });
+        let batch = self.0.get_or_insert(RetiringBatch { newest, round: ComparisonRound::Collect, begins: now });
         if compared.is_none_or(|compared| compared <= batch.begins) {
             return None;
         }
         (batch.round, batch.begins) = match batch.round {
-            Round::Collect => (Round::Spread, now),
-            Round::Spread => (Round::Confirm, now.after(retention)),
-            Round::Confirm => return self.0.take().map(|batch| batch.newest),
+            ComparisonRound::Collect => (ComparisonRound::Spread, now),
+            ComparisonRound::Spread => (ComparisonRound::Confirm, now.after(retention)),
+            ComparisonRound::Confirm => return self.0.take().map(|batch| batch.newest),
         };
         None
     }

@@ -69,19 +69,19 @@ pub struct Quorum {
 impl Quorum {
     /// Needs `copies` of `current`, and at least a majority. While a member moves it needs as many of `next`.
     /// [`COPIES_ALL`] means all of each.
-    pub fn of_writes(current: &[Slot], next: Option<&[Slot]>, copies: u8) -> Self {
-        let wanted = |replicas: &[Slot]| if copies == COPIES_ALL { replicas.len() } else { usize::from(copies) };
-        let needed = wanted(current).max(majority(current.len()));
+    pub fn for_writes(current: &[Slot], next: Option<&[Slot]>, copies: u8) -> Self {
+        let requested = |replicas: &[Slot]| if copies == COPIES_ALL { replicas.len() } else { usize::from(copies) };
+        let needed = requested(current).max(majority(current.len()));
         let next = next.map(|replicas| {
-            let needed = wanted(replicas).min(replicas.len()).max(majority(replicas.len()));
+            let needed = requested(replicas).min(replicas.len()).max(majority(replicas.len()));
             Box::new(ReplicaSet::new(replicas, needed))
         });
         Self { current: ReplicaSet::new(current, needed), next }
     }
 
     /// Needs a majority of `current`, and also of `next` while a member moves.
-    pub fn of_promises(current: &[Slot], next: Option<&[Slot]>) -> Self {
-        Self::of_writes(current, next, 0)
+    pub fn for_promises(current: &[Slot], next: Option<&[Slot]>) -> Self {
+        Self::for_writes(current, next, 0)
     }
 
     /// A home holds it, or agrees. If the home's copy is not `synced`, it counts only in the next set: it may have lost
@@ -169,7 +169,7 @@ mod tests {
 
     /// `answers` is a word of slot digits with + (synced yes), ~ (yes, not synced) or - behind each.
     fn check(current: &[u16], next: Option<&[u16]>, copies: u8, answers: &str, expected: Verdict) {
-        let mut quorum = Quorum::of_writes(&slots(current), next.map(slots).as_deref(), copies);
+        let mut quorum = Quorum::for_writes(&slots(current), next.map(slots).as_deref(), copies);
         for pair in answers.as_bytes().chunks(2) {
             let slot = Slot::new(u16::from(pair[0] - b'0')).unwrap();
             match pair[1] {

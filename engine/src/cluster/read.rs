@@ -7,7 +7,7 @@
 //!
 //! Must not know messages or time: the node sends the questions and brings the answers.
 
-use memring_protocol::entry::{Body, Entry, Seen};
+use memring_protocol::entry::{AccessInfo, Body, Entry};
 use memring_protocol::level::majority;
 use memring_protocol::message::{ReadMode, ReadResult, Refusal};
 use memring_protocol::version::{Slot, Version};
@@ -21,7 +21,7 @@ pub enum ReadStep {
     Query(Slot, ReadMode),
     /// The level is reached. This is the newest entry, and how its copy had been read; a tombstone or no entry is a
     /// miss.
-    Answer(Option<(Entry, Seen)>),
+    Answer(Option<(Entry, AccessInfo)>),
     /// The homes differ, or may not know the newest version. The leader must bring the newest one to a majority: that
     /// is the answer.
     Confirm,
@@ -31,13 +31,13 @@ pub enum ReadStep {
 
 /// What the homes that were asked for the value have said.
 #[derive(Clone, Debug)]
-enum Newest {
+enum NewestValue {
     Unknown,
     Absent,
-    Found(Entry, Seen),
+    Found(Entry, AccessInfo),
 }
 
-impl Newest {
+impl NewestValue {
     fn version(&self) -> Option<Version> {
         match self {
             Self::Found(entry, _) => Some(entry.version),
@@ -48,7 +48,7 @@ impl Newest {
 
 /// Whether to ask one more home if the first has no item.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum SecondLook {
+enum MissRetry {
     /// No: the level asks several homes anyway.
     Never,
     /// Yes, if that happens.
@@ -73,16 +73,16 @@ pub struct ReadOp {
     /// The first answer's version, and whether another answer differs.
     version: Option<Version>,
     differs: bool,
-    newest: Newest,
-    second_look: SecondLook,
+    newest: NewestValue,
+    miss_retry: MissRetry,
     finished: bool,
     /// While a member moves: the candidates that stay homes, and how many of them must answer.
     staying: u64,
-    stay_needed: u32,
+    staying_needed: u32,
     /// A home places the key differently: it or this node has an old ring config.
     is_disputed: bool,
     /// The homes that get the key from its only home. They may be asked if that one cannot answer.
-    heirs: Slots,
+    successors: Slots,
 }
 
 impl ReadOp {
@@ -104,21 +104,22 @@ impl ReadOp {
             pending: 0,
             version: None,
             differs: false,
-            newest: Newest::Unknown,
-            second_look: if needed > 1 { SecondLook::Never } else { SecondLook::IfMissing },
+            newest: NewestValue::Unknown,
+            miss_retry: if needed > 1 { MissRetry::Never } else { MissRetry::IfMissing },
             finished: false,
             staying: 0,
-            stay_needed: 0,
+            staying_needed: 0,
             is_disputed: false,
-            heirs: Slots::new(),
+            successors: Slots::new(),
         }
     }
 
     /// The read of a key whose only home gives it to these. Until the move ends, that home orders no write that they do
     /// not take. So a complete copy of theirs is as good as its own.
-    pub fn with_heirs(mut self, heirs: &[Slot]) -> Self {
+    pub fn with_successors(mut self, successors: &[Slot]) -> Self {
         if self.candidates.len() == 1 {
-            self.heirs = heirs.iter().copied().filter(|slot| !self.candidates.contains(slot)).take(1).collect();
+            self.successors =
+                successors.iter().copied().filter(|slot| !self.candidates.contains(slot)).take(1).collect();
         }
         self
     }
@@ -127,17 +128,17 @@ impl ReadOp {
     /// asks may not know that the move has ended, and later writes need not reach the homes that go. So enough of the
     /// staying homes must answer that one of them has every write. With fewer the leader decides, which needs both
     /// sets.
-    pub fn through_move(mut self, next: &[Slot]) -> Self {
+    pub fn during_move(mut self, next: &[Slot]) -> Self {
         let stays = (0..self.candidates.len()).filter(|index| next.contains(&self.candidates[*index]));
         self.staying = stays.fold(0, |stay, index| stay | 1 << index);
-        self.stay_needed = self.needed.min((next.len() + 1 - majority(next.len())) as u32);
+        self.staying_needed = self.needed.min((next.len() + 1 - majority(next.len())) as u32);
         self
     }
 
     /// Asks this home next, if it has not been asked, the level needs several answers, and no member moves.
     pub fn prefer(&mut self, slot: Slot) {
         let unasked = &mut self.candidates[self.queried..];
-        if self.second_look == SecondLook::Never
+        if self.miss_retry == MissRetry::Never
             && self.staying == 0
             && let Some(index) = unasked.iter().position(|candidate| *candidate == slot)
         {
@@ -150,13 +151,13 @@ impl ReadOp {
         if self.finished {
             return None;
         }
-        if self.answers >= self.needed && !self.looks_again() {
+        if self.answers >= self.needed && !self.retries_miss() {
             return self.conclude();
         }
         if self.answers + self.pending >= self.needed {
             return None;
         }
-        let Some(index) = self.next_candidate().or_else(|| self.next_heir()) else {
+        let Some(index) = self.next_candidate().or_else(|| self.next_successor()) else {
             if self.has_missed() && !self.is_disputed {
                 return self.conclude();
             }
@@ -165,7 +166,7 @@ impl ReadOp {
             return Some(self.finish(step));
         };
         let value_is_coming =
-            !self.has_missed() && (self.waiting_for_value != 0 || !matches!(self.newest, Newest::Unknown));
+            !self.has_missed() && (self.waiting_for_value != 0 || !matches!(self.newest, NewestValue::Unknown));
         Some(self.query(index, if value_is_coming { ReadMode::Digest } else { ReadMode::Value }))
     }
 
@@ -192,13 +193,13 @@ impl ReadOp {
             ReadResult::Found(entry, seen) => {
                 let version = Some(entry.version);
                 if version >= self.newest.version() {
-                    self.newest = Newest::Found(entry, seen);
+                    self.newest = NewestValue::Found(entry, seen);
                 }
                 version
             }
         };
-        if wanted_value && matches!(self.newest, Newest::Unknown) {
-            self.newest = Newest::Absent;
+        if wanted_value && matches!(self.newest, NewestValue::Unknown) {
+            self.newest = NewestValue::Absent;
         }
         if self.answers == 0 {
             (self.version, self.differs) = (version, false);
@@ -230,7 +231,7 @@ impl ReadOp {
 
     /// Whether one copy had no item, and the read waits for a second answer.
     pub fn has_missed(&self) -> bool {
-        self.second_look == SecondLook::Taken && self.answers > 0
+        self.miss_retry == MissRetry::Taken && self.answers > 0
     }
 
     /// Stops waiting for an item that may not exist: if any home has answered, the next step is the answer.
@@ -239,24 +240,25 @@ impl ReadOp {
     }
 
     /// The cas token of the newest value, and how its copy had been read before this read.
-    pub fn seen_before(&self) -> Option<(u64, Seen)> {
+    pub fn seen_before(&self) -> Option<(u64, AccessInfo)> {
         match &self.newest {
-            Newest::Found(Entry { body: Body::Item(item), .. }, seen) => Some((item.cas, *seen)),
+            NewestValue::Found(Entry { body: Body::Item(item), .. }, seen) => Some((item.cas, *seen)),
             _ => None,
         }
     }
 
     /// Whether the only home that has answered has no item, so that one more must be asked.
-    fn looks_again(&mut self) -> bool {
-        if self.second_look != SecondLook::IfMissing || (self.answered & self.staying).count_ones() < self.stay_needed {
+    fn retries_miss(&mut self) -> bool {
+        if self.miss_retry != MissRetry::IfMissing || (self.answered & self.staying).count_ones() < self.staying_needed
+        {
             return false;
         }
         let has_item = match &self.newest {
-            Newest::Found(entry, _) => matches!(entry.body, Body::Item(_)),
-            Newest::Unknown | Newest::Absent => self.version.is_some(),
+            NewestValue::Found(entry, _) => matches!(entry.body, Body::Item(_)),
+            NewestValue::Unknown | NewestValue::Absent => self.version.is_some(),
         };
         if !has_item {
-            self.second_look = SecondLook::Taken;
+            self.miss_retry = MissRetry::Taken;
             self.needed = self.answers + 1;
         }
         !has_item
@@ -268,10 +270,10 @@ impl ReadOp {
         (index < self.candidates.len()).then_some(index)
     }
 
-    fn next_heir(&mut self) -> Option<usize> {
-        let heir = self.heirs.pop().filter(|_| !self.is_disputed)?;
-        self.candidates.push(heir);
-        (self.staying, self.stay_needed) = (0, 0);
+    fn next_successor(&mut self) -> Option<usize> {
+        let successor = self.successors.pop().filter(|_| !self.is_disputed)?;
+        self.candidates.push(successor);
+        (self.staying, self.staying_needed) = (0, 0);
         self.next_candidate()
     }
 
@@ -286,18 +288,18 @@ impl ReadOp {
 
     fn conclude(&mut self) -> Option<ReadStep> {
         if self.has_missed() {
-            let newest = std::mem::replace(&mut self.newest, Newest::Unknown);
-            let found = if let Newest::Found(entry, seen) = newest { Some((entry, seen)) } else { None };
+            let newest = std::mem::replace(&mut self.newest, NewestValue::Unknown);
+            let found = if let NewestValue::Found(entry, seen) = newest { Some((entry, seen)) } else { None };
             return Some(self.finish(ReadStep::Answer(found)));
         }
-        if self.differs || (self.answered & self.staying).count_ones() < self.stay_needed {
+        if self.differs || (self.answered & self.staying).count_ones() < self.staying_needed {
             return Some(self.finish(ReadStep::Confirm));
         }
         if self.version.is_none() {
             return Some(self.finish(ReadStep::Answer(None)));
         }
         if self.newest.version() == self.version
-            && let Newest::Found(entry, seen) = std::mem::replace(&mut self.newest, Newest::Unknown)
+            && let NewestValue::Found(entry, seen) = std::mem::replace(&mut self.newest, NewestValue::Unknown)
         {
             return Some(self.finish(ReadStep::Answer(Some((entry, seen)))));
         }
@@ -333,7 +335,7 @@ mod tests {
     }
 
     fn found(stamp: u64) -> ReadResult {
-        ReadResult::Found(entry(stamp), Seen::default())
+        ReadResult::Found(entry(stamp), AccessInfo::default())
     }
 
     fn item_entry(stamp: u64) -> Entry {
@@ -343,7 +345,7 @@ mod tests {
     }
 
     fn item(stamp: u64) -> ReadResult {
-        ReadResult::Found(item_entry(stamp), Seen::default())
+        ReadResult::Found(item_entry(stamp), AccessInfo::default())
     }
 
     fn read(needed: usize) -> (ReadOp, Vec<ReadStep>) {
@@ -366,7 +368,7 @@ mod tests {
         let (mut op, first) = read(2);
         assert_eq!(first, [ReadStep::Query(slot(0), ReadMode::Value), ReadStep::Query(slot(1), ReadMode::Digest)]);
         assert_eq!(answer(&mut op, 1, ReadResult::Digest(entry(5).version)), []);
-        assert_eq!(answer(&mut op, 0, found(5)), [ReadStep::Answer(Some((entry(5), Seen::default())))]);
+        assert_eq!(answer(&mut op, 0, found(5)), [ReadStep::Answer(Some((entry(5), AccessInfo::default())))]);
         assert_eq!(answer(&mut op, 0, found(5)), [], "a duplicate changes nothing");
     }
 
@@ -401,19 +403,19 @@ mod tests {
 
     #[test]
     fn an_only_replica_that_is_lost_on_its_way_out_is_stood_in_for_by_its_heir() {
-        for (heir, expected) in [
-            (found(5), ReadStep::Answer(Some((entry(5), Seen::default())))),
+        for (successor, expected) in [
+            (found(5), ReadStep::Answer(Some((entry(5), AccessInfo::default())))),
             (ReadResult::Refused(Refusal::Recovering), ReadStep::Unmet),
         ] {
-            let op = ReadOp::new([slot(0)].into_iter().collect(), 1).through_move(&[slot(1)]);
-            let mut op = op.with_heirs(&[slot(1)]);
+            let op = ReadOp::new([slot(0)].into_iter().collect(), 1).during_move(&[slot(1)]);
+            let mut op = op.with_successors(&[slot(1)]);
             assert_eq!(steps(&mut op), [ReadStep::Query(slot(0), ReadMode::Value)]);
             op.on_lost(slot(0));
             assert_eq!(steps(&mut op), [ReadStep::Query(slot(1), ReadMode::Value)]);
-            assert_eq!(answer(&mut op, 1, heir), [expected]);
+            assert_eq!(answer(&mut op, 1, successor), [expected]);
         }
-        let op = ReadOp::new([slot(0)].into_iter().collect(), 1).through_move(&[slot(1)]);
-        let mut op = op.with_heirs(&[slot(1)]);
+        let op = ReadOp::new([slot(0)].into_iter().collect(), 1).during_move(&[slot(1)]);
+        let mut op = op.with_successors(&[slot(1)]);
         steps(&mut op);
         assert_eq!(answer(&mut op, 0, found(5)), [ReadStep::Confirm], "while it answers it is asked as ever");
     }
@@ -422,12 +424,12 @@ mod tests {
     fn one_answer_is_enough_at_level_one() {
         let (mut op, first) = read(1);
         assert_eq!(first, [ReadStep::Query(slot(0), ReadMode::Value)]);
-        assert_eq!(answer(&mut op, 0, item(5)), [ReadStep::Answer(Some((item_entry(5), Seen::default())))]);
+        assert_eq!(answer(&mut op, 0, item(5)), [ReadStep::Answer(Some((item_entry(5), AccessInfo::default())))]);
     }
 
     #[test]
     fn one_copy_without_an_item_is_no_miss_before_one_more_was_queried() {
-        let newest = |entry| ReadStep::Answer(Some((entry, Seen::default())));
+        let newest = |entry| ReadStep::Answer(Some((entry, AccessInfo::default())));
         for (first, second, answered) in [
             (ReadResult::Absent, ReadResult::Absent, ReadStep::Answer(None)),
             (ReadResult::Absent, item(5), newest(item_entry(5))),
@@ -465,7 +467,7 @@ mod tests {
         let (mut op, _) = read(1);
         assert_eq!(op.on_slow(), Some(ReadStep::Query(slot(1), ReadMode::Value)));
         assert_eq!(answer(&mut op, 1, ReadResult::Absent), []);
-        assert_eq!(answer(&mut op, 0, item(5)), [ReadStep::Answer(Some((item_entry(5), Seen::default())))]);
+        assert_eq!(answer(&mut op, 0, item(5)), [ReadStep::Answer(Some((item_entry(5), AccessInfo::default())))]);
     }
 
     #[test]
@@ -475,7 +477,7 @@ mod tests {
         assert_eq!(op.spare(), Some(slot(2)));
         assert_eq!(op.on_slow(), Some(ReadStep::Query(slot(2), ReadMode::Value)));
         assert_eq!((op.spare(), op.on_slow()), (None, None), "there is no other home");
-        assert_eq!(answer(&mut op, 2, found(5)), [ReadStep::Answer(Some((entry(5), Seen::default())))]);
+        assert_eq!(answer(&mut op, 2, found(5)), [ReadStep::Answer(Some((entry(5), AccessInfo::default())))]);
     }
 
     #[test]
@@ -489,10 +491,10 @@ mod tests {
             [ReadStep::Query(slot(1), ReadMode::Value)],
             "it is one of those that have it"
         );
-        assert_eq!(answer(&mut op, 1, found(5)), [ReadStep::Answer(Some((entry(5), Seen::default())))]);
+        assert_eq!(answer(&mut op, 1, found(5)), [ReadStep::Answer(Some((entry(5), AccessInfo::default())))]);
         let (mut op, _) = read(1);
         let again = answer(&mut op, 0, ReadResult::Digest(entry(5).version));
         assert_eq!(again, [ReadStep::Query(slot(0), ReadMode::Value)]);
-        assert_eq!(answer(&mut op, 0, item(6)), [ReadStep::Answer(Some((item_entry(6), Seen::default())))]);
+        assert_eq!(answer(&mut op, 0, item(6)), [ReadStep::Answer(Some((item_entry(6), AccessInfo::default())))]);
     }
 }

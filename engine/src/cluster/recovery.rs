@@ -27,7 +27,7 @@ use memring_protocol::version::{EvictionMark, Slot};
 use self::partition_map::PartitionMap;
 pub use self::progress::SourceStatus;
 use self::progress::{Given, Progress, Source};
-use super::succession::Cover;
+use super::saved_copies::SavedCopyQuorum;
 use super::witness::Witnesses;
 use crate::now::Mono;
 
@@ -35,7 +35,7 @@ use crate::now::Mono;
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
 /// How long to wait before looking again for something to ask a home.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(100);
+const SEARCH_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
 /// How long a fetch may take, or stand still, before its home may be asked again.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -45,7 +45,7 @@ const TOKENS_MAX: usize = 1 << 20;
 
 /// A partition whose copy is complete from now on.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Recovered {
+pub struct RecoveredPartition {
     /// Which.
     pub partition: Partition,
     /// Whether fewer homes than needed had a complete copy.
@@ -61,11 +61,11 @@ pub struct Recovered {
 pub struct Recovery {
     pending: PartitionMap<Progress>,
     /// How much clients want each partition, by its number. Empty at first.
-    wanted: Vec<u32>,
+    demand: Vec<u32>,
     /// The order in which partitions are fetched: those that clients want most come first.
     order: Vec<Partition>,
     /// Partitions were added since the order was made.
-    order_is_old: bool,
+    is_order_stale: bool,
     busy_until: BTreeMap<Slot, Mono>,
     /// For each home, where in that order the last search began.
     search_from: BTreeMap<Slot, usize>,
@@ -82,21 +82,22 @@ pub struct Recovery {
 impl Recovery {
     /// Begins with a partition, or continues with other sources. `sources` are the current homes without this node.
     /// Parts from homes that stay are kept. `is_to_come`: this node becomes a home only after the move under way.
-    pub fn begin(&mut self, partition: Partition, sources: &[Slot], needed: usize, is_to_come: bool) {
+    pub fn begin(&mut self, partition: Partition, sources: &[Slot], needed: usize, is_incoming: bool) {
         let before = self.pending.get(partition);
-        let is_old = before.is_some_and(|progress| progress.is_old);
+        let is_stale = before.is_some_and(|progress| progress.is_stale);
         let known =
             |slot: Slot| before.iter().flat_map(|progress| &progress.sources).find(|source| source.slot == slot);
         let sources = sources.iter().map(|slot| known(*slot).cloned().unwrap_or_else(|| Source::new(*slot))).collect();
-        self.order_is_old |= before.is_none();
+        self.is_order_stale |= before.is_none();
         self.attempts += 1;
         let (attempt, claimed_by) = before.map_or((self.attempts, None), |before| (before.attempt, before.claimed_by));
-        let progress = Progress { needed, witnesses: 0, is_old, is_to_come, cover: None, attempt, claimed_by, sources };
+        let progress =
+            Progress { needed, witnesses: 0, is_stale, is_incoming, cover: None, attempt, claimed_by, sources };
         self.pending.insert(partition, progress);
     }
 
     /// This node's copy of a pending partition is a saved one. Call it after each [`Recovery::begin`].
-    pub fn require_cover(&mut self, partition: Partition, cover: Cover) {
+    pub fn require_cover(&mut self, partition: Partition, cover: SavedCopyQuorum) {
         if let Some(progress) = self.pending.get_mut(partition) {
             progress.cover = Some(cover);
         }
@@ -111,22 +112,22 @@ impl Recovery {
 
     /// This node's copy of a pending partition is from before its absence. The others may have dropped tombstones
     /// since.
-    pub fn distrust(&mut self, partition: Partition) {
+    pub fn mark_stale(&mut self, partition: Partition) {
         if let Some(progress) = self.pending.get_mut(partition) {
-            progress.is_old = true;
+            progress.is_stale = true;
         }
     }
 
     /// A home has dropped tombstones early. Returns whether this node must empty its copy.
     pub fn must_empty(&self, partition: Partition) -> bool {
-        self.pending.get(partition).is_some_and(|progress| progress.is_old)
+        self.pending.get(partition).is_some_and(|progress| progress.is_stale)
     }
 
     /// This node has emptied its copy, and fetches all of it again. So many sources must be witnesses of each entry.
     pub fn restart(&mut self, partition: Partition, witnesses: usize) {
         let Some(progress) = self.pending.get_mut(partition) else { return };
         self.attempts += 1;
-        (progress.is_old, progress.cover, progress.witnesses, progress.attempt) =
+        (progress.is_stale, progress.cover, progress.witnesses, progress.attempt) =
             (false, None, witnesses, self.attempts);
         progress.sources.iter_mut().for_each(|source| *source = Source::new(source.slot));
     }
@@ -153,7 +154,7 @@ impl Recovery {
     }
 
     /// Whether the copy of a partition is being made.
-    pub fn awaits(&self, partition: Partition) -> bool {
+    pub fn is_pending(&self, partition: Partition) -> bool {
         self.pending.get(partition).is_some()
     }
 
@@ -168,28 +169,28 @@ impl Recovery {
     }
 
     /// From now on fetches the partitions with the highest counts first. `counts` is by partition number.
-    pub fn prefer(&mut self, counts: Vec<u32>) {
-        self.wanted = counts;
-        self.put_in_order();
+    pub fn set_demand(&mut self, counts: Vec<u32>) {
+        self.demand = counts;
+        self.sort_by_demand();
     }
 
-    fn put_in_order(&mut self) {
-        let wanted = |partition: &Partition| self.wanted.get(partition.index()).copied().unwrap_or(0);
+    fn sort_by_demand(&mut self) {
+        let demand = |partition: &Partition| self.demand.get(partition.index()).copied().unwrap_or(0);
         self.order.clear();
         self.order.extend(self.pending.iter().map(|(partition, _)| partition));
-        self.order.sort_by_cached_key(|partition| (std::cmp::Reverse(wanted(partition)), *partition));
-        self.order_is_old = false;
+        self.order.sort_by_cached_key(|partition| (std::cmp::Reverse(demand(partition)), *partition));
+        self.is_order_stale = false;
         self.search_from.clear();
     }
 
     /// What to fetch now from these homes, which can be asked: at most one request at a time for each home.
-    pub fn fetches(
+    pub fn next_fetches(
         &mut self,
         now: Mono,
         reachable: impl IntoIterator<Item = Slot>,
     ) -> Vec<(Slot, Vec<(Partition, u64)>)> {
-        if self.order_is_old {
-            self.put_in_order();
+        if self.is_order_stale {
+            self.sort_by_demand();
         }
         let mut fetches = Vec::new();
         for slot in reachable {
@@ -207,13 +208,13 @@ impl Recovery {
                 let partition = self.order[index];
                 let progress = self.pending.get(partition).filter(|of| self.tokens < TOKENS_MAX || of.tokens() > 0)?;
                 let source = progress.sources.iter().find(|source| source.slot == slot)?;
-                let cursor = source.wanted_from()?;
+                let cursor = source.next_cursor()?;
                 let is_claimed = progress.claimed_by.is_some_and(|other| self.is_busy(now, other));
                 (source.request_at <= now && !is_claimed).then_some((index, (partition, cursor)))
             });
             let (indexes, batch): (Vec<usize>, Vec<_>) = missing.take(FETCH_PARTITIONS_MAX).unzip();
             // A search without a result must not repeat at once.
-            let wait = if batch.is_empty() { LOOK_AGAIN_AFTER } else { FETCH_TIMEOUT };
+            let wait = if batch.is_empty() { SEARCH_AGAIN_AFTER } else { FETCH_TIMEOUT };
             self.busy_until.insert(slot, now.after(wait));
             if let Some(first) = indexes.first() {
                 self.search_from.insert(slot, *first);
@@ -265,11 +266,11 @@ impl Recovery {
                 }
             }
             match (fetched.state, fetched.cursor) {
-                (Ok(_), None) => source.given = Given::All,
-                (Ok(_), Some(cursor)) => source.given = Given::Upto(cursor),
+                (Ok(_), None) => source.transfer = Given::Complete,
+                (Ok(_), Some(cursor)) => source.transfer = Given::Upto(cursor),
                 (Err(refusal), _) => {
                     if refusal == Refusal::Recovering {
-                        (source.given, source.differing) = (Given::Nothing, None);
+                        (source.transfer, source.differing) = (Given::Nothing, None);
                     }
                     source.request_at = now.after(RETRY_AFTER);
                 }
@@ -278,7 +279,7 @@ impl Recovery {
     }
 
     /// A part of a page with a large value has come.
-    pub fn on_moved(&mut self, now: Mono, from: Slot) {
+    pub fn on_progress(&mut self, now: Mono, from: Slot) {
         if let Some(until) = self.busy_until.get_mut(&from) {
             *until = now.after(FETCH_TIMEOUT).max(*until);
         }
@@ -303,13 +304,13 @@ impl Recovery {
         let is_uncovered = |progress: &Progress| {
             progress.cover.as_ref().is_some_and(|cover| progress.complete().count() < cover.needed(single_copies))
                 && !progress.awaits(SourceStatus::Reachable, &status)
-                && !progress.awaits(SourceStatus::Away, &status)
+                && !progress.awaits(SourceStatus::Down, &status)
         };
         self.pending.iter().filter(|(_, progress)| is_uncovered(progress)).map(|(partition, _)| partition).collect()
     }
 
     /// Takes out the partitions whose copies are complete now.
-    pub fn settle(&mut self, single_copies: bool, status: impl Fn(Slot) -> SourceStatus) -> Vec<Recovered> {
+    pub fn settle(&mut self, single_copies: bool, status: impl Fn(Slot) -> SourceStatus) -> Vec<RecoveredPartition> {
         let mut recovered = Vec::new();
         self.pending.retain(|partition, progress| {
             let complete = progress.complete().count();
@@ -322,7 +323,7 @@ impl Recovery {
             };
             if done {
                 let copies = progress.complete().map(|source| source.copy.clone()).collect();
-                recovered.push(Recovered {
+                recovered.push(RecoveredPartition {
                     partition,
                     refounded: complete < needed,
                     sources: complete,
@@ -371,9 +372,9 @@ mod tests {
         recovery
     }
 
-    fn recovered_from(sources: usize, refounded: bool) -> Recovered {
+    fn recovered_from(sources: usize, refounded: bool) -> RecoveredPartition {
         let witnesses = Witnesses::new(0, vec![SourceCopy::default(); sources]);
-        Recovered { partition: partition(), refounded, sources, witnesses }
+        RecoveredPartition { partition: partition(), refounded, sources, witnesses }
     }
 
     fn reachable(_: Slot) -> SourceStatus {
@@ -384,14 +385,14 @@ mod tests {
     fn three_replicas_need_two_sources() {
         assert_eq!([1, 2, 3, 4, 5].map(witnesses_needed), [1, 1, 2, 2, 3]);
         let mut recovery = recovery_of_three();
-        assert_eq!(recovery.fetches(Mono(0), [slot(1), slot(2)]).len(), 1, "one home a partition at a time");
-        assert_eq!(recovery.fetches(Mono(0), [slot(1), slot(2)]).len(), 0, "one request a home at a time");
+        assert_eq!(recovery.next_fetches(Mono(0), [slot(1), slot(2)]).len(), 1, "one home a partition at a time");
+        assert_eq!(recovery.next_fetches(Mono(0), [slot(1), slot(2)]).len(), 0, "one request a home at a time");
         page(&mut recovery, 1, Ok(()), Some(9));
-        assert_eq!(recovery.fetches(Mono(2), [slot(1), slot(2)]), [(slot(1), vec![(partition(), 9)])]);
+        assert_eq!(recovery.next_fetches(Mono(2), [slot(1), slot(2)]), [(slot(1), vec![(partition(), 9)])]);
         page(&mut recovery, 1, Ok(()), None);
         assert_eq!(recovery.settle(false, reachable), []);
-        let later = Mono(2).after(LOOK_AGAIN_AFTER);
-        assert_eq!(recovery.fetches(later, [slot(1), slot(2)]), [(slot(2), vec![(partition(), 0)])]);
+        let later = Mono(2).after(SEARCH_AGAIN_AFTER);
+        assert_eq!(recovery.next_fetches(later, [slot(1), slot(2)]), [(slot(2), vec![(partition(), 0)])]);
         page(&mut recovery, 2, Ok(()), None);
         assert_eq!(recovery.settle(false, reachable), [recovered_from(2, false)]);
     }
@@ -414,7 +415,7 @@ mod tests {
         recovery.begin(partition(), &[slot(1)], 1, true);
         page(&mut recovery, 1, Err(Refusal::Recovering), None);
         assert_eq!(recovery.settle(false, reachable), [], "the only home is about to know what it has");
-        assert_eq!(recovery.fetches(Mono(2).after(RETRY_AFTER), [slot(1)]).len(), 1, "it is asked again");
+        assert_eq!(recovery.next_fetches(Mono(2).after(RETRY_AFTER), [slot(1)]).len(), 1, "it is asked again");
         page(&mut recovery, 1, Ok(()), None);
         assert_eq!(recovery.settle(false, reachable), [recovered_from(1, false)]);
         recovery.begin(partition(), &[slot(1)], 1, true);
@@ -427,9 +428,9 @@ mod tests {
         let mut recovery = Recovery::default();
         let partitions: Vec<Partition> = (0..5).filter_map(Partition::new).collect();
         partitions.iter().for_each(|partition| recovery.begin(*partition, &[slot(1)], 1, false));
-        recovery.prefer(vec![0, 7, 0, 9, 7]);
-        let fetches = recovery.fetches(Mono(0), [slot(1)]);
-        let order: Vec<usize> = fetches[0].1.iter().map(|(partition, _)| partition.index()).collect();
+        recovery.set_demand(vec![0, 7, 0, 9, 7]);
+        let next_fetches = recovery.next_fetches(Mono(0), [slot(1)]);
+        let order: Vec<usize> = next_fetches[0].1.iter().map(|(partition, _)| partition.index()).collect();
         assert_eq!(order, [3, 1, 4, 0, 2]);
     }
 
@@ -437,7 +438,7 @@ mod tests {
     fn a_replica_that_is_away_is_waited_for_until_it_is_gone() {
         let mut recovery = recovery_of_three();
         page(&mut recovery, 1, Ok(()), None);
-        assert_eq!(recovery.settle(false, |_| SourceStatus::Away), []);
+        assert_eq!(recovery.settle(false, |_| SourceStatus::Down), []);
         let recovered = recovery.settle(false, |_| SourceStatus::Gone);
         assert_eq!(recovered, [recovered_from(1, true)]);
     }
@@ -445,14 +446,14 @@ mod tests {
     #[test]
     fn a_fetch_that_makes_progress_is_not_retried() {
         let mut recovery = recovery_of_three();
-        assert_eq!(recovery.fetches(Mono(0), [slot(1)]).len(), 1);
+        assert_eq!(recovery.next_fetches(Mono(0), [slot(1)]).len(), 1);
         let mut now = Mono(0);
         for _ in 0..3 {
             now = now.after(FETCH_TIMEOUT / 2);
-            recovery.on_moved(now, slot(1));
-            assert_eq!(recovery.fetches(now, [slot(1)]), []);
+            recovery.on_progress(now, slot(1));
+            assert_eq!(recovery.next_fetches(now, [slot(1)]), []);
         }
-        assert_eq!(recovery.fetches(now.after(FETCH_TIMEOUT), [slot(1)]).len(), 1);
+        assert_eq!(recovery.next_fetches(now.after(FETCH_TIMEOUT), [slot(1)]).len(), 1);
     }
 
     #[test]
@@ -462,8 +463,8 @@ mod tests {
         let all = 0..FETCH_PARTITIONS_MAX as u16 + 2;
         partitions(all.clone()).for_each(|partition| recovery.begin(partition, &[slot(1)], 1, false));
         let fetched = |recovery: &mut Recovery, now| {
-            let fetches = recovery.fetches(now, [slot(1)]);
-            fetches.into_iter().flat_map(|(_, wants)| wants).map(|(partition, _)| partition).collect::<Vec<_>>()
+            let next_fetches = recovery.next_fetches(now, [slot(1)]);
+            next_fetches.into_iter().flat_map(|(_, wants)| wants).map(|(partition, _)| partition).collect::<Vec<_>>()
         };
         let give = |recovery: &mut Recovery, now, partitions: &[Partition], state| {
             let page = |partition: &Partition| FetchedPartition { partition: *partition, state, cursor: None };
@@ -490,13 +491,13 @@ mod tests {
         let (mut recovery, mut now) = (Recovery::default(), Mono(0));
         let partitions = (0..8 * FETCH_PARTITIONS_MAX as u16).filter_map(Partition::new);
         partitions.for_each(|partition| recovery.begin(partition, &[slot(1), slot(2)], 2, false));
-        let mut open = std::collections::VecDeque::from(recovery.fetches(now, [slot(1), slot(2)]));
+        let mut open = std::collections::VecDeque::from(recovery.next_fetches(now, [slot(1), slot(2)]));
         for _ in 0..64 {
             let (from, wants) = open.pop_front().expect("a request is open");
             let refuse = |(partition, _)| FetchedPartition { partition, state: Err(Refusal::Recovering), cursor: None };
             now = now.after(RETRY_AFTER);
             recovery.on_page(now, from, &wants.into_iter().map(refuse).collect::<Vec<_>>(), &[]);
-            open.extend(recovery.fetches(now, [slot(1), slot(2)]));
+            open.extend(recovery.next_fetches(now, [slot(1), slot(2)]));
         }
         assert_eq!(recovery.settle(false, reachable).len(), 8 * FETCH_PARTITIONS_MAX);
     }
@@ -507,6 +508,6 @@ mod tests {
         page(&mut recovery, 1, Err(Refusal::Recovering), None);
         page(&mut recovery, 2, Err(Refusal::NotReplica), None);
         assert_eq!(recovery.settle(false, reachable), []);
-        assert_eq!(recovery.fetches(Mono(2), [slot(1), slot(2)]), [], "asked again only after a while");
+        assert_eq!(recovery.next_fetches(Mono(2), [slot(1), slot(2)]), [], "asked again only after a while");
     }
 }

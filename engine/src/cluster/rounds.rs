@@ -14,14 +14,14 @@ use crate::now::Mono;
 pub const IDLE_PING_EVERY: Duration = Duration::from_millis(500);
 
 /// The same while a peer does not answer, or while news must spread soon.
-pub const HURRIED_EVERY: Duration = Duration::from_millis(50);
+pub const FAST_PING_EVERY: Duration = Duration::from_millis(50);
 
 /// How many peers without an answer are pinged at a time.
 const DOUBTED_AT_A_TIME: usize = 2;
 
 /// A peer that may be pinged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Pinged<T> {
+pub struct PingCandidate<T> {
     /// The peer.
     pub peer: T,
     /// When it was last pinged.
@@ -36,29 +36,29 @@ pub struct Pinged<T> {
 
 /// The state of the turns.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Rounds {
-    turned_at: Option<Mono>,
+pub struct PingSchedule {
+    rotated_at: Option<Mono>,
 }
 
-impl Rounds {
+impl PingSchedule {
     /// The peers to ping now. Of those that have waited equally long the first one is taken. If each node begins its
     /// list after itself, no two nodes ping the same peer.
-    pub fn due<T: Copy>(&mut self, now: Mono, peers: &[Pinged<T>]) -> Vec<T> {
-        let is_ready = |peer: &&Pinged<T>| peer.last_ping.is_none_or(|last| now.since(last) >= PING_EVERY);
+    pub fn due<T: Copy>(&mut self, now: Mono, peers: &[PingCandidate<T>]) -> Vec<T> {
+        let is_ready = |peer: &&PingCandidate<T>| peer.last_ping.is_none_or(|last| now.since(last) >= PING_EVERY);
         let mut due: Vec<T> = peers.iter().filter(is_ready).filter(|peer| peer.is_used).map(|peer| peer.peer).collect();
-        let is_hurried = peers.iter().any(|peer| peer.is_doubted || peer.is_wanted);
-        let every = if is_hurried { HURRIED_EVERY } else { IDLE_PING_EVERY };
-        let rotates = self.turned_at.is_none_or(|at| now.since(at) >= every);
-        if !is_hurried && !rotates {
+        let is_fast = peers.iter().any(|peer| peer.is_doubted || peer.is_wanted);
+        let every = if is_fast { FAST_PING_EVERY } else { IDLE_PING_EVERY };
+        let rotates = self.rotated_at.is_none_or(|at| now.since(at) >= every);
+        if !is_fast && !rotates {
             return due;
         }
-        let mut others: Vec<&Pinged<T>> = peers.iter().filter(is_ready).filter(|peer| !peer.is_used).collect();
+        let mut others: Vec<&PingCandidate<T>> = peers.iter().filter(is_ready).filter(|peer| !peer.is_used).collect();
         others.sort_by_key(|peer| peer.last_ping);
         due.extend(others.iter().filter(|peer| peer.is_doubted).take(DOUBTED_AT_A_TIME).map(|peer| peer.peer));
         others.retain(|peer| !peer.is_doubted);
         if rotates {
             let next = others.iter().find(|peer| peer.is_wanted).or(others.first());
-            self.turned_at = Some(now);
+            self.rotated_at = Some(now);
             due.extend(next.map(|peer| peer.peer));
         }
         due
@@ -70,8 +70,8 @@ mod tests {
     use super::*;
 
     /// Calls it every 50 ms for some seconds, each ping being answered; how often each peer was pinged a second.
-    fn rates(peers: &mut [Pinged<usize>], seconds: usize) -> Vec<f64> {
-        let (mut rounds, mut counts) = (Rounds::default(), vec![0; peers.len()]);
+    fn rates(peers: &mut [PingCandidate<usize>], seconds: usize) -> Vec<f64> {
+        let (mut rounds, mut counts) = (PingSchedule::default(), vec![0; peers.len()]);
         for tick in 0..seconds * 20 {
             let now = Mono(tick as u64 * 50_000);
             for peer in rounds.due(now, peers) {
@@ -82,8 +82,8 @@ mod tests {
         counts.into_iter().map(|count| f64::from(count) / seconds as f64).collect()
     }
 
-    fn idle(count: usize) -> Vec<Pinged<usize>> {
-        let idle = |peer| Pinged { peer, last_ping: None, is_used: false, is_doubted: false, is_wanted: false };
+    fn idle(count: usize) -> Vec<PingCandidate<usize>> {
+        let idle = |peer| PingCandidate { peer, last_ping: None, is_used: false, is_doubted: false, is_wanted: false };
         (0..count).map(idle).collect()
     }
 

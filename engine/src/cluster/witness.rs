@@ -46,7 +46,7 @@ impl Witnesses {
     }
 
     /// Whether the newest entry that was given for a token, with this version, is proven.
-    pub fn prove(&self, token: Token, version: Version) -> bool {
+    pub fn proves(&self, token: Token, version: Version) -> bool {
         let is_witness =
             |copy: &&SourceCopy| !copy.eviction_mark.covers(version) || copy.tokens.binary_search(&token).is_ok();
         self.copies.iter().filter(is_witness).count() >= self.needed
@@ -70,10 +70,10 @@ mod tests {
             tokens: tokens.iter().copied().map(Token).collect(),
         };
         let witnesses = Witnesses::new(2, vec![copy(9, &[3, 2, 1]), copy(7, &[1]), copy(8, &[2])]);
-        assert_eq!([1, 2, 3].map(|token| witnesses.prove(Token(token), at(5))), [true, true, false]);
-        assert_eq!([7, 8].map(|stamp| witnesses.prove(Token(3), at(stamp))), [false, true]);
-        assert!(!witnesses.prove(Token(3), Version { ballot: Ballot(1), ..at(20) }), "a late stamp of an old term");
+        assert_eq!([1, 2, 3].map(|token| witnesses.proves(Token(token), at(5))), [true, true, false]);
+        assert_eq!([7, 8].map(|stamp| witnesses.proves(Token(3), at(stamp))), [false, true]);
+        assert!(!witnesses.proves(Token(3), Version { ballot: Ballot(1), ..at(20) }), "a late stamp of an old term");
         assert_eq!(witnesses.eviction_mark().stamp, Stamp(9));
-        assert!(Witnesses::new(2, vec![copy(9, &[3])]).prove(Token(3), at(5)), "the last copy is the truth");
+        assert!(Witnesses::new(2, vec![copy(9, &[3])]).proves(Token(3), at(5)), "the last copy is the truth");
     }
 }

@@ -8,7 +8,7 @@ use memring_protocol::level::Level;
 use memring_protocol::ring::{Epoch, MemberState, MemberStatus, NodeName, RingId, RingMember};
 use memring_protocol::version::Slot;
 
-use crate::cluster::availability::{Availability, Census, Presence, Severity};
+use crate::cluster::availability::{Availability, Presence, RingSnapshot, Severity};
 use crate::cluster::membership::{MemberView, Membership};
 use crate::now::Mono;
 use crate::state::{Layout, Shared};
@@ -34,9 +34,9 @@ pub(super) struct AvailabilityTracker {
 impl AvailabilityTracker {
     pub(super) fn on_tick(&mut self, now: Mono, shared: &Shared, membership: &Membership) {
         // While all are ready, changes usually come by gossip or with a ring config, and those call `update`.
-        let is_calm = || shared.is_synced() && self.presence.values().all(|presence| *presence == Presence::Ready);
+        let is_stable = || shared.is_synced() && self.presence.values().all(|presence| *presence == Presence::Ready);
         if self.due_at <= now {
-            self.due_at = now.after(if is_calm() { UPDATE_EVERY * 4 } else { UPDATE_EVERY });
+            self.due_at = now.after(if is_stable() { UPDATE_EVERY * 4 } else { UPDATE_EVERY });
             self.update(now, shared, membership);
         }
     }
@@ -67,7 +67,7 @@ impl AvailabilityTracker {
         let inputs = Some((config.ring_id, config.epoch, level));
         if (inputs, &presence) != (self.config, &self.presence) {
             let replicas = &|partition| layout.replicas(partition);
-            shared.set_availability(Census { config, replicas, presence: &presence, level }.availability());
+            shared.set_availability(RingSnapshot { config, replicas, presence: &presence, level }.availability());
             (self.config, self.presence) = (inputs, presence);
         }
         let availability = shared.availability();

@@ -14,7 +14,7 @@ use memring_protocol::message::{ControlReply, NodeStatus, Reply};
 use memring_protocol::ring::{NodeName, RingConfig};
 
 use super::machine::{Control, Timekeeping};
-use crate::cluster::clocks::{APART_MAX_MS, FOLLOW_ABOVE_MS, Shown, Start};
+use crate::cluster::clocks::{FOLLOW_ABOVE_MS, SKEW_MAX_MS, Shown, Start};
 use crate::effect::Effect;
 use crate::now::{ClusterTime, Mono, Now, OwnClock};
 
@@ -22,7 +22,7 @@ use crate::now::{ClusterTime, Mono, Now, OwnClock};
 const SKEW_LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// How long a node that knows of a ring waits for the clock of any of its members.
-const ALONE_FOR: Duration = Duration::from_secs(10);
+const RING_CLOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The shortest suspension of the machine that counts.
 const SUSPENDED_MIN: Duration = Duration::from_millis(100);
@@ -36,32 +36,32 @@ impl Timekeeping {
 
 impl Control {
     /// Runs at each tick, and first of all at the first turn.
-    pub(super) fn keep_time(&mut self, now: Now, effects: &mut Vec<Effect>) {
+    pub(super) fn sync_time(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let shown = now.cluster.0.saturating_sub(now.mono.0 / 1000);
         let (own, time) = *self.time.own.get_or_insert((shown, ClusterTime::of_base(shown)));
-        if self.time.settled {
+        if self.time.is_synchronized {
             let time = time.met(now.mono);
             let base = self.time.clocks.follow(now.mono, time.base(now.mono));
-            self.go_by(base.map_or(time, |base| time.moved_to(base, now.mono)), effects);
+            self.set_time(base.map_or(time, |base| time.moved_to(base, now.mono)), effects);
             return self.agree_on_wall(now);
         }
         if !self.shared.settings().joining && self.returning.provenance().is_none() {
             // A node without `--join` has no other clocks to follow.
-            return self.settle_time(now, own, effects);
+            return self.synchronize(now, own, effects);
         }
-        match self.weigh_founding(now, own) {
+        match self.decide_startup(now, own) {
             // The node that told of the ring has a clock: wait for it.
             _ if self.awaits_ring_clock(now) => {}
-            Start::Settle(base) if self.time.clocks.has_settled() || self.time.held.is_some() => {
-                self.settle_time(now, base, effects);
+            Start::Synchronize(base) if self.time.clocks.has_ring_time() || self.time.held.is_some() => {
+                self.synchronize(now, base, effects);
             }
             // The clocks agreed when the ring was founded.
-            Start::Apart(_) if self.time.held.is_some() => self.settle_time(now, own, effects),
-            Start::Apart(why) if self.time.skew_logged_at.is_none_or(|at| now.mono.since(at) >= SKEW_LOG_EVERY) => {
+            Start::Skewed(_) if self.time.held.is_some() => self.synchronize(now, own, effects),
+            Start::Skewed(why) if self.time.skew_logged_at.is_none_or(|at| now.mono.since(at) >= SKEW_LOG_EVERY) => {
                 self.time.skew_logged_at = Some(now.mono);
                 tracing::error!("{why}");
             }
-            Start::Settle(_) | Start::Apart(_) | Start::Listen => {}
+            Start::Synchronize(_) | Start::Skewed(_) | Start::Wait => {}
         }
     }
 
@@ -82,48 +82,50 @@ impl Control {
             time = time.moved_to(time.base(now.mono).saturating_add(millis), now.mono);
             tracing::info!("this machine was suspended for {:.1} s", suspended.as_secs_f64());
         }
-        if !self.time.settled && own.abs_diff(time.base(now.mono)) > FOLLOW_ABOVE_MS {
+        if !self.time.is_synchronized && own.abs_diff(time.base(now.mono)) > FOLLOW_ABOVE_MS {
             // Nothing depends on this time yet, and a ring may be founded by it.
             time = ClusterTime::of_base(own);
         }
-        self.go_by(time, effects);
+        self.set_time(time, effects);
         self.agree_on_wall(now);
     }
 
     /// Whether this node knows of a ring of others, but has heard none of their clocks.
     fn awaits_ring_clock(&self, now: Now) -> bool {
         self.time.held.as_ref().is_some_and(|(config, since)| {
-            config.members.len() > 1 && self.time.clocks.is_silent(now.mono) && now.mono.since(*since) < ALONE_FOR
+            config.members.len() > 1
+                && self.time.clocks.is_silent(now.mono)
+                && now.mono.since(*since) < RING_CLOCK_TIMEOUT
         })
     }
 
     /// What a starting node may do. It founds a ring only if the clocks that it hears agree.
-    fn weigh_founding(&mut self, now: Now, own: u64) -> Start {
-        let start = self.time.clocks.start(now.mono, own);
-        self.keeper.hold_founding(!matches!(start, Start::Settle(_)));
+    fn decide_startup(&mut self, now: Now, own: u64) -> Start {
+        let start = self.time.clocks.decide_startup(now.mono, own);
+        self.keeper.hold_founding(!matches!(start, Start::Synchronize(_)));
         start
     }
 
     /// Why no ring is founded, if different clocks are the reason.
-    pub(super) fn clocks_apart(&self, now: Now) -> Option<String> {
+    pub(super) fn skew_reason(&self, now: Now) -> Option<String> {
         let (own, _) = self.time.own?;
-        match self.time.clocks.start(now.mono, own) {
-            Start::Apart(why) if !self.time.settled => Some(why),
+        match self.time.clocks.decide_startup(now.mono, own) {
+            Start::Skewed(why) if !self.time.is_synchronized => Some(why),
             _ => None,
         }
     }
 
     /// From now on this node's time is the cluster's. It has given no stamp yet, so its time may move either way.
-    fn settle_time(&mut self, now: Now, base: u64, effects: &mut Vec<Effect>) {
-        self.time.settled = true;
-        self.go_by(ClusterTime::of_base(base), effects);
+    fn synchronize(&mut self, now: Now, base: u64, effects: &mut Vec<Effect>) {
+        self.time.is_synchronized = true;
+        self.set_time(ClusterTime::of_base(base), effects);
         self.agree_on_wall(now);
         if let Some((config, _)) = self.time.held.take() {
             self.adopt(now, config);
         }
     }
 
-    fn go_by(&mut self, time: ClusterTime, effects: &mut Vec<Effect>) {
+    fn set_time(&mut self, time: ClusterTime, effects: &mut Vec<Effect>) {
         let Some((_, before)) = &mut self.time.own else { return };
         if std::mem::replace(before, time) != time {
             effects.push(Effect::Time(time));
@@ -141,7 +143,7 @@ impl Control {
         self.shared.wall_ahead_ms.store(ahead, Ordering::Relaxed);
         let offset = (base as i64).saturating_add(ahead).saturating_sub(own as i64);
         self.shared.clock_offset_ms.store(offset, Ordering::Relaxed);
-        let is_off = offset.unsigned_abs() > APART_MAX_MS;
+        let is_off = offset.unsigned_abs() > SKEW_MAX_MS;
         if is_off && !self.time.warned {
             tracing::warn!(
                 "this node's clock is {:.1} s {} the clocks of the other nodes: it uses their time",
@@ -158,8 +160,8 @@ impl Control {
     }
 
     /// Adopts a config as soon as the node knows the time.
-    pub(super) fn adopt_in_time(&mut self, now: Now, config: Arc<RingConfig>) {
-        if self.time.settled {
+    pub(super) fn adopt_when_synchronized(&mut self, now: Now, config: Arc<RingConfig>) {
+        if self.time.is_synchronized {
             self.adopt(now, config);
         } else {
             let since = self.time.held.take().map_or(now.mono, |(_, since)| since);
@@ -168,25 +170,25 @@ impl Control {
     }
 
     /// Takes in the clocks of a node that has answered a ping.
-    pub(super) fn hear_clock(&mut self, now: Now, sent: Mono, status: &NodeStatus) {
+    pub(super) fn record_clock(&mut self, now: Now, sent: Mono, status: &NodeStatus) {
         let wall = status.wall.unwrap_or(status.now);
-        let shown = Shown { time: status.now, wall, settled: status.settled };
+        let shown = Shown { time: status.now, wall, is_synchronized: status.is_cluster_time };
         self.time.clocks.hear(&status.name, &shown, sent, now.mono);
     }
 
     /// Notes which other nodes are visible. A new one must be heard before a ring is founded.
-    pub(super) fn see_clocks<'a>(&mut self, now: Now, names: impl Iterator<Item = &'a NodeName>) {
+    pub(super) fn set_visible_clocks<'a>(&mut self, now: Now, names: impl Iterator<Item = &'a NodeName>) {
         self.time.clocks.see(now.mono, names);
-        if let (false, Some((own, _))) = (self.time.settled, self.time.own) {
-            self.weigh_founding(now, own);
+        if let (false, Some((own, _))) = (self.time.is_synchronized, self.time.own) {
+            self.decide_startup(now, own);
         }
     }
 
     /// The time by which a reply's stamps are judged. A node that does not know the time yet uses that of the answering
     /// node.
-    pub(super) fn judges_by(&self, now: Now, reply: &Reply) -> UnixMillis {
+    pub(super) fn reference_time(&self, now: Now, reply: &Reply) -> UnixMillis {
         match reply {
-            Reply::Control(ControlReply::Pong(status)) if !self.time.settled => now.cluster.max(status.now),
+            Reply::Control(ControlReply::Pong(status)) if !self.time.is_synchronized => now.cluster.max(status.now),
             _ => now.cluster,
         }
     }

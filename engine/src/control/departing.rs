@@ -25,14 +25,14 @@ use memring_protocol::ring::{MemberState, MemberStatus, RingMember};
 use memring_protocol::version::{Slot, Stamp};
 
 use super::machine::{CallKind, Control, Departing};
-use crate::cluster::departure::{Claim, needed_to_stop};
+use crate::cluster::departure::{CopyRequirement, needed_to_stop};
 use crate::cluster::quorum::Slots;
 use crate::effect::Effect;
 use crate::now::Now;
 use crate::state::{DrainState, Layout, Topology};
 
 /// How often the others hear that this node is stopping, because packets get lost.
-const SAY_EVERY: Duration = Duration::from_secs(1);
+const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 
 /// How long a stopping node listens for others that stop at the same time. Meanwhile it announces its own stop at each tick.
 const ANNOUNCE_FOR: Duration = Duration::from_millis(300);
@@ -47,7 +47,7 @@ const FAULT_TOLERANT_MEMBERS: usize = 3;
 const LINGER: Duration = Duration::from_millis(300);
 
 /// The other members, as a departing node sees them.
-struct Others {
+struct OtherMembers {
     /// They are up, and neither stop nor leave.
     staying: BTreeSet<Slot>,
     /// The same, and those that wait for this node before they stop.
@@ -64,7 +64,7 @@ impl Control {
         let departing = self.departing.get_or_insert_default();
         (departing.requested_at, departing.give_up_at) = (now.mono, Some(now.mono.after(wait)));
         self.keeper.want_replicas(None);
-        self.go_on_departing(now, effects);
+        self.advance_departure(now, effects);
         self.settle(now, effects);
     }
 
@@ -74,8 +74,8 @@ impl Control {
         self.departing.get_or_insert_default().is_leaving = true;
         let mut out = Vec::new();
         self.keeper.leave(now.mono, &mut out);
-        self.take_ring(now, out, effects);
-        self.go_on_departing(now, effects);
+        self.apply_ring(now, out, effects);
+        self.advance_departure(now, effects);
         self.settle(now, effects);
     }
 
@@ -86,18 +86,18 @@ impl Control {
             !is_waiting || departing.check_at <= now.mono
         };
         if self.departing.as_ref().is_none_or(is_due) {
-            self.go_on_departing(now, effects);
+            self.advance_departure(now, effects);
         }
     }
 
-    pub(super) fn go_on_departing(&mut self, now: Now, effects: &mut Vec<Effect>) {
+    pub(super) fn advance_departure(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if self.shared.drain_wanted.swap(false, Ordering::Relaxed) {
             tracing::info!("a client has asked this node to leave the ring");
             return self.drain(now, effects);
         }
         let Some(mut departing) = self.departing.take() else { return };
         departing.check_at = now.mono.after(CHECK_EVERY);
-        self.weigh_departure(now, &mut departing, effects);
+        self.evaluate_departure(now, &mut departing, effects);
         let state = match (departing.is_leaving, departing.out_since) {
             (false, _) => DrainState::None,
             (true, None) => DrainState::Draining,
@@ -107,13 +107,13 @@ impl Control {
         self.departing = Some(departing);
     }
 
-    fn weigh_departure(&mut self, now: Now, departing: &mut Departing, effects: &mut Vec<Effect>) {
+    fn evaluate_departure(&mut self, now: Now, departing: &mut Departing, effects: &mut Vec<Effect>) {
         let is_announcing = now.mono.since(departing.requested_at) < ANNOUNCE_FOR;
-        if departing.give_up_at.is_some() && departing.say_at <= now.mono {
-            departing.say_at = now.mono.after(if is_announcing { ANNOUNCE_FOR / 6 } else { SAY_EVERY });
+        if departing.give_up_at.is_some() && departing.announce_at <= now.mono {
+            departing.announce_at = now.mono.after(if is_announcing { ANNOUNCE_FOR / 6 } else { ANNOUNCE_EVERY });
             let mut out = Vec::new();
-            self.membership.say_stopping(&mut out);
-            self.take_membership(out, effects);
+            self.membership.announce_stopping(&mut out);
+            self.apply_membership(out, effects);
         }
         let topology = Arc::clone(&self.shared.topology());
         let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else {
@@ -125,9 +125,9 @@ impl Control {
         departing.out_since = None;
         let others = self.others(&topology, layout, me, &mut departing.seen_up);
         let must_leave = layout.replica_count() == 1 || (!is_announcing && self.leaves_ring_of_two(layout, me));
-        let lends = departing.is_leaving || (must_leave && !others.staying.is_empty());
+        let hands_over = departing.is_leaving || (must_leave && !others.staying.is_empty());
         let moves_itself = layout.config.member(me).is_some_and(|member| member.standing != MemberStatus::Active);
-        if lends && !departing.is_leaving && (moves_itself || !layout.config.is_in_transition()) {
+        if hands_over && !departing.is_leaving && (moves_itself || !layout.config.is_in_transition()) {
             departing.is_leaving = true;
             let reason = match layout.replica_count() {
                 1 => "this node has the only copy of some data",
@@ -136,26 +136,33 @@ impl Control {
             tracing::info!("{reason}: this node leaves the ring until its next start");
             let mut out = Vec::new();
             self.keeper.leave(now.mono, &mut out);
-            self.take_ring(now, out, effects);
+            self.apply_ring(now, out, effects);
         }
-        let claims = self.claims(layout, me, lends, &others.outlasting);
-        departing.copies.go_by(layout.config.epoch);
+        let requirements = self.requirements(layout, me, hands_over, &others.outlasting);
+        departing.copies.set_epoch(layout.config.epoch);
         departing.copies.retain(|slot| topology.is_up(slot));
         for slot in &others.outlasting {
             let holds_all = layout.config.member(*slot).is_some_and(|member| self.shared.has_synced(member, layout));
-            departing.copies.note_all(*slot, holds_all);
+            departing.copies.set_all_complete(*slot, holds_all);
         }
-        (departing.total, departing.left) = (claims.len(), departing.copies.unmet(&claims));
+        (departing.total, departing.left) = (requirements.len(), departing.copies.unmet(&requirements));
         // A node that lends its share is safe to stop once it is no member.
-        let has_successors = !lends && departing.left == 0 && keeps_majority(layout, me, &others.outlasting);
+        let has_successors = !hands_over && departing.left == 0 && keeps_majority(layout, me, &others.outlasting);
         let is_safe = others.is_shutdown || (has_successors && !is_announcing && layout.replica_count() > 1);
         let is_joiner = layout.config.voters().all(|voter| voter.slot != me);
         self.decide_stop(now, departing, is_safe || is_joiner, layout, &others);
-        self.query_copies(now, departing, &topology, &claims, effects);
+        self.query_copies(now, departing, &topology, &requirements, effects);
     }
 
     /// Lets a stopping node end if that is safe or its time is over. Until then it has absent members removed where that helps.
-    fn decide_stop(&mut self, now: Now, departing: &mut Departing, is_safe: bool, layout: &Layout, others: &Others) {
+    fn decide_stop(
+        &mut self,
+        now: Now,
+        departing: &mut Departing,
+        is_safe: bool,
+        layout: &Layout,
+        others: &OtherMembers,
+    ) {
         let Some(give_up_at) = departing.give_up_at else { return };
         let (waited, time_left) = (now.mono.since(departing.requested_at), give_up_at.since(now.mono));
         let Departing { left, total, .. } = *departing;
@@ -166,7 +173,7 @@ impl Control {
         let is_late = time_left.is_zero();
         if !is_safe && is_late && !departing.may_stop {
             tracing::warn!("{}: stopping anyway", lack());
-        } else if !is_safe && waited >= SAY_EVERY && !std::mem::replace(&mut departing.has_logged_wait, true) {
+        } else if !is_safe && waited >= ANNOUNCE_EVERY && !std::mem::replace(&mut departing.has_logged_wait, true) {
             let seconds = time_left.as_secs();
             tracing::info!("{}: waiting for up to {seconds} s (--stop-wait); a second signal stops at once", lack());
         }
@@ -188,7 +195,7 @@ impl Control {
     }
 
     /// `seen_up` collects the members that were up during this departure. One that had stopped before does not stop with this node.
-    fn others(&self, topology: &Topology, layout: &Layout, me: Slot, seen_up: &mut BTreeSet<Slot>) -> Others {
+    fn others(&self, topology: &Topology, layout: &Layout, me: Slot, seen_up: &mut BTreeSet<Slot>) -> OtherMembers {
         let stopping: BTreeSet<_> =
             self.membership.members().filter(|member| member.is_stopping).map(|member| member.id.name).collect();
         let (mut staying, mut outlasting, mut going, mut has_failed) = (BTreeSet::new(), BTreeSet::new(), 1, false);
@@ -213,31 +220,37 @@ impl Control {
             }
         }
         let is_shutdown = staying.is_empty() && (!has_failed || going >= majority(layout.config.members.len()));
-        Others { staying, outlasting, is_shutdown }
+        OtherMembers { staying, outlasting, is_shutdown }
     }
 
     /// The partitions that this node holds, and the homes that must hold them when it goes.
-    fn claims(&self, layout: &Layout, me: Slot, lends: bool, staying: &BTreeSet<Slot>) -> Vec<Claim> {
-        let claim = |partition: Partition| {
+    fn requirements(
+        &self,
+        layout: &Layout,
+        me: Slot,
+        hands_over: bool,
+        staying: &BTreeSet<Slot>,
+    ) -> Vec<CopyRequirement> {
+        let requirement = |partition: Partition| {
             let replicas = layout.replicas(partition);
             if !replicas.contains(&me) {
                 return None;
             }
-            if !lends {
+            if !hands_over {
                 let others: Slots = replicas.iter().copied().filter(|slot| staying.contains(slot)).collect();
                 let is_held = self.shared.roles.is_synced(partition);
-                return is_held.then(|| Claim::of_stop(partition, replicas.len(), others));
+                return is_held.then(|| CopyRequirement::for_stop(partition, replicas.len(), others));
             }
             match layout.next_replicas(partition) {
                 Some(next) => {
-                    let heirs = next.iter().copied().filter(|slot| !replicas.contains(slot)).collect();
-                    Some(Claim::of_leave(partition, heirs))
+                    let successors = next.iter().copied().filter(|slot| !replicas.contains(slot)).collect();
+                    Some(CopyRequirement::for_leave(partition, successors))
                 }
                 // The move has not begun, or another member's move is under way.
-                None => Some(Claim { partition, others: Slots::new(), needed: 1 }),
+                None => Some(CopyRequirement { partition, others: Slots::new(), needed: 1 }),
             }
         };
-        Partition::all().filter_map(claim).collect()
+        Partition::all().filter_map(requirement).collect()
     }
 
     fn query_copies(
@@ -245,18 +258,17 @@ impl Control {
         now: Now,
         departing: &mut Departing,
         topology: &Topology,
-        claims: &[Claim],
+        requirements: &[CopyRequirement],
         effects: &mut Vec<Effect>,
     ) {
         let Some(me) = topology.me() else { return };
-        for (slot, partitions) in departing.copies.questions(now.mono, claims) {
+        for (slot, partitions) in departing.copies.questions(now.mono, requirements) {
             let Some(peer) = topology.peer(slot).filter(|_| self.shared.is_usable(topology, slot)) else {
                 departing.copies.on_lost(now.mono, slot);
                 continue;
             };
             let (epoch, latest) = (topology.epoch(), self.shared.clock.latest());
-            let what =
-                AntiEntropyQuery::Lists(partitions.iter().map(|partition| list_of_nothing(*partition)).collect());
+            let what = AntiEntropyQuery::Lists(partitions.iter().map(|partition| empty_list(*partition)).collect());
             let request = AntiEntropyRequest { epoch, sender: me, latest, what };
             self.copy_queries.insert(slot, (epoch, partitions));
             self.call(now, peer.address, CallKind::Copies(slot), Request::AntiEntropy(request), effects);
@@ -280,8 +292,8 @@ impl Control {
         // Only a home with a complete copy can be busy.
         let holds = |said: &Result<_, Refusal>| matches!(said, Ok(_) | Err(Refusal::Busy));
         let answers: Vec<(Partition, bool)> = partitions.into_iter().zip(found.iter().map(holds)).collect();
-        departing.copies.on_answer(now.mono, epoch, from, &answers);
-        self.go_on_departing(now, effects);
+        departing.copies.on_reply(now.mono, epoch, from, &answers);
+        self.advance_departure(now, effects);
     }
 }
 
@@ -292,7 +304,7 @@ fn keeps_majority(layout: &Layout, me: Slot, outlasting: &BTreeSet<Slot>) -> boo
 }
 
 /// A list without entries that asks for none.
-fn list_of_nothing(partition: Partition) -> List {
+fn empty_list(partition: Partition) -> List {
     let (agreed, evicted, upto) = (Stamp::ZERO, Stamp::ZERO, Stamp::ZERO);
     List { partition, buckets: 0, first: 0, last: 0, agreed, evicted, upto, all: false, entries: Vec::new() }
 }

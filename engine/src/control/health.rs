@@ -39,14 +39,14 @@ impl Watch {
     }
 
     /// Whether a peer knows this news of the node, and the node knows the peer's state.
-    pub(super) fn is_up_to_date(&self, peer: SocketAddr, news: u64) -> bool {
-        self.peers.get(&peer).is_some_and(|watched| watched.acked_version >= news && watched.heard)
+    pub(super) fn is_up_to_date(&self, peer: SocketAddr, status_version: u64) -> bool {
+        self.peers.get(&peer).is_some_and(|watched| watched.acked_version >= status_version && watched.heard)
     }
 
     /// A peer has told its state and has received this news.
-    pub(super) fn note_exchange(&mut self, peer: SocketAddr, news: u64) {
+    pub(super) fn note_exchange(&mut self, peer: SocketAddr, status_version: u64) {
         let watched = self.peers.entry(peer).or_default();
-        (watched.acked_version, watched.heard) = (news.max(watched.acked_version), true);
+        (watched.acked_version, watched.heard) = (status_version.max(watched.acked_version), true);
     }
 
     pub(super) fn retain(&mut self, keep: impl Fn(&SocketAddr) -> bool) {
@@ -57,12 +57,12 @@ impl Watch {
 
 impl Control {
     /// A connection to a peer was refused, reset or ended.
-    pub(super) fn lose(&mut self, now: Now, peer: SocketAddr) {
+    pub(super) fn record_link_loss(&mut self, now: Now, peer: SocketAddr) {
         self.change(peer, |watched| watched.health.on_lost(now.mono));
     }
 
     /// The ping sent to `from` at `sent` was answered.
-    pub(super) fn hear_pong(&mut self, now: Now, from: SocketAddr, sent: Mono) {
+    pub(super) fn record_pong(&mut self, now: Now, from: SocketAddr, sent: Mono) {
         // Take in lost links first: if a worker has lost its link since, this answer is older than the loss.
         self.take_lost();
         self.change(from, |watched| {
@@ -80,7 +80,7 @@ impl Control {
     }
 
     /// Judges all peers once a tick. `slept`: this tick came late.
-    pub(super) fn judge_health(&mut self, now: Now, slept: bool) {
+    pub(super) fn evaluate_health(&mut self, now: Now, slept: bool) {
         if slept {
             self.watch.awake_since = now.mono;
         }
@@ -88,15 +88,15 @@ impl Control {
         let (slots, awake_since) = (self.slots(), self.watch.awake_since);
         for peer in self.watch.peers.keys().copied().collect::<Vec<_>>() {
             let unanswered_since = slots.get(&peer).and_then(|slot| self.shared.peers.waiting_since(*slot));
-            self.change(peer, |watched| watched.health.judge(now.mono, unanswered_since, awake_since));
+            self.change(peer, |watched| watched.health.evaluate(now.mono, unanswered_since, awake_since));
         }
         if now.mono >= self.watch.window_ends {
             self.watch.window_ends = now.mono.after(WINDOW);
-            self.judge_pace(&slots);
+            self.evaluate_latency(&slots);
         }
     }
 
-    fn judge_pace(&mut self, slots: &BTreeMap<SocketAddr, Slot>) {
+    fn evaluate_latency(&mut self, slots: &BTreeMap<SocketAddr, Slot>) {
         let Watch { peers, pace, .. } = &mut self.watch;
         for (peer, watched) in peers.iter_mut() {
             let Some(slot) = slots.get(peer) else { continue };
@@ -108,7 +108,7 @@ impl Control {
                 pace.note(*peer, took);
             }
         }
-        pace.judge();
+        pace.evaluate();
         let slow: Vec<SocketAddr> = pace.slow().collect();
         for peer in peers.keys() {
             self.shared.peers.set_slow(*peer, slow.contains(peer));

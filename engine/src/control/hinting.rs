@@ -9,34 +9,34 @@ use std::sync::Arc;
 use memring_protocol::version::Slot;
 
 use super::machine::Control;
-use crate::cluster::hints::{DiskAnswer, DiskContext};
+use crate::cluster::hints::{DiskContext, HintDiskResult};
 use crate::effect::Effect;
 use crate::now::Now;
 
 impl Control {
     /// The result of an [`Effect::HintDisk`].
-    pub fn on_hint_disk(&mut self, now: Now, answer: DiskAnswer, effects: &mut Vec<Effect>) {
+    pub fn on_hint_disk(&mut self, now: Now, answer: HintDiskResult, effects: &mut Vec<Effect>) {
         let trouble = self.shared.hints.lock().on_disk(answer);
         if let Some((segment, error)) = trouble {
             tracing::warn!("hint file {}: {error}; repair finds the writes that it held", segment.file_name());
         }
-        self.tend_hints(now, effects);
+        self.poll_hint_disk(now, effects);
     }
 
     /// Moves all hints to the disk, if there is one. Call it when this node stops and its workers have ended.
     /// [`Shared::has_unsaved_hints`](crate::state::Shared::has_unsaved_hints) says when it is done.
     pub fn save_hints(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.saves_hints = true;
-        self.tend_hints(now, effects);
+        self.poll_hint_disk(now, effects);
     }
 
-    pub(super) fn tend_hints(&mut self, now: Now, effects: &mut Vec<Effect>) {
+    pub(super) fn poll_hint_disk(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if self.shared.settings().hint_disk_bytes == 0 {
             return;
         }
         let topology = Arc::clone(&self.shared.topology());
         let config = topology.layout().map(|layout| &*layout.config);
-        let wanted: BTreeSet<Slot> = match config {
+        let readable: BTreeSet<Slot> = match config {
             // A node with incomplete copies cannot replay yet, and one that stops no longer can.
             Some(config) if self.shared.is_synced() && !self.saves_hints => {
                 let slots = config.members.iter().map(|member| member.slot);
@@ -45,7 +45,7 @@ impl Control {
             _ => BTreeSet::new(),
         };
         let age_max = self.shared.settings().remove_after;
-        let ctx = DiskContext { config, me: topology.me(), now: now.cluster, age_max, wanted: &wanted };
+        let ctx = DiskContext { config, me: topology.me(), now: now.cluster, age_max, readable: &readable };
         let mut hints = self.shared.hints.lock();
         if self.saves_hints {
             hints.save();

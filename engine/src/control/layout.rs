@@ -46,12 +46,12 @@ impl Control {
             self.shared.contact.forget();
         }
         self.shared.judge_restored(me.is_some() && layout.config.members.len() == 1);
-        self.sum_up_touch();
+        self.publish_flush_sync();
         // Slots have moved: find the peers' new slots before anyone asks them.
         let _ = self.refresh_members(now);
         if ring_before.is_some_and(|before| inherits_copies(before, &layout.config)) {
             // The survivors' copies are the truth now, however long they had no majority.
-            self.in_company_at = now.mono;
+            self.majority_seen_at = now.mono;
         } else if ring_before.is_some_and(|before| before != layout.config.ring_id) {
             // A copy made in another ring is worthless in this one.
             self.reported_epoch = Epoch(0);
@@ -69,8 +69,8 @@ impl Control {
     }
 
     /// Runs at each tick: asks the founders of a new ring how they last stopped.
-    pub(super) fn inquire(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if !self.returning.is_inquiring() {
+    pub(super) fn query_last_stops(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if !self.returning.is_querying() {
             return;
         }
         let Some(layout) = self.shared.topology().layout().cloned() else { return };
@@ -81,7 +81,7 @@ impl Control {
             }
             self.recovery_moved = true;
         }
-        for name in self.returning.next_questions(now.mono) {
+        for name in self.returning.founders_to_query(now.mono) {
             if let Some(peer) = self.address_of(&name) {
                 let request = Request::Recovery(Box::new(RecoveryRequest::LastStop));
                 self.call(now, peer, CallKind::LastStop(name), request, effects);
@@ -107,23 +107,23 @@ impl Control {
         let replicas = layout.replicas(partition);
         // If a member leaves and nobody takes its place, its copy may be one of the majority that holds a write, and
         // from then on one copy fewer exists. So the remaining homes compare theirs first. They count meanwhile.
-        let dwindles = layout.next_replicas(partition).is_some_and(|next| next.len() < replicas.len());
+        let shrinks = layout.next_replicas(partition).is_some_and(|next| next.len() < replicas.len());
         let whole = statuses.is_synced(partition);
-        if dwindles || !whole {
+        if shrinks || !whole {
             let me = self.shared.topology().me();
             let sources: Slots = replicas.iter().copied().filter(|slot| Some(*slot) != me).collect();
             // This node's own complete copy counts too. So nobody waits for a leaving member that dies.
             let needed = (witnesses_needed(replicas.len()) - usize::from(whole)).max(1);
-            let is_to_come = !me.is_some_and(|me| replicas.contains(&me));
-            self.recovery.begin(partition, &sources, needed, is_to_come);
+            let is_incoming = !me.is_some_and(|me| replicas.contains(&me));
+            self.recovery.begin(partition, &sources, needed, is_incoming);
             // A copy that was complete once is a witness already. It must only make up for a replica that leaves.
-            let witnesses = match (self.was_complete[partition.index()], dwindles) {
+            let witnesses = match (self.was_complete[partition.index()], shrinks) {
                 (true, false) => 0,
                 (true, true) => witnesses_needed(replicas.len()) - 1,
                 (false, _) => witnesses_to_copy(replicas.len()),
             };
             self.recovery.require_witnesses(partition, witnesses);
-            if let Some(cover) = self.returning.cover(partition) {
+            if let Some(cover) = self.returning.quorum(partition) {
                 self.recovery.require_cover(partition, cover.clone());
             }
         } else {
@@ -139,7 +139,7 @@ impl Control {
                 self.shared.roles.set_synced(partition, false);
                 self.recovery.forget(partition);
                 self.note_ownership(&layout, partition, true);
-                self.recovery.distrust(partition);
+                self.recovery.mark_stale(partition);
             }
         }
         self.count_synced();

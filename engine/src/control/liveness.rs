@@ -12,7 +12,7 @@ use memring_protocol::version::Slot;
 use super::machine::Control;
 use crate::cluster::recovery::SourceStatus;
 use crate::cluster::ring::VisibleNode;
-use crate::cluster::rounds::HURRIED_EVERY;
+use crate::cluster::rounds::FAST_PING_EVERY;
 use crate::now::{Mono, Now};
 use crate::state::Heard;
 use crate::state::contact::IN_TOUCH;
@@ -80,9 +80,9 @@ impl Control {
     }
 
     pub(super) fn on_pong(&mut self, now: Now, from: SocketAddr, sent: Mono, status: &NodeStatus) {
-        self.hear_clock(now, sent, status);
+        self.record_clock(now, sent, status);
         self.hear(status);
-        self.hear_pong(now, from, sent);
+        self.record_pong(now, from, sent);
     }
 
     /// Takes in what a peer says of itself, in a ping or in an answer.
@@ -91,13 +91,13 @@ impl Control {
             (heard.epoch, heard.synced_permille) = (status.epoch, status.synced_permille);
         }
         // Without the cluster's time this node cannot schedule a flush.
-        if self.time.settled {
+        if self.time.is_synchronized {
             self.shared.take_flush(status.flush);
         }
     }
 
     /// Sums up for the workers which members have answered.
-    pub(super) fn sum_up_touch(&self) {
+    pub(super) fn publish_flush_sync(&self) {
         let topology = self.shared.topology();
         let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
         let others = members.iter().map(|member| member.slot).filter(|slot| Some(*slot) != topology.me());
@@ -105,7 +105,7 @@ impl Control {
     }
 
     /// Whether a majority of the ring's members, this node included, is up and answers, as far as this node knows.
-    fn is_in_company(&self) -> bool {
+    fn sees_majority(&self) -> bool {
         self.is_majority(|peer| self.watch.answers(peer))
     }
 
@@ -128,18 +128,18 @@ impl Control {
     /// How long a quick round takes to show who answers. In a very large ring some peers wait for the next round.
     pub(super) fn round_time(&self) -> Duration {
         let members = self.shared.topology().layout().map_or(0, |layout| layout.config.members.len());
-        (IN_TOUCH + HURRIED_EVERY * members as u32).min(self.shared.settings().refound_after / 2)
+        (IN_TOUCH + FAST_PING_EVERY * members as u32).min(self.shared.settings().refound_after / 2)
     }
 
     /// A home that was cut off for as long as others wait for a missing home is recovering: the others may have gone on
     /// without it. It compares all its copies before they count again.
     pub(super) fn note_isolation(&mut self, now: Now) {
-        if !self.is_in_company() {
+        if !self.sees_majority() {
             return;
         }
         // The time counts from the last contact. A stopped process notices its absence only when it runs again, and a
         // node that is cut off needs a round to notice.
-        let alone = now.mono.since(std::mem::replace(&mut self.in_company_at, now.mono));
+        let alone = now.mono.since(std::mem::replace(&mut self.majority_seen_at, now.mono));
         if alone >= IN_TOUCH && alone + self.round_time() >= self.shared.settings().refound_after {
             tracing::warn!("this node was cut off from the ring for too long: comparing all copies");
             self.distrust_copies();
@@ -147,7 +147,7 @@ impl Control {
     }
 
     /// Whether a member has been away for as long as the others wait for a missing home.
-    pub(super) fn is_long_gone(&self, now: Now, slot: Slot) -> bool {
+    pub(super) fn is_long_absent(&self, now: Now, slot: Slot) -> bool {
         let refound_after = self.shared.settings().refound_after;
         self.absent_since.get(&slot).is_some_and(|since| now.mono.since(*since) >= refound_after)
     }
@@ -158,7 +158,7 @@ impl Control {
         if self.shared.is_usable(&topology, slot) {
             return SourceStatus::Reachable;
         }
-        let is_gone = self.is_long_gone(now, slot) && self.has_counted_majority(now);
-        if is_gone { SourceStatus::Gone } else { SourceStatus::Away }
+        let is_lost = self.is_long_absent(now, slot) && self.has_counted_majority(now);
+        if is_lost { SourceStatus::Gone } else { SourceStatus::Down }
     }
 }

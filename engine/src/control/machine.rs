@@ -18,19 +18,19 @@ use memring_protocol::version::{Slot, Version};
 use super::availability::AvailabilityTracker;
 use super::copy_log::CopyLog;
 use super::prefixes::PrefixSync;
-use super::returning::Returning;
-use crate::cluster::clocks::Clocks;
+use super::returning::SavedCopyTracker;
+use crate::cluster::clocks::PeerClocks;
 use crate::cluster::departure::OtherCopies;
 use crate::cluster::health::PeerHealth;
-use crate::cluster::membership::{JoinList, Membership, MembershipConfig, Merge};
+use crate::cluster::membership::{JoinList, Membership, MembershipConfig, RingMerge};
 use crate::cluster::pace::Pace;
 use crate::cluster::recovery::{Recovery, SourceStatus};
-use crate::cluster::repair::Repair;
+use crate::cluster::repair::RepairScheduler;
 use crate::cluster::ring::{KeeperConfig, RingKeeper};
-use crate::cluster::rounds::Rounds;
+use crate::cluster::rounds::PingSchedule;
 use crate::effect::Effect;
 use crate::now::{ClusterTime, Mono, Now};
-use crate::replica::anti_entropy::Listed;
+use crate::replica::anti_entropy::SentList;
 use crate::replica::pages::Pages;
 use crate::state::peers::CALL_TIMEOUT;
 use crate::state::{Settings, Shared};
@@ -38,13 +38,13 @@ use crate::state::{Settings, Shared};
 /// What the control thread knows of time.
 #[derive(Debug, Default)]
 pub(super) struct Timekeeping {
-    pub(super) clocks: Clocks,
+    pub(super) clocks: PeerClocks,
     /// The base of this node's own wall clock, and the time that the node uses; `None` before the first turn.
     pub(super) own: Option<(u64, ClusterTime)>,
     /// The machine's suspensions that the node's time has already made up for.
     pub(super) suspended: Duration,
     /// Whether the node uses the cluster's time.
-    pub(super) settled: bool,
+    pub(super) is_synchronized: bool,
     /// A config that arrived before the node knew the time, and when the first such config came.
     pub(super) held: Option<(Arc<RingConfig>, Mono)>,
     pub(super) skew_logged_at: Option<Mono>,
@@ -54,7 +54,7 @@ pub(super) struct Timekeeping {
 /// What membership has asked for in this turn, and what a merge must know.
 #[derive(Debug, Default)]
 pub(super) struct RingChanges {
-    pub(super) merge: Option<Merge>,
+    pub(super) merge: Option<RingMerge>,
     pub(super) in_old_ring: Vec<NodeName>,
     /// The number of clients' writes before this node had its ring.
     pub(super) writes_before: u64,
@@ -66,7 +66,7 @@ pub(super) struct Departing {
     /// When it stops in any case. `None`: it leaves the ring, and runs until it is stopped.
     pub(super) give_up_at: Option<Mono>,
     pub(super) copies: OtherCopies,
-    pub(super) say_at: Mono,
+    pub(super) announce_at: Mono,
     /// When it was asked to stop.
     pub(super) requested_at: Mono,
     /// The members that have been up at some time since the departure began.
@@ -115,7 +115,7 @@ pub(super) struct Watch {
 
 /// News of this node that others should get soon, with a number that rises at each change.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct News {
+pub(super) struct StatusVersion {
     /// Its number; 0: there is none.
     pub(super) number: u64,
     pub(super) advertised: (u16, FlushState, u64),
@@ -140,7 +140,7 @@ pub(super) struct Fetching {
 pub(super) enum PendingQuery {
     Digests(Vec<Partition>),
     Buckets(Vec<Partition>),
-    Lists(Vec<Listed>),
+    Lists(Vec<SentList>),
 }
 
 /// The state of comparing copies between ticks.
@@ -152,7 +152,7 @@ pub(super) struct Comparing {
     pub(super) comparable: BTreeSet<Slot>,
     /// Homes that ask in their pair with this node, and that missed a write while they were away. They must compare
     /// everything when they are back.
-    pub(super) suspected_away: BTreeSet<Slot>,
+    pub(super) suspected_absent: BTreeSet<Slot>,
 }
 
 /// When the last tick was, and whether the next may come later.
@@ -187,7 +187,7 @@ pub(super) enum CallKind {
     /// With the number of this node's news that it carried.
     Ping {
         sent: Mono,
-        news: u64,
+        status_version: u64,
     },
     /// An exchange of the tables of prefix flushes.
     Prefixes {
@@ -217,7 +217,7 @@ pub struct Control {
     pub(super) rings: RingChanges,
     pub(super) recovery: Recovery,
     pub(super) fetching: Fetching,
-    pub(super) returning: Returning,
+    pub(super) returning: SavedCopyTracker,
     /// Whether the node's copies are being saved: see [`Control::seal`].
     pub(super) is_sealed: bool,
     /// Whether anything has arrived since the copies were last checked.
@@ -226,7 +226,7 @@ pub struct Control {
     pub(super) last_statuses: BTreeMap<Slot, SourceStatus>,
     /// When this process woke from a long sleep, until enough members have answered it.
     pub(super) woke_at: Option<Mono>,
-    pub(super) repair: Repair,
+    pub(super) repair: RepairScheduler,
     pub(super) comparing: Comparing,
     pub(super) pages: Pages,
     pub(super) watch: Watch,
@@ -241,11 +241,11 @@ pub struct Control {
     /// Ring members that are not up, and since when.
     pub(super) absent_since: BTreeMap<Slot, Mono>,
     /// When a majority of the ring last answered, as far as this node knows.
-    pub(super) in_company_at: Mono,
+    pub(super) majority_seen_at: Mono,
     /// Whether this node must count who is up: some homes have been away for long, and copies wait for them.
     pub(super) counts_majority: bool,
-    pub(super) rounds: Rounds,
-    pub(super) news: News,
+    pub(super) rounds: PingSchedule,
+    pub(super) status_version: StatusVersion,
     pub(super) prefix_sync: PrefixSync,
     /// The config for which the keeper knows that everything is copied.
     pub(super) reported_epoch: Epoch,
@@ -284,12 +284,12 @@ impl Control {
             rings: RingChanges::default(),
             recovery: Recovery::default(),
             fetching: Fetching::default(),
-            returning: Returning::new(saved, shared.restored.load(Ordering::Relaxed)),
+            returning: SavedCopyTracker::new(saved, shared.restored.load(Ordering::Relaxed)),
             is_sealed: false,
             recovery_moved: false,
             last_statuses: BTreeMap::new(),
             woke_at: None,
-            repair: Repair::default(),
+            repair: RepairScheduler::default(),
             comparing: Comparing::default(),
             pages: Pages::default(),
             watch: Watch::default(),
@@ -300,10 +300,10 @@ impl Control {
             owned: vec![false; usize::from(PARTITIONS)],
             was_complete: vec![false; usize::from(PARTITIONS)],
             absent_since: BTreeMap::new(),
-            in_company_at: Mono(0),
+            majority_seen_at: Mono(0),
             counts_majority: false,
-            rounds: Rounds::default(),
-            news: News::default(),
+            rounds: PingSchedule::default(),
+            status_version: StatusVersion::default(),
             prefix_sync: PrefixSync::default(),
             reported_epoch: Epoch(0),
             members_changed: true,

@@ -12,9 +12,9 @@ use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Slot, Stamp};
 
 use super::machine::{Comparing, Control};
-use crate::cluster::membership::{Flush, JoinList, Merge};
+use crate::cluster::membership::{Flush, JoinList, RingMerge};
 use crate::cluster::recovery::Recovery;
-use crate::cluster::repair::{Agreements, Repair};
+use crate::cluster::repair::{Agreements, RepairScheduler};
 use crate::effect::Effect;
 use crate::now::Now;
 use crate::replica::plausible::AHEAD_MAX_MS;
@@ -29,7 +29,7 @@ impl Control {
     pub fn set_join(&mut self, now: Now, list: &JoinList, effects: &mut Vec<Effect>) {
         let mut out = Vec::new();
         self.membership.set_join_list(now.mono, list, &mut out);
-        self.take_membership(out, effects);
+        self.apply_membership(out, effects);
     }
 
     /// Whether `--join` leads to another ring. Its names must then be looked up often, because they may be stale.
@@ -45,7 +45,7 @@ impl Control {
         for name in std::mem::take(&mut self.rings.in_old_ring) {
             let mut out = Vec::new();
             self.keeper.offer_config(&name, &mut out);
-            self.take_ring(now, out, effects);
+            self.apply_ring(now, out, effects);
         }
         self.membership.follow_ring(self.keeper.config());
         let (ring, predecessor) = self.membership.ring_ids();
@@ -78,7 +78,7 @@ impl Control {
         self.membership.set_activity(now.mono, time_ms, has_writes);
     }
 
-    fn carry_out_merge(&mut self, now: Now, mut merge: Merge, effects: &mut Vec<Effect>) {
+    fn carry_out_merge(&mut self, now: Now, mut merge: RingMerge, effects: &mut Vec<Effect>) {
         self.note_activity(now);
         if merge.flush == Flush::IfWritten && self.membership.ring_has_writes() {
             merge.flush = Flush::Always;
@@ -100,7 +100,7 @@ impl Control {
         self.keeper.forget_ring(now.mono);
         let mut out = Vec::new();
         self.membership.merge_into(now.mono, merge, &mut out);
-        self.take_membership(out, effects);
+        self.apply_membership(out, effects);
         self.members_changed = true;
     }
 
@@ -125,7 +125,8 @@ impl Control {
         *shared.agreements.lock() = Agreements::default();
         self.owned.fill(false);
         self.was_complete.fill(false);
-        (self.recovery, self.repair, self.comparing) = (Recovery::default(), Repair::default(), Comparing::default());
+        (self.recovery, self.repair, self.comparing) =
+            (Recovery::default(), RepairScheduler::default(), Comparing::default());
         self.calls.clear();
         self.absent_since.clear();
         self.last_statuses.clear();

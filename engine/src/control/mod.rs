@@ -70,7 +70,7 @@ impl Control {
         }
         let mut out = Vec::new();
         self.membership.on_packet(now.mono, from, packet, &mut out);
-        self.take_membership(out, effects);
+        self.apply_membership(out, effects);
         self.settle(now, effects);
     }
 
@@ -101,7 +101,7 @@ impl Control {
             Request::Control(ControlRequest::Ring { from, message }) => {
                 let mut out = Vec::new();
                 self.keeper.on_message(now.mono, &from, message, &mut out);
-                self.take_ring(now, out, effects);
+                self.apply_ring(now, out, effects);
                 Reply::Control(ControlReply::Done)
             }
             Request::Control(ControlRequest::Stats) => {
@@ -166,10 +166,10 @@ impl Control {
         else {
             return;
         };
-        let reply = Some(reply).filter(|reply| is_plausible_reply(self.judges_by(now, reply), reply));
+        let reply = Some(reply).filter(|reply| is_plausible_reply(self.reference_time(now, reply), reply));
         match (call.kind, reply) {
-            (CallKind::Ping { sent, news }, Some(Reply::Control(ControlReply::Pong(status)))) => {
-                self.watch.note_exchange(from, news);
+            (CallKind::Ping { sent, status_version }, Some(Reply::Control(ControlReply::Pong(status)))) => {
+                self.watch.note_exchange(from, status_version);
                 self.on_pong(now, from, sent, &status);
                 self.compare_prefixes(now, (from, sent), &status, effects);
             }
@@ -202,11 +202,11 @@ impl Control {
     }
 
     /// A part of a large page has come from `from`.
-    pub fn on_peer_moved(&mut self, now: Now, from: SocketAddr, id: RequestId, _effects: &mut Vec<Effect>) {
+    pub fn on_peer_progress(&mut self, now: Now, from: SocketAddr, id: RequestId, _effects: &mut Vec<Effect>) {
         let Some(call) = self.calls.get_mut(&id).filter(|call| call.peer == from) else { return };
         call.expires = now.mono.after(CALL_TIMEOUT);
         if let CallKind::Fetch(slot, _) = call.kind {
-            self.recovery.on_moved(now.mono, slot);
+            self.recovery.on_progress(now.mono, slot);
         }
     }
 
@@ -230,9 +230,9 @@ impl Control {
         if self.watch.answers(peer) {
             let mut out = Vec::new();
             self.membership.on_link_lost(now.mono, peer, &mut out);
-            self.take_membership(out, effects);
+            self.apply_membership(out, effects);
         }
-        self.lose(now, peer);
+        self.record_link_loss(now, peer);
         self.settle(now, effects);
     }
 
@@ -243,17 +243,17 @@ impl Control {
         }
         if !self.started {
             self.started = true;
-            self.keep_time(now, effects);
+            self.sync_time(now, effects);
             if let Some(config) = self.keeper.config().cloned() {
-                self.adopt_in_time(now, config);
+                self.adopt_when_synchronized(now, config);
             }
         }
         let mut out = Vec::new();
         self.membership.on_timer(now.mono, &mut out);
-        self.take_membership(out, effects);
+        self.apply_membership(out, effects);
         let mut out = Vec::new();
         self.keeper.on_timer(now.mono, &mut out);
-        self.take_ring(now, out, effects);
+        self.apply_ring(now, out, effects);
         self.tick(now, effects);
         self.settle(now, effects);
     }
@@ -269,7 +269,7 @@ impl Control {
         self.shared.stopping.store(true, Ordering::Relaxed);
         let mut out = Vec::new();
         self.membership.leave(now.mono, &mut out);
-        self.take_membership(out, effects);
+        self.apply_membership(out, effects);
     }
 
     /// What this node tells others of itself.
@@ -280,7 +280,7 @@ impl Control {
             epoch: self.shared.topology().epoch(),
             synced_permille: self.shared.synced_permille.load(Ordering::Relaxed),
             now: now.cluster,
-            settled: self.time.settled,
+            is_cluster_time: self.time.is_synchronized,
             wall: self.own_wall(now),
             // Read before the flush state, which then covers what the table has dropped for it.
             prefix_digest: Some(self.shared.store.prefixes().digest()),
@@ -293,11 +293,11 @@ impl Control {
         self.align_rings(now, effects);
         if std::mem::take(&mut self.members_changed) {
             let visible = self.refresh_members(now);
-            let listened = self.listened();
-            self.see_clocks(now, listened.iter().map(|(name, _)| name));
+            let listened = self.clock_sources();
+            self.set_visible_clocks(now, listened.iter().map(|(name, _)| name));
             let mut out = Vec::new();
             self.keeper.on_members(now.mono, &visible, &mut out);
-            self.take_ring(now, out, effects);
+            self.apply_ring(now, out, effects);
             self.availability.update(now.mono, &self.shared, &self.membership);
         }
         if trace::is_on() {

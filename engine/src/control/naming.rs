@@ -20,7 +20,7 @@ use crate::state::Topology;
 const KNOWN_WITHIN: Duration = Duration::from_secs(1);
 
 impl Control {
-    pub(super) fn take_membership(&mut self, out: Vec<MembershipEffect>, effects: &mut Vec<Effect>) {
+    pub(super) fn apply_membership(&mut self, out: Vec<MembershipEffect>, effects: &mut Vec<Effect>) {
         for effect in out {
             match effect {
                 MembershipEffect::Send { to, packet } => effects.push(Effect::Packet(to, packet)),
@@ -34,9 +34,9 @@ impl Control {
                         "others counted this node as failed: it joins them again"
                     );
                 }
-                MembershipEffect::Doubted(other) => self.doubt_copies(&other),
-                MembershipEffect::GaveWay { to, had_name } => self.give_way(&to, had_name, effects),
-                MembershipEffect::Foreign { ring, from, is_first } => {
+                MembershipEffect::NameContested(other) => self.doubt_copies(&other),
+                MembershipEffect::NameLost { to, had_name } => self.yield_name(&to, had_name, effects),
+                MembershipEffect::ForeignPacket { ring, from, is_first } => {
                     self.shared.counters.control.foreign_packets.increment();
                     if is_first {
                         tracing::warn!("ignoring gossip of another ring, {ring}, from {} at {}", from.name, from.peer);
@@ -53,7 +53,7 @@ impl Control {
     pub fn on_unknown_process(&mut self, now: Now, address: SocketAddr, effects: &mut Vec<Effect>) {
         let mut out = Vec::new();
         self.membership.greet_address(address, &mut out);
-        self.take_membership(out, effects);
+        self.apply_membership(out, effects);
         self.settle(now, effects);
     }
 
@@ -93,7 +93,7 @@ impl Control {
     }
 
     /// This process must end. Until then it answers no client from its own copies.
-    pub(super) fn give_way(&mut self, to: &NodeId, had_name: bool, effects: &mut Vec<Effect>) {
+    pub(super) fn yield_name(&mut self, to: &NodeId, had_name: bool, effects: &mut Vec<Effect>) {
         let (name, there, here) = (&to.name, to.peer, self.shared.settings().peer);
         self.shared.stopping.store(true, Ordering::Relaxed);
         self.shared.set_topology(Topology::default());

@@ -102,7 +102,7 @@ impl Control {
         } else {
             return Err(RemovalError::NoQuorum(plan));
         }
-        self.take_ring(now, out, effects);
+        self.apply_ring(now, out, effects);
         self.settle(now, effects);
         Ok(plan)
     }
@@ -118,7 +118,7 @@ impl Control {
             self.shared.note_departure(DrainState::None, (0, 0), false);
             let mut out = Vec::new();
             self.keeper.stay(now.mono, &mut out);
-            self.take_ring(now, out, effects);
+            self.apply_ring(now, out, effects);
             self.settle(now, effects);
         }
         Ok(())

@@ -11,9 +11,9 @@ use std::time::Duration;
 use memring_protocol::message::{ControlRequest, NodeStatus, Request};
 use memring_protocol::ring::{MemberState, NodeName};
 
-use super::machine::{CallKind, Control, News};
+use super::machine::{CallKind, Control, StatusVersion};
 use crate::cluster::health::{PING_EVERY, Trust};
-use crate::cluster::rounds::Pinged;
+use crate::cluster::rounds::PingCandidate;
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
 use crate::state::Topology;
@@ -40,17 +40,17 @@ impl Control {
         if due.is_empty() {
             return watches;
         }
-        let (status, news) = (self.status(now), self.news.number);
+        let (status, status_version) = (self.status(now), self.status_version.number);
         for peer in due {
             self.watch.on_ping(now.mono, peer);
             let request = Request::Control(ControlRequest::Ping(status.clone()));
-            self.call(now, peer, CallKind::Ping { sent: now.mono, news }, request, effects);
+            self.call(now, peer, CallKind::Ping { sent: now.mono, status_version }, request, effects);
         }
         watches
     }
 
     fn due_members(&mut self, now: Now, topology: &Topology) -> (Vec<SocketAddr>, bool) {
-        self.note_news();
+        self.update_status_version();
         let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
         // Each node begins its list after itself: see `Rounds::due`.
         let own = members.iter().position(|member| Some(member.slot) == topology.me()).map_or(0, |index| index + 1);
@@ -62,38 +62,38 @@ impl Control {
             let peer = peer.address;
             let is_counted =
                 || !self.counts_majority || self.watch.answered_at(peer).is_some_and(|at| at >= counted_since);
-            Pinged {
+            PingCandidate {
                 peer,
                 last_ping: self.watch.last_ping(peer),
                 is_used: self.shared.peers.used_at(slot).is_some_and(|at| now.mono.since(at) < USED_FOR),
                 is_doubted: self.watch.is_awaited(peer) || self.shared.peers.trust_of(peer) != Trust::Trusted,
-                is_wanted: !self.watch.is_up_to_date(peer, self.news.number) || !is_counted(),
+                is_wanted: !self.watch.is_up_to_date(peer, self.status_version.number) || !is_counted(),
             }
         });
-        let pinged: Vec<Pinged<SocketAddr>> = pinged.collect();
+        let pinged: Vec<PingCandidate<SocketAddr>> = pinged.collect();
         let watches = pinged.iter().any(|peer| peer.is_used || peer.is_doubted || peer.is_wanted);
         (self.rounds.due(now.mono, &pinged), watches)
     }
 
     fn due_clocks(&mut self, now: Now) -> Vec<SocketAddr> {
-        let listened = self.listened();
-        self.see_clocks(now, listened.iter().map(|(name, _)| name));
+        let clock_sources = self.clock_sources();
+        self.set_visible_clocks(now, clock_sources.iter().map(|(name, _)| name));
         let is_due = |peer: &SocketAddr| {
             let every = if self.watch.is_awaited(*peer) { PING_EVERY } else { LISTEN_EVERY };
             self.watch.last_ping(*peer).is_none_or(|last| now.mono.since(last) >= every)
         };
-        listened.into_iter().map(|(_, peer)| peer).filter(is_due).collect()
+        clock_sources.into_iter().map(|(_, peer)| peer).filter(is_due).collect()
     }
 
     /// The nodes whose clocks count. With the cluster's time these are all visible nodes. Before, they are the next
     /// ones by name, and members of the ring if this node has heard of one.
-    pub(super) fn listened(&self) -> Vec<(NodeName, SocketAddr)> {
+    pub(super) fn clock_sources(&self) -> Vec<(NodeName, SocketAddr)> {
         let own = &self.shared.settings().name;
         let seen = self.membership.members().filter(|member| {
             matches!(member.state, MemberState::Alive | MemberState::Suspect) && member.id.name != *own
         });
         let mut seen: Vec<(NodeName, SocketAddr)> = seen.map(|member| (member.id.name, member.id.peer)).collect();
-        if self.time.settled {
+        if self.time.is_synchronized {
             return seen;
         }
         if let Some(config) = self.time.held_config() {
@@ -108,11 +108,11 @@ impl Control {
         seen
     }
 
-    fn note_news(&mut self) {
+    fn update_status_version(&mut self) {
         let synced_permille = self.shared.synced_permille.load(std::sync::atomic::Ordering::Relaxed);
         let current = (synced_permille, self.shared.store.flush(), self.shared.store.prefixes().digest());
-        if self.news.number == 0 || self.news.advertised != current {
-            self.news = News { number: self.news.number + 1, advertised: current };
+        if self.status_version.number == 0 || self.status_version.advertised != current {
+            self.status_version = StatusVersion { number: self.status_version.number + 1, advertised: current };
         }
     }
 
@@ -122,7 +122,7 @@ impl Control {
         let topology = self.shared.topology();
         let member = topology.layout().and_then(|layout| layout.config.member_named(&status.name));
         if let Some(peer) = member.and_then(|member| topology.peer(member.slot)) {
-            self.watch.note_exchange(peer.address, self.news.number);
+            self.watch.note_exchange(peer.address, self.status_version.number);
         }
     }
 }

@@ -14,13 +14,13 @@ use memring_protocol::ring::Epoch;
 use memring_protocol::version::{EvictionMark, Slot, Stamp};
 
 use super::machine::{CallKind, Control, Fetching, PendingFetch};
-use crate::cluster::recovery::{Recovered, SourceStatus};
+use crate::cluster::recovery::{RecoveredPartition, SourceStatus};
 use crate::effect::Effect;
 use crate::now::Now;
 
 /// About how many bytes a second a node fetches while it takes its share: half a gigabit link, and a small part of what
 /// a core can copy. So clients come first.
-const FETCH_BYTES_A_SECOND: u64 = 64 << 20;
+const FETCH_BYTES_PER_SECOND: u64 = 64 << 20;
 
 /// The time for which unused bytes are saved up: the interval of the control thread.
 const FETCH_BURST: Duration = Duration::from_millis(100);
@@ -34,17 +34,17 @@ impl Control {
         let Fetching { budget, paced_at, prefer_at, .. } = &mut self.fetching;
         let elapsed = now.mono.since(*paced_at).min(FETCH_BURST);
         *paced_at = now.mono;
-        let allowed = |time: Duration| (u128::from(FETCH_BYTES_A_SECOND) * time.as_micros() / 1_000_000) as i64;
+        let allowed = |time: Duration| (u128::from(FETCH_BYTES_PER_SECOND) * time.as_micros() / 1_000_000) as i64;
         *budget = (*budget + allowed(elapsed)).min(allowed(FETCH_BURST));
         if *prefer_at <= now.mono {
             *prefer_at = now.mono.after(PREFER_EVERY);
-            self.recovery.prefer(self.shared.wanted.look());
+            self.recovery.set_demand(self.shared.demand.look());
         }
     }
 
     /// Asks the homes for missing partitions.
     pub(super) fn fetch(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if self.recovery.is_empty() || self.returning.is_inquiring() {
+        if self.recovery.is_empty() || self.returning.is_querying() {
             return;
         }
         self.pace_fetches(now);
@@ -54,7 +54,7 @@ impl Control {
         let topology = Arc::clone(&self.shared.topology());
         let members = topology.layout().into_iter().flat_map(|layout| &layout.config.members);
         let reachable = members.map(|member| member.slot).filter(|slot| self.shared.is_usable(&topology, *slot));
-        let fetches = self.recovery.fetches(now.mono, reachable);
+        let fetches = self.recovery.next_fetches(now.mono, reachable);
         for (slot, wants) in fetches {
             let Some(peer) = topology.peer(slot) else { continue };
             let (request, fetch) = self.request_for(now, slot, wants);
@@ -157,7 +157,7 @@ impl Control {
         // This looks through thousands of partitions, so it runs only if something may have changed.
         if self.recovery.is_empty() {
             self.counts_majority = false;
-        } else if !self.returning.is_inquiring()
+        } else if !self.returning.is_querying()
             && let Some(statuses) = self.changed_statuses(now)
         {
             let (single_copies, status) = (self.returning.knows_single_copies(), |slot| status_in(&statuses, slot));
@@ -176,22 +176,24 @@ impl Control {
             self.reported_epoch = epoch;
             let mut out = Vec::new();
             self.keeper.on_synced(now.mono, epoch, &mut out);
-            self.take_ring(now, out, effects);
+            self.apply_ring(now, out, effects);
         }
     }
 
-    fn complete(&mut self, now: Now, epoch: Epoch, recovered: &Recovered) {
+    fn complete(&mut self, now: Now, epoch: Epoch, recovered: &RecoveredPartition) {
         let (partition, witnesses) = (recovered.partition, &recovered.witnesses);
         let mark = witnesses.eviction_mark();
         if mark != EvictionMark::NONE {
-            self.shared.store.inherit_eviction_mark(partition, mark, &|token, version| witnesses.prove(token, version));
+            self.shared
+                .store
+                .inherit_eviction_mark(partition, mark, &|token, version| witnesses.proves(token, version));
         }
         self.was_complete[partition.index()] = true;
         if !self.shared.roles.is_synced(partition) && self.returning.on_complete(now.cluster, partition) {
             self.fetching.log.on_kept();
         }
         // Before the copy gets its new number: a home that sees the number compares with what is known of the copy.
-        self.repair.copied(partition);
+        self.repair.on_copy_rebuilt(partition);
         let latest = self.shared.clock.latest();
         self.shared.roles.set_copied(partition, latest.0);
         self.shared.store.reset_settled(partition, latest);
@@ -204,16 +206,16 @@ impl Control {
     fn changed_statuses(&mut self, now: Now) -> Option<BTreeMap<Slot, SourceStatus>> {
         let topology = Arc::clone(&self.shared.topology());
         let members = || topology.layout().into_iter().flat_map(|layout| &layout.config.members);
-        self.counts_majority = members().any(|member| self.is_long_gone(now, member.slot));
+        self.counts_majority = members().any(|member| self.is_long_absent(now, member.slot));
         let statuses = members().map(|member| (member.slot, self.source_status(now, member.slot))).collect();
-        let news = std::mem::take(&mut self.recovery_moved) || statuses != self.last_statuses;
-        news.then_some(statuses)
+        let has_changed = std::mem::take(&mut self.recovery_moved) || statuses != self.last_statuses;
+        has_changed.then_some(statuses)
     }
 
     pub(super) fn count_synced(&mut self) {
         let owned = self.owned.iter().filter(|owned| **owned).count();
         let copied = owned - self.recovery.len().min(owned);
-        self.shared.wanted.set_counting(copied < owned);
+        self.shared.demand.set_counting(copied < owned);
         let permille = (copied * 1000).checked_div(owned).unwrap_or(1000);
         self.shared.synced_permille.store(permille as u16, Ordering::Relaxed);
     }
@@ -221,5 +223,5 @@ impl Control {
 
 /// A home that has left the ring gives nothing. The next config names other sources.
 fn status_in(statuses: &BTreeMap<Slot, SourceStatus>, slot: Slot) -> SourceStatus {
-    statuses.get(&slot).copied().unwrap_or(SourceStatus::Away)
+    statuses.get(&slot).copied().unwrap_or(SourceStatus::Down)
 }

@@ -24,14 +24,14 @@ use crate::replica::delta::{self, Position};
 const PLAIN_FOR: Duration = Duration::from_secs(10);
 
 /// Values of an earlier run that one tick forgets: some milliseconds.
-const DROPPED_A_TICK: usize = 50_000;
+const DROPPED_PER_TICK: usize = 50_000;
 
 impl Control {
     /// The request for some of these partitions, each from its cursor on. It includes the first.
     pub(super) fn request_for(&self, now: Now, to: Slot, mut wants: Vec<(Partition, u64)>) -> (Request, PendingFetch) {
         let (store, epoch) = (&self.shared.store, self.shared.topology().epoch());
-        let is_saved = wants.first().is_some_and(|(partition, _)| self.returning.cover(*partition).is_some());
-        wants.retain(|(partition, _)| self.returning.cover(*partition).is_some() == is_saved);
+        let is_saved = wants.first().is_some_and(|(partition, _)| self.returning.quorum(*partition).is_some());
+        wants.retain(|(partition, _)| self.returning.quorum(*partition).is_some() == is_saved);
         let attempts = wants.iter().map(|(partition, _)| (*partition, self.recovery.attempt(*partition))).collect();
         let has_unverified = |(partition, _): &(Partition, u64)| !store.unverified(*partition, Token(0), 1).is_empty();
         let is_older = self.fetching.no_deltas_until.get(&to).is_some_and(|until| *until > now.mono);
@@ -79,7 +79,7 @@ impl Control {
     /// A replica that acknowledges a write on its own may have missed a term, so that the later of two writes has the lower version.
     /// A saved copy then keeps neither.
     fn evict_if_contested(&self, token: Token, other: Version) {
-        if self.returning.knows_single_copies() && self.returning.cover(token.partition()).is_some() {
+        if self.returning.knows_single_copies() && self.returning.quorum(token.partition()).is_some() {
             let is_contested =
                 |held: Version| held.stamp != other.stamp && (held < other) != (held.stamp < other.stamp);
             self.shared.store.evict_if(token, other, &is_contested);
@@ -173,7 +173,7 @@ impl Control {
     /// Runs at each tick: forgets the values of an earlier run that nobody will name any more.
     pub(super) fn drop_unverified(&self) {
         if self.shared.topology().me().is_some() {
-            self.shared.store.drop_unverified(DROPPED_A_TICK, |partition| self.recovery.awaits(partition));
+            self.shared.store.drop_unverified(DROPPED_PER_TICK, |partition| self.recovery.is_pending(partition));
         }
     }
 }

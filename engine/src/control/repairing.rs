@@ -14,10 +14,10 @@ use memring_protocol::message::{AntiEntropyQuery, AntiEntropyReply, AntiEntropyR
 use memring_protocol::version::Slot;
 
 use super::machine::{CallKind, Control, PendingQuery};
-use crate::cluster::repair::{Pair, Question};
+use crate::cluster::repair::{RepairQuery, ReplicaPair};
 use crate::effect::Effect;
 use crate::now::Now;
-use crate::replica::anti_entropy::{Listed, can_queue_repairs, lists, owe};
+use crate::replica::anti_entropy::{SentList, can_queue_repairs, lists, owe};
 use crate::state::Layout;
 
 impl Control {
@@ -66,16 +66,16 @@ impl Control {
         let shared = Arc::clone(&self.shared);
         let is_ready = |partition| shared.roles.is_synced(partition) && !shared.has_queued_for(slot, partition);
         let Some(pair) = self.repair.pair(slot) else { return };
-        let Some(question) = pair.question(now.mono, can_queue_repairs(&shared), is_ready) else { return };
-        let (what, pending) = match question {
-            Question::Digests(agreed) => {
+        let Some(query) = pair.next_query(now.mono, can_queue_repairs(&shared), is_ready) else { return };
+        let (what, pending) = match query {
+            RepairQuery::Digests(agreed) => {
                 let partitions = agreed.iter().map(|agreed| agreed.partition).collect();
                 (AntiEntropyQuery::Digests(agreed), PendingQuery::Digests(partitions))
             }
-            Question::Buckets(partitions) => {
+            RepairQuery::Buckets(partitions) => {
                 (AntiEntropyQuery::Buckets(partitions.clone()), PendingQuery::Buckets(partitions))
             }
-            Question::Lists(wanted) => {
+            RepairQuery::Lists(wanted) => {
                 let (lists, listed) = lists(&shared, now.cluster, &wanted);
                 pair.listed(now.mono, lists.iter().map(|list| list.entries.len()).sum());
                 (AntiEntropyQuery::Lists(lists), PendingQuery::Lists(listed))
@@ -99,10 +99,10 @@ impl Control {
         };
         let Some(AntiEntropyReply { latest, found }) = reply else { return pair.on_refused(now.mono) };
         self.shared.clock.observe(latest);
-        pair.on_answer(now.mono, latest);
+        pair.on_reply(now.mono, latest);
         let store = &self.shared.store;
         let counters = &self.shared.counters.control;
-        let agree = |pair: &Pair, partition| {
+        let agree = |pair: &ReplicaPair, partition| {
             self.shared.agree(partition, from, pair.agreed(partition).unwrap_or_default());
         };
         match (pending, found) {
@@ -124,7 +124,7 @@ impl Control {
             }
             (PendingQuery::Lists(listed), AntiEntropyResult::Lists(differences)) => {
                 let topology = self.shared.topology();
-                for (Listed { partition, next, all }, difference) in listed.into_iter().zip(differences) {
+                for (SentList { partition, next, all }, difference) in listed.into_iter().zip(differences) {
                     let lacks = difference.as_ref().map_or(&[][..], |difference| &difference.missing);
                     let owed = owe(&self.shared, &topology, from, partition, lacks, all);
                     pair.on_difference(now.mono, partition, next, difference, owed);
@@ -156,7 +156,7 @@ impl Control {
         }
         let topology = Arc::clone(&self.shared.topology());
         let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return };
-        for slot in self.comparing.suspected_away.extract_if(.., |slot| self.shared.is_usable(&topology, *slot)) {
+        for slot in self.comparing.suspected_absent.extract_if(.., |slot| self.shared.is_usable(&topology, *slot)) {
             let is_shared =
                 |partition: &Partition| [slot, me].iter().all(|replica| layout.replicas(*partition).contains(replica));
             others.insert(slot, Partition::all().filter(is_shared).collect());
@@ -165,7 +165,7 @@ impl Control {
             let Some(peer) = topology.peer(slot).filter(|_| self.shared.is_usable(&topology, slot)) else {
                 // The home may not know that it was away: a stopped process does not.
                 if layout.config.member(slot).is_some() {
-                    self.comparing.suspected_away.insert(slot);
+                    self.comparing.suspected_absent.insert(slot);
                 }
                 continue;
             };

@@ -15,7 +15,7 @@ use memring_protocol::key::{PARTITIONS, Partition};
 use memring_protocol::message::{LastStop, Provenance, Refusal};
 use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId};
 
-use crate::cluster::succession::{Cover, Objection, Succession};
+use crate::cluster::saved_copies::{SavedCopyError, SavedCopyQuorum, SavedPlacement};
 use crate::now::Mono;
 use crate::replica::delta::Denial;
 use crate::state::Layout;
@@ -31,7 +31,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(200);
 const WALL_BEHIND_MAX_MS: i64 = 1000;
 
 /// The question to the founders of a new ring.
-struct Inquiry {
+struct LastStopQuery {
     founders: Vec<NodeName>,
     stops: BTreeMap<NodeName, LastStop>,
     request_at: Mono,
@@ -43,26 +43,26 @@ pub(super) enum Verdict {
     /// Clear the partitions that are no candidates, and apply what was saved beside the items.
     Keep(Box<SavedCopies>),
     /// Clear these partitions.
-    Drop(Vec<Partition>, Objection),
+    Drop(Vec<Partition>, SavedCopyError),
 }
 
 /// The state of a node's saved copies.
-pub(super) struct Returning {
+pub(super) struct SavedCopyTracker {
     last_stop: LastStop,
     /// Until there is a verdict.
     undecided: Option<Box<SavedCopies>>,
-    inquiry: Option<Inquiry>,
+    query: Option<LastStopQuery>,
     /// The first config that this run has adopted.
     first: Option<(RingId, Epoch)>,
     provenance: Option<Provenance>,
-    candidates: BTreeMap<Partition, Cover>,
+    candidates: BTreeMap<Partition, SavedCopyQuorum>,
     /// Whether a member is known to have acknowledged writes that only one replica held.
     single_copies: bool,
     /// By partition: since when the copy has been complete without a break.
     complete_since: Vec<UnixMillis>,
 }
 
-impl Returning {
+impl SavedCopyTracker {
     /// `was_alone`: the node has restored the items of a ring in which it was the only member.
     pub(super) fn new(saved: Option<SavedCopies>, was_alone: bool) -> Self {
         let last_stop = match &saved {
@@ -74,7 +74,7 @@ impl Returning {
         };
         Self {
             last_stop,
-            inquiry: None,
+            query: None,
             first: None,
             provenance: saved.as_ref().map(|saved| saved.provenance),
             candidates: BTreeMap::new(),
@@ -92,27 +92,27 @@ impl Returning {
     pub(super) fn on_config(&mut self, now: Mono, layout: &Layout, me: &NodeName) -> Option<Verdict> {
         let config = &*layout.config;
         if let Some((ring, epoch)) = self.first {
-            let objection = if ring != config.ring_id {
-                Objection::OtherRing
+            let reason = if ring != config.ring_id {
+                SavedCopyError::OtherRing
             } else if config.epoch.0 > epoch.0 + 1 {
-                Objection::Moved
+                SavedCopyError::Moved
             } else {
                 return None;
             };
-            return self.drop_all(objection);
+            return self.drop_all(reason);
         }
         self.first = Some((config.ring_id, config.epoch));
         let saved = self.undecided.as_ref()?;
         if saved.config.ring_id == config.ring_id {
-            return self.decide(Succession::in_same_ring(&saved.config, config), layout, me);
+            return self.decide(SavedPlacement::in_same_ring(&saved.config, config), layout, me);
         }
         if config.epoch != Epoch(1) || config.member_named(me).is_none() {
-            return self.drop_all(Objection::OtherRing);
+            return self.drop_all(SavedCopyError::OtherRing);
         }
         if saved.wall_ahead_ms < -WALL_BEHIND_MAX_MS {
-            return self.drop_all(Objection::ClockSetBack);
+            return self.drop_all(SavedCopyError::ClockSetBack);
         }
-        self.inquiry = Some(Inquiry {
+        self.query = Some(LastStopQuery {
             founders: config.members.iter().map(|member| member.name.clone()).collect(),
             stops: BTreeMap::from([(me.clone(), self.last_stop.clone())]),
             request_at: now,
@@ -122,56 +122,59 @@ impl Returning {
     }
 
     /// Whether the verdict waits for other nodes. Recovery must wait too.
-    pub(super) fn is_inquiring(&self) -> bool {
-        self.inquiry.is_some()
+    pub(super) fn is_querying(&self) -> bool {
+        self.query.is_some()
     }
 
     /// The founders to ask now how they last stopped.
-    pub(super) fn next_questions(&mut self, now: Mono) -> Vec<NodeName> {
-        let Some(inquiry) = self.inquiry.as_mut().filter(|inquiry| inquiry.request_at <= now) else {
-            return Vec::new();
-        };
-        inquiry.request_at = now.after(RETRY_AFTER);
-        inquiry.founders.iter().filter(|name| !inquiry.stops.contains_key(*name)).cloned().collect()
+    pub(super) fn founders_to_query(&mut self, now: Mono) -> Vec<NodeName> {
+        let Some(query) = self.query.as_mut().filter(|query| query.request_at <= now) else { return Vec::new() };
+        query.request_at = now.after(RETRY_AFTER);
+        query.founders.iter().filter(|name| !query.stops.contains_key(*name)).cloned().collect()
     }
 
     pub(super) fn on_last_stop(&mut self, from: NodeName, stop: LastStop) {
-        if let Some(inquiry) = &mut self.inquiry {
+        if let Some(query) = &mut self.query {
             self.single_copies |= matches!(stop, LastStop::Member { acknowledged_single_copies: true, .. });
-            inquiry.stops.entry(from).or_insert(stop);
+            query.stops.entry(from).or_insert(stop);
         }
     }
 
     /// The verdict, once all founders have answered or their time is over.
     pub(super) fn next_verdict(&mut self, now: Mono, layout: &Layout, me: &NodeName) -> Option<Verdict> {
-        let is_over =
-            |inquiry: &mut Inquiry| inquiry.stops.len() == inquiry.founders.len() || inquiry.give_up_at <= now;
-        let inquiry = self.inquiry.take_if(is_over)?;
+        let is_over = |query: &mut LastStopQuery| query.stops.len() == query.founders.len() || query.give_up_at <= now;
+        let query = self.query.take_if(is_over)?;
         let saved: &RingConfig = &self.undecided.as_ref()?.config;
-        self.decide(Succession::in_new_ring(saved, &layout.config, &inquiry.stops), layout, me)
+        self.decide(SavedPlacement::in_new_ring(saved, &layout.config, &query.stops), layout, me)
     }
 
-    fn decide(&mut self, succession: Result<Succession, Objection>, layout: &Layout, me: &NodeName) -> Option<Verdict> {
+    fn decide(
+        &mut self,
+        succession: Result<SavedPlacement, SavedCopyError>,
+        layout: &Layout,
+        me: &NodeName,
+    ) -> Option<Verdict> {
         let (succession, me) = match (succession, layout.config.member_named(me)) {
             (Ok(succession), Some(member)) => (succession, member.slot),
-            (Ok(_), None) => return self.drop_all(Objection::Moved),
-            (Err(objection), _) => return self.drop_all(objection),
+            (Ok(_), None) => return self.drop_all(SavedCopyError::Moved),
+            (Err(reason), _) => return self.drop_all(reason),
         };
         let saved = self.undecided.take()?;
         let held = saved.partitions.iter().copied().filter(|partition| layout.replicas(*partition).contains(&me));
-        self.candidates = held.filter_map(|partition| Some((partition, succession.cover(partition, me)?))).collect();
+        self.candidates =
+            held.filter_map(|partition| Some((partition, succession.quorum_for(partition, me)?))).collect();
         Some(Verdict::Keep(saved))
     }
 
-    fn drop_all(&mut self, objection: Objection) -> Option<Verdict> {
-        self.inquiry = None;
+    fn drop_all(&mut self, reason: SavedCopyError) -> Option<Verdict> {
+        self.query = None;
         let mut dropped: BTreeSet<Partition> = std::mem::take(&mut self.candidates).into_keys().collect();
         dropped.extend(self.undecided.take().into_iter().flat_map(|saved| saved.partitions));
-        (!dropped.is_empty()).then(|| Verdict::Drop(dropped.into_iter().collect(), objection))
+        (!dropped.is_empty()).then(|| Verdict::Drop(dropped.into_iter().collect(), reason))
     }
 
     /// What a saved copy needs before it counts; `None` if the partition is no candidate.
-    pub(super) fn cover(&self, partition: Partition) -> Option<&Cover> {
+    pub(super) fn quorum(&self, partition: Partition) -> Option<&SavedCopyQuorum> {
         self.candidates.get(&partition)
     }
 
@@ -182,7 +185,7 @@ impl Returning {
 
     /// Whether a copy that is not synced may still count without being fetched.
     pub(super) fn may_keep(&self, partition: Partition) -> bool {
-        self.is_inquiring() || self.candidates.contains_key(&partition)
+        self.is_querying() || self.candidates.contains_key(&partition)
     }
 
     /// Whether any saved copy is still waiting for its cover.
@@ -221,7 +224,7 @@ impl Returning {
             return Err(Denial::Refused(Refusal::Recovering));
         }
         match (self.provenance, requester) {
-            (Some(own), Some(requester)) if !self.is_inquiring() => {
+            (Some(own), Some(requester)) if !self.is_querying() => {
                 if own.ring != requester.ring || own.complete_since > requester.counted_until {
                     Err(Denial::Remade)
                 } else if requester.complete_since > own.counted_until {

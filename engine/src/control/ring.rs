@@ -8,7 +8,7 @@ use crate::effect::Effect;
 use crate::now::Now;
 
 impl Control {
-    pub(super) fn take_ring(&mut self, now: Now, out: Vec<RingEffect>, effects: &mut Vec<Effect>) {
+    pub(super) fn apply_ring(&mut self, now: Now, out: Vec<RingEffect>, effects: &mut Vec<Effect>) {
         for effect in out {
             match effect {
                 RingEffect::Send { to, message } => {
@@ -18,8 +18,8 @@ impl Control {
                         self.call(now, peer, CallKind::Ring, request, effects);
                     }
                 }
-                RingEffect::Adopted(config) => self.adopt_in_time(now, config),
-                RingEffect::Fatal(reason) => tracing::error!("{reason}"),
+                RingEffect::Adopted(config) => self.adopt_when_synchronized(now, config),
+                RingEffect::Error(reason) => tracing::error!("{reason}"),
                 RingEffect::Warn(reason) => tracing::warn!("{reason}"),
             }
         }

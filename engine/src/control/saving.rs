@@ -26,7 +26,7 @@ impl Control {
         self.is_sealed = true;
         let partitions: Vec<_> = Partition::all().filter(|of| self.shared.roles.is_synced(*of)).collect();
         let margin = CLOCK_MARGIN.min(self.shared.settings().refound_after / 4);
-        let isolated = now.mono.since(self.in_company_at);
+        let isolated = now.mono.since(self.majority_seen_at);
         let provenance = Provenance {
             ring: layout.config.ring_id,
             complete_since: partitions.iter().map(|of| self.returning.complete_since(*of)).max().unwrap_or_default(),
@@ -56,7 +56,7 @@ impl Control {
 
     /// Empties a partition if its copy is a saved one that does not count yet.
     pub(super) fn give_up_saved(&mut self, partition: Partition) {
-        if self.returning.cover(partition).is_some() {
+        if self.returning.quorum(partition).is_some() {
             self.fetching.log.on_dropped();
             self.start_empty(partition);
         }
@@ -83,7 +83,7 @@ impl Control {
                 self.shared.take_flush(saved.flush);
                 self.shared.merge_prefixes(&saved.prefixes);
                 let mut partitions = saved.partitions;
-                partitions.retain(|partition| self.returning.cover(*partition).is_none());
+                partitions.retain(|partition| self.returning.quorum(*partition).is_none());
                 partitions
             }
             Verdict::Drop(partitions, objection) => {

@@ -18,7 +18,7 @@ const TICK: Duration = Duration::from_millis(50);
 const RESTING_TICK: Duration = Duration::from_millis(100);
 
 /// A tick this late shows that the node itself has slept or waited for the processor.
-const BEAT_MISSED: Duration = Duration::from_millis(200);
+const PAUSE_MIN: Duration = Duration::from_millis(200);
 
 /// Bytes of the store that each [`TICK`] searches for expired items: a few milliseconds of this thread.
 const TIDY_BYTES: usize = 4 << 20;
@@ -37,26 +37,26 @@ impl Control {
             return;
         }
         self.ticks.last = Some(now.mono);
-        self.keep_time(now, effects);
+        self.sync_time(now, effects);
         self.watch_rings(now);
         self.publish_wait_reason(now);
         self.keep_awake(now);
         let watches = self.ping_peers(now, effects);
-        self.judge_health(now, since >= BEAT_MISSED);
-        self.sum_up_touch();
+        self.evaluate_health(now, since >= PAUSE_MIN);
+        self.publish_flush_sync();
         self.note_isolation(now);
-        self.inquire(now, effects);
+        self.query_last_stops(now, effects);
         self.fetch(now, effects);
         self.settle_recovery(now, effects);
         self.drop_unverified();
         self.repair(now, effects);
         let is_read = self.report_popularity(now, effects);
-        self.tend_hints(now, effects);
+        self.poll_hint_disk(now, effects);
         self.check_departure(now, effects);
         self.availability.on_tick(now.mono, &self.shared, &self.membership);
         self.calls.retain(|_, call| call.expires > now.mono);
         // A wrong clock would expire saved items.
-        if self.time.settled && self.shared.crawler_enabled.load(Ordering::Relaxed) {
+        if self.time.is_synchronized && self.shared.crawler_enabled.load(Ordering::Relaxed) {
             let ticks = if since >= RESTING_TICK { 2 } else { 1 };
             self.shared.store.maintain(now.cluster, ticks * TIDY_BYTES);
         }

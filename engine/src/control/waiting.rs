@@ -12,21 +12,21 @@ impl Control {
             return self.shared.set_waiting(None);
         }
         let mut waiting = self.keeper.waiting(now.mono);
-        if let (Some(waiting), Some(apart)) = (&mut waiting, self.clocks_apart(now)) {
-            waiting.why = "the nodes' clocks differ too much".to_owned();
+        if let (Some(waiting), Some(apart)) = (&mut waiting, self.skew_reason(now)) {
+            waiting.reason = "the nodes' clocks differ too much".to_owned();
             waiting.more = format!(": {apart}");
         }
         if let Some(waiting) = &mut waiting {
-            let is_alone = !waiting.knows_ring && waiting.here.len() == 1;
-            if let Some(stranger) = self.membership.strangers().next().filter(|_| is_alone) {
-                waiting.why = "--join may lead to another cluster".to_owned();
+            let is_alone = !waiting.knows_ring && waiting.present.len() == 1;
+            if let Some(foreign) = self.membership.foreign_nodes().next().filter(|_| is_alone) {
+                waiting.reason = "--join may lead to another cluster".to_owned();
                 waiting.more = format!(
                     ": {} at {} has another --join or another ring than other nodes there; this node joins it in about a minute \
                      at most, unless DNS changes",
-                    stranger.name, stranger.peer
+                    foreign.name, foreign.peer
                 );
             }
-            waiting.here.extend(self.membership.strangers().map(|stranger| stranger.name.clone()));
+            waiting.present.extend(self.membership.foreign_nodes().map(|foreign| foreign.name.clone()));
         }
         self.shared.set_waiting(waiting);
     }

@@ -32,7 +32,7 @@ pub fn read(tier: &DiskTier, file: &dyn DiskFile, read: DiskRead) -> LoadOutcome
     let mut state = tier.lock();
     state.stats.reads += 1;
     state.stats.read_bytes += read.at.len() as u64;
-    let (count, why) = match outcome {
+    let (count, reason) = match outcome {
         Ok(true) => {
             bytes.truncate(read.value_len());
             return LoadOutcome::Value(passing::share(bytes));
@@ -44,6 +44,6 @@ pub fn read(tier: &DiskTier, file: &dyn DiskFile, read: DiskRead) -> LoadOutcome
     };
     *count += 1;
     drop(state);
-    tracing::warn!("cannot read a value from {}: {why}; it is a miss", file.name());
+    tracing::warn!("cannot read a value from {}: {reason}; it is a miss", file.name());
     LoadOutcome::Lost
 }

@@ -76,8 +76,8 @@ impl FileIdentity {
             (SEGMENT_BYTES_AT, "it is of another node or cluster"),
             (CRC_AT, "it was made for another size"),
         ];
-        if let Some((_, why)) = fields.iter().find(|(end, _)| head[..*end] != self.0[..*end]) {
-            return Err(why);
+        if let Some((_, reason)) = fields.iter().find(|(end, _)| head[..*end] != self.0[..*end]) {
+            return Err(reason);
         }
         let mut rest = &head[CLOSED_AT..];
         if head[CRC_AT..CLOSED_AT] != self.crc_with(rest).to_le_bytes() {

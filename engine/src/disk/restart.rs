@@ -103,12 +103,12 @@ impl DiskWriter {
             let age = Duration::from_millis(now.cluster.0.abs_diff(closed.at.0));
             self.shared.settings().remove_after.is_some_and(|most| age > most)
         };
-        let why = match self.identity.read(&head) {
+        let reason = match self.identity.read(&head) {
             Ok((Some(closed), _)) if is_old(closed) => "it is older than --remove-after",
             Ok(read) => return read,
-            Err(why) => why,
+            Err(reason) => reason,
         };
-        tracing::warn!("not trusting {}: {why}", self.file.name());
+        tracing::warn!("not trusting {}: {reason}", self.file.name());
         (None, 0)
     }
 

@@ -15,7 +15,7 @@ use memring_protocol::version::{Slot, Version};
 
 use super::admit;
 use crate::cluster::quorum::Slots;
-use crate::cluster::repair::{Owed, Wanted, differing};
+use crate::cluster::repair::{ListSpec, QueuedEntries, differing};
 use crate::state::{REPAIR_QUEUE_BYTES_MAX, Shared, Topology};
 use crate::store::VersionPage;
 
@@ -50,7 +50,8 @@ pub(crate) fn answer(
         ),
         AntiEntropyQuery::Start(partitions) => {
             let mut suspects = shared.suspects.lock();
-            let shared_partitions = partitions.into_iter().filter(|of| stands(shared, topology, sender, *of).is_ok());
+            let shared_partitions =
+                partitions.into_iter().filter(|of| check_comparable(shared, topology, sender, *of).is_ok());
             suspects.extend(shared_partitions.map(|partition| (sender.slot, partition)));
             AntiEntropyResult::Accepted
         }
@@ -60,7 +61,7 @@ pub(crate) fn answer(
 }
 
 /// Whether both nodes are homes of the partition, and this one's copy is complete.
-fn stands(shared: &Shared, topology: &Topology, sender: Sender, partition: Partition) -> Result<(), Refusal> {
+fn check_comparable(shared: &Shared, topology: &Topology, sender: Sender, partition: Partition) -> Result<(), Refusal> {
     admit(topology, sender.epoch, partition)?;
     if !topology.layout().is_some_and(|layout| layout.replicas(partition).contains(&sender.slot)) {
         return Err(Refusal::NotReplica);
@@ -70,7 +71,7 @@ fn stands(shared: &Shared, topology: &Topology, sender: Sender, partition: Parti
 
 fn digest(shared: &Shared, topology: &Topology, sender: Sender, agreed: &Watermark) -> Result<CopyDigest, Refusal> {
     let partition = agreed.partition;
-    stands(shared, topology, sender, partition)?;
+    check_comparable(shared, topology, sender, partition)?;
     shared.agree(partition, sender.slot, agreed.upto);
     if shared.has_queued_for(sender.slot, partition) {
         // Entries on their way would look missing, and go out twice.
@@ -89,7 +90,7 @@ fn buckets(
     sender: Sender,
     partition: Partition,
 ) -> Result<Vec<u64>, Refusal> {
-    stands(shared, topology, sender, partition)?;
+    check_comparable(shared, topology, sender, partition)?;
     Ok(shared.store.bucket_digests(now, partition).to_vec())
 }
 
@@ -101,7 +102,7 @@ fn compare_list(
     list: &List,
 ) -> Result<CopyDifference, Refusal> {
     let partition = list.partition;
-    stands(shared, topology, sender, partition)?;
+    check_comparable(shared, topology, sender, partition)?;
     if !can_queue_repairs(shared) {
         return Err(Refusal::Busy);
     }
@@ -109,13 +110,14 @@ fn compare_list(
     let covered = mine.entries.into_iter().take_while(|(token, _)| token.0 <= list.last);
     let covered: Vec<(u64, Version)> = covered.map(|(token, version)| (token.0, version)).collect();
     let found = differing(list, &covered, mine.evicted);
-    let Owed { count: gives, left, whole } = owe(shared, topology, sender.slot, partition, &found.gives, list.all);
+    let QueuedEntries { count: gives, left, whole } =
+        owe(shared, topology, sender.slot, partition, &found.gives, list.all);
     Ok(CopyDifference { missing: found.lacks, to_send: gives, too_recent: found.young, left, whole })
 }
 
 /// A list that was sent.
 #[derive(Debug)]
-pub(crate) struct Listed {
+pub(crate) struct SentList {
     pub(crate) partition: Partition,
     /// Where the partition's next list begins.
     pub(crate) next: Option<u64>,
@@ -124,10 +126,10 @@ pub(crate) struct Listed {
 }
 
 /// The wanted lists, as many as fit into a message.
-pub(crate) fn lists(shared: &Shared, now: UnixMillis, wanted: &[Wanted]) -> (Vec<List>, Vec<Listed>) {
+pub(crate) fn lists(shared: &Shared, now: UnixMillis, wanted: &[ListSpec]) -> (Vec<List>, Vec<SentList>) {
     let (mut lists, mut sent) = (Vec::new(), Vec::new());
     let mut budget = LISTED_ENTRIES_MAX;
-    for Wanted { partition, buckets, first, agreed, upto, all } in wanted.iter().copied() {
+    for ListSpec { partition, buckets, first, agreed, upto, all } in wanted.iter().copied() {
         if budget < LIST_ENTRIES_MIN {
             break;
         }
@@ -138,7 +140,7 @@ pub(crate) fn lists(shared: &Shared, now: UnixMillis, wanted: &[Wanted]) -> (Vec
         let next = next.map(|token| token.0);
         let last = next.map_or(u64::MAX, |next| next - 1);
         lists.push(List { partition, buckets, first, last, agreed, evicted, upto, all, entries });
-        sent.push(Listed { partition, next, all });
+        sent.push(SentList { partition, next, all });
     }
     (lists, sent)
 }
@@ -153,8 +155,8 @@ pub(crate) fn owe(
     partition: Partition,
     tokens: &[u64],
     all: bool,
-) -> Owed {
-    let mut owed = Owed { count: 0, left: 0, whole: true };
+) -> QueuedEntries {
+    let mut owed = QueuedEntries { count: 0, left: 0, whole: true };
     if tokens.is_empty() {
         return owed;
     }

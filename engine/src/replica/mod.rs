@@ -10,7 +10,7 @@ pub(crate) mod delta;
 pub(crate) mod pages;
 pub(crate) mod plausible;
 
-use memring_protocol::entry::{Entry, EntryRef, Seen, UnixMillis};
+use memring_protocol::entry::{AccessInfo, Entry, EntryRef, UnixMillis};
 use memring_protocol::key::{Key, KeyRef, Partition};
 use memring_protocol::limits::{FETCH_REPLY_BYTES, FRAME_BYTES_MAX, POPULAR_ITEMS_MAX};
 use memring_protocol::message::{
@@ -24,7 +24,7 @@ use smallvec::SmallVec;
 
 use self::compare::holds_the_same;
 use crate::state::{Shared, Topology};
-use crate::store::{ApplyOutcome, EntryPage, Known, Look, MissingValue, PREFETCH_KEYS_MAX, Store};
+use crate::store::{ApplyOutcome, EntryPage, ItemLookup, Known, MissingValue, PREFETCH_KEYS_MAX, Store};
 
 /// A reply to a read ends after this many bytes of values, and the rest is asked for again. One value may exceed it.
 pub(crate) const READ_REPLY_BYTES: usize = FRAME_BYTES_MAX / 4;
@@ -101,7 +101,7 @@ pub(crate) fn answer_read(
     now: UnixMillis,
     read: &ReadRequest,
 ) -> Vec<ReadResult> {
-    let how = How { epoch: read.epoch, want: read.want, noticed: read.is_access };
+    let options = How { epoch: read.epoch, want: read.want, noticed: read.is_access };
     let mut results = Vec::with_capacity(read.keys.len());
     let mut budget = READ_REPLY_BYTES;
     for together in read.keys.chunks(PREFETCH_KEYS_MAX) {
@@ -109,7 +109,7 @@ pub(crate) fn answer_read(
             prefetch(&shared.store, together.iter());
         }
         for key in together {
-            let result = if budget == 0 { ReadResult::Later } else { read_key(shared, topology, now, how, key) };
+            let result = if budget == 0 { ReadResult::Later } else { read_key(shared, topology, now, options, key) };
             if let ReadResult::Found(entry, _) = &result {
                 budget = budget.saturating_sub(entry.value_len());
             }
@@ -128,37 +128,39 @@ pub(crate) fn prefetch<'a>(store: &Store, keys: impl Iterator<Item = &'a Key>) {
 }
 
 /// What this node holds of one key, if its copy counts.
-pub(crate) fn read_key(shared: &Shared, topology: &Topology, now: UnixMillis, how: How, key: &Key) -> ReadResult {
-    if let Err(refusal) = admit(topology, how.epoch, key.partition()) {
+pub(crate) fn read_key(shared: &Shared, topology: &Topology, now: UnixMillis, options: How, key: &Key) -> ReadResult {
+    if let Err(refusal) = admit(topology, options.epoch, key.partition()) {
         return ReadResult::Refused(refusal);
     }
     if !shared.is_counted(topology, key.partition()) {
         return ReadResult::Refused(Refusal::Recovering);
     }
-    if let ReadMode::Look(ballot) = how.want {
+    if let ReadMode::Lookup(ballot) = options.want {
         let promised = shared.store.promised(key.partition());
         if promised > ballot {
             return ReadResult::Refused(Refusal::Fenced(promised));
         }
         shared.store.raise_promised(key.partition(), ballot);
     }
-    match how.want {
-        ReadMode::Value | ReadMode::Look(_) => match shared.store.read_in_memory(now, key, how.noticed) {
-            Look::Found((entry, seen)) => ReadResult::Found(entry, seen),
-            Look::Absent if how.want == ReadMode::Value => ReadResult::Absent,
+    match options.want {
+        ReadMode::Value | ReadMode::Lookup(_) => match shared.store.read_in_memory(now, key, options.noticed) {
+            ItemLookup::Found((entry, seen)) => ReadResult::Found(entry, seen),
+            ItemLookup::Absent if options.want == ReadMode::Value => ReadResult::Absent,
             // Read after the key, so that the mark covers its eviction.
-            Look::Absent => match shared.store.eviction_mark(key.partition()) {
+            ItemLookup::Absent => match shared.store.eviction_mark(key.partition()) {
                 EvictionMark::NONE => ReadResult::Absent,
                 mark => ReadResult::MaybeEvicted(mark),
             },
-            Look::Declined => ON_DISK,
+            ItemLookup::Declined => ON_DISK,
         },
-        ReadMode::Digest => shared.store.version(now, key, how.noticed).map_or(ReadResult::Absent, ReadResult::Digest),
+        ReadMode::Digest => {
+            shared.store.version(now, key, options.noticed).map_or(ReadResult::Absent, ReadResult::Digest)
+        }
     }
 }
 
 /// Completes the result of [`read_key`] with an entry whose value was read from disk, but not brought back to memory.
-pub(crate) fn or_from_disk(result: ReadResult, from_disk: Option<&(Entry, Seen)>) -> ReadResult {
+pub(crate) fn or_from_disk(result: ReadResult, from_disk: Option<&(Entry, AccessInfo)>) -> ReadResult {
     match from_disk {
         Some((entry, seen)) if result == ON_DISK => ReadResult::Found(entry.clone(), *seen),
         _ => result,

@@ -80,7 +80,7 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
     let horizon = horizon(now);
     match request {
         Request::Read(read) => match read.want {
-            ReadMode::Look(ballot) => horizon.ballot(ballot),
+            ReadMode::Lookup(ballot) => horizon.ballot(ballot),
             ReadMode::Value | ReadMode::Digest => true,
         },
         Request::Replicate(replicate) => is_plausible_replicate(now, &replicate.into()),

@@ -115,7 +115,7 @@ pub struct MemberLoad {
 impl MemberLoad {
     /// Made from counts with the names of `stats`.
     pub(crate) fn of(counts: &[(String, u64)]) -> Self {
-        let count = |wanted: &str| counts.iter().find(|(name, _)| name == wanted).map_or(0, |(_, count)| *count);
+        let count = |key: &str| counts.iter().find(|(name, _)| name == key).map_or(0, |(_, count)| *count);
         Self {
             items: count("curr_items"),
             bytes: count("bytes"),

@@ -97,9 +97,9 @@ impl PeerAddresses {
     }
 
     /// The pass for the link of an admitted process.
-    pub fn pass(self: &Arc<Self>, name: NodeName, address: Option<SocketAddr>) -> Pass {
+    pub fn pass(self: &Arc<Self>, name: NodeName, address: Option<SocketAddr>) -> LinkPermit {
         let rings_left = self.rings_left();
-        Pass { addresses: Arc::clone(self), name, address, ring: None, rings_left, checked_at: Cell::new(None) }
+        LinkPermit { addresses: Arc::clone(self), name, address, ring: None, rings_left, checked_at: Cell::new(None) }
     }
 
     pub(crate) fn set(&self, addresses: BTreeMap<NodeName, SocketAddr>) {
@@ -113,7 +113,7 @@ impl PeerAddresses {
 
 /// Allows a link as long as its process has its name.
 #[derive(Debug)]
-pub struct Pass {
+pub struct LinkPermit {
     addresses: Arc<PeerAddresses>,
     name: NodeName,
     address: Option<SocketAddr>,
@@ -124,7 +124,7 @@ pub struct Pass {
     checked_at: Cell<Option<u64>>,
 }
 
-impl Pass {
+impl LinkPermit {
     /// The same pass for a link that names this ring.
     #[must_use]
     pub fn in_ring(self, ring: Option<LinkRing>) -> Self {
@@ -196,7 +196,7 @@ mod tests {
         let addresses = Arc::new(PeerAddresses::default());
         let pass = |port: Option<u16>| addresses.pass(name("n2"), port.map(at));
         let (first, second, unsaid) = (pass(Some(1)), pass(Some(2)), pass(None));
-        let hold = || [&first, &second, &unsaid].map(Pass::holds);
+        let hold = || [&first, &second, &unsaid].map(LinkPermit::holds);
         assert_eq!(hold(), [true; 3], "nobody is known");
         addresses.set(BTreeMap::from([(name("n2"), at(1)), (name("n3"), at(3))]));
         assert_eq!(hold(), [true, false, true]);
@@ -218,14 +218,14 @@ mod tests {
         let addresses = Arc::new(PeerAddresses::default());
         let rings = [None, Some(ring(None, None)), Some(ring(Some(1), None)), Some(ring(Some(2), Some(1)))];
         let passes = rings.map(|ring| addresses.pass(name.clone(), Some(at)).in_ring(ring));
-        let admitted = || passes.each_ref().map(Pass::admission);
+        let admitted = || passes.each_ref().map(LinkPermit::admission);
         assert_eq!(admitted(), [Full, Full, Refused, Refused], "a new process at an address that a ring still uses");
         addresses.set(BTreeMap::from([(name.clone(), at)]));
         addresses.set_ring(ring(Some(1), None));
         assert_eq!(admitted(), [Full, Full, Full, RingMessages]);
-        assert_eq!(passes.each_ref().map(Pass::holds), [true, true, true, false]);
+        assert_eq!(passes.each_ref().map(LinkPermit::holds), [true, true, true, false]);
         addresses.set_ring(ring(Some(2), Some(1)));
-        assert_eq!(passes.each_ref().map(Pass::holds), [true, false, false, true]);
+        assert_eq!(passes.each_ref().map(LinkPermit::holds), [true, false, false, true]);
         assert_eq!(addresses.rings_left(), 1);
     }
 }

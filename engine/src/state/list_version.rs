@@ -25,7 +25,7 @@ pub(crate) struct AdvertisedList {
 impl ListVersion {
     /// What another node's counts say of its list. Nothing if it has given none, or is of an earlier release.
     pub(crate) fn among(counts: &[(String, u64)]) -> Option<Self> {
-        let count = |wanted: &str| counts.iter().find(|(name, _)| name == wanted).map(|(_, count)| *count);
+        let count = |key: &str| counts.iter().find(|(name, _)| name == key).map(|(_, count)| *count);
         let version = u32::try_from(count(VERSION)?).ok().filter(|version| (1..i32::MAX as u32).contains(version))?;
         Some(Self { version, digest: count(DIGEST)? })
     }

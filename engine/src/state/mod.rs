@@ -6,6 +6,7 @@ pub(crate) mod addresses;
 mod availability;
 pub(crate) mod contact;
 pub(crate) mod counters;
+mod demand;
 pub(crate) mod details;
 mod disks;
 mod drain;
@@ -28,7 +29,6 @@ mod settings;
 pub mod snapshot;
 pub(crate) mod topology;
 mod wall;
-mod wanted;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,10 +44,11 @@ use memring_protocol::version::{Slot, Stamp, Version};
 use parking_lot::Mutex;
 
 use self::addresses::ALWAYS;
-pub use self::addresses::{Admission, Pass, PeerAddresses};
+pub use self::addresses::{Admission, LinkPermit, PeerAddresses};
 use self::contact::Contact;
 use self::counters::CounterSets;
 pub use self::counters::{Counter, Counters};
+use self::demand::PartitionDemand;
 use self::details::Details;
 pub use self::drain::{DrainState, DrainView};
 use self::key_reports::{DroppedKeys, FailedWrites};
@@ -67,7 +68,6 @@ use self::saved_copies::SavedCopies;
 pub use self::settings::{Namespace, Repeated, Settings, TlsSettings, Unmet};
 use self::topology::TopologyView;
 pub use self::topology::{Layout, Topology};
-use self::wanted::Wanted;
 use crate::clock::HybridClock;
 use crate::cluster::availability::Availability;
 use crate::cluster::hints::Hints;
@@ -104,7 +104,7 @@ pub struct Shared {
     pub(crate) roles: PartitionRoles,
     pub(crate) contact: Contact,
     pub(crate) prefix_support: PrefixSupport,
-    pub(crate) wanted: Wanted,
+    pub(crate) demand: PartitionDemand,
     pub(crate) hints: Mutex<Hints>,
     /// What other homes were found to lack. These entries are kept and sent like hints, but at their own pace, and an
     /// evicted entry is dropped.
@@ -187,7 +187,7 @@ impl Shared {
             roles: PartitionRoles::new(),
             contact: Contact::new(),
             prefix_support: PrefixSupport::default(),
-            wanted: Wanted::new(),
+            demand: PartitionDemand::new(),
             hints: Mutex::new(match settings.hint_disk_bytes {
                 0 => Hints::new(settings.hint_memory_bytes),
                 disk_bytes => Hints::with_disk(settings.hint_memory_bytes, disk_bytes),
@@ -374,7 +374,7 @@ impl Shared {
 
     /// The text of the error when only a member can answer.
     pub(crate) fn no_ring_text(&self) -> String {
-        self.waiting().map_or_else(|| "no ring yet".to_owned(), |waiting| format!("no ring yet: {}", waiting.why))
+        self.waiting().map_or_else(|| "no ring yet".to_owned(), |waiting| format!("no ring yet: {}", waiting.reason))
     }
 
     /// The flushes that this node knows.

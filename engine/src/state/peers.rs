@@ -102,7 +102,7 @@ impl Peers {
     }
 
     /// A worker has lost its link to a peer. The peer is avoided at once, and the control thread learns of it.
-    pub(crate) fn lose(&self, peer: SocketAddr, now: Mono) {
+    pub(crate) fn on_link_lost(&self, peer: SocketAddr, now: Mono) {
         if self.trust_of(peer) == Trust::Trusted {
             self.set_trust(peer, Trust::Doubted);
         }
@@ -234,7 +234,7 @@ impl Replies {
 
     /// A part of a large message has moved to or from the member.
     #[inline]
-    pub(crate) fn on_moved(&self, slot: Slot, now: Mono) {
+    pub(crate) fn on_progress(&self, slot: Slot, now: Mono) {
         let of = self.of(slot);
         if of.since.load(Ordering::Relaxed) != NOTHING {
             of.since.store(now.0, Ordering::Relaxed);
@@ -325,8 +325,8 @@ mod tests {
             peers.set_trust(peer, trust);
             assert_eq!((trusts(), peers.counts().0), (expected, count));
         }
-        peers.lose(a, Mono(7));
-        peers.lose(b, Mono(8));
+        peers.on_link_lost(a, Mono(7));
+        peers.on_link_lost(b, Mono(8));
         assert_eq!(trusts(), [Trust::Doubted, Trust::Silent], "a lost link breaks no silence");
         let mut lost = peers.take_lost();
         lost.sort_unstable();
@@ -350,7 +350,7 @@ mod tests {
         assert_eq!(peers.waiting_since(slot), Some(Mono(100)));
         one.on_answered(slot, Mono(200), Mono(300), true);
         assert_eq!(peers.waiting_since(slot), Some(Mono(150)), "the other worker's");
-        other.on_moved(slot, Mono(400));
+        other.on_progress(slot, Mono(400));
         assert_eq!(
             peers.waiting_since(slot),
             Some(Mono(400)),

@@ -229,7 +229,7 @@ impl<'a> ItemHead<'a> {
 
     pub(super) fn put(&self, into: &mut BytesMut) {
         let Self { key, reads, .. } = self;
-        let bit = |wanted: bool, bit: u8| if wanted { bit } else { 0 };
+        let bit = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
         into.put_u8(key.len() as u8);
         into.put_u8(reads.frequency & FREQUENCY | bit(reads.fetched, FETCHED) | bit(reads.promoted, PROVEN));
         into.put_u8(self.marks.bits());

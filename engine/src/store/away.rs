@@ -3,7 +3,7 @@
 //! A value that cannot be had from there is evicted. Must not know who reads the disk.
 
 use bytes::Bytes;
-use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, ItemRef, Seen, UnixMillis, ValueRef};
+use memring_protocol::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Expiry, ItemRef, UnixMillis, ValueRef};
 use memring_protocol::key::{Key, KeyRef};
 use memring_protocol::version::{Ballot, Version};
 
@@ -37,7 +37,13 @@ impl Store {
     }
 
     /// The entry of a key with the value that was read for it, which stays on disk alone. `None` if the key has another value by now.
-    pub fn entry_from_disk(&self, now: UnixMillis, key: &Key, read: DiskRead, value: &Bytes) -> Option<(Entry, Seen)> {
+    pub fn entry_from_disk(
+        &self,
+        now: UnixMillis,
+        key: &Key,
+        read: DiskRead,
+        value: &Bytes,
+    ) -> Option<(Entry, AccessInfo)> {
         let (ctx, shard) = (self.context(now), self.lock(key.partition()));
         let (addr, _) = shard.stub_of(ctx, &key.into()).filter(|(_, at)| *at == read.at)?;
         Some((shard.entry_with(addr, value.clone()), shard.record(addr).seen(now)))
@@ -111,14 +117,14 @@ impl Shard {
     pub(super) fn stub_of(&self, ctx: AccessContext, key: &KeyRef<'_>) -> Option<(u32, Extent)> {
         let addr = self.find(key)?;
         let record = self.record(addr);
-        let at = record.disk().filter(|_| record.is_away() && !ctx.is_dead(record))?;
+        let at = record.disk().filter(|_| record.is_on_disk_only() && !ctx.is_dead(record))?;
         Some((addr, at))
     }
 
     /// Whether the key's value is on disk alone. If it is over, that is counted.
     #[cold]
-    pub(super) fn is_away(&mut self, ctx: AccessContext, key: &KeyRef<'_>) -> bool {
-        let Some(addr) = self.find(key).filter(|addr| self.record(*addr).is_away()) else { return false };
+    pub(super) fn is_on_disk_only(&mut self, ctx: AccessContext, key: &KeyRef<'_>) -> bool {
+        let Some(addr) = self.find(key).filter(|addr| self.record(*addr).is_on_disk_only()) else { return false };
         let is_dead = ctx.is_dead(self.record(addr));
         if is_dead {
             self.miss_dead(ctx, addr);
@@ -129,7 +135,7 @@ impl Shard {
     /// Where the value of a record is, if it is not with it: in memory on its way to the disk, or there. A value that is lost
     /// is read, too, and not found.
     pub(super) fn locate_value(&self, addr: u32) -> Option<Result<Bytes, DiskRead>> {
-        let at = self.record(addr).disk().filter(|_| self.record(addr).is_away())?;
+        let at = self.record(addr).disk().filter(|_| self.record(addr).is_on_disk_only())?;
         Some(match self.disks().with(at).find(at, None) {
             ValueLocation::Pending(value) => Ok(value),
             ValueLocation::Written | ValueLocation::Lost => Err(self.read_of(addr, at)),
@@ -185,13 +191,13 @@ impl Shard {
         entry: &EntryRef<'_>,
         at: Extent,
     ) -> bool {
-        self.disks().with(at).lock().space.hold(at);
-        let is_kept = key.len() + at.value_len as usize <= self.item_bytes_max
+        self.disks().with(at).lock().space.retain(at);
+        let is_stored = key.len() + at.value_len as usize <= self.item_bytes_max
             && self.append(ctx, key, current, entry, true, Some(&at)).is_ok();
-        if !is_kept {
+        if !is_stored {
             self.disks().with(at).lock().space.release(at);
         }
         self.unmap_excess();
-        is_kept
+        is_stored
     }
 }

@@ -31,20 +31,20 @@ impl Shard {
     pub(super) fn grow_budget_for(&mut self, need: &SpaceRequest, extra: usize) {
         // A full store of small values has its share, and need not look further.
         if self.budget < self.share + self.large_bytes() + need.large {
-            let wanted = self.used() + extra + need.len + self.headroom();
-            if wanted > self.budget {
-                self.claim(wanted, need);
+            let needed = self.used() + extra + need.len + self.headroom();
+            if needed > self.budget {
+                self.claim_budget(needed, need);
             }
         }
     }
 
     /// Whether so many more bytes may be used, without anybody else giving way.
     pub(super) fn try_reserve(&mut self, bytes: usize) -> bool {
-        let wanted = self.used() + bytes;
-        if wanted > self.budget && wanted <= self.share + self.large_bytes() {
-            self.budget += self.shared_pool.take_free(wanted - self.budget);
+        let needed = self.used() + bytes;
+        if needed > self.budget && needed <= self.share + self.large_bytes() {
+            self.budget += self.shared_pool.take_free(needed - self.budget);
         }
-        wanted <= self.budget
+        needed <= self.budget
     }
 
     /// Large values that were removed, to be dropped when no lock is held.
@@ -87,9 +87,9 @@ impl Shard {
     }
 
     #[cold]
-    fn claim(&mut self, wanted: usize, need: &SpaceRequest) {
-        let wanted = wanted + STEP_SEGMENTS * self.segments.size();
-        let most = wanted.min(self.share + self.large_bytes() + need.large);
+    fn claim_budget(&mut self, needed: usize, need: &SpaceRequest) {
+        let needed = needed + STEP_SEGMENTS * self.segments.size();
+        let most = needed.min(self.share + self.large_bytes() + need.large);
         self.budget += self.shared_pool.take_free(most.saturating_sub(self.budget));
         if !self.evicts || self.budget >= most {
             return;

@@ -26,7 +26,7 @@ pub enum Change<'a> {
     /// Nothing.
     Keep,
     /// Nothing but to take note that the item was read.
-    Notice,
+    Bump,
     /// Hold this instead: the same item changed in place, so that how it has been read goes on.
     Amend {
         /// As for [`Change::Put`].
@@ -56,7 +56,7 @@ pub enum UpdateOutcome {
 
 /// What [`Store::look`](super::Store::look) came to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Look<R> {
+pub enum ItemLookup<R> {
     /// There is no live item.
     Absent,
     /// There is one that was not looked at.

@@ -192,7 +192,7 @@ impl Shard {
             return None;
         }
         let value_len = self.value_len(record);
-        let in_memory = if record.is_away() { 0 } else { value_len };
+        let in_memory = if record.is_on_disk_only() { 0 } else { value_len };
         Some(ItemFootprint {
             size: super::item_size(record.key_len(), value_len),
             bytes: (record.head_len() + in_memory) as u64,

@@ -4,14 +4,14 @@
 
 use std::cell::Cell;
 
-use memring_protocol::entry::{Entry, Seen};
+use memring_protocol::entry::{AccessInfo, Entry};
 use memring_protocol::key::Partition;
 use memring_protocol::version::{Ballot, EvictionMark, Version};
 
 use super::shard::{AccessContext, Shard};
 
 /// What is held for one key, seen under the shard's lock.
-pub struct Held<'a> {
+pub struct CurrentEntry<'a> {
     pub(super) shard: &'a Shard,
     pub(super) addr: Option<u32>,
     pub(super) version: Option<Version>,
@@ -21,7 +21,7 @@ pub struct Held<'a> {
     pub(super) found_dead: Cell<bool>,
 }
 
-impl Held<'_> {
+impl CurrentEntry<'_> {
     /// The version that is held, also of a tombstone, and also of an expired or flushed entry for as long as its record
     /// is there: a new version must be above it.
     #[inline]
@@ -39,9 +39,9 @@ impl Held<'_> {
     }
 
     /// Whether it is a live item whose value is on disk alone.
-    pub fn is_away(&self) -> bool {
+    pub fn is_on_disk_only(&self) -> bool {
         let record = self.addr.map(|addr| self.shard.record(addr));
-        record.is_some_and(|record| record.is_away() && !self.ctx.is_dead(record))
+        record.is_some_and(|record| record.is_on_disk_only() && !self.ctx.is_dead(record))
     }
 
     /// See [`Store::eviction_mark`](super::Store::eviction_mark).
@@ -55,8 +55,8 @@ impl Held<'_> {
     }
 
     /// How the entry has been read.
-    pub fn seen(&self) -> Seen {
-        self.addr.map_or(Seen::default(), |addr| self.shard.record(addr).seen(self.ctx.now))
+    pub fn seen(&self) -> AccessInfo {
+        self.addr.map_or(AccessInfo::default(), |addr| self.shard.record(addr).seen(self.ctx.now))
     }
 
     /// The ballot that the key's partition has promised.

@@ -69,7 +69,7 @@ pub(super) struct EvictionWork {
     /// So many bytes are enough: from there on whatever is oldest goes.
     pub(super) quota: usize,
     /// Bytes that are wanted in the log.
-    pub(super) wanted: usize,
+    pub(super) needed: usize,
     /// Records moved.
     pub(super) moves: u32,
     /// Whether anything was moved or dropped.
@@ -175,13 +175,20 @@ impl Shard {
                 work.bytes += bytes / GARBAGE_DISCOUNT;
                 Step::Done
             }
-            Tail::Live(addr) if self.judge(ctx, work, queue, addr, goal) => Step::Done,
+            Tail::Live(addr) if self.process_oldest(ctx, work, queue, addr, goal) => Step::Done,
             Tail::Live(_) => Step::Stuck,
         }
     }
 
     /// Decides what becomes of the oldest record of a queue. False if it must stay where it is.
-    fn judge(&mut self, ctx: AccessContext, work: &mut EvictionWork, queue: Queue, addr: u32, goal: TailGoal) -> bool {
+    fn process_oldest(
+        &mut self,
+        ctx: AccessContext,
+        work: &mut EvictionWork,
+        queue: Queue,
+        addr: u32,
+        goal: TailGoal,
+    ) -> bool {
         let record = self.record(addr);
         let (len, frequency) = (record.len(), record.frequency());
         work.bytes += EXAMINE_COST_BYTES;
@@ -193,7 +200,7 @@ impl Shard {
         }
         let reinsertion = match (goal, queue) {
             // Going round is of use only for what lies dead there.
-            (TailGoal::Compact, _) if self.log(queue).garbage() + self.log(queue).passed() < work.wanted => {
+            (TailGoal::Compact, _) if self.log(queue).garbage() + self.log(queue).passed() < work.needed => {
                 return false;
             }
             (TailGoal::Compact, _) => Some((queue, frequency)),

@@ -42,7 +42,7 @@ impl Shard {
         let is_dead = ctx.is_dead(record);
         if !is_dead && !record.is_tombstone() {
             let (bytes, expires_ms) = (self.value_len(record) as u64, record.expiry().unix_millis());
-            let copy = KeyCopy::Item { version, bytes, expires_ms, is_on_disk: record.is_away() };
+            let copy = KeyCopy::Item { version, bytes, expires_ms, is_on_disk: record.is_on_disk_only() };
             return KeyReport { copy, ..KeyReport::default() };
         }
         // An expired item can leave a tombstone of its own version. The remembered expiry is then the later event.

@@ -49,7 +49,7 @@ pub(super) struct GhostQueue {
     /// The size that is left behind, in buckets.
     buckets: usize,
     /// The size that is gone to; the same unless it is under way.
-    wanted: usize,
+    target: usize,
     /// Of the wanted size, the first bucket that is there when growing, or the first that is not when shrinking.
     frontier: usize,
 }
@@ -57,7 +57,7 @@ pub(super) struct GhostQueue {
 impl GhostQueue {
     pub(super) fn new() -> Self {
         let chunks = vec![chunk(BUCKETS_MIN)];
-        let mut ghost = Self { chunks, bytes: 0, buckets: BUCKETS_MIN, wanted: BUCKETS_MIN, frontier: 0 };
+        let mut ghost = Self { chunks, bytes: 0, buckets: BUCKETS_MIN, target: BUCKETS_MIN, frontier: 0 };
         ghost.bytes = ghost.list_bytes() + chunk_bytes(BUCKETS_MIN);
         ghost
     }
@@ -70,24 +70,24 @@ impl GhostQueue {
     /// Bytes that [`Ghost::fit`] for so many items, or fewer, would add at most: it remembers somewhat more keys than the
     /// queues hold items, but goes there by a chunk at a time.
     pub(super) fn growth(&self, items: usize) -> usize {
-        if self.wanted > self.buckets {
+        if self.target > self.buckets {
             let next = (self.frontier - 1) / CHUNK_BUCKETS;
-            return if self.chunks[next].is_empty() { chunk_bytes(chunk_len(next, self.wanted)) } else { 0 };
+            return if self.chunks[next].is_empty() { chunk_bytes(chunk_len(next, self.target)) } else { 0 };
         }
-        let Some(wanted) = self.resize_target(items).filter(|&wanted| wanted > self.buckets) else { return 0 };
-        let (last, list) = (self.chunks.len() - 1, wanted.div_ceil(CHUNK_BUCKETS));
-        let longer = chunk_bytes(chunk_len(last, wanted)) - chunk_bytes(self.chunks[last].len());
+        let Some(target) = self.resize_target(items).filter(|&target| target > self.buckets) else { return 0 };
+        let (last, list) = (self.chunks.len() - 1, target.div_ceil(CHUNK_BUCKETS));
+        let longer = chunk_bytes(chunk_len(last, target)) - chunk_bytes(self.chunks[last].len());
         longer + list_bytes(list.max(self.chunks.capacity())) - self.list_bytes()
     }
 
     /// Goes a step towards the size for so many items, from when they are an eighth more or fewer than its fingerprints.
     /// A resize that was begun is finished first.
     pub(super) fn fit(&mut self, items: usize) {
-        if self.wanted != self.buckets {
+        if self.target != self.buckets {
             return self.migrate();
         }
-        if let Some(wanted) = self.resize_target(items) {
-            self.begin(wanted);
+        if let Some(target) = self.resize_target(items) {
+            self.begin(target);
         }
     }
 
@@ -104,9 +104,9 @@ impl GhostQueue {
         let bucket = self.bucket(hash);
         // The lowest zero among the differences is found without a loop: subtracting 1 from each borrows no further than
         // from there upwards. In halves, as the processor has 64 bits.
-        let wanted = LOWEST_BITS * u64::from(fingerprint(hash));
+        let pattern = LOWEST_BITS * u64::from(fingerprint(hash));
         let zeros = |differences: u64| differences.wrapping_sub(LOWEST_BITS) & !differences;
-        let [low, high] = [*bucket as u64, (*bucket >> 64) as u64].map(|half| zeros(half & !LOWEST_BITS ^ wanted));
+        let [low, high] = [*bucket as u64, (*bucket >> 64) as u64].map(|half| zeros(half & !LOWEST_BITS ^ pattern));
         if (low | high) & HIGHEST_BITS == 0 {
             return None;
         }
@@ -121,22 +121,22 @@ impl GhostQueue {
     /// Whether the key is remembered. Unlike [`Ghost::take`], it changes nothing.
     #[cold]
     pub(super) fn contains(&self, hash: u64) -> bool {
-        let at = if self.wanted == self.buckets { scale(hash, self.wanted) } else { self.bucket_during_resize(hash) };
+        let at = if self.target == self.buckets { scale(hash, self.target) } else { self.bucket_during_resize(hash) };
         let bucket = self.chunks[at / CHUNK_BUCKETS][at % CHUNK_BUCKETS];
         (0..BUCKET_LEN as u32).any(|slot| (bucket >> (slot * FINGERPRINT_BITS)) as u16 & !1 == fingerprint(hash))
     }
 
     fn bucket(&mut self, hash: u64) -> &mut Bucket {
-        let at = if self.wanted == self.buckets { scale(hash, self.wanted) } else { self.bucket_during_resize(hash) };
+        let at = if self.target == self.buckets { scale(hash, self.target) } else { self.bucket_during_resize(hash) };
         &mut self.chunks[at / CHUNK_BUCKETS][at % CHUNK_BUCKETS]
     }
 
     /// Where a hash falls while a resize is under way.
     #[inline(never)]
     fn bucket_during_resize(&self, hash: u64) -> usize {
-        let at = scale(hash, self.wanted);
-        let is_there = if self.wanted > self.buckets { at >= self.frontier } else { at < self.frontier };
-        if is_there { at } else { scale(hash, self.buckets) }
+        let at = scale(hash, self.target);
+        let is_migrated = if self.target > self.buckets { at >= self.frontier } else { at < self.frontier };
+        if is_migrated { at } else { scale(hash, self.buckets) }
     }
 
     /// The size for so many items in buckets, if it is another; at most double or half of what it is.
@@ -145,18 +145,18 @@ impl GhostQueue {
         if keys.abs_diff(current) <= current / SLACK_DIVISOR {
             return None;
         }
-        let wanted = keys.div_ceil(BUCKET_LEN).clamp(self.buckets / 2, self.buckets * 2).max(BUCKETS_MIN);
-        (wanted != self.buckets).then_some(wanted)
+        let target = keys.div_ceil(BUCKET_LEN).clamp(self.buckets / 2, self.buckets * 2).max(BUCKETS_MIN);
+        (target != self.buckets).then_some(target)
     }
 
     #[inline(never)]
-    fn begin(&mut self, wanted: usize) {
-        self.wanted = wanted;
-        self.frontier = if wanted > self.buckets { wanted } else { 0 };
-        if wanted > self.buckets {
+    fn begin(&mut self, target: usize) {
+        self.target = target;
+        self.frontier = if target > self.buckets { target } else { 0 };
+        if target > self.buckets {
             let last = self.chunks.len() - 1;
-            self.set_chunk_len(last, chunk_len(last, wanted));
-            let list = wanted.div_ceil(CHUNK_BUCKETS);
+            self.set_chunk_len(last, chunk_len(last, target));
+            let list = target.div_ceil(CHUNK_BUCKETS);
             self.bytes -= self.list_bytes();
             self.chunks.reserve_exact(list - self.chunks.len());
             self.chunks.resize_with(list, Box::default);
@@ -167,20 +167,20 @@ impl GhostQueue {
     /// Fills the next few buckets of the wanted size, in one chunk; takes that size when all are filled.
     #[inline(never)]
     fn migrate(&mut self) {
-        let grows = self.wanted > self.buckets;
+        let grows = self.target > self.buckets;
         if grows {
             let at = (self.frontier - 1) / CHUNK_BUCKETS;
             if self.chunks[at].is_empty() {
-                self.set_chunk_len(at, chunk_len(at, self.wanted));
+                self.set_chunk_len(at, chunk_len(at, self.target));
             }
         }
         // Buckets of the size left behind that one of the wanted size stands for.
-        let width = self.buckets as u64 * ONE / self.wanted as u64;
+        let width = self.buckets as u64 * ONE / self.target as u64;
         for _ in 0..BUCKETS_PER_FIT {
             let at = if grows { self.frontier - 1 } else { self.frontier };
             self.chunks[at / CHUNK_BUCKETS][at % CHUNK_BUCKETS] = self.merged(at as u64 * width, width);
             self.frontier = if grows { at } else { at + 1 };
-            if self.frontier == if grows { 0 } else { self.wanted } {
+            if self.frontier == if grows { 0 } else { self.target } {
                 return self.finish_resize();
             }
             if grows && at.is_multiple_of(CHUNK_BUCKETS) {
@@ -190,7 +190,7 @@ impl GhostQueue {
     }
 
     fn finish_resize(&mut self) {
-        let list = self.wanted.div_ceil(CHUNK_BUCKETS);
+        let list = self.target.div_ceil(CHUNK_BUCKETS);
         for at in list..self.chunks.len() {
             self.set_chunk_len(at, 0);
         }
@@ -198,8 +198,8 @@ impl GhostQueue {
         self.chunks.truncate(list);
         self.chunks.shrink_to_fit();
         self.bytes += self.list_bytes();
-        self.set_chunk_len(list - 1, chunk_len(list - 1, self.wanted));
-        self.buckets = self.wanted;
+        self.set_chunk_len(list - 1, chunk_len(list - 1, self.target));
+        self.buckets = self.target;
         self.frontier = 0;
     }
 
@@ -294,12 +294,12 @@ mod tests {
     fn settle(ghost: &mut GhostQueue, items: usize) -> usize {
         for step in 0.. {
             let (bytes, growth) = (ghost.bytes(), ghost.growth(items));
-            assert!(growth <= chunk_bytes(CHUNK_BUCKETS) + list_bytes(ghost.wanted * 2 / CHUNK_BUCKETS));
-            let before = (ghost.buckets, ghost.wanted, ghost.frontier);
+            assert!(growth <= chunk_bytes(CHUNK_BUCKETS) + list_bytes(ghost.target * 2 / CHUNK_BUCKETS));
+            let before = (ghost.buckets, ghost.target, ghost.frontier);
             ghost.fit(items);
             assert!(ghost.bytes() <= bytes + growth, "{items} items, step {step}");
             assert_eq!(ghost.bytes(), counted(ghost));
-            if before == (ghost.buckets, ghost.wanted, ghost.frontier) {
+            if before == (ghost.buckets, ghost.target, ghost.frontier) {
                 return step;
             }
         }
@@ -406,7 +406,7 @@ mod tests {
                 ghost.fit(after);
                 ghost.remember(hash(1_000_000 + key), false);
                 assert!(ghost.take(hash(1_000_000 + key)).is_some(), "to {after}, {key}");
-                assert!(ghost.take(hash(key)).is_some() || ghost.buckets == ghost.wanted, "to {after}, {key}");
+                assert!(ghost.take(hash(key)).is_some() || ghost.buckets == ghost.target, "to {after}, {key}");
                 ghost.remember(hash(key), false);
             }
             settle(&mut ghost, after);

@@ -39,7 +39,7 @@ impl RecordLayout {
         match &entry.body {
             BodyRef::Tombstone => tag |= TOMBSTONE,
             BodyRef::Item(item) => {
-                let set = |bit: u16, wanted: bool| if wanted { bit } else { 0 };
+                let set = |bit: u16, is_set: bool| if is_set { bit } else { 0 };
                 value_len = if is_large { 0 } else { item.value.len() };
                 tag |= set(HAS_FLAGS, item.flags != 0)
                     // Every write but a touch makes the token equal to the stamp.

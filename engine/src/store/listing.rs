@@ -34,9 +34,9 @@ impl Store {
     }
 
     /// Whether live items that are evicted from now on are noted, for [`Store::take_evictions`].
-    pub fn watch_evictions(&self, wanted: bool) {
-        self.watches_evictions.store(wanted, Ordering::Relaxed);
-        if !wanted {
+    pub fn watch_evictions(&self, enabled: bool) {
+        self.watches_evictions.store(enabled, Ordering::Relaxed);
+        if !enabled {
             self.has_evictions.store(true, Ordering::Relaxed);
             self.take_evictions();
         }

@@ -88,7 +88,7 @@ impl Store {
                 self.laps.fetch_add(1, Ordering::Relaxed);
             }
         }
-        if self.shared_pool.owed() > 0 {
+        if self.shared_pool.debt() > 0 {
             self.settle(ctx, None);
         }
         removed

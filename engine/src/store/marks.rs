@@ -7,7 +7,7 @@
 use memring_protocol::key::{PARTITIONS, Partition, Token};
 use memring_protocol::version::{EvictionMark, Version};
 
-use super::popularity::Reports;
+use super::popularity::PopularityReports;
 use super::shard::Shard;
 use super::shards::Store;
 
@@ -41,7 +41,7 @@ impl Shard {
             usize::from(PARTITIONS) / shards,
             EvictionMark { stamp: self.evicted_upto, ..EvictionMark::NONE },
         );
-        self.reports = Reports::new(self.share, shards);
+        self.reports = PopularityReports::new(self.share, shards);
         self.fixed_bytes += self.reports.bytes();
     }
 

@@ -79,16 +79,16 @@ mod writing;
 use std::cell::Cell;
 use std::sync::Arc;
 
-use memring_protocol::entry::{Entry, EntryRef, Item, Seen, UnixMillis};
+use memring_protocol::entry::{AccessInfo, Entry, EntryRef, Item, UnixMillis};
 use memring_protocol::flush::FlushState;
 use memring_protocol::key::{Key, KeyRef};
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::version::{Ballot, Stamp, Version};
 
-pub use self::change::{ApplyOutcome, Change, Look, UpdateOutcome};
+pub use self::change::{ApplyOutcome, Change, ItemLookup, UpdateOutcome};
 pub use self::classes::{CLASSES, ClassStats, class_bytes, class_of, item_size};
 pub use self::config::{MEMORY_LIMIT_MIN_BYTES, StoreConfig};
-pub use self::current::Held;
+pub use self::current::CurrentEntry;
 pub use self::disk::{DiskConfig, DiskRead, DiskStats, DiskTier, LoadOutcome};
 pub use self::handover::{AccessState, Handover, HandoverItem};
 pub(crate) use self::hash::entry_digest;
@@ -114,7 +114,7 @@ impl Store {
     }
 
     /// As [`Store::get`], with how the item had been read before; bumps only if the read is to be noticed.
-    pub fn fetch(&self, now: UnixMillis, key: &Key, bump: bool) -> Option<(Item, Seen)> {
+    pub fn fetch(&self, now: UnixMillis, key: &Key, bump: bool) -> Option<(Item, AccessInfo)> {
         self.with_item(now, key, bump, |item| (item.to_item(), item.seen()))
     }
 
@@ -128,8 +128,8 @@ impl Store {
         look: impl FnOnce(&ItemView<'_>) -> R,
     ) -> Option<R> {
         match self.look(now, key, bump, |item| Some(look(item))) {
-            Look::Found(found) => Some(found),
-            Look::Absent | Look::Declined => None,
+            ItemLookup::Found(found) => Some(found),
+            ItemLookup::Absent | ItemLookup::Declined => None,
         }
     }
 
@@ -142,41 +142,45 @@ impl Store {
         key: impl Into<KeyRef<'k>>,
         bump: bool,
         look: impl FnOnce(&ItemView<'_>) -> Option<R>,
-    ) -> Look<R> {
+    ) -> ItemLookup<R> {
         let (ctx, key) = (self.context(now), key.into());
         let mut shard = self.lock(key.partition());
         let Some(addr) = shard.fetch(ctx, &key) else {
-            return if shard.disks.is_some() && shard.is_away(ctx, &key) { Look::Declined } else { Look::Absent };
+            return if shard.disks.is_some() && shard.is_on_disk_only(ctx, &key) {
+                ItemLookup::Declined
+            } else {
+                ItemLookup::Absent
+            };
         };
         let view = ItemView::new(&shard, addr, now);
         let (found, size) = (look(&view), view.size());
-        let Some(found) = found else { return Look::Declined };
+        let Some(found) = found else { return ItemLookup::Declined };
         shard.count_hit();
         if bump {
             shard.bump_item(ctx, addr, size);
         }
-        Look::Found(found)
+        ItemLookup::Found(found)
     }
 
     /// What is held, a tombstone too, for a peer's read: no count. Expired and flushed entries are `None`. With it, how
     /// it had been read before; bumps the frequency only if the read is to be noticed.
-    pub fn read(&self, now: UnixMillis, key: &Key, bump: bool) -> Option<(Entry, Seen)> {
-        if let Look::Found(found) = self.read_in_memory(now, key, bump) { Some(found) } else { None }
+    pub fn read(&self, now: UnixMillis, key: &Key, bump: bool) -> Option<(Entry, AccessInfo)> {
+        if let ItemLookup::Found(found) = self.read_in_memory(now, key, bump) { Some(found) } else { None }
     }
 
     /// As [`Store::read`], but declines an item whose value is on disk alone.
-    pub fn read_in_memory(&self, now: UnixMillis, key: &Key, bump: bool) -> Look<(Entry, Seen)> {
+    pub fn read_in_memory(&self, now: UnixMillis, key: &Key, bump: bool) -> ItemLookup<(Entry, AccessInfo)> {
         let ctx = self.context(now);
         let mut shard = self.lock(key.partition());
-        let Some(addr) = shard.find_live(ctx, &key.into(), bump) else { return Look::Absent };
-        if shard.record(addr).is_away() {
-            return Look::Declined;
+        let Some(addr) = shard.find_live(ctx, &key.into(), bump) else { return ItemLookup::Absent };
+        if shard.record(addr).is_on_disk_only() {
+            return ItemLookup::Declined;
         }
         let found = (shard.entry(addr), shard.record(addr).seen(now));
         if bump {
             shard.bump(ctx, addr);
         }
-        Look::Found(found)
+        ItemLookup::Found(found)
     }
 
     /// What [`Store::read`] finds, unnoticed.
@@ -202,22 +206,22 @@ impl Store {
         key: impl Into<KeyRef<'k>>,
         bump: bool,
         look: impl FnOnce(&ItemView<'_>) -> Option<R>,
-    ) -> (Option<Version>, Look<R>) {
+    ) -> (Option<Version>, ItemLookup<R>) {
         let (ctx, key) = (self.context(now), key.into());
         let mut shard = self.lock(key.partition());
-        let Some(addr) = shard.find_live(ctx, &key, bump) else { return (None, Look::Absent) };
+        let Some(addr) = shard.find_live(ctx, &key, bump) else { return (None, ItemLookup::Absent) };
         let version = Some(shard.version(addr));
         if !shard.record(addr).has_value() {
-            let is_away = shard.record(addr).is_away();
-            return (version, if is_away { Look::Declined } else { Look::Absent });
+            let is_on_disk_only = shard.record(addr).is_on_disk_only();
+            return (version, if is_on_disk_only { ItemLookup::Declined } else { ItemLookup::Absent });
         }
         let view = ItemView::new(&shard, addr, now);
         let (found, size) = (look(&view), view.size());
-        let Some(found) = found else { return (version, Look::Declined) };
+        let Some(found) = found else { return (version, ItemLookup::Declined) };
         if bump {
             shard.bump_item(ctx, addr, size);
         }
-        (version, Look::Found(found))
+        (version, ItemLookup::Found(found))
     }
 
     /// Keeps an entry that another node ordered, if it is newer than what is held and its term still stands.
@@ -250,7 +254,7 @@ impl Store {
         let ctx = self.context(now);
         let mut shard = self.lock(key.partition());
         let applied = shard.apply(ctx, &key, fence, entry, as_of);
-        self.let_go(ctx, key.partition(), shard);
+        self.unlock(ctx, key.partition(), shard);
         applied
     }
 
@@ -264,23 +268,23 @@ impl Store {
         &self,
         now: UnixMillis,
         key: impl Into<KeyRef<'a>>,
-        decide: impl FnOnce(&Held<'_>) -> (Change<'a>, R),
+        decide: impl FnOnce(&CurrentEntry<'_>) -> (Change<'a>, R),
     ) -> (UpdateOutcome, R) {
         let (ctx, key) = (self.context(now), key.into());
         let mut shard = self.lock(key.partition());
         let addr = shard.index.find(&shard.segments, &key);
         let (version, partition) = (addr.map(|addr| shard.version(addr)), key.partition());
-        let current = Held { addr, version, shard: &shard, partition, ctx, found_dead: Cell::new(false) };
+        let current = CurrentEntry { addr, version, shard: &shard, partition, ctx, found_dead: Cell::new(false) };
         let (change, result) = decide(&current);
         if current.found_dead.get()
             && let Some(addr) = addr
         {
             shard.count_dead(ctx, addr);
         }
-        let made;
+        let borrowed;
         let (entry, amends, bump) = match &change {
             Change::Keep => return (UpdateOutcome::Kept, result),
-            Change::Notice => {
+            Change::Bump => {
                 if let Some(addr) = addr {
                     shard.bump(ctx, addr);
                 }
@@ -288,12 +292,12 @@ impl Store {
             }
             Change::Write(entry) => (entry, false, false),
             Change::Put(entry) => {
-                made = EntryRef::from(entry);
-                (&made, false, false)
+                borrowed = EntryRef::from(entry);
+                (&borrowed, false, false)
             }
             Change::Amend { entry, bump } => {
-                made = EntryRef::from(entry);
-                (&made, true, *bump)
+                borrowed = EntryRef::from(entry);
+                (&borrowed, true, *bump)
             }
         };
         assert!(version.is_none_or(|version| entry.version > version), "a new version is above the one it replaces");
@@ -301,7 +305,7 @@ impl Store {
         if bump && let Ok(addr) = kept {
             shard.bump(ctx, addr);
         }
-        self.let_go(ctx, partition, shard);
+        self.unlock(ctx, partition, shard);
         let updated = match kept {
             Ok(_) => UpdateOutcome::Put,
             Err(WriteError::TooLarge) => UpdateOutcome::TooLarge,

@@ -151,9 +151,9 @@ impl Store {
     pub fn keys_of(&self, partition: Partition, tokens: &[Token]) -> Vec<(Key, Version)> {
         let shard = self.lock(partition);
         let addrs = shard.index.members(&shard.segments, partition);
-        let wanted = addrs.filter(|&addr| tokens.binary_search(&shard.record(addr).token()).is_ok());
+        let matching = addrs.filter(|&addr| tokens.binary_search(&shard.record(addr).token()).is_ok());
         let found: Vec<_> =
-            wanted.map(|addr| (Bytes::copy_from_slice(shard.record(addr).key()), shard.version(addr))).collect();
+            matching.map(|addr| (Bytes::copy_from_slice(shard.record(addr).key()), shard.version(addr))).collect();
         drop(shard);
         let with_key = |(bytes, version)| (Key::new(bytes).expect("the store holds keys only"), version);
         found.into_iter().map(with_key).collect()

@@ -67,8 +67,8 @@ impl Shard {
     #[cold]
     fn victim_among_many(&self) -> usize {
         let Some(namespaces) = &self.namespaces else { return OTHERS };
-        let is_there = |pool: &usize| self.pool(*pool).iter().any(|log| log.segments() > 0);
-        let pools = (0..namespaces.reported.len()).filter(is_there);
+        let has_segments = |pool: &usize| self.pool(*pool).iter().any(|log| log.segments() > 0);
+        let pools = (0..namespaces.reported.len()).filter(has_segments);
         pools.max_by_key(|&pool| namespaces.shares.rank(pool)).unwrap_or(OTHERS)
     }
 

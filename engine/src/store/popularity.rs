@@ -18,12 +18,12 @@ const BYTES_PER_REPORT: usize = 8192;
 
 /// The reports of a shard that wait to be sent. Empty and without capacity while there is no other replica.
 #[derive(Debug, Default)]
-pub(super) struct Reports {
+pub(super) struct PopularityReports {
     items: PopularItems,
     bytes: usize,
 }
 
-impl Reports {
+impl PopularityReports {
     /// The buffer of one of so many shards. All buffers together fit into one message.
     pub(super) fn new(shard_bytes: usize, shards: usize) -> Self {
         let capacity = (shard_bytes / BYTES_PER_REPORT).min(POPULAR_ITEMS_MAX / shards);
@@ -88,7 +88,7 @@ impl Shard {
         let (record, queue) = (self.record(addr), self.queue(addr));
         let frequency = if record.is_tombstone() {
             return;
-        } else if record.is_away() {
+        } else if record.is_on_disk_only() {
             // Of a value on disk only one read is counted.
             u8::from(popularity != Popularity::default())
         } else if popularity.is_promoted && queue.is_small() {

@@ -3,7 +3,7 @@
 //! Must not change anything.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, Seen, UnixMillis};
+use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, Marks, UnixMillis};
 use memring_protocol::version::{Ballot, Version};
 
 use super::listed::ItemMetadata;
@@ -155,7 +155,7 @@ impl<'a> ItemView<'a> {
     }
 
     /// How it had been read before.
-    pub fn seen(&self) -> Seen {
+    pub fn seen(&self) -> AccessInfo {
         self.record.seen(self.now)
     }
 

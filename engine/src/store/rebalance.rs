@@ -22,14 +22,14 @@ impl Store {
     ) -> R {
         let (ctx, mut shard) = (self.context(now), self.lock(partition));
         let result = work(&mut shard, ctx);
-        self.let_go(ctx, partition, shard);
+        self.unlock(ctx, partition, shard);
         result
     }
 
     /// What is to be done when a shard's lock is free again: large values that were removed are dropped now, for freeing a
     /// gigabyte takes its time; and where a write took more memory than there was, others give way.
     #[inline]
-    pub(super) fn let_go(&self, ctx: AccessContext, partition: Partition, mut shard: MutexGuard<'_, Shard>) {
+    pub(super) fn unlock(&self, ctx: AccessContext, partition: Partition, mut shard: MutexGuard<'_, Shard>) {
         self.flag_evictions(&shard);
         let freed = shard.take_freed();
         let has_debt = std::mem::take(&mut shard.has_debt);
@@ -47,34 +47,34 @@ impl Store {
         // Two that settle the same debt would have twice as much dropped.
         let _repaying = self.repaying.lock();
         for shard in &self.shards {
-            if self.shared_pool.owed() == 0 {
+            if self.shared_pool.debt() == 0 {
                 return;
             }
             shard.lock().release_unused();
         }
         let mut left = true;
-        while self.shared_pool.owed() > 0 && left {
+        while self.shared_pool.debt() > 0 && left {
             let budget_of =
                 |(at, shard): (usize, &PaddedShard)| (if Some(at) == debtor { 0 } else { shard.lock().budget }, at);
             let mut budgets: Vec<_> = self.shards.iter().enumerate().map(budget_of).collect();
             budgets.sort_unstable_by(|a, b| b.cmp(a));
-            let level = level_below(&budgets, self.shared_pool.owed());
+            let level = level_below(&budgets, self.shared_pool.debt());
             let highest = budgets.iter().take_while(|(budget, _)| *budget > level);
-            left = highest.fold(false, |left, &(_, at)| self.give_way(ctx, at, level) || left);
+            left = highest.fold(false, |left, &(_, at)| self.shrink_shard(ctx, at, level) || left);
         }
         if let Some(debtor) = debtor {
-            while self.give_way(ctx, debtor, 0) {}
+            while self.shrink_shard(ctx, debtor, 0) {}
         }
     }
 
     /// Has a shard go towards a lower budget, as far as something is owed. Whether it could go on.
-    fn give_way(&self, ctx: AccessContext, at: usize, budget: usize) -> bool {
-        let owed = self.shared_pool.owed();
-        if owed == 0 {
+    fn shrink_shard(&self, ctx: AccessContext, at: usize, budget: usize) -> bool {
+        let debt = self.shared_pool.debt();
+        if debt == 0 {
             return false;
         }
         let mut shard = self.shards[at].lock();
-        let budget = budget.max(shard.budget.saturating_sub(owed));
+        let budget = budget.max(shard.budget.saturating_sub(debt));
         let fits = shard.fit(ctx, budget, SHRINK_STEP_RECORDS);
         self.flag_evictions(&shard);
         let freed = shard.take_freed();
@@ -85,13 +85,13 @@ impl Store {
 }
 
 /// The level to which the highest must sink so that they give `wanted` together. They are in order, the highest first.
-fn level_below(budgets: &[(usize, usize)], wanted: usize) -> usize {
+fn level_below(budgets: &[(usize, usize)], needed: usize) -> usize {
     let mut sum = 0;
     for (count, &(budget, _)) in (1..).zip(budgets) {
         sum += budget;
         let next = budgets.get(count).map_or(0, |&(next, _)| next);
-        if sum >= wanted + count * next {
-            return (sum - wanted) / count;
+        if sum >= needed + count * next {
+            return (sum - needed) / count;
         }
     }
     0
@@ -104,8 +104,8 @@ mod tests {
     #[test]
     fn the_highest_sink_to_a_level_that_gives_what_is_wanted() {
         let budgets = [(10, 0), (7, 3), (7, 1), (1, 2)];
-        for (wanted, level) in [(0, 10), (3, 7), (6, 6), (9, 5), (21, 1), (25, 0), (99, 0)] {
-            assert_eq!(level_below(&budgets, wanted), level, "{wanted}");
+        for (needed, level) in [(0, 10), (3, 7), (6, 6), (9, 5), (21, 1), (25, 0), (99, 0)] {
+            assert_eq!(level_below(&budgets, needed), level, "{needed}");
         }
     }
 }

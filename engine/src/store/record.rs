@@ -14,7 +14,7 @@
 //! Must not know where records are kept, nor what a term's number stands for. The layout is private to the store and may
 //! change from build to build.
 
-use memring_protocol::entry::{Expiry, Marks, Seen, UnixMillis};
+use memring_protocol::entry::{AccessInfo, Expiry, Marks, UnixMillis};
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::version::{Ballot, Stamp};
 
@@ -217,7 +217,7 @@ impl<'a> Record<'a> {
 
     /// Whether the value is on disk alone.
     #[inline]
-    pub(super) fn is_away(self) -> bool {
+    pub(super) fn is_on_disk_only(self) -> bool {
         self.tag() & DISK_ONLY != 0
     }
 
@@ -301,8 +301,8 @@ impl<'a> Record<'a> {
 
     /// How it has been read so far.
     #[inline]
-    pub(super) fn seen(self, now: UnixMillis) -> Seen {
-        Seen { fetched: self.was_fetched(), idle_s: second_of(now).saturating_sub(self.accessed_s()) }
+    pub(super) fn seen(self, now: UnixMillis) -> AccessInfo {
+        AccessInfo { fetched: self.was_fetched(), idle_s: second_of(now).saturating_sub(self.accessed_s()) }
     }
 
     #[inline]

@@ -123,12 +123,12 @@ impl Shard {
         let amends = current.is_some_and(|(addr, _)| same_value(self.record(addr), entry));
         match self.keep(ctx, key, current, entry, amends) {
             Ok(_) => ApplyOutcome::Stored,
-            Err(why) => {
+            Err(error) => {
                 // What is held is older than a write that others have: absent is right in a cache, stale is not.
                 if let Some(addr) = self.find(key) {
                     self.discard(addr);
                 }
-                match why {
+                match error {
                     WriteError::TooLarge => ApplyOutcome::TooLarge,
                     WriteError::OutOfMemory => ApplyOutcome::OutOfMemory,
                 }
@@ -216,13 +216,13 @@ impl Shard {
     pub(super) fn replace_by_head(&mut self, ctx: AccessContext, addr: u32, queue: Queue, head: &[u8]) -> u32 {
         let write_head = |into: &mut [u8]| into.copy_from_slice(head);
         let log = &mut self.logs[queue];
-        let heir = log.append(&mut self.segments, ctx.floors.everywhere, head.len(), write_head, &[]);
-        self.count_insert(heir);
+        let replacement = log.append(&mut self.segments, ctx.floors.everywhere, head.len(), write_head, &[]);
+        self.count_insert(replacement);
         self.count_remove(addr);
         // Key and version are what they were: so is the digest.
-        self.index.replace(&self.segments, addr, heir);
+        self.index.replace(&self.segments, addr, replacement);
         self.free_record(addr);
-        heir
+        replacement
     }
 
     /// Gives up the bytes of a record that the index does not know any more.

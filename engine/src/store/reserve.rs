@@ -50,7 +50,7 @@ impl Shard {
         let for_tombstone = need.queue == Queue::TOMBSTONES;
         self.largest = self.largest.max(need.len);
         let quota = if self.evicts { WORK_FACTOR * need.len + WORK_BYTES_MIN } else { SEARCH_BYTES_MAX };
-        let mut work = EvictionWork { quota, wanted: need.len, for_tombstone, ..EvictionWork::default() };
+        let mut work = EvictionWork { quota, needed: need.len, for_tombstone, ..EvictionWork::default() };
         let beside = need.extra + need.large;
         let items = self.keys() + 1;
         let extra = beside + self.ghost.growth(items);
@@ -100,8 +100,8 @@ impl Shard {
     /// is nothing left to drop.
     pub(super) fn fit(&mut self, ctx: AccessContext, budget: usize, records_max: usize) -> bool {
         // A tail that goes round for less than a segment gives nothing back, and would for ever.
-        let wanted = self.segments.size();
-        let mut work = EvictionWork { quota: usize::MAX, wanted, for_tombstone: true, ..EvictionWork::default() };
+        let needed = self.segments.size();
+        let mut work = EvictionWork { quota: usize::MAX, needed, for_tombstone: true, ..EvictionWork::default() };
         let mut may_go_on = true;
         for _ in 0..records_max {
             if self.used() <= budget {
@@ -165,8 +165,8 @@ impl Shard {
     /// Has a namespace that is above its maximum make room in itself for what is written to it, and as much again.
     #[cold]
     fn enforce_pool_maximum(&mut self, ctx: AccessContext, work: &mut EvictionWork, need: &SpaceRequest) {
-        let (pool, wanted) = (need.queue.pool(), need.len + need.large);
-        let excess = self.excess_of(pool, wanted).min(2 * wanted);
+        let (pool, needed) = (need.queue.pool(), need.len + need.large);
+        let excess = self.excess_of(pool, needed).min(2 * needed);
         let target = self.pool_weight(pool).saturating_sub(excess);
         while self.pool_weight(pool) > target && self.evict_from_pool(ctx, work, pool) == Step::Done {}
     }

@@ -167,7 +167,7 @@ impl Shard {
         offsets.map(|offset| self.segments.addr(number, offset)).collect()
     }
 
-    pub(super) fn members_where(&self, partition: Partition, wanted: impl Fn(Record<'_>) -> bool) -> Vec<u32> {
-        self.index.members(&self.segments, partition).filter(|&addr| wanted(self.record(addr))).collect()
+    pub(super) fn members_where(&self, partition: Partition, filter: impl Fn(Record<'_>) -> bool) -> Vec<u32> {
+        self.index.members(&self.segments, partition).filter(|&addr| filter(self.record(addr))).collect()
     }
 }

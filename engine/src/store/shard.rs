@@ -20,7 +20,7 @@ use super::large::LargeValues;
 use super::listed::Evictions;
 use super::log::Log;
 use super::namespaces::ShardNamespaces;
-use super::popularity::Reports;
+use super::popularity::PopularityReports;
 use super::queue::{Logs, Queue};
 use super::record::{Record, second_of};
 use super::removals::Removals;
@@ -105,7 +105,7 @@ pub(super) struct Shard {
     pub(super) larges: LargeValues,
     pub(super) terms: TermTable,
     pub(super) watermarks: WatermarkTable,
-    pub(super) reports: Reports,
+    pub(super) reports: PopularityReports,
     pub(super) index: Index,
     pub(super) ghost: GhostQueue,
     pub(super) removals: Removals,
@@ -161,7 +161,7 @@ impl Shard {
             larges: LargeValues::new(),
             terms: TermTable::new(),
             watermarks: WatermarkTable::default(),
-            reports: Reports::default(),
+            reports: PopularityReports::default(),
             index,
             ghost: GhostQueue::new(),
             removals,
@@ -237,8 +237,8 @@ impl Shard {
 
     /// Whether what is known of a segment's expiries is there, or can be paid for.
     pub(super) fn can_track_expiry(&self, number: u32) -> bool {
-        let is_there = self.segments.get(number).expiries.is_some();
-        is_there || self.segments.free() > 0 || self.used() + EXPIRIES_BYTES <= self.budget
+        let has_histogram = self.segments.get(number).expiries.is_some();
+        has_histogram || self.segments.free() > 0 || self.used() + EXPIRIES_BYTES <= self.budget
     }
 
     /// Notes when the bytes of a record will end.

@@ -20,14 +20,14 @@ struct Ledger {
     /// Bytes that nobody holds.
     free: usize,
     /// Bytes that were taken beyond what there is.
-    owed: usize,
+    debt: usize,
     /// Bytes by which a limit that was lowered is exceeded still.
     excess: usize,
 }
 
 impl SharedPool {
     pub(super) fn new(limit_bytes: usize) -> Self {
-        let balance = Ledger { free: limit_bytes, owed: 0, excess: 0 };
+        let balance = Ledger { free: limit_bytes, debt: 0, excess: 0 };
         Self { limit_bytes: AtomicUsize::new(limit_bytes), balance: Mutex::new(balance), short: AtomicBool::new(false) }
     }
 
@@ -54,7 +54,7 @@ impl SharedPool {
         let mut balance = self.balance.lock();
         let there = bytes.min(balance.free);
         balance.free -= there;
-        balance.owed += bytes - there;
+        balance.debt += bytes - there;
         there < bytes
     }
 
@@ -81,8 +81,8 @@ impl SharedPool {
     }
 
     /// Bytes that were taken beyond what there is.
-    pub(super) fn owed(&self) -> usize {
-        self.balance.lock().owed
+    pub(super) fn debt(&self) -> usize {
+        self.balance.lock().debt
     }
 
     /// Bytes by which a limit that was lowered is exceeded still.
@@ -93,11 +93,11 @@ impl SharedPool {
 
 impl Ledger {
     fn give(&mut self, bytes: usize) {
-        let owed = bytes.min(self.owed);
-        let excess = (bytes - owed).min(self.excess);
-        self.owed -= owed;
+        let debt = bytes.min(self.debt);
+        let excess = (bytes - debt).min(self.excess);
+        self.debt -= debt;
         self.excess -= excess;
-        self.free += bytes - owed - excess;
+        self.free += bytes - debt - excess;
     }
 }
 
@@ -112,9 +112,9 @@ mod tests {
         assert_eq!((shared_pool.take_free(40), shared_pool.take_free(1)), (30, 0));
         assert!(shared_pool.take(20));
         shared_pool.set_limit(90);
-        assert_eq!((shared_pool.owed(), shared_pool.excess()), (20, 10));
+        assert_eq!((shared_pool.debt(), shared_pool.excess()), (20, 10));
         shared_pool.give(25);
-        assert_eq!((shared_pool.owed(), shared_pool.excess()), (0, 5));
+        assert_eq!((shared_pool.debt(), shared_pool.excess()), (0, 5));
         shared_pool.set_limit(100);
         assert_eq!((shared_pool.excess(), shared_pool.take_free(100), shared_pool.limit_bytes()), (0, 5, 100));
         shared_pool.give(100);

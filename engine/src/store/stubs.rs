@@ -62,7 +62,7 @@ impl Shard {
         if let Some(at) = record.disk() {
             let space = &mut self.disks().with(at).lock().space;
             if space.contains(at) {
-                space.hold(at);
+                space.retain(at);
                 return Some(at);
             }
         }
@@ -173,8 +173,8 @@ impl Shard {
 
 /// Whether a value is large enough, and lives long enough, for a place on disk.
 fn is_worth_writing(tier: &DiskTier, value_len: usize, expiry: Expiry, now_s: u32) -> bool {
-    let ends_soon = |at| second_of(UnixMillis(at)).saturating_sub(now_s) < tier.config.ttl_min_s;
-    value_len >= tier.config.value_bytes_min && !expiry.unix_millis().is_some_and(ends_soon)
+    let expires_soon = |at| second_of(UnixMillis(at)).saturating_sub(now_s) < tier.config.ttl_min_s;
+    value_len >= tier.config.value_bytes_min && !expiry.unix_millis().is_some_and(expires_soon)
 }
 
 /// All of an item but its value.

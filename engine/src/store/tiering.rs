@@ -143,7 +143,7 @@ impl Store {
         let Some(disks) = self.disks.get() else { return };
         for Stub { key, version, at, .. } in stubs {
             let left = UnverifiedValue { token: Token::of(key), version: *version, at: *at };
-            disks.with(*at).lock().space.hold(*at);
+            disks.with(*at).lock().space.retain(*at);
             disks.unverified.lock().add(left);
         }
     }

@@ -35,7 +35,7 @@ impl Node {
             }
             Some(Purpose::Compare(op)) => commands.reads.compared_for(*op).map(Cause::Client),
             Some(Purpose::Write(attempt)) => self.cause_of_write(*attempt),
-            Some(Purpose::Replicate(op) | Purpose::Touch(op) | Purpose::Look(op, _)) => {
+            Some(Purpose::Replicate(op) | Purpose::Touch(op) | Purpose::Lookup(op, _)) => {
                 match commands.writes.orders.origin(*op) {
                     Some(Origin::Remote(link, request)) => Some(Cause::Peer(link, request)),
                     Some(Origin::Local(attempt)) => self.cause_of_write(attempt),
@@ -48,7 +48,7 @@ impl Node {
     }
 
     /// Whether the answer to this question is still to come.
-    pub fn awaits(&self, id: RequestId) -> bool {
+    pub fn is_awaited(&self, id: RequestId) -> bool {
         self.calls.purpose(id).is_some()
     }
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use memring_protocol::entry::{Entry, Seen};
+use memring_protocol::entry::{AccessInfo, Entry};
 use memring_protocol::key::Key;
 use memring_protocol::limits::FRAME_BYTES_MAX;
 use memring_protocol::message::{Acknowledgement, ControlReply, Message, Mutation, Refusal, Reply};
@@ -66,7 +66,7 @@ impl Machine {
             }
         }
         if ctx.timers.is_crowded() {
-            ctx.timers.sweep(|at, timer| commands.stands(timer, at));
+            ctx.timers.sweep(|at, timer| commands.is_timer_live(timer, at));
         }
     }
 
@@ -98,14 +98,14 @@ impl Machine {
     fn is_background(&self, ctx: &Context<'_>, waiter: &Waiter) -> bool {
         match waiter {
             Waiter::Read(read_id) => !self.commands.reads.is_noticed(*read_id),
-            Waiter::Peer { read, .. } => ctx.loads.peer_reads.get(read).is_some_and(|read| !read.how.noticed),
+            Waiter::Peer { read, .. } => ctx.loads.peer_reads.get(read).is_some_and(|read| !read.options.noticed),
             Waiter::Replay(_) => true,
             Waiter::Order(_) | Waiter::Touch(..) => false,
         }
     }
 
     /// Continues what has waited for a value. `from_disk` is its entry, if the value was not brought back to memory.
-    fn resume(&mut self, ctx: &mut Context<'_>, waiter: Waiter, key: &Key, from_disk: Option<&(Entry, Seen)>) {
+    fn resume(&mut self, ctx: &mut Context<'_>, waiter: Waiter, key: &Key, from_disk: Option<&(Entry, AccessInfo)>) {
         match waiter {
             Waiter::Read(read_id) => self.commands.reads.on_loaded(ctx, read_id, from_disk),
             Waiter::Order(id) => self.commands.writes.orders.on_loaded(ctx, id),
@@ -117,7 +117,9 @@ impl Machine {
 
     /// Runs the timers that are due.
     pub(super) fn run_timers(&mut self, ctx: &mut Context<'_>) {
-        while let Some((_, timer)) = ctx.timers.pop_due(ctx.now.mono, |at, timer| self.commands.stands(timer, at)) {
+        while let Some((_, timer)) =
+            ctx.timers.pop_due(ctx.now.mono, |at, timer| self.commands.is_timer_live(timer, at))
+        {
             self.on_due(ctx, timer);
         }
         // If a peer has become silent or has failed since it was asked, those who wait ask elsewhere.
@@ -125,7 +127,7 @@ impl Machine {
             if ctx.shared.may_query(ctx.topology, slot) {
                 continue;
             }
-            for call in ctx.calls.unheard(peer) {
+            for call in ctx.calls.take_reroutable(peer) {
                 ctx.counters.calls_rerouted.increment();
                 self.on_answer(ctx, call, None);
             }
@@ -168,7 +170,7 @@ impl Machine {
                 }
             }
             (Purpose::Compare(op), reply) => reads.on_compared(ctx, op, reply),
-            (Purpose::Look(op, ballot), reply) => writes.orders.on_look_reply(ctx, op, ballot, from, reply),
+            (Purpose::Lookup(op, ballot), reply) => writes.orders.on_look_reply(ctx, op, ballot, from, reply),
             (Purpose::Write(attempt), Some(Reply::Write(reply))) => writes.on_reply(ctx, attempt, from, reply),
             (Purpose::Write(attempt), _) => writes.on_lost(ctx, attempt, from, true),
             (Purpose::Fetch(op), reply) => writes.on_fetched(ctx, op, reply),
@@ -192,13 +194,13 @@ impl Machine {
 
     /// A part of a large request or answer has moved, so those who wait for it wait longer. A transfer that stops runs
     /// into the usual deadlines.
-    pub(super) fn on_moved(&mut self, ctx: &mut Context<'_>, slot: Slot, purpose: Purpose) {
+    pub(super) fn on_progress(&mut self, ctx: &mut Context<'_>, slot: Slot, purpose: Purpose) {
         match purpose {
             Purpose::Read(read_ids) => {
                 read_ids.into_iter().for_each(|read_id| self.commands.reads.moved(ctx, read_id, HEDGE_STOPPED_AFTER));
             }
             Purpose::Write(attempt) => self.write_moved(ctx, attempt, slot),
-            Purpose::Replicate(op) | Purpose::Look(op, _) => self.order_moved(ctx, op),
+            Purpose::Replicate(op) | Purpose::Lookup(op, _) => self.order_moved(ctx, op),
             // These messages and their answers are short.
             Purpose::Compare(_)
             | Purpose::Fetch(_)

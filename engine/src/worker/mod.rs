@@ -163,12 +163,12 @@ impl Node {
         &mut self,
         now: Now,
         ticket: Ticket,
-        why: Unkept,
+        reason: Unkept,
         key: &MetaKey<'_>,
         removes: bool,
         effects: &mut Vec<Effect>,
     ) {
-        self.run_step(now, effects, |machine, ctx| machine.commands.refuse_value(ctx, ticket, key, removes, why));
+        self.run_step(now, effects, |machine, ctx| machine.commands.refuse_value(ctx, ticket, key, removes, reason));
     }
 
     /// What has come of a read from a disk.

@@ -56,7 +56,7 @@ impl Node {
         effects: &mut Vec<Effect>,
     ) {
         if matches!(reply, Reply::Control(ControlReply::Working)) {
-            return self.on_peer_moved(now, from, id, effects);
+            return self.on_peer_progress(now, from, id, effects);
         }
         if trace::is_on() {
             self.tracer().reply(from, id, &reply);
@@ -70,17 +70,17 @@ impl Node {
     }
 
     /// A part of a large request has gone to `from`, or a part of a large reply has come from there.
-    pub fn on_peer_moved(&mut self, now: Now, from: SocketAddr, id: RequestId, effects: &mut Vec<Effect>) {
+    pub fn on_peer_progress(&mut self, now: Now, from: SocketAddr, id: RequestId, effects: &mut Vec<Effect>) {
         self.run_step(now, effects, |machine, ctx| {
             if let Some((slot, purpose)) = ctx.calls.moved(ctx.mono(), from, id) {
-                machine.on_moved(ctx, slot, purpose);
+                machine.on_progress(ctx, slot, purpose);
             }
         });
     }
 
     /// This thread's link to `peer` was refused, was reset or has ended: its open questions stay unanswered.
     pub fn on_peer_lost(&mut self, now: Now, peer: SocketAddr, effects: &mut Vec<Effect>) {
-        self.shared.peers.lose(peer, now.mono);
+        self.shared.peers.on_link_lost(peer, now.mono);
         self.run_step(now, effects, |machine, ctx| {
             for call in ctx.calls.take_lost(peer) {
                 machine.on_answer(ctx, call, None);

@@ -1,6 +1,6 @@
 //! Requests of peers to this worker as a home, with keys and values still in the link's buffer.
 
-use memring_protocol::entry::{Entry, Seen};
+use memring_protocol::entry::{AccessInfo, Entry};
 use memring_protocol::key::Key;
 use memring_protocol::message::{
     Acknowledgement, ControlReply, KeyVersion, Message, ReadRequest, ReadResult, Refusal, ReplicateRef, Reply, Request,
@@ -46,7 +46,7 @@ fn answer_with_disks(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request
     let missing = request.keys.iter().take_while(fits).count();
     let how = How { epoch: request.epoch, want: request.want, noticed: request.is_access };
     let read = ctx.loads.peer_reads.last_key_value().map_or(0, |(last, _)| last + 1);
-    ctx.loads.peer_reads.insert(read, PeerRead { link, id, how, results, missing });
+    ctx.loads.peer_reads.insert(read, PeerRead { link, id, options: how, results, missing });
     for (index, key) in request.keys[..missing].iter().enumerate() {
         if !ctx.load(key, Waiter::Peer { read, index }) {
             on_loaded(ctx, read, index, key, None);
@@ -60,10 +60,10 @@ pub(super) fn on_loaded(
     number: u64,
     index: usize,
     key: &Key,
-    from_disk: Option<&(Entry, Seen)>,
+    from_disk: Option<&(Entry, AccessInfo)>,
 ) {
     let Some(read) = ctx.loads.peer_reads.get_mut(&number) else { return };
-    let result = replica::read_key(ctx.shared, ctx.topology, ctx.now.cluster, read.how, key);
+    let result = replica::read_key(ctx.shared, ctx.topology, ctx.now.cluster, read.options, key);
     read.results[index] = replica::or_from_disk(result, from_disk);
     read.missing -= 1;
     if read.missing == 0

@@ -331,7 +331,7 @@ impl World {
     }
 
     fn decide(&mut self, key: u16, notice: bool) {
-        let change = if notice { Change::Notice } else { Change::Keep };
+        let change = if notice { Change::Bump } else { Change::Keep };
         self.update(key, move |_, _| change);
         let is_live = self.model.live_item(self.now, key).is_some();
         if notice

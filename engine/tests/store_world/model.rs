@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use memring_protocol::entry::{Body, Entry, Seen, UnixMillis};
+use memring_protocol::entry::{AccessInfo, Body, Entry, UnixMillis};
 use memring_protocol::flush::FlushState;
 use memring_protocol::key::Partition;
 use memring_protocol::version::{Ballot, Stamp};
@@ -28,12 +28,12 @@ impl Record {
         self.entry.body != Body::Tombstone
     }
 
-    pub(crate) fn seen(&self, now: UnixMillis) -> Seen {
+    pub(crate) fn seen(&self, now: UnixMillis) -> AccessInfo {
         if !self.is_item() {
-            return Seen::default();
+            return AccessInfo::default();
         }
         let idle_s = now.seconds().saturating_sub(self.accessed_s);
-        Seen { fetched: self.fetched, idle_s: u32::try_from(idle_s).expect("a story is short") }
+        AccessInfo { fetched: self.fetched, idle_s: u32::try_from(idle_s).expect("a story is short") }
     }
 
     pub(crate) fn notice(&mut self, now: UnixMillis) {

@@ -153,7 +153,7 @@ impl World {
         }
         assert_eq!(seen.3, self.model.promised(partition_of(key)), "promised for key {key}");
         let (entry, amends, noticed) = match wanted {
-            Change::Keep | Change::Notice => {
+            Change::Keep | Change::Bump => {
                 assert_eq!((updated, flow), (UpdateOutcome::Kept, Flow::default()), "keeping key {key}");
                 return;
             }

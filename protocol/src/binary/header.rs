@@ -28,7 +28,7 @@ pub const BINARY_HEADER_BYTES: usize = 24;
 
 /// The header of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Header {
+pub(super) struct RequestHeader {
     pub(super) opcode: u8,
     pub(super) key_len: usize,
     pub(super) extras_len: usize,
@@ -38,29 +38,29 @@ pub(super) struct Header {
 }
 
 /// What is at the front of a buffer.
-pub(super) enum Front {
-    Header(Header),
+pub(super) enum HeaderStep {
+    Header(RequestHeader),
     /// Too little of one.
     Part,
     /// No request.
     Invalid,
 }
 
-impl Header {
+impl RequestHeader {
     #[inline]
-    pub(super) fn read(buffer: &[u8]) -> Front {
+    pub(super) fn read(buffer: &[u8]) -> HeaderStep {
         let Some(header) = buffer.first_chunk::<BINARY_HEADER_BYTES>() else {
             return if buffer.first().is_none_or(|first| *first == BINARY_REQUEST) {
-                Front::Part
+                HeaderStep::Part
             } else {
-                Front::Invalid
+                HeaderStep::Invalid
             };
         };
         let [magic, opcode, k0, k1, extras_len, _, _, _, b0, b1, b2, b3, o0, o1, o2, o3, cas @ ..] = *header;
         if magic != BINARY_REQUEST {
-            return Front::Invalid;
+            return HeaderStep::Invalid;
         }
-        Front::Header(Self {
+        HeaderStep::Header(Self {
             opcode,
             key_len: usize::from(u16::from_be_bytes([k0, k1])),
             extras_len: usize::from(extras_len),

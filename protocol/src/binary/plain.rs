@@ -4,7 +4,7 @@
 
 use bytes::{BufMut, BytesMut};
 
-use super::header::{BINARY_HEADER_BYTES, Front, Head, Header};
+use super::header::{BINARY_HEADER_BYTES, Head, HeaderStep, RequestHeader};
 use super::request::seconds;
 use super::status::Status;
 use crate::key::KEY_BYTES_MAX;
@@ -57,8 +57,8 @@ pub fn plain(buffer: &[u8]) -> Option<FastRequest<'_>> {
 
 /// The bytes of a request that is all there is in `buffer`, behind its header.
 #[inline]
-fn only_body(buffer: &[u8]) -> Option<(Header, &[u8])> {
-    let Front::Header(header) = Header::read(buffer) else { return None };
+fn only_body(buffer: &[u8]) -> Option<(RequestHeader, &[u8])> {
+    let HeaderStep::Header(header) = RequestHeader::read(buffer) else { return None };
     let body = &buffer[BINARY_HEADER_BYTES..];
     let is_plain = body.len() == header.body_len && (1..=KEY_BYTES_MAX).contains(&header.key_len);
     is_plain.then_some((header, body))

@@ -4,7 +4,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::header::{Front, Head, Header};
+use super::header::{Head, HeaderStep, RequestHeader};
 use super::opcode::Opcode;
 use super::status::Status;
 use crate::entry::Item;
@@ -24,7 +24,7 @@ pub struct BinaryResponder {
 impl BinaryResponder {
     /// Of the request at the front of `buffer`, whose header is there.
     pub fn of(buffer: &[u8]) -> Option<Self> {
-        let Front::Header(header) = Header::read(buffer) else { return None };
+        let HeaderStep::Header(header) = RequestHeader::read(buffer) else { return None };
         let known = Opcode::of_number(header.opcode);
         let (opcode, is_quiet) = (known.map(|(opcode, _)| opcode), known.is_some_and(|(_, is_quiet)| is_quiet));
         let echoes_key = matches!(opcode, Some(Opcode::GetK | Opcode::GatK)) && !is_quiet;
@@ -57,7 +57,7 @@ impl BinaryResponder {
         response: &Response,
         out: &mut BytesMut,
         copied_bytes_max: usize,
-        apart: impl FnMut(&mut BytesMut, &Bytes),
+        send_by_ref: impl FnMut(&mut BytesMut, &Bytes),
     ) {
         match Status::of_failure(response) {
             // Statistics that there are none of.
@@ -68,7 +68,7 @@ impl BinaryResponder {
         }
         match response {
             Response::Values { values, .. } => match values.first() {
-                Some((key, item)) => self.put_item(key, item, out, copied_bytes_max, apart),
+                Some((key, item)) => self.put_item(key, item, out, copied_bytes_max, send_by_ref),
                 None => self.put_miss(out),
             },
             Response::Meta(line, value) => self.put_meta(line, value.as_ref(), out),
@@ -122,7 +122,7 @@ impl BinaryResponder {
         item: &Item,
         out: &mut BytesMut,
         copied_bytes_max: usize,
-        mut apart: impl FnMut(&mut BytesMut, &Bytes),
+        mut send_by_ref: impl FnMut(&mut BytesMut, &Bytes),
     ) {
         let key = if matches!(self.opcode, Some(Opcode::GetK | Opcode::GatK)) { key } else { b"" };
         let value = if self.opcode == Some(Opcode::Touch) { &Bytes::new() } else { &item.value };
@@ -131,7 +131,7 @@ impl BinaryResponder {
         out.put_u32(item.flags);
         out.put_slice(key);
         if value.len() > copied_bytes_max {
-            apart(out, value);
+            send_by_ref(out, value);
         } else {
             out.put_slice(value);
         }

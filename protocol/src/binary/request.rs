@@ -4,7 +4,7 @@
 
 use smallvec::SmallVec;
 
-use super::header::{BINARY_HEADER_BYTES, Front, Header};
+use super::header::{BINARY_HEADER_BYTES, HeaderStep, RequestHeader};
 use super::opcode::Opcode;
 use crate::key::KEY_BYTES_MAX;
 use crate::limits::ITEM_BYTES_MAX;
@@ -60,10 +60,10 @@ const NEVER_CREATE: [u8; 4] = [0xff; 4];
 
 /// Reads one request from the front of `buffer`; `words` has nothing in it.
 pub fn parse<'a>(buffer: &'a [u8], limits: &TextLimits, words: &'a mut MetaFlagBuffer) -> BinaryStep<'a> {
-    let header = match Header::read(buffer) {
-        Front::Header(header) => header,
-        Front::Part => return BinaryStep::Incomplete { needed: BINARY_HEADER_BYTES },
-        Front::Invalid => return BinaryStep::Close,
+    let header = match RequestHeader::read(buffer) {
+        HeaderStep::Header(header) => header,
+        HeaderStep::Part => return BinaryStep::Incomplete { needed: BINARY_HEADER_BYTES },
+        HeaderStep::Invalid => return BinaryStep::Close,
     };
     let before_value = BINARY_HEADER_BYTES + header.extras_len + header.key_len;
     let Some(front) = buffer.get(..before_value) else { return BinaryStep::Incomplete { needed: before_value } };
@@ -99,7 +99,7 @@ pub fn parse<'a>(buffer: &'a [u8], limits: &TextLimits, words: &'a mut MetaFlagB
 
 /// What [`BinaryStep::Incomplete`] waits for, if it is the value of the storage request at the front of `buffer`.
 pub fn awaited_value(buffer: &[u8]) -> Option<AwaitedBlock<'_>> {
-    let Front::Header(header) = Header::read(buffer) else { return None };
+    let HeaderStep::Header(header) = RequestHeader::read(buffer) else { return None };
     let (opcode, _) = Opcode::of_number(header.opcode)?;
     store_mode(opcode)?;
     if length_error(&header).is_some() {
@@ -112,7 +112,7 @@ pub fn awaited_value(buffer: &[u8]) -> Option<AwaitedBlock<'_>> {
 }
 
 /// What is wrong with the lengths of a header, if anything is: then nobody can tell where the next request begins.
-fn length_error(header: &Header) -> Option<ErrorReply> {
+fn length_error(header: &RequestHeader) -> Option<ErrorReply> {
     if !header.is_consistent() {
         return Some(ErrorReply::Unknown);
     }
@@ -159,7 +159,12 @@ fn joins(mode: StoreMode) -> bool {
     matches!(mode, StoreMode::Append | StoreMode::Prepend)
 }
 
-fn store_request<'a>(header: &Header, extras: &[u8], key: &'a [u8], words: &'a mut MetaFlagBuffer) -> MetaRequest<'a> {
+fn store_request<'a>(
+    header: &RequestHeader,
+    extras: &[u8],
+    key: &'a [u8],
+    words: &'a mut MetaFlagBuffer,
+) -> MetaRequest<'a> {
     words.push(b'c');
     if let Some((client_flags, exptime)) = extras.split_first_chunk::<4>() {
         put(words, b'F', u32::from_be_bytes(*client_flags).into());
@@ -171,7 +176,7 @@ fn store_request<'a>(header: &Header, extras: &[u8], key: &'a [u8], words: &'a m
 
 fn command<'a>(
     opcode: Opcode,
-    header: &Header,
+    header: &RequestHeader,
     extras: &[u8],
     key: &'a [u8],
     words: &'a mut MetaFlagBuffer,
@@ -215,7 +220,7 @@ fn put_arithmetic_flags(words: &mut MetaFlagBuffer, extras: &[u8]) {
     }
 }
 
-fn put_cas_flag(words: &mut MetaFlagBuffer, header: &Header) {
+fn put_cas_flag(words: &mut MetaFlagBuffer, header: &RequestHeader) {
     if header.cas != 0 {
         put(words, b'C', header.cas);
     }

@@ -3,7 +3,7 @@
 //!
 //! Must not know who may log in, nor how far a login is.
 
-use super::header::{BINARY_HEADER_BYTES, Front, Header};
+use super::header::{BINARY_HEADER_BYTES, HeaderStep, RequestHeader};
 use super::opcode::Opcode;
 
 /// The reply to a request for the mechanisms. PLAIN is first because pylibmc from PyPI takes the first one, and fails at
@@ -66,10 +66,10 @@ pub enum SaslStep<'a> {
 
 /// Reads a request from the front of `buffer`.
 pub fn parse_sasl(buffer: &[u8]) -> SaslStep<'_> {
-    let header = match Header::read(buffer) {
-        Front::Header(header) => header,
-        Front::Part => return SaslStep::Incomplete { needed: BINARY_HEADER_BYTES },
-        Front::Invalid => return SaslStep::Close,
+    let header = match RequestHeader::read(buffer) {
+        HeaderStep::Header(header) => header,
+        HeaderStep::Part => return SaslStep::Incomplete { needed: BINARY_HEADER_BYTES },
+        HeaderStep::Invalid => return SaslStep::Close,
     };
     let is_start = match Opcode::of_number(header.opcode) {
         Some((Opcode::SaslList, _)) if header.body_len == 0 => return SaslStep::List,

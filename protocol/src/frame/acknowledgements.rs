@@ -37,13 +37,13 @@ const _: () = assert!(WORD_BYTES_MAX <= ACKNOWLEDGEMENTS_BYTES_MAX);
 
 /// What is to be acknowledged in one frame: at most [`ACKNOWLEDGEMENTS_BYTES_MAX`] bytes of words.
 #[derive(Debug, Default)]
-pub struct Batch {
+pub struct AckBatch {
     /// The frame so far, its length still to come; nothing if there are no words.
     frame: BytesMut,
     before: u64,
 }
 
-impl Batch {
+impl AckBatch {
     /// Adds a word. A batch that is full is appended to `out` first.
     pub fn push(&mut self, id: RequestId, acknowledgement: Acknowledgement, out: &mut BytesMut) {
         if self.frame.len() + WORD_BYTES_MAX > HEADER_BYTES + ACKNOWLEDGEMENTS_BYTES_MAX {

@@ -5,7 +5,7 @@
 //! frames, and those that are not whole, are [`Streams`](super::Streams)'. Must not know what is replicated.
 
 use super::acknowledgements::Acknowledgements;
-use super::header::{ACKNOWLEDGEMENTS_KIND, HEADER_BYTES, Header, KIND_OFFSET, Kind};
+use super::header::{ACKNOWLEDGEMENTS_KIND, FrameHeader, HEADER_BYTES, KIND_OFFSET, Kind};
 use super::reader::Reader;
 use super::{CompareRequestRef, FrameError, compare, replicate};
 use crate::limits::{ACKNOWLEDGEMENTS_BYTES_MAX, FRAME_BYTES_MAX};
@@ -34,7 +34,7 @@ pub fn decode_borrowed(buffer: &[u8]) -> Result<Option<(BorrowedMessage<'_>, usi
         Some(&ACKNOWLEDGEMENTS_KIND) => ACKNOWLEDGEMENTS_BYTES_MAX,
         _ => return Ok(None),
     };
-    let Some(header) = Header::peek(buffer, body_bytes_max)? else { return Ok(None) };
+    let Some(header) = FrameHeader::peek(buffer, body_bytes_max)? else { return Ok(None) };
     header.check_version_and_flags()?;
     let frame_len = HEADER_BYTES + header.body_len;
     let Some(body) = buffer.get(HEADER_BYTES..frame_len) else { return Ok(None) };

@@ -6,7 +6,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::FrameError;
-use crate::entry::{Body, BodyRef, Entry, EntryRef, Expiry, ItemRef, Seen, ValueRef};
+use crate::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Expiry, ItemRef, ValueRef};
 use crate::key::{KEY_BYTES_MAX, KeyRef};
 use crate::limits::{FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, UNFRAGMENTED_BYTES_MAX};
 use crate::message::Refusal;
@@ -66,7 +66,7 @@ pub(super) struct Writer<'a> {
     out: &'a mut BytesMut,
     start: usize,
     /// Large values that are not copied, and where in `out` they belong; `None` where the body must be one piece.
-    apart: Option<&'a mut Vec<Apart>>,
+    external: Option<&'a mut Vec<ExternalValue>>,
     external_bytes: usize,
     ends: ExpiryFormat,
     /// Whether an end was told later than it is.
@@ -74,7 +74,7 @@ pub(super) struct Writer<'a> {
 }
 
 /// A value that is kept out of the body that it belongs to.
-pub(super) struct Apart {
+pub(super) struct ExternalValue {
     /// Bytes written before it.
     pub(super) at: usize,
     pub(super) value: Bytes,
@@ -84,12 +84,12 @@ impl<'a> Writer<'a> {
     /// Writes a body that begins at the end of `out`.
     pub(super) fn new(out: &'a mut BytesMut) -> Self {
         let start = out.len();
-        Self { out, start, apart: None, external_bytes: 0, ends: ExpiryFormat::Seconds, is_rounded: false }
+        Self { out, start, external: None, external_bytes: 0, ends: ExpiryFormat::Seconds, is_rounded: false }
     }
 
     /// The same, with values above [`WHOLE_BYTES_MAX`] put into `apart` instead.
-    pub(super) fn with_external_values(out: &'a mut BytesMut, apart: &'a mut Vec<Apart>) -> Self {
-        Self { apart: Some(apart), ..Self::new(out) }
+    pub(super) fn with_external_values(out: &'a mut BytesMut, external: &'a mut Vec<ExternalValue>) -> Self {
+        Self { external: Some(external), ..Self::new(out) }
     }
 
     /// Tells the ends of items in this way.
@@ -146,10 +146,10 @@ impl<'a> Writer<'a> {
     }
 
     fn value_bytes(&mut self, value: ValueRef<'_>) {
-        match &mut self.apart {
-            Some(apart) if value.len() > UNFRAGMENTED_BYTES_MAX => {
+        match &mut self.external {
+            Some(external) if value.len() > UNFRAGMENTED_BYTES_MAX => {
                 self.external_bytes += value.len();
-                apart.push(Apart { at: self.out.len(), value: value.to_bytes() });
+                external.push(ExternalValue { at: self.out.len(), value: value.to_bytes() });
             }
             _ => self.out.put_slice(&value),
         }
@@ -158,7 +158,7 @@ impl<'a> Writer<'a> {
     /// Keys and values are what lets a body grow: refused before they are copied, not after.
     fn check_capacity(&self, bytes: usize) -> Result<(), FrameError> {
         let body_len = self.out.len() - self.start + self.external_bytes + bytes;
-        let max = if self.apart.is_some() { MESSAGE_BYTES_MAX } else { FRAME_BYTES_MAX };
+        let max = if self.external.is_some() { MESSAGE_BYTES_MAX } else { FRAME_BYTES_MAX };
         if body_len > max { Err(FrameError::TooLong(body_len)) } else { Ok(()) }
     }
 
@@ -197,7 +197,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    pub(super) fn access_info(&mut self, access_info: Seen) {
+    pub(super) fn access_info(&mut self, access_info: AccessInfo) {
         self.truth(access_info.fetched);
         self.u32(access_info.idle_s);
     }

@@ -16,10 +16,10 @@ use std::collections::VecDeque;
 use bytes::{BufMut, Bytes, BytesMut};
 use smallvec::SmallVec;
 
-use super::fields::{Apart, invalid_value};
+use super::fields::{ExternalValue, invalid_value};
 use super::header::{
-    HEADER_BYTES, Header, Kind, REPLY_CREDIT_KIND, REPLY_FRAGMENT_KIND, REQUEST_CREDIT_KIND, REQUEST_FRAGMENT_KIND,
-    put_header,
+    FrameHeader, HEADER_BYTES, Kind, REPLY_CREDIT_KIND, REPLY_FRAGMENT_KIND, REQUEST_CREDIT_KIND,
+    REQUEST_FRAGMENT_KIND, put_header,
 };
 use super::reader::Reader;
 use super::{FrameError, WIRE_VERSION};
@@ -61,11 +61,17 @@ pub struct FragmentedMessage {
 
 impl FragmentedMessage {
     /// `written` is the body without the values that are kept apart, whose places count from `start` bytes before it.
-    pub(super) fn new(kind: Kind, id: RequestId, mut written: Bytes, apart: Vec<Apart>, start: usize) -> Self {
-        let body_len = written.len() + apart.iter().map(|apart| apart.value.len()).sum::<usize>();
-        let mut pieces = VecDeque::with_capacity(2 * apart.len() + 1);
+    pub(super) fn new(
+        kind: Kind,
+        id: RequestId,
+        mut written: Bytes,
+        external: Vec<ExternalValue>,
+        start: usize,
+    ) -> Self {
+        let body_len = written.len() + external.iter().map(|external| external.value.len()).sum::<usize>();
+        let mut pieces = VecDeque::with_capacity(2 * external.len() + 1);
         let mut taken = start;
-        for Apart { at, value } in apart {
+        for ExternalValue { at, value } in external {
             pieces.push_back(written.split_to(at - taken));
             pieces.push_back(value);
             taken = at;
@@ -181,7 +187,7 @@ pub(super) struct Part<'a> {
     pub(super) bytes: &'a [u8],
 }
 
-pub(super) fn take_part<'a>(header: &Header, body: &'a [u8]) -> Result<Part<'a>, FrameError> {
+pub(super) fn take_fragment<'a>(header: &FrameHeader, body: &'a [u8]) -> Result<Part<'a>, FrameError> {
     let mut reader = Reader::new(body);
     let (kind, body_len, at) = (reader.u8()?, reader.u32()? as usize, reader.u32()? as usize);
     let is_reply = header.kind == REPLY_FRAGMENT_KIND;

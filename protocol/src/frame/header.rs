@@ -180,7 +180,7 @@ impl Kind {
 }
 
 /// The header of a frame whose body may not be here yet.
-pub(super) struct Header {
+pub(super) struct FrameHeader {
     pub(super) body_len: usize,
     pub(super) version: u8,
     pub(super) kind: u8,
@@ -188,7 +188,7 @@ pub(super) struct Header {
     pub(super) id: RequestId,
 }
 
-impl Header {
+impl FrameHeader {
     /// Reads the header at the front of `buffer`; `None` if it is not all there. The length is checked as soon as it is
     /// there, so that nobody waits for a body that will be refused.
     pub(super) fn peek(buffer: &[u8], body_bytes_max: usize) -> Result<Option<Self>, FrameError> {

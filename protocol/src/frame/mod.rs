@@ -68,14 +68,14 @@ mod write;
 use bytes::{Buf, BytesMut};
 
 use self::fields::Writer;
-use self::header::{Header, Kind};
+use self::header::{FrameHeader, Kind};
 use self::reader::Reader;
 use crate::codec::CodecError;
 use crate::key::KeyLengthError;
 use crate::limits::{FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, UNFRAGMENTED_BYTES_MAX};
 use crate::message::{Message, ReplicateRef, Reply, Request, RequestId};
 
-pub use self::acknowledgements::{Acknowledgements, Batch};
+pub use self::acknowledgements::{AckBatch, Acknowledgements};
 pub use self::borrowed::{BorrowedMessage, decode_borrowed};
 pub use self::compare::CompareRequestRef;
 pub use self::context::{TraceContext, put_context};
@@ -174,7 +174,7 @@ pub fn encode(message: &Message, out: &mut BytesMut) -> Result<(), FrameError> {
 pub fn encode_unfragmented(message: &Message, ends: ExpiryFormat, out: &mut BytesMut) -> Result<(), FrameError> {
     let (kind, id) = kind_and_id(message);
     let start = out.len();
-    let frame = Header::begin(kind_for(kind, ends), id, out);
+    let frame = FrameHeader::begin(kind_for(kind, ends), id, out);
     let mut writer = Writer::new(out).with_expiry_format(ends);
     let body = put_body(message, &mut writer).and_then(|()| writer.finish());
     let ended = body.and_then(|()| frame.end(out));
@@ -218,16 +218,17 @@ fn encode_or_fragment_body(
     put: impl FnOnce(&mut Writer<'_>) -> Result<(), FrameError>,
 ) -> Result<Option<FragmentedMessage>, FrameError> {
     let (kind, start) = (kind_for(kind, ends), out.len());
-    let frame = Header::begin(kind, id, out);
-    let mut apart = Vec::new();
-    let mut writer = Writer::with_external_values(out, &mut apart).with_expiry_format(ends);
+    let frame = FrameHeader::begin(kind, id, out);
+    let mut external = Vec::new();
+    let mut writer = Writer::with_external_values(out, &mut external).with_expiry_format(ends);
     let body = put(&mut writer).and_then(|()| writer.finish());
-    if body.is_ok() && apart.is_empty() && out.len() - start - HEADER_BYTES <= UNFRAGMENTED_BYTES_MAX {
+    if body.is_ok() && external.is_empty() && out.len() - start - HEADER_BYTES <= UNFRAGMENTED_BYTES_MAX {
         return frame.end(out).map(|()| None);
     }
     let written = out.split_off(start);
     body?;
-    let message = FragmentedMessage::new(kind, id, written.freeze().slice(HEADER_BYTES..), apart, start + HEADER_BYTES);
+    let message =
+        FragmentedMessage::new(kind, id, written.freeze().slice(HEADER_BYTES..), external, start + HEADER_BYTES);
     if message.unsent_bytes() > MESSAGE_BYTES_MAX {
         return Err(FrameError::TooLong(message.unsent_bytes()));
     }
@@ -238,7 +239,7 @@ fn encode_or_fragment_body(
 ///
 /// After [`FrameError::UnknownRequest`] the frame is consumed; after any other error the link is over.
 pub fn decode(buffer: &mut BytesMut) -> Result<Option<Message>, FrameError> {
-    let Some(header) = Header::peek(buffer, FRAME_BYTES_MAX)? else { return Ok(None) };
+    let Some(header) = FrameHeader::peek(buffer, FRAME_BYTES_MAX)? else { return Ok(None) };
     header.check_version_and_flags()?;
     let kind = header.known_kind();
     // A kind that ends the link does so before its body is waited for.

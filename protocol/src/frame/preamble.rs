@@ -17,7 +17,7 @@ use bytes::{Buf, BufMut, BytesMut};
 
 use super::FrameError;
 use super::WIRE_VERSION;
-use super::header::{HEADER_BYTES, Header, KIND_OFFSET, PREAMBLE_KIND, put_header};
+use super::header::{FrameHeader, HEADER_BYTES, KIND_OFFSET, PREAMBLE_KIND, put_header};
 use super::reader::Reader;
 use crate::key::Token;
 use crate::message::RequestId;
@@ -174,7 +174,7 @@ pub fn is_preamble(bytes: &[u8]) -> Option<bool> {
 /// Takes a preamble from the front of `buffer`; `None` if it is not all there yet. After an error the link is over.
 pub fn decode_preamble(buffer: &mut BytesMut) -> Result<Option<Preamble>, FrameError> {
     // A client that dialled the wrong port sends text, whose first four letters are a large number: it is told at once.
-    let Ok(header) = Header::peek(buffer, PREAMBLE_BYTES_MAX - HEADER_BYTES) else {
+    let Ok(header) = FrameHeader::peek(buffer, PREAMBLE_BYTES_MAX - HEADER_BYTES) else {
         return Err(FrameError::NotPreamble);
     };
     let Some(header) = header else { return Ok(None) };

@@ -36,7 +36,7 @@ pub(super) fn put_request(request: &ReadRequest, writer: &mut Writer<'_>) -> Res
     match request.want {
         ReadMode::Value => writer.u8(VALUE),
         ReadMode::Digest => writer.u8(DIGEST),
-        ReadMode::Look(ballot) => {
+        ReadMode::Lookup(ballot) => {
             writer.u8(LOOKUP);
             writer.u64(ballot.0);
         }
@@ -54,7 +54,7 @@ pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<ReadRequest, Frame
     let want = match reader.u8()? {
         VALUE => ReadMode::Value,
         DIGEST => ReadMode::Digest,
-        LOOKUP => ReadMode::Look(Ballot(reader.u64()?)),
+        LOOKUP => ReadMode::Lookup(Ballot(reader.u64()?)),
         other => return Err(invalid_value("want", other)),
     };
     let is_access = reader.truth()?;

@@ -8,7 +8,7 @@ use super::FrameError;
 use super::fields::{
     BUSY, EPOCH, FENCED, ITEM, KEY_FIELD_BYTES_MIN, NOT_REPLICA, RECOVERING, TOMBSTONE, invalid_value,
 };
-use crate::entry::{Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemRef, Marks, Seen, ValueRef};
+use crate::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemRef, Marks, ValueRef};
 use crate::key::{Key, KeyRef};
 use crate::message::Refusal;
 use crate::ring::Epoch;
@@ -181,8 +181,8 @@ impl<'a> Reader<'a> {
         Marks::from_bits(bits).ok_or(invalid_value("set of marks", bits))
     }
 
-    pub(super) fn access_info(&mut self) -> Result<Seen, FrameError> {
-        Ok(Seen { fetched: self.truth()?, idle_s: self.u32()? })
+    pub(super) fn access_info(&mut self) -> Result<AccessInfo, FrameError> {
+        Ok(AccessInfo { fetched: self.truth()?, idle_s: self.u32()? })
     }
 
     pub(super) fn option<T>(

@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::context::{CONTEXT_BYTES_MAX, TraceContext, take_context};
-use super::fragment::{Leave, Part, take_credit, take_part};
+use super::fragment::{Leave, Part, take_credit, take_fragment};
 use super::header::{
-    ACKNOWLEDGEMENTS_KIND, CONTEXT_KIND, HEADER_BYTES, Header, KIND_OFFSET, Kind, REPLY_CREDIT_KIND,
+    ACKNOWLEDGEMENTS_KIND, CONTEXT_KIND, FrameHeader, HEADER_BYTES, KIND_OFFSET, Kind, REPLY_CREDIT_KIND,
     REPLY_FRAGMENT_KIND, REQUEST_CREDIT_KIND, REQUEST_FRAGMENT_KIND,
 };
 use super::{FrameError, Reader, decode, take_body};
@@ -59,11 +59,11 @@ impl FrameDecoder {
             Some(&CONTEXT_KIND) => return decode_context(buffer),
             _ => return Ok(decode(buffer)?.map(DecodedFrame::Message)),
         }
-        let Some(header) = Header::peek(buffer, FRAGMENT_FRAME_BYTES_MAX - HEADER_BYTES)? else { return Ok(None) };
+        let Some(header) = FrameHeader::peek(buffer, FRAGMENT_FRAME_BYTES_MAX - HEADER_BYTES)? else { return Ok(None) };
         header.check_version_and_flags()?;
         let Some(body) = buffer.get(HEADER_BYTES..HEADER_BYTES + header.body_len) else { return Ok(None) };
         let taken = if matches!(header.kind, REQUEST_FRAGMENT_KIND | REPLY_FRAGMENT_KIND) {
-            self.add_fragment(header.id, &take_part(&header, body)?)?
+            self.add_fragment(header.id, &take_fragment(&header, body)?)?
         } else {
             DecodedFrame::Leave(header.id, take_credit(body)?)
         };
@@ -142,7 +142,7 @@ impl FrameDecoder {
 }
 
 fn decode_context(buffer: &mut BytesMut) -> Result<Option<DecodedFrame>, FrameError> {
-    let Some(header) = Header::peek(buffer, CONTEXT_BYTES_MAX)? else { return Ok(None) };
+    let Some(header) = FrameHeader::peek(buffer, CONTEXT_BYTES_MAX)? else { return Ok(None) };
     header.check_version_and_flags()?;
     let Some(body) = buffer.get(HEADER_BYTES..HEADER_BYTES + header.body_len) else { return Ok(None) };
     let context = take_context(body)?;

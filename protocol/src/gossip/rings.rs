@@ -58,7 +58,7 @@ pub struct RingReport {
     /// Whether the sender is the only member, and runs with `--rejoin-empty`.
     pub yields: bool,
     /// How the ring lists the receiver.
-    pub listed: Listed,
+    pub listed: RingListing,
     /// The receiver's ring and a number of seconds, if the sender's ring has reached it through `--join` for that long.
     pub reached: Option<(RingId, u32)>,
     /// The sender's cluster time or its latest stamp, whichever is later, in unix milliseconds.
@@ -67,7 +67,7 @@ pub struct RingReport {
 
 /// How a ring lists a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Listed {
+pub enum RingListing {
     /// No member has its name, or a live process at another address has it.
     No,
     /// A member that is down has its name, at another address.

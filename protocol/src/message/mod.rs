@@ -32,7 +32,7 @@ pub use self::recovery::{
 };
 pub use self::valueless::{RefetchRequest, TouchRequest};
 
-use crate::entry::{Entry, EntryRef, Seen, UnixMillis};
+use crate::entry::{AccessInfo, Entry, EntryRef, UnixMillis};
 use crate::flush::FlushState;
 use crate::key::{Key, KeyRef, Partition};
 use crate::key_report::KeyReport;
@@ -117,7 +117,7 @@ pub enum ReadMode {
     Digest,
     /// Version and value, after promising this ballot: a leader's look at a key that its term has not seen yet. What
     /// an earlier term still has in flight is refused from then on, so it cannot slip in behind the look.
-    Look(Ballot),
+    Lookup(Ballot),
 }
 
 /// [`Request::Read`].
@@ -143,7 +143,7 @@ pub enum ReadResult {
     /// This version of it; the answer to a digest read.
     Digest(Version),
     /// This entry (an item or a tombstone) and how this copy had been read; the answer to a value read.
-    Found(Entry, Seen),
+    Found(Entry, AccessInfo),
     /// It cannot say.
     Refused(Refusal),
     /// The reply was full, or is not to wait for a disk: ask again. Never all of its results.
@@ -362,7 +362,7 @@ pub struct NodeStatus {
     /// The time it goes by, when this was sent.
     pub now: UnixMillis,
     /// Whether that is the cluster's time. Until a node that starts has heard others' clocks it is just its own.
-    pub settled: bool,
+    pub is_cluster_time: bool,
     /// What its own wall clock showed then. Told only in pongs, and to nodes that know
     /// [`MILLISECONDS`](crate::frame::MILLISECONDS).
     #[serde(skip)]

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use crate::entry::{Expiry, Item, Seen};
+use crate::entry::{AccessInfo, Expiry, Item};
 
 /// A change of one key, with every relative thing (times) already made absolute by the coordinator.
 #[derive(Clone, PartialEq, Debug)]
@@ -207,7 +207,7 @@ pub struct ItemResult {
     /// The item as it is now.
     pub item: Item,
     /// How the leader's copy had been read before.
-    pub access: Seen,
+    pub access: AccessInfo,
     /// When it ended before.
     pub before: Expiry,
     /// Whether this client is the one to fetch the value anew.

@@ -70,7 +70,7 @@ impl Placement {
                     start += 1;
                 }
                 let clockwise = points[start..].iter().chain(&points[..start]);
-                slots.extend(walk.prefer(clockwise).iter().map(|&owner| owners[owner].slot));
+                slots.extend(walk.preference_list(clockwise).iter().map(|&owner| owners[owner].slot));
             }
         }
         Self { replica_count, slots: slots.into_boxed_slice() }
@@ -150,7 +150,7 @@ impl RingWalk {
     }
 
     /// The first distinct owners clockwise, those of a zone not yet taken first while there is one.
-    fn prefer<'a>(&mut self, clockwise: impl Iterator<Item = &'a Point>) -> &[usize] {
+    fn preference_list<'a>(&mut self, clockwise: impl Iterator<Item = &'a Point>) -> &[usize] {
         self.number += 1;
         self.replicas.clear();
         self.passed.clear();

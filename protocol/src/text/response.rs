@@ -77,13 +77,13 @@ impl Response {
         &self,
         out: &mut BytesMut,
         copied_bytes_max: usize,
-        mut apart: impl FnMut(&mut BytesMut, &Bytes),
+        mut send_by_ref: impl FnMut(&mut BytesMut, &Bytes),
     ) {
         match self {
-            Self::Values { with_cas, values } => encode_values(*with_cas, values, out, copied_bytes_max, apart),
+            Self::Values { with_cas, values } => encode_values(*with_cas, values, out, copied_bytes_max, send_by_ref),
             Self::Blocks(blocks) => {
                 if blocks.len() > copied_bytes_max {
-                    apart(out, blocks);
+                    send_by_ref(out, blocks);
                 } else {
                     out.put_slice(blocks);
                 }
@@ -107,7 +107,7 @@ impl Response {
                 out.put_slice(line);
                 match value {
                     Some(value) if value.len() > copied_bytes_max => {
-                        apart(out, value);
+                        send_by_ref(out, value);
                         out.put_slice(names::CRLF);
                     }
                     Some(value) => put_line(value, out),
@@ -162,7 +162,7 @@ fn encode_values(
     values: &[(Bytes, Item)],
     out: &mut BytesMut,
     copied_bytes_max: usize,
-    mut apart: impl FnMut(&mut BytesMut, &Bytes),
+    mut send_by_ref: impl FnMut(&mut BytesMut, &Bytes),
 ) {
     let copied = |value: &Bytes| if value.len() > copied_bytes_max { 0 } else { value.len() };
     let bytes: usize = values.iter().map(|(key, item)| VALUE_OVERHEAD + key.len() + copied(&item.value)).sum();
@@ -170,7 +170,7 @@ fn encode_values(
     for (key, item) in values {
         put_value_line(key, item.flags, item.value.len(), with_cas.then_some(item.cas), out);
         if item.value.len() > copied_bytes_max {
-            apart(out, &item.value);
+            send_by_ref(out, &item.value);
         } else {
             out.put_slice(&item.value);
         }

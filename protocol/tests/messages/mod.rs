@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, Seen, UnixMillis};
+use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, Marks, UnixMillis};
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::frame::{ExpiryFormat, HEADER_BYTES, encode_unfragmented};
 use memring_protocol::key::{KEY_BYTES_MAX, Key, PARTITIONS, Partition, Token};
@@ -104,7 +104,7 @@ fn read_request() -> BoxedStrategy<ReadRequest> {
     let want = prop_oneof![
         Just(ReadMode::Value),
         Just(ReadMode::Digest),
-        any::<u64>().prop_map(|ballot| ReadMode::Look(Ballot(ballot)))
+        any::<u64>().prop_map(|ballot| ReadMode::Lookup(Ballot(ballot)))
     ];
     (epoch(), want, any::<bool>(), vec(key(), 1..LIST_MAX))
         .prop_map(|(epoch, want, noticed, keys)| ReadRequest { epoch, want, is_access: noticed, keys })
@@ -414,7 +414,7 @@ fn status() -> BoxedStrategy<NodeStatus> {
             epoch,
             synced_permille,
             now: UnixMillis(now),
-            settled,
+            is_cluster_time: settled,
             wall: None,
             prefix_digest: None,
             flush,
@@ -467,8 +467,8 @@ fn marks() -> impl Strategy<Value = Marks> {
     })
 }
 
-fn seen() -> impl Strategy<Value = Seen> {
-    any::<(bool, u32)>().prop_map(|(fetched, idle_s)| Seen { fetched, idle_s })
+fn seen() -> impl Strategy<Value = AccessInfo> {
+    any::<(bool, u32)>().prop_map(|(fetched, idle_s)| AccessInfo { fetched, idle_s })
 }
 
 fn new_value() -> BoxedStrategy<NewValue> {

@@ -125,25 +125,25 @@ struct LiveView {
 pub(super) async fn node(
     State(admin): State<Arc<Admin>>,
     ConnectInfo(visitor): ConnectInfo<Visitor>,
-    Query(wish): Query<Wish>,
+    Query(query): Query<Wish>,
     headers: HeaderMap,
 ) -> Response {
-    let keys = wish.keys && admin.may_see_keys(visitor, &headers);
-    Json(view(&admin, Wish { keys, ..wish })).into_response()
+    let keys = query.keys && admin.may_see_keys(visitor, &headers);
+    Json(view(&admin, Wish { keys, ..query })).into_response()
 }
 
 pub(super) async fn live(
     State(admin): State<Arc<Admin>>,
     ConnectInfo(visitor): ConnectInfo<Visitor>,
-    Query(wish): Query<Wish>,
+    Query(query): Query<Wish>,
     headers: HeaderMap,
 ) -> Response {
     let links_profile = admin.profiler.is_some() && admin.may_see_keys(visitor.clone(), &HeaderMap::new());
-    let shows_keys = wish.keys && admin.may_see_keys(visitor, &headers);
-    let wish = Wish { keys: shows_keys, ..wish };
+    let shows_keys = query.keys && admin.may_see_keys(visitor, &headers);
+    let query = Wish { keys: shows_keys, ..query };
     let cluster = ClusterView { waiting: admin.findings.waiting(&admin.shared), ..cluster_view(&admin.shared) };
-    let (mut nodes, silent) = others::node_views(&admin, &cluster, wish, &headers).await;
-    match serde_json::to_value(view(&admin, wish)) {
+    let (mut nodes, silent) = others::node_views(&admin, &cluster, query, &headers).await;
+    match serde_json::to_value(view(&admin, query)) {
         Ok(own) => nodes.insert(0, own),
         Err(_) => return StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
@@ -163,7 +163,7 @@ pub(super) async fn sample_members(admin: Arc<Admin>) {
     }
 }
 
-fn view(admin: &Admin, wish: Wish) -> NodeView {
+fn view(admin: &Admin, query: Wish) -> NodeView {
     let (shared, context, now) = (&admin.shared, &admin.metrics.context, admin.clock.now());
     context.resources.publish_stats(shared);
     let stats = report::node_stats(shared, now.cluster);
@@ -202,9 +202,9 @@ fn view(admin: &Admin, wish: Wish) -> NodeView {
         partitions: stats.partitions,
         namespaces: namespaces.collect(),
         bounds_us: BOUNDS_US,
-        steps: context.history.since(wish.since),
+        steps: context.history.since(query.since),
         changes: context.history.changes(),
-        secrets: wish.keys.then(secrets),
+        secrets: query.keys.then(secrets),
     }
 }
 

@@ -38,10 +38,10 @@ pub(super) const UNKNOWN_PATH: &str = "its release cannot tell";
 pub(super) async fn node_views(
     admin: &Admin,
     cluster: &ClusterView,
-    wish: Wish,
+    query: Wish,
     headers: &HeaderMap,
 ) -> (Vec<Value>, Vec<(String, String)>) {
-    let Wish { since, keys } = wish;
+    let Wish { since, keys } = query;
     let path = format!("/api/node?since={since}&keys={keys}");
     let token = headers.get(header::AUTHORIZATION).filter(|_| keys);
     let (mut views, mut silent) = (Vec::new(), Vec::new());

@@ -27,12 +27,12 @@ pub(super) struct Wish {
 pub(super) async fn flame_graph(
     State(admin): State<Arc<Admin>>,
     ConnectInfo(visitor): ConnectInfo<Visitor>,
-    Query(wish): Query<Wish>,
+    Query(query): Query<Wish>,
     headers: HeaderMap,
 ) -> Response {
     let node = admin.shared.settings().name.to_string();
     let draw = move |profile: &Profile| flame::draw(profile, &node);
-    match take(&admin, visitor, &headers, &wish, FLAME_GRAPH_SECONDS, draw).await {
+    match take(&admin, visitor, &headers, &query, FLAME_GRAPH_SECONDS, draw).await {
         Ok(picture) => page::document("image/svg+xml", picture),
         Err(refusal) => refusal.into_response(),
     }
@@ -41,10 +41,10 @@ pub(super) async fn flame_graph(
 pub(super) async fn for_programs(
     State(admin): State<Arc<Admin>>,
     ConnectInfo(visitor): ConnectInfo<Visitor>,
-    Query(wish): Query<Wish>,
+    Query(query): Query<Wish>,
     headers: HeaderMap,
 ) -> Response {
-    match take(&admin, visitor, &headers, &wish, PPROF_SECONDS, pprof::encode).await {
+    match take(&admin, visitor, &headers, &query, PPROF_SECONDS, pprof::encode).await {
         Ok(profile) => {
             let name = "attachment; filename=\"profile.pb.gz\"";
             let headers = [(header::CONTENT_TYPE, "application/octet-stream"), (header::CONTENT_DISPOSITION, name)];
@@ -58,7 +58,7 @@ async fn take<T: Send + 'static>(
     admin: &Admin,
     visitor: Visitor,
     headers: &HeaderMap,
-    wish: &Wish,
+    query: &Wish,
     usual_seconds: u32,
     make: impl FnOnce(&Profile) -> T + Send + 'static,
 ) -> Result<T, (StatusCode, String)> {
@@ -69,7 +69,7 @@ async fn take<T: Send + 'static>(
     if !admin.may_see_keys(visitor.clone(), headers) {
         return refuse(StatusCode::FORBIDDEN, admin.key_to_keys());
     }
-    let seconds = wish.seconds.as_ref().map_or(Ok(usual_seconds), |text| text.parse());
+    let seconds = query.seconds.as_ref().map_or(Ok(usual_seconds), |text| text.parse());
     let Some(seconds) = seconds.ok().filter(|seconds| SECONDS.contains(seconds)) else {
         let why = format!("seconds: expected a whole number from {} to {}", SECONDS.start(), SECONDS.end());
         return refuse(StatusCode::BAD_REQUEST, &why);

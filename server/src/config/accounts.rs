@@ -244,8 +244,8 @@ fn is_prefix(text: &[u8]) -> bool {
 }
 
 /// Where a text contains another.
-fn occurrences(text: &[u8], wanted: &[u8]) -> impl Iterator<Item = usize> {
-    text.windows(wanted.len()).enumerate().filter(move |(_, window)| *window == wanted).map(|(index, _)| index)
+fn occurrences(text: &[u8], needle: &[u8]) -> impl Iterator<Item = usize> {
+    text.windows(needle.len()).enumerate().filter(move |(_, window)| *window == needle).map(|(index, _)| index)
 }
 
 impl Secret {

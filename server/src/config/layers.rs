@@ -189,7 +189,7 @@ pub(super) fn merge(
     let mut givens = Givens::new();
     for choice in CHOICES {
         let in_file = table.remove(choice.name);
-        let Some(given) = given(choice, flags, environment, file, in_file)? else {
+        let Some(given) = find_value(choice, flags, environment, file, in_file)? else {
             if let Some((name, value)) = defaults.iter().find(|(name, _)| *name == choice.name) {
                 (choice.set)(&mut config, value).map_err(|why| ConfigError(format!("--{name} {value}: {why}")))?;
             }
@@ -227,7 +227,7 @@ pub(super) fn refuse_unknown_keys(file: &File, rest: &toml::Table) -> Result<(),
     Err(ConfigError(format!("{}: unknown key {unknown}{near}", file.path)))
 }
 
-fn given(
+fn find_value(
     choice: &Choice,
     flags: &dyn Fn(&Choice) -> Option<Given>,
     environment: &dyn Fn(&str) -> Option<String>,

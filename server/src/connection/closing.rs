@@ -42,7 +42,7 @@ impl Connection {
         if !self.socket.is_flushed() && now.mono < deadline {
             return Ok(Next::Wait(Some(deadline)));
         }
-        if let Some(stop) = self.farewell {
+        if let Some(stop) = self.shutdown {
             // A full queue holds reasons enough.
             let _ = self.thread.handler.context.stops.try_send(stop);
         }

@@ -14,7 +14,7 @@ use memring_protocol::text::{Command, Keys, MetaKey, Step, parse};
 use smallvec::SmallVec;
 
 use super::demand::Demand;
-use super::due::{Due, Part};
+use super::due::{Part, PendingReply};
 use super::front::is_http;
 use super::input::Input;
 use super::large_block::is_awaited;
@@ -129,7 +129,7 @@ impl Connection {
             } else if guard.flush_scope().is_some() {
                 return self.advance_command::<true>(now, input);
             }
-            self.judge(now, guard, &mut step);
+            self.check_access(now, guard, &mut step);
         }
         let done = match step {
             Step::Incomplete { needed } => {
@@ -365,7 +365,7 @@ impl Connection {
                     }
                 } else {
                     clients.traffic.count_begun();
-                    let due = Due { part, label: label.get(), begun: now.mono };
+                    let due = PendingReply { part, label: label.get(), begun: now.mono };
                     replies.start(due, known.unwrap_or_else(footprint));
                     clients.suspects.begun(now.mono, ticket, || Demand::of(timed?).first_key());
                 }

@@ -26,7 +26,7 @@ pub(super) enum Part {
 
 /// What is owed for a request that is under way.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Due {
+pub(super) struct PendingReply {
     /// Which part of the client's command it is.
     pub(super) part: Part,
     /// What is timed, if it is.

@@ -263,7 +263,7 @@ impl Connection {
             _ if !self.thread.handler.context.shared.settings().shutdown_enabled => ErrorReply::ShutdownDisabled,
             None => ErrorReply::InvalidShutdownMode,
             Some(mode) => {
-                self.farewell = Some(Stop::Shutdown { graceful: mode == ShutdownMode::Graceful });
+                self.shutdown = Some(Stop::Shutdown { graceful: mode == ShutdownMode::Graceful });
                 self.ending = true;
                 return Ok(());
             }
@@ -304,7 +304,7 @@ impl Connection {
 
     /// Why the connection has ended.
     pub(super) fn close_reason(&self) -> CloseReason {
-        let stops = self.mailbox.is_stopping() || self.farewell.is_some();
+        let stops = self.mailbox.is_stopping() || self.shutdown.is_some();
         if stops && self.reason == CloseReason::Normal { CloseReason::Shutdown } else { self.reason }
     }
 }

@@ -12,7 +12,7 @@ use memring_protocol::text::{AwaitedBlock, Command, ErrorReply, MetaKey, Step};
 use super::Connection;
 use super::demand::{Access, Demand};
 use super::meter::Payers;
-use crate::budget::Claim;
+use crate::budget::Priority;
 use crate::client_socket::KeyPrefix;
 use crate::config::{Rights, Role};
 use crate::rates::Share;
@@ -86,10 +86,10 @@ impl Guard {
     /// Takes a request of so many bytes out of all budgets that it is for, and returns who pays for its reply; `None` if one of
     /// them has too little left.
     fn charge(&self, now: Mono, demand: &Demand<'_>, bytes: usize) -> Option<Payers> {
-        let claim = if demand.access == Access::Read { Claim::First } else { Claim::Second };
+        let priority = if demand.access == Access::Read { Priority::First } else { Priority::Second };
         let limited =
             || self.shares.iter().map(|share| (share, demand.keys_with(share.prefix()))).filter(|(_, keys)| *keys > 0);
-        if !limited().all(|(share, _)| share.admits(now, claim)) {
+        if !limited().all(|(share, _)| share.admits(now, priority)) {
             return None;
         }
         limited().for_each(|(share, keys)| share.count_keys(now, keys));
@@ -116,7 +116,7 @@ impl Connection {
 
     /// Turns the command at the front into a malformed one if the client may not send it, or not now.
     #[inline(never)]
-    pub(super) fn judge(&self, now: Now, guard: &Guard, step: &mut Step<'_>) {
+    pub(super) fn check_access(&self, now: Now, guard: &Guard, step: &mut Step<'_>) {
         let refused = match step {
             Step::Command { consumed, command } => {
                 let refusal = self.refusal(now.mono, guard, &Demand::of(command), *consumed);

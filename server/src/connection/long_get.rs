@@ -30,7 +30,7 @@ pub(super) struct LongGet {
 }
 
 /// A short get.
-pub(super) struct Batch {
+pub(super) struct GetBatch {
     /// A whole command line.
     line: Vec<u8>,
     /// Bytes of the piece that it covers.
@@ -61,18 +61,18 @@ impl LongGet {
     }
 
     /// The next keys.
-    pub(super) fn next_batch(&self) -> Batch {
+    pub(super) fn next_batch(&self) -> GetBatch {
         let keys = self.pieces.front().map_or(&[][..], |piece| piece);
         let mut covers = 0;
         for _ in 0..self.at_once.max(1) {
             covers += word_len(&keys[covers..]);
         }
         let line = [&self.name, &keys[..covers], b"\r\n"].concat();
-        Batch { line, covers, is_last: covers == keys.len() && self.pieces.len() <= 1 }
+        GetBatch { line, covers, is_last: covers == keys.len() && self.pieces.len() <= 1 }
     }
 
     /// Notes that a batch was asked for.
-    pub(super) fn consume(&mut self, batch: &Batch) {
+    pub(super) fn consume(&mut self, batch: &GetBatch) {
         if let Some(piece) = self.pieces.front_mut() {
             piece.advance(batch.covers);
             if piece.is_empty() {
@@ -82,7 +82,7 @@ impl LongGet {
     }
 }
 
-impl Batch {
+impl GetBatch {
     pub(super) fn part(&self) -> Part {
         if self.is_last { Part::Last } else { Part::Some }
     }

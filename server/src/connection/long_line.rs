@@ -96,7 +96,7 @@ impl Connection {
         let mut step = self.whole_keys(parse(&command, &self.thread.handler.limits), &mut longer);
         if let Some(guard) = &self.guard {
             guard.look_anew();
-            self.judge(now, guard, &mut step);
+            self.check_access(now, guard, &mut step);
         }
         match step {
             Step::Command { .. } => {

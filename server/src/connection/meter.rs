@@ -53,7 +53,7 @@ impl Meter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::budget::Claim;
+    use crate::budget::Priority;
     use crate::config::{Limit, Whose};
     use crate::rates::Rates;
 
@@ -72,7 +72,7 @@ mod tests {
         // The request of that number had no reply, and this one has two.
         meter.charge(now, 8, Payers::new());
         meter.charge(now, 10, payers(1));
-        let left = |index: usize| [Claim::Second, Claim::First].map(|claim| shares[index].admits(now, claim));
+        let left = |index: usize| [Priority::Second, Priority::First].map(|claim| shares[index].admits(now, claim));
         for (bytes, a, b) in [
             (600, [false, true], [true, true]),
             (5000, [false, true], [true, true]),

@@ -64,7 +64,7 @@ use self::table::Mailbox;
 use self::timeouts::Timeout;
 use self::unfinished::Unfinished;
 use self::watching::Listener;
-use crate::backlog::Owed;
+use crate::backlog::BacklogShare;
 use crate::config::Rights;
 use crate::event_loop::EventLoop;
 use crate::gauges::Admission;
@@ -121,9 +121,9 @@ struct Connection {
     /// When it last took bytes that were waiting for it, if some are.
     taken: Option<Mono>,
     /// What waits for it, as a part of what waits for all clients.
-    owed: Owed,
+    unsent_share: BacklogShare,
     /// What the process is told once the connection is closed.
-    farewell: Option<Stop>,
+    shutdown: Option<Stop>,
     /// The last turn ended for want of input.
     takes_input: bool,
     /// And with nothing else under way: see `short`.
@@ -228,8 +228,8 @@ impl Connection {
             sasl: None,
             heard: thread.reactor.now().mono,
             taken: None,
-            owed: Owed::none(&clients.context.resources.backlog),
-            farewell: None,
+            unsent_share: BacklogShare::none(&clients.context.resources.backlog),
+            shutdown: None,
             takes_input: true,
             is_resting: false,
             ahead: None,

@@ -51,7 +51,7 @@ struct Touched {
 }
 
 #[derive(Debug)]
-struct Slot<T, R> {
+struct PipelineSlot<T, R> {
     tag: T,
     /// Taken when the reply comes.
     footprint: Option<Footprint>,
@@ -62,7 +62,7 @@ struct Slot<T, R> {
 /// The requests of one connection that are not fully answered. Each keeps a tag of its caller's until its reply is taken.
 #[derive(Debug)]
 pub(crate) struct Pipeline<T, R> {
-    slots: VecDeque<Slot<T, R>>,
+    slots: VecDeque<PipelineSlot<T, R>>,
     /// The number of the next request. Slots are numbered without gaps up to it.
     next: u64,
     in_flight: usize,
@@ -160,13 +160,13 @@ impl<T: Copy, R> Pipeline<T, R> {
                 }
             }
         }
-        self.push(Slot { tag, footprint: Some(footprint), reply: None, reply_bytes: 0 })
+        self.push(PipelineSlot { tag, footprint: Some(footprint), reply: None, reply_bytes: 0 })
     }
 
     /// Puts a reply that is already known in its place.
     pub(crate) fn push_answered(&mut self, tag: T, reply: R, reply_bytes: usize) {
         self.waiting_bytes += reply_bytes;
-        self.push(Slot { tag, footprint: None, reply: Some(reply), reply_bytes });
+        self.push(PipelineSlot { tag, footprint: None, reply: Some(reply), reply_bytes });
     }
 
     /// Takes a reply in, and returns its request's tag; `None` if this request does not wait for one.
@@ -197,7 +197,7 @@ impl<T: Copy, R> Pipeline<T, R> {
         slot.reply.map(|reply| (slot.tag, reply))
     }
 
-    fn push(&mut self, slot: Slot<T, R>) -> u64 {
+    fn push(&mut self, slot: PipelineSlot<T, R>) -> u64 {
         let sequence = self.next;
         self.next += 1;
         self.slots.push_back(slot);

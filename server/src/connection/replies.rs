@@ -15,7 +15,7 @@ use memring_protocol::binary::BinaryResponder as Request;
 use memring_protocol::text::{ErrorReply, Response};
 
 use super::aside::Aside;
-use super::due::{Due, Part, Requests};
+use super::due::{Part, PendingReply, Requests};
 use super::meter::{Meter, Payers};
 use super::pipeline::{Footprint, Pipeline};
 use super::records::Records;
@@ -38,7 +38,7 @@ const END: &[u8] = b"END\r\n";
 /// The replies of one connection.
 #[derive(Debug)]
 pub(super) struct Replies {
-    pipeline: Pipeline<Due, Response>,
+    pipeline: Pipeline<PendingReply, Response>,
     /// What goes before `output`: large values, and what stands before each.
     pieces: VecDeque<Piece>,
     pieces_bytes: usize,
@@ -195,7 +195,7 @@ impl Replies {
     }
 
     /// Notes a request whose answer will come.
-    pub(super) fn start(&mut self, due: Due, footprint: Footprint) {
+    pub(super) fn start(&mut self, due: PendingReply, footprint: Footprint) {
         self.binary.iter_mut().for_each(|requests| requests.note());
         self.pipeline.start(due, footprint);
     }
@@ -209,13 +209,13 @@ impl Replies {
     pub(super) fn push_ready(&mut self, response: Response) {
         self.binary.iter_mut().for_each(|requests| requests.note());
         let bytes = response_bytes(&response);
-        let due = Due { part: Part::Whole, label: None, begun: Mono(0) };
+        let due = PendingReply { part: Part::Whole, label: None, begun: Mono(0) };
         self.pipeline.push_answered(due, response, bytes);
         self.encode_ready();
     }
 
     /// Takes an answer in; `None` if nobody waits for it.
-    pub(super) fn answer(&mut self, sequence: u64, response: Response) -> Option<Due> {
+    pub(super) fn answer(&mut self, sequence: u64, response: Response) -> Option<PendingReply> {
         if !self.permits.is_empty() {
             self.permits.retain(|(number, _)| *number != sequence);
         }
@@ -307,7 +307,7 @@ impl Replies {
     fn put(&mut self, request: Option<&Request>, response: &Response, permits: &mut Vec<Sending>) {
         self.acquire_buffer();
         let Self { pieces, pieces_bytes, .. } = self;
-        let apart = |output: &mut BytesMut, value: &Bytes| {
+        let push_large = |output: &mut BytesMut, value: &Bytes| {
             let before = output.split().freeze();
             *pieces_bytes += before.len() + value.len();
             pieces.push_back(Piece { bytes: before, permit: None });
@@ -315,8 +315,8 @@ impl Replies {
             pieces.push_back(Piece { bytes: value.clone(), permit });
         };
         match request {
-            None => response.encode_around(&mut self.output, LARGE_VALUE_BYTES, apart),
-            Some(request) => request.encode_around(response, &mut self.output, LARGE_VALUE_BYTES, apart),
+            None => response.encode_around(&mut self.output, LARGE_VALUE_BYTES, push_large),
+            Some(request) => request.encode_around(response, &mut self.output, LARGE_VALUE_BYTES, push_large),
         }
     }
 
@@ -359,8 +359,8 @@ mod tests {
         Response::Values { with_cas: false, values: vec![(Bytes::from_static(key.as_bytes()), item)] }
     }
 
-    fn due(part: Part) -> Due {
-        Due { part, label: None, begun: Mono(0) }
+    fn due(part: Part) -> PendingReply {
+        PendingReply { part, label: None, begun: Mono(0) }
     }
 
     fn replies(permit: usize) -> Replies {

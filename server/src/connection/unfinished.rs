@@ -9,7 +9,7 @@ use memring_engine::now::{Mono, Now};
 
 use super::input::{Input, PARTIAL_BYTES_MAX};
 use super::{Connection, Mode, Stall};
-use crate::backlog::{OVERLOAD_TIMEOUT, Owed};
+use crate::backlog::{BacklogShare, OVERLOAD_TIMEOUT};
 
 /// How often it is looked whether there is still room for much.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -17,7 +17,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// See the top of the file.
 pub(super) struct Unfinished {
     began: Mono,
-    held: Owed,
+    held: BacklogShare,
 }
 
 impl Connection {
@@ -31,8 +31,9 @@ impl Connection {
         }
         let last_command = self.entry().last_command();
         let inbox = &self.thread.handler.context.resources.inbox;
-        let unfinished =
-            self.unfinished.get_or_insert_with(|| Box::new(Unfinished { began: now.mono, held: Owed::none(inbox) }));
+        let unfinished = self
+            .unfinished
+            .get_or_insert_with(|| Box::new(Unfinished { began: now.mono, held: BacklogShare::none(inbox) }));
         // What was unfinished then has become a command since, or waits for others.
         if unfinished.began < last_command || stall != Stall::Input {
             unfinished.began = now.mono;

@@ -77,7 +77,7 @@ impl Connection {
             Some(until) if now.mono < until => false,
             Some(_) => {
                 listener.silent_until = Some(now.mono.after(LISTENS_POLL));
-                listener.watching.is_over() || self.socket.is_gone()
+                listener.watching.is_over() || self.socket.is_disconnected()
             }
         };
         // What was told up to the stop is sent, as far as the socket takes it.

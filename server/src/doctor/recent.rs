@@ -74,7 +74,7 @@ fn forget_reset(samples: &mut VecDeque<Totals>, totals: &Totals) {
 }
 
 fn totals(stats: &Lines) -> Totals {
-    let value = |wanted: &str| stats.iter().find(|(name, _)| name == wanted)?.1.parse().ok();
+    let value = |counter: &str| stats.iter().find(|(name, _)| name == counter)?.1.parse().ok();
     COUNTERS.map(|name| value(name).unwrap_or(0))
 }
 

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use bytes::BytesMut;
 use memring_engine::effect::LinkId;
 use memring_engine::now::Now;
-use memring_engine::state::{Admission, Pass};
+use memring_engine::state::{Admission, LinkPermit};
 use memring_protocol::frame::{BorrowedMessage, FRAGMENTS};
 use memring_protocol::message::{ControlReply, ControlRequest, Message, Refusal, Reply, Request};
 use memring_tls::Session;
@@ -25,7 +25,7 @@ pub(crate) struct Caller {
     /// The preamble's.
     pub(crate) features: u64,
     /// Holds while no other process has taken its name.
-    pub(crate) pass: Pass,
+    pub(crate) pass: LinkPermit,
     /// The connection's half of TLS, if it is secure.
     pub(crate) session: Option<Session>,
 }
@@ -34,7 +34,7 @@ pub(crate) struct Caller {
 struct IncomingLink<M, S> {
     thread: Rc<EventLoop<M, S>>,
     link: LinkId,
-    pass: Pass,
+    pass: LinkPermit,
     outbox: Rc<Outbox>,
     exchange: Exchange,
     /// Counts the link.
@@ -86,7 +86,7 @@ impl<M: Machine, S: EffectHandler> Task for IncomingLink<M, S> {
 
 /// What a link may deliver although its pass does not hold.
 #[cold]
-fn restricted<'a>(pass: &Pass, incoming: Incoming<'a>) -> Result<Incoming<'a>, LinkEnd> {
+fn restricted<'a>(pass: &LinkPermit, incoming: Incoming<'a>) -> Result<Incoming<'a>, LinkEnd> {
     match incoming {
         _ if pass.admission() == Admission::Refused => Err(LinkEnd::Replaced),
         Incoming::Message(Message::Request(_, Request::Control(ControlRequest::Ring { .. }))) => Ok(incoming),

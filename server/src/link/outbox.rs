@@ -12,8 +12,8 @@ use std::task::Waker;
 
 use bytes::{Buf, BytesMut};
 use memring_protocol::frame::{
-    self, ACKNOWLEDGEMENTS, Batch, CONTEXTS, EVICTIONS, ExpiryFormat, FRAGMENTS, FragmentedMessage, FrameError, Leave,
-    MILLISECONDS, PREFIX_FLUSHES, TraceContext, put_context, put_credit,
+    self, ACKNOWLEDGEMENTS, AckBatch, CONTEXTS, EVICTIONS, ExpiryFormat, FRAGMENTS, FragmentedMessage, FrameError,
+    Leave, MILLISECONDS, PREFIX_FLUSHES, TraceContext, put_context, put_credit,
 };
 use memring_protocol::message::{Acknowledgement, Message, ReplicateRef, Reply, Request, RequestId};
 
@@ -70,7 +70,7 @@ impl Speech {
 pub(crate) struct Outbox {
     unsent: RefCell<BytesMut>,
     /// What the next flush makes a frame of. `None` for a peer that takes them one by one.
-    acknowledgements: Option<RefCell<Batch>>,
+    acknowledgements: Option<RefCell<AckBatch>>,
     long: RefCell<LongQueue>,
     /// What waits for the peer's first word, with all that is said before: a few milliseconds' worth.
     unsaid: RefCell<Vec<Message>>,

@@ -12,7 +12,7 @@ use bytes::{Bytes, BytesMut};
 use memring_engine::effect::{Effect, LinkId};
 use memring_engine::now::{Mono, Now};
 use memring_engine::state::PeerAddresses;
-use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, Seen};
+use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, Marks};
 use memring_protocol::frame::{ACKNOWLEDGEMENTS, FRAGMENTS, HEADER_BYTES, Preamble, encode, encode_preamble};
 use memring_protocol::key::Key;
 use memring_protocol::message::{
@@ -68,7 +68,7 @@ impl Machine for Echo {
                     self.0.borrow_mut().values.push((id, item.value.clone()));
                     self.0.borrow_mut().ends.push(item.expiry);
                 }
-                Reply::Read(vec![ReadResult::Found(entry, Seen::default())])
+                Reply::Read(vec![ReadResult::Found(entry, AccessInfo::default())])
             }
             _ => Reply::Control(ControlReply::Done),
         };

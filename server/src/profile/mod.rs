@@ -74,10 +74,10 @@ impl ProfilePermit {
         let (_waits, left) = std::sync::mpsc::channel();
         let (sender, receiver) = oneshot::channel();
         let work = move || {
-            let made = sampling::sample(Duration::from_secs(seconds.into()), &left).map(|profile| make(&profile));
+            let rendered = sampling::sample(Duration::from_secs(seconds.into()), &left).map(|profile| make(&profile));
             // Whoever is told may ask for the next one.
             drop(self);
-            let _ = sender.send(made);
+            let _ = sender.send(rendered);
         };
         // Not joined: it has told all by then, or nobody listens.
         threads::spawn("profile".to_owned(), work).map_err(|error| format!("cannot start a thread: {error}"))?;

@@ -189,7 +189,7 @@ impl Socket {
     }
 
     /// Whether the other side takes nothing any more, as far as is known: TCP learns it from the answer to what is sent.
-    pub(crate) fn is_gone(&self) -> bool {
+    pub(crate) fn is_disconnected(&self) -> bool {
         self.ready.has(Readiness::GONE) || self.registration.as_ref().is_some_and(Registration::is_broken)
     }
 
@@ -278,7 +278,7 @@ impl Socket {
             return self.write_by_tls(bytes);
         }
         match self.registration.as_ref().map(|registration| registration.write(bytes)) {
-            Some(Written::All) => return Ok(Some(bytes.len())),
+            Some(Written::Queued) => return Ok(Some(bytes.len())),
             Some(Written::Later) => return Ok(self.not_written()),
             Some(Written::Declined) | None => {}
         }

@@ -14,14 +14,14 @@ const NEVER: Mono = Mono(u64::MAX);
 
 /// See the top of the file.
 pub(super) struct Tasks {
-    slots: Vec<Slot>,
+    slots: Vec<TaskSlot>,
     free: Vec<usize>,
     deadlines: BTreeSet<(Mono, usize)>,
     /// The first of those.
     next_deadline: Mono,
 }
 
-struct Slot {
+struct TaskSlot {
     waker: Rc<LocalWaker>,
     /// `None` while it runs.
     task: Option<Box<dyn Task>>,
@@ -41,7 +41,7 @@ impl Tasks {
     pub(super) fn reserve(&mut self, waker: impl FnOnce(usize) -> LocalWaker) -> Rc<LocalWaker> {
         let index = self.free.pop().unwrap_or(self.slots.len());
         let waker = Rc::new(waker(index));
-        let slot = Slot { waker: Rc::clone(&waker), task: None, deadline: NEVER };
+        let slot = TaskSlot { waker: Rc::clone(&waker), task: None, deadline: NEVER };
         if index == self.slots.len() {
             self.slots.push(slot);
         } else {

@@ -8,14 +8,14 @@ use crate::config::ListenAddress;
 
 /// One address that a part of `--listen` stands for.
 #[derive(Clone, Copy)]
-pub(super) struct Wanted<'a> {
+pub(super) struct ResolvedListen<'a> {
     pub(super) address: SocketAddr,
     pub(super) entry: &'a ListenAddress,
 }
 
 /// `::` takes IPv4 too, unless IPv4 has a listener on that port which it cannot replace.
-pub(super) fn is_only_v6(own: Wanted<'_>, all: &[Wanted<'_>]) -> bool {
-    let is_rival = |other: &Wanted<'_>| {
+pub(super) fn is_only_v6(own: ResolvedListen<'_>, all: &[ResolvedListen<'_>]) -> bool {
+    let is_rival = |other: &ResolvedListen<'_>| {
         let is_beside = other.address.is_ipv4() && other.address.port() == own.address.port();
         is_beside && (other.address.ip().is_unspecified() || !is_alike(own, *other))
     };
@@ -24,9 +24,9 @@ pub(super) fn is_only_v6(own: Wanted<'_>, all: &[Wanted<'_>]) -> bool {
 
 /// Whether the address at this index needs a socket, or another one gets its clients. It is an error if that one would
 /// treat them differently.
-pub(super) fn needs_socket(all: &[Wanted<'_>], index: usize) -> Result<bool, String> {
+pub(super) fn needs_socket(all: &[ResolvedListen<'_>], index: usize) -> Result<bool, String> {
     let own = all[index];
-    let replaces = |(at, other): &(usize, &Wanted<'_>)| {
+    let replaces = |(at, other): &(usize, &ResolvedListen<'_>)| {
         covers(other.address, is_only_v6(**other, all), own.address) && (other.address != own.address || *at < index)
     };
     match all.iter().enumerate().find(replaces) {
@@ -46,7 +46,7 @@ pub(super) fn covers(listener: SocketAddr, is_only_v6: bool, address: SocketAddr
     address.port() != 0 && (listener == address || is_wildcard)
 }
 
-fn is_alike(one: Wanted<'_>, other: Wanted<'_>) -> bool {
+fn is_alike(one: ResolvedListen<'_>, other: ResolvedListen<'_>) -> bool {
     (one.entry.tls, one.entry.protocol) == (other.entry.tls, other.entry.protocol)
 }
 
@@ -59,7 +59,7 @@ mod tests {
     fn sockets(list: &str) -> Result<String, String> {
         let secure = Config::default().listen.remove(0);
         let plain = ListenAddress { tls: ListenTls::Without, ..secure.clone() };
-        let wanted = |text: &str| Wanted {
+        let wanted = |text: &str| ResolvedListen {
             address: text.trim_start_matches('!').parse().expect("an address"),
             entry: if text.starts_with('!') { &plain } else { &secure },
         };

@@ -44,7 +44,7 @@ pub(crate) struct Tracer {
 #[derive(Default)]
 struct Open {
     requests: Vec<Traced>,
-    questions: Vec<Question>,
+    questions: Vec<TracedCall>,
     /// What was begun in this turn: what the node asks for it may have no other sign of that.
     begun: Option<Origin>,
 }
@@ -68,7 +68,7 @@ struct Traced {
 }
 
 /// A question to a peer.
-struct Question {
+struct TracedCall {
     id: RequestId,
     peer: SocketAddr,
     name: &'static str,
@@ -173,8 +173,8 @@ impl Tracer {
             }
         }
         open.begun = None;
-        let answered = open.questions.extract_if(.., |question| !machine.awaits(question.id));
-        answered.for_each(|question| self.outlet.put(question.over(now)));
+        let answered = open.questions.extract_if(.., |call| !machine.awaits(call.id));
+        answered.for_each(|call| self.outlet.put(call.over(now)));
         open.requests.retain(|request| now.since(request.begun) < REQUEST_TIMEOUT);
         self.is_busy.set(!open.requests.is_empty() || !open.questions.is_empty());
     }
@@ -204,7 +204,7 @@ impl Tracer {
         let context = TraceContext { span: self.sampler.span(), ..caller.context };
         propagate(peer, id, &context);
         let (parent, origin) = (caller.context.span, Origin { context, ..caller });
-        open.questions.push(Question { id, peer, name, parent, origin, begun });
+        open.questions.push(TracedCall { id, peer, name, parent, origin, begun });
     }
 
     fn end(&self, open: &mut Open, cause: Cause, name: &'static str, outcome: Option<Outcome>, now: Mono) {
@@ -238,7 +238,7 @@ impl Open {
     }
 }
 
-impl Question {
+impl TracedCall {
     fn over(self, now: Mono) -> Span {
         self.origin.span(Some(self.parent), self.name, Side::PeerCall(self.peer), self.begun, now)
     }

@@ -16,14 +16,14 @@ const BEHIND: Duration = Duration::from_millis(100);
 /// See the top of the file.
 pub(super) struct Queue<R> {
     /// Since when each read is wanted, and by which threads.
-    wanted: BTreeMap<R, (Mono, Vec<usize>)>,
+    pending: BTreeMap<R, (Mono, Vec<usize>)>,
     /// Those that have not begun, given up or not.
     line: VecDeque<(Mono, R)>,
 }
 
 impl<R: Ord + Copy> Queue<R> {
     pub(super) fn new() -> Self {
-        Self { wanted: BTreeMap::new(), line: VecDeque::new() }
+        Self { pending: BTreeMap::new(), line: VecDeque::new() }
     }
 
     /// False if the disk is behind.
@@ -31,7 +31,7 @@ impl<R: Ord + Copy> Queue<R> {
         if self.line.front().is_some_and(|(since, _)| now.since(*since) > BEHIND) {
             return false;
         }
-        let (_, threads) = self.wanted.entry(read).or_insert_with(|| {
+        let (_, threads) = self.pending.entry(read).or_insert_with(|| {
             self.line.push_back((now, read));
             (now, Vec::new())
         });
@@ -40,17 +40,17 @@ impl<R: Ord + Copy> Queue<R> {
     }
 
     pub(super) fn next_read(&mut self) -> Option<R> {
-        std::iter::from_fn(|| self.line.pop_front()).map(|(_, read)| read).find(|read| self.wanted.contains_key(read))
+        std::iter::from_fn(|| self.line.pop_front()).map(|(_, read)| read).find(|read| self.pending.contains_key(read))
     }
 
     /// A read is done: who still wants it.
     pub(super) fn end(&mut self, read: R) -> Vec<usize> {
-        self.wanted.remove(&read).map(|(_, threads)| threads).unwrap_or_default()
+        self.pending.remove(&read).map(|(_, threads)| threads).unwrap_or_default()
     }
 
     /// Gives up the reads that are late, and says who wanted each.
     pub(super) fn give_up(&mut self, now: Mono) -> Vec<(R, Vec<usize>)> {
-        let late = self.wanted.extract_if(.., |_, (since, _)| now.since(*since) > READ_TIMEOUT);
+        let late = self.pending.extract_if(.., |_, (since, _)| now.since(*since) > READ_TIMEOUT);
         late.map(|(read, (_, threads))| (read, threads)).collect()
     }
 }

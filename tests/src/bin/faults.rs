@@ -157,14 +157,14 @@ fn run_scenario(scenario: &str, options: &Options, namespaces: Option<&NetNamesp
 
 /// In a copy of this program: all its threads, and what it starts, are in the hub.
 fn run_in_namespaces(scenario: &str, options: &Options) -> Result<(), String> {
-    let made = Owned::make().map_err(|why| format!("needs root, iproute2 and nftables ({why})"))?;
+    let namespaces = Owned::make().map_err(|why| format!("needs root, iproute2 and nftables ({why})"))?;
     let own = std::env::current_exe().map_err(|error| error.to_string())?;
     // Caught so that an interrupted run still removes its namespaces; the copy is interrupted by itself.
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
     let _entered = runtime.enter();
     let _interrupt = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::interrupt());
-    let mut command = made.in_hub();
+    let mut command = namespaces.in_hub();
     command.arg(own).args(["--binary", &options.binary, "--inside", &std::process::id().to_string(), scenario]);
     command.args(["--logs", &options.logs.to_string_lossy(), "--seed", &options.seed.to_string()]);
     command.args(["--seconds", &options.fault.as_secs().to_string()]);

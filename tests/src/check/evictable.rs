@@ -3,7 +3,7 @@
 //! Any operation may find the key absent. From then on it is absent for all, so a value that returns after a write was answered "not
 //! found" has no explanation. A read that misses promises nothing.
 
-use super::order::{Linearizable, Verdict, judge};
+use super::order::{Linearizable, Verdict, check_order};
 
 /// Whether the nodes that answered had the memory for every key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,7 +69,7 @@ pub trait OnEvictableKey: Linearizable {
 /// As [`judge`], for nodes with free or with full memory.
 pub fn judge_in<T: OnEvictableKey>(memory: Memory, operations: &[T]) -> Verdict<T> {
     if memory == Memory::Free {
-        return judge(operations);
+        return check_order(operations);
     }
     let mut evictable = Vec::new();
     for operation in operations.iter().filter(|operation| !operation.is_read_miss()) {
@@ -79,7 +79,7 @@ pub fn judge_in<T: OnEvictableKey>(memory: Memory, operations: &[T]) -> Verdict<
             evictable.push(Evictable { operation: operation.clone(), evicts: true });
         }
     }
-    match judge(&evictable) {
+    match check_order(&evictable) {
         Verdict::Explained => Verdict::Explained,
         Verdict::Unknown => Verdict::Unknown,
         Verdict::Unexplained(stuck) => Verdict::Unexplained(stuck.operation),

@@ -97,7 +97,7 @@ pub type Operation = super::Operation<Action, Outcome>;
 
 /// An item.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Held {
+pub struct ModelItem {
     value: String,
     flags: u32,
     /// `None` until someone is told.
@@ -120,14 +120,14 @@ pub fn piece(number: u64) -> String {
     format!("<{number}>")
 }
 
-fn stored(number: u64) -> Held {
-    Held { value: number.to_string(), flags: flags_of(number), token: None, expires: expires(number) }
+fn stored(number: u64) -> ModelItem {
+    ModelItem { value: number.to_string(), flags: flags_of(number), token: None, expires: expires(number) }
 }
 
 impl Action {
     /// The key afterwards, and what the client is told, but for tokens and what it sees.
-    fn apply(self, item: Option<&Held>) -> (Option<Held>, Outcome) {
-        let done = |after: Held| (Some(after), Outcome::Done(None));
+    fn apply(self, item: Option<&ModelItem>) -> (Option<ModelItem>, Outcome) {
+        let done = |after: ModelItem| (Some(after), Outcome::Done(None));
         let as_it_was = |outcome: Outcome| (item.cloned(), outcome);
         let missing = match self {
             Self::Replace(_) | Self::Append(_) | Self::Prepend(_) => Outcome::NotStored,
@@ -141,15 +141,15 @@ impl Action {
             (Self::Swap { to, token }, Some(item)) if item.token == Some(token) => done(stored(to)),
             (Self::Swap { .. }, Some(_)) => as_it_was(Outcome::Exists),
             (Self::Append(number), Some(item)) => {
-                done(Held { value: format!("{}{}", item.value, piece(number)), token: None, ..item.clone() })
+                done(ModelItem { value: format!("{}{}", item.value, piece(number)), token: None, ..item.clone() })
             }
             (Self::Prepend(number), Some(item)) => {
-                done(Held { value: format!("{}{}", piece(number), item.value), token: None, ..item.clone() })
+                done(ModelItem { value: format!("{}{}", piece(number), item.value), token: None, ..item.clone() })
             }
             (Self::Increment(by), Some(item)) => count(item, |number| number.wrapping_add(by)),
             (Self::Decrement(by), Some(item)) => count(item, |number| number.saturating_sub(by)),
-            (Self::Touch, Some(item)) => done(Held { expires: true, ..item.clone() }),
-            (Self::ReadAndTouch, Some(item)) => done(Held { expires: true, ..item.clone() }),
+            (Self::Touch, Some(item)) => done(ModelItem { expires: true, ..item.clone() }),
+            (Self::ReadAndTouch, Some(item)) => done(ModelItem { expires: true, ..item.clone() }),
             (Self::Read, Some(item)) => done(item.clone()),
             (Self::Delete, Some(_)) => (None, Outcome::Done(None)),
         }
@@ -157,17 +157,17 @@ impl Action {
 }
 
 /// A number ends at the first space. The text never gets shorter: spaces fill it up.
-fn count(item: &Held, step: impl Fn(u64) -> u64) -> (Option<Held>, Outcome) {
+fn count(item: &ModelItem, step: impl Fn(u64) -> u64) -> (Option<ModelItem>, Outcome) {
     let digits = item.value.split(' ').next().unwrap_or_default();
     let Ok(number) = digits.parse().map(step) else {
         return (Some(item.clone()), Outcome::NotNumeric);
     };
     let value = format!("{:<width$}", number, width = item.value.len());
-    (Some(Held { value, token: None, ..item.clone() }), Outcome::Counted(number, None))
+    (Some(ModelItem { value, token: None, ..item.clone() }), Outcome::Counted(number, None))
 }
 
 impl Linearizable for Operation {
-    type State = Option<Held>;
+    type State = Option<ModelItem>;
 
     fn begun_us(&self) -> u64 {
         self.begun_us
@@ -211,13 +211,13 @@ impl Linearizable for Operation {
             (outcome, other) => outcome == other,
         };
         let token = self.outcome.token();
-        explained.then(|| after.map(|item| Held { token: token.or(item.token), ..item }))
+        explained.then(|| after.map(|item| ModelItem { token: token.or(item.token), ..item }))
     }
 }
 
 impl Operation {
     /// Who touches an item is shown when it ended before, or when it ends now.
-    fn shows(&self, item: &Held, saw: &Saw) -> bool {
+    fn shows(&self, item: &ModelItem, saw: &Saw) -> bool {
         (&item.value, item.flags) == (&saw.value, saw.flags)
             && (item.expires == saw.expires || self.action == Action::ReadAndTouch)
             && item.token.is_none_or(|token| token == saw.token)

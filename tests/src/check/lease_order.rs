@@ -118,7 +118,7 @@ pub type Operation = super::Operation<Action, Outcome>;
 
 /// An item.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Held {
+pub struct ModelLease {
     number: u64,
     /// `None` until someone is told.
     token: Option<u64>,
@@ -127,14 +127,14 @@ pub struct Held {
     expires: bool,
 }
 
-impl Held {
+impl ModelLease {
     fn new(number: u64, token: Option<u64>, expires: bool) -> Self {
         Self { number, token, stale: false, won: false, expires }
     }
 }
 
 impl Linearizable for Operation {
-    type State = Option<Held>;
+    type State = Option<ModelLease>;
 
     fn begun_us(&self) -> u64 {
         self.begun_us
@@ -173,33 +173,33 @@ impl Linearizable for Operation {
     }
 
     fn effect(&self, item: &Self::State) -> Option<Self::State> {
-        let store = |after: Held| match self.outcome {
-            Outcome::Done(token) => Some(Some(Held { token, ..after })),
+        let store = |after: ModelLease| match self.outcome {
+            Outcome::Done(token) => Some(Some(ModelLease { token, ..after })),
             Outcome::InDoubt => Some(Some(after)),
             _ => None,
         };
         let refused = |outcome: Outcome| (self.outcome == outcome).then(|| item.clone());
         match (self.action, item) {
             (Action::Read(reader), _) => self.read(reader, item),
-            (Action::Store { number, expires, .. }, _) => store(Held::new(number, None, expires)),
+            (Action::Store { number, expires, .. }, _) => store(ModelLease::new(number, None, expires)),
             (Action::StoreIf { .. }, None) => refused(Outcome::Missing),
             (Action::StoreIf { number, token, older, expires }, Some(item)) => {
                 if item.token == Some(token) {
-                    store(Held::new(number, None, expires))
+                    store(ModelLease::new(number, None, expires))
                 } else if older && item.token.is_none_or(|newer| token < newer) {
                     // Tokens rise, and one that nobody was told is newer than one that somebody was.
-                    store(Held { stale: true, won: item.won, ..Held::new(number, None, item.expires) })
+                    store(ModelLease { stale: true, won: item.won, ..ModelLease::new(number, None, item.expires) })
                 } else {
                     refused(Outcome::Differs)
                 }
             }
-            (Action::Add { number }, None) => store(Held::new(number, None, false)),
+            (Action::Add { number }, None) => store(ModelLease::new(number, None, false)),
             (Action::Add { .. }, Some(_)) => refused(Outcome::Differs),
             (Action::Invalidate { .. } | Action::Remove, None) if self.outcome == Outcome::Missing => Some(None),
             (Action::Invalidate { .. }, None) => None,
             (Action::Invalidate { expires }, Some(item)) => {
                 let expires = expires || item.expires;
-                store(Held { stale: true, won: false, expires, token: None, ..item.clone() })
+                store(ModelLease { stale: true, won: false, expires, token: None, ..item.clone() })
             }
             // A delete that was tried again says HD whatever it met the second time.
             (Action::Remove, _) => matches!(self.outcome, Outcome::Done(_) | Outcome::InDoubt).then_some(None),
@@ -208,24 +208,24 @@ impl Linearizable for Operation {
 }
 
 impl Operation {
-    fn read(&self, reader: Reader, item: &Option<Held>) -> Option<Option<Held>> {
+    fn read(&self, reader: Reader, item: &Option<ModelLease>) -> Option<Option<ModelLease>> {
         let (before, creates) = match (item, reader) {
             (Some(item), _) => (item.clone(), false),
-            (None, Reader::Creates) => (Held::new(0, None, true), true),
+            (None, Reader::Creates) => (ModelLease::new(0, None, true), true),
             (None, _) => return matches!(self.outcome, Outcome::Missing | Outcome::InDoubt).then_some(None),
         };
         let cause = creates || before.stale || (reader == Reader::Recaches && before.expires);
         let blind = matches!(reader, Reader::Classic | Reader::Touches);
         let wins = cause && !before.won && !blind;
         let expires = before.expires || reader == Reader::Touches;
-        let after = Held { won: before.won || wins, expires, ..before.clone() };
+        let after = ModelLease { won: before.won || wins, expires, ..before.clone() };
         match self.outcome {
             Outcome::InDoubt => Some(Some(after)),
             Outcome::Saw(saw) => {
                 let marks = if blind { (false, false, false) } else { (wins, before.stale, before.won) };
                 let explained = (saw.number, (saw.won, saw.stale, saw.lost)) == (before.number, marks)
                     && before.token.is_none_or(|token| token == saw.token);
-                explained.then_some(Some(Held { token: Some(saw.token), ..after }))
+                explained.then_some(Some(ModelLease { token: Some(saw.token), ..after }))
             }
             _ => None,
         }

@@ -85,7 +85,7 @@ type Reached = (u32, OpSet);
 
 /// Judges the operations of one key. One repeat of an operation explains nearly all; more are tried where it does not,
 /// since every one makes the search longer.
-pub fn judge<T: Linearizable>(history: &[T]) -> Verdict<T> {
+pub fn check_order<T: Linearizable>(history: &[T]) -> Verdict<T> {
     match judge_with(history, 1) {
         Verdict::Unexplained(_) => judge_with(history, usize::MAX),
         verdict => verdict,
@@ -106,12 +106,12 @@ fn judge_with<T: Linearizable>(history: &[T], retries_max: usize) -> Verdict<T> 
     let mut events = Vec::new();
     for (index, operation) in operations.iter().enumerate() {
         events.push((operation.begun_us(), BEGINS, index));
-        let (ended_us, how) = match index.checked_sub(history.len()) {
+        let (ended_us, event) = match index.checked_sub(history.len()) {
             None => (operation.ended_us(), ENDS),
             Some(repeat) => (repeated[repeat], RETRY_ENDS),
         };
         if ended_us != u64::MAX {
-            events.push((ended_us, how, index));
+            events.push((ended_us, event, index));
         }
     }
     events.sort_unstable();
@@ -219,7 +219,7 @@ impl<'a, T: Linearizable> Search<'a, T> {
     }
 
     /// What changed nothing and fits may as well have been now: that saves the search from asking when.
-    fn settled(&mut self, open: &[(usize, usize)], (state, mut done): Reached) -> Reached {
+    fn apply_no_ops(&mut self, open: &[(usize, usize)], (state, mut done): Reached) -> Reached {
         for (index, bit) in open {
             if self.operations[*index].changed_nothing() && self.effect(state, *index) == Some(state) {
                 done = done.with(*bit);
@@ -233,7 +233,7 @@ impl<'a, T: Linearizable> Search<'a, T> {
     fn explain(&mut self, states: BTreeSet<Reached>, ending: (usize, usize)) -> Option<BTreeSet<Reached>> {
         let open: Vec<(usize, usize)> = self.open.iter().map(|(index, bit)| (*index, *bit)).chain([ending]).collect();
         let mut ended = Minimal { doubtful: self.doubtful, known: BTreeMap::new() };
-        let mut seen: BTreeSet<Reached> = states.into_iter().map(|state| self.settled(&open, state)).collect();
+        let mut seen: BTreeSet<Reached> = states.into_iter().map(|state| self.apply_no_ops(&open, state)).collect();
         let mut unexplored: Vec<Reached> = seen.iter().copied().collect();
         while let Some((state, done)) = unexplored.pop() {
             if done.has(ending.1) {
@@ -245,7 +245,7 @@ impl<'a, T: Linearizable> Search<'a, T> {
                 if self.doubtful.has(*bit) && after == state {
                     continue;
                 }
-                let reached = self.settled(&open, (after, done.with(*bit)));
+                let reached = self.apply_no_ops(&open, (after, done.with(*bit)));
                 if seen.insert(reached) {
                     unexplored.push(reached);
                 }

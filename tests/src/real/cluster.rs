@@ -31,7 +31,7 @@ pub enum Networking<'a> {
     /// Each node's peer port on [`peer_address`], told to the others as [`relay_address`].
     Relayed,
     /// Each in its namespace.
-    Apart(&'a NetNamespaces),
+    Namespaces(&'a NetNamespaces),
 }
 
 /// Where node number `node` listens for the others when a relay is between them.
@@ -66,11 +66,11 @@ impl Cluster {
     ) -> Result<Self, String> {
         std::fs::create_dir_all(logs).map_err(|error| format!("{}: {error}", logs.display()))?;
         let base = match networking {
-            Networking::Apart(_) => 11_211,
+            Networking::Namespaces(_) => 11_211,
             _ => free_base_port(random)?,
         };
         let ports: Vec<u16> = match networking {
-            Networking::Apart(_) => vec![base; NODES],
+            Networking::Namespaces(_) => vec![base; NODES],
             _ => (0..NODES as u16).map(|node| base + PORTS_A_NODE * node).collect(),
         };
         let known: Vec<IpAddr> = (0..NODES).map(|node| known_address(networking, node)).collect();
@@ -82,7 +82,7 @@ impl Cluster {
                 _ => (known[number], known[number]),
             };
             let command = match networking {
-                Networking::Apart(namespaces) => namespaces.inside(number),
+                Networking::Namespaces(namespaces) => namespaces.inside(number),
                 _ => Vec::new(),
             };
             let addresses = NodeAddresses { client, peer, known: known[number], port };
@@ -176,7 +176,7 @@ fn known_address(networking: Networking<'_>, node: usize) -> IpAddr {
     match networking {
         Networking::Loopback => Ipv4Addr::LOCALHOST.into(),
         Networking::Relayed => relay_address(node).into(),
-        Networking::Apart(namespaces) => namespaces.address(node).into(),
+        Networking::Namespaces(namespaces) => namespaces.address(node).into(),
     }
 }
 

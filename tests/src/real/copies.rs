@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::clock::{now_us, pause, seconds_since};
 use super::history::counters;
-use super::registers::{REGISTERS, Seen, key_name, outcome_of_read};
+use super::registers::{ClientLog, REGISTERS, key_name, outcome_of_read};
 use super::wire::{Framing, Reply, Wire};
 use crate::check::checks::{Action, Operation, Outcome};
 use crate::check::evictable::Memory;
@@ -97,8 +97,8 @@ pub fn values_that_differ(nodes: &[SocketAddr], memory: Memory) -> Result<usize,
 }
 
 /// Reads every register and counter through every node.
-pub fn read_everything(nodes: &[SocketAddr]) -> Result<Seen, String> {
-    let mut seen = Seen::default();
+pub fn read_everything(nodes: &[SocketAddr]) -> Result<ClientLog, String> {
+    let mut seen = ClientLog::default();
     for (number, node) in nodes.iter().enumerate() {
         let begun_us = now_us();
         for (key, reply) in read(*node, 0..counters().end, "v f")?.iter().enumerate() {

@@ -10,7 +10,7 @@ use super::clock::{Deadline, now_us, pause};
 use super::cluster::{Cluster, NODES, Networking};
 use super::context::Unmet;
 use super::history::Findings;
-use super::registers::{Seen, key_name};
+use super::registers::{ClientLog, key_name};
 use super::scenarios::Options;
 use super::wire::{Framing, Wire};
 use crate::check::checks::{Action, Operation, Outcome};
@@ -49,7 +49,7 @@ pub fn disks(options: &Options) -> Result<(), String> {
 
 fn run_scenario(cluster: &mut Cluster) -> Result<(), Box<dyn std::error::Error>> {
     cluster.start()?;
-    let mut client = Client { nodes: cluster.clients(), seen: Seen::default() };
+    let mut client = Client { nodes: cluster.clients(), seen: ClientLog::default() };
     client.run(0, (0..KEYS).map(|key| (key, Action::Write(1))))?;
     pause(SPREAD);
     for (round, how) in ["SIGTERM", "kill -9"].into_iter().enumerate() {
@@ -90,7 +90,7 @@ fn run_scenario(cluster: &mut Cluster) -> Result<(), Box<dyn std::error::Error>>
 
 struct Client {
     nodes: Vec<SocketAddr>,
-    seen: Seen,
+    seen: ClientLog,
 }
 
 impl Client {

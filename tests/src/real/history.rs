@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::context::Unmet;
-use super::registers::{COUNTERS, REGISTERS, Seen, key_name};
+use super::registers::{COUNTERS, ClientLog, REGISTERS, key_name};
 use crate::check::checks::{Action, Operation, Outcome, Violation, check_counter, check_monotonic, check_registers};
 use crate::check::evictable::Memory;
 use crate::check::key_order::{Operation as Contested, check_keys};
@@ -54,7 +54,7 @@ pub struct Findings {
 impl Findings {
     /// Judges all that clients saw. With free memory, from `calm_us` on a miss says that nothing is there.
     pub fn of(
-        seen: Vec<Seen>,
+        seen: Vec<ClientLog>,
         contested: &[Contested],
         keys: usize,
         (unmet, memory): (Unmet, Memory),
@@ -219,7 +219,7 @@ mod tests {
             operation(Action::Write(3), 30, Outcome::Acknowledged),
             operation(Action::Read, 40, read),
         ];
-        Findings::of(vec![Seen { history, ..Seen::default() }], &[], 0, (unmet, Memory::Free), 100)
+        Findings::of(vec![ClientLog { history, ..ClientLog::default() }], &[], 0, (unmet, Memory::Free), 100)
     }
 
     #[test]
@@ -241,7 +241,8 @@ mod tests {
                 operation(Action::Read, 200, read),
             ];
             history.iter_mut().for_each(|operation| operation.key = REGISTERS);
-            Findings::of(vec![Seen { history, ..Seen::default() }], &[], 0, (Unmet::Miss, Memory::Free), 100).miscounted
+            Findings::of(vec![ClientLog { history, ..ClientLog::default() }], &[], 0, (Unmet::Miss, Memory::Free), 100)
+                .miscounted
         };
         assert_eq!([Some(1), Some(0), Some(2), None].map(|read| counted(Outcome::Saw(read))), [0, 1, 1, 1]);
     }

@@ -106,7 +106,7 @@ pub fn run(cluster: &mut Cluster, namespaces: &NetNamespaces, memory: Memory) ->
             others.map_or(Ok(std::mem::take(&mut wrong)), |others| others.join().expect("a client does not panic"))
         })?;
     }
-    wrong.extend(judge(&answers));
+    wrong.extend(check_replies(&answers));
     fill(nodes[0], "after", ITEMS / 4)?;
     let dropped = namespaces.heal()?;
     let Equal { seconds, items, differed } = wait_equal(&nodes, memory)?;
@@ -245,7 +245,7 @@ fn query_isolated(node: SocketAddr, tokens: &[Vec<u64>], answers: &mut [BTreeSet
 }
 
 /// Tells what the lone node said; what of it is false.
-fn judge(answers: &[BTreeSet<String>]) -> Vec<String> {
+fn check_replies(answers: &[BTreeSet<String>]) -> Vec<String> {
     let mut wrong = Vec::new();
     for (Case(request, _, _, _, honest), said) in COMMANDS.iter().zip(answers) {
         let is_honest = |line: &&String| match honest {
@@ -266,13 +266,13 @@ fn query_majority(majority: &[SocketAddr], cut_us: u64) -> Result<Vec<String>, S
     let (mut wrong, mut total, mut refused) = (Vec::new(), 0, 0);
     for (number, node) in majority.iter().enumerate() {
         for (command, Case(request, ends, present, absent, _)) in COMMANDS.iter().enumerate() {
-            for (is_there, expected) in [(true, present), (false, absent)] {
+            for (is_present, expected) in [(true, present), (false, absent)] {
                 let mut attempts = 0;
                 total += 1;
                 let outcome = served(*node, cut_us, |wire| {
                     attempts += 1;
-                    let key = format!("both-{number}-{command}-{is_there}-{attempts}");
-                    let token = if is_there { store_one(wire, &key) } else { Ok(1) };
+                    let key = format!("both-{number}-{command}-{is_present}-{attempts}");
+                    let token = if is_present { store_one(wire, &key) } else { Ok(1) };
                     let Ok(token) = token else { return Ok(Err(format!("a set of {key}"))) };
                     let fill = |text: &str| text.replace("{k}", &key).replace("{t}", &token.to_string());
                     let line = wire.request(&fill(request), *ends)?.line;

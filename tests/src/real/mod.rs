@@ -19,7 +19,7 @@
 
 pub mod clock;
 pub mod cluster;
-pub mod contest;
+pub mod contention;
 pub mod context;
 pub mod copies;
 pub mod disks;

@@ -27,9 +27,9 @@ impl Owned {
     /// Makes them, after removing those of processes that are gone.
     pub fn make() -> Result<Self, String> {
         remove_left_over();
-        let made = Self(NetNamespaces::made_by(std::process::id()));
-        made.0.build()?;
-        Ok(made)
+        let guard = Self(NetNamespaces::made_by(std::process::id()));
+        guard.0.build()?;
+        Ok(guard)
     }
 
     /// How a program is started in the hub, to end with this thread.
@@ -74,7 +74,7 @@ impl NetNamespaces {
     }
 
     /// So many of a hundred packets between any two nodes are lost.
-    pub fn lose(&self, percent: u8) -> Result<(), String> {
+    pub fn drop_packets(&self, percent: u8) -> Result<(), String> {
         for node in 0..NODES {
             let others: Vec<usize> = (0..NODES).filter(|other| *other != node).collect();
             self.drop_arrivals(node, &others, &format!("numgen random mod 100 < {percent} "))?;

@@ -64,22 +64,22 @@ fn read_back(node: SocketAddr, name: &str, pairs: u64) -> io::Result<Wrong> {
         let (key, value) = (format!("own-{name}-{}", number % keys), number.to_string());
         expect(&wire.request(&format!("set {key} 0 0 {}\r\n{value}", value.len()), Framing::AtOnce)?, "STORED")?;
         let what = format!("{key} after set {value}");
-        wrong.judge(&wire.request(&format!("get {key}"), Framing::WithEnd)?, Some(&value), &what);
+        wrong.check(&wire.request(&format!("get {key}"), Framing::WithEnd)?, Some(&value), &what);
         match number % 40 {
             10 => {
                 expect(&wire.request(&format!("incr {key} 1"), Framing::AtOnce)?, &(number + 1).to_string())?;
                 let found = wire.request(&format!("mg {key} v"), Framing::AtOnce)?;
-                wrong.judge(&found, Some(&(number + 1).to_string()), &format!("{key} after incr"));
+                wrong.check(&found, Some(&(number + 1).to_string()), &format!("{key} after incr"));
             }
             20 => {
                 expect(&wire.request(&format!("touch {key} 1000"), Framing::AtOnce)?, "TOUCHED")?;
                 // The one that is asked for first is the first of the reply.
                 let found = wire.request(&format!("get {key} own-{name}-0 own-{name}-1"), Framing::WithEnd)?;
-                wrong.judge(&found, Some(&value), &format!("{key} after touch"));
+                wrong.check(&found, Some(&value), &format!("{key} after touch"));
             }
             30 => {
                 expect(&wire.request(&format!("delete {key}"), Framing::AtOnce)?, "DELETED")?;
-                wrong.judge(
+                wrong.check(
                     &wire.request(&format!("get {key}"), Framing::WithEnd)?,
                     None,
                     &format!("{key} after delete"),
@@ -96,7 +96,7 @@ fn expect(reply: &Reply, line: &str) -> io::Result<()> {
 }
 
 impl Wrong {
-    fn judge(&mut self, reply: &Reply, expected: Option<&str>, what: &str) {
+    fn check(&mut self, reply: &Reply, expected: Option<&str>, what: &str) {
         let found = reply.block.as_deref().map(|block| String::from_utf8_lossy(block).trim_end().to_owned());
         if found.as_deref() == expected {
             return;

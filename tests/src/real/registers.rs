@@ -47,7 +47,7 @@ pub fn key_name(key: usize) -> String {
 
 /// What a client did and saw.
 #[derive(Debug, Default)]
-pub struct Seen {
+pub struct ClientLog {
     /// Of registers and counters.
     pub history: Vec<Operation>,
     /// Values that no write has stored.
@@ -72,7 +72,7 @@ pub struct Client<'a> {
     wire: Option<Wire>,
     /// By register of this client: the number of its last write, and whether something must be there.
     written: Vec<(u64, bool)>,
-    log: Seen,
+    log: ClientLog,
 }
 
 impl<'a> Client<'a> {
@@ -80,11 +80,11 @@ impl<'a> Client<'a> {
     pub fn new(ctx: &'a ClientContext, number: usize) -> Self {
         let random = StdRng::seed_from_u64(ctx.seed ^ 0x7265_6700 ^ number as u64);
         let (node, written) = (number, vec![(0, false); REGISTERS.div_ceil(CLIENTS)]);
-        Self { ctx, number, random, node, wire: None, written, log: Seen::default() }
+        Self { ctx, number, random, node, wire: None, written, log: ClientLog::default() }
     }
 
     /// Works until the scene is over.
-    pub fn work(mut self) -> Seen {
+    pub fn work(mut self) -> ClientLog {
         let (mut pipelines, mut writes) = (0, 0);
         while !self.ctx.is_over() {
             if self.ctx.is_ahead(writes, CLIENTS as u64) {

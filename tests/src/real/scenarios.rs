@@ -10,7 +10,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::clock::{now_us, pause, seconds_since, wait_for};
 use super::cluster::{Cluster, NODES, Networking};
-use super::contest::{Contest, RIVALS};
+use super::contention::{ContendedKeys, RIVALS};
 use super::context::{ClientContext, Unmet};
 use super::copies::{Equal, create_counters, read_everything, values_that_differ, wait_equal};
 use super::gauges::{Gauges, MIB};
@@ -18,7 +18,7 @@ use super::history::Findings;
 use super::minority;
 use super::namespaces::NetNamespaces;
 use super::pressure;
-use super::registers::{CLIENTS, Client, Seen};
+use super::registers::{CLIENTS, Client, ClientLog};
 use super::relay::{self, Switch, Weather};
 use crate::check::evictable::Memory;
 use crate::check::key_order::Operation as Contested;
@@ -84,7 +84,7 @@ impl Options {
 
 /// What clients saw.
 pub(super) struct Tale {
-    seen: Vec<Seen>,
+    seen: Vec<ClientLog>,
     contested: Vec<Contested>,
     keys: usize,
 }
@@ -94,19 +94,20 @@ pub(super) fn with_clients<T>(
     ctx: &ClientContext,
     faults: impl FnOnce() -> Result<T, String>,
 ) -> Result<(Tale, T), String> {
-    let contest = Contest::default();
+    let keys = ContendedKeys::default();
     std::thread::scope(|scope| {
         let clients: Vec<_> = (0..CLIENTS).map(|number| scope.spawn(move || Client::new(ctx, number).work())).collect();
-        let contest = &contest;
-        let rivals: Vec<_> = (0..RIVALS).map(|rival| scope.spawn(move || contest.work(ctx, rival))).collect();
+        let keys = &keys;
+        let contenders: Vec<_> = (0..RIVALS).map(|rival| scope.spawn(move || keys.work(ctx, rival))).collect();
         if ctx.memory == Memory::Full {
             scope.spawn(|| pressure::keep_full(ctx));
         }
         let outcome = faults();
         ctx.end();
         let seen = clients.into_iter().map(|client| client.join().expect("a client does not panic")).collect();
-        let contested = rivals.into_iter().flat_map(|rival| rival.join().expect("a rival does not panic")).collect();
-        Ok((Tale { seen, contested, keys: contest.keys() }, outcome?))
+        let contested =
+            contenders.into_iter().flat_map(|rival| rival.join().expect("a rival does not panic")).collect();
+        Ok((Tale { seen, contested, keys: keys.keys() }, outcome?))
     })
 }
 
@@ -231,7 +232,7 @@ pub(super) fn print_speed(name: &str, ctx: &ClientContext, seconds: f64) {
 
 /// One node cut off: what both sides answer, and how soon all is equal again.
 pub fn minority(options: &Options, namespaces: &NetNamespaces) -> Result<(), String> {
-    let mut cluster = options.cluster("minority", Networking::Apart(namespaces), Unmet::Miss)?;
+    let mut cluster = options.cluster("minority", Networking::Namespaces(namespaces), Unmet::Miss)?;
     let logs = cluster.logs.clone();
     minority::run(&mut cluster, namespaces, options.memory).map_err(|why| format!("{why}; logs: {}", logs.display()))
 }
@@ -239,7 +240,7 @@ pub fn minority(options: &Options, namespaces: &NetNamespaces) -> Result<(), Str
 /// Links that fail in part: one way, between two of three, and for one packet in ten.
 pub fn partitions(options: &Options, namespaces: &NetNamespaces) -> Result<(), String> {
     namespaces.heal()?;
-    let mut cluster = options.cluster("partitions", Networking::Apart(namespaces), Unmet::Error)?;
+    let mut cluster = options.cluster("partitions", Networking::Namespaces(namespaces), Unmet::Error)?;
     let ctx = options.context(&cluster, Unmet::Error);
     create_counters(ctx.clients[0])?;
     let (mut random, mut gauges) = (options.random("partitions"), Gauges::of(&cluster));
@@ -251,7 +252,7 @@ pub fn partitions(options: &Options, namespaces: &NetNamespaces) -> Result<(), S
             match fault {
                 "a one-way cut" => namespaces.cut_one_way(from, to)?,
                 "a bridge" => namespaces.cut(from, to)?,
-                _ => namespaces.lose(10)?,
+                _ => namespaces.drop_packets(10)?,
             }
             gauges.watch(&cluster, options.fault);
             let dropped = namespaces.heal()?;

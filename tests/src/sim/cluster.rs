@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use memring_engine::cluster::hints::DiskAnswer;
+use memring_engine::cluster::hints::HintDiskResult;
 use memring_engine::cluster::membership::JoinList;
 use memring_engine::control::Control;
 use memring_engine::effect::{Effect, LinkId, Ticket};
@@ -16,7 +16,7 @@ use memring_engine::state::{Admission, Namespace, Settings, Shared, Unmet};
 use memring_engine::store::{DiskRead, LoadOutcome};
 use memring_engine::worker::Node;
 use memring_protocol::entry::{Expiry, Item, Marks, UnixMillis};
-use memring_protocol::frame::{self, Batch, BorrowedMessage, ExpiryFormat, LinkRing};
+use memring_protocol::frame::{self, AckBatch, BorrowedMessage, ExpiryFormat, LinkRing};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::Level;
 use memring_protocol::message::{ControlReply, ControlRequest, Message, Refusal, Reply, Request};
@@ -155,7 +155,7 @@ enum Event {
     Lost { to: Thread, peer: usize },
     Join { node: usize, generation: u64 },
     Clock { node: usize, generation: u64 },
-    HintDisk { node: usize, generation: u64, answer: DiskAnswer },
+    HintDisk { node: usize, generation: u64, answer: HintDiskResult },
     DiskRead { to: Thread, read: DiskRead, loaded: LoadOutcome },
     Depart { node: usize, generation: u64 },
     End { node: usize, generation: u64 },
@@ -1105,7 +1105,7 @@ impl Cluster {
                     }
                 }
                 Effect::Acknowledge(link, id, said) => {
-                    let (mut batch, mut bytes) = (Batch::default(), BytesMut::new());
+                    let (mut batch, mut bytes) = (AckBatch::default(), BytesMut::new());
                     batch.push(id, said, &mut bytes);
                     batch.end(&mut bytes);
                     self.answer(node, link, &bytes);

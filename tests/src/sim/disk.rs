@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use memring_engine::cluster::hints::{DiskAnswer, DiskCall, SegmentId, scan};
+use memring_engine::cluster::hints::{HintDiskCall, HintDiskResult, SegmentId, scan};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -29,25 +29,27 @@ impl Disk {
     }
 
     /// What comes of a call, and how many microseconds that takes.
-    pub(super) fn perform(&mut self, call: DiskCall) -> (u64, DiskAnswer) {
+    pub(super) fn perform(&mut self, call: HintDiskCall) -> (u64, HintDiskResult) {
         let answer = match call {
-            DiskCall::List => {
-                DiskAnswer::Listed(self.files.iter().map(|(id, file)| (*id, file.len() as u64)).collect())
+            HintDiskCall::List => {
+                HintDiskResult::Listed(self.files.iter().map(|(id, file)| (*id, file.len() as u64)).collect())
             }
-            DiskCall::Scan(id) => DiskAnswer::Scanned(id, scan(self.files.get(&id).map_or(&[][..], Vec::as_slice))),
-            DiskCall::Append(id, _) if self.fails => DiskAnswer::Appended(id, false),
-            DiskCall::Append(id, bytes) => {
+            HintDiskCall::Scan(id) => {
+                HintDiskResult::Scanned(id, scan(self.files.get(&id).map_or(&[][..], Vec::as_slice)))
+            }
+            HintDiskCall::Append(id, _) if self.fails => HintDiskResult::Appended(id, false),
+            HintDiskCall::Append(id, bytes) => {
                 self.files.entry(id).or_default().extend_from_slice(&bytes);
                 self.last = Some((id, bytes.len()));
-                DiskAnswer::Appended(id, true)
+                HintDiskResult::Appended(id, true)
             }
-            DiskCall::Read(id, from, length) => {
+            HintDiskCall::Read(id, from, length) => {
                 let rest = self.files.get(&id).and_then(|file| file.get(from as usize..));
-                DiskAnswer::Read(id, rest.map(|rest| Bytes::copy_from_slice(&rest[..length.min(rest.len())])))
+                HintDiskResult::Read(id, rest.map(|rest| Bytes::copy_from_slice(&rest[..length.min(rest.len())])))
             }
-            DiskCall::Remove(id) => {
+            HintDiskCall::Remove(id) => {
                 self.files.remove(&id);
-                DiskAnswer::Removed(id, true)
+                HintDiskResult::Removed(id, true)
             }
         };
         (self.random.random_range(TAKES_US), answer)

@@ -357,9 +357,9 @@ impl Troubles {
 
 /// Whether the ring has these members, each with the weight that it was started with.
 fn has_its_shares(cluster: &Cluster, members: &[usize]) -> bool {
-    let wanted: Vec<f64> = members.iter().map(|node| f64::from(cluster.weights[*node]) / 100.0).collect();
+    let expected: Vec<f64> = members.iter().map(|node| f64::from(cluster.weights[*node]) / 100.0).collect();
     let view = cluster.view(members[0]);
-    view.is_some_and(|view| view.members.iter().map(|member| member.weight).eq(wanted))
+    view.is_some_and(|view| view.members.iter().map(|member| member.weight).eq(expected))
 }
 
 /// How many partitions a node has taken for complete though too few homes had them.

@@ -21,7 +21,7 @@
 //! ```
 
 pub mod cluster;
-pub mod contest;
+pub mod contention;
 pub mod data_dir;
 pub mod disk;
 pub mod events;

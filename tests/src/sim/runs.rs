@@ -7,7 +7,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
-use super::contest::Contest;
+use super::contention::KeyWorkload;
 use super::faults::{ClientRunner, Troubles};
 use super::leases::Leases;
 use super::network::Met;
@@ -144,7 +144,7 @@ pub fn live_through_faults_with(memory: Memory, seed: u64) -> Report {
 pub(super) struct Clients {
     random: StdRng,
     pub(super) workload: Workload,
-    contest: Contest,
+    contention: KeyWorkload,
 }
 
 impl Clients {
@@ -154,7 +154,7 @@ impl Clients {
         Self {
             random: StdRng::seed_from_u64(seed ^ 0x0061_736b),
             workload: Workload::new(registers, counters, seed ^ 0x776f_726b),
-            contest: Contest::new(seed ^ 0x6b65_7973),
+            contention: KeyWorkload::new(seed ^ 0x6b65_7973),
         }
     }
 
@@ -164,12 +164,12 @@ impl Clients {
             if self.random.random_bool(0.7) {
                 self.workload.issue(cluster);
             } else {
-                self.contest.issue(cluster);
+                self.contention.issue(cluster);
             }
             let left = until - cluster.now_us();
             cluster.run_for(Duration::from_micros(self.random.random_range(500..6_000).min(left)));
             self.workload.collect(cluster);
-            self.contest.collect(cluster);
+            self.contention.collect(cluster);
         }
     }
 }
@@ -190,21 +190,21 @@ pub fn contest_through_splits(seed: u64) -> Report {
     let nodes = [3, 3, 5][random.random_range(0..3)];
     let options = ClusterOptions { nodes, replicas: nodes as u8, expect: Some(nodes), ..ClusterOptions::default() };
     let mut cluster = Cluster::started_with(options, memory_of(seed), seed);
-    let mut contest = Contest::new(seed ^ 0x6b65_7973);
+    let mut contention = KeyWorkload::new(seed ^ 0x6b65_7973);
     let all: Vec<usize> = (0..nodes).collect();
     let first = random.random_range(0..nodes);
     let (minority, side): (Vec<usize>, Vec<usize>) =
         all.iter().partition(|node| (**node + nodes - first) % nodes < nodes.div_ceil(2) - 1);
-    contend(&mut contest, &mut cluster, &mut random, &all, PHASE);
-    contest.finish(&mut cluster);
-    let mut violations = undecided(&contest, 0, "a stable cluster");
+    contend(&mut contention, &mut cluster, &mut random, &all, PHASE);
+    contention.finish(&mut cluster);
+    let mut violations = undecided(&contention, 0, "a stable cluster");
     cluster.network.split(&minority, &side);
-    contend(&mut contest, &mut cluster, &mut random, &all, PHASE);
-    contest.finish(&mut cluster);
-    let settled = contest.history.len();
-    contend(&mut contest, &mut cluster, &mut random, &side, PHASE);
-    contest.finish(&mut cluster);
-    violations.extend(undecided(&contest, settled, "the majority's side"));
+    contend(&mut contention, &mut cluster, &mut random, &all, PHASE);
+    contention.finish(&mut cluster);
+    let settled = contention.history.len();
+    contend(&mut contention, &mut cluster, &mut random, &side, PHASE);
+    contention.finish(&mut cluster);
+    violations.extend(undecided(&contention, settled, "the majority's side"));
     cluster.network.heal();
     for _ in 0..RIVALRIES {
         let one = random.random_range(0..nodes);
@@ -212,34 +212,34 @@ pub fn contest_through_splits(seed: u64) -> Report {
         cluster.network.heal();
         cluster.network.slow_way(one, other, random.random_range(0..50_000));
         cluster.reset_links(one, other);
-        contend(&mut contest, &mut cluster, &mut random, &all, PHASE / 4);
+        contend(&mut contention, &mut cluster, &mut random, &all, PHASE / 4);
     }
     cluster.network.heal();
     Pressure::end(&mut cluster);
-    contest.finish(&mut cluster);
-    contest.read_everything(&mut cluster);
-    let (disordered, unjudged) = check_keys(&contest.history, contest.keys(), cluster.memory());
+    contention.finish(&mut cluster);
+    contention.read_everything(&mut cluster);
+    let (disordered, unjudged) = check_keys(&contention.history, contention.keys(), cluster.memory());
     violations.extend(disordered);
     violations.extend(check_bounds(&mut cluster, &all));
     violations.extend(check_hits(&mut cluster, &all).0);
     violations.iter().for_each(|violation| eprintln!("seed {seed}: {}", violation.0));
-    let failed = contest.history.iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt).count();
-    let done = contest.history.len() - failed;
-    Report { violations, done, failed, searched: contest.keys(), unjudged, met: cluster.network.met.clone() }
+    let failed = contention.history.iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt).count();
+    let done = contention.history.len() - failed;
+    Report { violations, done, failed, searched: contention.keys(), unjudged, met: cluster.network.met.clone() }
 }
 
-fn contend(contest: &mut Contest, cluster: &mut Cluster, random: &mut StdRng, nodes: &[usize], time: Duration) {
+fn contend(contention: &mut KeyWorkload, cluster: &mut Cluster, random: &mut StdRng, nodes: &[usize], time: Duration) {
     let until = cluster.now_us() + time.as_micros() as u64;
     while cluster.now_us() < until {
-        contest.issue_through(cluster, nodes);
+        contention.issue_through(cluster, nodes);
         cluster.run_for(Duration::from_micros(random.random_range(500..8_000)));
-        contest.collect(cluster);
+        contention.collect(cluster);
     }
 }
 
 /// Operations from `first` on that were not answered where all had to be.
-fn undecided(contest: &Contest, first: usize, what: &str) -> Vec<Violation> {
-    let doubtful = contest.history[first..].iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt);
+fn undecided(contention: &KeyWorkload, first: usize, what: &str) -> Vec<Violation> {
+    let doubtful = contention.history[first..].iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt);
     doubtful.map(|operation| Violation(format!("{what} did not answer: {operation:?}"))).collect()
 }
 
@@ -253,18 +253,18 @@ pub(super) fn live(cluster: &mut Cluster, troubles: &mut Troubles, random: &mut 
 /// What is asked of a cluster in the end: every answer its clients ever got, all they can read now, what each node keeps,
 /// and whether copies are equal.
 pub(super) fn conclude(seed: u64, cluster: &mut Cluster, ending: &Ending, clients: &mut Clients) -> Report {
-    let Clients { workload, contest, .. } = clients;
+    let Clients { workload, contention, .. } = clients;
     Pressure::end(cluster);
     workload.finish(cluster);
-    contest.finish(cluster);
-    let (before, contest_before) = (workload.history.len(), contest.history.len());
+    contention.finish(cluster);
+    let (before, contest_before) = (workload.history.len(), contention.history.len());
     workload.read_everything(cluster);
-    contest.read_everything(cluster);
+    contention.read_everything(cluster);
     let may_miss = cluster.memory() == Memory::Full;
     let checked = workload.history.iter().filter(|operation| !may_miss || operation.outcome != Outcome::Saw(None));
     let mut violations = check_registers(&checked.cloned().collect::<Vec<_>>(), workload.registers());
     violations.extend(check_monotonic(&workload.history, workload.read_by_quorum()));
-    let (disordered, unjudged) = check_keys(&contest.history, contest.keys(), cluster.memory());
+    let (disordered, unjudged) = check_keys(&contention.history, contention.keys(), cluster.memory());
     violations.extend(disordered);
     violations.extend(check_bounds(cluster, &ending.members));
     let within = if cluster.options().value_segments.is_some() { CONVERGES_ON_DISKS_WITHIN } else { CONVERGES_WITHIN };
@@ -280,14 +280,14 @@ pub(super) fn conclude(seed: u64, cluster: &mut Cluster, ending: &Ending, client
             _ => violations.push(Violation(format!("a calm cluster did not answer: {operation:?}"))),
         }
     }
-    let unanswered = contest.history[contest_before..].iter().filter(|op| op.outcome == KeyOutcome::InDoubt);
+    let unanswered = contention.history[contest_before..].iter().filter(|op| op.outcome == KeyOutcome::InDoubt);
     violations.extend(unanswered.map(|op| Violation(format!("a calm cluster did not answer: {op:?}"))));
     print_violations(seed, &violations, ending);
     let doubtful = |outcome: Outcome| matches!(outcome, Outcome::InDoubt | Outcome::Unread);
     let failed = workload.history.iter().filter(|operation| doubtful(operation.outcome)).count()
-        + contest.history.iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt).count();
-    let done = workload.history.len() + contest.history.len() - failed;
-    let (searched, mut met) = (contest.keys(), met(cluster, ending));
+        + contention.history.iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt).count();
+    let done = workload.history.len() + contention.history.len() - failed;
+    let (searched, mut met) = (contention.keys(), met(cluster, ending));
     met.insert("calm reads that had to hit", reads);
     Report { violations, done, failed, searched, unjudged, met }
 }

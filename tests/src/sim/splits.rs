@@ -41,7 +41,7 @@ const MERGED_WITHIN: Duration = Duration::from_secs(200);
 
 /// What clients do in the rings other than the first.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Others {
+enum OtherRingLoad {
     Write,
     Nothing,
     Delete,
@@ -58,12 +58,12 @@ struct Write {
 /// Lets rings form apart and merge, with clients at work.
 pub fn split_and_merge(seed: u64) -> Report {
     let mut world = World::apart(seed);
-    world.cluster.unreachable = if world.others == Others::Write { BTreeSet::new() } else { world.silent() };
+    world.cluster.unreachable = if world.others == OtherRingLoad::Write { BTreeSet::new() } else { world.silent() };
     Pressure::begin(&mut world.cluster);
     world.pass(Duration::from_secs(2));
     // Memory stays full.
     Pressure::end(&mut world.cluster);
-    if world.others == Others::Delete {
+    if world.others == OtherRingLoad::Delete {
         world.cluster.unreachable.clear();
     }
     world.cluster.network.heal();
@@ -103,7 +103,7 @@ struct World {
     cluster: Cluster,
     random: StdRng,
     rings: Vec<Vec<usize>>,
-    others: Others,
+    others: OtherRingLoad,
     /// Each node's `--join` names only the next node.
     is_chain: bool,
     has_clients: bool,
@@ -140,7 +140,7 @@ impl World {
         let is_chain = rings.len() == 2 && random.random_bool(0.3);
         let met =
             Met::from([(KINDS[kind], 1), (KINDS[3], u64::from(rings.len() == 3)), (KINDS[4], u64::from(is_chain))]);
-        let others = [Others::Write, Others::Nothing, Others::Delete][kind];
+        let others = [OtherRingLoad::Write, OtherRingLoad::Nothing, OtherRingLoad::Delete][kind];
         let (writes, violations) = (Vec::new(), Vec::new());
         let mut world = Self {
             cluster,
@@ -235,7 +235,7 @@ impl World {
 
     fn write(&mut self) {
         let (node, key) = (self.random.random_range(0..self.cluster.size()), self.random.random_range(0..KEYS));
-        let only_deletes = self.others == Others::Delete && !self.rings[0].contains(&node);
+        let only_deletes = self.others == OtherRingLoad::Delete && !self.rings[0].contains(&node);
         let (name, index) = (name_of(key), self.writes.len());
         let line = if only_deletes || self.random.random_bool(0.2) {
             format!("delete {name}")
@@ -267,7 +267,8 @@ impl World {
             }
         }
         let is_flushed = self.cluster.shared(0).is_some_and(|shared| shared.flush().floor != Stamp::ZERO);
-        if self.others == Others::Nothing && (is_flushed || (hits == 0 && self.cluster.memory() == Memory::Free)) {
+        if self.others == OtherRingLoad::Nothing && (is_flushed || (hits == 0 && self.cluster.memory() == Memory::Free))
+        {
             self.violations.push(Violation("a ring without writes has emptied the other".to_owned()));
         }
     }

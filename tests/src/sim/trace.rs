@@ -42,18 +42,18 @@ struct Lines(Option<String>);
 impl Lines {
     fn accepts(&self, line: &str) -> bool {
         let Some(key) = &self.0 else { return true };
-        let question = question_of(line);
+        let request = question_of(line);
         REQUESTS.with_borrow_mut(|requests| {
             if line.contains(key) {
-                requests.extend(question);
+                requests.extend(request);
                 return true;
             }
-            let Some(question) = question else { return false };
+            let Some(request) = request else { return false };
             // Numbers are used again.
             if line.contains(" asks ") || line.contains(" asks: ") {
-                requests.remove(&question);
+                requests.remove(&request);
             }
-            requests.contains(&question)
+            requests.contains(&request)
         })
     }
 }
@@ -86,8 +86,8 @@ impl Write for Lines {
 /// Lives through a story, and tells it if that is wanted.
 #[expect(clippy::disallowed_methods, reason = "a test's own knob")]
 pub(super) fn traced<R>(scenario: impl FnOnce() -> R) -> R {
-    let Ok(wanted) = std::env::var("SIM_TRACE") else { return scenario() };
-    let key = (wanted != "all").then(|| format!("#{:016x}", Token::of(wanted.as_bytes()).0));
+    let Ok(filter) = std::env::var("SIM_TRACE") else { return scenario() };
+    let key = (filter != "all").then(|| format!("#{:016x}", Token::of(filter.as_bytes()).0));
     let lines = tracing_subscriber::fmt().with_max_level(LevelFilter::TRACE).with_timer(SimulatedTime);
     let lines = lines.with_ansi(false).with_target(false).with_level(false);
     let lines = lines.with_writer(move || Lines(key.clone())).finish();

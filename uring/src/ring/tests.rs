@@ -162,12 +162,12 @@ fn a_client_that_does_not_read_holds_up_its_own_writes_alone() {
     let ((_slow, mut client), (_quick, mut other)) = (scenario.socket(0), scenario.socket(1));
     let (piece, mut sent) = (vec![b'x'; WRITE_BYTES_MAX], 0);
     assert_eq!(scenario.ring.write(0, &vec![0; WRITE_BYTES_MAX + 1]), Written::Declined);
-    while scenario.ring.write(0, &piece) == Written::All {
+    while scenario.ring.write(0, &piece) == Written::Queued {
         sent += piece.len();
         scenario.ring.wait(Duration::ZERO).expect("a wait");
         assert_eq!(scenario.ring.take_next(), None);
     }
-    assert!(!scenario.ring.is_flushed(0) && scenario.ring.write(1, b"hello") == Written::All);
+    assert!(!scenario.ring.is_flushed(0) && scenario.ring.write(1, b"hello") == Written::Queued);
     scenario.ring.wait(Duration::ZERO).expect("a wait");
     let mut heard = [0; 5];
     other.read_exact(&mut heard).expect("an answer");
@@ -184,7 +184,7 @@ fn a_socket_that_is_closed_gives_back_what_it_had() {
         let (ours, mut client) = scenario.socket(0);
         client.write_all(b"unread").expect("sent");
         assert_eq!(scenario.next(), Happened::Readable(0));
-        while scenario.ring.write(0, &[0; WRITE_BYTES_MAX]) == Written::All {
+        while scenario.ring.write(0, &[0; WRITE_BYTES_MAX]) == Written::Queued {
             scenario.ring.wait(Duration::ZERO).expect("a wait");
             assert_eq!(scenario.ring.take_next(), None);
         }
@@ -196,7 +196,7 @@ fn a_socket_that_is_closed_gives_back_what_it_had() {
         scenario.drain(&mut client, usize::MAX);
     }
     let (_ours, mut client) = scenario.socket(0);
-    assert_eq!(scenario.ring.write(0, b"hello"), Written::All);
+    assert_eq!(scenario.ring.write(0, b"hello"), Written::Queued);
     scenario.ring.wait(Duration::ZERO).expect("a wait");
     scenario.drain(&mut client, 5);
     while scenario.ring.take_next().is_some() {}
@@ -254,7 +254,7 @@ impl Talk {
             }
             2 => {
                 let len = len.min(WRITE_BYTES_MAX);
-                if scenario.ring.write(index, &counting(self.written, len)) == Written::All {
+                if scenario.ring.write(index, &counting(self.written, len)) == Written::Queued {
                     self.written += len;
                 }
             }

@@ -19,7 +19,7 @@ pub(crate) struct Row {
 }
 
 /// What was seen in a row: ours, the yardstick's, and others' where they took part.
-pub(crate) struct Seen {
+pub(crate) struct MeasuredRow {
     pub(crate) name: String,
     pub(crate) generator: &'static str,
     pub(crate) bar: f64,
@@ -37,13 +37,13 @@ impl Request {
 }
 
 /// Measures rows, and tells each on standard error as it comes.
-pub(crate) fn measured(plan: &Plan, targets: &[Target], rows: &[Row]) -> Result<Vec<Seen>> {
+pub(crate) fn measured(plan: &Plan, targets: &[Target], rows: &[Row]) -> Result<Vec<MeasuredRow>> {
     let measure = |row: &Row| {
         // Who takes no part in some rows is the last.
         let loads: Vec<Workload> = targets.iter().map_while(|target| target.load(&row.workload)).collect();
         let pairs: Vec<_> = targets.iter().zip(&loads).collect();
         let columns = interleaved(plan, &pairs)?;
-        let seen = Seen { name: row.name.clone(), generator: OWN_GENERATOR, bar: row.bar, columns };
+        let seen = MeasuredRow { name: row.name.clone(), generator: OWN_GENERATOR, bar: row.bar, columns };
         log_row(&seen);
         Ok(seen)
     };
@@ -51,13 +51,13 @@ pub(crate) fn measured(plan: &Plan, targets: &[Target], rows: &[Row]) -> Result<
 }
 
 /// On standard error, with what an operation cost the generator.
-pub(crate) fn log_row(seen: &Seen) {
+pub(crate) fn log_row(seen: &MeasuredRow) {
     let load = median(seen.columns.iter().flatten().map(Sample::generator_micros_each));
     eprintln!("side-by-side: {}  (generator: {load:.2} us/op)", seen.cells(seen.columns.len()).join("  "));
 }
 
 /// The first name is ours, the second the yardstick's.
-pub(crate) fn table(names: &[String], rows: &[Seen]) -> String {
+pub(crate) fn table(names: &[String], rows: &[MeasuredRow]) -> String {
     let mut header = vec!["load".to_owned(), "generator".to_owned()];
     header.extend(names.iter().map(|name| format!("{name}: us/op, kops/s, busy")));
     header.extend(names[2..].iter().map(|name| format!("{name}: ratio")));
@@ -67,7 +67,7 @@ pub(crate) fn table(names: &[String], rows: &[Seen]) -> String {
     table.to_string()
 }
 
-impl Seen {
+impl MeasuredRow {
     /// For so many columns, of which those that took no part are dashes.
     fn cells(&self, columns: usize) -> Vec<String> {
         let (ours, yardstick) = (&self.columns[0], &self.columns[1]);
@@ -100,14 +100,14 @@ fn cpu_ratio(ours: &Samples, theirs: &Samples) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{OWN_GENERATOR, Seen, table};
+    use super::{MeasuredRow, OWN_GENERATOR, table};
     use crate::speed::rounds::Sample;
 
     #[test]
     fn a_row_shows_results_ratios_and_whether_the_bar_is_reached() {
         let sample = |cpu_seconds| Sample { operations: 100_000, seconds: 1.0, cpu_seconds, generator_seconds: 0.0 };
         let columns = vec![vec![sample(0.4), sample(0.5), sample(0.6)], vec![sample(0.5); 3]];
-        let row = Seen { name: "GET".to_owned(), generator: OWN_GENERATOR, bar: 0.95, columns };
+        let row = MeasuredRow { name: "GET".to_owned(), generator: OWN_GENERATOR, bar: 0.95, columns };
         let ours = ["5.00, 100.0, 50 %", "5.00, 100.0, 50 %", "-", "-", "1.00 (0.80-1.20)", "1.00", "0.95", "MISSED"];
         assert_eq!(row.cells(3)[2..], ours);
         let names = ["a", "b", "c"].map(str::to_owned);

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::clock::{Stopwatch, pause};
 use crate::report::Table;
-use crate::speed::compared::{Row, Seen, log_row};
+use crate::speed::compared::{MeasuredRow, Row, log_row};
 use crate::speed::processes::{bytes_read, cpu_seconds};
 use crate::speed::rounds::{Plan, Sample, Samples, median, ratio};
 use crate::speed::targets::Target;
@@ -27,7 +27,7 @@ const FILLING_PIPELINE: u32 = 100;
 const STORED: &[u8] = b"STORED\r\n";
 
 /// Measures those rows that mc-crusher can drive: one key a request, of values that fit into its buffers.
-pub(crate) fn measured(plan: &Plan, binary: &Path, targets: &[Target], rows: &[Row]) -> Result<Vec<Seen>> {
+pub(crate) fn measured(plan: &Plan, binary: &Path, targets: &[Target], rows: &[Row]) -> Result<Vec<MeasuredRow>> {
     let mut filled: Vec<Items> = Vec::new();
     let mut all = Vec::new();
     for row in rows.iter().filter(|row| can_drive(&row.workload)) {
@@ -42,7 +42,7 @@ pub(crate) fn measured(plan: &Plan, binary: &Path, targets: &[Target], rows: &[R
                 samples.push(measure(plan, binary, target, &row.workload).map_err(failed)?);
             }
         }
-        let seen = Seen { name: row.name.clone(), generator: "mc-crusher", bar: row.bar, columns };
+        let seen = MeasuredRow { name: row.name.clone(), generator: "mc-crusher", bar: row.bar, columns };
         log_row(&seen);
         all.push(seen);
     }
@@ -50,14 +50,16 @@ pub(crate) fn measured(plan: &Plan, binary: &Path, targets: &[Target], rows: &[R
 }
 
 /// Our ratios beside its ratios, for the rows that both have driven.
-pub(crate) fn side_by_side(own: &[Seen], driven: &[Seen]) -> Option<String> {
+pub(crate) fn side_by_side(own: &[MeasuredRow], driven: &[MeasuredRow]) -> Option<String> {
     let header =
         ["load", "own: CPU ratio", "mc-crusher: CPU ratio", "own: yardstick kops/s", "mc-crusher: yardstick kops/s"];
     let mut table = Table::new(header.map(str::to_owned).to_vec());
     for theirs in driven {
         let Some(ours) = own.iter().find(|ours| ours.name == theirs.name) else { continue };
-        let cpu = |seen: &Seen| format!("{:.2}", ratio(&seen.columns[0], &seen.columns[1], Sample::micros_each).median);
-        let kops = |seen: &Seen| format!("{:.1}", median(seen.columns[1].iter().map(Sample::kops)));
+        let cpu = |seen: &MeasuredRow| {
+            format!("{:.2}", ratio(&seen.columns[0], &seen.columns[1], Sample::micros_each).median)
+        };
+        let kops = |seen: &MeasuredRow| format!("{:.1}", median(seen.columns[1].iter().map(Sample::kops)));
         table.row(vec![theirs.name.clone(), cpu(ours), cpu(theirs), kops(ours), kops(theirs)]);
     }
     (!driven.is_empty()).then(|| table.to_string())

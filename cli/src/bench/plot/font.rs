@@ -58,12 +58,12 @@ impl Font {
         Self { greys, width, starts }
     }
 
-    pub(super) fn letter(&self, wanted: char) -> Letter {
+    pub(super) fn letter(&self, c: char) -> Letter {
         let mut before = 0;
         let index = LETTERS.iter().find_map(|range| {
             let count = *range.end() as usize - *range.start() as usize + 1;
             before += count;
-            range.contains(&wanted).then(|| before - count + (wanted as usize - *range.start() as usize))
+            range.contains(&c).then(|| before - count + (c as usize - *range.start() as usize))
         });
         let index = index.unwrap_or(0);
         Letter { start: self.starts[index], end: self.starts[index + 1] }

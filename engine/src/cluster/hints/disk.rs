@@ -14,7 +14,7 @@ use super::segment::{Found, SegmentError, SegmentId};
 
 /// A call about the files of segments.
 #[derive(Clone, PartialEq, Debug)]
-pub enum DiskCall {
+pub enum HintDiskCall {
     /// List all segments.
     List,
     /// Check a segment from start to end.
@@ -29,7 +29,7 @@ pub enum DiskCall {
 
 /// The answer to a [`DiskCall`].
 #[derive(Clone, PartialEq, Debug)]
-pub enum DiskAnswer {
+pub enum HintDiskResult {
     /// All segments with their sizes in bytes. None if they cannot be listed.
     Listed(Vec<(SegmentId, u64)>),
     /// The content of a segment.
@@ -54,5 +54,5 @@ pub struct DiskContext<'a> {
     /// The age at which a segment goes: by then every member that misses something has been removed. `None`: never.
     pub age_max: Option<Duration>,
     /// The targets whose hints to read: they can be given hints, and there is memory for more.
-    pub wanted: &'a BTreeSet<Slot>,
+    pub readable: &'a BTreeSet<Slot>,
 }

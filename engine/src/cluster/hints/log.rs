@@ -14,11 +14,12 @@ use memring_protocol::key::{Key, Partition};
 use memring_protocol::ring::RingConfig;
 use memring_protocol::version::{Slot, Version};
 
-use super::disk::{DiskCall, DiskContext};
+use super::disk::{DiskContext, HintDiskCall};
 use super::segment::{
-    Found, Front, HEADER_BYTES_MAX, Header, SegmentError, SegmentId, read_record, record_bytes, write_record,
+    Found, HEADER_BYTES_MAX, ParsedRecord, SegmentError, SegmentHeader, SegmentId, parse_record, record_bytes,
+    write_record,
 };
-use super::target_log::{Segment, TargetLog, Unwritten, Writing};
+use super::target_log::{HintSegment, PendingWrite, TargetLog, WriteBuffer};
 
 /// The most bytes of all targets that are waiting for the disk or being written. If the disk is slower than the hints,
 /// it loses hints and no memory.
@@ -29,7 +30,7 @@ const READ_BYTES: usize = 128 << 10;
 
 /// Hints read from one segment.
 #[derive(Debug, Default)]
-pub(super) struct Batch {
+pub(super) struct HintBatch {
     pub(super) target: Option<Slot>,
     pub(super) inherited: bool,
     pub(super) hints: Vec<(Key, Version)>,
@@ -50,13 +51,13 @@ pub(super) struct HintLog {
     scanning: bool,
     sizes: BTreeMap<SegmentId, u64>,
     /// Segments that are checked but not assigned yet, because the ring is unknown.
-    unplaced: BTreeMap<SegmentId, Found>,
+    unassigned: BTreeMap<SegmentId, Found>,
     targets: BTreeMap<Slot, TargetLog>,
     removals: Vec<(SegmentId, u64)>,
     removing: BTreeMap<SegmentId, u64>,
     lost: BTreeSet<(Slot, Partition)>,
     lost_hints: u64,
-    bad: u64,
+    damaged: u64,
 }
 
 impl HintLog {
@@ -70,13 +71,13 @@ impl HintLog {
             unscanned: VecDeque::new(),
             scanning: false,
             sizes: BTreeMap::new(),
-            unplaced: BTreeMap::new(),
+            unassigned: BTreeMap::new(),
             targets: BTreeMap::new(),
             removals: Vec::new(),
             removing: BTreeMap::new(),
             lost: BTreeSet::new(),
             lost_hints: 0,
-            bad: 0,
+            damaged: 0,
         }
     }
 
@@ -85,7 +86,7 @@ impl HintLog {
     }
 
     /// Whether there is anything for a target.
-    pub(super) fn is_for(&self, target: Slot) -> bool {
+    pub(super) fn has_hints_for(&self, target: Slot) -> bool {
         self.targets.get(&target).is_some_and(|log| !log.is_empty())
     }
 
@@ -114,38 +115,38 @@ impl HintLog {
     }
 
     /// What to do next.
-    pub(super) fn poll(&mut self, ctx: &DiskContext<'_>) -> Vec<DiskCall> {
+    pub(super) fn poll(&mut self, ctx: &DiskContext<'_>) -> Vec<HintDiskCall> {
         let mut calls = Vec::new();
         if !std::mem::replace(&mut self.has_requested_list, true) {
-            calls.push(DiskCall::List);
+            calls.push(HintDiskCall::List);
         }
         if !self.scanning
             && let Some(id) = self.unscanned.pop_front()
         {
             self.scanning = true;
-            calls.push(DiskCall::Scan(id));
+            calls.push(HintDiskCall::Scan(id));
         }
         if let Some(config) = ctx.config {
             self.assign_inherited(config, ctx.me);
             self.drop_outdated(config, ctx);
             self.write(config, ctx.now, &mut calls);
-            self.read(ctx.wanted, &mut calls);
+            self.read(ctx.readable, &mut calls);
         }
         for (id, bytes) in self.removals.drain(..) {
             self.removing.insert(id, bytes);
-            calls.push(DiskCall::Remove(id));
+            calls.push(HintDiskCall::Remove(id));
         }
         calls
     }
 
     /// Assigns the segments of earlier runs to their targets. Drops segments of another ring or for no member.
     fn assign_inherited(&mut self, config: &RingConfig, me: Option<Slot>) {
-        for (id, found) in std::mem::take(&mut self.unplaced) {
+        for (id, found) in std::mem::take(&mut self.unassigned) {
             let of_ring = found.header.ring == config.ring_id;
             let member = config.member_named(&found.header.target).filter(|_| of_ring).map(|member| member.slot);
             match member.filter(|slot| Some(*slot) != me && found.hints > 0) {
                 Some(slot) => {
-                    self.targets.entry(slot).or_default().segments.insert(id, Segment::inherited(found));
+                    self.targets.entry(slot).or_default().segments.insert(id, HintSegment::inherited(found));
                 }
                 None => self.removals.push((id, found.file_bytes)),
             }
@@ -160,8 +161,8 @@ impl HintLog {
         let age_max_ms = u64::try_from(age_max.as_millis()).unwrap_or(u64::MAX);
         for (slot, log) in &mut self.targets {
             let busy = [log.reading, log.writing.as_ref().map(|writing| writing.segment)];
-            let is_old = |id: &SegmentId, segment: &mut Segment| {
-                ctx.now.0.saturating_sub(segment.made.0) > age_max_ms && !busy.contains(&Some(*id))
+            let is_old = |id: &SegmentId, segment: &mut HintSegment| {
+                ctx.now.0.saturating_sub(segment.created.0) > age_max_ms && !busy.contains(&Some(*id))
             };
             for (id, segment) in log.segments.extract_if(.., is_old) {
                 self.lost.extend(segment.partitions.iter().map(|partition| (*slot, partition)));
@@ -171,33 +172,34 @@ impl HintLog {
         }
     }
 
-    fn write(&mut self, config: &RingConfig, now: UnixMillis, calls: &mut Vec<DiskCall>) {
+    fn write(&mut self, config: &RingConfig, now: UnixMillis, calls: &mut Vec<HintDiskCall>) {
         let Some(next) = &mut self.next else { return };
         for (slot, log) in &mut self.targets {
             let Some(member) = config.member(*slot) else { continue };
             if log.unwritten.bytes.is_empty() || log.writing.is_some() {
                 continue;
             }
-            let Unwritten { bytes: records, hints, partitions } = std::mem::take(&mut log.unwritten);
+            let WriteBuffer { bytes: records, hints, partitions } = std::mem::take(&mut log.unwritten);
             self.bytes -= HEADER_BYTES_MAX as u64;
             let (bytes, open) = (records.len(), log.open_for(records.len(), now));
             let (segment, begins, written) = match open {
                 Some(id) => (id, None, records),
                 None => {
-                    let header = Header { ring: config.ring_id, target: member.name.clone(), made: now }.to_bytes();
+                    let header =
+                        SegmentHeader { ring: config.ring_id, target: member.name.clone(), created: now }.to_bytes();
                     let id = *next;
                     next.0 += 1;
                     self.bytes += header.len() as u64;
                     (id, Some((header.len() as u64, now)), [header, records].concat())
                 }
             };
-            log.writing = Some(Writing { segment, bytes, hints, partitions, begins });
-            calls.push(DiskCall::Append(segment, written.into()));
+            log.writing = Some(PendingWrite { segment, bytes, hints, partitions, new_header: begins });
+            calls.push(HintDiskCall::Append(segment, written.into()));
         }
     }
 
-    fn read(&mut self, wanted: &BTreeSet<Slot>, calls: &mut Vec<DiskCall>) {
-        for slot in wanted {
+    fn read(&mut self, readable: &BTreeSet<Slot>, calls: &mut Vec<HintDiskCall>) {
+        for slot in readable {
             let Some(log) = self.targets.get_mut(slot).filter(|log| log.reading.is_none()) else { continue };
             let writing = log.writing.as_ref().map(|writing| writing.segment);
             let next = log.segments.iter_mut().find(|(_, segment)| !segment.is_read);
@@ -206,7 +208,7 @@ impl HintLog {
             segment.open = false;
             log.reading = Some(*id);
             let length = (segment.ends - segment.read_to).min(READ_BYTES as u64) as usize;
-            calls.push(DiskCall::Read(*id, segment.read_to, length));
+            calls.push(HintDiskCall::Read(*id, segment.read_to, length));
         }
     }
 
@@ -224,26 +226,28 @@ impl HintLog {
         let listed = self.sizes.remove(&id).unwrap_or_default();
         match found {
             Ok(mut found) => {
-                let trouble = found.changed.then_some(SegmentError::ChangedAt(found.ends));
-                self.bad += u64::from(found.changed);
+                let trouble = found.is_corrupt.then_some(SegmentError::CorruptAt(found.ends));
+                self.damaged += u64::from(found.is_corrupt);
                 // So that its removal subtracts what was counted.
                 found.file_bytes = listed;
-                self.unplaced.insert(id, found);
+                self.unassigned.insert(id, found);
                 trouble
             }
             Err(error) => {
-                let is_bad = error != SegmentError::Cut;
-                self.bad += u64::from(is_bad);
+                let is_damaged = error != SegmentError::Cut;
+                self.damaged += u64::from(is_damaged);
                 self.removals.push((id, listed));
-                is_bad.then_some(error)
+                is_damaged.then_some(error)
             }
         }
     }
 
     pub(super) fn on_appended(&mut self, id: SegmentId, is_written: bool) {
-        let is_its = |log: &TargetLog| log.writing.as_ref().is_some_and(|writing| writing.segment == id);
-        let Some((slot, log)) = self.targets.iter_mut().find(|(_, log)| is_its(log)) else { return };
-        let Some(Writing { bytes, hints, partitions, begins, .. }) = log.writing.take() else { return };
+        let is_target = |log: &TargetLog| log.writing.as_ref().is_some_and(|writing| writing.segment == id);
+        let Some((slot, log)) = self.targets.iter_mut().find(|(_, log)| is_target(log)) else { return };
+        let Some(PendingWrite { bytes, hints, partitions, new_header: begins, .. }) = log.writing.take() else {
+            return;
+        };
         self.unwritten_bytes -= bytes;
         if !is_written {
             self.lost.extend(partitions.iter().map(|partition| (*slot, partition)));
@@ -256,8 +260,8 @@ impl HintLog {
             }
             return;
         }
-        if let Some((header, made)) = begins {
-            log.segments.insert(id, Segment::begun(made, header));
+        if let Some((header, created)) = begins {
+            log.segments.insert(id, HintSegment::begun(created, header));
         }
         let Some(segment) = log.segments.get_mut(&id) else { return };
         segment.ends += bytes as u64;
@@ -268,28 +272,28 @@ impl HintLog {
 
     /// Returns the hints that were read, which are now settled one by one, and what is wrong with the segment, if
     /// anything.
-    pub(super) fn on_read(&mut self, id: SegmentId, bytes: Option<&Bytes>) -> (Batch, Option<SegmentError>) {
+    pub(super) fn on_read(&mut self, id: SegmentId, bytes: Option<&Bytes>) -> (HintBatch, Option<SegmentError>) {
         let found = self.targets.iter_mut().find(|(_, log)| log.reading == Some(id));
-        let Some((slot, log)) = found else { return (Batch::default(), None) };
+        let Some((slot, log)) = found else { return (HintBatch::default(), None) };
         let slot = *slot;
         log.reading = None;
-        let Some(segment) = log.segments.get_mut(&id) else { return (Batch::default(), None) };
-        let mut batch = Batch { target: Some(slot), inherited: segment.inherited, hints: Vec::new() };
-        let begins = segment.read_to;
+        let Some(segment) = log.segments.get_mut(&id) else { return (HintBatch::default(), None) };
+        let mut batch = HintBatch { target: Some(slot), inherited: segment.inherited, hints: Vec::new() };
+        let start = segment.read_to;
         let mut rest = bytes.map_or(&[][..], |bytes| bytes);
-        while let Front::Hint(key, version, length) = read_record(rest) {
+        while let ParsedRecord::Hint(key, version, length) = parse_record(rest) {
             batch.hints.push((key, version));
             segment.read_to += length as u64;
             rest = &rest[length..];
         }
         segment.outstanding += batch.hints.len() as u64;
         let is_whole = segment.read_to == segment.ends;
-        let is_changed = !is_whole && (read_record(rest) == Front::Changed || segment.read_to == begins);
-        segment.is_read = is_whole || is_changed;
+        let is_corrupt = !is_whole && (parse_record(rest) == ParsedRecord::Corrupt || segment.read_to == start);
+        segment.is_read = is_whole || is_corrupt;
         let mut trouble = None;
-        if is_changed {
-            trouble = Some(bytes.map_or(SegmentError::Unreadable, |_| SegmentError::ChangedAt(segment.read_to)));
-            self.bad += 1;
+        if is_corrupt {
+            trouble = Some(bytes.map_or(SegmentError::Unreadable, |_| SegmentError::CorruptAt(segment.read_to)));
+            self.damaged += 1;
             self.lost.extend(segment.partitions.iter().map(|partition| (slot, partition)));
             self.lost_hints += segment.left - segment.outstanding;
             segment.left = segment.outstanding;
@@ -298,9 +302,9 @@ impl HintLog {
         (batch, trouble)
     }
 
-    pub(super) fn on_removed(&mut self, id: SegmentId, is_gone: bool) {
+    pub(super) fn on_removed(&mut self, id: SegmentId, is_removed: bool) {
         // A file that cannot be removed counts until this node stops.
-        if is_gone && let Some(bytes) = self.removing.remove(&id) {
+        if is_removed && let Some(bytes) = self.removing.remove(&id) {
             self.bytes -= bytes;
         }
     }
@@ -356,8 +360,8 @@ impl HintLog {
 
     /// The number of hints that are not delivered.
     pub(super) fn len(&self) -> u64 {
-        let unplaced: u64 = self.unplaced.values().map(|found| found.hints).sum();
-        unplaced + self.targets.values().map(TargetLog::len).sum::<u64>()
+        let unassigned: u64 = self.unassigned.values().map(|found| found.hints).sum();
+        unassigned + self.targets.values().map(TargetLog::len).sum::<u64>()
     }
 
     /// The bytes of all files, and of what will be in them.
@@ -371,7 +375,7 @@ impl HintLog {
     }
 
     /// The number of damaged segments.
-    pub(super) fn bad(&self) -> u64 {
-        self.bad
+    pub(super) fn damaged(&self) -> u64 {
+        self.damaged
     }
 }

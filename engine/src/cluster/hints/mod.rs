@@ -24,12 +24,12 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::version::{Slot, Version};
 
-pub use self::disk::{DiskAnswer, DiskCall, DiskContext};
+pub use self::disk::{DiskContext, HintDiskCall, HintDiskResult};
 pub use self::log::UNWRITTEN_BYTES_MAX;
-use self::log::{Batch, HintLog};
+use self::log::{HintBatch, HintLog};
 pub use self::segment::{
-    Found, Front, HEADER_BYTES_MAX, Header, PartitionSet, RECORD_BYTES_MAX, SEGMENT_BYTES_MAX, SegmentError, SegmentId,
-    read_record, scan, write_record,
+    Found, HEADER_BYTES_MAX, ParsedRecord, PartitionSet, RECORD_BYTES_MAX, SEGMENT_BYTES_MAX, SegmentError,
+    SegmentHeader, SegmentId, parse_record, scan, write_record,
 };
 
 /// The memory that a hint takes besides its key: its part of tree nodes, its version, the allocation.
@@ -39,10 +39,10 @@ const HINT_OVERHEAD_BYTES: usize = 128;
 const SPILLED_AT_ONCE: usize = 64;
 
 /// If one target's hints from the disk take less memory than this, more are read.
-const READ_BYTES_WANTED: usize = 1 << 20;
+const TARGET_READ_AHEAD_BYTES: usize = 1 << 20;
 
 /// The same for all targets together.
-const ALL_READ_BYTES_WANTED: usize = 8 << 20;
+const TOTAL_READ_AHEAD_BYTES: usize = 8 << 20;
 
 /// A write that a home has missed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -153,7 +153,7 @@ impl Hints {
                 return true;
             }
             // The hint from the disk is outdated, and the new one is not on disk.
-            Some(_) => self.let_go(target, key),
+            Some(_) => self.release(target, key),
             None => {}
         }
         self.note_age(target, version);
@@ -168,9 +168,9 @@ impl Hints {
             return true;
         }
         self.forget_empty(target);
-        let is_kept = self.log.as_mut().is_some_and(|log| log.put(target, key, version));
-        self.dropped += u64::from(!is_kept);
-        is_kept
+        let is_stored = self.log.as_mut().is_some_and(|log| log.put(target, key, version));
+        self.dropped += u64::from(!is_stored);
+        is_stored
     }
 
     /// Moves some hints of the target that takes most memory to the disk. False if that was not possible.
@@ -223,12 +223,12 @@ impl Hints {
     pub fn settle(&mut self, target: Slot, key: &Key, version: Version) {
         let waiting = self.by_target.get(&target);
         if waiting.and_then(|waiting| waiting.hints.get(key)).is_some_and(|kept| kept.version <= version) {
-            self.let_go(target, key);
+            self.release(target, key);
             self.forget_empty(target);
         }
     }
 
-    fn let_go(&mut self, target: Slot, key: &Key) {
+    fn release(&mut self, target: Slot, key: &Key) {
         let Some(kept) = self.by_target.get_mut(&target).and_then(|waiting| waiting.remove(key)) else { return };
         match (kept.read_from, &mut self.log) {
             (Some(segment), Some(log)) => log.settle(target, segment),
@@ -252,35 +252,35 @@ impl Hints {
     }
 
     /// What to do on disk next. `standing` names the targets that can be given hints.
-    pub fn poll_disk(&mut self, ctx: &DiskContext<'_>) -> Vec<DiskCall> {
+    pub fn poll_disk(&mut self, ctx: &DiskContext<'_>) -> Vec<HintDiskCall> {
         let Some(log) = &mut self.log else { return Vec::new() };
         let read_bytes = |slot: &Slot| self.by_target.get(slot).map_or(0, |waiting| waiting.read_bytes);
         let all_read_bytes: usize = self.by_target.keys().map(read_bytes).sum();
         let has_capacity =
-            |slot: &&Slot| read_bytes(slot) < READ_BYTES_WANTED && all_read_bytes < ALL_READ_BYTES_WANTED;
-        let wanted: BTreeSet<Slot> = ctx.wanted.iter().filter(has_capacity).copied().collect();
-        log.poll(&DiskContext { wanted: &wanted, ..*ctx })
+            |slot: &&Slot| read_bytes(slot) < TARGET_READ_AHEAD_BYTES && all_read_bytes < TOTAL_READ_AHEAD_BYTES;
+        let readable: BTreeSet<Slot> = ctx.readable.iter().filter(has_capacity).copied().collect();
+        log.poll(&DiskContext { readable: &readable, ..*ctx })
     }
 
     /// The result of a call from [`Hints::poll_disk`]. Returns the segment if it is damaged.
-    pub fn on_disk(&mut self, answer: DiskAnswer) -> Option<(SegmentId, SegmentError)> {
+    pub fn on_disk(&mut self, answer: HintDiskResult) -> Option<(SegmentId, SegmentError)> {
         let log = self.log.as_mut()?;
         match answer {
-            DiskAnswer::Listed(segments) => log.on_listed(segments),
-            DiskAnswer::Scanned(id, found) => return log.on_scanned(id, found).map(|error| (id, error)),
-            DiskAnswer::Appended(id, is_written) => log.on_appended(id, is_written),
-            DiskAnswer::Read(id, bytes) => {
+            HintDiskResult::Listed(segments) => log.on_listed(segments),
+            HintDiskResult::Scanned(id, found) => return log.on_scanned(id, found).map(|error| (id, error)),
+            HintDiskResult::Appended(id, is_written) => log.on_appended(id, is_written),
+            HintDiskResult::Read(id, bytes) => {
                 let (batch, trouble) = log.on_read(id, bytes.as_ref());
-                self.take_in(id, batch);
+                self.load(id, batch);
                 return trouble.map(|error| (id, error));
             }
-            DiskAnswer::Removed(id, is_gone) => log.on_removed(id, is_gone),
+            HintDiskResult::Removed(id, is_removed) => log.on_removed(id, is_removed),
         }
         None
     }
 
     /// Takes in hints that were read. Of each key the newest counts.
-    fn take_in(&mut self, id: SegmentId, batch: Batch) {
+    fn load(&mut self, id: SegmentId, batch: HintBatch) {
         let Some(target) = batch.target else { return };
         for (key, version) in batch.hints {
             self.note_age(target, version);
@@ -291,7 +291,7 @@ impl Hints {
                 }
                 continue;
             }
-            self.let_go(target, &key);
+            self.release(target, &key);
             let kept = Kept { version, read_from: Some(id), inherited: batch.inherited };
             self.by_target.entry(target).or_default().insert(key, kept);
         }
@@ -305,19 +305,19 @@ impl Hints {
     /// Notes the age of a hint before it is kept for `target`.
     fn note_age(&mut self, target: Slot, version: Version) {
         let written = UnixMillis(version.stamp.unix_ms());
-        let since = if self.has_for(target) { self.since.get(&target).copied() } else { None };
+        let since = if self.has_hints_for(target) { self.since.get(&target).copied() } else { None };
         self.since.insert(target, since.map_or(written, |since| since.min(written)));
     }
 
-    fn has_for(&self, target: Slot) -> bool {
+    fn has_hints_for(&self, target: Slot) -> bool {
         self.by_target.get(&target).is_some_and(|waiting| !waiting.hints.is_empty())
-            || self.log.as_ref().is_some_and(|log| log.is_for(target))
+            || self.log.as_ref().is_some_and(|log| log.has_hints_for(target))
     }
 
     /// When the oldest write was made that some target still lacks. Of hints that an earlier run left on disk, only
     /// those already read count.
     pub fn oldest(&self) -> Option<UnixMillis> {
-        self.since.iter().filter(|(target, _)| self.has_for(**target)).map(|(_, since)| *since).min()
+        self.since.iter().filter(|(target, _)| self.has_hints_for(**target)).map(|(_, since)| *since).min()
     }
 
     /// The limits for hints, in bytes of memory and of disk.
@@ -362,7 +362,7 @@ impl Hints {
 
     /// Damaged segments since the start.
     pub fn bad_segments(&self) -> u64 {
-        self.log.as_ref().map_or(0, HintLog::bad)
+        self.log.as_ref().map_or(0, HintLog::damaged)
     }
 }
 

@@ -45,7 +45,7 @@ impl SegmentId {
     }
 
     /// The segment with this file name.
-    pub fn of_file_name(name: &str) -> Option<Self> {
+    pub fn from_file_name(name: &str) -> Option<Self> {
         let number = u64::from_str_radix(name.strip_suffix(".hints")?, 16).ok()?;
         // No node writes so many segments: a higher number is not from a node.
         Some(Self(number)).filter(|id| id.file_name() == name && number >> 63 == 0)
@@ -54,16 +54,16 @@ impl SegmentId {
 
 /// The target of a segment's hints.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Header {
+pub struct SegmentHeader {
     /// The ring. Hints of another ring are worthless.
     pub ring: RingId,
     /// The member that has missed the writes. By name, because other members may get its number later.
     pub target: NodeName,
     /// When the segment was begun.
-    pub made: UnixMillis,
+    pub created: UnixMillis,
 }
 
-impl Header {
+impl SegmentHeader {
     /// Its bytes, at most [`HEADER_BYTES_MAX`].
     pub fn to_bytes(&self) -> Vec<u8> {
         let name = self.target.as_str().as_bytes();
@@ -71,7 +71,7 @@ impl Header {
         bytes.extend_from_slice(&MAGIC);
         bytes.extend_from_slice(&FORMAT.to_le_bytes());
         bytes.extend_from_slice(&self.ring.0.to_le_bytes());
-        bytes.extend_from_slice(&self.made.0.to_le_bytes());
+        bytes.extend_from_slice(&self.created.0.to_le_bytes());
         bytes.push(name.len() as u8);
         bytes.extend_from_slice(name);
         let crc = crc32fast::hash(&bytes);
@@ -84,22 +84,22 @@ impl Header {
         let mut rest = bytes;
         let magic = take(&mut rest, MAGIC.len()).ok_or(SegmentError::Cut)?;
         if magic != MAGIC {
-            return Err(SegmentError::Foreign);
+            return Err(SegmentError::BadMagic);
         }
         let format = u16::from_le_bytes(array(&mut rest)?);
         if format != FORMAT {
             return Err(SegmentError::Format(format));
         }
-        let (ring, made) = (u64::from_le_bytes(array(&mut rest)?), u64::from_le_bytes(array(&mut rest)?));
+        let (ring, created) = (u64::from_le_bytes(array(&mut rest)?), u64::from_le_bytes(array(&mut rest)?));
         let [length] = array(&mut rest)?;
         let name = take(&mut rest, usize::from(length)).ok_or(SegmentError::Cut)?;
         let checked = &bytes[..bytes.len() - rest.len()];
         if crc32fast::hash(checked) != u32::from_le_bytes(array(&mut rest)?) {
-            return Err(SegmentError::Changed);
+            return Err(SegmentError::CorruptHeader);
         }
         let name = std::str::from_utf8(name).ok().and_then(|name| NodeName::new(name).ok());
-        let target = name.ok_or(SegmentError::Changed)?;
-        Ok((Self { ring: RingId(ring), target, made: UnixMillis(made) }, bytes.len() - rest.len()))
+        let target = name.ok_or(SegmentError::CorruptHeader)?;
+        Ok((Self { ring: RingId(ring), target, created: UnixMillis(created) }, bytes.len() - rest.len()))
     }
 }
 
@@ -111,16 +111,16 @@ pub enum SegmentError {
     Cut,
     /// It is not a segment.
     #[error("it is no segment of hints")]
-    Foreign,
+    BadMagic,
     /// It has the format of another release.
     #[error("its format {0} is not known")]
     Format(u16),
     /// Its header is damaged.
     #[error("the checksum of its header is wrong")]
-    Changed,
+    CorruptHeader,
     /// A record is damaged. All records before it are used.
     #[error("it is not what was written from byte {0} on")]
-    ChangedAt(u64),
+    CorruptAt(u64),
     /// The file could not be read.
     #[error("it cannot be read")]
     Unreadable,
@@ -145,35 +145,35 @@ pub fn write_record(key: &Key, version: Version, out: &mut Vec<u8>) {
 
 /// The first of a segment's records.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Front {
+pub enum ParsedRecord {
     /// A hint, and the number of its bytes.
     Hint(Key, Version, usize),
     /// None, or a part of one: the bytes end here.
     End,
     /// Damaged. Nothing after it can be used, because the next record's place is unknown.
-    Changed,
+    Corrupt,
 }
 
 /// Reads the record at the front of `bytes`.
-pub fn read_record(bytes: &[u8]) -> Front {
-    let Some((before, after)) = bytes.split_at_checked(BEFORE_KEY) else { return Front::End };
+pub fn parse_record(bytes: &[u8]) -> ParsedRecord {
+    let Some((before, after)) = bytes.split_at_checked(BEFORE_KEY) else { return ParsedRecord::End };
     let length = usize::from(before[CRC_BYTES]);
     if length == 0 {
         // A file can grow before its content is written.
-        return if bytes.iter().all(|byte| *byte == 0) { Front::End } else { Front::Changed };
+        return if bytes.iter().all(|byte| *byte == 0) { ParsedRecord::End } else { ParsedRecord::Corrupt };
     }
     let Some(key) = after.get(..length) else {
-        return if length > KEY_BYTES_MAX { Front::Changed } else { Front::End };
+        return if length > KEY_BYTES_MAX { ParsedRecord::Corrupt } else { ParsedRecord::End };
     };
     let crc = u32::from_le_bytes(before[..CRC_BYTES].try_into().expect("4 bytes"));
     if crc32fast::hash(&bytes[CRC_BYTES..BEFORE_KEY + length]) != crc {
-        return Front::Changed;
+        return ParsedRecord::Corrupt;
     }
     let number = |at: usize| u64::from_le_bytes(before[at..at + 8].try_into().expect("8 bytes"));
     let version = Version { ballot: Ballot(number(CRC_BYTES + 1)), stamp: Stamp(number(CRC_BYTES + 9)) };
     match Key::copy_from(key) {
-        Ok(key) => Front::Hint(key, version, BEFORE_KEY + length),
-        Err(_) => Front::Changed,
+        Ok(key) => ParsedRecord::Hint(key, version, BEFORE_KEY + length),
+        Err(_) => ParsedRecord::Corrupt,
     }
 }
 
@@ -181,9 +181,9 @@ pub fn read_record(bytes: &[u8]) -> Front {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Found {
     /// The target.
-    pub header: Header,
+    pub header: SegmentHeader,
     /// Where the header ends.
-    pub begins: u64,
+    pub records_start: u64,
     /// Where the last valid record ends.
     pub ends: u64,
     /// How many records there are.
@@ -191,28 +191,28 @@ pub struct Found {
     /// Partitions of their keys.
     pub partitions: PartitionSet,
     /// Whether damaged bytes follow the records.
-    pub changed: bool,
+    pub is_corrupt: bool,
     /// The length of the file.
     pub file_bytes: u64,
 }
 
 /// Checks all bytes of a segment.
 pub fn scan(bytes: &[u8]) -> Result<Found, SegmentError> {
-    let (header, begins) = Header::read(bytes)?;
-    let (mut at, mut hints, mut partitions) = (begins, 0, PartitionSet::default());
-    let changed = loop {
-        match read_record(&bytes[at..]) {
-            Front::Hint(key, _, length) => {
+    let (header, records_start) = SegmentHeader::read(bytes)?;
+    let (mut at, mut hints, mut partitions) = (records_start, 0, PartitionSet::default());
+    let is_corrupt = loop {
+        match parse_record(&bytes[at..]) {
+            ParsedRecord::Hint(key, _, length) => {
                 at += length;
                 hints += 1;
                 partitions.insert(key.partition());
             }
-            Front::End => break false,
-            Front::Changed => break true,
+            ParsedRecord::End => break false,
+            ParsedRecord::Corrupt => break true,
         }
     };
-    let (begins, ends, file_bytes) = (begins as u64, at as u64, bytes.len() as u64);
-    Ok(Found { header, begins, ends, hints, partitions, changed, file_bytes })
+    let (records_start, ends, file_bytes) = (records_start as u64, at as u64, bytes.len() as u64);
+    Ok(Found { header, records_start, ends, hints, partitions, is_corrupt, file_bytes })
 }
 
 /// A set of partitions. It always takes 2 KiB.
@@ -264,9 +264,9 @@ mod tests {
 
     use super::*;
 
-    fn header() -> Header {
+    fn header() -> SegmentHeader {
         let target = NodeName::new("n2").expect("a legal name");
-        Header { ring: RingId(0x1234), target, made: UnixMillis(1_800_000_000_000) }
+        SegmentHeader { ring: RingId(0x1234), target, created: UnixMillis(1_800_000_000_000) }
     }
 
     fn hints(count: u64) -> Vec<(Key, Version)> {
@@ -282,11 +282,11 @@ mod tests {
     }
 
     /// What can be read of a segment's records.
-    fn records(mut bytes: &[u8]) -> (Vec<(Key, Version)>, Front) {
+    fn records(mut bytes: &[u8]) -> (Vec<(Key, Version)>, ParsedRecord) {
         let mut read = Vec::new();
         loop {
-            match read_record(bytes) {
-                Front::Hint(key, version, length) => {
+            match parse_record(bytes) {
+                ParsedRecord::Hint(key, version, length) => {
                     read.push((key, version));
                     bytes = &bytes[length..];
                 }
@@ -308,16 +308,16 @@ mod tests {
     fn a_segment_cut_at_any_byte_gives_the_records_before_the_cut() {
         let all = hints(5);
         let bytes = segment(&all);
-        let begins = header().to_bytes().len();
+        let records_start = header().to_bytes().len();
         for cut in 0..=bytes.len() {
             let Ok(found) = scan(&bytes[..cut]) else {
-                assert!(cut < begins, "cut at {cut}");
+                assert!(cut < records_start, "cut at {cut}");
                 assert_eq!(scan(&bytes[..cut]), Err(SegmentError::Cut));
                 continue;
             };
-            let (read, end) = records(&bytes[begins..cut]);
-            assert_eq!((read.as_slice(), end), (&all[..read.len()], Front::End));
-            assert_eq!((found.hints, found.changed), (read.len() as u64, false), "cut at {cut}");
+            let (read, end) = records(&bytes[records_start..cut]);
+            assert_eq!((read.as_slice(), end), (&all[..read.len()], ParsedRecord::End));
+            assert_eq!((found.hints, found.is_corrupt), (read.len() as u64, false), "cut at {cut}");
             assert_eq!(found.ends as usize, segment(&read).len());
         }
     }
@@ -326,20 +326,21 @@ mod tests {
     fn a_flipped_bit_is_noticed_and_only_what_is_before_it_is_believed() {
         let all = hints(4);
         let bytes = segment(&all);
-        let begins = header().to_bytes().len();
+        let records_start = header().to_bytes().len();
         for bit in 0..bytes.len() * 8 {
-            let mut changed = bytes.clone();
-            changed[bit / 8] ^= 1 << (bit % 8);
-            match scan(&changed) {
-                Err(_) => assert!(bit / 8 < begins, "bit {bit}"),
+            let mut is_corrupt = bytes.clone();
+            is_corrupt[bit / 8] ^= 1 << (bit % 8);
+            match scan(&is_corrupt) {
+                Err(_) => assert!(bit / 8 < records_start, "bit {bit}"),
                 Ok(found) => {
-                    assert!(bit / 8 >= begins, "bit {bit} of the header");
-                    let (read, _) = records(&changed[begins..]);
+                    assert!(bit / 8 >= records_start, "bit {bit} of the header");
+                    let (read, _) = records(&is_corrupt[records_start..]);
                     assert!(read.len() < all.len() && read == all[..read.len()], "bit {bit}");
                     assert_eq!(found.hints, read.len() as u64);
                     // A longer length may reach beyond the end, which looks as if it were cut.
-                    let of_length = (begins..).step_by(record_bytes(&all[0].0)).take(4).any(|at| at + 4 == bit / 8);
-                    assert!(found.changed || of_length, "bit {bit}");
+                    let of_length =
+                        (records_start..).step_by(record_bytes(&all[0].0)).take(4).any(|at| at + 4 == bit / 8);
+                    assert!(found.is_corrupt || of_length, "bit {bit}");
                 }
             }
         }
@@ -351,31 +352,31 @@ mod tests {
         let ends = bytes.len();
         bytes.resize(ends + 4096, 0);
         let found = scan(&bytes).expect("a segment");
-        assert_eq!((found.hints, found.ends as usize, found.changed), (3, ends, false));
+        assert_eq!((found.hints, found.ends as usize, found.is_corrupt), (3, ends, false));
         bytes[ends + 100] = 1;
-        assert!(scan(&bytes).expect("a segment").changed);
+        assert!(scan(&bytes).expect("a segment").is_corrupt);
     }
 
     #[test]
     fn what_is_no_segment_is_named_so() {
-        assert_eq!(scan(b"once upon a time"), Err(SegmentError::Foreign));
+        assert_eq!(scan(b"once upon a time"), Err(SegmentError::BadMagic));
         let mut later = segment(&hints(1));
         later[8] = 9;
         assert_eq!(scan(&later), Err(SegmentError::Format(9)));
         for (name, id) in
             [("000000000000002a.hints", Some(SegmentId(42))), ("2a.hints", None), ("ffffffffffffffff.hints", None)]
         {
-            assert_eq!(SegmentId::of_file_name(name), id);
+            assert_eq!(SegmentId::from_file_name(name), id);
         }
     }
 
     #[test]
     fn a_set_holds_the_partitions_of_the_hints() {
         let found = scan(&segment(&hints(50))).expect("a segment");
-        let mut wanted: Vec<Partition> = hints(50).iter().map(|(key, _)| key.partition()).collect();
-        wanted.sort_unstable();
-        wanted.dedup();
-        assert_eq!(found.partitions.iter().collect::<Vec<_>>(), wanted);
+        let mut readable: Vec<Partition> = hints(50).iter().map(|(key, _)| key.partition()).collect();
+        readable.sort_unstable();
+        readable.dedup();
+        assert_eq!(found.partitions.iter().collect::<Vec<_>>(), readable);
     }
 
     proptest! {
@@ -389,9 +390,9 @@ mod tests {
                 (Key::copy_from(&key).expect("a legal key"), version)
             }).collect();
             let bytes = segment(&written);
-            let (read_header, begins) = Header::read(&bytes).expect("its header");
+            let (read_header, records_start) = SegmentHeader::read(&bytes).expect("its header");
             prop_assert_eq!(read_header, header());
-            prop_assert_eq!(records(&bytes[begins..]), (written, Front::End));
+            prop_assert_eq!(records(&bytes[records_start..]), (written, ParsedRecord::End));
         }
 
         #[test]
@@ -400,7 +401,7 @@ mod tests {
             let mut behind = header().to_bytes();
             behind.extend_from_slice(&bytes);
             let found = scan(&behind).expect("a segment");
-            prop_assert!(found.begins <= found.ends && found.ends <= found.file_bytes);
+            prop_assert!(found.records_start <= found.ends && found.ends <= found.file_bytes);
         }
     }
 }

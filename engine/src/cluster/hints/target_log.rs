@@ -11,11 +11,11 @@ use memring_protocol::key::Partition;
 use super::segment::{Found, PartitionSet, SEGMENT_BYTES_MAX, SegmentId};
 
 /// How long a segment is written to, so that its hints are of similar age.
-const WRITTEN_FOR: Duration = Duration::from_secs(60);
+const SEGMENT_OPEN_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
-pub(super) struct Segment {
-    pub(super) made: UnixMillis,
+pub(super) struct HintSegment {
+    pub(super) created: UnixMillis,
     /// Where its records end.
     pub(super) ends: u64,
     pub(super) file_bytes: u64,
@@ -34,11 +34,11 @@ pub(super) struct Segment {
     pub(super) outstanding: u64,
 }
 
-impl Segment {
+impl HintSegment {
     /// A new segment.
-    pub(super) fn begun(made: UnixMillis, header_bytes: u64) -> Self {
+    pub(super) fn begun(created: UnixMillis, header_bytes: u64) -> Self {
         Self {
-            made,
+            created,
             ends: header_bytes,
             file_bytes: header_bytes,
             open: true,
@@ -54,14 +54,14 @@ impl Segment {
     /// A segment from an earlier run.
     pub(super) fn inherited(found: Found) -> Self {
         Self {
-            made: found.header.made,
+            created: found.header.created,
             ends: found.ends,
             file_bytes: found.file_bytes,
             open: false,
             inherited: true,
             partitions: found.partitions,
             left: found.hints,
-            read_to: found.begins,
+            read_to: found.records_start,
             is_read: false,
             outstanding: 0,
         }
@@ -70,7 +70,7 @@ impl Segment {
 
 /// Hints that wait for the disk.
 #[derive(Debug, Default)]
-pub(super) struct Unwritten {
+pub(super) struct WriteBuffer {
     pub(super) bytes: Vec<u8>,
     pub(super) hints: u64,
     pub(super) partitions: PartitionSet,
@@ -78,21 +78,21 @@ pub(super) struct Unwritten {
 
 /// The write in progress.
 #[derive(Debug)]
-pub(super) struct Writing {
+pub(super) struct PendingWrite {
     pub(super) segment: SegmentId,
     /// Bytes of its records.
     pub(super) bytes: usize,
     pub(super) hints: u64,
     pub(super) partitions: PartitionSet,
     /// The header's length and time, if the write begins the segment.
-    pub(super) begins: Option<(u64, UnixMillis)>,
+    pub(super) new_header: Option<(u64, UnixMillis)>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct TargetLog {
-    pub(super) unwritten: Unwritten,
-    pub(super) writing: Option<Writing>,
-    pub(super) segments: BTreeMap<SegmentId, Segment>,
+    pub(super) unwritten: WriteBuffer,
+    pub(super) writing: Option<PendingWrite>,
+    pub(super) segments: BTreeMap<SegmentId, HintSegment>,
     pub(super) reading: Option<SegmentId>,
 }
 
@@ -104,7 +104,7 @@ impl TargetLog {
     /// The segment that has room for this many more bytes.
     pub(super) fn open_for(&self, bytes: usize, now: UnixMillis) -> Option<SegmentId> {
         let (id, last) = self.segments.last_key_value()?;
-        let is_young = u128::from(now.0.saturating_sub(last.made.0)) < WRITTEN_FOR.as_millis();
+        let is_young = u128::from(now.0.saturating_sub(last.created.0)) < SEGMENT_OPEN_TIME.as_millis();
         let has_capacity = last.ends + bytes as u64 <= SEGMENT_BYTES_MAX as u64;
         (last.open && is_young && has_capacity).then_some(*id)
     }

@@ -112,7 +112,7 @@ struct World {
     disk_bytes: u64,
     memory_bytes: usize,
     ring: RingConfig,
-    wanted: BTreeSet<Slot>,
+    readable: BTreeSet<Slot>,
     now: UnixMillis,
     fails: bool,
     trouble: Vec<(SegmentId, SegmentError)>,
@@ -126,7 +126,7 @@ impl World {
             disk_bytes,
             memory_bytes,
             ring: ring(1, 3),
-            wanted: BTreeSet::new(),
+            readable: BTreeSet::new(),
             now: UnixMillis(1_800_000_000_000),
             fails: false,
             trouble: Vec::new(),
@@ -137,34 +137,34 @@ impl World {
         self.hints = Hints::with_disk(self.memory_bytes, self.disk_bytes);
     }
 
-    fn calls(&mut self) -> Vec<DiskCall> {
+    fn calls(&mut self) -> Vec<HintDiskCall> {
         self.hints.poll_disk(&DiskContext {
             config: Some(&self.ring),
             me: Some(slot(0)),
             now: self.now,
             age_max: Some(std::time::Duration::from_secs(900)),
-            wanted: &self.wanted,
+            readable: &self.readable,
         })
     }
 
-    fn perform(&mut self, call: DiskCall) -> DiskAnswer {
+    fn perform(&mut self, call: HintDiskCall) -> HintDiskResult {
         match call {
-            DiskCall::List => {
-                DiskAnswer::Listed(self.files.iter().map(|(id, file)| (*id, file.len() as u64)).collect())
+            HintDiskCall::List => {
+                HintDiskResult::Listed(self.files.iter().map(|(id, file)| (*id, file.len() as u64)).collect())
             }
-            DiskCall::Scan(id) => DiskAnswer::Scanned(id, scan(&self.files[&id])),
-            DiskCall::Append(id, _) if self.fails => DiskAnswer::Appended(id, false),
-            DiskCall::Append(id, bytes) => {
+            HintDiskCall::Scan(id) => HintDiskResult::Scanned(id, scan(&self.files[&id])),
+            HintDiskCall::Append(id, _) if self.fails => HintDiskResult::Appended(id, false),
+            HintDiskCall::Append(id, bytes) => {
                 self.files.entry(id).or_default().extend_from_slice(&bytes);
-                DiskAnswer::Appended(id, true)
+                HintDiskResult::Appended(id, true)
             }
-            DiskCall::Read(id, from, length) => {
+            HintDiskCall::Read(id, from, length) => {
                 let rest = self.files.get(&id).and_then(|file| file.get(from as usize..));
-                DiskAnswer::Read(id, rest.map(|rest| Bytes::copy_from_slice(&rest[..length.min(rest.len())])))
+                HintDiskResult::Read(id, rest.map(|rest| Bytes::copy_from_slice(&rest[..length.min(rest.len())])))
             }
-            DiskCall::Remove(id) => {
+            HintDiskCall::Remove(id) => {
                 self.files.remove(&id);
-                DiskAnswer::Removed(id, true)
+                HintDiskResult::Removed(id, true)
             }
         }
     }
@@ -193,13 +193,13 @@ impl World {
 
     /// Gives a target everything, in batches: what it was given, in order.
     fn deliver(&mut self, target: u16) -> Vec<Hint> {
-        self.wanted.insert(slot(target));
+        self.readable.insert(slot(target));
         let mut given = Vec::new();
         loop {
             self.settle_disk();
             let batch = self.hints.batch(slot(target), None, 7);
             if batch.is_empty() {
-                self.wanted.remove(&slot(target));
+                self.readable.remove(&slot(target));
                 return given;
             }
             for hint in batch {
@@ -346,7 +346,7 @@ fn of_a_changed_segment_what_is_before_the_change_is_given_and_the_rest_named() 
         let given = world.deliver(1).len();
         assert!((5..15).contains(&given), "{given}");
         assert!(
-            matches!(world.trouble[..], [(bad, SegmentError::ChangedAt(at))] if bad == id && at as usize <= middle)
+            matches!(world.trouble[..], [(bad, SegmentError::CorruptAt(at))] if bad == id && at as usize <= middle)
         );
         assert_eq!((world.hints.bad_segments(), !world.hints.take_lost().is_empty()), (1, in_this_run));
         world.assert_empty();
@@ -356,13 +356,14 @@ fn of_a_changed_segment_what_is_before_the_change_is_given_and_the_rest_named() 
 #[test]
 fn files_that_are_no_segments_are_named_once_and_removed() {
     let mut world = World::new(0, 1 << 20);
-    let mut later = Header { ring: RingId(1), target: NodeName::new("n1").unwrap(), made: world.now }.to_bytes();
+    let mut later =
+        SegmentHeader { ring: RingId(1), target: NodeName::new("n1").unwrap(), created: world.now }.to_bytes();
     later[8] = 2;
     world.files.insert(SegmentId(3), later);
     world.files.insert(SegmentId(4), b"something else".to_vec());
     world.files.insert(SegmentId(5), b"mrhin".to_vec());
     world.settle_disk();
-    let named = [(SegmentId(3), SegmentError::Format(2)), (SegmentId(4), SegmentError::Foreign)];
+    let named = [(SegmentId(3), SegmentError::Format(2)), (SegmentId(4), SegmentError::BadMagic)];
     assert_eq!((world.trouble.as_slice(), world.hints.bad_segments()), (&named[..], 2));
     assert!(world.keep(1, 1, 5));
     world.settle_disk();

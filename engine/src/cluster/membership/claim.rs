@@ -21,22 +21,22 @@ use foca::Identity;
 use memring_protocol::gossip::{NodeId, Packet, PacketFlags};
 
 use super::roster::HEARD_WITHIN;
-use super::timers::Slot;
+use super::timers::TimerKind;
 use super::{Membership, MembershipEffect};
 use crate::now::Mono;
 
 /// How long a process must be silent before another one takes its name.
-const SILENCE: Duration = Duration::from_secs(3);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How often it is asked in that time, because packets get lost.
 const QUERY_PERIOD: Duration = Duration::from_millis(250);
 
 /// The silence is counted in questions. A node that slept between two of them could hear nobody.
-const QUESTIONS_MAX: u32 = (SILENCE.as_millis() / QUERY_PERIOD.as_millis()) as u32;
+const QUESTIONS_MAX: u32 = (TAKEOVER_TIMEOUT.as_millis() / QUERY_PERIOD.as_millis()) as u32;
 
 /// From this question on the others' word counts that they hear the process: it is then about the time since the first
 /// question.
-const HEARSAY_FROM: u32 = (HEARD_WITHIN.as_millis() / QUERY_PERIOD.as_millis()) as u32 + 3;
+const INDIRECT_REPORTS_FROM: u32 = (HEARD_WITHIN.as_millis() / QUERY_PERIOD.as_millis()) as u32 + 3;
 
 /// If only newcomers answer, who may not know the name yet, the others get this time to answer.
 const NEWCOMERS_WAIT: Duration = Duration::from_millis(200);
@@ -53,9 +53,9 @@ const HOSTS_MAX: usize = 8;
 
 /// The state of this node's name.
 #[derive(Debug, Default)]
-pub(super) struct Claim {
+pub(super) struct NameClaim {
     held_since: Option<Mono>,
-    contest: Option<Contest>,
+    conflict: Option<NameConflict>,
     /// This node has received its own question, so the address that it gives to others is its own.
     owns_address: bool,
     /// The nodes that have answered, to join through them later.
@@ -64,12 +64,12 @@ pub(super) struct Claim {
 
 /// According to others another process has the name.
 #[derive(Debug)]
-struct Contest {
+struct NameConflict {
     holder: NodeId,
     questions: u32,
 }
 
-impl Claim {
+impl NameClaim {
     /// Whether this process has the name.
     pub(super) fn is_held(&self) -> bool {
         self.held_since.is_some()
@@ -92,10 +92,10 @@ impl Claim {
 
 impl Membership {
     /// Another node speaks to this one, which does not know yet whether its name is free. It only asks.
-    pub(super) fn meet(&self, peer: SocketAddr, out: &mut Vec<MembershipEffect>) {
+    pub(super) fn on_contact_before_claim(&self, peer: SocketAddr, out: &mut Vec<MembershipEffect>) {
         if self.claim.hosts.is_empty() {
             self.query_own_address(out);
-            self.say_hello(peer, out);
+            self.send_hello(peer, out);
         }
     }
 
@@ -109,15 +109,15 @@ impl Membership {
     /// This node has received its own question.
     pub(super) fn on_echo(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
         self.claim.owns_address = true;
-        let earlier = self.claim.contest.as_ref().map(|contest| contest.holder.clone());
+        let earlier = self.claim.conflict.as_ref().map(|conflict| conflict.holder.clone());
         if let Some(earlier) = earlier.filter(|holder| !holder.is_rival_of(&self.me)) {
-            self.outlast(now, &earlier, out);
+            self.take_over_name(now, &earlier, out);
         }
     }
 
     /// A node has answered, and names the process that has this node's name, if it knows one. True once the name is
     /// held.
-    pub(super) fn weigh_claim(
+    pub(super) fn on_claim_reply(
         &mut self,
         now: Mono,
         host: &NodeId,
@@ -127,23 +127,23 @@ impl Membership {
     ) -> bool {
         if self.claim.is_held() {
             match holder {
-                Some(holder) if !holder.is_rival_of(&self.me) => self.outrank(now, holder, out),
+                Some(holder) if !holder.is_rival_of(&self.me) => self.supersede(now, holder, out),
                 Some(holder) if holder.win_addr_conflict(&self.me) => {
                     self.claim.remember(host.clone());
-                    self.weigh_holder(now, holder, remarks, out);
+                    self.check_holder(now, holder, remarks, out);
                 }
                 _ => {}
             }
-            return self.farewell.is_none();
+            return self.goodbye.is_none();
         }
         let is_first = self.claim.hosts.is_empty();
         self.claim.remember(host.clone());
         match holder {
-            Some(holder) => self.weigh_holder(now, holder, remarks, out),
-            None if self.claim.contest.is_some() => {}
-            None if !remarks.has(PacketFlags::RECENTLY_STARTED) => self.hold(now, out),
+            Some(holder) => self.check_holder(now, holder, remarks, out),
+            None if self.claim.conflict.is_some() => {}
+            None if !remarks.has(PacketFlags::RECENTLY_STARTED) => self.acquire_name(now, out),
             None if is_first => {
-                self.timers.arm(Slot::Claim, now.after(NEWCOMERS_WAIT), None);
+                self.timers.arm(TimerKind::Claim, now.after(NEWCOMERS_WAIT), None);
                 self.greet(now, out);
             }
             None => {}
@@ -151,64 +151,64 @@ impl Membership {
         false
     }
 
-    fn weigh_holder(&mut self, now: Mono, holder: &NodeId, remarks: PacketFlags, out: &mut Vec<MembershipEffect>) {
+    fn check_holder(&mut self, now: Mono, holder: &NodeId, remarks: PacketFlags, out: &mut Vec<MembershipEffect>) {
         let is_earlier_generation = !holder.is_rival_of(&self.me) && self.claim.owns_address;
         if is_earlier_generation || remarks.has(PacketFlags::STOPPED_CLEANLY) {
-            return self.outlast(now, holder, out);
+            return self.take_over_name(now, holder, out);
         }
-        self.contest(now, holder, out);
-        let answers_others = self.claim.contest.as_ref().is_some_and(|contest| {
-            contest.holder.peer == holder.peer
-                && contest.questions >= HEARSAY_FROM
+        self.start_conflict(now, holder, out);
+        let answers_others = self.claim.conflict.as_ref().is_some_and(|conflict| {
+            conflict.holder.peer == holder.peer
+                && conflict.questions >= INDIRECT_REPORTS_FROM
                 && remarks.has(PacketFlags::RECENTLY_HEARD)
         });
         if answers_others {
-            self.give_way(holder, out);
+            self.yield_name(holder, out);
         }
     }
 
     /// Another process may have this node's name: ask it. Until it answers, this node's copies are in doubt.
-    pub(super) fn contest(&mut self, now: Mono, holder: &NodeId, out: &mut Vec<MembershipEffect>) {
-        match &mut self.claim.contest {
-            Some(contest) if contest.holder.win_addr_conflict(holder) => return,
-            Some(contest) if contest.holder.peer == holder.peer => {
-                contest.holder = holder.clone();
+    pub(super) fn start_conflict(&mut self, now: Mono, holder: &NodeId, out: &mut Vec<MembershipEffect>) {
+        match &mut self.claim.conflict {
+            Some(conflict) if conflict.holder.win_addr_conflict(holder) => return,
+            Some(conflict) if conflict.holder.peer == holder.peer => {
+                conflict.holder = holder.clone();
                 return;
             }
-            contest => *contest = Some(Contest { holder: holder.clone(), questions: 0 }),
+            conflict => *conflict = Some(NameConflict { holder: holder.clone(), questions: 0 }),
         }
         if self.claim.is_held() {
-            out.push(MembershipEffect::Doubted(holder.clone()));
+            out.push(MembershipEffect::NameContested(holder.clone()));
         }
         self.query_holder(now, out);
     }
 
     fn query_holder(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
-        let Some(contest) = &mut self.claim.contest else { return };
-        contest.questions += 1;
+        let Some(conflict) = &mut self.claim.conflict else { return };
+        conflict.questions += 1;
         let hosts = self.claim.hosts.iter().map(|host| host.peer);
-        let peers: Vec<SocketAddr> = hosts.chain([contest.holder.peer]).collect();
+        let peers: Vec<SocketAddr> = hosts.chain([conflict.holder.peer]).collect();
         for peer in peers {
             self.send(peer, &Packet::Hello(self.me.clone()), out);
         }
-        self.timers.arm(Slot::Claim, now.after(QUERY_PERIOD), None);
+        self.timers.arm(TimerKind::Claim, now.after(QUERY_PERIOD), None);
     }
 
     /// Time has passed while the name was not certain.
     pub(super) fn on_claim_due(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
-        match &self.claim.contest {
-            Some(contest) if contest.questions >= QUESTIONS_MAX => {
-                let silent = contest.holder.clone();
-                self.outlast(now, &silent, out);
+        match &self.claim.conflict {
+            Some(conflict) if conflict.questions >= QUESTIONS_MAX => {
+                let silent = conflict.holder.clone();
+                self.take_over_name(now, &silent, out);
             }
             Some(_) => self.query_holder(now, out),
-            None if !self.claim.is_held() => self.hold(now, out),
+            None if !self.claim.is_held() => self.acquire_name(now, out),
             None => {}
         }
     }
 
     /// A process with this node's own name has answered.
-    pub(super) fn on_namesake(
+    pub(super) fn on_duplicate_name(
         &mut self,
         now: Mono,
         other: &NodeId,
@@ -219,42 +219,42 @@ impl Membership {
             return;
         }
         let is_later = other.win_addr_conflict(&self.me);
-        let stands = match (self.claim.is_held(), remarks.has(PacketFlags::CHECKING_NAME)) {
+        let other_wins = match (self.claim.is_held(), remarks.has(PacketFlags::CHECKING_NAME)) {
             (true, is_claiming) => !is_claiming && is_later,
             // If two processes ask at the same time, the one that started first goes on.
             (false, true) => !is_later,
             (false, false) => true,
         };
-        if !stands {
+        if !other_wins {
             return;
         }
         // Only an answer counts, because anybody can send a packet.
-        let was_queried = self.claim.contest.as_ref().is_some_and(|contest| contest.holder.peer == other.peer)
+        let was_queried = self.claim.conflict.as_ref().is_some_and(|conflict| conflict.holder.peer == other.peer)
             || other.peer == self.me.peer
             || self.discovery.kind_of(other.peer).is_some();
-        if was_queried { self.give_way(other, out) } else { self.contest(now, other, out) }
+        if was_queried { self.yield_name(other, out) } else { self.start_conflict(now, other, out) }
     }
 
     /// The process that had the name is gone.
-    fn outlast(&mut self, now: Mono, previous: &NodeId, out: &mut Vec<MembershipEffect>) {
-        self.claim.contest = None;
-        self.timers.disarm(&Slot::Claim);
+    fn take_over_name(&mut self, now: Mono, previous: &NodeId, out: &mut Vec<MembershipEffect>) {
+        self.claim.conflict = None;
+        self.timers.disarm(&TimerKind::Claim);
         let is_rival = previous.is_rival_of(&self.me);
         let least = previous.generation.checked_add(if is_rival { TAKEOVER_GENERATIONS } else { 1 });
         let outranks = self.me.win_addr_conflict(previous) && (!is_rival || Some(self.me.generation) >= least);
         if let Some(generation) = least.filter(|_| !outranks) {
-            self.live_on_as(now, generation, out);
+            self.set_generation(now, generation, out);
         }
         if self.claim.is_held() {
             self.claim.hosts.clear();
-            out.push(MembershipEffect::Doubted(previous.clone()));
+            out.push(MembershipEffect::NameContested(previous.clone()));
         } else {
-            self.hold(now, out);
+            self.acquire_name(now, out);
         }
     }
 
     /// This process has the name now, and takes part.
-    fn hold(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
+    fn acquire_name(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
         self.claim.held_since = Some(now);
         for host in std::mem::take(&mut self.claim.hosts) {
             self.join_host(now, host, out);
@@ -262,10 +262,10 @@ impl Membership {
     }
 
     /// Another process has the name. This one no longer listens or sends.
-    fn give_way(&mut self, to: &NodeId, out: &mut Vec<MembershipEffect>) {
-        self.farewell = Some(Vec::new());
+    fn yield_name(&mut self, to: &NodeId, out: &mut Vec<MembershipEffect>) {
+        self.goodbye = Some(Vec::new());
         self.timers.clear();
-        out.push(MembershipEffect::GaveWay { to: to.clone(), had_name: self.claim.is_held() });
+        out.push(MembershipEffect::NameLost { to: to.clone(), had_name: self.claim.is_held() });
     }
 
     /// Whether the sender's name belongs to a later process. If so, the sender is told, and its packet is ignored.

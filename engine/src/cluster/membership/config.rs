@@ -38,7 +38,7 @@ pub struct MembershipConfig {
     /// How often the join addresses are greeted while no peer seems alive.
     pub greet_period: Duration,
     /// How often join addresses without a live peer are greeted otherwise.
-    pub greet_period_in_company: Duration,
+    pub greet_period_with_peers: Duration,
     /// How long a failed member stays known: long after the ring has removed it.
     pub forget_after: Duration,
 }
@@ -55,7 +55,7 @@ impl Default for MembershipConfig {
             announce_period: Duration::from_secs(1),
             announce_to_failed_period: Duration::from_secs(5),
             greet_period: Duration::from_secs(1),
-            greet_period_in_company: Duration::from_secs(10),
+            greet_period_with_peers: Duration::from_secs(10),
             forget_after: Duration::from_secs(24 * 60 * 60),
         }
     }
@@ -93,7 +93,7 @@ impl MembershipConfig {
     }
 
     /// foca's settings for the last packets of a leaving node: they go to everyone.
-    pub(super) fn to_foca_farewell(&self) -> foca::Config {
+    pub(super) fn to_foca_for_leave(&self) -> foca::Config {
         foca::Config { num_indirect_probes: NonZeroUsize::MAX, max_transmissions: NonZeroU8::MAX, ..self.to_foca() }
     }
 
@@ -107,7 +107,7 @@ impl MembershipConfig {
             self.announce_period,
             self.announce_to_failed_period,
             self.greet_period,
-            self.greet_period_in_company,
+            self.greet_period_with_peers,
         ];
         self.probe_rtt < self.probe_period
             && self.reporters_needed > 0

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use memring_protocol::gossip::{Listed, Probe, RingTag};
+use memring_protocol::gossip::{Probe, RingListing, RingTag};
 use memring_protocol::ring::RingId;
 
 use crate::now::Mono;
@@ -116,7 +116,7 @@ impl Discovery {
     }
 
     /// Whether there is no `--join`, or every entry has resolved to this node alone.
-    pub(super) fn names_nobody_else(&self) -> bool {
+    pub(super) fn resolves_only_to_self(&self) -> bool {
         self.digest.is_none() || (self.is_complete && self.others().next().is_none())
     }
 
@@ -152,12 +152,12 @@ impl Discovery {
     fn is_invitation(&self, answer: &Answer) -> bool {
         let is_probed =
             self.probed_by.is_some_and(|(ring, at)| Some(ring) == answer.ring() && answer.last.since(at) < ANSWER_TTL);
-        let is_invited = match answer.probe.report.map_or(Listed::No, |report| report.listed) {
-            Listed::No => false,
-            Listed::Name => is_probed,
-            Listed::NameAndAddress => is_probed || self.digest.is_none() || self.has_same_join(answer),
+        let is_invited = match answer.probe.report.map_or(RingListing::No, |report| report.listed) {
+            RingListing::No => false,
+            RingListing::Name => is_probed,
+            RingListing::NameAndAddress => is_probed || self.digest.is_none() || self.has_same_join(answer),
         };
-        is_invited && self.names_nobody_else() && self.answers.len() < ADDRESSES_MAX
+        is_invited && self.resolves_only_to_self() && self.answers.len() < ADDRESSES_MAX
     }
 
     pub(super) fn drop_answer(&mut self, via: SocketAddr) {

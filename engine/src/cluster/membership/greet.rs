@@ -9,15 +9,15 @@ use foca::Identity;
 use memring_protocol::gossip::{NodeId, Packet, PacketFlags};
 
 use super::discovery::{JoinKind, JoinList};
-use super::rumours::Wishes;
-use super::timers::Slot;
+use super::foca_hooks::FocaOutput;
+use super::timers::TimerKind;
 use super::{Membership, MembershipEffect};
 use crate::now::Mono;
 
 impl Membership {
     /// Replaces the addresses of `--join`, and greets them now and later whenever no known node is there.
     pub fn set_join_list(&mut self, now: Mono, list: &JoinList, out: &mut Vec<MembershipEffect>) {
-        if self.farewell.is_some() {
+        if self.goodbye.is_some() {
             return;
         }
         self.discovery.set_list(now, list, self.me.peer);
@@ -34,8 +34,8 @@ impl Membership {
 
     /// Asks which process is at an address.
     pub fn greet_address(&self, address: SocketAddr, out: &mut Vec<MembershipEffect>) {
-        if self.farewell.is_none() {
-            self.say_hello(address, out);
+        if self.goodbye.is_none() {
+            self.send_hello(address, out);
         }
     }
 
@@ -45,7 +45,7 @@ impl Membership {
         let mut addresses: Vec<SocketAddr> = self.discovery.others().chain(self.identity.chosen_member()).collect();
         {
             let roster = self.roster.lock();
-            if self.takes_part {
+            if self.is_active {
                 addresses.retain(|address| roster.active().all(|id| id.peer != *address));
             } else {
                 addresses.extend(roster.active().chain(roster.down().map(|(id, _)| id)).map(|id| id.peer));
@@ -57,26 +57,26 @@ impl Membership {
         let has_ring = self.identity.ring_tag().ring.is_some();
         for address in addresses {
             if has_ring || self.discovery.kind_of(address).is_none_or(|kind| kind == JoinKind::Address) {
-                self.say_hello(address, out);
+                self.send_hello(address, out);
             } else {
                 // The name may be stale, so a probe goes first. Earlier releases do not answer probes.
                 let packet = self.envelope.seal_with(&Packet::Hello(self.me.clone()), PacketFlags::FALLBACK);
                 out.push(MembershipEffect::Send { to: address, packet });
             }
         }
-        let period = if self.takes_part { self.config.greet_period_in_company } else { self.config.greet_period };
-        self.timers.arm(Slot::Greet, now.after(period), None);
+        let period = if self.is_active { self.config.greet_period_with_peers } else { self.config.greet_period };
+        self.timers.arm(TimerKind::Greet, now.after(period), None);
     }
 
     /// Notes whether foca takes part. If it no longer does, greeting brings it back.
-    pub(super) fn take_part(&mut self, now: Mono, takes_part: bool) {
-        self.takes_part = takes_part;
-        if !takes_part {
-            self.timers.arm(Slot::Greet, now.after(self.config.greet_period), None);
+    pub(super) fn set_active(&mut self, now: Mono, is_active: bool) {
+        self.is_active = is_active;
+        if !is_active {
+            self.timers.arm(TimerKind::Greet, now.after(self.config.greet_period), None);
         }
     }
 
-    pub(super) fn say_hello(&self, to: SocketAddr, out: &mut Vec<MembershipEffect>) {
+    pub(super) fn send_hello(&self, to: SocketAddr, out: &mut Vec<MembershipEffect>) {
         if to != self.me.peer {
             self.send(to, &Packet::Hello(self.me.clone()), out);
         }
@@ -103,12 +103,12 @@ impl Membership {
         };
         if let Some(holder) = yours.as_ref().filter(|holder| holder.is_rival_of(greeter)) {
             // So the asker gets newer information at its next question.
-            self.say_hello(holder.peer, out);
+            self.send_hello(holder.peer, out);
         }
         let welcome = Packet::Welcome { from: self.me.clone(), known_as: yours };
-        self.send_with(from, &welcome, self.claim.remarks(now, remarks, !self.discovery.names_nobody_else()), out);
+        self.send_with(from, &welcome, self.claim.remarks(now, remarks, !self.discovery.resolves_only_to_self()), out);
         if !self.claim.is_held() && greeter.name != self.me.name {
-            self.meet(greeter.peer, out);
+            self.on_contact_before_claim(greeter.peer, out);
         }
         true
     }
@@ -122,7 +122,7 @@ impl Membership {
         out: &mut Vec<MembershipEffect>,
     ) -> bool {
         if host.name == self.me.name {
-            self.on_namesake(now, &host, remarks, out);
+            self.on_duplicate_name(now, &host, remarks, out);
             return true;
         }
         if self.refuse_replaced(now, &host, out) {
@@ -130,7 +130,7 @@ impl Membership {
         }
         self.roster.lock().note_heard(now, &host);
         let holder = yours.filter(|holder| holder.name == self.me.name);
-        if !self.weigh_claim(now, &host, holder.as_ref(), remarks, out) {
+        if !self.on_claim_reply(now, &host, holder.as_ref(), remarks, out) {
             return true;
         }
         self.join_host(now, host, out)
@@ -142,33 +142,33 @@ impl Membership {
             let roster = self.roster.lock();
             roster.is_active(&host.name) && roster.id_of(&host.name) == Some(&host)
         };
-        if is_known && self.takes_part {
+        if is_known && self.is_active {
             return true;
         }
-        let mut wishes = Wishes::default();
-        let taken = self.foca.announce(host, &mut wishes).is_ok();
-        self.settle(now, wishes, out);
+        let mut output = FocaOutput::default();
+        let taken = self.foca.announce(host, &mut output).is_ok();
+        self.settle(now, output, out);
         taken
     }
 
     /// The others know an earlier life at this address. If its clock was ahead, its generation is higher, and this node
     /// could never join: so it takes a later generation.
-    pub(super) fn outrank(&mut self, now: Mono, earlier: &NodeId, out: &mut Vec<MembershipEffect>) {
+    pub(super) fn supersede(&mut self, now: Mono, earlier: &NodeId, out: &mut Vec<MembershipEffect>) {
         if self.has_just_renewed(now) {
             return;
         }
         if let Some(generation) = earlier.generation.checked_add(1).filter(|_| earlier.win_addr_conflict(&self.me)) {
-            self.live_on_as(now, generation, out);
+            self.set_generation(now, generation, out);
         }
     }
 
     /// Takes a later generation.
-    pub(super) fn live_on_as(&mut self, now: Mono, generation: u64, out: &mut Vec<MembershipEffect>) {
-        let mut wishes = Wishes::default();
+    pub(super) fn set_generation(&mut self, now: Mono, generation: u64, out: &mut Vec<MembershipEffect>) {
+        let mut output = FocaOutput::default();
         let later = NodeId { generation, ..self.me.clone() };
         // This fails only if the identity stays the same.
-        let _ = self.foca.change_identity(later, &mut wishes);
-        wishes.takes_part = Some(false);
-        self.settle(now, wishes, out);
+        let _ = self.foca.change_identity(later, &mut output);
+        output.is_active = Some(false);
+        self.settle(now, output, out);
     }
 }

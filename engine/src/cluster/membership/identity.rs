@@ -95,16 +95,16 @@ impl RingIdentity {
     }
 
     /// True at the first packet of another ring.
-    pub(super) fn is_first_of(&mut self, ring: RingId) -> bool {
+    pub(super) fn is_first_packet_of(&mut self, ring: RingId) -> bool {
         self.logged.len() < LOGGED_RINGS_MAX && self.logged.insert(ring)
     }
 }
 
 /// Whether the process at an address knows tags.
 #[derive(Debug, Default)]
-pub(super) struct Releases(BTreeMap<SocketAddr, bool>);
+pub(super) struct TagSupport(BTreeMap<SocketAddr, bool>);
 
-impl Releases {
+impl TagSupport {
     pub(super) fn note_release(&mut self, address: SocketAddr, knows_tags: bool) {
         if self.0.len() >= RELEASES_MAX && !self.0.contains_key(&address) {
             self.0.clear();

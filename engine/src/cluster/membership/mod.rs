@@ -16,13 +16,13 @@
 mod claim;
 mod config;
 mod discovery;
+mod foca_hooks;
 mod greet;
-mod hearing;
 mod identity;
+mod inbound;
 mod oversize;
 mod rings;
 mod roster;
-mod rumours;
 mod split;
 #[cfg(test)]
 mod tests;
@@ -41,17 +41,17 @@ use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-use self::claim::Claim;
+use self::claim::NameClaim;
 pub use self::config::MembershipConfig;
 use self::discovery::Discovery;
 pub use self::discovery::{JoinKind, JoinList};
-use self::identity::{Releases, RingIdentity};
-use self::rings::Merges;
+use self::foca_hooks::{FocaOutput, RumourHandler};
+use self::identity::{RingIdentity, TagSupport};
+use self::rings::MergeState;
 pub use self::roster::MemberView;
 use self::roster::{Liveness, Roster};
-use self::rumours::{Rumours, Wishes};
-pub use self::split::{Flush, MERGE_AFTER, Merge, OtherRing};
-use self::timers::{Due, Slot, Timers};
+pub use self::split::{Flush, MERGE_AFTER, OtherRing, RingMerge};
+use self::timers::{DueTimer, MembershipTimers, TimerKind};
 use crate::now::Mono;
 
 /// The most members that a node knows, with failed ones: as many as a ring can number.
@@ -77,16 +77,16 @@ pub enum MembershipEffect {
     Renewed(NodeId),
     /// Others know this later process by this node's name and may have worked with it. So this node's copies may be
     /// old.
-    Doubted(NodeId),
+    NameContested(NodeId),
     /// Another process has this node's name, and this one must end. The machine no longer listens or sends.
-    GaveWay {
+    NameLost {
         /// The other process.
         to: NodeId,
         /// Whether this node had the name before.
         had_name: bool,
     },
     /// A packet of another ring was ignored.
-    Foreign {
+    ForeignPacket {
         /// That ring.
         ring: RingId,
         /// The sender.
@@ -97,32 +97,32 @@ pub enum MembershipEffect {
     /// This member has not heard that the ring continues under a new id.
     InOldRing(NodeName),
     /// This node should leave its ring: see [`Membership::merge_into`].
-    Merge(Merge),
+    Merge(RingMerge),
 }
 
 /// The membership machine of one node.
 pub struct Membership {
-    foca: Foca<NodeId, GossipCodec, StdRng, Rumours>,
+    foca: Foca<NodeId, GossipCodec, StdRng, RumourHandler>,
     roster: Arc<Mutex<Roster>>,
     config: MembershipConfig,
     envelope: Envelope,
-    timers: Timers,
+    timers: MembershipTimers,
     discovery: Discovery,
     identity: RingIdentity,
-    releases: Releases,
-    merges: Merges,
+    releases: TagSupport,
+    merges: MergeState,
     /// The generation with which this process started.
     started: u64,
     seed: u64,
-    claim: Claim,
+    claim: NameClaim,
     /// Whether foca has live peers that know this identity. Otherwise it does nothing by itself.
-    takes_part: bool,
+    is_active: bool,
     /// The last identity that was reported, to notice when foca changes it.
     me: NodeId,
     renewed_at: Option<Mono>,
     /// The last packets of a node that has left. From then on it ignores all packets, because any answer would call it
     /// back.
-    farewell: Option<Vec<MembershipEffect>>,
+    goodbye: Option<Vec<MembershipEffect>>,
     packets_refused: u64,
 }
 
@@ -145,18 +145,18 @@ impl Membership {
             roster,
             config,
             envelope: Envelope::new(cluster),
-            timers: Timers::default(),
+            timers: MembershipTimers::default(),
             discovery: Discovery::default(),
             identity: RingIdentity::default(),
-            releases: Releases::default(),
-            merges: Merges::default(),
+            releases: TagSupport::default(),
+            merges: MergeState::default(),
             started: id.generation,
             seed,
-            claim: Claim::default(),
-            takes_part: false,
+            claim: NameClaim::default(),
+            is_active: false,
             me: id,
             renewed_at: None,
-            farewell: None,
+            goodbye: None,
             packets_refused: 0,
         }
     }
@@ -190,11 +190,11 @@ impl Membership {
     pub fn on_timer(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
         while let Some(due) = self.timers.pop_due(now) {
             match due.slot {
-                Slot::Greet => self.greet(now, out),
-                Slot::ProbeJoin => self.probe_join(now, out),
-                Slot::Claim => self.on_claim_due(now, out),
-                Slot::Forget => self.forget_old(now, out),
-                Slot::Verdict(_) => self.on_verdict_due(now, due, out),
+                TimerKind::Greet => self.greet(now, out),
+                TimerKind::ProbeJoin => self.probe_join(now, out),
+                TimerKind::Claim => self.on_claim_due(now, out),
+                TimerKind::Forget => self.forget_old(now, out),
+                TimerKind::Verdict(_) => self.on_verdict_due(now, due, out),
                 _ => self.fire_foca_timer(now, due, out),
             }
         }
@@ -203,8 +203,8 @@ impl Membership {
     /// Tells everyone, with this packet and all later ones, that this node is stopping. From then on nobody relies on
     /// its copies. It is one feature bit, which earlier releases ignore. Call it again to repeat the packet, which may
     /// get lost.
-    pub fn say_stopping(&mut self, out: &mut Vec<MembershipEffect>) {
-        if self.farewell.is_some() {
+    pub fn announce_stopping(&mut self, out: &mut Vec<MembershipEffect>) {
+        if self.goodbye.is_some() {
             return;
         }
         self.envelope.set_stopping();
@@ -217,21 +217,21 @@ impl Membership {
     /// Says goodbye to everyone, so that they see a restart and not a failure. Afterwards the machine no longer listens
     /// or sends. Call it again to repeat the last packets, which may get lost.
     pub fn leave(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
-        if self.farewell.is_none() {
+        if self.goodbye.is_none() {
             let me = self.me().clone();
             let rumour = Rumour::Restarting { subject: me.name, generation: me.generation };
-            let mut wishes = Wishes::default();
+            let mut output = FocaOutput::default();
             // None of these fails: the periods stay, the rumour is legal, and identities fit into packets.
-            let _ = self.foca.set_config(self.config.to_foca_farewell());
+            let _ = self.foca.set_config(self.config.to_foca_for_leave());
             let _ = self.foca.add_broadcast(&rumour.to_bytes());
-            let _ = self.foca.leave_cluster(&mut wishes);
-            let mut last_words = Vec::new();
-            self.settle(now, wishes, &mut last_words);
-            last_words.retain(|effect| matches!(effect, MembershipEffect::Send { .. }));
-            self.farewell = Some(last_words);
+            let _ = self.foca.leave_cluster(&mut output);
+            let mut last_packets = Vec::new();
+            self.settle(now, output, &mut last_packets);
+            last_packets.retain(|effect| matches!(effect, MembershipEffect::Send { .. }));
+            self.goodbye = Some(last_packets);
             self.timers.clear();
         }
-        out.extend(self.farewell.iter().flatten().cloned());
+        out.extend(self.goodbye.iter().flatten().cloned());
     }
 
     /// Forgets a member that is not alive, for example when the ring has removed it. If it is alive, this node hears of
@@ -241,18 +241,18 @@ impl Membership {
         let Some(id) = known.filter(|id| !self.roster.lock().is_active(&id.name)) else {
             return;
         };
-        let mut wishes = Wishes::default();
-        let _ = self.foca.handle_timer(foca::Timer::RemoveDown(id.clone()), &mut wishes);
+        let mut output = FocaOutput::default();
+        let _ = self.foca.handle_timer(foca::Timer::RemoveDown(id.clone()), &mut output);
         self.roster.lock().remove(&id.name);
-        self.settle(now, wishes, out);
+        self.settle(now, output, out);
     }
 
     /// Starts again with the next generation, as a process that knows nobody and has not claimed its name.
-    fn forget_everybody(&mut self) {
+    fn reset(&mut self) {
         self.me.generation = self.me.generation.saturating_add(1);
         *self.roster.lock() = Roster::new(self.me.name.clone());
         self.foca = new_foca(&self.me, &self.config, self.seed ^ self.me.generation, &self.roster);
-        (self.claim, self.takes_part) = (Claim::default(), false);
+        (self.claim, self.is_active) = (NameClaim::default(), false);
         self.timers.clear();
     }
 
@@ -260,12 +260,12 @@ impl Membership {
         self.renewed_at.is_some_and(|at| now.since(at) < RENEWAL_PAUSE)
     }
 
-    fn fire_foca_timer(&mut self, now: Mono, due: Due, out: &mut Vec<MembershipEffect>) {
+    fn fire_foca_timer(&mut self, now: Mono, due: DueTimer, out: &mut Vec<MembershipEffect>) {
         if let Some(timer) = due.timer {
-            let mut wishes = Wishes::default();
+            let mut output = FocaOutput::default();
             // The only possible error is a probe that was cut short, and foca recovers from it.
-            let _ = self.foca.handle_timer(timer, &mut wishes);
-            self.settle(now, wishes, out);
+            let _ = self.foca.handle_timer(timer, &mut output);
+            self.settle(now, output, out);
         }
     }
 
@@ -281,32 +281,32 @@ impl Membership {
     }
 
     /// Runs after every call of foca: does what it wants, copies its list, and reports changes.
-    fn settle(&mut self, now: Mono, mut wishes: Wishes, out: &mut Vec<MembershipEffect>) {
-        for (after, timer) in wishes.timers.drain(..) {
+    fn settle(&mut self, now: Mono, mut output: FocaOutput, out: &mut Vec<MembershipEffect>) {
+        for (after, timer) in output.timers.drain(..) {
             self.arm_foca(now.after(after), timer);
         }
-        for (to, body) in wishes.sends.drain(..) {
+        for (to, body) in output.sends.drain(..) {
             // foca's list may have an earlier life of this node, at the same address.
             if to.peer != self.me.peer {
                 self.send(to.peer, &Packet::Gossip(&body), out);
             }
         }
-        if let Some(takes_part) = wishes.takes_part {
-            self.take_part(now, takes_part);
+        if let Some(is_active) = output.is_active {
+            self.set_active(now, is_active);
         }
-        let rival = self.mirror(now, out);
+        let rival = self.sync_roster(now, out);
         if self.me != *self.foca.identity() {
             self.me = self.foca.identity().clone();
             self.renewed_at = Some(now);
             out.push(MembershipEffect::Renewed(self.me.clone()));
         }
         if let Some(rival) = rival {
-            self.outrank(now, &rival, out);
+            self.supersede(now, &rival, out);
         }
     }
 
     fn arm_foca(&mut self, at: Mono, timer: foca::Timer<NodeId>) {
-        match (Slot::of(&timer), &timer) {
+        match (TimerKind::of(&timer), &timer) {
             (Some(slot), foca::Timer::ChangeSuspectToDown { .. }) => self.suspect(slot, at, timer),
             (Some(slot), _) => self.timers.arm(slot, at, Some(timer)),
             (None, _) => {}
@@ -315,7 +315,7 @@ impl Membership {
 
     /// Updates the roster from foca's list. Returns a life with this node's own name and a higher generation, if there
     /// is one.
-    fn mirror(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) -> Option<NodeId> {
+    fn sync_roster(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) -> Option<NodeId> {
         let mut roster = self.roster.lock();
         let mut rival = None;
         let mut has_failed = false;
@@ -345,8 +345,8 @@ impl Membership {
     fn arm_forget(&mut self) {
         let oldest = self.roster.lock().down().map(|(_, since)| since).min();
         match oldest {
-            Some(since) => self.timers.arm(Slot::Forget, since.after(self.config.forget_after), None),
-            None => self.timers.disarm(&Slot::Forget),
+            Some(since) => self.timers.arm(TimerKind::Forget, since.after(self.config.forget_after), None),
+            None => self.timers.disarm(&TimerKind::Forget),
         }
     }
 
@@ -379,7 +379,7 @@ fn new_foca(
     config: &MembershipConfig,
     seed: u64,
     roster: &Arc<Mutex<Roster>>,
-) -> Foca<NodeId, GossipCodec, StdRng, Rumours> {
-    let rumours = Rumours(Arc::clone(roster));
+) -> Foca<NodeId, GossipCodec, StdRng, RumourHandler> {
+    let rumours = RumourHandler(Arc::clone(roster));
     Foca::with_custom_broadcast(id.clone(), config.to_foca(), StdRng::seed_from_u64(seed), GossipCodec, rumours)
 }

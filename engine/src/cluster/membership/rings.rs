@@ -14,13 +14,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use memring_protocol::gossip::{Listed, MergeNotice, NodeId, Packet, Probe, RingReport, RingTag};
+use memring_protocol::gossip::{MergeNotice, NodeId, Packet, Probe, RingListing, RingReport, RingTag};
 use memring_protocol::level::majority;
 use memring_protocol::ring::{Epoch, RingConfig, RingId};
 
 use super::discovery::{ANSWER_TTL, Answer};
-use super::split::{Flush, MERGE_AFTER, Merge, OtherRing, Side};
-use super::timers::Slot;
+use super::split::{Flush, MERGE_AFTER, OtherRing, RingMerge, Side};
+use super::timers::TimerKind;
 use super::{Membership, MembershipEffect};
 use crate::now::Mono;
 
@@ -36,7 +36,7 @@ const NOTICE_FANOUT: usize = 3;
 
 /// What this node keeps for merges.
 #[derive(Debug, Default)]
-pub(super) struct Merges {
+pub(super) struct MergeState {
     pub(super) rejoin_empty: bool,
     /// This node's time at the zero of its monotonic clock, in unix milliseconds.
     time_base_ms: u64,
@@ -44,7 +44,7 @@ pub(super) struct Merges {
     notice: Option<(RingId, Mono)>,
     notices_sent: usize,
     /// The last ring that this node has left, to tell its remaining nodes.
-    left: Option<(RingId, Merge)>,
+    left: Option<(RingId, RingMerge)>,
 }
 
 impl Membership {
@@ -71,11 +71,11 @@ impl Membership {
 
     /// Whether there is no `--join`, or every entry has resolved to this node alone.
     pub fn joins_nobody(&self) -> bool {
-        self.discovery.names_nobody_else()
+        self.discovery.resolves_only_to_self()
     }
 
     /// The nodes that have answered through `--join` and are not part of this node's ring or search for one.
-    pub fn strangers(&self) -> impl Iterator<Item = &NodeId> {
+    pub fn foreign_nodes(&self) -> impl Iterator<Item = &NodeId> {
         let is_untrusted =
             |answer: &&Answer| !self.identity.accepts_tag(answer.tag) || !self.discovery.is_trusted(answer);
         self.discovery.all_answers().filter(is_untrusted).map(|answer| &answer.probe.from)
@@ -109,14 +109,14 @@ impl Membership {
     }
 
     /// Leaves this ring, tells its nodes to follow, and joins the other ring as a new process would.
-    pub fn merge_into(&mut self, now: Mono, merge: Merge, out: &mut Vec<MembershipEffect>) {
+    pub fn merge_into(&mut self, now: Mono, merge: RingMerge, out: &mut Vec<MembershipEffect>) {
         self.merges.left = self.identity.ring_tag().ring.map(|ring| (ring, merge));
         self.merges.notice = None;
         self.merges.time_base_ms = self.merges.time_base_ms.max(merge.time_ms.saturating_sub(now.0 / 1000));
         self.identity.choose_ring(now, merge.into, merge.via);
         let followers: Vec<SocketAddr> = self.roster.lock().active().map(|id| id.peer).collect();
         followers.into_iter().for_each(|peer| self.send_dissolved(now, peer, out));
-        self.forget_everybody();
+        self.reset();
         self.greet(now, out);
         self.probe_join(now, out);
     }
@@ -140,7 +140,7 @@ impl Membership {
             self.merges.notices_sent += NOTICE_FANOUT;
         }
         let period = if self.identity.ring_tag().ring.is_none() { SEARCH_PERIOD } else { WATCH_PERIOD };
-        self.timers.arm(Slot::ProbeJoin, now.after(period), None);
+        self.timers.arm(TimerKind::ProbeJoin, now.after(period), None);
     }
 
     /// A packet that is meant for the nodes of another ring, or for nodes without one.
@@ -150,16 +150,16 @@ impl Membership {
         if self.merges.left.is_some_and(|(left, merge)| left == ring && own == Some(merge.into)) {
             return self.send_dissolved(now, sender.peer, out);
         }
-        if predecessor == Some(ring) && self.listing_of(sender) == Listed::NameAndAddress {
+        if predecessor == Some(ring) && self.listing_of(sender) == RingListing::NameAndAddress {
             return out.push(MembershipEffect::InOldRing(sender.name.clone()));
         }
-        let is_way_in = own.is_none() && self.discovery.kind_of(sender.peer).is_some();
-        if is_way_in || self.discovery.names_nobody_else() {
+        let is_join_target = own.is_none() && self.discovery.kind_of(sender.peer).is_some();
+        if is_join_target || self.discovery.resolves_only_to_self() {
             self.send_probe(now, sender.peer, out);
         }
-        if !is_way_in {
-            let is_first = self.identity.is_first_of(ring);
-            out.push(MembershipEffect::Foreign { ring, from: sender.clone(), is_first });
+        if !is_join_target {
+            let is_first = self.identity.is_first_packet_of(ring);
+            out.push(MembershipEffect::ForeignPacket { ring, from: sender.clone(), is_first });
         }
     }
 
@@ -177,7 +177,7 @@ impl Membership {
         let report = self.report_to(now, tag.ring, Some(&probe.from));
         self.send_tagged(from, &Packet::ProbeReply(self.probe_with(probe.via, probe.via_join, report)), out);
         let Some((own, theirs)) = self.sides(now, tag, probe) else { return };
-        let is_wanted = probe.via_join && self.discovery.names_nobody_else();
+        let is_wanted = probe.via_join && self.discovery.resolves_only_to_self();
         if is_wanted && own.yields_to(&theirs) {
             out.push(merge(&theirs, probe, Flush::Never));
         } else if own.merges_into(&theirs) {
@@ -187,7 +187,7 @@ impl Membership {
 
     /// A ring whose `--join` leads here may list this node, which has no other way to find it.
     pub(super) fn note_invitation(&mut self, now: Mono, tag: RingTag, probe: &Probe, out: &mut Vec<MembershipEffect>) {
-        let is_wanted = probe.via_join && probe.report.is_some() && self.discovery.names_nobody_else();
+        let is_wanted = probe.via_join && probe.report.is_some() && self.discovery.resolves_only_to_self();
         if let Some(ring) = tag.ring.filter(|_| is_wanted && !self.identity.accepts_tag(tag)) {
             self.discovery.note_probed_by(now, ring);
             self.send_probe(now, probe.from.peer, out);
@@ -201,8 +201,8 @@ impl Membership {
         }
         self.discovery.note_answer(now, tag, probe.clone());
         let Some(answer) = self.discovery.answer_at(probe.via) else { return };
-        if self.timers.armed(&Slot::ProbeJoin).is_none() {
-            self.timers.arm(Slot::ProbeJoin, now.after(SEARCH_PERIOD), None);
+        if self.timers.armed(&TimerKind::ProbeJoin).is_none() {
+            self.timers.arm(TimerKind::ProbeJoin, now.after(SEARCH_PERIOD), None);
         }
         let is_known = self.roster.lock().id_of(&probe.from.name) == Some(&probe.from);
         let is_trusted = self.discovery.is_trusted(answer);
@@ -214,12 +214,12 @@ impl Membership {
                     self.greet(now, out);
                 }
                 None if is_known => self.discovery.drop_answer(probe.via),
-                None => self.say_hello(probe.via, out),
+                None => self.send_hello(probe.via, out),
             }
             return;
         }
         let Some((own, theirs)) = self.sides(now, tag, probe) else { return };
-        if is_trusted && theirs.report.listed != Listed::No && self.has_just_founded_alone(now) {
+        if is_trusted && theirs.report.listed != RingListing::No && self.has_just_founded_alone(now) {
             // A node without `--join` founds a ring at every start, which must not cost its ring the cache.
             let flush = if self.discovery.join_digest().is_none() { Flush::Never } else { Flush::IfWritten };
             out.push(merge(&theirs, probe, flush));
@@ -240,7 +240,7 @@ impl Membership {
         let is_own_ring = self.identity.ring_tag().ring == Some(notice.ring);
         if let Some(into) = tag.ring.filter(|into| is_peer && is_own_ring && *into != notice.ring) {
             let flush = if notice.flush { Flush::Always } else { Flush::IfWritten };
-            out.push(MembershipEffect::Merge(Merge { into, via: notice.via, time_ms: notice.time_ms, flush }));
+            out.push(MembershipEffect::Merge(RingMerge { into, via: notice.via, time_ms: notice.time_ms, flush }));
         }
     }
 
@@ -271,7 +271,7 @@ impl Membership {
     /// What this node tells a node of another ring; `None` if it is not a member.
     fn report_to(&self, now: Mono, ring: Option<RingId>, node: Option<&NodeId>) -> Option<RingReport> {
         let config = self.identity.ring_config().filter(|config| config.member_named(&self.me.name).is_some())?;
-        let listed = node.map_or(Listed::No, |node| self.listing_of(node));
+        let listed = node.map_or(RingListing::No, |node| self.listing_of(node));
         let roster = self.roster.lock();
         let alive = config.voters().filter(|voter| voter.name == self.me.name || roster.is_active(&voter.name)).count();
         Some(RingReport {
@@ -292,15 +292,15 @@ impl Membership {
         own.map(|answer| self.discovery.reached_for(answer)).chain(notice.map(|_| MERGE_AFTER)).max()
     }
 
-    fn listing_of(&self, node: &NodeId) -> Listed {
+    fn listing_of(&self, node: &NodeId) -> RingListing {
         if self.identity.ring_config().is_none_or(|config| config.member_named(&node.name).is_none()) {
-            return Listed::No;
+            return RingListing::No;
         }
         let roster = self.roster.lock();
         match roster.id_of(&node.name) {
-            Some(known) if known.peer == node.peer => Listed::NameAndAddress,
-            _ if node.name == self.me.name || roster.is_active(&node.name) => Listed::No,
-            _ => Listed::Name,
+            Some(known) if known.peer == node.peer => RingListing::NameAndAddress,
+            _ if node.name == self.me.name || roster.is_active(&node.name) => RingListing::No,
+            _ => RingListing::Name,
         }
     }
 
@@ -316,5 +316,5 @@ impl Membership {
 }
 
 fn merge(theirs: &Side, probe: &Probe, flush: Flush) -> MembershipEffect {
-    MembershipEffect::Merge(Merge { into: theirs.id, via: probe.from.peer, time_ms: theirs.report.time_ms, flush })
+    MembershipEffect::Merge(RingMerge { into: theirs.id, via: probe.from.peer, time_ms: theirs.report.time_ms, flush })
 }

@@ -45,9 +45,9 @@ struct Known {
     down_since: Mono,
     /// The last state that was reported.
     reported: MemberState,
-    reports: Reports,
+    reports: FailureReports,
     /// The life that has said goodbye.
-    farewell: Option<u64>,
+    goodbye: Option<u64>,
     /// The life that has said that it is stopping.
     stopping: Option<u64>,
     /// When its process last spoke to this node.
@@ -56,7 +56,7 @@ struct Known {
 
 /// The members that probed it in vain, in one incarnation.
 #[derive(Debug, Default)]
-struct Reports {
+struct FailureReports {
     generation: u64,
     incarnation: u16,
     by: Vec<NodeName>,
@@ -67,12 +67,12 @@ impl Known {
         match self.liveness {
             Liveness::Alive => MemberState::Alive,
             Liveness::Suspect => MemberState::Suspect,
-            Liveness::Down if self.farewell == Some(self.id.generation) => MemberState::Restarting,
+            Liveness::Down if self.goodbye == Some(self.id.generation) => MemberState::Restarting,
             Liveness::Down => MemberState::Failed,
         }
     }
 
-    fn has_reports_on_now(&self) -> bool {
+    fn has_current_reports(&self) -> bool {
         !self.reports.by.is_empty()
             && (self.reports.generation, self.reports.incarnation) == (self.id.generation, self.incarnation)
     }
@@ -107,8 +107,8 @@ impl Roster {
                 liveness,
                 down_since: now,
                 reported: MemberState::Alive,
-                reports: Reports::default(),
-                farewell: None,
+                reports: FailureReports::default(),
+                goodbye: None,
                 stopping: None,
                 heard_at: None,
             }
@@ -136,14 +136,14 @@ impl Roster {
         match rumour {
             Rumour::Report { subject, generation, incarnation, reporter } => {
                 (is_own || self.is_active(reporter))
-                    && self.hear_report(subject, *generation, *incarnation, reporter, is_own)
+                    && self.on_report(subject, *generation, *incarnation, reporter, is_own)
             }
             // A node only has to send its own farewell.
-            Rumour::Restarting { subject, generation } => is_own || self.hear_farewell(subject, *generation),
+            Rumour::Restarting { subject, generation } => is_own || self.on_goodbye(subject, *generation),
         }
     }
 
-    fn hear_report(
+    fn on_report(
         &mut self,
         subject: &NodeName,
         generation: u64,
@@ -161,10 +161,10 @@ impl Roster {
             // A report may be ahead of foca's incarnation, but must not replace the reports that count now.
             let is_ahead = incarnation > known.incarnation;
             let is_older_claim = generation == known.reports.generation && incarnation < known.reports.incarnation;
-            if is_ahead && (known.has_reports_on_now() || is_older_claim) {
+            if is_ahead && (known.has_current_reports() || is_older_claim) {
                 return false;
             }
-            known.reports = Reports { generation, incarnation, by: Vec::new() };
+            known.reports = FailureReports { generation, incarnation, by: Vec::new() };
         }
         if known.reports.by.contains(reporter) {
             // A node repeats its own report while its probes fail: a packet may be lost.
@@ -177,10 +177,10 @@ impl Roster {
         has_capacity || is_own
     }
 
-    fn hear_farewell(&mut self, subject: &NodeName, generation: u64) -> bool {
+    fn on_goodbye(&mut self, subject: &NodeName, generation: u64) -> bool {
         match self.members.get_mut(subject) {
-            Some(known) if known.id.generation == generation && known.farewell != Some(generation) => {
-                known.farewell = Some(generation);
+            Some(known) if known.id.generation == generation && known.goodbye != Some(generation) => {
+                known.goodbye = Some(generation);
                 true
             }
             _ => false,
@@ -190,18 +190,18 @@ impl Roster {
     /// A member says that it is stopping. Returns the change, if this is new.
     pub(super) fn note_stopping(&mut self, id: &NodeId) -> Option<(NodeId, MemberState)> {
         let known = self.members.get_mut(&id.name).filter(|known| known.id.generation == id.generation)?;
-        let is_news = known.stopping.replace(id.generation) != Some(id.generation);
-        is_news.then(|| (known.id.clone(), known.state()))
+        let is_new = known.stopping.replace(id.generation) != Some(id.generation);
+        is_new.then(|| (known.id.clone(), known.state()))
     }
 
     /// Whether enough members report this incarnation of a suspect: `wanted`, or all that can report if those are
     /// fewer.
-    pub(super) fn is_confirmed(&self, suspect: &NodeId, incarnation: u16, wanted: usize) -> bool {
+    pub(super) fn is_confirmed(&self, suspect: &NodeId, incarnation: u16, required: usize) -> bool {
         let Some(known) = self.members.get(&suspect.name) else {
             return false;
         };
         let others = self.members.values().filter(|other| other.liveness != Liveness::Down && other.id != *suspect);
-        let needed = wanted.min(1 + others.count());
+        let needed = required.min(1 + others.count());
         let reports = &known.reports;
         let counts = (reports.generation, reports.incarnation) == (suspect.generation, incarnation);
         // This node is one of them: it asks because its own probe has failed.
@@ -227,9 +227,9 @@ impl Roster {
     pub(super) fn describe_holder(&self, now: Mono, name: &NodeName) -> (Option<NodeId>, PacketFlags) {
         let Some(known) = self.members.get(name) else { return (None, PacketFlags::default()) };
         let is_heard = known.heard_at.is_some_and(|at| now.since(at) < HEARD_WITHIN);
-        let said_goodbye = known.state() == MemberState::Restarting;
-        let remarks = PacketFlags::default().with(PacketFlags::STOPPED_CLEANLY, said_goodbye);
-        (Some(known.id.clone()), remarks.with(PacketFlags::RECENTLY_HEARD, is_heard && !said_goodbye))
+        let has_left = known.state() == MemberState::Restarting;
+        let remarks = PacketFlags::default().with(PacketFlags::STOPPED_CLEANLY, has_left);
+        (Some(known.id.clone()), remarks.with(PacketFlags::RECENTLY_HEARD, is_heard && !has_left))
     }
 
     /// The known life with this name.

@@ -16,7 +16,7 @@ pub const MERGE_AFTER: Duration = Duration::from_secs(60);
 
 /// The decision that this node leaves its ring for another one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Merge {
+pub struct RingMerge {
     /// The ring that remains.
     pub into: RingId,
     /// One of its members.

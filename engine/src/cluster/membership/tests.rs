@@ -120,11 +120,11 @@ impl World {
                     self.nodes[node].log.push(Learned { at: self.now, id, state });
                 }
                 MembershipEffect::Renewed(_) => self.nodes[node].renewed += 1,
-                MembershipEffect::Doubted(_)
-                | MembershipEffect::Foreign { .. }
+                MembershipEffect::NameContested(_)
+                | MembershipEffect::ForeignPacket { .. }
                 | MembershipEffect::InOldRing(_)
                 | MembershipEffect::Merge(_) => {}
-                MembershipEffect::GaveWay { .. } => self.nodes[node].machine = None,
+                MembershipEffect::NameLost { .. } => self.nodes[node].machine = None,
             }
         }
     }
@@ -626,12 +626,14 @@ fn hostile_packets_do_no_harm_beyond_their_limits() {
                     assert!(packet.len() <= SENT_PACKET_BYTES_MAX);
                     sends += 1;
                 }
-                MembershipEffect::Changed(..) | MembershipEffect::Renewed(_) | MembershipEffect::Doubted(_) => {
+                MembershipEffect::Changed(..) | MembershipEffect::Renewed(_) | MembershipEffect::NameContested(_) => {
                     changes += 1
                 }
                 // A stranger that answers by this node's name, where it was asked, is believed.
-                MembershipEffect::GaveWay { .. } => gave_way = true,
-                MembershipEffect::Foreign { .. } | MembershipEffect::InOldRing(_) | MembershipEffect::Merge(_) => {}
+                MembershipEffect::NameLost { .. } => gave_way = true,
+                MembershipEffect::ForeignPacket { .. }
+                | MembershipEffect::InOldRing(_)
+                | MembershipEffect::Merge(_) => {}
             }
         }
         assert!(machine.members().count() <= MEMBERS_MAX && machine.timers.len() <= 7 + MEMBERS_MAX);

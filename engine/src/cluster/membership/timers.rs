@@ -13,7 +13,7 @@ use crate::now::Mono;
 
 /// The purpose of a timer.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Slot {
+pub(super) enum TimerKind {
     Probe,
     IndirectProbe,
     Announce,
@@ -29,7 +29,7 @@ pub(super) enum Slot {
     Forget,
 }
 
-impl Slot {
+impl TimerKind {
     /// The slot of foca's timer; `None` if the configuration switches it off.
     pub(super) fn of(timer: &foca::Timer<NodeId>) -> Option<Self> {
         Some(match timer {
@@ -46,10 +46,10 @@ impl Slot {
 
 /// A timer that is due.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Due {
+pub(super) struct DueTimer {
     /// When it was due, which may be a while ago.
     pub(super) at: Mono,
-    pub(super) slot: Slot,
+    pub(super) slot: TimerKind,
     /// The timer to pass to foca, if it is foca's.
     pub(super) timer: Option<foca::Timer<NodeId>>,
 }
@@ -59,15 +59,15 @@ type QueueKey = (Mono, u64);
 
 /// All timers of one machine.
 #[derive(Debug, Default)]
-pub(super) struct Timers {
-    queue: BTreeMap<QueueKey, Slot>,
-    armed: BTreeMap<Slot, (QueueKey, Option<foca::Timer<NodeId>>)>,
+pub(super) struct MembershipTimers {
+    queue: BTreeMap<QueueKey, TimerKind>,
+    armed: BTreeMap<TimerKind, (QueueKey, Option<foca::Timer<NodeId>>)>,
     armed_ever: u64,
 }
 
-impl Timers {
+impl MembershipTimers {
     /// Sets a timer in a slot, instead of the one there.
-    pub(super) fn arm(&mut self, slot: Slot, at: Mono, timer: Option<foca::Timer<NodeId>>) {
+    pub(super) fn arm(&mut self, slot: TimerKind, at: Mono, timer: Option<foca::Timer<NodeId>>) {
         self.disarm(&slot);
         self.armed_ever += 1;
         let key = (at, self.armed_ever);
@@ -76,7 +76,7 @@ impl Timers {
     }
 
     /// Empties a slot.
-    pub(super) fn disarm(&mut self, slot: &Slot) {
+    pub(super) fn disarm(&mut self, slot: &TimerKind) {
         if let Some((key, _timer)) = self.armed.remove(slot) {
             self.queue.remove(&key);
         }
@@ -96,7 +96,7 @@ impl Timers {
     }
 
     /// What a slot holds, and when it is due.
-    pub(super) fn armed(&self, slot: &Slot) -> Option<(Mono, Option<&foca::Timer<NodeId>>)> {
+    pub(super) fn armed(&self, slot: &TimerKind) -> Option<(Mono, Option<&foca::Timer<NodeId>>)> {
         self.armed.get(slot).map(|((at, _), timer)| (*at, timer.as_ref()))
     }
 
@@ -106,10 +106,10 @@ impl Timers {
     }
 
     /// Takes the earliest timer that is due at `now`.
-    pub(super) fn pop_due(&mut self, now: Mono) -> Option<Due> {
+    pub(super) fn pop_due(&mut self, now: Mono) -> Option<DueTimer> {
         let (at, _) = *self.queue.keys().next().filter(|(at, _)| *at <= now)?;
         let (_key, slot) = self.queue.pop_first()?;
         let (_key, timer) = self.armed.remove(&slot)?;
-        Some(Due { at, slot, timer })
+        Some(DueTimer { at, slot, timer })
     }
 }

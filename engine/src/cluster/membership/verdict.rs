@@ -8,8 +8,8 @@ use std::net::SocketAddr;
 use foca::{Member, State};
 use memring_protocol::gossip::{NodeId, Rumour};
 
-use super::rumours::Wishes;
-use super::timers::{Due, Slot};
+use super::foca_hooks::FocaOutput;
+use super::timers::{DueTimer, TimerKind};
 use super::{Membership, MembershipEffect};
 use crate::now::Mono;
 
@@ -17,7 +17,7 @@ impl Membership {
     /// The link to a peer has ended. That counts as a failed probe, which in a large cluster may come only some periods
     /// later. A live peer refutes it.
     pub fn on_link_lost(&mut self, now: Mono, peer: SocketAddr, out: &mut Vec<MembershipEffect>) {
-        let Some((_, Some(foca::Timer::ProbeRandomMember(token)))) = self.timers.armed(&Slot::Probe) else {
+        let Some((_, Some(foca::Timer::ProbeRandomMember(token)))) = self.timers.armed(&TimerKind::Probe) else {
             return; // Not while this node takes no part.
         };
         let token = *token;
@@ -27,16 +27,16 @@ impl Membership {
         };
         let (member_id, incarnation) = (member.id().clone(), member.incarnation());
         let suspected = Member::new(member_id.clone(), incarnation, State::Suspect);
-        let mut wishes = Wishes::default();
+        let mut output = FocaOutput::default();
         // This fails only if packets have no room for an identity.
-        let _ = self.foca.apply_many([suspected].into_iter(), true, &mut wishes);
+        let _ = self.foca.apply_many([suspected].into_iter(), true, &mut output);
         let verdict = foca::Timer::ChangeSuspectToDown { member_id, incarnation, token };
-        wishes.timers.push((self.config.suspect_after, verdict));
-        self.settle(now, wishes, out);
+        output.timers.push((self.config.suspect_after, verdict));
+        self.settle(now, output, out);
     }
 
     /// This node's own probe has failed. foca asks for a verdict later, and the others hear of the failure now.
-    pub(super) fn suspect(&mut self, slot: Slot, at: Mono, timer: foca::Timer<NodeId>) {
+    pub(super) fn suspect(&mut self, slot: TimerKind, at: Mono, timer: foca::Timer<NodeId>) {
         let foca::Timer::ChangeSuspectToDown { member_id, incarnation, .. } = &timer else {
             return;
         };
@@ -56,7 +56,7 @@ impl Membership {
 
     /// foca would now count a suspect as down. It learns of the timer only once enough members report the same
     /// incarnation.
-    pub(super) fn on_verdict_due(&mut self, now: Mono, due: Due, out: &mut Vec<MembershipEffect>) {
+    pub(super) fn on_verdict_due(&mut self, now: Mono, due: DueTimer, out: &mut Vec<MembershipEffect>) {
         let Some(foca::Timer::ChangeSuspectToDown { member_id, incarnation, .. }) = &due.timer else {
             return;
         };

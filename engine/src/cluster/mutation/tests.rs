@@ -31,10 +31,10 @@ fn cas(mode: StoreMode, token: u64) -> Mutation {
 }
 
 fn apply(mutation: &Mutation, held: Option<&Item>) -> (Outcome, Change) {
-    mutate(mutation, held, Seen::default(), LIMIT)
+    mutate(mutation, held, AccessInfo::default(), LIMIT)
 }
 
-fn put_of(change: Change) -> Put {
+fn put_of(change: Change) -> NewItem {
     match change {
         Change::Put(put) => put,
         other => panic!("{other:?}"),
@@ -90,7 +90,7 @@ fn an_append_keeps_flags_and_expiry_and_creates_only_on_request() {
     let (_, change) = apply(&plain(StoreMode::Append, "z"), Some(&marked(Marks::STALE)));
     let put = put_of(change);
     assert_eq!((put.item.flags, put.item.expiry, put.item.marks), (7, item("").expiry, Marks::NONE));
-    assert!(put.stamped && !put.amends);
+    assert!(put.stamped && !put.is_update);
     let create = Mutation::Store(StoreMutation { create: true, ..StoreMutation::plain(StoreMode::Prepend, new("z")) });
     check(&create, None, (stored(1), Some("z")));
 }
@@ -166,9 +166,9 @@ fn a_counter_is_created_checked_and_marked_as_its_flags_say() {
         )
         .1,
     );
-    assert_eq!((grown.amends, grown.item.marks, grown.item.expiry), (false, Marks::NONE, Expiry::at(7)));
+    assert_eq!((grown.is_update, grown.item.marks, grown.item.expiry), (false, Marks::NONE, Expiry::at(7)));
     let updated = put_of(apply(&count(ArithmeticMutation::plain(Step::Down(1))), Some(&number)).1);
-    assert_eq!((updated.amends, updated.item.marks), (true, Marks::STALE));
+    assert_eq!((updated.is_update, updated.item.marks), (true, Marks::STALE));
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn the_first_to_fetch_a_stale_soon_gone_or_absent_item_wins_and_nobody_after_it(
         assert_eq!(won(&outcome), wins, "{how:?} on {held:?}");
         if wins {
             let after = put_of(change);
-            assert!(after.item.marks.has(Marks::WON) && after.amends && !after.stamped);
+            assert!(after.item.marks.has(Marks::WON) && after.is_update && !after.stamped);
             assert!(!won(&apply(&Mutation::MetaGet(how), Some(&after.item)).0), "the second does not win");
         }
     }
@@ -207,7 +207,7 @@ fn the_first_to_fetch_a_stale_soon_gone_or_absent_item_wins_and_nobody_after_it(
     assert!(won(&outcome) && stub.stamped && stub.item.value.is_empty());
     assert_eq!((stub.item.marks, stub.item.expiry), (Marks::WON, Expiry::at(30)));
     assert_eq!(apply(&Mutation::MetaGet(plain), None), (Outcome::Miss, Change::Keep));
-    assert_eq!(apply(&Mutation::MetaGet(plain), Some(&item("a"))).1, Change::Notice);
+    assert_eq!(apply(&Mutation::MetaGet(plain), Some(&item("a"))).1, Change::MarkRead);
     let unnoticed = GetMutation { is_peek: true, ..plain };
     assert_eq!(apply(&Mutation::MetaGet(unnoticed), Some(&item("a"))).1, Change::Keep);
 }
@@ -219,7 +219,7 @@ fn a_gat_leaves_the_win_to_readers_that_can_be_notified() {
         let (outcome, change) = apply(&touch, Some(&marked(marks)));
         let after = put_of(change);
         assert_eq!((after.item.marks, after.item.expiry), (marks, Expiry::at(1_999_999_999)));
-        assert!(after.amends && after.counts_as_read && !after.stamped);
+        assert!(after.is_update && after.counts_as_read && !after.stamped);
         assert!(matches!(outcome, Outcome::Item(ItemResult { item, won: false, .. }) if item == after.item));
     }
     assert_eq!(apply(&touch, None), (Outcome::Miss, Change::Keep));
@@ -256,7 +256,7 @@ fn touches_and_confirmations_keep_the_value() {
     let (outcome, change) = apply(&Mutation::Touch(at), Some(&marked(Marks::WON)));
     let put = put_of(change);
     assert_eq!((outcome, put.item), (Outcome::Touched, Item { expiry: at, ..marked(Marks::WON) }));
-    assert!(!put.stamped && put.amends);
+    assert!(!put.stamped && put.is_update);
     assert_eq!(apply(&Mutation::Touch(at), None), (Outcome::NotFound, Change::Keep));
     let (outcome, change) = apply(&Mutation::Confirm, Some(&item("a")));
     assert!(matches!(outcome, Outcome::Item(fetched) if fetched.item == item("a")));
@@ -273,7 +273,7 @@ fn a_number_may_stand_before_much_space_but_not_too_much() {
         let (outcome, change) = mutate(
             &Mutation::Arithmetic(ArithmeticMutation::plain(Step::Up(1))),
             Some(&held),
-            Seen::default(),
+            AccessInfo::default(),
             1 << 20,
         );
         if counts {

@@ -3,7 +3,7 @@
 use memring_protocol::version::Slot;
 use smallvec::SmallVec;
 
-use crate::cluster::succession::Cover;
+use crate::cluster::saved_copies::SavedCopyQuorum;
 use crate::cluster::witness::SourceCopy;
 use crate::now::Mono;
 
@@ -13,7 +13,7 @@ pub(super) enum Given {
     /// Nothing yet, or a part: continue at this cursor.
     Upto(u64),
     /// All of it.
-    All,
+    Complete,
     /// Nothing: its own copy is incomplete.
     Nothing,
 }
@@ -21,7 +21,7 @@ pub(super) enum Given {
 #[derive(Clone, Debug)]
 pub(super) struct Source {
     pub(super) slot: Slot,
-    pub(super) given: Given,
+    pub(super) transfer: Given,
     /// The buckets in which it differs from this copy, once it has said so.
     pub(super) differing: Option<u64>,
     pub(super) request_at: Mono,
@@ -30,15 +30,15 @@ pub(super) struct Source {
 
 impl Source {
     pub(super) fn new(slot: Slot) -> Self {
-        Self { slot, given: Given::Upto(0), differing: None, request_at: Mono(0), copy: SourceCopy::default() }
+        Self { slot, transfer: Given::Upto(0), differing: None, request_at: Mono(0), copy: SourceCopy::default() }
     }
 
     /// Where to continue; `None` when it has given all.
-    pub(super) fn wanted_from(&self) -> Option<u64> {
-        match self.given {
+    pub(super) fn next_cursor(&self) -> Option<u64> {
+        match self.transfer {
             Given::Upto(cursor) => Some(cursor),
             Given::Nothing => Some(0),
-            Given::All => None,
+            Given::Complete => None,
         }
     }
 }
@@ -49,11 +49,11 @@ pub(super) struct Progress {
     /// How many sources must be witnesses of each entry.
     pub(super) witnesses: usize,
     /// This node's copy is from before its absence.
-    pub(super) is_old: bool,
+    pub(super) is_stale: bool,
     /// This node is not a home yet. It waits for the present homes if none has a complete copy.
-    pub(super) is_to_come: bool,
+    pub(super) is_incoming: bool,
     /// Set while this node's copy is a saved one.
-    pub(super) cover: Option<Cover>,
+    pub(super) cover: Option<SavedCopyQuorum>,
     /// Changes when the copy starts again, so that earlier answers can be told apart.
     pub(super) attempt: u64,
     /// The source that is being asked.
@@ -67,29 +67,29 @@ impl Progress {
     }
 
     /// Whether a source in this state has more to give.
-    pub(super) fn awaits(&self, wanted: SourceStatus, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
-        self.sources.iter().any(|source| matches!(source.given, Given::Upto(_)) && status_of(source.slot) == wanted)
+    pub(super) fn awaits(&self, status: SourceStatus, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
+        self.sources.iter().any(|source| matches!(source.transfer, Given::Upto(_)) && status_of(source.slot) == status)
     }
 
     /// The sources that have given all and that count.
     pub(super) fn complete(&self) -> impl Iterator<Item = &Source> {
         let counts = |slot| self.cover.as_ref().is_none_or(|cover| cover.replicas.contains(&slot));
-        self.sources.iter().filter(move |source| source.given == Given::All && counts(source.slot))
+        self.sources.iter().filter(move |source| source.transfer == Given::Complete && counts(source.slot))
     }
 
     /// Whether a copy that started empty is complete, or as complete as it will get.
     pub(super) fn is_copied(&self, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
-        let none_to_come = self.sources.iter().all(|source| {
-            let has_answered = match source.given {
-                Given::All => true,
-                Given::Nothing => !self.is_to_come,
+        let are_sources_exhausted = self.sources.iter().all(|source| {
+            let has_answered = match source.transfer {
+                Given::Complete => true,
+                Given::Nothing => !self.is_incoming,
                 Given::Upto(_) => false,
             };
             has_answered || status_of(source.slot) == SourceStatus::Gone
         });
         // An entry that one source has evicted may need every other source as its witness.
         let awaits_witness = self.tokens() > 0 && self.awaits(SourceStatus::Reachable, status_of);
-        (self.complete().count() >= self.needed && !awaits_witness) || none_to_come
+        (self.complete().count() >= self.needed && !awaits_witness) || are_sources_exhausted
     }
 }
 
@@ -99,7 +99,7 @@ pub enum SourceStatus {
     /// It can be asked.
     Reachable,
     /// It cannot be asked now, but is expected back.
-    Away,
+    Down,
     /// It has failed for so long that nobody waits for it.
     Gone,
 }

@@ -9,31 +9,31 @@ use memring_protocol::limits::BUCKETS;
 use memring_protocol::message::{CopyDifference, CopyDigest, Refusal};
 use memring_protocol::version::Stamp;
 
-use super::pair::{Memory, Owed, Pair, Pass, Stage};
+use super::pair::{Memory, PassStage, QueuedEntries, RepairPass, ReplicaPair};
 use crate::now::Mono;
 
 /// How long to wait before asking a home again that did not answer.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// How long to wait before asking a home again that does not know the question, because its release is older.
-const UNKNOWN_AFTER: Duration = Duration::from_secs(10);
+const UNSUPPORTED_RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// How often to ask whether the other home has delivered its entries.
 const DELIVERY_POLL: Duration = Duration::from_millis(300);
 
 /// After this time an entry that was left to its maker should have arrived. If not, any home that has it sends it.
-const AGAIN_AFTER: Duration = Duration::from_secs(15);
+const DEFERRED_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// About how many bytes of lists a pair exchanges in a second.
-const LIST_BYTES_A_SECOND: u64 = 8 << 20;
+const LIST_BYTES_PER_SECOND: u64 = 8 << 20;
 
 /// The bytes of a listed entry in a message.
 const LISTED_ENTRY_BYTES: usize = 27;
 
-impl Pair {
+impl ReplicaPair {
     /// The other home has answered. From now on neither of the two makes a stamp up to `latest`.
-    pub fn on_answer(&mut self, now: Mono, latest: Stamp) {
-        self.request_at = now.max(self.rests_until);
+    pub fn on_reply(&mut self, now: Mono, latest: Stamp) {
+        self.request_at = now.max(self.throttled_until);
         if self.waiting.is_empty() && !self.marked.is_empty() {
             std::mem::swap(&mut self.waiting, &mut self.marked);
             self.waits_for = latest;
@@ -44,7 +44,7 @@ impl Pair {
 
     /// The other home does not know such questions, because its release is older.
     pub fn on_refused(&mut self, now: Mono) {
-        self.request_at = now.after(UNKNOWN_AFTER);
+        self.request_at = now.after(UNSUPPORTED_RETRY_AFTER);
     }
 
     /// The question was lost.
@@ -54,11 +54,11 @@ impl Pair {
 
     /// The digest of the other home's copy of a partition, with that of this one.
     pub fn on_digest(&mut self, now: Mono, partition: Partition, mine: u64, theirs: Result<CopyDigest, Refusal>) {
-        let Some(memory) = self.memory.get_mut(&partition) else { return };
+        let Some(state) = self.partitions.get_mut(&partition) else { return };
         let theirs = match (theirs, self.passes.get_mut(&partition)) {
             (Ok(theirs), _) => theirs,
             (Err(Refusal::Busy), Some(pass)) => {
-                pass.stage = Stage::Delivering(now.after(DELIVERY_POLL));
+                pass.stage = PassStage::Delivering(now.after(DELIVERY_POLL));
                 return;
             }
             (Err(Refusal::Busy), None) => {
@@ -71,20 +71,20 @@ impl Pair {
             }
         };
         let pass = self.passes.remove(&partition);
-        if memory.copy_id != theirs.copy_id {
-            *memory = Memory { copy_id: theirs.copy_id, ..Memory::default() };
+        if state.copy_id != theirs.copy_id {
+            *state = Memory { copy_id: theirs.copy_id, ..Memory::default() };
         } else if let Some(pass) = pass {
-            memory.conclude(now, &pass);
+            state.conclude(now, &pass);
             if !pass.whole {
                 self.marked.insert(partition);
             }
         }
         let digests = (mine, theirs.digest);
         if mine == theirs.digest {
-            (memory.agreed, memory.settled) = (memory.agreed.max(self.upto), Some(digests));
-            memory.again_at = None;
-        } else if memory.settled != Some(digests) && memory.again_at.is_none_or(|at| now >= at) {
-            self.passes.insert(partition, Pass::new(self.upto, digests));
+            (state.agreed, state.clean_digests) = (state.agreed.max(self.upto), Some(digests));
+            state.recheck_at = None;
+        } else if state.clean_digests != Some(digests) && state.recheck_at.is_none_or(|at| now >= at) {
+            self.passes.insert(partition, RepairPass::new(self.upto, digests));
         }
     }
 
@@ -95,7 +95,7 @@ impl Pair {
         mine: &[u64; BUCKETS],
         theirs: Result<[u64; BUCKETS], Refusal>,
     ) -> bool {
-        let Some(pass) = self.passes.get_mut(&partition).filter(|pass| pass.stage == Stage::Buckets) else {
+        let Some(pass) = self.passes.get_mut(&partition).filter(|pass| pass.stage == PassStage::Buckets) else {
             return false;
         };
         let differs = |theirs: [u64; BUCKETS]| {
@@ -104,13 +104,13 @@ impl Pair {
         };
         match theirs.map(differs) {
             Ok(buckets) if buckets != 0 => {
-                (pass.buckets, pass.stage) = (buckets, Stage::Lists(0));
+                (pass.buckets, pass.stage) = (buckets, PassStage::Lists(0));
                 true
             }
             answer => {
                 let pass = self.passes.remove(&partition);
-                if let (Ok(_), Some(pass), Some(memory)) = (answer, pass, self.memory.get_mut(&partition)) {
-                    memory.agreed = memory.agreed.max(pass.upto);
+                if let (Ok(_), Some(pass), Some(state)) = (answer, pass, self.partitions.get_mut(&partition)) {
+                    state.agreed = state.agreed.max(pass.upto);
                 }
                 false
             }
@@ -119,8 +119,8 @@ impl Pair {
 
     /// The question lists this many entries. The next one waits accordingly.
     pub fn listed(&mut self, now: Mono, entries: usize) {
-        let micros = (entries * LISTED_ENTRY_BYTES) as u64 * 1_000_000 / LIST_BYTES_A_SECOND;
-        self.rests_until = now.after(Duration::from_micros(micros));
+        let micros = (entries * LISTED_ENTRY_BYTES) as u64 * 1_000_000 / LIST_BYTES_PER_SECOND;
+        self.throttled_until = now.after(Duration::from_micros(micros));
     }
 
     /// The result of a partition's list up to the token before `next`, and what this node has queued for the other
@@ -131,7 +131,7 @@ impl Pair {
         partition: Partition,
         next: Option<u64>,
         found: Result<CopyDifference, Refusal>,
-        owed: Owed,
+        queued: QueuedEntries,
     ) {
         let Some(pass) = self.passes.get_mut(&partition) else { return };
         let Ok(found) = found else {
@@ -139,43 +139,43 @@ impl Pair {
             self.marked.insert(partition);
             return;
         };
-        pass.gave |= found.to_send > 0 || owed.count > 0;
+        pass.has_deliveries |= found.to_send > 0 || queued.count > 0;
         pass.has_young |= found.too_recent > 0;
-        pass.left |= found.left > 0 || owed.left > 0;
-        pass.whole &= found.whole && owed.whole;
+        pass.left |= found.left > 0 || queued.left > 0;
+        pass.whole &= found.whole && queued.whole;
         if let Some(next) = next {
-            pass.stage = Stage::Lists(next);
+            pass.stage = PassStage::Lists(next);
             return;
         }
-        if pass.gave || !pass.whole {
-            pass.stage = Stage::Delivering(now.after(DELIVERY_POLL));
+        if pass.has_deliveries || !pass.whole {
+            pass.stage = PassStage::Delivering(now.after(DELIVERY_POLL));
             return;
         }
         let pass = self.passes.remove(&partition);
-        if let (Some(pass), Some(memory)) = (pass, self.memory.get_mut(&partition)) {
-            memory.conclude(now, &pass);
-            memory.settled = (!pass.has_young && !pass.left).then_some(pass.digests);
+        if let (Some(pass), Some(state)) = (pass, self.partitions.get_mut(&partition)) {
+            state.conclude(now, &pass);
+            state.clean_digests = (!pass.has_young && !pass.left).then_some(pass.digests);
         }
     }
 }
 
 impl Memory {
     /// A pass is over, and its entries are delivered.
-    fn conclude(&mut self, now: Mono, pass: &Pass) {
+    fn conclude(&mut self, now: Mono, pass: &RepairPass) {
         if pass.left {
-            self.again_at = Some(now.after(AGAIN_AFTER));
+            self.recheck_at = Some(now.after(DEFERRED_TIMEOUT));
             return;
         }
-        self.again_at = None;
+        self.recheck_at = None;
         if pass.whole {
             self.agreed = self.agreed.max(pass.upto);
         }
     }
 }
 
-impl Pass {
+impl RepairPass {
     fn new(upto: Stamp, digests: (u64, u64)) -> Self {
-        let stage = Stage::Buckets;
-        Self { stage, buckets: 0, upto, digests, gave: false, has_young: false, left: false, whole: true }
+        let stage = PassStage::Buckets;
+        Self { stage, buckets: 0, upto, digests, has_deliveries: false, has_young: false, left: false, whole: true }
     }
 }

@@ -6,11 +6,11 @@ use memring_protocol::message::List;
 use memring_protocol::version::{Stamp, Version};
 
 /// Token and version of an entry.
-type Listed = (u64, Version);
+type ListedVersion = (u64, Version);
 
 /// The entries to mend.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Differing {
+pub struct ListDiff {
     /// Tokens of entries that this home lacks, or has in an older version.
     pub lacks: Vec<u64>,
     /// Tokens of entries that the other home lacks, or has in an older version.
@@ -21,9 +21,9 @@ pub struct Differing {
 
 /// Compares another home's list with this home's entries in the same range, both in the order of tokens. This home may
 /// have evicted entries up to the stamp `evicted`.
-pub fn differing(list: &List, mine: &[Listed], evicted: Stamp) -> Differing {
-    let mut found = Differing::default();
-    let horizon = Gone { here: list.agreed.max(evicted), there: list.agreed.max(list.evicted) };
+pub fn differing(list: &List, mine: &[ListedVersion], evicted: Stamp) -> ListDiff {
+    let mut found = ListDiff::default();
+    let horizon = Gone { local: list.agreed.max(evicted), there: list.agreed.max(list.evicted) };
     let (mut theirs, mut mine) = (&list.entries[..], mine);
     loop {
         let token = match (theirs.first(), mine.first()) {
@@ -41,32 +41,33 @@ pub fn differing(list: &List, mine: &[Listed], evicted: Stamp) -> Differing {
 /// For each home the stamp up to which a missing entry was once there.
 #[derive(Clone, Copy)]
 struct Gone {
-    here: Stamp,
+    local: Stamp,
     there: Stamp,
 }
 
-impl Differing {
-    fn note(&mut self, upto: Stamp, horizon: Gone, token: u64, theirs: &[Listed], mine: &[Listed]) {
-        let (their_newest, my_newest) = (newest_beside(theirs, mine), newest_beside(mine, theirs));
+impl ListDiff {
+    fn note(&mut self, upto: Stamp, horizon: Gone, token: u64, theirs: &[ListedVersion], mine: &[ListedVersion]) {
+        let (their_newest, my_newest) = (newest_not_in(theirs, mine), newest_not_in(mine, theirs));
         let newer = match (their_newest, my_newest) {
             (None, None) => return,
             // Two keys share this token, and nobody knows which entry is whose.
             (Some(one), Some(other)) if theirs.len().max(mine.len()) > 1 => {
-                self.judge(upto, one, absent_up_to(mine, horizon.here), |found| found.lacks.push(token));
-                return self.judge(upto, other, absent_up_to(theirs, horizon.there), |found| found.gives.push(token));
+                self.classify(upto, one, absent_up_to(mine, horizon.local), |found| found.lacks.push(token));
+                return self
+                    .classify(upto, other, absent_up_to(theirs, horizon.there), |found| found.gives.push(token));
             }
             (their_newest, my_newest) => their_newest.max(my_newest),
         };
         let Some(version) = newer else { return };
         if newer == their_newest {
-            self.judge(upto, version, absent_up_to(mine, horizon.here), |found| found.lacks.push(token));
+            self.classify(upto, version, absent_up_to(mine, horizon.local), |found| found.lacks.push(token));
         } else {
-            self.judge(upto, version, absent_up_to(theirs, horizon.there), |found| found.gives.push(token));
+            self.classify(upto, version, absent_up_to(theirs, horizon.there), |found| found.gives.push(token));
         }
     }
 
     /// Mends an entry that is not too young and was never there.
-    fn judge(&mut self, upto: Stamp, version: Version, horizon: Stamp, repair: impl FnOnce(&mut Self)) {
+    fn classify(&mut self, upto: Stamp, version: Version, horizon: Stamp, repair: impl FnOnce(&mut Self)) {
         if version.stamp > upto {
             self.young += 1;
         } else if version.stamp > horizon {
@@ -77,17 +78,17 @@ impl Differing {
 
 /// The stamp up to which a home has had what it lacks now. It never had the newer version of an entry that it still has
 /// in an older one.
-fn absent_up_to(held: &[Listed], horizon: Stamp) -> Stamp {
+fn absent_up_to(held: &[ListedVersion], horizon: Stamp) -> Stamp {
     if held.is_empty() { horizon } else { Stamp::ZERO }
 }
 
 /// The entries with this token, which is not above the first one's, and the rest.
-fn split(entries: &[Listed], token: u64) -> (&[Listed], &[Listed]) {
+fn split(entries: &[ListedVersion], token: u64) -> (&[ListedVersion], &[ListedVersion]) {
     entries.split_at(entries.iter().take_while(|(of, _)| *of == token).count())
 }
 
 /// The newest version that is missing in the other list.
-fn newest_beside(entries: &[Listed], others: &[Listed]) -> Option<Version> {
+fn newest_not_in(entries: &[ListedVersion], others: &[ListedVersion]) -> Option<Version> {
     entries.iter().filter(|entry| !others.contains(entry)).map(|(_, version)| *version).max()
 }
 
@@ -103,7 +104,7 @@ mod tests {
     }
 
     /// Everything up to 10 is agreed upon; everything above 90 is too young; up to 15 this home has evicted.
-    fn found(theirs: &[Listed], mine: &[Listed]) -> (Vec<u64>, Vec<u64>, u32) {
+    fn found(theirs: &[ListedVersion], mine: &[ListedVersion]) -> (Vec<u64>, Vec<u64>, u32) {
         let list = List {
             partition: Partition::new(1).unwrap(),
             buckets: u64::MAX,
@@ -115,7 +116,7 @@ mod tests {
             all: false,
             entries: theirs.to_vec(),
         };
-        let Differing { lacks, gives, young } = differing(&list, mine, Stamp(15));
+        let ListDiff { lacks, gives, young } = differing(&list, mine, Stamp(15));
         (lacks, gives, young)
     }
 

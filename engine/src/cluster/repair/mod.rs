@@ -38,8 +38,8 @@ use memring_protocol::key::Partition;
 use memring_protocol::version::Slot;
 
 pub use self::agreements::Agreements;
-pub use self::difference::{Differing, differing};
-pub use self::pair::{Owed, Pair, Question, Wanted};
+pub use self::difference::{ListDiff, differing};
+pub use self::pair::{ListSpec, QueuedEntries, RepairQuery, ReplicaPair};
 use crate::now::Mono;
 
 /// The least age of an entry that counts as missing: longer than a write takes, and than the delivery of its hint.
@@ -47,11 +47,11 @@ pub const SETTLED_AFTER: Duration = Duration::from_secs(3);
 
 /// The pairs in which this node asks.
 #[derive(Debug, Default)]
-pub struct Repair {
-    pairs: BTreeMap<Slot, Pair>,
+pub struct RepairScheduler {
+    pairs: BTreeMap<Slot, ReplicaPair>,
 }
 
-impl Repair {
+impl RepairScheduler {
     /// The partitions that this node shares from now on with each home that it asks. Pairs that continue keep what they
     /// have agreed.
     pub fn share(&mut self, now: Mono, shared: BTreeMap<Slot, BTreeSet<Partition>>) {
@@ -67,17 +67,17 @@ impl Repair {
     }
 
     /// The pair with this home, if this node asks in it.
-    pub fn pair(&mut self, peer: Slot) -> Option<&mut Pair> {
+    pub fn pair(&mut self, peer: Slot) -> Option<&mut ReplicaPair> {
         self.pairs.get_mut(&peer)
     }
 
     /// This node's copy was made anew: its agreements are void.
-    pub fn copied(&mut self, partition: Partition) {
+    pub fn on_copy_rebuilt(&mut self, partition: Partition) {
         self.pairs.values_mut().for_each(|pair| pair.forget_agreed(partition));
     }
 
     /// How many partitions wait for a comparison with a reason, or are being compared closely, counted for each pair.
     pub fn pending(&self) -> usize {
-        self.pairs.values().map(Pair::pending).sum()
+        self.pairs.values().map(ReplicaPair::pending).sum()
     }
 }

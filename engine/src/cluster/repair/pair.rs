@@ -38,18 +38,18 @@ const PASSES_MAX: usize = 4096;
 
 /// The next question.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Question {
+pub enum RepairQuery {
     /// Digests of these partitions. An empty list only asks for a stamp.
     Digests(Vec<Watermark>),
     /// Digests of their buckets.
     Buckets(Vec<Partition>),
     /// Lists of entries: the first of these, as many as fit into a message. See [`Pair::listed`].
-    Lists(Vec<Wanted>),
+    Lists(Vec<ListSpec>),
 }
 
 /// A list to make.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Wanted {
+pub struct ListSpec {
     /// Its partition.
     pub partition: Partition,
     /// A bit for each bucket.
@@ -72,14 +72,14 @@ pub(super) struct Memory {
     /// Everything up to this stamp was offered.
     pub(super) agreed: Stamp,
     /// Both digests, when nothing was missing on either side for the last time.
-    pub(super) settled: Option<(u64, u64)>,
+    pub(super) clean_digests: Option<(u64, u64)>,
     /// An entry was left to its maker. The partition is compared again at this time, and then any home sends it.
-    pub(super) again_at: Option<Mono>,
+    pub(super) recheck_at: Option<Mono>,
 }
 
 /// What a home will send.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Owed {
+pub struct QueuedEntries {
     /// The number of entries.
     pub count: u32,
     /// How many it leaves to their makers.
@@ -89,7 +89,7 @@ pub struct Owed {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Stage {
+pub(super) enum PassStage {
     Buckets,
     /// Lists, from this token on.
     Lists(u64),
@@ -99,14 +99,14 @@ pub(super) enum Stage {
 
 /// A partition that differs.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Pass {
-    pub(super) stage: Stage,
+pub(super) struct RepairPass {
+    pub(super) stage: PassStage,
     pub(super) buckets: u64,
     pub(super) upto: Stamp,
     /// Both digests when it began.
     pub(super) digests: (u64, u64),
     /// Whether any entry must be delivered.
-    pub(super) gave: bool,
+    pub(super) has_deliveries: bool,
     /// Whether any entry was too young.
     pub(super) has_young: bool,
     /// Whether any entry was left to its maker.
@@ -117,14 +117,14 @@ pub(super) struct Pass {
 
 /// See the top of the file.
 #[derive(Debug, Default)]
-pub struct Pair {
-    pub(super) memory: BTreeMap<Partition, Memory>,
+pub struct ReplicaPair {
+    pub(super) partitions: BTreeMap<Partition, Memory>,
     pub(super) marked: BTreeSet<Partition>,
     pub(super) waiting: BTreeSet<Partition>,
     /// The stamp that the waiting partitions wait for.
     pub(super) waits_for: Stamp,
     pub(super) urgent: BTreeSet<Partition>,
-    pub(super) passes: BTreeMap<Partition, Pass>,
+    pub(super) passes: BTreeMap<Partition, RepairPass>,
     /// Everything up to this stamp has settled.
     pub(super) upto: Stamp,
     /// The next such stamp, and when it was named.
@@ -136,55 +136,55 @@ pub struct Pair {
     /// The earliest time of the next question.
     pub(super) request_at: Mono,
     /// The earliest time of the next question after long lists.
-    pub(super) rests_until: Mono,
+    pub(super) throttled_until: Mono,
 }
 
-impl Pair {
+impl ReplicaPair {
     /// The partitions that the two homes share from now on. New ones are compared soon.
     pub fn share(&mut self, now: Mono, partitions: &BTreeSet<Partition>) {
         for removed in
-            self.memory.keys().filter(|partition| !partitions.contains(*partition)).copied().collect::<Vec<_>>()
+            self.partitions.keys().filter(|partition| !partitions.contains(*partition)).copied().collect::<Vec<_>>()
         {
-            self.memory.remove(&removed);
+            self.partitions.remove(&removed);
             self.passes.remove(&removed);
             for set in [&mut self.marked, &mut self.waiting, &mut self.urgent] {
                 set.remove(&removed);
             }
         }
-        if self.memory.is_empty() {
+        if self.partitions.is_empty() {
             self.slice_at = now.after(SLICE_EVERY);
         }
         for partition in partitions {
-            self.memory.entry(*partition).or_default();
+            self.partitions.entry(*partition).or_default();
         }
     }
 
     /// Marks a partition for comparison.
     pub fn mark(&mut self, partition: Partition) {
-        if let Some(memory) = self.memory.get_mut(&partition) {
-            memory.again_at = None;
+        if let Some(state) = self.partitions.get_mut(&partition) {
+            state.recheck_at = None;
             self.marked.insert(partition);
         }
     }
 
     /// The other home is back: marks all partitions.
     pub fn mark_all(&mut self) {
-        self.memory.values_mut().for_each(|memory| memory.again_at = None);
-        self.marked = self.memory.keys().copied().collect();
+        self.partitions.values_mut().for_each(|state| state.recheck_at = None);
+        self.marked = self.partitions.keys().copied().collect();
         self.request_at = Mono(0);
     }
 
     /// This node's copy was made anew: its agreement is void.
     pub fn forget_agreed(&mut self, partition: Partition) {
-        if let Some(memory) = self.memory.get_mut(&partition) {
-            *memory = Memory { copy_id: memory.copy_id, ..Memory::default() };
+        if let Some(state) = self.partitions.get_mut(&partition) {
+            *state = Memory { copy_id: state.copy_id, ..Memory::default() };
             self.passes.remove(&partition);
         }
     }
 
     /// The stamp up to which everything was offered; `None` if the two do not share the partition.
     pub fn agreed(&self, partition: Partition) -> Option<Stamp> {
-        self.memory.get(&partition).map(|memory| memory.agreed)
+        self.partitions.get(&partition).map(|state| state.agreed)
     }
 
     /// How many partitions are marked, or are being compared closely.
@@ -194,7 +194,12 @@ impl Pair {
 
     /// The next question, if there is one. `can_list`: there is room for entries that a list may find missing.
     /// `is_ready`: this node's copy is complete, and it has nothing left to send to the other home in the partition.
-    pub fn question(&mut self, now: Mono, can_list: bool, is_ready: impl Fn(Partition) -> bool) -> Option<Question> {
+    pub fn next_query(
+        &mut self,
+        now: Mono,
+        can_list: bool,
+        is_ready: impl Fn(Partition) -> bool,
+    ) -> Option<RepairQuery> {
         if let Some((stamp, _)) = self.mark.filter(|(_, at)| now >= at.after(SETTLED_AFTER)) {
             (self.upto, self.mark) = (self.upto.max(stamp), None);
         }
@@ -204,39 +209,39 @@ impl Pair {
         if now < self.request_at {
             return None;
         }
-        let question = self.lists(can_list).or_else(|| self.buckets()).or_else(|| self.digests(now, is_ready))?;
+        let query = self.lists(can_list).or_else(|| self.buckets()).or_else(|| self.digests(now, is_ready))?;
         self.request_at = now.after(QUERY_TIMEOUT);
-        Some(question)
+        Some(query)
     }
 
-    fn lists(&self, can_list: bool) -> Option<Question> {
-        let of_pass = |(partition, pass): (&Partition, &Pass)| match pass.stage {
-            Stage::Lists(first) => Some(Wanted {
+    fn lists(&self, can_list: bool) -> Option<RepairQuery> {
+        let of_pass = |(partition, pass): (&Partition, &RepairPass)| match pass.stage {
+            PassStage::Lists(first) => Some(ListSpec {
                 partition: *partition,
                 buckets: pass.buckets,
                 first,
-                agreed: self.memory.get(partition).map_or(Stamp::ZERO, |memory| memory.agreed),
+                agreed: self.partitions.get(partition).map_or(Stamp::ZERO, |state| state.agreed),
                 upto: pass.upto,
-                all: self.memory.get(partition).is_some_and(|memory| memory.again_at.is_some()),
+                all: self.partitions.get(partition).is_some_and(|state| state.recheck_at.is_some()),
             }),
-            Stage::Buckets | Stage::Delivering(_) => None,
+            PassStage::Buckets | PassStage::Delivering(_) => None,
         };
         if !can_list {
             return None;
         }
-        let wanted: Vec<_> = self.passes.iter().filter_map(of_pass).take(LISTED_PARTITIONS_MAX).collect();
-        (!wanted.is_empty()).then_some(Question::Lists(wanted))
+        let specs: Vec<_> = self.passes.iter().filter_map(of_pass).take(LISTED_PARTITIONS_MAX).collect();
+        (!specs.is_empty()).then_some(RepairQuery::Lists(specs))
     }
 
-    fn buckets(&self) -> Option<Question> {
-        let unlooked = self.passes.iter().filter(|(_, pass)| pass.stage == Stage::Buckets);
-        let partitions: Vec<_> = unlooked.map(|(partition, _)| *partition).take(BUCKET_PARTITIONS_MAX).collect();
-        (!partitions.is_empty()).then_some(Question::Buckets(partitions))
+    fn buckets(&self) -> Option<RepairQuery> {
+        let fresh = self.passes.iter().filter(|(_, pass)| pass.stage == PassStage::Buckets);
+        let partitions: Vec<_> = fresh.map(|(partition, _)| *partition).take(BUCKET_PARTITIONS_MAX).collect();
+        (!partitions.is_empty()).then_some(RepairQuery::Buckets(partitions))
     }
 
-    fn digests(&mut self, now: Mono, is_ready: impl Fn(Partition) -> bool) -> Option<Question> {
-        let delivered = |(partition, pass): (&Partition, &Pass)| match pass.stage {
-            Stage::Delivering(look_at) if look_at <= now && is_ready(*partition) => Some(*partition),
+    fn digests(&mut self, now: Mono, is_ready: impl Fn(Partition) -> bool) -> Option<RepairQuery> {
+        let delivered = |(partition, pass): (&Partition, &RepairPass)| match pass.stage {
+            PassStage::Delivering(look_at) if look_at <= now && is_ready(*partition) => Some(*partition),
             _ => None,
         };
         let mut batch: BTreeSet<Partition> =
@@ -264,16 +269,16 @@ impl Pair {
             return None;
         }
         let agreed = |partition: Partition| Watermark { partition, upto: self.agreed(partition).unwrap_or_default() };
-        Some(Question::Digests(batch.into_iter().map(agreed).collect()))
+        Some(RepairQuery::Digests(batch.into_iter().map(agreed).collect()))
     }
 
     /// The next partitions of a round.
     fn next_slice(&mut self, now: Mono, count: usize) -> Vec<Partition> {
-        let Some(first) = self.next.or_else(|| self.memory.keys().next().copied()) else { return Vec::new() };
+        let Some(first) = self.next.or_else(|| self.partitions.keys().next().copied()) else { return Vec::new() };
         if self.next.is_none() {
             self.round_began = now;
         }
-        let mut rest = self.memory.range(first..).map(|(partition, _)| *partition);
+        let mut rest = self.partitions.range(first..).map(|(partition, _)| *partition);
         let slice = rest.by_ref().take(count).collect();
         self.next = rest.next();
         let soon = now.after(SLICE_EVERY);

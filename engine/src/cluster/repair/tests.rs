@@ -8,10 +8,10 @@ use memring_protocol::limits::BUCKETS;
 use memring_protocol::message::{CopyDifference, CopyDigest, Refusal};
 use memring_protocol::version::{Slot, Stamp};
 
-use super::{Owed, Pair, Question, Repair, SETTLED_AFTER};
+use super::{QueuedEntries, RepairQuery, RepairScheduler, ReplicaPair, SETTLED_AFTER};
 use crate::now::Mono;
 
-const NOTHING: Owed = Owed { count: 0, left: 0, whole: true };
+const NOTHING: QueuedEntries = QueuedEntries { count: 0, left: 0, whole: true };
 
 fn partition(number: u16) -> Partition {
     Partition::new(number).unwrap()
@@ -23,7 +23,7 @@ fn theirs(digest: u64) -> Result<CopyDigest, Refusal> {
 
 /// A pair that shares these partitions, and the moment.
 struct Scenario {
-    pair: Pair,
+    pair: ReplicaPair,
     now: Mono,
     /// What the other home says its latest stamp is: it rises with time.
     latest: u64,
@@ -31,7 +31,7 @@ struct Scenario {
 
 impl Scenario {
     fn new(partitions: u16) -> Self {
-        let mut pair = Pair::default();
+        let mut pair = ReplicaPair::default();
         pair.share(Mono(0), &(0..partitions).map(partition).collect());
         Self { pair, now: Mono(0), latest: 0 }
     }
@@ -49,23 +49,23 @@ impl Scenario {
         self.now = self.now.after(time);
     }
 
-    fn next_query(&mut self) -> Option<Question> {
-        self.pair.question(self.now, true, |_| true)
+    fn next_query(&mut self) -> Option<RepairQuery> {
+        self.pair.next_query(self.now, true, |_| true)
     }
 
     fn answered(&mut self) {
         self.latest += 1;
-        self.pair.on_answer(self.now, Stamp(self.latest));
+        self.pair.on_reply(self.now, Stamp(self.latest));
     }
 
     /// Asks until digests are asked for, and says of which partitions, and up to what they are agreed upon.
     fn digests(&mut self) -> Vec<(u16, u64)> {
         for _ in 0..100 {
             match self.next_query() {
-                Some(Question::Digests(digests)) if !digests.is_empty() => {
+                Some(RepairQuery::Digests(digests)) if !digests.is_empty() => {
                     return digests.iter().map(|digests| (digests.partition.number(), digests.upto.0)).collect();
                 }
-                Some(Question::Digests(_)) => self.answered(),
+                Some(RepairQuery::Digests(_)) => self.answered(),
                 Some(other) => panic!("{other:?}"),
                 None => self.wait(Duration::from_millis(500)),
             }
@@ -83,19 +83,19 @@ impl Scenario {
 
     /// A partition's first bucket differs, and its entries are asked for.
     fn reach_lists(&mut self, number: u16) -> (u64, u64, bool) {
-        assert_eq!(self.next_query(), Some(Question::Buckets(vec![partition(number)])));
+        assert_eq!(self.next_query(), Some(RepairQuery::Buckets(vec![partition(number)])));
         self.answered();
         let mut buckets = [0; BUCKETS];
         let mine = buckets;
         buckets[5] = 1;
         assert!(self.pair.on_buckets(partition(number), &mine, Ok(buckets)));
-        let Some(Question::Lists(wanted)) = self.next_query() else { panic!("no lists") };
+        let Some(RepairQuery::Lists(wanted)) = self.next_query() else { panic!("no lists") };
         assert_eq!((wanted.len(), wanted[0].partition, wanted[0].buckets), (1, partition(number), 1 << 5));
         self.answered();
         (wanted[0].agreed.0, wanted[0].upto.0, wanted[0].all)
     }
 
-    fn found(&mut self, number: u16, found: CopyDifference, owed: Owed) {
+    fn found(&mut self, number: u16, found: CopyDifference, owed: QueuedEntries) {
         self.pair.on_difference(self.now, partition(number), None, Ok(found), owed);
     }
 }
@@ -124,7 +124,7 @@ fn what_was_offered_is_agreed_upon_when_it_is_delivered_and_not_before() {
     assert_eq!(scenario.digests(), [(0, 0)]);
     scenario.differ(&[0], (7, 8));
     scenario.reach_lists(0);
-    scenario.found(0, CopyDifference { to_send: 2, ..whole() }, Owed { count: 1, ..NOTHING });
+    scenario.found(0, CopyDifference { to_send: 2, ..whole() }, QueuedEntries { count: 1, ..NOTHING });
     for _ in 0..3 {
         assert_eq!(scenario.digests(), [(0, 0)]);
         scenario.answered();
@@ -180,7 +180,7 @@ fn what_another_replica_has_made_is_left_to_it_and_looked_at_again_later() {
     assert!(scenario.now.since(since) >= Duration::from_secs(15));
     let (_, _, all) = scenario.reach_lists(0);
     assert!(all, "whoever holds it sends it");
-    scenario.found(0, whole(), Owed { count: 1, ..NOTHING });
+    scenario.found(0, whole(), QueuedEntries { count: 1, ..NOTHING });
     scenario.digests();
     scenario.differ(&[0], (8, 8));
     assert!(scenario.pair.agreed(partition(0)) > Some(Stamp::ZERO));
@@ -223,8 +223,8 @@ fn a_copy_made_anew_has_nothing_agreed_upon() {
 
 #[test]
 fn a_silent_replica_is_retried_soon_and_one_without_support_seldom() {
-    let lost: fn(&mut Pair, Mono) = Pair::on_lost;
-    for (silent, again_ms) in [(lost, 500), (Pair::on_refused, 10_000)] {
+    let lost: fn(&mut ReplicaPair, Mono) = ReplicaPair::on_lost;
+    for (silent, again_ms) in [(lost, 500), (ReplicaPair::on_refused, 10_000)] {
         let mut scenario = Scenario::new(1);
         scenario.wait(Duration::from_secs(5));
         assert!(scenario.next_query().is_some());
@@ -256,7 +256,7 @@ fn all_partitions_are_gone_through_in_slices() {
 
 #[test]
 fn pairs_come_and_go_with_the_placement() {
-    let (mut repair, peers) = (Repair::default(), [2, 3].map(|number| Slot::new(number).unwrap()));
+    let (mut repair, peers) = (RepairScheduler::default(), [2, 3].map(|number| Slot::new(number).unwrap()));
     let shared = |partitions: &[u16]| partitions.iter().copied().map(partition).collect::<BTreeSet<_>>();
     repair.share(Mono(0), BTreeMap::from([(peers[0], shared(&[1, 2])), (peers[1], shared(&[1]))]));
     assert_eq!(repair.peers(), peers);

@@ -53,19 +53,19 @@ pub(super) enum VotingRight {
     /// It is no voter of this config.
     None,
     /// An earlier life may have voted. The node asks the others what it has forgotten.
-    Recovering(Recovery),
+    Recovering(VoterRecovery),
     /// It votes.
     Voting {
         /// Whether no earlier life can have voted on a later config either, so that a new config needs no recovery. If
         /// any node has accepted a config, it may be decided, and an earlier life may have voted on the next one.
-        for_good: bool,
+        is_permanent: bool,
     },
 }
 
 /// The memories of the other voters, as far as they have arrived.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct Recovery {
-    memories: BTreeMap<NodeName, Memory>,
+pub(super) struct VoterRecovery {
+    replies: BTreeMap<NodeName, Memory>,
 }
 
 /// One other voter's answer.
@@ -77,15 +77,15 @@ pub(super) struct Memory {
     pub(super) acceptor: Option<Acceptor>,
 }
 
-impl Recovery {
+impl VoterRecovery {
     /// Takes an answer of one of the voters.
-    pub(super) fn note(&mut self, from: NodeName, memory: Memory) {
-        self.memories.insert(from, memory);
+    pub(super) fn note(&mut self, from: NodeName, reply: Memory) {
+        self.replies.insert(from, reply);
     }
 
     /// Whether this voter has given a valid answer.
     pub(super) fn has(&self, voter: &NodeName, generations: &BTreeMap<NodeName, u64>) -> bool {
-        self.memories.get(voter).is_some_and(|memory| memory.acceptor.is_some() && is_alive(memory, voter, generations))
+        self.replies.get(voter).is_some_and(|reply| reply.acceptor.is_some() && is_current(reply, voter, generations))
     }
 
     /// The memory to go on with, once it surely holds everything that an earlier life's votes helped to decide.
@@ -98,9 +98,9 @@ impl Recovery {
         let needed = voters - majority(voters) + 1;
         let answers: Vec<&Memory> = others
             .iter()
-            .filter_map(|voter| self.memories.get(voter).filter(|memory| is_alive(memory, voter, generations)))
+            .filter_map(|voter| self.replies.get(voter).filter(|reply| is_current(reply, voter, generations)))
             .collect();
-        let remembered = answers.iter().filter_map(|memory| memory.acceptor.as_ref());
+        let remembered = answers.iter().filter_map(|reply| reply.acceptor.as_ref());
         if remembered.clone().count() < needed && answers.len() < others.len() {
             return None;
         }
@@ -110,8 +110,8 @@ impl Recovery {
     }
 }
 
-fn is_alive(memory: &Memory, voter: &NodeName, generations: &BTreeMap<NodeName, u64>) -> bool {
-    generations.get(voter).is_none_or(|latest| memory.generation >= *latest)
+fn is_current(reply: &Memory, voter: &NodeName, generations: &BTreeMap<NodeName, u64>) -> bool {
+    generations.get(voter).is_none_or(|latest| reply.generation >= *latest)
 }
 
 /// More than half.

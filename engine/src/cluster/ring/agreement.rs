@@ -11,7 +11,7 @@ use memring_protocol::version::SLOTS_MAX;
 
 use super::acceptor::{Acceptor, VotingRight};
 use super::cancel;
-use super::change::{self, Move};
+use super::change::{self, RingMove};
 use super::proposal::Proposal;
 use super::state::Ring;
 use super::{RingEffect, RingKeeper, send};
@@ -32,13 +32,13 @@ const PROPOSE_SOON: Duration = Duration::from_millis(20);
 const PROPOSE_LATE: Duration = Duration::from_millis(2000);
 
 /// How long a request to join counts if it is not repeated.
-const JOIN_WISH_TIME: Duration = Duration::from_secs(3);
+const JOIN_REQUEST_TTL: Duration = Duration::from_secs(3);
 
 /// The most newcomers that one member remembers. The others ask again.
-const JOIN_WISHES_MAX: usize = 64;
+const JOIN_REQUESTS_MAX: usize = 64;
 
 /// A newcomer that asked to be let in.
-pub(super) struct JoinWish {
+pub(super) struct JoinRequest {
     share: Share,
     received_at: Mono,
 }
@@ -69,25 +69,26 @@ impl RingKeeper {
             }
             return;
         }
-        if share.is_legal() && (ring.joins.len() < JOIN_WISHES_MAX || ring.joins.contains_key(from)) {
-            ring.joins.insert(from.clone(), JoinWish { share, received_at: now });
+        if share.is_legal() && (ring.joins.len() < JOIN_REQUESTS_MAX || ring.joins.contains_key(from)) {
+            ring.joins.insert(from.clone(), JoinRequest { share, received_at: now });
         }
     }
 
     pub(super) fn forget_old_joins(&mut self, now: Mono) {
         if let Some(ring) = &mut self.ring {
-            ring.joins.retain(|_, wish| now.since(wish.received_at) < JOIN_WISH_TIME);
+            ring.joins.retain(|_, request| now.since(request.received_at) < JOIN_REQUEST_TTL);
         }
     }
 
     /// The newcomer to admit next.
-    pub(super) fn next_join(&self, now: Mono) -> Option<Move> {
+    pub(super) fn next_join(&self, now: Mono) -> Option<RingMove> {
         let ring = self.ring.as_ref()?;
         if ring.config.members.len() + ring.freed.len() >= usize::from(SLOTS_MAX) {
             return None;
         }
-        let (name, wish) = ring.joins.iter().find(|(_, wish)| now.since(wish.received_at) < JOIN_WISH_TIME)?;
-        Some(Move::Join(name.clone(), wish.share.clone()))
+        let (name, request) =
+            ring.joins.iter().find(|(_, request)| now.since(request.received_at) < JOIN_REQUEST_TTL)?;
+        Some(RingMove::Join(name.clone(), request.share.clone()))
     }
 
     /// Whether this node tries to take its own leave back.
@@ -97,13 +98,13 @@ impl RingKeeper {
 
     /// Sets a time to propose if there is a move to propose, and none otherwise. Runs after everything that can change
     /// a wish. Changes by time alone are seen at the next gossip.
-    pub(super) fn consider(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
-        let wish = self.wish(now);
+    pub(super) fn schedule_proposal(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
+        let desired = self.desired_move(now);
         let mover = self.ring.as_ref().and_then(|ring| change::mover(&ring.config));
-        let stands_in = mover.is_some_and(|mover| self.is_alive(&mover.name));
-        let wait = self.jitter(if stands_in { PROPOSE_LATE } else { PROPOSE_SOON });
+        let is_backup = mover.is_some_and(|mover| self.is_alive(&mover.name));
+        let wait = self.jitter(if is_backup { PROPOSE_LATE } else { PROPOSE_SOON });
         let Some(ring) = &mut self.ring else { return };
-        match wish {
+        match desired {
             None => ring.propose_at = None,
             Some(_) if ring.proposal.is_none() && ring.propose_at.is_none() => {
                 ring.propose_at = Some(now.after(wait));
@@ -114,11 +115,11 @@ impl RingKeeper {
     }
 
     /// Begins an attempt, repeats it, or gives it up, when it is time.
-    pub(super) fn propose_on(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
+    pub(super) fn tick_proposal(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let Some(ring) = &mut self.ring else { return };
         if let Some(proposal) = &mut ring.proposal {
             if proposal.give_up_at <= now {
-                self.step_back(now);
+                self.back_off(now);
             } else if proposal.resend_at <= now {
                 proposal.resend_at = now.after(RESEND_PERIOD);
                 self.send_proposal(out);
@@ -145,7 +146,7 @@ impl RingKeeper {
     }
 
     /// Tries again later. The wait grows with each failure.
-    fn step_back(&mut self, now: Mono) {
+    fn back_off(&mut self, now: Mono) {
         let attempts = self.ring.as_ref().map_or(0, |ring| ring.attempts.min(BACKOFF_DOUBLINGS));
         let wait = self.jitter(BACKOFF * (1 << attempts));
         if let Some(ring) = &mut self.ring {
@@ -179,7 +180,7 @@ impl RingKeeper {
             if cancels && proposal.value.is_none() && !cancel::is_allowed(&ring.config, promises()) {
                 return None;
             }
-            proposal.is_carried(&ring.voters(), &ring.generations).then(|| proposal.clone())
+            proposal.has_majority(&ring.voters(), &ring.generations).then(|| proposal.clone())
         };
         while let Some(proposal) = self.ring.as_ref().and_then(carried) {
             let Some(decided) = &proposal.value else {
@@ -193,11 +194,11 @@ impl RingKeeper {
     }
 
     fn begin_phase_two(&mut self, now: Mono, mut proposal: Proposal, out: &mut Vec<RingEffect>) {
-        let wish = self.wish(now);
-        let warning = wish.as_ref().and_then(|wish| self.removal_warning(now, wish));
+        let desired = self.desired_move(now);
+        let warning = desired.as_ref().and_then(|desired| self.removal_warning(now, desired));
         let Some(ring) = &mut self.ring else { return };
-        let wished = || change::after(&ring.config, wish.as_ref()?, &ring.freed);
-        let Some(value) = proposal.bound_to().cloned().or_else(wished) else {
+        let desired_config = || change::after(&ring.config, desired.as_ref()?, &ring.freed);
+        let Some(value) = proposal.required_value().cloned().or_else(desired_config) else {
             ring.proposal = None;
             return;
         };
@@ -223,9 +224,9 @@ impl RingKeeper {
         step: VoteStep,
         out: &mut Vec<RingEffect>,
     ) {
-        let is_at = self.is_at(from, ring_id, epoch, out);
+        let is_current = self.check_epoch(from, ring_id, epoch, out);
         let is_member = |ring: &Ring| ring.config.member_named(from).is_some();
-        if !is_at || !self.ring.as_ref().is_some_and(is_member) {
+        if !is_current || !self.ring.as_ref().is_some_and(is_member) {
             return;
         }
         match step {
@@ -251,8 +252,8 @@ impl RingKeeper {
             VoteStep::Memory { generation: requester, may_vote, promised, accepted, generations } => {
                 self.note_generations(&generations);
                 let accepted = accepted.filter(|(_, config)| self.is_next(config));
-                let memory = may_vote.then_some(Acceptor { promised, accepted });
-                self.on_memory(from, requester, memory, &generations);
+                let acceptor = may_vote.then_some(Acceptor { promised, accepted });
+                self.on_voter_reply(from, requester, acceptor, &generations);
             }
         }
     }
@@ -292,7 +293,7 @@ impl RingKeeper {
         let Some(ring) = &mut self.ring else { return };
         ring.round = ring.round.max(promised.round);
         if ring.proposal.as_ref().is_some_and(|proposal| proposal.ballot < promised) {
-            self.step_back(now);
+            self.back_off(now);
         }
     }
 

@@ -21,7 +21,7 @@ use super::{KeeperConfig, NAMES_MAX, RingEffect, RingKeeper, send};
 use crate::now::Mono;
 
 /// How often a node without a place asks.
-const SEEK_PERIOD: Duration = Duration::from_millis(300);
+const SEARCH_PERIOD: Duration = Duration::from_millis(300);
 
 /// How many nodes it asks at a time.
 const QUERY_FANOUT: usize = 4;
@@ -34,7 +34,7 @@ pub(super) const RING_SILENCE: Duration = Duration::from_secs(10);
 const EXPECTED: usize = 2;
 
 /// A tick this late shows that the process did not run. It could not hear of a ring.
-const ASLEEP_FROM: Duration = Duration::from_secs(1);
+const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// How long one attempt to found may take.
 const FOUNDING_TIME: Duration = Duration::from_secs(2);
@@ -43,7 +43,7 @@ const FOUNDING_TIME: Duration = Duration::from_secs(2);
 const CONSENT_TIME: Duration = Duration::from_secs(6);
 
 /// The state of a node without a place.
-pub(super) struct Seek {
+pub(super) struct RingSearch {
     /// The time of its next action.
     pub(super) tick_at: Mono,
     /// When it started, or when the last ring that it knew became silent.
@@ -52,13 +52,13 @@ pub(super) struct Seek {
     alone_since: Option<Mono>,
     /// The founder that it has consented to, and until when.
     consent: Option<(NodeName, Mono)>,
-    founding: Option<Founding>,
+    founding: Option<FoundingAttempt>,
     /// Nodes of other clusters.
-    strangers: BTreeSet<NodeName>,
+    foreign_nodes: BTreeSet<NodeName>,
 }
 
 /// An attempt to found.
-struct Founding {
+struct FoundingAttempt {
     ring: RingId,
     give_up_at: Mono,
     invited: BTreeSet<NodeName>,
@@ -72,20 +72,27 @@ pub(super) struct Consenter {
     pub(super) share: Share,
 }
 
-impl Seek {
+impl RingSearch {
     pub(super) fn new(now: Mono, tick_at: Mono) -> Self {
-        Self { tick_at, quiet_since: now, alone_since: None, consent: None, founding: None, strangers: BTreeSet::new() }
+        Self {
+            tick_at,
+            quiet_since: now,
+            alone_since: None,
+            consent: None,
+            founding: None,
+            foreign_nodes: BTreeSet::new(),
+        }
     }
 
     /// There is a ring to join: the node founds none.
-    pub(super) fn heard_of_a_ring(mut self) -> Self {
+    pub(super) fn without_founding(mut self) -> Self {
         self.founding = None;
         self
     }
 
-    pub(super) fn note_stranger(&mut self, name: &NodeName) {
-        if self.strangers.len() < NAMES_MAX {
-            self.strangers.insert(name.clone());
+    pub(super) fn note_foreign_node(&mut self, name: &NodeName) {
+        if self.foreign_nodes.len() < NAMES_MAX {
+            self.foreign_nodes.insert(name.clone());
         }
     }
 
@@ -106,9 +113,9 @@ impl Seek {
 
 impl KeeperConfig {
     /// Whether all expected nodes are here, so that nobody else can know of a ring. A single node cannot tell.
-    fn are_all(&self, here: usize) -> bool {
-        self.expect.is_some_and(|expected| expected > 1 && here >= expected)
-            || self.nodes_total.is_some_and(|total| here >= total)
+    fn are_all_present(&self, present: usize) -> bool {
+        self.expect.is_some_and(|expected| expected > 1 && present >= expected)
+            || self.nodes_total.is_some_and(|total| present >= total)
     }
 
     /// How many nodes may found a ring without the others: more than half of those expected, because two halves would
@@ -120,96 +127,99 @@ impl KeeperConfig {
 
 impl RingKeeper {
     /// Notes whether `--join` names nobody but this node, and whether it leads to a ring that this node may still join.
-    pub fn note_join(&mut self, now: Mono, names_nobody_else: bool, sees_ring: bool) {
-        let Some(seek) = self.seek.as_mut().filter(|_| self.ring.is_none()) else { return };
-        seek.alone_since = names_nobody_else.then_some(seek.alone_since.unwrap_or(now));
+    pub fn note_join(&mut self, now: Mono, resolves_only_to_self: bool, sees_ring: bool) {
+        let Some(search) = self.search.as_mut().filter(|_| self.ring.is_none()) else { return };
+        search.alone_since = resolves_only_to_self.then_some(search.alone_since.unwrap_or(now));
         if sees_ring {
-            seek.quiet_since = now;
+            search.quiet_since = now;
         }
     }
 
     /// Leaves the ring without its consent, to join another one. The votes of this node are forgotten, so it counts as restarted.
     pub fn forget_ring(&mut self, now: Mono) {
-        (self.ring, self.seek) = (None, Some(Seek::new(now, now)));
+        (self.ring, self.search) = (None, Some(RingSearch::new(now, now)));
         self.generation = self.generation.saturating_add(1);
-        self.rivals.clear();
+        self.foreign_peers.clear();
     }
 
     /// Asks again, when it is time.
-    pub(super) fn seek_on(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
-        if self.seek.as_ref().is_none_or(|seek| now < seek.tick_at) {
+    pub(super) fn tick_search(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
+        if self.search.as_ref().is_none_or(|search| now < search.tick_at) {
             return;
         }
-        let tick_at = now.after(self.jitter(SEEK_PERIOD));
-        if let Some(seek) = &mut self.seek {
-            let late = now.since(seek.tick_at);
-            if late >= ASLEEP_FROM {
-                seek.quiet_since = seek.quiet_since.after(late);
+        let tick_at = now.after(self.jitter(SEARCH_PERIOD));
+        if let Some(search) = &mut self.search {
+            let late = now.since(search.tick_at);
+            if late >= PAUSE_MIN {
+                search.quiet_since = search.quiet_since.after(late);
             }
-            seek.tick_at = tick_at;
+            search.tick_at = tick_at;
         }
         if self.ring.is_some() {
             return self.request_join(now, out);
         }
-        let others = self.fellow_joiners();
+        let others = self.other_joiners();
         for name in self.pick(others, QUERY_FANOUT) {
             out.push(self.query(&name));
         }
-        self.seek_to_found(now, out);
+        self.try_to_found(now, out);
     }
 
     fn request_join(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let Some(ring) = &self.ring else { return };
         let members: Vec<NodeName> = ring.config.members.iter().map(|member| member.name.clone()).collect();
-        let here: Vec<NodeName> = members.into_iter().filter(|name| self.is_alive(name)).collect();
-        let Some(seek) = &mut self.seek else { return };
-        if !here.is_empty() {
-            seek.quiet_since = now;
-        } else if now.since(seek.quiet_since) >= RING_SILENCE {
+        let present: Vec<NodeName> = members.into_iter().filter(|name| self.is_alive(name)).collect();
+        let Some(search) = &mut self.search else { return };
+        if !present.is_empty() {
+            search.quiet_since = now;
+        } else if now.since(search.quiet_since) >= RING_SILENCE {
             self.ring = None;
-            seek.quiet_since = now;
+            search.quiet_since = now;
             return;
         }
         let message = RingMessage::Join { cluster: self.own.cluster.clone(), share: self.own.share.clone() };
-        out.extend(self.pick(here, 1).iter().map(|member| send(member, message.clone())));
+        out.extend(self.pick(present, 1).iter().map(|member| send(member, message.clone())));
     }
 
     /// All live nodes that may be joiners like this one.
-    pub(super) fn fellow_joiners(&self) -> Vec<NodeName> {
-        let is_stranger = |name: &NodeName| self.seek.as_ref().is_some_and(|seek| seek.strangers.contains(name));
-        self.alive().filter(|name| !is_stranger(name)).cloned().collect()
+    pub(super) fn other_joiners(&self) -> Vec<NodeName> {
+        let is_foreign =
+            |name: &NodeName| self.search.as_ref().is_some_and(|search| search.foreign_nodes.contains(name));
+        self.alive().filter(|name| !is_foreign(name)).cloned().collect()
     }
 
-    fn seek_to_found(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
+    fn try_to_found(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         if self.founding_held {
-            if let Some(seek) = &mut self.seek {
-                seek.founding = None;
+            if let Some(search) = &mut self.search {
+                search.founding = None;
             }
             return;
         }
-        let others = self.fellow_joiners();
-        let new_ring = RingId(self.random.next_u64());
-        let Some(seek) = &mut self.seek else { return };
+        let others = self.other_joiners();
+        let new_ring = RingId(self.rng.next_u64());
+        let Some(search) = &mut self.search else { return };
         let is_smallest = others.iter().all(|name| self.own.name < *name);
-        if !is_smallest || seek.is_bound_to_another(&self.own.name, now) {
-            seek.founding = None;
+        if !is_smallest || search.is_bound_to_another(&self.own.name, now) {
+            search.founding = None;
             return;
         }
-        if seek.founding.as_ref().is_some_and(|founding| founding.give_up_at <= now) {
-            seek.founding = None;
+        if search.founding.as_ref().is_some_and(|founding| founding.give_up_at <= now) {
+            search.founding = None;
         }
-        if seek.founding.is_none() {
-            let (here, is_silent) = (others.len() + 1, seek.quiet_for(now) >= RING_SILENCE);
-            let is_alone = self.own.expect.is_none() && seek.alone_for(now).is_some_and(|time| time >= RING_SILENCE);
-            let may_found = self.own.are_all(here) || is_alone || (is_silent && here >= self.own.founders_min());
+        if search.founding.is_none() {
+            let (present, is_silent) = (others.len() + 1, search.quiet_for(now) >= RING_SILENCE);
+            let is_alone = self.own.expect.is_none() && search.alone_for(now).is_some_and(|time| time >= RING_SILENCE);
+            let may_found =
+                self.own.are_all_present(present) || is_alone || (is_silent && present >= self.own.founders_min());
             if !may_found {
                 return;
             }
             let invited = others.into_iter().take(usize::from(SLOTS_MAX) - 1).collect();
             let give_up_at = now.after(FOUNDING_TIME);
-            seek.founding = Some(Founding { ring: new_ring, give_up_at, invited, consenters: BTreeMap::new() });
+            search.founding =
+                Some(FoundingAttempt { ring: new_ring, give_up_at, invited, consenters: BTreeMap::new() });
         }
-        let Some(founding) = &seek.founding else { return };
+        let Some(founding) = &search.founding else { return };
         let message = RingMessage::FoundProposal { cluster: self.own.cluster.clone(), ring: founding.ring };
         let silent = founding.invited.iter().filter(|name| !founding.consenters.contains_key(*name));
         out.extend(silent.map(|name| send(name, message.clone())));
@@ -231,14 +241,14 @@ impl RingKeeper {
         if self.ring.is_some() {
             return self.send_config(from, out);
         }
-        let smallest = self.fellow_joiners().into_iter().next();
+        let smallest = self.other_joiners().into_iter().next();
         let knows_smaller = self.own.name < *from || smallest.is_some_and(|name| name < *from);
-        let Some(seek) = &mut self.seek else { return };
-        if self.founding_held || knows_smaller || seek.is_bound_to_another(from, now) {
+        let Some(search) = &mut self.search else { return };
+        if self.founding_held || knows_smaller || search.is_bound_to_another(from, now) {
             return;
         }
-        seek.founding = None;
-        seek.consent = Some((from.clone(), now.after(CONSENT_TIME)));
+        search.founding = None;
+        search.consent = Some((from.clone(), now.after(CONSENT_TIME)));
         let share = self.own.share.clone();
         out.push(send(from, RingMessage::FoundConsent { ring, generation: self.generation, share }));
     }
@@ -254,7 +264,7 @@ impl RingKeeper {
         if self.founding_held {
             return;
         }
-        let founding = self.seek.as_mut().and_then(|seek| seek.founding.as_mut());
+        let founding = self.search.as_mut().and_then(|search| search.founding.as_mut());
         let Some(founding) = founding.filter(|founding| founding.ring == ring && now < founding.give_up_at) else {
             return;
         };
@@ -266,7 +276,7 @@ impl RingKeeper {
     }
 
     fn found_if_all_consent(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
-        let founding = self.seek.as_mut().and_then(|seek| seek.founding.as_mut());
+        let founding = self.search.as_mut().and_then(|search| search.founding.as_mut());
         if let Some(founding) = founding.filter(|founding| founding.consenters.len() == founding.invited.len()) {
             let founders = (Some(founding.ring), std::mem::take(&mut founding.consenters));
             self.found_with(now, founders, out);
@@ -290,7 +300,7 @@ impl RingKeeper {
             standing: MemberStatus::Active,
         });
         let config = RingConfig {
-            ring_id: ring_id.unwrap_or_else(|| RingId(self.random.next_u64())),
+            ring_id: ring_id.unwrap_or_else(|| RingId(self.rng.next_u64())),
             epoch: Epoch(1),
             cluster: self.own.cluster.clone(),
             replicas: self.own.replicas,
@@ -315,8 +325,8 @@ impl RingKeeper {
     ) {
         let founded = (config.ring_id, config.epoch);
         self.on_config(now, from, config, out);
-        let is_there = self.ring.as_ref().is_some_and(|ring| (ring.config.ring_id, ring.config.epoch) == founded);
-        if is_there && founded.1 == Epoch(1) {
+        let is_adopted = self.ring.as_ref().is_some_and(|ring| (ring.config.ring_id, ring.config.epoch) == founded);
+        if is_adopted && founded.1 == Epoch(1) {
             self.vote_as_founder(generations);
         }
     }
@@ -328,7 +338,7 @@ impl RingKeeper {
         let consented =
             generations.iter().any(|(slot, generation)| Some(*slot) == own_slot && *generation == self.generation);
         if consented && matches!(ring.voting_right, VotingRight::Recovering(_)) {
-            ring.voting_right = VotingRight::Voting { for_good: true };
+            ring.voting_right = VotingRight::Voting { is_permanent: true };
             ring.recover_at = None;
         }
         self.note_generations(generations);

@@ -7,7 +7,7 @@ use memring_protocol::version::{SLOTS_MAX, Slot};
 
 /// One move.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Move {
+pub(super) enum RingMove {
     /// A newcomer begins to copy its share.
     Join(NodeName, Share),
     /// A member begins to change its share: it copies what is added, and others copy what is taken away.
@@ -29,36 +29,36 @@ pub(super) fn mover(config: &RingConfig) -> Option<&RingMember> {
 
 /// The config after a move; `None` if the move is not possible now. A newcomer gets the lowest free slot that is not in
 /// `freed`: stamps of that slot's last member may still be on their way.
-pub(super) fn after(config: &RingConfig, change: &Move, freed: &[Slot]) -> Option<RingConfig> {
+pub(super) fn after(config: &RingConfig, change: &RingMove, freed: &[Slot]) -> Option<RingConfig> {
     let mut next = RingConfig { epoch: Epoch(config.epoch.0 + 1), ..config.clone() };
     let moving = mover(config);
     match (change, moving.map(|member| &member.standing)) {
-        (Move::Join(name, share), None) => {
+        (RingMove::Join(name, share), None) => {
             let index = config.members.binary_search_by(|member| member.name.cmp(name)).err()?;
             let slot = free_slot(config, freed)?;
             let (name, share) = (name.clone(), share.clone());
             next.members.insert(index, RingMember { name, slot, share, standing: MemberStatus::Joining });
         }
-        (Move::Change(name, share), None) => {
+        (RingMove::Change(name, share), None) => {
             let member = next.members.iter_mut().find(|member| member.name == *name && member.share != *share)?;
             member.standing = MemberStatus::Changing(share.clone());
         }
-        (Move::Replicas(name, replicas), None) => {
+        (RingMove::Replicas(name, replicas), None) => {
             next.members.iter_mut().find(|member| member.name == *name)?.standing =
                 MemberStatus::ChangingReplicas(*replicas);
         }
-        (Move::Leave(name), None) if config.members.len() > 1 => {
+        (RingMove::Leave(name), None) if config.members.len() > 1 => {
             next.members.iter_mut().find(|member| member.name == *name)?.standing = MemberStatus::Leaving;
         }
-        (Move::Complete, Some(MemberStatus::Leaving)) | (Move::Abort, Some(MemberStatus::Joining)) => {
+        (RingMove::Complete, Some(MemberStatus::Leaving)) | (RingMove::Abort, Some(MemberStatus::Joining)) => {
             next.members.retain(|member| Some(&member.name) != moving.map(|moving| &moving.name));
         }
-        (Move::Complete | Move::Abort, Some(_)) => {
+        (RingMove::Complete | RingMove::Abort, Some(_)) => {
             let member = next.members.iter_mut().find(|member| member.standing != MemberStatus::Active)?;
             let was = std::mem::replace(&mut member.standing, MemberStatus::Active);
             match (was, change) {
-                (MemberStatus::Changing(share), Move::Complete) => member.share = share,
-                (MemberStatus::ChangingReplicas(replicas), Move::Complete) => next.replicas = replicas,
+                (MemberStatus::Changing(share), RingMove::Complete) => member.share = share,
+                (MemberStatus::ChangingReplicas(replicas), RingMove::Complete) => next.replicas = replicas,
                 _ => {}
             }
         }
@@ -70,22 +70,22 @@ pub(super) fn after(config: &RingConfig, change: &Move, freed: &[Slot]) -> Optio
 /// Whether `next` is `config` after exactly one move. A voter accepts nothing else.
 pub(super) fn is_step(config: &RingConfig, next: &RingConfig) -> bool {
     let newcomer = next.members.iter().find(|member| config.member_named(&member.name).is_none());
-    let mut moves = vec![Move::Complete, Move::Abort];
+    let mut moves = vec![RingMove::Complete, RingMove::Abort];
     moves.extend(mover(next).and_then(|RingMember { name, share, standing: status, .. }| match status {
-        MemberStatus::Joining => Some(Move::Join(name.clone(), share.clone())),
-        MemberStatus::Changing(share) => Some(Move::Change(name.clone(), share.clone())),
-        MemberStatus::Leaving => Some(Move::Leave(name.clone())),
-        MemberStatus::ChangingReplicas(replicas) => Some(Move::Replicas(name.clone(), *replicas)),
+        MemberStatus::Joining => Some(RingMove::Join(name.clone(), share.clone())),
+        MemberStatus::Changing(share) => Some(RingMove::Change(name.clone(), share.clone())),
+        MemberStatus::Leaving => Some(RingMove::Leave(name.clone())),
+        MemberStatus::ChangingReplicas(replicas) => Some(RingMove::Replicas(name.clone(), *replicas)),
         MemberStatus::Active => None,
     }));
-    let same_but_for_slot = |mut made: RingConfig| {
-        if let Some((made, proposed)) = newcomer.and_then(|newcomer| {
-            let made = made.members.iter_mut().find(|member| member.name == newcomer.name)?;
-            Some((made, newcomer))
+    let same_but_for_slot = |mut candidate: RingConfig| {
+        if let Some((candidate, proposed)) = newcomer.and_then(|newcomer| {
+            let candidate = candidate.members.iter_mut().find(|member| member.name == newcomer.name)?;
+            Some((candidate, newcomer))
         }) {
-            made.slot = proposed.slot;
+            candidate.slot = proposed.slot;
         }
-        made == *next
+        candidate == *next
     };
     next.check().is_ok() && moves.iter().filter_map(|change| after(config, change, &[])).any(same_but_for_slot)
 }

@@ -41,7 +41,7 @@ use memring_protocol::ring_message::RingMessage;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use self::bootstrap::Seek;
+use self::bootstrap::RingSearch;
 use self::replica_count::ReplicaCount;
 use self::state::Ring;
 pub use self::successor::inherits_copies;
@@ -116,14 +116,14 @@ pub enum RingEffect {
     /// A newer config. This node may not be in it, not yet or no longer.
     Adopted(Arc<RingConfig>),
     /// An error that only the operator can mend: one line for the log.
-    Fatal(String),
+    Error(String),
     /// A warning for the log.
     Warn(String),
 }
 
 /// What is kept of a [`VisibleNode`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Seen {
+struct GossipState {
     generation: u64,
     alive: bool,
 }
@@ -133,14 +133,14 @@ pub struct RingKeeper {
     own: KeeperConfig,
     /// The number of this life in votes. [`RingKeeper::note_lives`] says when it differs from the generation.
     generation: u64,
-    random: StdRng,
+    rng: StdRng,
     /// Whether it must not found a ring, nor consent to one.
     founding_held: bool,
-    visible: BTreeMap<NodeName, Seen>,
+    visible: BTreeMap<NodeName, GossipState>,
     /// The ring that this node knows. It may not be a member yet.
     ring: Option<Ring>,
     /// The search for a place in a ring.
-    seek: Option<Seek>,
+    search: Option<RingSearch>,
     /// Whether it has asked for its own removal.
     leaving: bool,
     /// Whether it is about to stop, and wants absent members removed first.
@@ -149,7 +149,7 @@ pub struct RingKeeper {
     stopped: BTreeSet<NodeName>,
     replica_count: ReplicaCount,
     /// Peers that were reported as members of another ring.
-    rivals: BTreeSet<NodeName>,
+    foreign_peers: BTreeSet<NodeName>,
     gossip_at: Mono,
     started_at: Mono,
     /// Since when it has watched the members without a break, with a majority in sight.
@@ -166,16 +166,16 @@ impl RingKeeper {
         let config = KeeperConfig { share, replicas, vnodes, ..config };
         let mut keeper = Self {
             generation: config.generation,
-            random: StdRng::seed_from_u64(seed),
+            rng: StdRng::seed_from_u64(seed),
             founding_held: false,
             visible: BTreeMap::new(),
             ring: None,
-            seek: None,
+            search: None,
             leaving: false,
             replaces_absent: false,
             stopped: BTreeSet::new(),
             replica_count: ReplicaCount::default(),
-            rivals: BTreeSet::new(),
+            foreign_peers: BTreeSet::new(),
             gossip_at: now,
             started_at: now,
             watching_since: now,
@@ -183,7 +183,7 @@ impl RingKeeper {
             own: config,
         };
         if keeper.own.joining {
-            keeper.seek = Some(Seek::new(now, now.after(keeper.jitter(Duration::from_millis(20)))));
+            keeper.search = Some(RingSearch::new(now, now.after(keeper.jitter(Duration::from_millis(20)))));
         } else {
             // The caller learns the same from `config`, and no other node is there.
             keeper.found_with(now, Default::default(), &mut Vec::new());
@@ -203,9 +203,9 @@ impl RingKeeper {
 
     /// All nodes that gossip knows except this one. Call it after each change.
     pub fn on_members(&mut self, now: Mono, visible: &[VisibleNode], out: &mut Vec<RingEffect>) {
-        let seen = |node: &VisibleNode| Seen { generation: node.generation, alive: node.alive };
+        let seen = |node: &VisibleNode| GossipState { generation: node.generation, alive: node.alive };
         let others = visible.iter().filter(|node| node.name != self.own.name).take(VISIBLE_MAX);
-        let visible: BTreeMap<NodeName, Seen> = others.map(|node| (node.name.clone(), seen(node))).collect();
+        let visible: BTreeMap<NodeName, GossipState> = others.map(|node| (node.name.clone(), seen(node))).collect();
         if let Some(ring) = &mut self.ring {
             // A member that has restarted has lost its copies.
             ring.synced.retain(|name| match (self.visible.get(name), visible.get(name)) {
@@ -216,7 +216,7 @@ impl RingKeeper {
         self.replica_count.retain(|name| visible.get(name).is_some_and(|seen| Some(seen) == self.visible.get(name)));
         self.visible = visible;
         self.note_absent(now);
-        self.consider(now, out);
+        self.schedule_proposal(now, out);
     }
 
     /// A message of another node.
@@ -240,12 +240,12 @@ impl RingKeeper {
             }
             RingMessage::WantsReplicas { ring, replicas } => self.on_wants_replicas(now, from, ring, replicas),
         }
-        self.consider(now, out);
+        self.schedule_proposal(now, out);
     }
 
     /// Does what is due. An early call does no harm.
     pub fn on_timer(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
-        self.seek_on(now, out);
+        self.tick_search(now, out);
         if self.is_member() && self.gossip_at <= now {
             self.gossip_at = now.after(self.jitter(GOSSIP_PERIOD));
             self.note_absent(now);
@@ -253,18 +253,18 @@ impl RingKeeper {
             self.report_replicas(out);
             self.forget_old_joins(now);
         }
-        self.announce_on(now, out);
-        self.recover_on(now, out);
-        self.propose_on(now, out);
-        self.consider(now, out);
+        self.tick_announcement(now, out);
+        self.tick_voter_recovery(now, out);
+        self.tick_proposal(now, out);
+        self.schedule_proposal(now, out);
     }
 
     /// When [`RingKeeper::on_timer`] wants the next call.
     pub fn next_deadline(&self) -> Option<Mono> {
-        let seek = self.seek.as_ref().map(|seek| seek.tick_at);
+        let search = self.search.as_ref().map(|search| search.tick_at);
         let gossip = self.is_member().then_some(self.gossip_at);
         let ring = self.ring.as_ref().and_then(Ring::next_deadline);
-        [seek, gossip, ring].into_iter().flatten().min()
+        [search, gossip, ring].into_iter().flatten().min()
     }
 
     /// This node holds its whole share in the next placement of this epoch's config. When all members of that placement
@@ -274,19 +274,19 @@ impl RingKeeper {
         if ring.config.epoch == epoch && ring.config.member_named(&self.own.name).is_some() {
             ring.synced.insert(self.own.name.clone());
             self.notify_collectors(out);
-            self.consider(now, out);
+            self.schedule_proposal(now, out);
         }
     }
 
     /// Asks for this node's own removal: the others copy its share, then it is out.
     pub fn leave(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         self.leaving = true;
-        self.seek = None;
+        self.search = None;
         let alone = self.ring.as_ref().is_none_or(|ring| ring.config.members.len() == 1);
         if alone {
             out.push(RingEffect::Warn("this node cannot leave: no other member can take its data".to_owned()));
         }
-        self.consider(now, out);
+        self.schedule_proposal(now, out);
     }
 
     /// Asks for the removal of a member that failed.
@@ -300,7 +300,7 @@ impl RingKeeper {
                 ring.attempts = 0;
             }
         }
-        self.consider(now, out);
+        self.schedule_proposal(now, out);
     }
 
     /// Whether this node has a place in the ring it knows.
@@ -315,14 +315,14 @@ impl RingKeeper {
     /// Half to one and a half times `period`, so that nodes do not act at the same time.
     fn jitter(&mut self, period: Duration) -> Duration {
         let micros = u64::try_from(period.as_micros()).unwrap_or(u64::MAX).max(1);
-        Duration::from_micros(micros / 2 + self.random.next_u64() % micros)
+        Duration::from_micros(micros / 2 + self.rng.next_u64() % micros)
     }
 
     /// Up to `count` different names, at random.
     fn pick(&mut self, mut names: Vec<NodeName>, count: usize) -> Vec<NodeName> {
         let count = count.min(names.len());
         for index in 0..count {
-            let other = index + self.random.next_u64() as usize % (names.len() - index);
+            let other = index + self.rng.next_u64() as usize % (names.len() - index);
             names.swap(index, other);
         }
         names.truncate(count);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use memring_protocol::ring::{MemberStatus, NodeName, RingConfig, RingId, RingMember};
 use memring_protocol::ring_message::RingMessage;
 
-use super::change::{self, Move};
+use super::change::{self, RingMove};
 use super::state::{Ring, WATCH_GAP_MAX};
 use super::{RingEffect, RingKeeper, send};
 use crate::now::Mono;
@@ -45,58 +45,58 @@ impl RingKeeper {
     }
 
     /// The move that this node would propose now.
-    pub(super) fn wish(&self, now: Mono) -> Option<Move> {
+    pub(super) fn desired_move(&self, now: Mono) -> Option<RingMove> {
         let ring = self.ring.as_ref().filter(|_| self.is_member())?;
         if let Some(mover) = change::mover(&ring.config) {
-            return if self.cancels(ring) { Some(Move::Abort) } else { self.end_of_move(now, ring, mover) };
+            return if self.cancels(ring) { Some(RingMove::Abort) } else { self.end_of_move(now, ring, mover) };
         }
         if ring.config.members.len() > 1 {
             let removed = ring.removals.iter().find(|name| ring.config.member_named(name).is_some());
             let leaver = removed.or(self.leaving.then_some(&self.own.name));
-            if let Some(name) = leaver.or_else(|| self.gone_for_good(now)).or_else(|| self.replaced(now)) {
-                return Some(Move::Leave(name.clone()));
+            if let Some(name) = leaver.or_else(|| self.overdue_member(now)).or_else(|| self.member_to_replace(now)) {
+                return Some(RingMove::Leave(name.clone()));
             }
         }
         if self.own.share.is_legal() && self.own_member().is_some_and(|member| member.share != self.own.share) {
-            return Some(Move::Change(self.own.name.clone(), self.own.share.clone()));
+            return Some(RingMove::Change(self.own.name.clone(), self.own.share.clone()));
         }
         self.next_join(now).or_else(|| {
             let replicas = self.replica_count.next_step(now, &ring.config, &self.own.name)?;
-            Some(Move::Replicas(self.own.name.clone(), replicas))
+            Some(RingMove::Replicas(self.own.name.clone(), replicas))
         })
     }
 
     /// Completes the move in progress or takes it back, if it is time for either.
-    fn end_of_move(&self, now: Mono, ring: &Ring, mover: &RingMember) -> Option<Move> {
-        let is_away = |name: &NodeName, time| ring.absent.get(name).is_some_and(|since| now.since(*since) >= time);
+    fn end_of_move(&self, now: Mono, ring: &Ring, mover: &RingMember) -> Option<RingMove> {
+        let is_absent = |name: &NodeName, time| ring.absent.get(name).is_some_and(|since| now.since(*since) >= time);
         let needs_all = matches!(mover.standing, MemberStatus::ChangingReplicas(_));
         let is_needed = |name: &NodeName| needs_all || *name == mover.name;
         let has_given_up = |name: &NodeName| {
-            (*name == self.own.name && self.leaving) || ring.removals.contains(name) || is_away(name, ABORT_AFTER)
+            (*name == self.own.name && self.leaving) || ring.removals.contains(name) || is_absent(name, ABORT_AFTER)
         };
         let mut names = ring.config.members.iter().map(|member| &member.name);
         if mover.standing != MemberStatus::Leaving && names.any(|name| is_needed(name) && has_given_up(name)) {
-            return Some(Move::Abort);
+            return Some(RingMove::Abort);
         }
         // A stopped member compares all its copies when it returns. Waiting for it helps only if it would get copies from a member
         // that is about to go.
         let skips_stopped = mover.standing == MemberStatus::Joining || ring.absent.contains_key(&mover.name);
         let is_skipped = |name: &NodeName| {
-            !is_needed(name) && (is_away(name, UNSYNCED_AFTER) || (skips_stopped && self.stopped.contains(name)))
+            !is_needed(name) && (is_absent(name, UNSYNCED_AFTER) || (skips_stopped && self.stopped.contains(name)))
         };
         let mut staying = ring.config.members.iter().filter(|member| member.standing != MemberStatus::Leaving);
         let is_done = staying.all(|member| ring.synced.contains(&member.name) || is_skipped(&member.name));
-        (is_done && self.collectors().contains(&self.own.name)).then_some(Move::Complete)
+        (is_done && self.collectors().contains(&self.own.name)).then_some(RingMove::Complete)
     }
 
     /// A member that gossip has had as failed for so long that it is not expected back.
-    fn gone_for_good(&self, now: Mono) -> Option<&NodeName> {
+    fn overdue_member(&self, now: Mono) -> Option<&NodeName> {
         let time = self.own.remove_after?;
         self.absent_for(now, |_| time)
     }
 
     /// An absent member that must be removed before this node stops.
-    fn replaced(&self, now: Mono) -> Option<&NodeName> {
+    fn member_to_replace(&self, now: Mono) -> Option<&NodeName> {
         let time = |name: &NodeName| match self.stopped.contains(name) {
             true => REPLACE_STOPPED_AFTER,
             false => REPLACE_FAILED_AFTER,
@@ -113,11 +113,13 @@ impl RingKeeper {
     }
 
     /// The log line for a removal that no operator has asked for.
-    pub(super) fn removal_warning(&self, now: Mono, wish: &Move) -> Option<String> {
-        let Move::Leave(name) = wish else { return None };
+    pub(super) fn removal_warning(&self, now: Mono, desired: &RingMove) -> Option<String> {
+        let RingMove::Leave(name) = desired else { return None };
         let reason = match self.own.remove_after {
-            Some(time) if self.gone_for_good(now) == Some(name) => format!("has been down for {time:?}"),
-            _ if self.replaced(now) == Some(name) => "is still away, and this node is about to stop".to_owned(),
+            Some(time) if self.overdue_member(now) == Some(name) => format!("has been down for {time:?}"),
+            _ if self.member_to_replace(now) == Some(name) => {
+                "is still away, and this node is about to stop".to_owned()
+            }
             _ => return None,
         };
         Some(format!("{name} {reason}: proposing to remove it from the ring"))

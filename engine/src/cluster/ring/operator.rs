@@ -6,7 +6,7 @@ use memring_protocol::ring::NodeName;
 use memring_protocol::ring_message::RingMessage;
 
 use super::acceptor::VotingRight;
-use super::bootstrap::Seek;
+use super::bootstrap::RingSearch;
 use super::{RingEffect, RingKeeper, successor};
 use crate::now::Mono;
 
@@ -18,13 +18,13 @@ impl RingKeeper {
     pub fn stay(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         self.leaving = false;
         if !self.is_member() {
-            self.seek.get_or_insert_with(|| Seek::new(now, now));
+            self.search.get_or_insert_with(|| RingSearch::new(now, now));
         } else if let Some(ring) = &mut self.ring {
             ring.stays = true;
             // Promises that were given for another purpose do not prove that their voters know this move.
             ring.proposal = None;
         }
-        self.consider(now, out);
+        self.schedule_proposal(now, out);
     }
 
     /// Whether this node's proposals keep failing. That happens with a majority up, too: a member that has restarted votes only

@@ -61,12 +61,12 @@ impl Proposal {
     }
 
     /// Whether this phase has its majority.
-    pub(super) fn is_carried(&self, voters: &[NodeName], generations: &BTreeMap<NodeName, u64>) -> bool {
+    pub(super) fn has_majority(&self, voters: &[NodeName], generations: &BTreeMap<NodeName, u64>) -> bool {
         voters.iter().filter(|voter| self.has(voter, generations)).count() >= majority(voters.len())
     }
 
     /// The value that the promises oblige the proposer to propose.
-    pub(super) fn bound_to(&self) -> Option<&RingConfig> {
+    pub(super) fn required_value(&self) -> Option<&RingConfig> {
         let accepted = self.promises.values().filter_map(|vote| vote.accepted.as_ref());
         accepted.max_by_key(|(ballot, _)| *ballot).map(|(_, config)| config)
     }

@@ -14,9 +14,9 @@ use memring_protocol::ring::{Epoch, LABEL_BYTES_MAX, MemberStatus, NodeName, Rin
 use memring_protocol::ring_message::{Generations, RingMessage};
 use memring_protocol::version::Slot;
 
-use super::acceptor::{Acceptor, Recovery, VotingRight};
-use super::agreement::JoinWish;
-use super::bootstrap::Seek;
+use super::acceptor::{Acceptor, VoterRecovery, VotingRight};
+use super::agreement::JoinRequest;
+use super::bootstrap::RingSearch;
 use super::proposal::Proposal;
 use super::{GOSSIP_FANOUT, NAMES_MAX, RETURN_TIME, RingEffect, RingKeeper, cancel, change, send, successor};
 use crate::now::Mono;
@@ -52,7 +52,7 @@ pub(super) struct Ring {
     pub(super) attempts: u32,
     /// The highest known round.
     pub(super) round: u64,
-    pub(super) joins: BTreeMap<NodeName, JoinWish>,
+    pub(super) joins: BTreeMap<NodeName, JoinRequest>,
     pub(super) removals: BTreeSet<NodeName>,
     /// Members that hold their whole share in the next placement of this config.
     pub(super) synced: BTreeSet<NodeName>,
@@ -68,7 +68,7 @@ struct Announcement {
     message: RingMessage,
     waiting: BTreeSet<NodeName>,
     tries: u32,
-    again_at: Mono,
+    resend_at: Mono,
 }
 
 impl Ring {
@@ -95,7 +95,7 @@ impl Ring {
 
     pub(super) fn next_deadline(&self) -> Option<Mono> {
         let proposal = self.proposal.as_ref().map(|proposal| proposal.resend_at.min(proposal.give_up_at));
-        let announcement = self.announcement.as_ref().map(|announcement| announcement.again_at);
+        let announcement = self.announcement.as_ref().map(|announcement| announcement.resend_at);
         [proposal, announcement, self.propose_at, self.recover_at].into_iter().flatten().min()
     }
 
@@ -138,19 +138,19 @@ impl RingKeeper {
                 if config.epoch > ring.config.epoch {
                     self.adopt(now, config, out);
                 }
-                self.confirm(from, out);
+                self.send_epoch(from, out);
             }
             Some(ring)
                 if !self.gives_way()
                     && !self.returns_to(&config)
                     && !successor::follows(&self.own.name, &ring.config, &config) =>
             {
-                self.report_rival(from, config.ring_id, out);
+                self.report_foreign_ring(from, config.ring_id, out);
             }
             _ => {
                 self.ring = None;
                 self.adopt(now, config, out);
-                self.confirm(from, out);
+                self.send_epoch(from, out);
             }
         }
     }
@@ -163,7 +163,7 @@ impl RingKeeper {
         synced: bool,
         out: &mut Vec<RingEffect>,
     ) {
-        if !self.is_at(from, ring_id, epoch, out) {
+        if !self.check_epoch(from, ring_id, epoch, out) {
             return;
         }
         let Some(ring) = &mut self.ring else { return };
@@ -179,7 +179,13 @@ impl RingKeeper {
 
     /// Whether a message about this config of this ring fits the config that this node has. If not, the node with the
     /// older config gets help.
-    pub(super) fn is_at(&mut self, from: &NodeName, ring_id: RingId, epoch: Epoch, out: &mut Vec<RingEffect>) -> bool {
+    pub(super) fn check_epoch(
+        &mut self,
+        from: &NodeName,
+        ring_id: RingId,
+        epoch: Epoch,
+        out: &mut Vec<RingEffect>,
+    ) -> bool {
         let Some(ring) = &self.ring else {
             out.push(self.query(from));
             return false;
@@ -193,7 +199,7 @@ impl RingKeeper {
                 // That node does not know yet that it belongs here. If it stays in its ring, it says so.
                 self.send_config(from, out);
             } else {
-                self.report_rival(from, ring_id, out);
+                self.report_foreign_ring(from, ring_id, out);
             }
             return false;
         }
@@ -213,7 +219,7 @@ impl RingKeeper {
             self.warn_of_differences(&config, out);
         }
         let mut ring = Ring::new(Arc::clone(&config));
-        let was_voting_for_good = match old {
+        let was_permanent_voter = match old {
             None => false,
             Some(old) => {
                 let is_removed = |slot: &Slot| config.member(*slot).is_none();
@@ -224,7 +230,7 @@ impl RingKeeper {
                 ring.removals = old.removals.into_iter().filter(stays).collect();
                 ring.absent = old.absent;
                 ring.stays = old.stays && !cancel::is_leaving(&old.config, &self.own.name);
-                old.voting_right == VotingRight::Voting { for_good: true }
+                old.voting_right == VotingRight::Voting { is_permanent: true }
             }
         };
         let status = config.member_named(&self.own.name).map(|member| &member.standing);
@@ -233,15 +239,17 @@ impl RingKeeper {
         }
         ring.voting_right = match status {
             None | Some(MemberStatus::Joining) => VotingRight::None,
-            Some(_) if was_voting_for_good => VotingRight::Voting { for_good: true },
+            Some(_) if was_permanent_voter => VotingRight::Voting { is_permanent: true },
             Some(_) => {
                 ring.recover_at = Some(now);
-                VotingRight::Recovering(Recovery::default())
+                VotingRight::Recovering(VoterRecovery::default())
             }
         };
         self.ring = Some(ring);
-        self.seek = match (status, self.leaving) {
-            (None, false) => self.seek.take().or_else(|| Some(Seek::new(now, now))).map(Seek::heard_of_a_ring),
+        self.search = match (status, self.leaving) {
+            (None, false) => {
+                self.search.take().or_else(|| Some(RingSearch::new(now, now))).map(RingSearch::without_founding)
+            }
             _ => None,
         };
         self.note_absent(now);
@@ -254,14 +262,14 @@ impl RingKeeper {
         out.extend(waiting.iter().map(|name| send(name, message.clone())));
         let members: BTreeSet<NodeName> = self.other_members().collect();
         if let Some(ring) = &mut self.ring {
-            let again_at = now.after(ANNOUNCE_PERIOD);
-            ring.announcement = Some(Announcement { message, waiting: members, tries: ANNOUNCE_TRIES, again_at });
+            let resend_at = now.after(ANNOUNCE_PERIOD);
+            ring.announcement = Some(Announcement { message, waiting: members, tries: ANNOUNCE_TRIES, resend_at });
         }
     }
 
-    pub(super) fn announce_on(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
+    pub(super) fn tick_announcement(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let Some(ring) = &mut self.ring else { return };
-        let Some(announcement) = ring.announcement.as_mut().filter(|announcement| announcement.again_at <= now) else {
+        let Some(announcement) = ring.announcement.as_mut().filter(|announcement| announcement.resend_at <= now) else {
             return;
         };
         if announcement.tries == 0 || announcement.waiting.is_empty() {
@@ -269,7 +277,7 @@ impl RingKeeper {
             return;
         }
         announcement.tries -= 1;
-        announcement.again_at = now.after(ANNOUNCE_PERIOD);
+        announcement.resend_at = now.after(ANNOUNCE_PERIOD);
         out.extend(announcement.waiting.iter().map(|name| send(name, announcement.message.clone())));
     }
 
@@ -277,7 +285,7 @@ impl RingKeeper {
     pub(super) fn gossip(&mut self, out: &mut Vec<RingEffect>) {
         let others = self.alive().cloned().collect();
         for name in self.pick(others, GOSSIP_FANOUT) {
-            self.confirm(&name, out);
+            self.send_epoch(&name, out);
         }
         self.notify_collectors(out);
     }
@@ -287,7 +295,7 @@ impl RingKeeper {
         let Some(ring) = &self.ring else { return };
         if ring.config.is_in_transition() && ring.synced.contains(&self.own.name) {
             let others = self.collectors().into_iter().filter(|name| *name != self.own.name);
-            others.for_each(|name| self.confirm(&name, out));
+            others.for_each(|name| self.send_epoch(&name, out));
         }
     }
 
@@ -295,13 +303,13 @@ impl RingKeeper {
     pub(super) fn collectors(&self) -> Vec<NodeName> {
         let Some(ring) = &self.ring else { return Vec::new() };
         let mover = change::mover(&ring.config).map(|member| member.name.clone());
-        let is_here = |name: &NodeName| *name == self.own.name || self.is_alive(name);
-        let others = ring.voters().into_iter().filter(|name| Some(name) != mover.as_ref() && is_here(name));
+        let is_present = |name: &NodeName| *name == self.own.name || self.is_alive(name);
+        let others = ring.voters().into_iter().filter(|name| Some(name) != mover.as_ref() && is_present(name));
         others.take(COLLECTORS).chain(mover.clone()).collect()
     }
 
     /// Says which config this node has.
-    pub(super) fn confirm(&self, to: &NodeName, out: &mut Vec<RingEffect>) {
+    pub(super) fn send_epoch(&self, to: &NodeName, out: &mut Vec<RingEffect>) {
         if let Some(ring) = &self.ring {
             let synced = ring.synced.contains(&self.own.name);
             let (ring, epoch) = (ring.config.ring_id, ring.config.epoch);
@@ -327,14 +335,15 @@ impl RingKeeper {
     /// Notes since when members have not been alive, and since when this node can tell.
     pub(super) fn note_absent(&mut self, now: Mono) {
         let Some(ring) = &mut self.ring else { return };
-        let is_here = |name: &NodeName| *name == self.own.name || self.visible.get(name).is_some_and(|seen| seen.alive);
-        let here = ring.config.members.iter().filter(|member| is_here(&member.name)).count();
-        if here < majority(ring.config.members.len()) || now.since(self.watched_at) > WATCH_GAP_MAX {
+        let is_present =
+            |name: &NodeName| *name == self.own.name || self.visible.get(name).is_some_and(|seen| seen.alive);
+        let present = ring.config.members.iter().filter(|member| is_present(&member.name)).count();
+        if present < majority(ring.config.members.len()) || now.since(self.watched_at) > WATCH_GAP_MAX {
             self.watching_since = now;
         }
         self.watched_at = now;
         let before = std::mem::take(&mut ring.absent);
-        for member in ring.config.members.iter().filter(|member| !is_here(&member.name)) {
+        for member in ring.config.members.iter().filter(|member| !is_present(&member.name)) {
             let since = before.get(&member.name).copied().unwrap_or(now);
             ring.absent.insert(member.name.clone(), since);
         }
@@ -367,11 +376,11 @@ impl RingKeeper {
         is_alone && !was_forced && self.is_member() && self.watched_at.since(self.started_at) < RETURN_TIME
     }
 
-    fn report_rival(&mut self, from: &NodeName, theirs: RingId, out: &mut Vec<RingEffect>) {
+    fn report_foreign_ring(&mut self, from: &NodeName, theirs: RingId, out: &mut Vec<RingEffect>) {
         let Some(ring) = self.ring.as_ref().filter(|_| self.is_member()) else { return };
-        if self.rivals.len() < NAMES_MAX && self.rivals.insert(from.clone()) {
+        if self.foreign_peers.len() < NAMES_MAX && self.foreign_peers.insert(from.clone()) {
             let ours = ring.config.ring_id;
-            out.push(RingEffect::Fatal(format!(
+            out.push(RingEffect::Error(format!(
                 "{from} is in ring {theirs}, this node in ring {ours}, and rings never merge unless both run this release \
                  and reach each other through --join. Otherwise stop all nodes of one ring, then start them again"
             )));
@@ -379,13 +388,13 @@ impl RingKeeper {
     }
 
     pub(super) fn on_other_cluster(&mut self, from: &NodeName, cluster: &str, out: &mut Vec<RingEffect>) {
-        if let Some(seek) = &mut self.seek {
-            seek.note_stranger(from);
+        if let Some(seek) = &mut self.search {
+            seek.note_foreign_node(from);
         }
-        if self.rivals.len() < NAMES_MAX && self.rivals.insert(from.clone()) {
+        if self.foreign_peers.len() < NAMES_MAX && self.foreign_peers.insert(from.clone()) {
             let theirs: String = cluster.chars().take(LABEL_BYTES_MAX).collect();
             let ours = &self.own.cluster;
-            out.push(RingEffect::Fatal(format!("{from} belongs to cluster {theirs:?}, this node to {ours:?}")));
+            out.push(RingEffect::Error(format!("{from} belongs to cluster {theirs:?}, this node to {ours:?}")));
         }
     }
 }

@@ -15,13 +15,13 @@ const EPOCH_GAP: u64 = 1000;
 ///
 /// A move that was under way ends: a joining survivor becomes a member, and a leaving one stays. Survivors that are forced at the
 /// same time, and see the same members, make the same config.
-pub(super) fn first_config(config: &RingConfig, incarnation: impl Fn(&NodeName) -> Option<u64>) -> RingConfig {
+pub(super) fn first_config(config: &RingConfig, generation: impl Fn(&NodeName) -> Option<u64>) -> RingConfig {
     let mut salt = config.epoch.0.to_le_bytes().to_vec();
     let mut members = Vec::new();
     for member in &config.members {
-        let Some(incarnation) = incarnation(&member.name) else { continue };
+        let Some(generation) = generation(&member.name) else { continue };
         salt.extend(member.slot.number().to_le_bytes());
-        salt.extend(incarnation.to_le_bytes());
+        salt.extend(generation.to_le_bytes());
         members.push(RingMember { standing: MemberStatus::Active, ..member.clone() });
     }
     let epoch = Epoch((config.epoch.0 / EPOCH_GAP + 2).saturating_mul(EPOCH_GAP));

@@ -184,7 +184,7 @@ impl World {
                         self.copy_later(node, config.epoch);
                     }
                 }
-                RingEffect::Fatal(text) => self.host(node.as_str()).fatal.push(text),
+                RingEffect::Error(text) => self.host(node.as_str()).fatal.push(text),
                 RingEffect::Warn(text) => self.host(node.as_str()).warnings.push(text),
             }
         }
@@ -672,7 +672,7 @@ fn can_lose(world: &World, node: &str) -> bool {
     let remembers = |voter: &&&str| {
         **voter != node
             && world.hosts[&name(voter)].keeper.as_ref().and_then(|keeper| keeper.ring.as_ref()).is_some_and(|ring| {
-                ring.voting_right == VotingRight::Voting { for_good: true }
+                ring.voting_right == VotingRight::Voting { is_permanent: true }
                     || (world.may_vote(voter) && ring.config.epoch == newest.epoch)
             })
     };

@@ -29,7 +29,7 @@ impl RingKeeper {
     }
 
     /// Asks the other voters what an earlier life of this node may have promised.
-    pub(super) fn recover_on(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
+    pub(super) fn tick_voter_recovery(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let Some(ring) = self.ring.as_mut().filter(|ring| ring.recover_at.is_some_and(|at| at <= now)) else { return };
         let VotingRight::Recovering(recovery) = &ring.voting_right else {
             ring.recover_at = None;
@@ -40,7 +40,7 @@ impl RingKeeper {
         let missing: Vec<NodeName> = others.filter(|name| !recovery.has(name, &ring.generations)).collect();
         out.extend(missing.iter().map(|name| vote(ring, name, step.clone())));
         ring.recover_at = Some(now.after(RESEND_PERIOD));
-        self.regain_franchise();
+        self.finish_voter_recovery();
     }
 
     pub(super) fn on_recover(&mut self, from: &NodeName, generation: u64, out: &mut Vec<RingEffect>) {
@@ -58,7 +58,7 @@ impl RingKeeper {
         ));
     }
 
-    pub(super) fn on_memory(
+    pub(super) fn on_voter_reply(
         &mut self,
         from: &NodeName,
         requester: u64,
@@ -72,16 +72,16 @@ impl RingKeeper {
             (&mut ring.voting_right, generation, requester == self.generation)
         {
             recovery.note(from.clone(), Memory { generation, acceptor });
-            self.regain_franchise();
+            self.finish_voter_recovery();
         }
     }
 
-    fn regain_franchise(&mut self) {
+    fn finish_voter_recovery(&mut self) {
         let Some(ring) = &mut self.ring else { return };
         let others: Vec<NodeName> = ring.voters().into_iter().filter(|name| *name != self.own.name).collect();
         let VotingRight::Recovering(recovery) = &ring.voting_right else { return };
         if let Some(acceptor) = recovery.verdict(&others, &ring.generations) {
-            ring.voting_right = VotingRight::Voting { for_good: acceptor.accepted.is_none() };
+            ring.voting_right = VotingRight::Voting { is_permanent: acceptor.accepted.is_none() };
             ring.acceptor = acceptor;
             ring.recover_at = None;
         }

@@ -20,47 +20,50 @@ pub struct Waiting {
     /// Whether it knows a ring that it asks to join.
     pub knows_ring: bool,
     /// The visible nodes, with this one.
-    pub here: Vec<NodeName>,
+    pub present: Vec<NodeName>,
     /// The reason, short enough for a client's error line.
-    pub why: String,
+    pub reason: String,
     /// The nodes' names, and what happens next.
     pub more: String,
 }
 
 impl fmt::Display for Waiting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", self.why, self.more)
+        write!(f, "{}{}", self.reason, self.more)
     }
 }
 
 impl RingKeeper {
     /// What this node waits for; `None` if it has a place in a ring, or wants none.
     pub fn waiting(&self, now: Mono) -> Option<Waiting> {
-        let seek = self.seek.as_ref()?;
+        let search = self.search.as_ref()?;
         if let Some(ring) = &self.ring {
             let members = ring.config.members.iter().map(|member| &member.name);
-            let (all, here) = (members.clone().count(), members.filter(|name| self.is_alive(name)).count());
+            let (all, present) = (members.clone().count(), members.filter(|name| self.is_alive(name)).count());
             let everybody = self.alive().chain([&self.own.name]).cloned().collect();
-            let (why, more) = if here < majority(all) {
-                (format!("{here} of the ring's {all} members {} here", are(here)), "; only a majority can admit a node")
+            let (reason, more) = if present < majority(all) {
+                (
+                    format!("{present} of the ring's {all} members {} here", are(present)),
+                    "; only a majority can admit a node",
+                )
             } else {
                 ("the ring has not admitted this node yet".to_owned(), "; it changes by one node at a time")
             };
-            return Some(Waiting { knows_ring: true, here: everybody, why, more: more.to_owned() });
+            return Some(Waiting { knows_ring: true, present: everybody, reason, more: more.to_owned() });
         }
-        let mut names = self.fellow_joiners();
+        let mut names = self.other_joiners();
         names.push(self.own.name.clone());
         names.sort_unstable();
-        let here = names.len();
-        let why = match self.own.expect {
-            Some(expected) if expected > 1 => format!("{here} of {expected} expected nodes {} here", are(here)),
-            _ if here == 1 => "no other node is here".to_owned(),
-            _ => format!("{here} nodes are here"),
+        let present = names.len();
+        let reason = match self.own.expect {
+            Some(expected) if expected > 1 => format!("{present} of {expected} expected nodes {} here", are(present)),
+            _ if present == 1 => "no other node is here".to_owned(),
+            _ => format!("{present} nodes are here"),
         };
-        let alone_for = seek.alone_for(now).filter(|_| here == 1 && self.own.expect.is_none());
+        let alone_for = search.alone_for(now).filter(|_| present == 1 && self.own.expect.is_none());
         let silence_left =
-            RING_SILENCE.saturating_sub(alone_for.unwrap_or(seek.quiet_for(now))).as_millis().div_ceil(1000);
-        let next = match (here >= self.own.founders_min() || alone_for.is_some(), self.own.expect) {
+            RING_SILENCE.saturating_sub(alone_for.unwrap_or(search.quiet_for(now))).as_millis().div_ceil(1000);
+        let next = match (present >= self.own.founders_min() || alone_for.is_some(), self.own.expect) {
             (true, _) if silence_left > 0 => {
                 format!("a ring is founded in {silence_left} s, unless this node finds one")
             }
@@ -68,8 +71,8 @@ impl RingKeeper {
             (false, Some(_)) => format!("it takes {} to found a ring", self.own.founders_min()),
             (false, None) => "a node with --join founds no ring alone (--expect 1 allows it)".to_owned(),
         };
-        let named = if why.starts_with("no ") { String::new() } else { format!(": {}", listed(&names)) };
-        Some(Waiting { knows_ring: false, here: names, why, more: format!("{named}; {next}") })
+        let named = if reason.starts_with("no ") { String::new() } else { format!(": {}", listed(&names)) };
+        Some(Waiting { knows_ring: false, present: names, reason, more: format!("{named}; {next}") })
     }
 }
 

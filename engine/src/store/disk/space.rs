@@ -27,7 +27,7 @@ pub(crate) struct Stream {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Segment {
+pub(crate) struct DiskSegment {
     pub(crate) slot: u32,
     pub(crate) stream: Stream,
     /// Bytes of the values that somebody knows the place of.
@@ -57,7 +57,7 @@ pub(crate) struct Victim {
 pub(crate) struct DiskSpace {
     segment_bytes: usize,
     /// By their numbers: the oldest first.
-    pub(super) segments: BTreeMap<u64, Segment>,
+    pub(super) segments: BTreeMap<u64, DiskSegment>,
     open: BTreeMap<Stream, Open>,
     free: BTreeSet<u32>,
     /// The file system has no room for the slots from this one on.
@@ -83,7 +83,7 @@ impl DiskSpace {
     /// Takes a segment of an earlier run. False if its number is taken.
     pub(crate) fn inherit(&mut self, number: u64, slot: u32, stream: Stream, now_s: u32) -> bool {
         self.next = self.next.max(number + 1);
-        self.segments.entry(number).or_insert(Segment { slot, stream, live: 0, used_at_s: now_s }).slot == slot
+        self.segments.entry(number).or_insert(DiskSegment { slot, stream, live: 0, used_at_s: now_s }).slot == slot
     }
 
     /// Has all of so many slots written to that hold no segment.
@@ -94,7 +94,7 @@ impl DiskSpace {
         }
     }
 
-    pub(crate) fn segment(&self, number: u64) -> Option<Segment> {
+    pub(crate) fn segment(&self, number: u64) -> Option<DiskSegment> {
         self.segments.get(&number).copied()
     }
 
@@ -127,7 +127,7 @@ impl DiskSpace {
     }
 
     /// One more knows the place of a value.
-    pub(crate) fn hold(&mut self, at: Extent) {
+    pub(crate) fn retain(&mut self, at: Extent) {
         self.segments.entry(at.addr.segment()).and_modify(|segment| segment.live += at.len());
     }
 
@@ -155,12 +155,12 @@ impl DiskSpace {
             must_shrink && pools[*pool].next.is_some_and(|(is_wanted, _)| is_wanted)
         };
         self.promoted_only = (0..pools.len()).filter(is_promoted_only).collect();
-        let given = victim_pool.and_then(|pool| pools[pool].next).map(|(_, number)| number);
+        let candidate = victim_pool.and_then(|pool| pools[pool].next).map(|(_, number)| number);
         let number = match victim_pool {
-            Some(pool) if excess(pool, 0) > 0 => given,
+            Some(pool) if excess(pool, 0) > 0 => candidate,
             _ if free >= FREE_MIN => None,
             // With more streams than segments all may be open.
-            _ => sparse.or(given).or(self.segments.keys().next().copied().filter(|_| free == 0)),
+            _ => sparse.or(candidate).or(self.segments.keys().next().copied().filter(|_| free == 0)),
         }?;
         self.seal(number);
         self.cleaning = Some(number);

@@ -167,10 +167,10 @@ fn merges_of_flushes_end_the_same_in_any_order_and_no_floor_sinks() {
             merger(FlushState { floor: Stamp::ZERO, pending: pending(5, 3), paced: None }, at(3)),
             merger(FlushState { floor: version_at(at(1)).stamp, pending: pending(4, 9), paced: None }, at(3)),
         ];
-        let mut is_gone = false;
+        let mut is_disconnected = false;
         for _ in 0..4 {
             let found = store.get(at(3), &key("a")).is_some();
-            assert!(!(found && is_gone), "a floor sank");
+            assert!(!(found && is_disconnected), "a floor sank");
             is_gone = !found;
             assert!(store.get(at(3), &key("b")).is_some(), "no flush is so late");
         }

@@ -8,7 +8,7 @@ use memring_protocol::key::KeyRef;
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 
 use super::{Alone, AnswerStatus, Answered, NewValue, is_only_copy};
-use crate::store::{ItemView, Look};
+use crate::store::{ItemLookup, ItemView};
 
 impl Alone<'_> {
     /// Appends the answer to `out`. `None` if the request must take the long way.
@@ -35,17 +35,17 @@ impl Alone<'_> {
             Some(value_len)
         };
         let status = match self.shared.store.look(self.now, key, true, put) {
-            Look::Found(value_len) => {
+            ItemLookup::Found(value_len) => {
                 self.tally.count_reads(false, 1, 0);
                 self.tally.count_hit(false, key.len(), value_len);
                 AnswerStatus::Hit
             }
-            Look::Absent if is_only_copy(self.topology, key.partition()) => {
+            ItemLookup::Absent if is_only_copy(self.topology, key.partition()) => {
                 self.tally.count_reads(false, 0, 1);
                 get.put_miss(out);
                 AnswerStatus::Miss
             }
-            Look::Absent | Look::Declined => return None,
+            ItemLookup::Absent | ItemLookup::Declined => return None,
         };
         self.tally.count_in_namespace(get.key, status == AnswerStatus::Hit);
         Some(Answered { status, level: Some(level) })

@@ -9,7 +9,7 @@ use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 use memring_protocol::text::{MetaCode, MetaReplyFields, MetaRequest, Response, VALUE_OVERHEAD, put_meta_line};
 
 use super::{Alone, AnswerStatus, Answered, NewValue, Unset, is_only_copy};
-use crate::store::{ItemView, Look};
+use crate::store::{ItemLookup, ItemView};
 use crate::worker::command::meta_answers::ttl;
 
 /// Flags of mg that may change the item, or that need more than this copy.
@@ -63,15 +63,15 @@ impl Alone<'_> {
             Some(value_len)
         };
         match self.shared.store.look(now, key, !request.is_peek(), put) {
-            Look::Declined => None,
-            Look::Absent if !is_only_copy(self.topology, key.partition()) => None,
-            Look::Found(value_len) => {
+            ItemLookup::Declined => None,
+            ItemLookup::Absent if !is_only_copy(self.topology, key.partition()) => None,
+            ItemLookup::Found(value_len) => {
                 self.tally.count_reads(false, 1, 0);
                 self.tally.count_hit(false, key.len(), value_len);
                 self.tally.count_in_namespace(key.as_bytes(), true);
                 Some(Answered { status: AnswerStatus::Hit, level: Some(level) })
             }
-            Look::Absent => {
+            ItemLookup::Absent => {
                 self.tally.count_reads(false, 0, 1);
                 self.tally.count_in_namespace(key.as_bytes(), false);
                 if !request.is_quiet() {

@@ -21,7 +21,7 @@ use smallvec::SmallVec;
 use super::runtime::block::put_block;
 use super::runtime::tally::Tally;
 use crate::state::{Layout, Shared, Topology};
-use crate::store::{self, ItemView, Look, PREFETCH_KEYS_MAX, UpdateOutcome};
+use crate::store::{self, ItemLookup, ItemView, PREFETCH_KEYS_MAX, UpdateOutcome};
 
 /// What all commands that are answered together share.
 pub(crate) struct Alone<'a> {
@@ -223,15 +223,15 @@ impl Alone<'_> {
             Some(value_len)
         };
         let found = match self.shared.store.look(self.now, key, true, put) {
-            Look::Found(value_len) => {
+            ItemLookup::Found(value_len) => {
                 get.hits += 1;
                 Some(value_len)
             }
-            Look::Absent if is_only_copy(self.topology, key.partition()) => {
+            ItemLookup::Absent if is_only_copy(self.topology, key.partition()) => {
                 get.misses += 1;
                 None
             }
-            Look::Absent | Look::Declined => return None,
+            ItemLookup::Absent | ItemLookup::Declined => return None,
         };
         if !self.tally.namespace_reads.is_empty() {
             get.of_namespaces.push((self.shared.namespace_number(key.as_bytes()), found.is_some()));

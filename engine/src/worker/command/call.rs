@@ -1,6 +1,6 @@
 //! A meta command that waits for its result, with what its answer needs.
 
-use memring_protocol::entry::{Expiry, Seen};
+use memring_protocol::entry::{AccessInfo, Expiry};
 use memring_protocol::level::Level;
 use memring_protocol::text::{EchoFlags, MetaRequest};
 
@@ -31,7 +31,7 @@ pub(crate) struct MetaCall {
     /// Why the read found nothing, if somebody watches.
     pub(super) missing: MissReason,
     /// How the item had been read, if it was read before the leader was asked for a lease.
-    pub(super) seen: Option<Seen>,
+    pub(super) seen: Option<AccessInfo>,
 }
 
 /// The meta command, with what its answer needs.

@@ -21,8 +21,8 @@ pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &Write<Parent>, end: &Wri
     }
     let (Some(ticket), WriteEnd::Done(outcome)) = (write.parent.who.ticket(), end) else { return };
     let (key, before) = (&write.key, &write.parent.before);
-    if let Who::Refused(_, why) = write.parent.who {
-        emit_rejected(ctx, ticket, key.clone(), why, StoreWord::Set);
+    if let Who::Refused(_, reason) = write.parent.who {
+        emit_rejected(ctx, ticket, key.clone(), reason, StoreWord::Set);
         ctx.emit_lookup(ticket, key, before);
         return;
     }
@@ -83,12 +83,12 @@ fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &Write<Parent>, re
 }
 
 /// Tells of a value that was not received.
-pub(crate) fn emit_rejected(ctx: &mut Context<'_>, ticket: Ticket, key: Key, why: Unkept, word: StoreWord) {
+pub(crate) fn emit_rejected(ctx: &mut Context<'_>, ticket: Ticket, key: Key, reason: Unkept, word: StoreWord) {
     if ctx.shared.watched().has(WatchKinds::MUTATIONS) {
         let stored = Event::Stored {
             connection: ticket.connection,
             key: key.to_bytes(),
-            status: match why {
+            status: match reason {
                 Unkept::TooLarge => StoreStatus::TooLarge,
                 Unkept::NoMemory => StoreStatus::NoMemory,
             },

@@ -20,11 +20,11 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// The requests of one worker that wait for other members.
 #[derive(Debug)]
 pub(crate) struct Inquiries {
-    pub(super) ops: Ops<Inquiry>,
+    pub(super) ops: Ops<ExplainOp>,
 }
 
 #[derive(Debug)]
-pub(super) struct Inquiry {
+pub(super) struct ExplainOp {
     ticket: Ticket,
     key: Key,
     /// The members that have been asked and have not answered, with their names.
@@ -39,7 +39,7 @@ impl Inquiries {
 
     #[cold]
     pub(super) fn start(&mut self, ctx: &mut Context<'_>, ticket: Ticket, key: Key) {
-        let id = self.ops.insert(Inquiry { ticket, key: key.clone(), waiting: Vec::new(), answers: Vec::new() });
+        let id = self.ops.insert(ExplainOp { ticket, key: key.clone(), waiting: Vec::new(), answers: Vec::new() });
         let topology = ctx.topology;
         let mut waiting = Vec::new();
         for member in topology.layout().iter().flat_map(|layout| &layout.config.members) {
@@ -49,8 +49,8 @@ impl Inquiries {
             }
         }
         match self.ops.get_mut(id) {
-            Some(inquiry) if !waiting.is_empty() => {
-                inquiry.waiting = waiting;
+            Some(op) if !waiting.is_empty() => {
+                op.waiting = waiting;
                 self.ops.set_timer(ctx.mono().after(TIMEOUT), id, ctx);
             }
             _ => self.finish(ctx, id),
@@ -60,16 +60,16 @@ impl Inquiries {
     /// Takes a member's reply, which is `None` if it is lost.
     #[cold]
     pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
-        let Some(inquiry) = self.ops.get_mut(id) else { return };
-        let Some(index) = inquiry.waiting.iter().position(|(slot, _)| *slot == from) else { return };
+        let Some(op) = self.ops.get_mut(id) else { return };
+        let Some(index) = op.waiting.iter().position(|(slot, _)| *slot == from) else { return };
         let answer = match reply {
             Some(Reply::Explain(report)) => MemberAnswer::Report(*report),
             // A node refuses every kind of request that it does not know.
             Some(Reply::Control(ControlReply::Refused(_))) => MemberAnswer::Unsupported,
             _ => MemberAnswer::Silent,
         };
-        inquiry.answers.push((inquiry.waiting.swap_remove(index).1, answer));
-        if inquiry.waiting.is_empty() {
+        op.answers.push((op.waiting.swap_remove(index).1, answer));
+        if op.waiting.is_empty() {
             self.finish(ctx, id);
         }
     }
@@ -77,7 +77,7 @@ impl Inquiries {
     /// Answers with the replies that have arrived.
     #[cold]
     pub(crate) fn finish(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(Inquiry { ticket, key, answers, .. }) = self.ops.close(id, ctx) else { return };
+        let Some(ExplainOp { ticket, key, answers, .. }) = self.ops.close(id, ctx) else { return };
         let response = match explain(ctx.shared, ctx.topology, ctx.cluster(), &key, answers) {
             Ok(explanation) => Response::Stats(explanation.lines()),
             Err(why) => Response::ServerError(why),

@@ -4,7 +4,7 @@
 //! any nodes, exactly one is told to fetch a value again. Must not know connections, nor how lines are read or written
 //! (`meta_answers`).
 
-use memring_protocol::entry::{Expiry, Item, Marks, Seen};
+use memring_protocol::entry::{AccessInfo, Expiry, Item, Marks};
 use memring_protocol::key::Key;
 use memring_protocol::message::{
     ArithmeticMutation, GetMutation, Invalidate, ItemResult, Mutation, NewValue, Outcome, RemoveMutation, Step,
@@ -89,7 +89,7 @@ impl Commands {
         ctx: &mut Context<'_>,
         key: Key,
         mut call: MetaCall,
-        found: Result<Option<(Item, Seen)>, ()>,
+        found: Result<Option<(Item, AccessInfo)>, ()>,
     ) {
         let marked = |item: &Item| item.marks.has(Marks::STALE) || item.marks.has(Marks::WON);
         match found {

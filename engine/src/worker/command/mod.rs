@@ -77,7 +77,7 @@ impl Commands {
     }
 
     /// Whether a timer still counts. Only operations cancel their timers.
-    pub(crate) fn stands(&self, timer: Timer, at: Mono) -> bool {
+    pub(crate) fn is_timer_live(&self, timer: Timer, at: Mono) -> bool {
         let wake_at = match timer {
             Timer::Gather(_) | Timer::Compare(_) => return self.reads.wakes_at(timer, at),
             Timer::Write(_) | Timer::Fetch(_) | Timer::Order(_) => return self.writes.wakes_at(timer, at),
@@ -130,7 +130,7 @@ impl Commands {
         match parent.who {
             Who::Client(ticket) => answer_write(ctx, ticket, &mutation, end),
             Who::Meta(call) => self.answer_meta(ctx, &key, &mutation, &call, end),
-            Who::Refused(ticket, why) => answer_unkept(ctx, ticket, why),
+            Who::Refused(ticket, reason) => answer_unkept(ctx, ticket, reason),
             Who::Read(read_id) => {
                 let outcome = match end {
                     WriteEnd::Done(outcome) => Some(outcome),
@@ -286,9 +286,9 @@ impl Commands {
         ticket: Ticket,
         key: &MetaKey<'_>,
         removes: bool,
-        why: Unkept,
+        reason: Unkept,
     ) {
-        match why {
+        match reason {
             Unkept::TooLarge => {
                 ctx.counters.store_too_large.increment();
                 ctx.shared.log_too_large();
@@ -300,16 +300,16 @@ impl Commands {
         ctx.shared.details.note_store(key.as_bytes());
         if removes {
             let mutation = Mutation::Remove(RemoveMutation::default());
-            self.start_write(ctx, Target::of(key), mutation, Who::Refused(ticket, why), None);
+            self.start_write(ctx, Target::of(key), mutation, Who::Refused(ticket, reason), None);
         } else {
-            emit_rejected(ctx, ticket, key, why, StoreWord::Unknown);
-            answer_unkept(ctx, ticket, why);
+            emit_rejected(ctx, ticket, key, reason, StoreWord::Unknown);
+            answer_unkept(ctx, ticket, reason);
         }
     }
 }
 
-fn answer_unkept(ctx: &mut Context<'_>, ticket: Ticket, why: Unkept) {
-    let error = match why {
+fn answer_unkept(ctx: &mut Context<'_>, ticket: Ticket, reason: Unkept) {
+    let error = match reason {
         Unkept::TooLarge => ErrorReply::ObjectTooLarge,
         Unkept::NoMemory => ErrorReply::OutOfMemoryStoring,
     };

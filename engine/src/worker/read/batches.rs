@@ -17,9 +17,9 @@ use crate::worker::runtime::purpose::{KeyReadId, KeyReadIds, Purpose};
 const HELD_MAX: usize = 4 * READ_KEYS_MAX;
 
 #[derive(Debug)]
-struct Batch {
+struct QueryBatch {
     slot: Slot,
-    how: How,
+    options: How,
     is_again: bool,
     keys: Vec<Key>,
     read_ids: KeyReadIds,
@@ -28,7 +28,7 @@ struct Batch {
 /// All questions that are not sent yet.
 #[derive(Debug)]
 pub(crate) struct QueryBatches {
-    batches: Vec<Batch>,
+    batches: Vec<QueryBatch>,
     waiting: usize,
     held: bool,
 }
@@ -43,25 +43,25 @@ impl QueryBatches {
         self.waiting > 0 && (!self.held || self.waiting >= HELD_MAX)
     }
 
-    pub(crate) fn push(&mut self, slot: Slot, how: How, read_id: KeyReadId, key: &Key) {
-        self.add(slot, how, false, read_id, key);
+    pub(crate) fn push(&mut self, slot: Slot, options: How, read_id: KeyReadId, key: &Key) {
+        self.add(slot, options, false, read_id, key);
     }
 
     /// For a key that a home has put off. It shares no message with new ones, or it would be put off for these again.
     #[cold]
-    pub(crate) fn push_again(&mut self, slot: Slot, how: How, read_id: KeyReadId, key: &Key) {
-        self.add(slot, how, true, read_id, key);
+    pub(crate) fn push_again(&mut self, slot: Slot, options: How, read_id: KeyReadId, key: &Key) {
+        self.add(slot, options, true, read_id, key);
     }
 
     #[inline(always)]
-    fn add(&mut self, slot: Slot, how: How, is_again: bool, read_id: KeyReadId, key: &Key) {
+    fn add(&mut self, slot: Slot, options: How, is_again: bool, read_id: KeyReadId, key: &Key) {
         self.waiting += 1;
         // The last batch of its kind: the batches before it are full.
         let batch = self
             .batches
             .iter_mut()
             .rev()
-            .find(|batch| batch.slot == slot && batch.how == how && batch.is_again == is_again);
+            .find(|batch| batch.slot == slot && batch.options == options && batch.is_again == is_again);
         match batch.filter(|batch| batch.keys.len() < READ_KEYS_MAX) {
             Some(batch) => {
                 batch.keys.push(key.clone());
@@ -69,7 +69,7 @@ impl QueryBatches {
             }
             None => {
                 let read_ids = KeyReadIds::from_slice(&[read_id]);
-                self.batches.push(Batch { slot, how, is_again, keys: vec![key.clone()], read_ids });
+                self.batches.push(QueryBatch { slot, options, is_again, keys: vec![key.clone()], read_ids });
             }
         }
     }
@@ -89,7 +89,7 @@ impl<M> Reads<M> {
     pub(crate) fn send_queries(&mut self, ctx: &mut Context<'_>) {
         self.queries.waiting = 0;
         let mut batches = std::mem::take(&mut self.queries.batches);
-        for Batch { slot, how: How { epoch, want, noticed }, keys, read_ids, .. } in batches.drain(..) {
+        for QueryBatch { slot, options: How { epoch, want, noticed }, keys, read_ids, .. } in batches.drain(..) {
             let request = Request::Read(ReadRequest { epoch, want, is_access: noticed, keys });
             if let Err(Purpose::Read(read_ids)) = ctx.call_or_give_back(slot, Purpose::Read(read_ids), request) {
                 for read_id in read_ids {
@@ -119,24 +119,24 @@ mod tests {
     fn a_message_has_one_peer_and_one_set_of_options() {
         let mut queries = QueryBatches::new();
         let slot = |number| Slot::new(number).unwrap();
-        let how = |want, noticed| How { epoch: Epoch(1), want, noticed };
+        let options = |want, noticed| How { epoch: Epoch(1), want, noticed };
         let key = Key::copy_from(b"key").unwrap();
         for index in 0..7 {
             let read_id = KeyReadId { gather: 1, index };
-            queries.push(slot(1), how(ReadMode::Value, true), read_id, &key);
-            queries.push(slot(2), how(ReadMode::Digest, true), read_id, &key);
+            queries.push(slot(1), options(ReadMode::Value, true), read_id, &key);
+            queries.push(slot(2), options(ReadMode::Digest, true), read_id, &key);
         }
         assert_eq!(sizes(&queries), [(1, 7), (2, 7)]);
-        queries.push(slot(1), how(ReadMode::Value, false), KeyReadId { gather: 2, index: 0 }, &key);
+        queries.push(slot(1), options(ReadMode::Value, false), KeyReadId { gather: 2, index: 0 }, &key);
         queries.push(
             slot(1),
-            How { epoch: Epoch(2), ..how(ReadMode::Value, true) },
+            How { epoch: Epoch(2), ..options(ReadMode::Value, true) },
             KeyReadId { gather: 2, index: 0 },
             &key,
         );
         assert_eq!(sizes(&queries)[2..], [(1, 1), (1, 1)], "others are asked otherwise");
         for index in 0..READ_KEYS_MAX as u32 {
-            queries.push(slot(2), how(ReadMode::Digest, true), KeyReadId { gather: 3, index }, &key);
+            queries.push(slot(2), options(ReadMode::Digest, true), KeyReadId { gather: 3, index }, &key);
         }
         assert_eq!(sizes(&queries)[4..], [(2, 7)], "a message has no more than {READ_KEYS_MAX} keys");
     }
@@ -144,12 +144,12 @@ mod tests {
     #[test]
     fn what_is_held_back_is_sent_when_it_is_a_lot() {
         let mut queries = QueryBatches::new();
-        let how = How { epoch: Epoch(1), want: ReadMode::Digest, noticed: true };
+        let options = How { epoch: Epoch(1), want: ReadMode::Digest, noticed: true };
         let key = Key::copy_from(b"key").unwrap();
         queries.held = true;
         assert!(!queries.are_due());
         for index in 1..=HELD_MAX as u32 {
-            queries.push(Slot::new(1).unwrap(), how, KeyReadId { gather: 1, index }, &key);
+            queries.push(Slot::new(1).unwrap(), options, KeyReadId { gather: 1, index }, &key);
             assert_eq!(queries.are_due(), index as usize == HELD_MAX);
         }
     }

@@ -20,7 +20,7 @@ use super::{Reads, ReplyShape};
 use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::state::Shared;
-use crate::store::{Look, PREFETCH_KEYS_MAX};
+use crate::store::{ItemLookup, PREFETCH_KEYS_MAX};
 use crate::worker::runtime::block::put_block;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
@@ -222,9 +222,9 @@ impl Reader<'_, '_> {
             Some(value_len as u32)
         });
         match look {
-            Look::Found(value_len) => Some((version, Some(value_len))),
-            Look::Absent => Some((version, None)),
-            Look::Declined => None,
+            ItemLookup::Found(value_len) => Some((version, Some(value_len))),
+            ItemLookup::Absent => Some((version, None)),
+            ItemLookup::Declined => None,
         }
     }
 

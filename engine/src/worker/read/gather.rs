@@ -2,7 +2,7 @@
 //!
 //! Must not know clients, nor how questions get into messages.
 
-use memring_protocol::entry::{Entry, Item, Seen};
+use memring_protocol::entry::{AccessInfo, Entry, Item};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::Level;
 use memring_protocol::message::{ReadMode, ReadResult};
@@ -25,7 +25,7 @@ use crate::worker::runtime::purpose::KeyReadId;
 pub(super) const NEVER: Mono = Mono(u64::MAX);
 
 /// A key's item, and how the copy that answered had been read before.
-pub(crate) type Found = Option<(Item, Seen)>;
+pub(crate) type Found = Option<(Item, AccessInfo)>;
 
 /// A client's read, with the results so far.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ pub(crate) enum Progress {
     Querying(ReadOp),
     /// The leader makes the homes agree. Holds the cas token of the newest value that they had, and how that copy had
     /// been read: by now the homes have counted this read.
-    Confirming(Option<(u64, Seen)>),
+    Confirming(Option<(u64, AccessInfo)>),
     /// A write gives the result.
     Written,
     Done(Found),
@@ -85,7 +85,7 @@ pub(super) struct Reader<'a> {
     pub(super) noticed: bool,
     pub(super) queries: &'a mut QueryBatches,
     /// This node's entry of the key, if its value was read from disk and not brought back to memory.
-    pub(super) from_disk: Option<&'a (Entry, Seen)>,
+    pub(super) from_disk: Option<&'a (Entry, AccessInfo)>,
 }
 
 impl Reader<'_> {
@@ -113,7 +113,7 @@ impl Reader<'_> {
             read.progress = Progress::Done(None);
             return Next::Unmet;
         }
-        shared.wanted.note(partition);
+        shared.demand.note(partition);
         if topology.me().is_none_or(|me| !replicas.contains(&me)) {
             counters.reads_forwarded.increment();
         }
@@ -171,12 +171,12 @@ impl Reader<'_> {
     }
 
     fn query(&mut self, read_id: KeyReadId, key: &Key, op: &mut ReadOp, slot: Slot, want: ReadMode) {
-        let how = How { epoch: self.topology.epoch(), want, noticed: self.noticed };
+        let options = How { epoch: self.topology.epoch(), want, noticed: self.noticed };
         if !self.topology.is_up(slot) {
             // Gossip counts the home as failed: it will not answer.
             op.on_lost(slot);
         } else if Some(slot) == self.topology.me() {
-            let result = replica::read_key(self.shared, self.topology, self.now.cluster, how, key);
+            let result = replica::read_key(self.shared, self.topology, self.now.cluster, options, key);
             if result == ReadResult::Absent
                 && let Some(leader) = preferred_leader(self.shared, self.topology, key.partition())
             {
@@ -184,7 +184,7 @@ impl Reader<'_> {
             }
             op.on_result(slot, replica::or_from_disk(result, self.from_disk));
         } else {
-            self.queries.push(slot, how, read_id, key);
+            self.queries.push(slot, options, read_id, key);
         }
     }
 
@@ -224,9 +224,9 @@ impl Reader<'_> {
         }
         let Some(next) = next else { return ReadOp::new(candidates, needed) };
         candidates.sort_by_key(|slot| (!self.shared.is_usable(self.topology, *slot), !next.contains(slot)));
-        let op = ReadOp::new(candidates, needed).through_move(next);
+        let op = ReadOp::new(candidates, needed).during_move(next);
         let is_leave = self.topology.layout().is_some_and(|layout| layout.is_leave());
-        if is_leave { op.with_heirs(next) } else { op }
+        if is_leave { op.with_successors(next) } else { op }
     }
 
     /// The homes of a key, best first: this node, then usable homes with slow ones last, then doubtful ones. Silent and
@@ -269,7 +269,7 @@ impl Read {
         Self { key, hedge_at: NEVER, progress: Progress::Written }
     }
 
-    pub(super) fn found(&self) -> Option<&(Item, Seen)> {
+    pub(super) fn found(&self) -> Option<&(Item, AccessInfo)> {
         match &self.progress {
             Progress::Done(found) => found.as_ref(),
             _ => None,

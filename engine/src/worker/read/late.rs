@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use memring_protocol::entry::{Entry, Seen};
+use memring_protocol::entry::{AccessInfo, Entry};
 
 use super::gather::{NEVER, Next, Progress, Reader};
 use super::hedging::HEDGE_AFTER_MAX;
@@ -64,7 +64,12 @@ impl<M> Reads<M> {
     }
 
     /// A value is here again, or will not come: the key is read as if it had never been away.
-    pub(crate) fn on_loaded(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, from_disk: Option<&(Entry, Seen)>) {
+    pub(crate) fn on_loaded(
+        &mut self,
+        ctx: &mut Context<'_>,
+        read_id: KeyReadId,
+        from_disk: Option<&(Entry, AccessInfo)>,
+    ) {
         let Self { gathers, queries, .. } = self;
         let Some(gather) = gathers.get_mut(read_id.gather) else { return };
         let (level, noticed) = (gather.level, gather.noticed);

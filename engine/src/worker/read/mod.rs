@@ -14,7 +14,7 @@ mod values;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use memring_protocol::entry::Seen;
+use memring_protocol::entry::AccessInfo;
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
 use memring_protocol::message::{Outcome, ReadMode, ReadResult, Refusal, Reply};
@@ -250,8 +250,8 @@ impl<M> Reads<M> {
             // Other keys' values filled the reply, or were nearer than its disk. So the home is not slow.
             gather.deadline = gather.deadline.max(ctx.mono().after(READ_TIMEOUT));
             read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
-            let how = How { epoch: ctx.topology.epoch(), want: ReadMode::Value, noticed };
-            return queries.push_again(from, how, read_id, &read.key);
+            let options = How { epoch: ctx.topology.epoch(), want: ReadMode::Value, noticed };
+            return queries.push_again(from, options, read_id, &read.key);
         }
         op.on_result(from, result);
         let mut reader = Reader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
@@ -298,7 +298,7 @@ impl<M> Reads<M> {
                 // read.
                 let seen = match before {
                     Some((cas, seen)) if cas == fetched.item.cas => seen,
-                    _ => Seen { fetched: false, ..fetched.access },
+                    _ => AccessInfo { fetched: false, ..fetched.access },
                 };
                 Ok(Some((fetched.item, seen)))
             }

@@ -130,7 +130,7 @@ impl Calls {
         let open = self.named(id).filter(|open| open.call.peer == from)?;
         (open.moved, open.is_large) = (true, true);
         let (slot, purpose) = (open.call.slot, open.call.purpose.clone());
-        self.replies.on_moved(slot, now);
+        self.replies.on_progress(slot, now);
         Some((slot, purpose))
     }
 
@@ -142,10 +142,10 @@ impl Calls {
 
     /// Takes out the calls to a silent peer for which others can be asked. A large message that has moved keeps its own
     /// patience.
-    pub(crate) fn unheard(&mut self, peer: SocketAddr) -> Vec<Call> {
+    pub(crate) fn take_reroutable(&mut self, peer: SocketAddr) -> Vec<Call> {
         let is_unheard = |open: &Open| open.call.peer == peer && !open.is_large && open.call.purpose.is_rerouted();
-        let unheard = self.open.remove_where(is_unheard);
-        self.give_up(unheard)
+        let take_reroutable = self.open.remove_where(is_unheard);
+        self.give_up(take_reroutable)
     }
 
     fn give_up(&mut self, calls: Vec<Open>) -> Vec<Call> {
@@ -301,7 +301,7 @@ mod tests {
         assert_eq!(calls.overdue(look_at)[..], [of(1)]);
         assert_eq!(calls.next_deadline(), Some(look_at.after(LOOK_EVERY)));
         assert_eq!(calls.overdue(look_at.after(LOOK_EVERY))[..], [of(1), of(2)], "each once");
-        let given_up: Vec<Purpose> = calls.unheard(of(1).1).into_iter().map(|call| call.purpose).collect();
+        let given_up: Vec<Purpose> = calls.take_reroutable(of(1).1).into_iter().map(|call| call.purpose).collect();
         assert!(matches!(given_up[..], [Purpose::Replicate(7), Purpose::Write(_)]), "{given_up:?}");
         assert_eq!([1, 2].map(|number| peers.waiting_since(of(number).0)), [Some(Mono(5_000)), Some(Mono(1_000))]);
         assert_eq!((calls.take_lost(of(1).1).len(), peers.waiting_since(of(1).0)), (2, None));

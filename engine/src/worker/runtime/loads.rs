@@ -37,7 +37,7 @@ pub(crate) enum Waiter {
 pub(crate) struct PeerRead {
     pub(crate) link: LinkId,
     pub(crate) id: RequestId,
-    pub(crate) how: How,
+    pub(crate) options: How,
     pub(crate) results: Vec<ReadResult>,
     pub(crate) missing: usize,
 }

@@ -16,7 +16,7 @@ pub(crate) enum Purpose {
     /// Many keys' versions.
     Compare(OpId),
     /// A look at one key, in this term.
-    Look(OpId, Ballot),
+    Lookup(OpId, Ballot),
     Write(Attempt),
     /// One key, for this node's own copy.
     Fetch(OpId),
@@ -81,7 +81,7 @@ impl Purpose {
         match self {
             Self::Read(_)
             | Self::Compare(_)
-            | Self::Look(..)
+            | Self::Lookup(..)
             | Self::Fetch(_)
             | Self::Replicate(_)
             | Self::Touch(_)
@@ -109,7 +109,7 @@ pub(crate) fn hops_of<'a>(counters: &'a Counters, purpose: &Purpose) -> &'a Coun
     match purpose {
         Purpose::Read(_) | Purpose::Fetch(_) => &counters.hops_read,
         Purpose::Compare(_) => &counters.hops_compare,
-        Purpose::Look(..) => &counters.hops_look,
+        Purpose::Lookup(..) => &counters.hops_look,
         Purpose::Write(_) => &counters.hops_forward,
         Purpose::Replicate(_) | Purpose::Touch(_) => &counters.hops_replicate,
         Purpose::Prepare(..) => &counters.hops_promise,

@@ -16,7 +16,7 @@ pub(crate) struct SlabKey {
 }
 
 #[derive(Debug)]
-struct Held<T> {
+struct SlabSlot<T> {
     generation: u32,
     thing: Option<T>,
 }
@@ -26,7 +26,7 @@ struct Chunk<T> {
     /// A bit for each free place.
     vacant: u64,
     /// Empty if the memory was given back.
-    slots: Vec<Held<T>>,
+    slots: Vec<SlabSlot<T>>,
 }
 
 /// Things by their places.
@@ -63,7 +63,7 @@ impl<T> Slab<T> {
         };
         let chunk = &mut self.chunks[number as usize];
         if chunk.slots.is_empty() {
-            chunk.slots.resize_with(CHUNK_SLOTS, || Held { generation: 0, thing: None });
+            chunk.slots.resize_with(CHUNK_SLOTS, || SlabSlot { generation: 0, thing: None });
         }
         if self.spare == Some(number) {
             self.spare = None;
@@ -75,7 +75,7 @@ impl<T> Slab<T> {
         }
         self.generation = self.generation.wrapping_add(1) & self.generations;
         self.len += 1;
-        chunk.slots[at as usize] = Held { generation: self.generation, thing: Some(thing) };
+        chunk.slots[at as usize] = SlabSlot { generation: self.generation, thing: Some(thing) };
         SlabKey { index: number * CHUNK_SLOTS as u32 + at, generation: self.generation }
     }
 
@@ -137,11 +137,11 @@ impl<T> Slab<T> {
     }
 
     /// Takes out all things that `wanted` selects, in the order of their places.
-    pub(crate) fn remove_where(&mut self, wanted: impl Fn(&T) -> bool) -> Vec<T> {
+    pub(crate) fn remove_where(&mut self, predicate: impl Fn(&T) -> bool) -> Vec<T> {
         let mut keys = Vec::new();
         for (number, chunk) in self.chunks.iter().enumerate() {
             for (at, slot) in chunk.slots.iter().enumerate() {
-                if slot.thing.as_ref().is_some_and(&wanted) {
+                if slot.thing.as_ref().is_some_and(&predicate) {
                     let index = (number * CHUNK_SLOTS + at) as u32;
                     keys.push(SlabKey { index, generation: slot.generation });
                 }

@@ -71,8 +71,8 @@ impl Bucket {
     }
 
     /// Drops cancelled entries and counts the rest.
-    fn sweep(&mut self, stands: impl Fn(Mono, Timer) -> bool) {
-        self.entries.retain(|entry| stands(entry.at, entry.timer));
+    fn sweep(&mut self, is_live: impl Fn(Mono, Timer) -> bool) {
+        self.entries.retain(|entry| is_live(entry.at, entry.timer));
         self.live = self.entries.len();
         self.earliest = self.entries.iter().map(|entry| entry.at).min().unwrap_or(Mono(u64::MAX));
     }
@@ -137,10 +137,10 @@ impl Timers {
 
     /// Drops cancelled entries from the largest buckets. `stands` says whether an entry still counts.
     #[cold]
-    pub(crate) fn sweep(&mut self, stands: impl Fn(Mono, Timer) -> bool) {
+    pub(crate) fn sweep(&mut self, is_live: impl Fn(Mono, Timer) -> bool) {
         self.is_crowded = false;
         for (number, bucket) in self.buckets.iter_mut().enumerate().filter(|(_, bucket)| bucket.is_mostly_cancelled()) {
-            bucket.sweep(&stands);
+            bucket.sweep(&is_live);
             bucket.entries.shrink_to(SWEPT_ABOVE.max(2 * bucket.live));
             if bucket.entries.is_empty() {
                 self.occupied[number / BUCKETS] &= !(1 << (number % BUCKETS));
@@ -163,12 +163,12 @@ impl Timers {
     }
 
     /// The next timer that is due by `now` and still counts: in order of time, then in the order of setting.
-    pub(crate) fn pop_due(&mut self, now: Mono, stands: impl Fn(Mono, Timer) -> bool) -> Option<(Mono, Timer)> {
+    pub(crate) fn pop_due(&mut self, now: Mono, is_live: impl Fn(Mono, Timer) -> bool) -> Option<(Mono, Timer)> {
         if self.due.is_empty() && now > self.past {
-            self.pass(now, &stands);
+            self.pass(now, &is_live);
         }
         while let Some(Entry { at, timer }) = self.due.pop_front() {
-            if stands(at, timer) {
+            if is_live(at, timer) {
                 return Some((at, timer));
             }
         }
@@ -216,14 +216,14 @@ impl Timers {
     }
 
     /// Moves on to `now`: due timers are given out, and buckets that have begun are spread over lower levels.
-    fn pass(&mut self, now: Mono, stands: &impl Fn(Mono, Timer) -> bool) {
+    fn pass(&mut self, now: Mono, is_live: &impl Fn(Mono, Timer) -> bool) {
         while let Some((level, index)) = self.first() {
             let (begins, ends) = self.span(level, index);
             let bucket = &mut self.buckets[level * BUCKETS + index];
             if begins > now || (level == 0 && bucket.earliest > now) {
                 break;
             }
-            bucket.sweep(stands);
+            bucket.sweep(is_live);
             // The bucket gets the memory of the last one.
             std::mem::swap(&mut self.passed, &mut bucket.entries);
             bucket.clear();
@@ -281,11 +281,11 @@ mod tests {
         fn set(&mut self, id: u64, after: u64) {
             self.clear(id);
             let noted = &self.noted;
-            let stands = |at, timer| matches!(timer, Timer::Write(id) if noted.get(&id) == Some(&at));
+            let is_live = |at, timer| matches!(timer, Timer::Write(id) if noted.get(&id) == Some(&at));
             let timers = self.timers.as_mut().expect("made with the world");
             let at = timers.insert(Mono(self.now.0 + after), Timer::Write(id));
             if timers.is_crowded() {
-                timers.sweep(stands);
+                timers.sweep(is_live);
             }
             self.noted.insert(id, at);
             self.model.insert((at, id));
@@ -304,9 +304,9 @@ mod tests {
             let mut fired = Vec::new();
             loop {
                 let noted = &self.noted;
-                let stands = |at, timer| matches!(timer, Timer::Write(id) if noted.get(&id) == Some(&at));
+                let is_live = |at, timer| matches!(timer, Timer::Write(id) if noted.get(&id) == Some(&at));
                 let timers = self.timers.as_mut().expect("made with the world");
-                let Some((at, Timer::Write(id))) = timers.pop_due(now, stands) else { return fired };
+                let Some((at, Timer::Write(id))) = timers.pop_due(now, is_live) else { return fired };
                 self.noted.remove(&id);
                 fired.push((at, id));
             }
@@ -352,10 +352,10 @@ mod tests {
         // They are gone without a word, as those of a machine that was dropped.
         world.noted.retain(|id, _| *id == 99);
         let noted = &world.noted;
-        let stands = |at, timer| matches!(timer, Timer::Write(id) if noted.get(&id) == Some(&at));
+        let is_live = |at, timer| matches!(timer, Timer::Write(id) if noted.get(&id) == Some(&at));
         let timers = world.timers.as_mut().expect("made with the world");
         timers.buckets.iter_mut().for_each(|bucket| bucket.live = bucket.live.min(1));
-        timers.sweep(stands);
+        timers.sweep(is_live);
         assert_eq!(timers.next_deadline(), Some(Mono(90_000_000)));
     }
 

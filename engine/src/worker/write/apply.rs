@@ -14,10 +14,10 @@ use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 
 use super::order::Order;
-use crate::cluster::look::{Look, OwnCopy};
-use crate::cluster::mutation::{Change, Put, is_blind, is_unordered_at_one, mutate, with_token};
+use crate::cluster::look::{LeaderCopy, QuorumLookup};
+use crate::cluster::mutation::{Change, NewItem, is_blind, is_unordered_at_one, mutate, with_token};
 use crate::state::roles::Lead;
-use crate::store::{self, Held, UpdateOutcome};
+use crate::store::{self, CurrentEntry, UpdateOutcome};
 use crate::worker::runtime::context::Context;
 
 /// The result of applying an order to the store.
@@ -25,9 +25,9 @@ pub(crate) enum ApplyResult {
     /// The term is over.
     Deposed,
     /// The leader must look at the other replicas first: this term has not seen the key, or the leader may have evicted it.
-    Look,
+    NeedsLookup,
     /// The value is needed, and on disk.
-    Away,
+    OnDisk,
     /// The key has this new entry, which the other replicas must hold.
     Changed(Outcome, Entry),
     /// Nothing has changed. The other replicas must confirm the term, and hold the entry, which was the newest at this stamp.
@@ -43,7 +43,7 @@ pub(crate) enum ApplyResult {
 pub(crate) struct Lookup {
     pub(super) ballot: Ballot,
     pub(super) epoch: Epoch,
-    pub(super) look: Look,
+    pub(super) look: QuorumLookup,
     /// How many changes of the partition had ended.
     pub(super) changes_ended: u32,
 }
@@ -57,9 +57,15 @@ impl Lookup {
         self.look.is_waiting() && !self.look.proves_newest(own)
     }
 
-    fn own_copy(&self, ctx: &Context<'_>, key: &Key, version: Option<Version>, eviction_mark: EvictionMark) -> OwnCopy {
+    fn own_copy(
+        &self,
+        ctx: &Context<'_>,
+        key: &Key,
+        version: Option<Version>,
+        eviction_mark: EvictionMark,
+    ) -> LeaderCopy {
         let was_quiet = ctx.shared.roles.changes_begun(key.partition()) == self.changes_ended;
-        OwnCopy { version, eviction_mark, was_quiet }
+        LeaderCopy { version, eviction_mark, was_idle: was_quiet }
     }
 }
 
@@ -80,7 +86,7 @@ enum Knowledge {
 pub(crate) fn apply_order(ctx: &Context<'_>, order: &Order, lead: Lead) -> ApplyResult {
     let (shared, request, now) = (ctx.shared, &order.request, ctx.cluster());
     let (me, partition, blind) = (member(ctx), request.key.partition(), is_blind(&request.mutation));
-    let decide = |held: &Held<'_>| -> (store::Change<'_>, ApplyResult) {
+    let decide = |held: &CurrentEntry<'_>| -> (store::Change<'_>, ApplyResult) {
         if held.promised() != lead.ballot {
             return (store::Change::Keep, ApplyResult::Deposed);
         }
@@ -91,12 +97,12 @@ pub(crate) fn apply_order(ctx: &Context<'_>, order: &Order, lead: Lead) -> Apply
             let found = lookup.look.newest().filter(|entry| held.version() < Some(entry.version));
             (weigh(ctx, request, lookup, held), found)
         } else {
-            return (store::Change::Keep, ApplyResult::Look);
+            return (store::Change::Keep, ApplyResult::NeedsLookup);
         };
         let is_proven = knowledge == Knowledge::Newest;
         // A plain delete does not look at the value.
-        if is_proven && !blind && held.is_away() && !is_unordered_at_one(&request.mutation) {
-            return (store::Change::Keep, ApplyResult::Away);
+        if is_proven && !blind && held.is_on_disk_only() && !is_unordered_at_one(&request.mutation) {
+            return (store::Change::Keep, ApplyResult::OnDisk);
         }
         let base = if is_proven && !blind { newest(held.entry(), found.cloned()) } else { None };
         let item = base.as_ref().and_then(|entry| entry.live_item(now));
@@ -114,7 +120,7 @@ pub(crate) fn apply_order(ctx: &Context<'_>, order: &Order, lead: Lead) -> Apply
         if matches!(change, Change::Put(_) | Change::Delete) {
             shared.roles.begin_change(partition);
         }
-        let noticed = change == Change::Notice;
+        let noticed = change == Change::MarkRead;
         let version = |stamp| Version { ballot: lead.ballot, stamp };
         match make(&request.mutation, outcome, change, || version(shared.clock.stamp(now, me, floor))) {
             // A touch counts as a change too: a client may see its effect, whatever a later attempt meets.
@@ -151,19 +157,19 @@ pub(crate) fn apply_order(ctx: &Context<'_>, order: &Order, lead: Lead) -> Apply
 }
 
 /// What the store does with the entry of a write that has changed nothing.
-fn unchanged<'a>(held: &Held<'_>, entry: Option<&Entry>, noticed: bool) -> store::Change<'a> {
+fn unchanged<'a>(held: &CurrentEntry<'_>, entry: Option<&Entry>, noticed: bool) -> store::Change<'a> {
     match entry {
         // The same entry, in this term: replicas with an older entry must take it.
         Some(entry) if held.version() < Some(entry.version) => {
             store::Change::Amend { entry: entry.clone(), bump: noticed }
         }
-        _ if noticed => store::Change::Notice,
+        _ if noticed => store::Change::Bump,
         _ => store::Change::Keep,
     }
 }
 
 /// Whether the leader knows the newest version of a key without asking. Every write of its term has passed through its store.
-fn knows_newest(ctx: &Context<'_>, request: &WriteRequest, held: &Held<'_>, lead: Lead) -> bool {
+fn knows_newest(ctx: &Context<'_>, request: &WriteRequest, held: &CurrentEntry<'_>, lead: Lead) -> bool {
     match held.version() {
         Some(version) => lead.whole || version.ballot == lead.ballot,
         None => lead.whole && (held.eviction_mark() == EvictionMark::NONE || !has_other_replicas(ctx, request)),
@@ -171,12 +177,12 @@ fn knows_newest(ctx: &Context<'_>, request: &WriteRequest, held: &Held<'_>, lead
 }
 
 #[cold]
-fn weigh(ctx: &Context<'_>, request: &WriteRequest, lookup: &Lookup, held: &Held<'_>) -> Knowledge {
+fn weigh(ctx: &Context<'_>, request: &WriteRequest, lookup: &Lookup, held: &CurrentEntry<'_>) -> Knowledge {
     let (look, own) = (&lookup.look, lookup.own_copy(ctx, &request.key, held.version(), held.eviction_mark()));
     // A replica that joins may have copied the key, and was not asked.
     let is_stable = ctx.topology.epoch() == lookup.epoch
         && ctx.topology.layout().is_some_and(|layout| layout.next_replicas(request.key.partition()).is_none());
-    let has_seen_all = look.is_complete() && is_stable && own.was_quiet;
+    let has_seen_all = look.is_complete() && is_stable && own.was_idle;
     if has_seen_all && own.version.is_none() && look.newest().is_none() {
         Knowledge::NoCopy
     } else if look.proves_newest(own) {
@@ -197,14 +203,14 @@ pub(super) fn confirm_again_later(ctx: &Context<'_>, order: &Order, ballot: Ball
     };
     let version =
         Version { ballot: Ballot(ballot.0 - 1), stamp: ctx.shared.clock.stamp(ctx.cluster(), me, Stamp::ZERO) };
-    lookup.look.unheard().for_each(|slot| ctx.shared.keep_hint(slot, &order.request.key, version));
+    lookup.look.unanswered().for_each(|slot| ctx.shared.keep_hint(slot, &order.request.key, version));
 }
 
 /// Applies a set or delete at level one. This home makes the stamp, and versions alone decide between writes. Returns
 /// the entry that the others must hold, if anything changed.
 pub(crate) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (Outcome, Option<Entry>) {
     let (shared, now, me) = (ctx.shared, ctx.cluster(), member(ctx));
-    let decide = |held: &Held<'_>| {
+    let decide = |held: &CurrentEntry<'_>| {
         let entry = if is_blind(&request.mutation) { None } else { held.entry() };
         let item = entry.as_ref().and_then(|entry| entry.live_item(now));
         let (outcome, change) = mutate(&request.mutation, item, held.seen(), value_bytes_max(ctx, request));
@@ -228,7 +234,7 @@ pub(crate) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (Out
 /// there. False if there is no room.
 pub(crate) fn apply_alike(ctx: &Context<'_>, key: &Key, mutation: &Mutation, stamp: Stamp) -> bool {
     ctx.shared.clock.observe(stamp);
-    let decide = |held: &Held<'_>| {
+    let decide = |held: &CurrentEntry<'_>| {
         let before = held.version().unwrap_or_default();
         let version = Version { ballot: held.promised().max(before.ballot), stamp };
         if version <= before {
@@ -266,14 +272,14 @@ enum Made<'a> {
 
 fn make(mutation: &Mutation, outcome: Outcome, change: Change, next_version: impl FnOnce() -> Version) -> Made<'_> {
     match change {
-        Change::Keep | Change::Notice => Made::Same(outcome),
+        Change::Keep | Change::MarkRead => Made::Same(outcome),
         Change::Delete => {
             let entry = Entry { version: next_version(), body: Body::Tombstone };
             Made::New(outcome, store::Change::Put(entry.clone()), entry)
         }
         Change::Put(put) => {
             let version = next_version();
-            let (amends, noticed) = (put.amends, put.counts_as_read);
+            let (amends, noticed) = (put.is_update, put.counts_as_read);
             let (outcome, item) = stamped(outcome, put, version.stamp);
             let entry = Entry { version, body: Body::Item(item) };
             let change = if amends || noticed {
@@ -299,7 +305,7 @@ fn holding<'a>(mutation: &'a Mutation, entry: &Entry) -> store::Change<'a> {
     }
 }
 
-fn stamped(outcome: Outcome, put: Put, stamp: Stamp) -> (Outcome, Item) {
+fn stamped(outcome: Outcome, put: NewItem, stamp: Stamp) -> (Outcome, Item) {
     if put.stamped { (with_token(outcome, stamp.0), Item { cas: stamp.0, ..put.item }) } else { (outcome, put.item) }
 }
 

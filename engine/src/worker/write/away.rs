@@ -7,7 +7,7 @@ use std::time::Duration;
 use memring_protocol::message::{Acknowledgement, Mutation, Outcome, Refusal, Replicate, Reply, Request};
 use memring_protocol::version::{Slot, Version};
 
-use super::order::{Order, Orders, Stage};
+use super::order::{Order, Orders, WritePhase};
 use crate::state::roles::Lead;
 use crate::store::ApplyOutcome;
 use crate::worker::runtime::context::Context;
@@ -16,7 +16,7 @@ use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
 
 /// When an order is tried again whose value was in memory still, or found too many waiting.
-const AGAIN_AFTER: Duration = Duration::from_millis(1);
+const RETRY_AFTER: Duration = Duration::from_millis(1);
 
 impl Orders {
     #[cold]
@@ -26,15 +26,15 @@ impl Orders {
             return self.spread_touch(ctx, id, from, version);
         }
         let is_loading = ctx.load(&order.request.key, Waiter::Order(id));
-        order.stage = if is_loading { Stage::Load } else { Stage::Lead };
-        let at = if is_loading { order.deadline } else { ctx.mono().after(AGAIN_AFTER) };
+        order.stage = if is_loading { WritePhase::Load } else { WritePhase::Lead };
+        let at = if is_loading { order.deadline } else { ctx.mono().after(RETRY_AFTER) };
         self.orders.set_timer(at, id, ctx);
     }
 
     /// The value is here, or evicted.
     pub(crate) fn on_loaded(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        if let Some(Order { stage: stage @ Stage::Load, .. }) = self.orders.get_mut(id) {
-            *stage = Stage::Lead;
+        if let Some(Order { stage: stage @ WritePhase::Load, .. }) = self.orders.get_mut(id) {
+            *stage = WritePhase::Lead;
             self.advance(ctx, id);
         }
     }
@@ -56,7 +56,7 @@ impl Orders {
 
     /// Sends a home the whole entry that a touch has made, or a later one of the same term.
     pub(crate) fn send_touched(&mut self, ctx: &mut Context<'_>, id: OpId, to: Slot) {
-        let Some(Order { request, stage: Stage::Spread(spread), .. }) = self.orders.get(id) else { return };
+        let Some(Order { request, stage: WritePhase::Spread(spread), .. }) = self.orders.get(id) else { return };
         let Some(made) = spread.version() else { return };
         let held = ctx.shared.store.peek(ctx.cluster(), &request.key);
         let entry = held.filter(|entry| entry.version >= made && entry.version.ballot == made.ballot);

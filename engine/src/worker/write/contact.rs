@@ -11,7 +11,7 @@ use memring_protocol::level::majority;
 use memring_protocol::message::{FetchRequest, Refusal, Reply, Request};
 use memring_protocol::version::Slot;
 
-use super::order::{Orders, Stage};
+use super::order::{Orders, WritePhase};
 use crate::now::Mono;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
@@ -36,8 +36,8 @@ impl Orders {
         }
         let Some(order) = self.orders.get_mut(id) else { return };
         let look_at = ctx.mono().after(QUERY_RETRY_AFTER).min(order.deadline);
-        if !matches!(order.stage, Stage::Touch) {
-            order.stage = Stage::Touch;
+        if !matches!(order.stage, WritePhase::Touch) {
+            order.stage = WritePhase::Touch;
             self.renewal.waiting.push(id);
         }
         self.orders.set_timer(look_at, id, ctx);
@@ -63,8 +63,8 @@ impl Orders {
     fn may_be_in_touch(&self, ctx: &Context<'_>, partition: Partition) -> bool {
         let replicas = ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
         let counts = |replica: &&Slot| {
-            let is_there = Some(**replica) == ctx.topology.me() || ctx.shared.contact.is(ctx.mono(), **replica);
-            is_there || self.renewal.has_queried(**replica)
+            let is_synced = Some(**replica) == ctx.topology.me() || ctx.shared.contact.is(ctx.mono(), **replica);
+            is_synced || self.renewal.has_queried(**replica)
         };
         replicas.iter().filter(counts).count() >= majority(replicas.len())
     }
@@ -86,7 +86,7 @@ impl Orders {
             let Some(order) = self.orders.get_mut(id) else { continue };
             let partition = order.request.key.partition();
             if ctx.shared.is_in_touch(ctx.mono(), ctx.topology, partition) {
-                order.stage = Stage::Lead;
+                order.stage = WritePhase::Lead;
                 self.advance(ctx, id);
             } else if self.may_be_in_touch(ctx, partition) {
                 self.renewal.waiting.push(id);

@@ -35,7 +35,7 @@ use super::runtime::context::Context;
 use super::runtime::ops::{OpId, Ops};
 use super::runtime::purpose::{Attempt, Purpose};
 use super::runtime::timers::Timer;
-use crate::cluster::mutation::is_repeatable;
+use crate::cluster::mutation::is_idempotent;
 use crate::cluster::quorum::Slots;
 use crate::now::Mono;
 
@@ -227,7 +227,7 @@ impl<P> Writes<P> {
                 self.attempt(ctx, id);
             }
             // Two homes that take over from each other disturb each other only for a moment.
-            WriteReply::InDoubt { .. } if is_repeatable(&write.mutation) && write.doubts < DOUBTS_MAX => {
+            WriteReply::InDoubt { .. } if is_idempotent(&write.mutation) && write.doubts < DOUBTS_MAX => {
                 write.doubts += 1;
                 write.in_doubt = true;
                 write.sent_to = None;
@@ -283,7 +283,7 @@ impl<P> Writes<P> {
         if write.sent_to != Some(from) || write.attempt != attempt.number {
             return;
         }
-        if sent && !is_repeatable(&write.mutation) {
+        if sent && !is_idempotent(&write.mutation) {
             let Some(write) = self.writes.close(id, ctx) else { return };
             let needed = write.copies;
             self.end(write, WriteEnd::Unmet(0, needed));
@@ -308,7 +308,7 @@ impl<P> Writes<P> {
             }
             Some(slot) if ctx.mono() < write.deadline => {
                 let silent = Some(slot) != ctx.topology.me() && !ctx.shared.is_usable(ctx.topology, slot);
-                if silent && is_repeatable(&write.mutation) {
+                if silent && is_idempotent(&write.mutation) {
                     let attempt = Attempt { write: id, number: write.attempt };
                     self.on_lost(ctx, attempt, slot, true);
                 } else {

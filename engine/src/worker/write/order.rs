@@ -19,7 +19,7 @@ use super::apply::{ApplyResult, Lookup, apply_order, apply_unordered, confirm_ag
 use super::contact::Renewal;
 use super::spread::Spread;
 use super::takeover::Takeover;
-use crate::cluster::look::Look;
+use crate::cluster::look::QuorumLookup;
 use crate::cluster::mutation::is_unordered_at_one;
 use crate::cluster::quorum::Verdict;
 use crate::effect::{Effect, LinkId};
@@ -39,7 +39,7 @@ const ORDERS_MAX: usize = 65_536;
 const TAKEOVER_POLL: Duration = Duration::from_millis(2);
 
 /// How long to wait before looking again when too few homes could be asked.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
+const LOOKUP_RETRY_AFTER: Duration = Duration::from_millis(20);
 
 /// How long a leader waits for the other replicas after a majority has answered without proving a version.
 const LOOK_GRACE: Duration = Duration::from_millis(100);
@@ -63,7 +63,7 @@ pub(crate) enum Origin {
 /// How far an order is.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "every write is spread, and a box would cost each one an allocation")]
-pub(crate) enum Stage {
+pub(crate) enum WritePhase {
     /// Waiting until this node is in touch with the partition's homes.
     Touch,
     /// Waiting until this node leads the partition.
@@ -71,7 +71,7 @@ pub(crate) enum Stage {
     /// Its value is being read from disk.
     Load,
     /// Looking at the key on the other replicas: this term has not seen it yet, or this node may have evicted it.
-    Look(Box<Lookup>),
+    Lookup(Box<Lookup>),
     /// Waiting for acknowledgements.
     Spread(Spread),
 }
@@ -81,7 +81,7 @@ pub(crate) enum Stage {
 pub(crate) struct Order {
     pub(crate) origin: Origin,
     pub(crate) request: WriteRequest,
-    pub(crate) stage: Stage,
+    pub(crate) stage: WritePhase,
     /// What the last look found.
     pub(crate) looked: Option<Box<Lookup>>,
     pub(crate) deadline: Mono,
@@ -145,7 +145,7 @@ impl Orders {
             self.go_on_in_touch(ctx);
         }
         let unordered = is_unordered(&request);
-        let (stage, notified_at) = (Stage::Lead, ctx.mono());
+        let (stage, notified_at) = (WritePhase::Lead, ctx.mono());
         let order = Order { origin, request, stage, looked: None, deadline, moved_at: None, notified_at };
         let id = self.orders.insert(order);
         if unordered {
@@ -181,8 +181,8 @@ impl Orders {
             }
             match apply_order(ctx, order, lead) {
                 ApplyResult::Deposed => ctx.shared.roles.end_lead(partition, lead.ballot),
-                ApplyResult::Away => return self.on_away(ctx, id, lead),
-                ApplyResult::Look => return self.start_look(ctx, id, lead.ballot),
+                ApplyResult::OnDisk => return self.on_away(ctx, id, lead),
+                ApplyResult::NeedsLookup => return self.start_look(ctx, id, lead.ballot),
                 ApplyResult::Changed(outcome, entry) => {
                     return self.spread_change(ctx, id, lead.ballot, outcome, entry);
                 }
@@ -211,7 +211,7 @@ impl Orders {
     fn gain_lead(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let partition = order.request.key.partition();
-        order.stage = Stage::Lead;
+        order.stage = WritePhase::Lead;
         let replicas = ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
         let holder = ctx.shared.store.promised(partition).holder();
         let other = holder.filter(|slot| {
@@ -264,18 +264,18 @@ impl Orders {
         let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else { return };
         let key = order.request.key.clone();
         let changes_ended = ctx.shared.roles.changes_ended(key.partition());
-        let look = Look::new(layout.replicas(key.partition()), me);
+        let look = QuorumLookup::new(layout.replicas(key.partition()), me);
         let epoch = ctx.topology.epoch();
-        order.stage = Stage::Look(Box::new(Lookup { ballot, epoch, look, changes_ended }));
+        order.stage = WritePhase::Lookup(Box::new(Lookup { ballot, epoch, look, changes_ended }));
         for slot in layout.replicas(key.partition()).iter().copied().filter(|slot| *slot != me) {
             let request = Request::Read(ReadRequest {
                 epoch,
-                want: ReadMode::Look(ballot),
+                want: ReadMode::Lookup(ballot),
                 is_access: false,
                 keys: vec![key.clone()],
             });
             let is_sent =
-                ctx.shared.can_answer(ctx.topology, slot) && ctx.call(slot, Purpose::Look(id, ballot), request);
+                ctx.shared.can_answer(ctx.topology, slot) && ctx.call(slot, Purpose::Lookup(id, ballot), request);
             if !is_sent {
                 self.on_look_reply(ctx, id, ballot, slot, None);
             }
@@ -297,7 +297,7 @@ impl Orders {
         let Some(order) = self.orders.get_mut(id) else { return };
         let partition = order.request.key.partition();
         let look = match &mut order.stage {
-            Stage::Look(lookup) if lookup.ballot == ballot => &mut lookup.look,
+            WritePhase::Lookup(lookup) if lookup.ballot == ballot => &mut lookup.look,
             _ => return,
         };
         let result = match reply {
@@ -318,7 +318,7 @@ impl Orders {
                 // This term is over and no home lets it look any more. The leader of the later term must order the
                 // write.
                 ctx.shared.store.raise_promised(partition, later);
-                order.stage = Stage::Lead;
+                order.stage = WritePhase::Lead;
                 return self.advance(ctx, id);
             }
             Some(ReadResult::Digest(_) | ReadResult::Refused(_) | ReadResult::Later) | None => look.on_failure(from),
@@ -328,7 +328,7 @@ impl Orders {
 
     fn finish_look(&mut self, ctx: &mut Context<'_>, id: OpId, grace_is_over: bool) {
         let Some(order) = self.orders.get_mut(id) else { return };
-        let Stage::Look(lookup) = &order.stage else { return };
+        let WritePhase::Lookup(lookup) = &order.stage else { return };
         match lookup.look.verdict() {
             Verdict::Pending => {}
             Verdict::Reached if !grace_is_over && lookup.can_learn_more(ctx, &order.request.key) => {
@@ -336,15 +336,15 @@ impl Orders {
                 self.orders.set_timer(at, id, ctx);
             }
             Verdict::Reached => {
-                if let Stage::Look(lookup) = std::mem::replace(&mut order.stage, Stage::Lead) {
+                if let WritePhase::Lookup(lookup) = std::mem::replace(&mut order.stage, WritePhase::Lead) {
                     order.looked = Some(lookup);
                 }
                 self.advance(ctx, id);
             }
             Verdict::Impossible => {
                 // Nothing has changed yet. A home may be back in a moment.
-                order.stage = Stage::Lead;
-                let retry_at = ctx.mono().after(LOOK_AGAIN_AFTER).min(order.deadline);
+                order.stage = WritePhase::Lead;
+                let retry_at = ctx.mono().after(LOOKUP_RETRY_AFTER).min(order.deadline);
                 self.orders.set_timer(retry_at, id, ctx);
             }
         }
@@ -355,15 +355,15 @@ impl Orders {
         let overdue = ctx.mono() >= order.deadline;
         let (origin, partition) = (order.origin, order.request.key.partition());
         match &mut order.stage {
-            Stage::Touch | Stage::Lead | Stage::Load | Stage::Look(_) if overdue => {
+            WritePhase::Touch | WritePhase::Lead | WritePhase::Load | WritePhase::Lookup(_) if overdue => {
                 self.orders.discard(id, ctx);
                 self.answer(ctx, origin, WriteReply::Refused(Refusal::Busy));
             }
-            Stage::Touch => self.on_touch_timer(ctx, partition, id),
-            Stage::Lead => self.advance(ctx, id),
-            Stage::Load => {}
-            Stage::Look(_) => self.finish_look(ctx, id, true),
-            Stage::Spread(_) => self.on_spread_timer(ctx, id, overdue),
+            WritePhase::Touch => self.on_touch_timer(ctx, partition, id),
+            WritePhase::Lead => self.advance(ctx, id),
+            WritePhase::Load => {}
+            WritePhase::Lookup(_) => self.finish_look(ctx, id, true),
+            WritePhase::Spread(_) => self.on_spread_timer(ctx, id, overdue),
         }
     }
 
@@ -387,7 +387,7 @@ impl Orders {
             order.notified_at = now;
         }
         let (origin, deadline) = (order.origin, order.deadline);
-        if matches!(order.stage, Stage::Look(_)) {
+        if matches!(order.stage, WritePhase::Lookup(_)) {
             self.orders.set_timer(deadline, id, ctx);
         }
         Some((origin, must_notify))

@@ -17,7 +17,7 @@ use memring_protocol::version::{Slot, Stamp};
 use super::apply::apply_alike;
 use super::{Write, WriteEnd, Writes, is_unordered};
 use crate::replica::plausible::is_plausible_stamp;
-use crate::store::{ItemView, Look};
+use crate::store::{ItemLookup, ItemView};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
@@ -92,10 +92,10 @@ impl<P> Writes<P> {
         }
         let look = |item: &ItemView<'_>| Some((item.cas(), item.expiry(), item.marks()));
         let held = match ctx.shared.store.lookup_with_version(ctx.cluster(), &write.key, false, look).1 {
-            Look::Found(held) => held,
-            Look::Absent => return true,
+            ItemLookup::Found(held) => held,
+            ItemLookup::Absent => return true,
             // Its value is on disk, and may be the one before.
-            Look::Declined => return false,
+            ItemLookup::Declined => return false,
         };
         match (outcome, &write.mutation) {
             (_, Mutation::Confirm) => true,

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use crate::cluster::hints::{Hint, Hints};
 use crate::now::Mono;
 use crate::state::Shared;
-use crate::store::Look;
+use crate::store::ItemLookup;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::loads::Waiter;
 use crate::worker::runtime::purpose::{Missed, Purpose, ReplayKind};
@@ -178,11 +178,11 @@ impl Replays {
             return self.end(ctx, &missed, false);
         }
         let held = match ctx.shared.store.read_in_memory(ctx.cluster(), &missed.key, false) {
-            Look::Found((entry, _)) => Some(entry),
-            Look::Absent => None,
-            Look::Declined if from_disk.is_some() => from_disk.cloned(),
+            ItemLookup::Found((entry, _)) => Some(entry),
+            ItemLookup::Absent => None,
+            ItemLookup::Declined if from_disk.is_some() => from_disk.cloned(),
             // The disk is late.
-            Look::Declined => return self.end(ctx, &missed, false),
+            ItemLookup::Declined => return self.end(ctx, &missed, false),
         };
         // These bytes count in both cases: a confirmation also sends the value to all homes.
         let bytes = missed.key.len() + held.as_ref().map_or(0, Entry::value_len);

@@ -13,8 +13,8 @@ use memring_protocol::message::{
 };
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
-use super::order::{Order, Orders, Stage};
-use crate::cluster::mutation::is_repeatable;
+use super::order::{Order, Orders, WritePhase};
+use crate::cluster::mutation::is_idempotent;
 use crate::cluster::quorum::{Quorum, Slots, Verdict};
 use crate::effect::{Effect, Receivers};
 use crate::state::Topology;
@@ -134,7 +134,7 @@ impl Orders {
 
     #[cold]
     fn send_touch(&mut self, ctx: &mut Context<'_>, id: OpId, replicas: &[Slot]) {
-        let Some(Order { request, stage: Stage::Spread(spread), .. }) = self.orders.get(id) else { return };
+        let Some(Order { request, stage: WritePhase::Spread(spread), .. }) = self.orders.get(id) else { return };
         let (&Mutation::Touch(expiry), Some(&(from, to))) = (&request.mutation, spread.touched.as_deref()) else {
             return;
         };
@@ -162,7 +162,7 @@ impl Orders {
         let (replicas, answered, outdated) = (spread.quorum.replicas(), spread.answered, spread.outdated);
         let (epoch, is_touch) = (ctx.topology.epoch(), spread.touched.is_some());
         let replicate = Replicate { epoch, fence: spread.fence, key, entry: spread.entry.clone(), resend };
-        order.stage = Stage::Spread(spread);
+        order.stage = WritePhase::Spread(spread);
         let wait = if outdated { SPREAD_AGAIN_AFTER } else { HINT_AFTER };
         let at = ctx.mono().after(wait);
         let timer = if answered { at } else { at.min(order.deadline) };
@@ -215,7 +215,7 @@ impl Orders {
 
     fn could_do_without(&self, id: OpId, slot: Slot) -> bool {
         match self.orders.get(id) {
-            Some(Order { stage: Stage::Spread(Spread { quorum, answered, .. }), .. }) => {
+            Some(Order { stage: WritePhase::Spread(Spread { quorum, answered, .. }), .. }) => {
                 let mut without = quorum.clone();
                 without.no(slot);
                 *answered || without.verdict() != Verdict::Impossible
@@ -227,7 +227,7 @@ impl Orders {
     pub(crate) fn on_acknowledgement(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, ack: Acknowledgement) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let partition = order.request.key.partition();
-        let Stage::Spread(spread) = &mut order.stage else { return };
+        let WritePhase::Spread(spread) = &mut order.stage else { return };
         match ack {
             Acknowledgement::Held { synced } => spread.quorum.yes(from, synced),
             Acknowledgement::Refused(Refusal::Epoch(_)) if !spread.answered || spread.resends < SPREAD_AGAIN_MAX => {
@@ -251,7 +251,7 @@ impl Orders {
     /// A home did not take the write: it gets a hint.
     pub(crate) fn on_replicate_lost(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot) {
         let Some(order) = self.orders.get_mut(id) else { return };
-        let Stage::Spread(spread) = &mut order.stage else { return };
+        let WritePhase::Spread(spread) = &mut order.stage else { return };
         if spread.quorum.is_held_by(from) {
             return;
         }
@@ -266,7 +266,9 @@ impl Orders {
     fn judge_spread(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let partition = order.request.key.partition();
-        let Stage::Spread(Spread { quorum, fence, outcome, changed, answered, .. }) = &mut order.stage else { return };
+        let WritePhase::Spread(Spread { quorum, fence, outcome, changed, answered, .. }) = &mut order.stage else {
+            return;
+        };
         let (all_heard, origin) = (quorum.is_held_by_all(), order.origin);
         let mut reply = None;
         if !*answered && let verdict @ (Verdict::Reached | Verdict::Impossible) = quorum.verdict() {
@@ -281,7 +283,7 @@ impl Orders {
                     let deposed = holder.filter(|slot| Some(*slot) != ctx.topology.me());
                     match deposed {
                         Some(slot) if !*changed => WriteReply::Redirect(slot),
-                        Some(slot) if is_repeatable(&order.request.mutation) => WriteReply::Deposed(slot),
+                        Some(slot) if is_idempotent(&order.request.mutation) => WriteReply::Deposed(slot),
                         _ => in_doubt(quorum),
                     }
                 }
@@ -300,7 +302,7 @@ impl Orders {
         let Some(order) = self.orders.get_mut(id) else { return };
         let (origin, deadline) = (order.origin, order.deadline);
         let hint_at = order.moved_at.map(|at| at.after(HINT_AFTER)).filter(|at| *at > ctx.mono());
-        let Stage::Spread(spread) = &mut order.stage else { return };
+        let WritePhase::Spread(spread) = &mut order.stage else { return };
         let may_resend = if spread.answered { spread.resends < SPREAD_AGAIN_MAX } else { !overdue };
         if spread.outdated && may_resend {
             let Some(quorum) = quorum_of(ctx.topology, &order.request) else { return };
@@ -336,7 +338,7 @@ impl Orders {
 /// Who must hold a write, by this view.
 fn quorum_of(topology: &Topology, request: &WriteRequest) -> Option<Quorum> {
     let (layout, partition) = (topology.layout()?, request.key.partition());
-    Some(Quorum::of_writes(layout.replicas(partition), layout.next_replicas(partition), request.copies))
+    Some(Quorum::for_writes(layout.replicas(partition), layout.next_replicas(partition), request.copies))
 }
 
 fn in_doubt(quorum: &Quorum) -> WriteReply {

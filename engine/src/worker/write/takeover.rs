@@ -70,7 +70,7 @@ impl Orders {
                 break (ballot, digest);
             }
         };
-        let mut quorum = Quorum::of_promises(layout.replicas(partition), layout.next_replicas(partition));
+        let mut quorum = Quorum::for_promises(layout.replicas(partition), layout.next_replicas(partition));
         quorum.yes(me, true);
         let others: Vec<Slot> = quorum.replicas().into_iter().filter(|slot| *slot != me).collect();
         self.takeovers.insert(partition, Takeover { ballot, digest, whole: true, quorum, waiting: vec![waiting] });
@@ -178,7 +178,7 @@ fn backoff(ctx: &Context<'_>) -> Duration {
 /// Whether gossip counts too many homes as failed for a majority.
 fn is_hopeless(ctx: &Context<'_>, partition: Partition) -> bool {
     let Some(layout) = ctx.topology.layout() else { return false };
-    let mut quorum = Quorum::of_promises(layout.replicas(partition), layout.next_replicas(partition));
+    let mut quorum = Quorum::for_promises(layout.replicas(partition), layout.next_replicas(partition));
     for slot in quorum.replicas() {
         if ctx.topology.is_up(slot) { quorum.yes(slot, true) } else { quorum.no(slot) }
     }

@@ -118,7 +118,7 @@ fn a_ring_that_join_does_not_name_recruits_nobody_and_is_logged_once() {
     network.run_to(5.0);
     assert_eq!((network.ring_of(1), network.machines[1].members().count()), (None, 0));
     let logged = network.events.iter().filter_map(|(_, event)| match event {
-        MembershipEffect::Foreign { is_first, .. } => Some(*is_first),
+        MembershipEffect::ForeignPacket { is_first, .. } => Some(*is_first),
         _ => None,
     });
     assert_eq!(logged.take(3).collect::<Vec<_>>(), [true, false, false]);

@@ -22,7 +22,7 @@ fn rings(world: &World) -> usize {
 #[test]
 fn all_who_are_expected_found_at_once_and_more_than_half_after_ten_seconds() {
     // How many there are, how many are expected, and when they may found: after so many seconds, if ever.
-    for (here, expect, after) in [
+    for (present, expect, after) in [
         (1, None, None),
         (2, None, Some(10)),
         (3, None, Some(10)),
@@ -39,14 +39,14 @@ fn all_who_are_expected_found_at_once_and_more_than_half_after_ten_seconds() {
         (2, Some(5), None),
     ] {
         for seed in 0..20 {
-            let mut world = started(seed, &ALL[..here], expect);
-            let case = format!("{here} of {expect:?}, seed {seed}");
+            let mut world = started(seed, &ALL[..present], expect);
+            let case = format!("{present} of {expect:?}, seed {seed}");
             match after {
                 None => world.run(300 * SECOND),
                 Some(after) => {
                     world.run((after * SECOND).saturating_sub(100 * MS));
                     assert_eq!(rings(&world), 0, "{case}: too early");
-                    world.run_until(6 * SECOND, &case, |world| world.is_one_ring(&ALL[..here]));
+                    world.run_until(6 * SECOND, &case, |world| world.is_one_ring(&ALL[..present]));
                     world.run(20 * SECOND);
                 }
             }
@@ -57,16 +57,16 @@ fn all_who_are_expected_found_at_once_and_more_than_half_after_ten_seconds() {
 
 #[test]
 fn nodes_that_know_their_total_found_at_once_if_all_are_here_and_otherwise_as_usual() {
-    for (here, total, after) in [(1, 1, 0), (3, 3, 0), (2, 3, 10)] {
+    for (present, total, after) in [(1, 1, 0), (3, 3, 0), (2, 3, 10)] {
         for seed in 0..20 {
             let mut world = World::new(seed);
-            for node in &ALL[..here] {
+            for node in &ALL[..present] {
                 world.start(KeeperConfig { expect: None, nodes_total: Some(total), ..config(node, true) });
             }
-            let case = format!("{here} of {total}, seed {seed}");
+            let case = format!("{present} of {total}, seed {seed}");
             world.run((after * SECOND).saturating_sub(100 * MS));
             assert_eq!(rings(&world), 0, "{case}: too early");
-            world.run_until(6 * SECOND, &case, |world| world.is_one_ring(&ALL[..here]));
+            world.run_until(6 * SECOND, &case, |world| world.is_one_ring(&ALL[..present]));
         }
     }
 }

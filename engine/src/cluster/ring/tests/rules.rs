@@ -6,8 +6,8 @@ use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingId};
 use memring_protocol::ring_message::{RingBallot, RingMessage, VoteStep};
 use memring_protocol::version::Slot;
 
-use super::super::acceptor::{Acceptor, Memory, Recovery};
-use super::super::change::{self, Move};
+use super::super::acceptor::{Acceptor, Memory, VoterRecovery};
+use super::super::change::{self, RingMove};
 use super::super::proposal::Proposal;
 use super::super::{KeeperConfig, RingEffect, RingKeeper, VisibleNode};
 use super::{SECOND, config, name, ring_of, share};
@@ -54,11 +54,11 @@ fn a_vote_of_a_superseded_generation_does_not_count() {
     proposal.promise(name("n1"), 1, None);
     proposal.promise(name("n2"), 1, None);
     let mut generations: BTreeMap<NodeName, u64> = voters.iter().map(|voter| (voter.clone(), 1)).collect();
-    assert!(proposal.is_carried(&voters, &generations));
+    assert!(proposal.has_majority(&voters, &generations));
     generations.insert(name("n2"), 2);
-    assert!(!proposal.is_carried(&voters, &generations), "n2 has restarted: somebody else's promise is needed");
+    assert!(!proposal.has_majority(&voters, &generations), "n2 has restarted: somebody else's promise is needed");
     proposal.promise(name("n2"), 2, None);
-    assert!(proposal.is_carried(&voters, &generations));
+    assert!(proposal.has_majority(&voters, &generations));
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn a_restarted_voter_queries_all_but_a_minority_of_one_less() {
         Memory { generation: 1, acceptor: Some(acceptor) }
     };
     let mut generations: BTreeMap<NodeName, u64> = others.iter().map(|voter| (voter.clone(), 1)).collect();
-    let mut recovery = Recovery::default();
+    let mut recovery = VoterRecovery::default();
     recovery.note(name("n2"), remembers(3));
     recovery.note(name("n3"), remembers(7));
     assert_eq!(recovery.verdict(&others, &generations), None, "two of five others may all have missed a decision");
@@ -89,7 +89,7 @@ fn a_restarted_voter_queries_all_but_a_minority_of_one_less() {
 #[test]
 fn a_voter_recovers_again_when_it_may_have_voted_further_on() {
     let (first, mut generations) = three();
-    let second = change::after(&first, &Move::Leave(name("n2")), &[]).expect("possible");
+    let second = change::after(&first, &RingMove::Leave(name("n2")), &[]).expect("possible");
     let mut again = joiner("n3", &["n1", "n2"]);
     let mut fresh = joiner("n3", &["n1", "n2"]);
     for (keeper, accepted) in [(&mut again, Some((ballot(1), second.clone()))), (&mut fresh, None)] {
@@ -175,30 +175,30 @@ fn a_founder_votes_at_once_only_in_the_generation_that_consented() {
 #[test]
 fn a_config_makes_exactly_one_move() {
     let (first, _) = three();
-    let join = |node: &str| Move::Join(name(node), share(100));
+    let join = |node: &str| RingMove::Join(name(node), share(100));
     let coming = change::after(&first, &join("n0"), &[]).expect("possible");
     assert_eq!(coming.members[0].slot, Slot::new(3).expect("small"));
     let rested = change::after(&first, &join("n0"), &[Slot::new(3).expect("small")]).expect("possible");
     assert_eq!(rested.members[0].slot.number(), 4);
     assert!(change::is_step(&first, &coming) && change::is_step(&first, &rested));
     assert_eq!(change::after(&coming, &join("n9"), &[]), None, "one move at a time");
-    assert_eq!(change::after(&coming, &Move::Leave(name("n1")), &[]), None);
-    assert_eq!(change::after(&first, &Move::Complete, &[]), None);
-    let done = change::after(&coming, &Move::Complete, &[]).expect("possible");
-    let undone = change::after(&coming, &Move::Abort, &[]).expect("possible");
+    assert_eq!(change::after(&coming, &RingMove::Leave(name("n1")), &[]), None);
+    assert_eq!(change::after(&first, &RingMove::Complete, &[]), None);
+    let done = change::after(&coming, &RingMove::Complete, &[]).expect("possible");
+    let undone = change::after(&coming, &RingMove::Abort, &[]).expect("possible");
     assert!(change::is_step(&coming, &done) && change::is_step(&coming, &undone));
     assert_eq!(undone.members, first.members);
     assert!(!change::is_step(&first, &done), "an epoch was left out");
 
-    let changing = change::after(&first, &Move::Change(name("n2"), share(40)), &[]).expect("possible");
-    let changed = change::after(&changing, &Move::Complete, &[]).expect("possible");
-    let kept = change::after(&changing, &Move::Abort, &[]).expect("possible");
+    let changing = change::after(&first, &RingMove::Change(name("n2"), share(40)), &[]).expect("possible");
+    let changed = change::after(&changing, &RingMove::Complete, &[]).expect("possible");
+    let kept = change::after(&changing, &RingMove::Abort, &[]).expect("possible");
     assert!(change::is_step(&first, &changing));
     assert!(change::is_step(&changing, &changed) && change::is_step(&changing, &kept));
     assert_eq!((kept.members, changed.members[1].share.weight), (first.members.clone(), 40));
-    assert_eq!(change::after(&changing, &Move::Change(name("n1"), share(40)), &[]), None, "one move at a time");
-    assert_eq!(change::after(&first, &Move::Change(name("n2"), share(0)), &[]), None, "no such weight");
-    assert_eq!(change::after(&first, &Move::Change(name("n9"), share(40)), &[]), None, "not a member");
+    assert_eq!(change::after(&changing, &RingMove::Change(name("n1"), share(40)), &[]), None, "one move at a time");
+    assert_eq!(change::after(&first, &RingMove::Change(name("n2"), share(0)), &[]), None, "no such weight");
+    assert_eq!(change::after(&first, &RingMove::Change(name("n9"), share(40)), &[]), None, "not a member");
     let mut at_once = first.clone();
     (at_once.epoch, at_once.members[1].share) = (Epoch(2), share(40));
     assert!(!change::is_step(&first, &at_once), "nothing would have been copied");

@@ -12,34 +12,34 @@ use parking_lot::Mutex;
 use super::roster::Roster;
 
 /// Hands rumours to the roster. foca owns this, so the roster is shared. Its lock is never held across a call of foca.
-pub(super) struct Rumours(pub(super) Arc<Mutex<Roster>>);
+pub(super) struct RumourHandler(pub(super) Arc<Mutex<Roster>>);
 
-impl BroadcastHandler<NodeId> for Rumours {
+impl BroadcastHandler<NodeId> for RumourHandler {
     type Key = Rumour;
     type Error = GossipError;
 
     fn receive_item(&mut self, bytes: &[u8], sender: Option<&NodeId>) -> Result<Option<Rumour>, GossipError> {
         let rumour = Rumour::from_bytes(bytes)?;
-        let is_news = self.0.lock().hear(&rumour, sender.is_none());
-        Ok(is_news.then_some(rumour))
+        let is_new = self.0.lock().hear(&rumour, sender.is_none());
+        Ok(is_new.then_some(rumour))
     }
 }
 
 /// What foca wants done, until the call returns.
 #[derive(Default)]
-pub(super) struct Wishes {
+pub(super) struct FocaOutput {
     pub(super) sends: Vec<(NodeId, Vec<u8>)>,
     pub(super) timers: Vec<(Duration, Timer<NodeId>)>,
     /// Whether foca has begun or ceased to take part in a cluster, if it has said so.
-    pub(super) takes_part: Option<bool>,
+    pub(super) is_active: Option<bool>,
 }
 
-impl Runtime<NodeId> for Wishes {
+impl Runtime<NodeId> for FocaOutput {
     // Changes are read from foca's list afterwards. It also has suspicions, of which foca does not notify.
     fn notify(&mut self, notification: Notification<'_, NodeId>) {
         match notification {
-            Notification::Active => self.takes_part = Some(true),
-            Notification::Idle | Notification::Defunct | Notification::Rejoin(_) => self.takes_part = Some(false),
+            Notification::Active => self.is_active = Some(true),
+            Notification::Idle | Notification::Defunct | Notification::Rejoin(_) => self.is_active = Some(false),
             Notification::MemberUp(_) | Notification::MemberDown(_) | Notification::Rename(..) => {}
         }
     }

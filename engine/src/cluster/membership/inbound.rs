@@ -8,16 +8,16 @@ use foca::{Member, State};
 use memring_protocol::gossip::{Envelope, GossipSummary, NodeId, Origin, Packet, PacketFlags, RingTag};
 
 use super::claim::later_rival;
+use super::foca_hooks::FocaOutput;
 use super::oversize::truncate;
-use super::rumours::Wishes;
-use super::timers::Slot;
+use super::timers::TimerKind;
 use super::{MEMBERS_MAX, Membership, MembershipEffect};
 use crate::now::Mono;
 
 impl Membership {
     /// A packet arrived.
     pub fn on_packet(&mut self, now: Mono, from: SocketAddr, bytes: &[u8], out: &mut Vec<MembershipEffect>) {
-        if self.farewell.is_some() {
+        if self.goodbye.is_some() {
             return;
         }
         let Ok(packet) = self.envelope.open(bytes) else {
@@ -31,7 +31,7 @@ impl Membership {
         };
         let knows_tags = match Envelope::origin(bytes) {
             Origin::Fallback => return,
-            Origin::Tagged(tag) if !self.screen(now, from, tag, &packet, sender.as_ref(), out) => return,
+            Origin::Tagged(tag) if !self.filter_by_ring(now, from, tag, &packet, sender.as_ref(), out) => return,
             Origin::Tagged(_) => true,
             Origin::EarlierRelease => false,
         };
@@ -54,7 +54,7 @@ impl Membership {
     }
 
     /// Handles the packets that concern rings. True for any other packet of this node's own ring.
-    fn screen(
+    fn filter_by_ring(
         &mut self,
         now: Mono,
         from: SocketAddr,
@@ -86,7 +86,7 @@ impl Membership {
             return false;
         };
         if !self.claim.is_held() {
-            self.meet(summary.sender.peer, out);
+            self.on_contact_before_claim(summary.sender.peer, out);
             return true;
         }
         if self.refuse_replaced(now, &summary.sender, out) {
@@ -94,7 +94,7 @@ impl Membership {
         }
         if let Some(rival) = later_rival(&self.me, &summary.mentioned) {
             // foca would tell everyone that the other one has failed.
-            self.contest(now, rival, out);
+            self.start_conflict(now, rival, out);
             return true;
         }
         if !self.has_capacity_for(&summary) {
@@ -105,11 +105,11 @@ impl Membership {
                 return true;
             }
             // An earlier release does not tell a replaced process by whom it was replaced: ask.
-            self.say_hello(summary.sender.peer, out);
+            self.send_hello(summary.sender.peer, out);
         }
-        let mut wishes = Wishes::default();
-        let taken = self.foca.handle_data(&body, &mut wishes).is_ok();
-        self.settle(now, wishes, out);
+        let mut output = FocaOutput::default();
+        let taken = self.foca.handle_data(&body, &mut output).is_ok();
+        self.settle(now, output, out);
 
         let GossipSummary { sender, incarnation, .. } = summary;
         let is_suspect = {
@@ -119,7 +119,7 @@ impl Membership {
         };
         if is_suspect {
             // A node that speaks has not failed. Cancel the verdict and let it refute.
-            self.timers.disarm(&Slot::Verdict(sender.name.clone()));
+            self.timers.disarm(&TimerKind::Verdict(sender.name.clone()));
             self.send(sender.peer, &Packet::Suspicion { of: sender, incarnation }, out);
         }
         taken
@@ -141,10 +141,10 @@ impl Membership {
             // This may be an earlier life.
             return true;
         }
-        let mut wishes = Wishes::default();
+        let mut output = FocaOutput::default();
         let suspected = Member::new(of, incarnation, State::Suspect);
-        let taken = self.foca.apply_many([suspected].into_iter(), true, &mut wishes).is_ok();
-        self.settle(now, wishes, out);
+        let taken = self.foca.apply_many([suspected].into_iter(), true, &mut output).is_ok();
+        self.settle(now, output, out);
         taken
     }
 }

@@ -21,7 +21,7 @@ use super::witness::witnesses_needed;
 
 /// Why none of a node's saved copies can be used.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Objection {
+pub enum SavedCopyError {
     /// The running ring is not the one of the stop, and this node did not found it.
     #[error("the cluster has formed another ring meanwhile")]
     OtherRing,
@@ -41,14 +41,14 @@ pub enum Objection {
 
 /// The other replicas that a saved copy needs.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Cover {
+pub struct SavedCopyQuorum {
     /// Those that can count, by their slots in the running ring.
     pub replicas: Slots,
     for_quorum: usize,
     for_single_copies: usize,
 }
 
-impl Cover {
+impl SavedCopyQuorum {
     /// How many of them must give their copies. `single_copies`: writes may have been acknowledged by one replica.
     pub fn needed(&self, single_copies: bool) -> usize {
         if single_copies { self.for_single_copies } else { self.for_quorum }
@@ -56,7 +56,7 @@ impl Cover {
 }
 
 /// The placement in which the last writes were acknowledged.
-pub struct Succession {
+pub struct SavedPlacement {
     current: Placement,
     /// Set if a move may have ended without the knowledge of the returning nodes.
     next: Option<Placement>,
@@ -64,9 +64,9 @@ pub struct Succession {
     slots: BTreeMap<Slot, Slot>,
 }
 
-impl Succession {
+impl SavedPlacement {
     /// For a node that stopped in the config `saved`, and finds its ring still running.
-    pub fn in_same_ring(saved: &RingConfig, running: &RingConfig) -> Result<Self, Objection> {
+    pub fn in_same_ring(saved: &RingConfig, running: &RingConfig) -> Result<Self, SavedCopyError> {
         Self::new(saved, running, running, false)
     }
 
@@ -75,7 +75,7 @@ impl Succession {
         saved: &RingConfig,
         running: &RingConfig,
         stops: &BTreeMap<NodeName, LastStop>,
-    ) -> Result<Self, Objection> {
+    ) -> Result<Self, SavedCopyError> {
         let mut last = saved;
         for (name, stop) in stops {
             match stop {
@@ -83,13 +83,13 @@ impl Succession {
                 LastStop::Member { config, .. } if config.ring_id == saved.ring_id && config.check().is_ok() => {
                     last = if config.epoch > last.epoch { config } else { last };
                 }
-                LastStop::Member { .. } | LastStop::Alone => return Err(Objection::Stranger(name.clone())),
+                LastStop::Member { .. } | LastStop::Alone => return Err(SavedCopyError::Stranger(name.clone())),
             }
         }
         let is_back = |name: &NodeName| matches!(stops.get(name), Some(LastStop::Member { .. }));
         let (back, voters) = (last.voters().filter(|voter| is_back(&voter.name)).count(), last.voters().count());
         if back < majority(voters) {
-            return Err(Objection::TooFew(back, voters));
+            return Err(SavedCopyError::TooFew(back, voters));
         }
         let are_all_back = last.members.iter().all(|member| is_back(&member.name));
         Self::new(saved, last, running, last.is_in_transition() && !are_all_back)
@@ -100,10 +100,10 @@ impl Succession {
         last: &RingConfig,
         running: &RingConfig,
         may_have_moved: bool,
-    ) -> Result<Self, Objection> {
+    ) -> Result<Self, SavedCopyError> {
         // It takes two configs to lose a partition and to get it back.
         if last.epoch.0.abs_diff(saved.epoch.0) > 1 {
-            return Err(Objection::Moved);
+            return Err(SavedCopyError::Moved);
         }
         let slots = last.members.iter().filter_map(|old| Some((old.slot, running.member_named(&old.name)?.slot)));
         let next = may_have_moved.then(|| Placement::next(last));
@@ -111,7 +111,7 @@ impl Succession {
     }
 
     /// What the saved copy of the member `me` needs. `None` if that member was no replica of the partition.
-    pub fn cover(&self, partition: Partition, me: Slot) -> Option<Cover> {
+    pub fn quorum_for(&self, partition: Partition, me: Slot) -> Option<SavedCopyQuorum> {
         let current = self.current.replicas_of(partition);
         let next = self.next.as_ref().map_or(current, |next| next.replicas_of(partition));
         let in_both = current.iter().filter(|slot| next.contains(slot));
@@ -119,7 +119,7 @@ impl Succession {
         replicas.remove(replicas.iter().position(|slot| *slot == me)?);
         let either = current.len() + next.iter().filter(|slot| !current.contains(slot)).count();
         let for_quorum = witnesses_needed(current.len()).max(witnesses_needed(next.len())) - 1;
-        Some(Cover { replicas, for_quorum, for_single_copies: either - 1 })
+        Some(SavedCopyQuorum { replicas, for_quorum, for_single_copies: either - 1 })
     }
 }
 
@@ -156,23 +156,26 @@ mod tests {
     #[test]
     fn a_saved_copy_needs_one_of_two_others_at_quorum_and_both_at_level_one() {
         let (old, new) = (ring(1, 4, &[1, 2, 3]), ring(2, 1, &[2, 3, 4]));
-        let succession = Succession::in_new_ring(&old, &new, &stops(&[(2, &old), (3, &old)])).unwrap();
+        let succession = SavedPlacement::in_new_ring(&old, &new, &stops(&[(2, &old), (3, &old)])).unwrap();
         let partition = Partition::new(7).unwrap();
-        let cover = succession.cover(partition, slot(0)).unwrap();
-        assert_eq!((&cover.replicas[..], cover.needed(false), cover.needed(true)), (&[slot(1)][..], 1, 2));
-        assert_eq!(succession.cover(partition, slot(2)), None, "n4 has the old slot of n3, but not its copies");
+        let quorum_for = succession.quorum_for(partition, slot(0)).unwrap();
+        assert_eq!(
+            (&quorum_for.replicas[..], quorum_for.needed(false), quorum_for.needed(true)),
+            (&[slot(1)][..], 1, 2)
+        );
+        assert_eq!(succession.quorum_for(partition, slot(2)), None, "n4 has the old slot of n3, but not its copies");
     }
 
     #[test]
     fn a_new_ring_inherits_only_from_a_majority_that_knows_the_last_config() {
         let (old, new) = (ring(1, 4, &[1, 2, 3, 4, 5]), ring(2, 1, &[1, 2, 3, 4, 5]));
-        let objection = |stops| Succession::in_new_ring(&old, &new, &stops).err();
-        assert_eq!(objection(stops(&[(1, &old), (2, &old)])), Some(Objection::TooFew(2, 5)));
+        let objection = |stops| SavedPlacement::in_new_ring(&old, &new, &stops).err();
+        assert_eq!(objection(stops(&[(1, &old), (2, &old)])), Some(SavedCopyError::TooFew(2, 5)));
         assert_eq!(objection(stops(&[(1, &old), (2, &old), (3, &old)])), None);
         let (later, other) = (ring(1, 6, &[2, 3, 4, 5]), ring(9, 4, &[3]));
-        assert_eq!(objection(stops(&[(1, &old), (2, &old), (3, &later), (4, &later)])), Some(Objection::Moved));
-        assert_eq!(objection(stops(&[(1, &old), (2, &old), (3, &other)])), Some(Objection::Stranger(name(3))));
-        assert_eq!(Succession::in_same_ring(&old, &later).err(), Some(Objection::Moved));
+        assert_eq!(objection(stops(&[(1, &old), (2, &old), (3, &later), (4, &later)])), Some(SavedCopyError::Moved));
+        assert_eq!(objection(stops(&[(1, &old), (2, &old), (3, &other)])), Some(SavedCopyError::Stranger(name(3))));
+        assert_eq!(SavedPlacement::in_same_ring(&old, &later).err(), Some(SavedCopyError::Moved));
     }
 
     #[test]
@@ -180,8 +183,8 @@ mod tests {
         let (mut old, new) = (ring(1, 4, &[1, 2, 3, 4]), ring(2, 1, &[1, 2, 3, 4]));
         old.members[3].standing = MemberStatus::Leaving;
         let most_needed = |back: &[(u16, &RingConfig)]| {
-            let succession = Succession::in_new_ring(&old, &new, &stops(back)).unwrap();
-            Partition::all().filter_map(|of| Some(succession.cover(of, slot(0))?.needed(true))).max()
+            let succession = SavedPlacement::in_new_ring(&old, &new, &stops(back)).unwrap();
+            Partition::all().filter_map(|of| Some(succession.quorum_for(of, slot(0))?.needed(true))).max()
         };
         assert_eq!(most_needed(&[(1, &old), (2, &old), (3, &old), (4, &old)]), Some(2));
         assert_eq!(most_needed(&[(1, &old), (2, &old), (3, &old)]), Some(3));

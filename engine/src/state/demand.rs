@@ -9,12 +9,12 @@ use memring_protocol::key::{PARTITIONS, Partition};
 
 /// Reads of keys that this node owns, or will own, and had to pass on.
 #[derive(Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct PartitionDemand {
     counting: AtomicBool,
     counts: Box<[AtomicU32]>,
 }
 
-impl Wanted {
+impl PartitionDemand {
     pub(crate) fn new() -> Self {
         let counts = (0..PARTITIONS).map(|_| AtomicU32::new(0)).collect();
         Self { counting: AtomicBool::new(false), counts }
@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn what_was_wanted_counts_less_and_less() {
-        let (wanted, partition) = (Wanted::new(), Partition::new(7).unwrap());
+        let (wanted, partition) = (PartitionDemand::new(), Partition::new(7).unwrap());
         wanted.note(partition);
         assert_eq!(wanted.look()[7], 0, "nobody asks for it");
         wanted.set_counting(true);

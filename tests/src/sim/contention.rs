@@ -44,7 +44,7 @@ struct Key {
 }
 
 /// Clients at work.
-pub struct Contest {
+pub struct KeyWorkload {
     random: StdRng,
     next: u64,
     keys: Vec<Key>,
@@ -54,7 +54,7 @@ pub struct Contest {
     pub history: Vec<Operation>,
 }
 
-impl Contest {
+impl KeyWorkload {
     /// Clients whose choices follow from `seed`.
     pub fn new(seed: u64) -> Self {
         let keys = (0..KEYS).map(|number| Key { number, ..Key::default() }).collect();

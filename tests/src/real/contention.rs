@@ -11,7 +11,7 @@ use super::clock::{now_us, pause};
 use super::context::{ClientContext, Unmet};
 use super::wire::{Framing, Reply, Wire};
 use crate::check::key_order::{Action, Operation, Outcome};
-use crate::sim::contest::{classic, meta, meta_outcome, mixed};
+use crate::sim::contention::{classic, meta, meta_outcome, mixed};
 use crate::sim::meta::MetaAnswer;
 
 /// Clients.
@@ -43,26 +43,26 @@ struct Key {
 #[derive(Debug)]
 struct Ring {
     keys: Vec<Key>,
-    made: usize,
+    created: usize,
     /// Values that were stored have numbers up to this.
     numbers: u64,
 }
 
 /// The keys, shared by all rivals.
 #[derive(Debug)]
-pub struct Contest(Mutex<Ring>);
+pub struct ContendedKeys(Mutex<Ring>);
 
-impl Default for Contest {
+impl Default for ContendedKeys {
     fn default() -> Self {
         let keys = (0..KEYS).map(|number| Key { number, ..Key::default() }).collect();
-        Self(Mutex::new(Ring { keys, made: KEYS, numbers: 0 }))
+        Self(Mutex::new(Ring { keys, created: KEYS, numbers: 0 }))
     }
 }
 
-impl Contest {
+impl ContendedKeys {
     /// How many keys there have been; they are numbered from 0.
     pub fn keys(&self) -> usize {
-        self.0.lock().made
+        self.0.lock().created
     }
 
     /// The history of one rival, who works until the scene is over.
@@ -119,8 +119,8 @@ impl Contest {
             key.tokens.drain(..surplus);
         }
         if key.operations >= OPERATIONS_A_KEY || key.doubts >= DOUBTS_A_KEY {
-            *key = Key { number: ring.made, ..Key::default() };
-            ring.made += 1;
+            *key = Key { number: ring.created, ..Key::default() };
+            ring.created += 1;
         }
     }
 }
