@@ -30,7 +30,7 @@ pub enum Event {
         /// What became of it.
         status: StoreStatus,
         /// Its outcome.
-        word: StoreWord,
+        word: StoreCommand,
         /// Seconds that the item has left; 0 for ever. Past times wrap around, as in memcached.
         ttl_s: u32,
         /// The item's class; 0 if there is no item.
@@ -99,7 +99,7 @@ pub enum StoreStatus {
 
 /// The store command in memcached's words.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum StoreWord {
+pub enum StoreCommand {
     /// set. Also the empty item that md leaves.
     Set,
     /// add. Also an item that ma creates.

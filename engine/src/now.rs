@@ -34,7 +34,7 @@ pub struct Now {
 
 /// This machine's clocks, for what the monotonic clock does not tell.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct OwnClock {
+pub struct LocalClock {
     /// The wall clock. It may be wrong, and somebody may correct it at any time.
     pub wall: UnixMillis,
     /// How long the machine has been suspended since this process started. The monotonic clock stood still then.
@@ -47,12 +47,12 @@ pub struct OwnClock {
 pub struct ClusterTime {
     /// Its value at the monotonic clock's zero, if it runs at full speed.
     base_ms: u64,
-    slowed: Option<Slowed>,
+    slowed: Option<Slowdown>,
 }
 
 /// A time that is ahead.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Slowed {
+struct Slowdown {
     since: Mono,
     /// The base before it was slowed.
     base_ms: u64,
@@ -96,14 +96,14 @@ impl ClusterTime {
         match self.met(now) {
             _ if base_ms >= shown => Self::of_base(base_ms),
             Self { slowed: Some(slowed), .. } => Self { base_ms, slowed: Some(slowed) },
-            _ => Self { base_ms, slowed: Some(Slowed { since: now.after(SLOWED_AFTER), base_ms: shown }) },
+            _ => Self { base_ms, slowed: Some(Slowdown { since: now.after(SLOWED_AFTER), base_ms: shown }) },
         }
     }
 
     /// The same time, back at full speed if it is right again.
     pub fn met(self, now: Mono) -> Self {
-        let is_met = self.slowed.is_some_and(|slowed| now >= slowed.since) && self.base(now) == self.base_ms;
-        if is_met { Self::of_base(self.base_ms) } else { self }
+        let has_caught_up = self.slowed.is_some_and(|slowed| now >= slowed.since) && self.base(now) == self.base_ms;
+        if has_caught_up { Self::of_base(self.base_ms) } else { self }
     }
 }
 

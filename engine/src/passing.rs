@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 /// The sizes of buffers that are kept. The allocator itself keeps smaller ones, and the store takes larger ones as they
 /// are.
-pub const KEPT_BYTES: Range<usize> = 32 << 10..256 << 10;
+pub const POOLED_BYTES: Range<usize> = 32 << 10..256 << 10;
 
 /// The most bytes that one thread keeps: some buffers of each size.
 const THREAD_BYTES_MAX: usize = 1 << 20;
@@ -26,19 +26,19 @@ static SHARED: OnceLock<Mutex<Vec<Vec<u8>>>> = OnceLock::new();
 
 thread_local! {
     /// The last one used is at the end.
-    static KEPT: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
+    static THREAD_POOL: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
 }
 
 /// A buffer that is kept once nobody reads it any more.
-struct Passing(Vec<u8>);
+struct PooledBuffer(Vec<u8>);
 
-impl AsRef<[u8]> for Passing {
+impl AsRef<[u8]> for PooledBuffer {
     fn as_ref(&self) -> &[u8] {
         &self.0
     }
 }
 
-impl Drop for Passing {
+impl Drop for PooledBuffer {
     fn drop(&mut self) {
         if let Some(shared) = SHARED.get() {
             let oldest = keep(&mut shared.lock(), std::mem::take(&mut self.0), SHARED_BYTES_MAX);
@@ -46,7 +46,8 @@ impl Drop for Passing {
             return drop(oldest);
         }
         // A thread that ends keeps none.
-        let _ = KEPT.try_with(|kept| keep(&mut kept.borrow_mut(), std::mem::take(&mut self.0), THREAD_BYTES_MAX));
+        let _ =
+            THREAD_POOL.try_with(|kept| keep(&mut kept.borrow_mut(), std::mem::take(&mut self.0), THREAD_BYTES_MAX));
     }
 }
 
@@ -64,8 +65,8 @@ pub fn buffer(bytes: usize) -> Option<Vec<u8>> {
             buffer.shrink_to(bytes);
             return Some(buffer);
         }
-    } else if KEPT_BYTES.contains(&bytes)
-        && let Some(buffer) = KEPT.with_borrow_mut(|kept| take(kept, bytes))
+    } else if POOLED_BYTES.contains(&bytes)
+        && let Some(buffer) = THREAD_POOL.with_borrow_mut(|kept| take(kept, bytes))
     {
         return Some(buffer);
     }
@@ -76,8 +77,8 @@ pub fn buffer(bytes: usize) -> Option<Vec<u8>> {
 
 /// The bytes of a full buffer, for any number of readers.
 pub fn share(buffer: Vec<u8>) -> Bytes {
-    let is_pooled = KEPT_BYTES.contains(&buffer.capacity()) || shared_for(buffer.capacity()).is_some();
-    if is_pooled { Bytes::from_owner(Passing(buffer)) } else { buffer.into() }
+    let is_pooled = POOLED_BYTES.contains(&buffer.capacity()) || shared_for(buffer.capacity()).is_some();
+    if is_pooled { Bytes::from_owner(PooledBuffer(buffer)) } else { buffer.into() }
 }
 
 /// A copy that takes no more memory than its length.
@@ -90,7 +91,7 @@ pub fn exact_copy(value: &[u8]) -> Bytes {
 }
 
 fn shared_for(bytes: usize) -> Option<&'static Mutex<Vec<Vec<u8>>>> {
-    SHARED.get().filter(|_| (KEPT_BYTES.start..SHARED_BYTES_MAX / 4).contains(&bytes))
+    SHARED.get().filter(|_| (POOLED_BYTES.start..SHARED_BYTES_MAX / 4).contains(&bytes))
 }
 
 /// Takes the smallest buffer that has room for this many bytes, and not for twice as many.

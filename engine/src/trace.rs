@@ -91,8 +91,8 @@ impl<'a> Tracer<'a> {
     }
 
     /// A home's answer to a write.
-    pub(crate) fn acknowledgement(self, from: SocketAddr, id: RequestId, said: Acknowledgement) {
-        self.log(format_args!("{from} answers ({:x}): {}", id.0, acknowledged(said)));
+    pub(crate) fn acknowledgement(self, from: SocketAddr, id: RequestId, ack: Acknowledgement) {
+        self.log(format_args!("{from} answers ({:x}): {}", id.0, describe_ack(ack)));
     }
 
     /// The effects of a turn.
@@ -101,7 +101,7 @@ impl<'a> Tracer<'a> {
             match effect {
                 Effect::Respond(ticket, response) => {
                     let Ticket { connection, sequence } = ticket;
-                    self.log(format_args!("answers client {connection}/{sequence}: {}", responded(response)));
+                    self.log(format_args!("answers client {connection}/{sequence}: {}", describe_response(response)));
                 }
                 Effect::Send(peer, Message::Request(id, request)) => {
                     self.log(format_args!("asks {peer} ({:x}): {}", id.0, self.describe_request(request)));
@@ -109,8 +109,8 @@ impl<'a> Tracer<'a> {
                 Effect::Answer(link, Message::Reply(id, reply)) => {
                     self.log(format_args!("answers link {} ({:x}): {}", link.0, id.0, answer(reply)));
                 }
-                Effect::Acknowledge(link, id, said) => {
-                    self.log(format_args!("answers link {} ({:x}): {}", link.0, id.0, acknowledged(*said)));
+                Effect::Acknowledge(link, id, ack) => {
+                    self.log(format_args!("answers link {} ({:x}): {}", link.0, id.0, describe_ack(*ack)));
                 }
                 Effect::Replicate(receivers, replicate) => {
                     let key = self.keys([replicate.key.as_bytes()].into_iter());
@@ -203,15 +203,15 @@ impl fmt::Write for FirstWord {
 }
 
 /// The name of a variant, without its content.
-fn name_of(thing: &impl fmt::Debug) -> String {
+fn name_of(value: &impl fmt::Debug) -> String {
     let mut word = FirstWord(String::new());
     // This returns an error after the first word.
-    let _ = fmt::Write::write_fmt(&mut word, format_args!("{thing:?}"));
+    let _ = fmt::Write::write_fmt(&mut word, format_args!("{value:?}"));
     word.0.to_lowercase()
 }
 
-fn acknowledged(said: Acknowledgement) -> String {
-    match said {
+fn describe_ack(ack: Acknowledgement) -> String {
+    match ack {
         Acknowledgement::Held { synced: true } => "held".to_owned(),
         Acknowledgement::Held { synced: false } => "held, by a copy that is not complete".to_owned(),
         other => format!("{other:?}"),
@@ -228,7 +228,7 @@ fn answer(reply: &Reply) -> String {
         Reply::Compare(same) => (if *same { "the same" } else { "different" }).to_owned(),
         Reply::Write(WriteReply::Done(outcome)) => name_of(outcome),
         Reply::Write(other) => format!("{other:?}"),
-        Reply::Replicate(said) => acknowledged(*said),
+        Reply::Replicate(ack) => describe_ack(*ack),
         Reply::Fetch(page) => format!("{} entries", page.entries.len()),
         Reply::AntiEntropy(_) => "survey".to_owned(),
         Reply::Explain(_) => "report on a key".to_owned(),
@@ -238,7 +238,7 @@ fn answer(reply: &Reply) -> String {
     }
 }
 
-fn responded(response: &Response) -> String {
+fn describe_response(response: &Response) -> String {
     match response {
         Response::Values { values, .. } => format!("{} values", values.len()),
         Response::Blocks(blocks) => format!("values, {} bytes", blocks.len()),

@@ -32,7 +32,7 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Json, Response};
 use axum::routing::{get, post};
 use memring_engine::now::Mono;
-use memring_engine::report::{ClusterView, StatusText, StatusView, cluster_view, stat_lines};
+use memring_engine::report::{ClusterView, StatusFormatter, StatusView, cluster_view, stat_lines};
 use memring_engine::state::Shared;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
@@ -242,7 +242,7 @@ struct StatusJson {
 }
 
 /// What clients are told by `config get status`: the same, with what the engine adds.
-pub(crate) fn status_text(findings: Arc<Findings>, context: Arc<ServerContext>) -> StatusText {
+pub(crate) fn status_text(findings: Arc<Findings>, context: Arc<ServerContext>) -> StatusFormatter {
     Arc::new(move |shared, status| {
         let cluster = ClusterView { waiting: findings.waiting(shared), ..status.cluster };
         context.resources.publish_stats(shared);

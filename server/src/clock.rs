@@ -7,7 +7,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use memring_engine::now::{ClusterTime, Mono, Now, OwnClock};
+use memring_engine::now::{ClusterTime, LocalClock, Mono, Now};
 use memring_protocol::entry::UnixMillis;
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
@@ -73,9 +73,9 @@ impl Clock {
     }
 
     /// What the engine is to be told again and again.
-    pub(crate) fn own(&self) -> OwnClock {
+    pub(crate) fn own(&self) -> LocalClock {
         let suspended = Duration::from_micros(suspended_us().saturating_sub(self.suspended_us));
-        OwnClock { wall: UnixMillis(millis(wall())), suspended }
+        LocalClock { wall: UnixMillis(millis(wall())), suspended }
     }
 
     /// The wall clock's reading at the start: the generation of this life of the node.

@@ -141,7 +141,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
                     }
                 }
                 Effect::Time(time) => self.clock.set_time(time),
-                Effect::Acknowledge(link, id, said) => self.links.acknowledge(link, id, said),
+                Effect::Acknowledge(link, id, ack) => self.links.acknowledge(link, id, ack),
                 other => self.handler.perform(now, other),
             }
         }
@@ -257,6 +257,6 @@ impl<S: EffectHandler> EventLoop<Node, S> {
 
     /// [`Node::answers_alone`].
     pub(crate) fn answers_alone(&self) -> bool {
-        self.machine.borrow_mut().answers_alone()
+        self.machine.borrow_mut().has_fast_path()
     }
 }

@@ -69,9 +69,9 @@ pub(crate) async fn knock(at: SocketAddr, hello: &[u8], cluster: &str, session: 
 async fn identify(mut stream: impl AsyncRead + AsyncWrite + Unpin, hello: &[u8], cluster: &str) -> Resident {
     let mut words = BytesMut::with_capacity(WORDS_BYTES_MAX);
     // Who speaks text waits for the end of a line; a node passes over what is no whole frame.
-    for said in [hello, b"\r\n"] {
+    for message in [hello, b"\r\n"] {
         // Whoever has closed may have said why.
-        let _ = stream.write_all(said).await;
+        let _ = stream.write_all(message).await;
         let listening = listen(&mut stream, &mut words, cluster);
         match tokio::time::timeout(STEP_TIMEOUT, listening).await {
             Ok(Some(resident)) => return resident,

@@ -49,8 +49,8 @@ pub(crate) trait Machine: 'static {
         acknowledgements: Acknowledgements<'_>,
         fx: &mut Vec<Effect>,
     ) {
-        for (id, said) in acknowledgements {
-            self.on_peer_reply(now, from, id, Reply::Replicate(said), fx);
+        for (id, ack) in acknowledgements {
+            self.on_peer_reply(now, from, id, Reply::Replicate(ack), fx);
         }
     }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use memring_engine::state::{Levels, Namespace, Portion, Unmet};
+use memring_engine::state::{Levels, MemoryPortion, Namespace, Unmet};
 use memring_protocol::level::Level;
 
 use crate::cgroup;
@@ -69,7 +69,7 @@ impl Reloader {
             self.memory_limit_bytes = requested;
             return;
         }
-        let size = |bytes: usize| Portion::Bytes(bytes as u64).to_string();
+        let size = |bytes: usize| MemoryPortion::Bytes(bytes as u64).to_string();
         let change = |from, to| [Change { name: "memory-limit".to_owned(), from: size(from), to: size(to) }];
         let allowed = cgroup::memory_limit_max(&self.started).map_or(requested, |max| requested.min(max.max(current)));
         let refusal = if is_default && requested < current {
@@ -182,7 +182,7 @@ fn level_changes(old: &Levels, new: &Levels) -> Vec<Change> {
 }
 
 fn share_changes(old: &[Namespace], new: &[Namespace]) -> Vec<Change> {
-    let fields: [Field<Portion>; 2] =
+    let fields: [Field<MemoryPortion>; 2] =
         [("memory_min", |namespace| namespace.memory_min), ("memory_max", |namespace| namespace.memory_max)];
     namespace_changes(old, new, fields, "none")
 }
@@ -218,7 +218,7 @@ fn limit_changes(old: &[Limit], new: &[Limit]) -> Vec<Change> {
     for name in names {
         let rates = |all: &[Limit]| {
             let limit = all.iter().find(|limit| limit.to_string() == name);
-            limit.map_or((None, None), |limit| (limit.operations, limit.bytes.map(Portion::Bytes)))
+            limit.map_or((None, None), |limit| (limit.operations, limit.bytes.map(MemoryPortion::Bytes)))
         };
         let (old, new) = (rates(old), rates(new));
         changes.extend(change(format!("operations of limit \"{name}\""), old.0, new.0, "unlimited"));

@@ -10,7 +10,7 @@ use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use memring_engine::report::StatusText;
+use memring_engine::report::StatusFormatter;
 use memring_engine::state::Shared;
 use memring_engine::worker::Node;
 use memring_tls::Session;
@@ -59,7 +59,7 @@ pub(crate) struct Worker {
     /// Where it counts how long clients wait; `None` where that is not measured.
     pub(crate) latencies: Option<Arc<Latencies>>,
     pub(crate) context: Arc<ServerContext>,
-    pub(crate) status_text: StatusText,
+    pub(crate) status_text: StatusFormatter,
     /// Present if the worker is to use io_uring: where it reports whether it got a ring. Without one it uses epoll.
     pub(crate) ring_setup: Option<SyncSender<io::Result<()>>>,
     pub(crate) handoffs: mpsc::Receiver<Handoff>,
@@ -73,7 +73,7 @@ impl Worker {
         let (traffic, context) = (Arc::clone(&self.traffic), Arc::clone(&self.context));
         let clients = Clients::new(self.shared.settings().item_bytes_max, traffic, stopwatch, context, self.number);
         let mut node = Node::new(Arc::clone(&self.shared), self.number);
-        node.write_status_by(Arc::clone(&self.status_text));
+        node.set_status_formatter(Arc::clone(&self.status_text));
         let thread = EventLoop::new(node, clients, wiring);
         if let Some(ring_setup) = self.ring_setup.take() {
             // Nobody listens if the start has failed already.

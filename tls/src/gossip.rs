@@ -164,14 +164,14 @@ impl GossipSeal {
         let key = *self.keys.named(name).ok_or(Refusal::UnknownKey)?;
         let mut body = packet[HEAD_BYTES..].to_vec();
         let plain = self.key_of(&key, &sender).open_in_place(nonce(number), self.bound(head), &mut body);
-        let Some((&kind, said)) = plain.map_err(|_| Refusal::Forged)?.split_first() else {
+        let Some((&kind, payload)) = plain.map_err(|_| Refusal::Forged)?.split_first() else {
             return Err(Refusal::Forged);
         };
         match kind {
             // Whoever asks need not be known: the answer says nothing that he could not have recorded.
-            QUESTION if said.len() == PROOF_BYTES => Ok(Opened::Reply(self.seal_as(ANSWER, said))),
-            ANSWER => self.hear_answer(now_s, from, sender, number, said),
-            GOSSIP => self.hear(now_s, from, sender, number, said),
+            QUESTION if payload.len() == PROOF_BYTES => Ok(Opened::Reply(self.seal_as(ANSWER, payload))),
+            ANSWER => self.hear_answer(now_s, from, sender, number, payload),
+            GOSSIP => self.hear(now_s, from, sender, number, payload),
             _ => Err(Refusal::Forged),
         }
     }
@@ -182,14 +182,18 @@ impl GossipSeal {
         from: SocketAddr,
         sender: Sender,
         number: u64,
-        said: &[u8],
+        payload: &[u8],
     ) -> Result<Opened, Refusal> {
         self.heard += 1;
         if let Some(window) = self.senders.get_mut(&sender) {
             window.heard = self.heard;
-            return if window.admit(number) { Ok(Opened::Gossip(Some(said.to_vec()))) } else { Err(Refusal::Replayed) };
+            return if window.admit(number) {
+                Ok(Opened::Gossip(Some(payload.to_vec())))
+            } else {
+                Err(Refusal::Replayed)
+            };
         }
-        if said.len() < PROOF_BYTES {
+        if payload.len() < PROOF_BYTES {
             // The question would be longer.
             return Err(Refusal::Forged);
         }
@@ -197,7 +201,7 @@ impl GossipSeal {
             // Gossip expects losses.
             self.held.clear();
         }
-        self.held.insert(sender, (number, said.to_vec()));
+        self.held.insert(sender, (number, payload.to_vec()));
         let proof = self.proof(now_s / QUESTION_S, from, &sender);
         Ok(Opened::Reply(self.seal_as(QUESTION, &proof)))
     }
@@ -208,11 +212,11 @@ impl GossipSeal {
         from: SocketAddr,
         sender: Sender,
         number: u64,
-        said: &[u8],
+        payload: &[u8],
     ) -> Result<Opened, Refusal> {
         let period = now_s / QUESTION_S;
         // Who gets here has a key of the cluster, and nothing to learn from how long this takes.
-        let is_right = |period| self.proof(period, from, &sender) == *said;
+        let is_right = |period| self.proof(period, from, &sender) == *payload;
         if !is_right(period) && !is_right(period.wrapping_sub(1)) {
             return Err(Refusal::Replayed);
         }
@@ -229,20 +233,20 @@ impl GossipSeal {
         // The packet that was held may have been sent after this answer. It has come.
         let highest = held.as_ref().map_or(number, |(held, _)| number.max(*held));
         self.senders.insert(sender, Window { highest, before: u64::MAX, heard: self.heard });
-        Ok(Opened::Gossip(held.map(|(_, said)| said)))
+        Ok(Opened::Gossip(held.map(|(_, payload)| payload)))
     }
 
-    fn seal_as(&mut self, kind: u8, said: &[u8]) -> Vec<u8> {
+    fn seal_as(&mut self, kind: u8, payload: &[u8]) -> Vec<u8> {
         self.number += 1;
         let key = *self.keys.sending();
-        let mut packet = Vec::with_capacity(ENVELOPE_BYTES + said.len());
+        let mut packet = Vec::with_capacity(ENVELOPE_BYTES + payload.len());
         packet.extend_from_slice(&MAGIC);
         packet.extend_from_slice(&key.name());
         packet.extend_from_slice(&self.own);
         packet.extend_from_slice(&self.number.to_be_bytes());
-        let mut body = Vec::with_capacity(1 + said.len() + TAG_BYTES);
+        let mut body = Vec::with_capacity(1 + payload.len() + TAG_BYTES);
         body.push(kind);
-        body.extend_from_slice(said);
+        body.extend_from_slice(payload);
         let sealed =
             self.key_of(&key, &self.own).seal_in_place_append_tag(nonce(self.number), self.bound(&packet), &mut body);
         assert!(sealed.is_ok(), "a packet is far below the limit of the cipher");

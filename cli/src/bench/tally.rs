@@ -192,8 +192,8 @@ impl Recorder {
                 tally.misses += u64::from(keys.saturating_sub(hits));
             }
             (Outcome::Stored, Request::Set) => tally.sets += 1,
-            (Outcome::Refused(words), _) => return self.said(ErrorKind::Refused, words),
-            (Outcome::Failed(words), _) => return self.said(ErrorKind::Failed, words),
+            (Outcome::Refused(words), _) => return self.record_error(ErrorKind::Refused, words),
+            (Outcome::Failed(words), _) => return self.record_error(ErrorKind::Failed, words),
             (Outcome::Values { .. }, Request::Set) | (Outcome::Stored, Request::Get { .. }) => {
                 return self.failed(ErrorKind::Protocol, waiting.due);
             }
@@ -207,7 +207,7 @@ impl Recorder {
         self.interval.heat.record(self.timeline.slice(now), felt);
     }
 
-    fn said(&mut self, kind: ErrorKind, words: &[u8]) {
+    fn record_error(&mut self, kind: ErrorKind, words: &[u8]) {
         self.interval.tally.errors[kind as usize] += 1;
         let words = &words[..words.len().min(WORDS_BYTES_MAX)];
         self.interval.tally.words.get_or_insert_with(|| words.escape_ascii().to_string());

@@ -38,11 +38,11 @@ pub(super) fn start() -> io::Result<ExitCode> {
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .spawn()?;
-    let mut said = Vec::new();
+    let mut output = Vec::new();
     if let Some(mut words) = node.stdout.take() {
-        words.read_to_end(&mut said)?;
+        words.read_to_end(&mut output)?;
     }
-    if said == LISTENS {
+    if output == LISTENS {
         return Ok(ExitCode::SUCCESS);
     }
     // It has said why.

@@ -22,7 +22,7 @@ const MEANT: [(&str, &str); 6] = [
 pub(super) struct Tls {
     /// `-Z`, as it was written.
     pub(super) enabled: Option<String>,
-    said: Vec<(&'static str, String)>,
+    given: Vec<(&'static str, String)>,
 }
 
 impl Tls {
@@ -32,8 +32,8 @@ impl Tls {
             // Sessions are resumed without being asked.
             return name == "ssl_session_cache";
         }
-        self.said.retain(|(earlier, _)| *earlier != name);
-        self.said.push((name, value.to_owned()));
+        self.given.retain(|(earlier, _)| *earlier != name);
+        self.given.push((name, value.to_owned()));
         true
     }
 
@@ -41,15 +41,15 @@ impl Tls {
     pub(super) fn options(&self) -> Result<(Vec<Meant>, Vec<String>), UsageError> {
         let written = |name: &str, value: &str| format!("-o {name}={value}");
         let Some(enabled) = &self.enabled else {
-            let names: Vec<&str> = self.said.iter().map(|(name, _)| *name).collect();
+            let names: Vec<&str> = self.given.iter().map(|(name, _)| *name).collect();
             let warning = (!names.is_empty()).then(|| format!("-o {}: no TLS without -Z", names.join(", ")));
             return Ok((Vec::new(), warning.into_iter().collect()));
         };
-        if !self.said.iter().any(|(name, _)| *name == "ssl_chain_cert") {
+        if !self.given.iter().any(|(name, _)| *name == "ssl_chain_cert") {
             return Err(UsageError::value(format!("{enabled}: -o ssl_chain_cert=FILE is missing")));
         }
         let (mut options, mut warnings) = (Vec::new(), Vec::new());
-        for (name, value) in &self.said {
+        for (name, value) in &self.given {
             let number = leading_integer(value, 10).number;
             let meant = match (*name, number) {
                 ("ssl_verify_mode", 0) => "none",

@@ -47,7 +47,7 @@ impl Client {
         if !is_sendable_key(key) {
             return Err(Error::InvalidKey);
         }
-        let said = match self.call_options.level {
+        let encoded = match self.call_options.level {
             Some(level) => {
                 let mut request = Pipeline::new();
                 request.set_level(Some(level));
@@ -56,7 +56,7 @@ impl Client {
             }
             None => None,
         };
-        Ok(move || match &said {
+        Ok(move || match &encoded {
             Some((bytes, expected)) => {
                 let fits = AnswerValidator::ValueOf(Bytes::copy_from_slice(key));
                 LinkRequest::Encoded { bytes: bytes.clone(), expected: *expected, fits }

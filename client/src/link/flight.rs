@@ -49,7 +49,7 @@ impl RequestKind {
 pub(crate) struct InFlight {
     due: VecDeque<SentRequest>,
     /// The number of bytes so far.
-    said: u64,
+    bytes_encoded: u64,
 }
 
 impl InFlight {
@@ -92,8 +92,8 @@ impl InFlight {
     }
 
     fn push(&mut self, bytes: usize, what: RequestKind) {
-        self.due.push_back(SentRequest { start: self.said, what });
-        self.said += bytes as u64;
+        self.due.push_back(SentRequest { start: self.bytes_encoded, what });
+        self.bytes_encoded += bytes as u64;
     }
 
     /// Takes the next reply line. Returns how many requests it has completed.
@@ -152,7 +152,7 @@ impl InFlight {
                 })
             });
         }
-        self.said = 0;
+        self.bytes_encoded = 0;
         count
     }
 }
@@ -192,7 +192,7 @@ mod tests {
     }
 
     /// What is said for jobs, and their receivers.
-    fn said(flight: &mut InFlight, jobs: Vec<(Job, Waiting)>) -> (String, Vec<Waiting>) {
+    fn bytes_encoded(flight: &mut InFlight, jobs: Vec<(Job, Waiting)>) -> (String, Vec<Waiting>) {
         let (jobs, waiting): (Vec<Job>, Vec<Waiting>) = jobs.into_iter().unzip();
         let mut out = BytesMut::new();
         flight.say(jobs, &mut out);
@@ -223,7 +223,7 @@ mod tests {
     #[test]
     fn reads_that_wait_together_are_one_line_and_each_reader_has_its_own() {
         let mut flight = InFlight::default();
-        let (words, waiting) = said(&mut flight, vec![read("a"), say("touch t 1\r\n"), read("b"), read("a")]);
+        let (words, waiting) = bytes_encoded(&mut flight, vec![read("a"), say("touch t 1\r\n"), read("b"), read("a")]);
         assert_eq!(words, "touch t 1\r\nget a b\r\n");
         assert_eq!(hear(&mut flight, b"TOUCHED\r\nVALUE a 0 1\r\nA\r\nEND\r\n").unwrap(), 4);
         assert!(flight.is_empty());
@@ -233,8 +233,8 @@ mod tests {
     #[test]
     fn a_caller_that_has_gone_does_not_shift_the_answers_of_others() {
         let mut flight = InFlight::default();
-        let (_, mut waiting) = said(&mut flight, vec![say("incr a 1\r\n"), say("incr b 1\r\n")]);
-        let (_, more) = said(&mut flight, vec![read("a")]);
+        let (_, mut waiting) = bytes_encoded(&mut flight, vec![say("incr a 1\r\n"), say("incr b 1\r\n")]);
+        let (_, more) = bytes_encoded(&mut flight, vec![read("a")]);
         drop(waiting.remove(0));
         assert_eq!(hear(&mut flight, b"1\r\n2\r\nVALUE a 0 1\r\n1\r\nEND\r\n").unwrap(), 3);
         assert_eq!(outcomes(waiting), ["Number(2)"]);
@@ -244,7 +244,7 @@ mod tests {
     #[test]
     fn a_refused_line_is_refused_to_all_of_its_readers() {
         let mut flight = InFlight::default();
-        let (_, waiting) = said(&mut flight, vec![read("a"), read("b")]);
+        let (_, waiting) = bytes_encoded(&mut flight, vec![read("a"), read("b")]);
         hear(&mut flight, b"SERVER_ERROR out of memory\r\n").unwrap();
         assert_eq!(outcomes(waiting), ["Failed(\"out of memory\")", "Failed(\"out of memory\")"]);
     }
@@ -253,18 +253,18 @@ mod tests {
     fn an_answer_without_a_request_is_out_of_protocol() {
         for (key, replies) in [("a", &b"VALUE b 0 1\r\nB\r\n"[..]), ("a", b"STORED\r\n"), ("a", b"END\r\nEND\r\n")] {
             let mut flight = InFlight::default();
-            let (_, _waiting) = said(&mut flight, vec![read(key)]);
+            let (_, _waiting) = bytes_encoded(&mut flight, vec![read(key)]);
             assert!(matches!(hear(&mut flight, replies), Err(Error::OutOfProtocol(_))), "{}", replies.escape_ascii());
         }
         let mut flight = InFlight::default();
-        let (_, _waiting) = said(&mut flight, vec![say("incr a 1\r\n")]);
+        let (_, _waiting) = bytes_encoded(&mut flight, vec![say("incr a 1\r\n")]);
         assert!(matches!(hear(&mut flight, b"DELETED\r\n"), Err(Error::OutOfProtocol(_))));
     }
 
     #[test]
     fn what_was_not_begun_when_a_connection_ends_was_certainly_not_done() {
         let mut flight = InFlight::default();
-        let (words, waiting) = said(&mut flight, vec![say("incr a 1\r\n"), say("incr b 1\r\n"), read("c")]);
+        let (words, waiting) = bytes_encoded(&mut flight, vec![say("incr a 1\r\n"), say("incr b 1\r\n"), read("c")]);
         assert_eq!(words.find("incr b"), Some(10));
         assert_eq!(flight.fail(11, &Error::Closed), 3);
         let unsent = "nothing was sent: the connection ended before it was its turn";

@@ -16,7 +16,7 @@ use memring_protocol::ring::{NodeName, RingConfig};
 use super::machine::{Control, Timekeeping};
 use crate::cluster::clocks::{FOLLOW_ABOVE_MS, SKEW_MAX_MS, Shown, Start};
 use crate::effect::Effect;
-use crate::now::{ClusterTime, Mono, Now, OwnClock};
+use crate::now::{ClusterTime, LocalClock, Mono, Now};
 
 /// How often the log repeats why no ring is founded.
 const SKEW_LOG_EVERY: Duration = Duration::from_secs(10);
@@ -66,7 +66,7 @@ impl Control {
     }
 
     /// Takes in what this machine's own clocks show. Call it about once a second.
-    pub fn read_clock(&mut self, now: Now, clock: OwnClock, effects: &mut Vec<Effect>) {
+    pub fn read_clock(&mut self, now: Now, clock: LocalClock, effects: &mut Vec<Effect>) {
         let Some((before, mut time)) = self.time.own else { return };
         let own = clock.wall.0.saturating_sub(now.mono.0 / 1000);
         self.time.own = Some((own, time));

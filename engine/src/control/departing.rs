@@ -91,7 +91,7 @@ impl Control {
     }
 
     pub(super) fn advance_departure(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if self.shared.drain_wanted.swap(false, Ordering::Relaxed) {
+        if self.shared.drain_requested.swap(false, Ordering::Relaxed) {
             tracing::info!("a client has asked this node to leave the ring");
             return self.drain(now, effects);
         }
@@ -290,7 +290,7 @@ impl Control {
         };
         self.shared.clock.observe(latest);
         // Only a home with a complete copy can be busy.
-        let holds = |said: &Result<_, Refusal>| matches!(said, Ok(_) | Err(Refusal::Busy));
+        let holds = |result: &Result<_, Refusal>| matches!(result, Ok(_) | Err(Refusal::Busy));
         let answers: Vec<(Partition, bool)> = partitions.into_iter().zip(found.iter().map(holds)).collect();
         departing.copies.on_reply(now.mono, epoch, from, &answers);
         self.advance_departure(now, effects);

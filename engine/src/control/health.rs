@@ -100,7 +100,7 @@ impl Control {
         let Watch { peers, pace, .. } = &mut self.watch;
         for (peer, watched) in peers.iter_mut() {
             let Some(slot) = slots.get(peer) else { continue };
-            let (took, sums) = self.shared.pace_since(*slot, watched.replies_before, REPLIES_MIN);
+            let (took, sums) = self.shared.latency_since(*slot, watched.replies_before, REPLIES_MIN);
             watched.replies_before = sums;
             let (count, took_us) = std::mem::take(&mut watched.pongs);
             let pinged = (count > 0).then(|| Duration::from_micros(took_us / count.max(1)));

@@ -43,9 +43,9 @@ impl Control {
         let me = topology.me();
         self.shared.set_topology(topology);
         if ring_before != Some(layout.config.ring_id) {
-            self.shared.contact.forget();
+            self.shared.flush_sync.forget();
         }
-        self.shared.judge_restored(me.is_some() && layout.config.members.len() == 1);
+        self.shared.keep_or_drop_restored(me.is_some() && layout.config.members.len() == 1);
         self.publish_flush_sync();
         // Slots have moved: find the peers' new slots before anyone asks them.
         let _ = self.refresh_members(now);

@@ -14,8 +14,8 @@ use crate::cluster::recovery::SourceStatus;
 use crate::cluster::ring::VisibleNode;
 use crate::cluster::rounds::FAST_PING_EVERY;
 use crate::now::{Mono, Now};
-use crate::state::Heard;
-use crate::state::contact::IN_TOUCH;
+use crate::state::PingReport;
+use crate::state::flush_sync::FLUSH_SYNC_TTL;
 use crate::state::topology::Peer;
 
 impl Control {
@@ -37,7 +37,7 @@ impl Control {
                 }
             } else {
                 let NodeId { generation, client_port, admin_port, .. } = member.id;
-                let heard = Heard { generation, client_port, admin_port, ..Heard::default() };
+                let heard = PingReport { generation, client_port, admin_port, ..PingReport::default() };
                 self.shared.heard.insert(member.id.name.to_string(), heard);
             }
             let Some(slot) = topology.layout().and_then(|layout| layout.config.member_named(&member.id.name)) else {
@@ -92,7 +92,7 @@ impl Control {
         }
         // Without the cluster's time this node cannot schedule a flush.
         if self.time.is_synchronized {
-            self.shared.take_flush(status.flush);
+            self.shared.merge_flush(status.flush);
         }
     }
 
@@ -101,7 +101,7 @@ impl Control {
         let topology = self.shared.topology();
         let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
         let others = members.iter().map(|member| member.slot).filter(|slot| Some(*slot) != topology.me());
-        self.shared.contact.sum_up(others);
+        self.shared.flush_sync.update_all(others);
     }
 
     /// Whether a majority of the ring's members, this node included, is up and answers, as far as this node knows.
@@ -128,7 +128,7 @@ impl Control {
     /// How long a quick round takes to show who answers. In a very large ring some peers wait for the next round.
     pub(super) fn round_time(&self) -> Duration {
         let members = self.shared.topology().layout().map_or(0, |layout| layout.config.members.len());
-        (IN_TOUCH + FAST_PING_EVERY * members as u32).min(self.shared.settings().refound_after / 2)
+        (FLUSH_SYNC_TTL + FAST_PING_EVERY * members as u32).min(self.shared.settings().refound_after / 2)
     }
 
     /// A home that was cut off for as long as others wait for a missing home is recovering: the others may have gone on
@@ -140,7 +140,7 @@ impl Control {
         // The time counts from the last contact. A stopped process notices its absence only when it runs again, and a
         // node that is cut off needs a round to notice.
         let alone = now.mono.since(std::mem::replace(&mut self.majority_seen_at, now.mono));
-        if alone >= IN_TOUCH && alone + self.round_time() >= self.shared.settings().refound_after {
+        if alone >= FLUSH_SYNC_TTL && alone + self.round_time() >= self.shared.settings().refound_after {
             tracing::warn!("this node was cut off from the ring for too long: comparing all copies");
             self.distrust_copies();
         }

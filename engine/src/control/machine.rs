@@ -31,7 +31,7 @@ use crate::cluster::rounds::PingSchedule;
 use crate::effect::Effect;
 use crate::now::{ClusterTime, Mono, Now};
 use crate::replica::anti_entropy::SentList;
-use crate::replica::pages::Pages;
+use crate::replica::pages::PendingPages;
 use crate::state::peers::CALL_TIMEOUT;
 use crate::state::{Settings, Shared};
 
@@ -228,7 +228,7 @@ pub struct Control {
     pub(super) woke_at: Option<Mono>,
     pub(super) repair: RepairScheduler,
     pub(super) comparing: Comparing,
-    pub(super) pages: Pages,
+    pub(super) pages: PendingPages,
     pub(super) watch: Watch,
     pub(super) calls: BTreeMap<RequestId, ControlCall>,
     pub(super) next_call: u64,
@@ -291,7 +291,7 @@ impl Control {
             woke_at: None,
             repair: RepairScheduler::default(),
             comparing: Comparing::default(),
-            pages: Pages::default(),
+            pages: PendingPages::default(),
             watch: Watch::default(),
             calls: BTreeMap::new(),
             next_call: CALLS_FROM,

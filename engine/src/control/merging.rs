@@ -93,7 +93,7 @@ impl Control {
             let own_ms = now.cluster.0.max(self.shared.clock.latest().unix_ms());
             let latest_ms = merge.time_ms.clamp(own_ms, own_ms.saturating_add(AHEAD_MAX_MS));
             let floor = Stamp::end_of(latest_ms.saturating_add(FLUSH_MARGIN.as_millis() as u64));
-            self.shared.take_flush(FlushState { floor, ..FlushState::default() });
+            self.shared.merge_flush(FlushState { floor, ..FlushState::default() });
         } else {
             tracing::warn!("merging into ring {}: this node drops its items and joins it", merge.into);
         }
@@ -110,7 +110,7 @@ impl Control {
         let config = shared.topology().layout().map(|layout| layout.config.clone());
         shared.set_topology(Topology::default());
         shared.synced_permille.store(0, Ordering::Relaxed);
-        shared.contact.forget();
+        shared.flush_sync.forget();
         for partition in Partition::all() {
             shared.roles.set_synced(partition, false);
             shared.roles.forget(partition);

@@ -68,21 +68,21 @@ impl Control {
     /// Runs at each tick. After a long sleep this process counts again once a majority of the ring has answered it. If
     /// nobody answers, it is cut off, and is treated like any node that is.
     pub(super) fn keep_awake(&mut self, now: Now) {
-        if !self.shared.is_awake(now.mono) {
-            self.shared.note_sleep();
+        if !self.shared.has_run_recently(now.mono) {
+            self.shared.note_pause();
         }
         let topology = Arc::clone(&self.shared.topology());
         let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
-        if topology.has_slept() {
+        if topology.was_paused() {
             let woke_at = *self.woke_at.get_or_insert(now.mono);
             let is_known = self.is_majority(|peer| self.watch.answered_at(peer).is_some_and(|at| at > woke_at));
             if !is_known && now.mono.since(woke_at) < KNOWN_WITHIN {
                 return;
             }
             self.woke_at = None;
-            self.shared.set_topology(topology.after_sleep(false));
+            self.shared.set_topology(topology.with_paused(false));
         }
-        self.shared.stay_awake(now.mono, members.len() > 1);
+        self.shared.note_running(now.mono, members.len() > 1);
     }
 
     /// The others have worked with a later process of this node's name. This node lacks the writes that went there.

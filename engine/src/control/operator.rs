@@ -112,7 +112,7 @@ impl Control {
         if self.departing.as_ref().is_some_and(|departing| departing.give_up_at.is_some()) {
             return Err("the node is stopping: start it again, and it joins the ring");
         }
-        self.shared.drain_wanted.store(false, Ordering::Relaxed);
+        self.shared.drain_requested.store(false, Ordering::Relaxed);
         if self.departing.take().is_some() {
             tracing::info!("the drain is cancelled, as requested on the admin port");
             self.shared.note_departure(DrainState::None, (0, 0), false);

@@ -44,7 +44,7 @@ impl PrefixSync {
         let topology = shared.topology();
         let Some((layout, slot)) = topology.layout().zip(topology.slot_at(peer)) else { return };
         let Some(member) = layout.config.member(slot) else { return };
-        shared.contact.note(slot, sent);
+        shared.flush_sync.note(slot, sent);
         if self.compared.insert(member.name.clone(), sent).is_none() {
             self.compared.retain(|name, _| layout.config.member_named(name).is_some());
         }
@@ -78,7 +78,7 @@ impl Control {
                 self.call(now, peer, CallKind::Prefixes { sent: now.mono }, request, effects);
             }
             // A node of an earlier release has no prefix flushes to tell.
-            None => topology.slot_at(peer).into_iter().for_each(|slot| self.shared.contact.note(slot, sent)),
+            None => topology.slot_at(peer).into_iter().for_each(|slot| self.shared.flush_sync.note(slot, sent)),
         }
     }
 

@@ -18,7 +18,7 @@ use memring_protocol::version::{Slot, Version};
 use super::machine::{Control, PendingFetch};
 use crate::effect::{Effect, LinkId};
 use crate::now::Now;
-use crate::replica::delta::{self, Position};
+use crate::replica::delta::{self, DeltaPosition};
 
 /// How long a replica that has refused a kind of request is asked in the older way: it is of an earlier release.
 const PLAIN_FOR: Duration = Duration::from_secs(10);
@@ -41,8 +41,11 @@ impl Control {
             let (request, known) = self.naming_known(now, to, FetchRequest { epoch, wants: wants.clone() });
             return (request, PendingFetch { attempts, wants, known, ..PendingFetch::default() });
         }
-        let position =
-            |(partition, cursor)| Position { partition, cursor, differing: self.recovery.differing(partition, to) };
+        let position = |(partition, cursor)| DeltaPosition {
+            partition,
+            cursor,
+            differing: self.recovery.differing(partition, to),
+        };
         let (wants, listed) = delta::wants(store, now.cluster, wants.into_iter().map(position));
         let request = DeltaRequest { epoch, saved: self.returning.provenance().filter(|_| is_saved), wants };
         let fetch = PendingFetch { attempts, listed, ..PendingFetch::default() };

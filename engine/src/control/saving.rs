@@ -80,7 +80,7 @@ impl Control {
         let dropped = match verdict {
             Verdict::Keep(saved) => {
                 // Not earlier: the flushes must not reach another ring, and only now is the clock right for a delayed one.
-                self.shared.take_flush(saved.flush);
+                self.shared.merge_flush(saved.flush);
                 self.shared.merge_prefixes(&saved.prefixes);
                 let mut partitions = saved.partitions;
                 partitions.retain(|partition| self.returning.quorum(*partition).is_none());

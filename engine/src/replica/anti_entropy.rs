@@ -168,9 +168,9 @@ pub(crate) fn owe(
     let found = shared.store.keys_of(partition, &tokens);
     let mut repairs = shared.repairs.lock();
     for (key, version) in found {
-        let makers = [Some(version.stamp.slot()), version.ballot.holder()];
-        let is_made_here = topology.me().is_some_and(|me| makers.contains(&Some(me)));
-        if !all && !is_made_here && others.iter().any(|other| makers.contains(&Some(*other))) {
+        let authors = [Some(version.stamp.slot()), version.ballot.holder()];
+        let is_made_here = topology.me().is_some_and(|me| authors.contains(&Some(me)));
+        if !all && !is_made_here && others.iter().any(|other| authors.contains(&Some(*other))) {
             owed.left += 1;
         } else {
             owed.count += 1;

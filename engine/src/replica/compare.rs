@@ -11,7 +11,7 @@ use crate::state::{Shared, Topology};
 use crate::store::PREFETCH_KEYS_MAX;
 
 /// Whether this node is a home of each key and holds exactly these versions.
-pub(crate) fn holds_the_same<'k>(
+pub(crate) fn holds_versions<'k>(
     shared: &Shared,
     topology: &Topology,
     now: UnixMillis,
@@ -28,7 +28,7 @@ pub(crate) fn holds_the_same<'k>(
         shared.store.prefetch(&keys);
         let is_same = |(key, version): &KeyVersion<'_>| {
             admit(topology, epoch, key.partition()).is_ok()
-                && shared.is_counted(topology, key.partition())
+                && shared.counts_in_quorum(topology, key.partition())
                 && shared.store.version(now, *key, noticed) == *version
         };
         if !together.iter().all(is_same) {

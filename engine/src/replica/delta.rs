@@ -33,7 +33,7 @@ const ENTRY_BYTES: usize = 64;
 
 /// How far the comparison of a partition with one source has come.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Position {
+pub(crate) struct DeltaPosition {
     pub(crate) partition: Partition,
     pub(crate) cursor: u64,
     /// The buckets that differ, once the source has said so.
@@ -52,11 +52,11 @@ pub(crate) enum Denial {
 pub(crate) fn wants(
     store: &Store,
     now: UnixMillis,
-    positions: impl Iterator<Item = Position>,
+    positions: impl Iterator<Item = DeltaPosition>,
 ) -> (Vec<(Partition, DeltaQuery)>, Vec<Vec<Token>>) {
     let (mut wants, mut listed) = (Vec::new(), Vec::new());
     let (mut budget, mut walked) = (FINGERPRINTS_MAX, 0);
-    for Position { partition, cursor, differing } in positions {
+    for DeltaPosition { partition, cursor, differing } in positions {
         if budget < BUCKETS || walked >= WALKED_MAX {
             break;
         }
@@ -114,8 +114,8 @@ pub(crate) fn answer(
     let (mut answer, mut partitions, mut findings) = (Answer::default(), Vec::new(), Vec::new());
     for (partition, want) in &request.wants {
         let partition = *partition;
-        let awake = if topology.has_slept() { Err(Refusal::Busy) } else { Ok(()) };
-        let admitted = admit(topology, request.epoch, partition).and(awake).map_err(Denial::Refused);
+        let not_paused = if topology.was_paused() { Err(Refusal::Busy) } else { Ok(()) };
+        let admitted = admit(topology, request.epoch, partition).and(not_paused).map_err(Denial::Refused);
         let (state, cursor, finding) = match admitted.and_then(|()| offer(partition)) {
             Err(Denial::Refused(refusal)) => (Err(refusal), None, Finding::Refused),
             Err(Denial::Remade) => (Err(Refusal::Busy), None, Finding::Rebuilt),

@@ -22,7 +22,7 @@ use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp};
 use smallvec::SmallVec;
 
-use self::compare::holds_the_same;
+use self::compare::holds_versions;
 use crate::state::{Shared, Topology};
 use crate::store::{ApplyOutcome, EntryPage, ItemLookup, Known, MissingValue, PREFETCH_KEYS_MAX, Store};
 
@@ -34,7 +34,7 @@ pub(crate) const ON_DISK: ReadResult = ReadResult::Refused(Refusal::Busy);
 
 /// What all keys of one message have in common.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct How {
+pub(crate) struct ReadOptions {
     /// The ring config in which the sender chose the homes.
     pub(crate) epoch: Epoch,
     pub(crate) want: ReadMode,
@@ -58,7 +58,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
     match request {
         Request::Compare(compare) => {
             let CompareRequest { epoch, is_access: noticed, versions: holdings } = &compare;
-            let same = holds_the_same(shared, topology, now, (*epoch, *noticed), holdings.iter());
+            let same = holds_versions(shared, topology, now, (*epoch, *noticed), holdings.iter());
             Some(Reply::Compare(same))
         }
         Request::Read(read) => Some(Reply::Read(answer_read(shared, topology, now, &read))),
@@ -85,7 +85,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
             Some(Reply::Control(ControlReply::FlushStamp(shared.clock.latest())))
         }
         Request::Control(ControlRequest::FlushCommit(flush)) => {
-            shared.take_flush(flush);
+            shared.merge_flush(flush);
             Some(Reply::Control(ControlReply::Done))
         }
         Request::Write(_)
@@ -101,7 +101,7 @@ pub(crate) fn answer_read(
     now: UnixMillis,
     read: &ReadRequest,
 ) -> Vec<ReadResult> {
-    let options = How { epoch: read.epoch, want: read.want, noticed: read.is_access };
+    let options = ReadOptions { epoch: read.epoch, want: read.want, noticed: read.is_access };
     let mut results = Vec::with_capacity(read.keys.len());
     let mut budget = READ_REPLY_BYTES;
     for together in read.keys.chunks(PREFETCH_KEYS_MAX) {
@@ -128,11 +128,17 @@ pub(crate) fn prefetch<'a>(store: &Store, keys: impl Iterator<Item = &'a Key>) {
 }
 
 /// What this node holds of one key, if its copy counts.
-pub(crate) fn read_key(shared: &Shared, topology: &Topology, now: UnixMillis, options: How, key: &Key) -> ReadResult {
+pub(crate) fn read_key(
+    shared: &Shared,
+    topology: &Topology,
+    now: UnixMillis,
+    options: ReadOptions,
+    key: &Key,
+) -> ReadResult {
     if let Err(refusal) = admit(topology, options.epoch, key.partition()) {
         return ReadResult::Refused(refusal);
     }
-    if !shared.is_counted(topology, key.partition()) {
+    if !shared.counts_in_quorum(topology, key.partition()) {
         return ReadResult::Refused(Refusal::Recovering);
     }
     if let ReadMode::Lookup(ballot) = options.want {
@@ -178,7 +184,7 @@ pub(crate) fn keep(
     if let Err(refusal) = admit(topology, replicate.epoch, partition) {
         return Acknowledgement::Refused(refusal);
     }
-    let held = Acknowledgement::Held { synced: shared.is_counted(topology, partition) };
+    let held = Acknowledgement::Held { synced: shared.counts_in_quorum(topology, partition) };
     let Some(entry) = &replicate.entry else {
         let Some(fence) = replicate.fence else { return held };
         let promised = shared.store.promised(partition);
@@ -226,7 +232,7 @@ fn touch(shared: &Shared, topology: &Topology, now: UnixMillis, request: &TouchR
     if let Err(refusal) = admit(topology, *epoch, key.partition()) {
         return Acknowledgement::Refused(refusal);
     }
-    let held = Acknowledgement::Held { synced: shared.is_counted(topology, key.partition()) };
+    let held = Acknowledgement::Held { synced: shared.counts_in_quorum(topology, key.partition()) };
     shared.clock.observe(to.stamp);
     let applied = shared.store.touch(now, key, *from, *to, *expiry);
     applied.map_or(Acknowledgement::Refused(Refusal::Busy), |applied| acknowledge(shared, topology, applied, held))
@@ -252,7 +258,7 @@ fn promise(shared: &Shared, topology: &Topology, epoch: Epoch, partition: Partit
     }
     match shared.store.promise(partition, ballot) {
         Ok(digest) => {
-            let synced = shared.is_counted(topology, partition);
+            let synced = shared.counts_in_quorum(topology, partition);
             PromiseReply::Promised { synced, digest, stamp: shared.clock.latest() }
         }
         Err(higher) => PromiseReply::Rejected(higher),
@@ -303,7 +309,7 @@ fn fetch_partition(
     if let Err(refusal) = admit(topology, epoch, partition) {
         return refused(refusal);
     }
-    if topology.has_slept() {
+    if topology.was_paused() {
         // This copy may count again in a moment. Nobody must declare the partition lost because of this answer.
         return refused(Refusal::Busy);
     }

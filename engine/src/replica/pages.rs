@@ -32,14 +32,14 @@ struct Page {
 
 /// See the top of the file.
 #[derive(Default)]
-pub(crate) struct Pages {
+pub(crate) struct PendingPages {
     pages: BTreeMap<u64, Page>,
     holes: BTreeMap<DiskRead, Vec<(u64, MissingValue)>>,
     next: u64,
     late_since: Option<Mono>,
 }
 
-impl Pages {
+impl PendingPages {
     /// Answers with a page, now or once its values are here.
     pub(crate) fn send(
         &mut self,

@@ -68,8 +68,8 @@ fn client_address(shared: &Shared, topology: &Topology, member: &RingMember) -> 
         let port = shared.heard.get(member.name.as_str())?.client_port;
         (topology.peer(member.slot)?.address.ip(), port)
     };
-    let is_true = port != 0 && !(ip.is_loopback() && shared.settings().serves_other_hosts);
-    is_true.then(|| SocketAddr::new(ip, port))
+    let is_reachable = port != 0 && !(ip.is_loopback() && shared.settings().serves_other_hosts);
+    is_reachable.then(|| SocketAddr::new(ip, port))
 }
 
 pub(crate) fn config_text(name: &str, payload: &str) -> Response {

@@ -173,7 +173,7 @@ fn partition_counts(shared: &Shared, topology: &Topology) -> ((usize, usize), us
         } else {
             recovering += 1
         }
-        led += usize::from(shared.roles.lead(partition).is_some());
+        led += usize::from(shared.roles.term(partition).is_some());
     }
     ((synced, recovering), led)
 }
@@ -198,6 +198,6 @@ fn peer_stats(shared: &Shared, topology: &Topology, name: String, slot: Slot) ->
         Some(Trust::Silent) => silent,
         Some(Trust::Trusted) | None => closed,
     };
-    let (replies, replies_took_us) = shared.peers.paces(slot);
+    let (replies, replies_took_us) = shared.peers.latency_sums(slot);
     PeerStats { name, address, breaker, is_slow: shared.is_slow(topology, slot), replies, replies_took_us }
 }

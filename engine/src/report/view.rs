@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::stats::NamespaceRow;
 use crate::cluster::availability::Availability;
 use crate::cluster::membership::OtherRing;
-use crate::state::{DrainView, Heard, LevelsView, Shared, Topology};
+use crate::state::{DrainView, LevelsView, PingReport, Shared, Topology};
 
 /// Clients' commands for keys, by the names of `stats`: their sum is a member's `operations`.
 pub const OPERATIONS: [&str; 9] = [
@@ -144,7 +144,7 @@ pub struct StatusView {
 }
 
 /// Writes a status. The server decides that clients get it as JSON.
-pub type StatusText = Arc<dyn Fn(&Shared, StatusView) -> Option<String> + Send + Sync>;
+pub type StatusFormatter = Arc<dyn Fn(&Shared, StatusView) -> Option<String> + Send + Sync>;
 
 /// The content of `/api/cluster`.
 pub fn cluster_view(shared: &Shared) -> ClusterView {
@@ -182,7 +182,7 @@ fn row(shared: &Shared, topology: &Topology, member: &memring_protocol::ring::Ri
     let state = if mine { MemberState::Alive } else { peer.map(|peer| peer.state).unwrap_or_default() };
     let heard = if mine {
         let synced_permille = shared.synced_permille.load(Ordering::Relaxed);
-        Heard {
+        PingReport {
             generation: settings.generation,
             epoch: topology.epoch(),
             synced_permille,

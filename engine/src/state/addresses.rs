@@ -30,7 +30,7 @@ use crate::now::Mono;
 
 /// A process whose control thread has not run for this time may have lost its name. That takes three seconds of silence
 /// (`cluster::membership`).
-const AWAKE_FOR: Duration = Duration::from_secs(2);
+const PAUSE_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// Without other nodes a process always counts as awake.
 pub(crate) const ALWAYS: u64 = u64::MAX;
@@ -39,7 +39,7 @@ pub(crate) const ALWAYS: u64 = u64::MAX;
 #[derive(Debug, Default)]
 pub struct PeerAddresses {
     changes: AtomicU64,
-    addresses: Mutex<BTreeMap<NodeName, SocketAddr>>,
+    by_name: Mutex<BTreeMap<NodeName, SocketAddr>>,
     ring: Mutex<LinkRing>,
     /// How often this node has left a ring.
     rings_left: AtomicU64,
@@ -60,7 +60,7 @@ impl PeerAddresses {
     /// Judges the ring that a link names. Nodes of earlier releases name none, and are believed.
     pub fn admits_ring(&self, name: &NodeName, address: Option<SocketAddr>, theirs: Option<LinkRing>) -> Admission {
         let Some(theirs) = theirs else { return Admission::Full };
-        let is_known = || address.is_some() && self.addresses.lock().get(name).copied() == address;
+        let is_known = || address.is_some() && self.by_name.lock().get(name).copied() == address;
         match (theirs.ring, self.own_ring().ring) {
             (ring, own) if ring == own => Admission::Full,
             // The founders of a ring do not all learn of it at the same time.
@@ -92,7 +92,7 @@ impl PeerAddresses {
     /// Whether a process that gives this name and address has the name, as far as this node knows. Nodes of earlier
     /// releases give no address, and are believed.
     pub fn admits(&self, name: &NodeName, address: Option<SocketAddr>) -> bool {
-        let known = self.addresses.lock().get(name).copied();
+        let known = self.by_name.lock().get(name).copied();
         known.is_none() || address.is_none() || known == address
     }
 
@@ -103,7 +103,7 @@ impl PeerAddresses {
     }
 
     pub(crate) fn set(&self, addresses: BTreeMap<NodeName, SocketAddr>) {
-        let mut known = self.addresses.lock();
+        let mut known = self.by_name.lock();
         if *known != addresses {
             *known = addresses;
             self.changes.fetch_add(1, Ordering::Release);
@@ -160,28 +160,28 @@ impl LinkPermit {
 impl Shared {
     /// Whether this process has run recently. Ask this before using a view.
     #[inline]
-    pub(crate) fn is_awake(&self, now: Mono) -> bool {
-        now.0 <= self.awake_until.load(Ordering::Relaxed)
+    pub(crate) fn has_run_recently(&self, now: Mono) -> bool {
+        now.0 <= self.running_until.load(Ordering::Relaxed)
     }
 
     /// The process has slept: from now on the view says so.
     #[cold]
-    pub(crate) fn note_sleep(&self) {
-        if !self.topology().has_slept() {
-            self.sleep_in_view();
+    pub(crate) fn note_pause(&self) {
+        if !self.topology().was_paused() {
+            self.mark_paused();
         }
     }
 
     /// The control thread has run.
-    pub(crate) fn stay_awake(&self, now: Mono, has_others: bool) {
-        let until = if has_others { now.after(AWAKE_FOR).0 } else { ALWAYS };
-        self.awake_until.store(until, Ordering::Relaxed);
+    pub(crate) fn note_running(&self, now: Mono, has_others: bool) {
+        let until = if has_others { now.after(PAUSE_THRESHOLD).0 } else { ALWAYS };
+        self.running_until.store(until, Ordering::Relaxed);
     }
 
     /// Whether this node's copy of a partition is complete, and counts.
     #[inline]
-    pub(crate) fn is_counted(&self, topology: &Topology, partition: Partition) -> bool {
-        !topology.has_slept() && self.roles.is_synced(partition)
+    pub(crate) fn counts_in_quorum(&self, topology: &Topology, partition: Partition) -> bool {
+        !topology.was_paused() && self.roles.is_synced(partition)
     }
 }
 

@@ -169,13 +169,13 @@ counters! {
         hops_replay,
     } beside {
         /// By size class, from class 1 on.
-        classes: [Class; CLASSES as usize],
+        classes: [ClassCounters; CLASSES as usize],
     }
 }
 
 counters! {
     /// Counts of clients' commands in one size class.
-    Class {
+    ClassCounters {
         /// Reads that found an item.
         get_hits,
         /// Values accepted for reading by storage commands.
@@ -200,23 +200,23 @@ counters! {
 
 impl Counters {
     /// The counters of the class of items of so many bytes.
-    pub(crate) fn class_of(&self, item_size: usize) -> &Class {
+    pub(crate) fn class_of(&self, item_size: usize) -> &ClassCounters {
         self.class(class_of(item_size))
     }
 
     /// The counters of a class, from 1 on.
-    pub(crate) fn class(&self, class: u32) -> &Class {
+    pub(crate) fn class(&self, class: u32) -> &ClassCounters {
         &self.classes[class as usize - 1]
     }
 
-    fn take_in_all(&self, other: &Self) {
+    fn add_all(&self, other: &Self) {
         self.take_in(other);
         for (mine, others) in self.classes.iter().zip(&other.classes) {
             mine.take_in(others);
         }
     }
 
-    fn leave_out_all(&self, before: &Self) {
+    fn subtract_all(&self, before: &Self) {
         self.leave_out(before);
         for (mine, before) in self.classes.iter().zip(&before.classes) {
             mine.leave_out(before);
@@ -249,9 +249,9 @@ impl CounterSets {
     /// The sums since the start, or since the last reset where clients' commands are counted.
     pub(crate) fn sums(&self) -> Counters {
         let registry = self.registry.lock();
-        let sums = self.since_the_start(&registry);
+        let sums = self.totals(&registry);
         // Never below zero: the lock makes this reading later than that of the reset.
-        sums.leave_out_all(&registry.at_reset);
+        sums.subtract_all(&registry.at_reset);
         sums
     }
 
@@ -268,14 +268,14 @@ impl CounterSets {
     /// Starts the counts of clients' commands at zero.
     pub(crate) fn reset(&self) {
         let mut registry = self.registry.lock();
-        registry.at_reset = self.since_the_start(&registry);
+        registry.at_reset = self.totals(&registry);
     }
 
-    fn since_the_start(&self, registry: &Ledger) -> Counters {
+    fn totals(&self, registry: &Ledger) -> Counters {
         let sums = Counters::default();
-        sums.take_in_all(&self.control);
+        sums.add_all(&self.control);
         for worker in registry.workers.values() {
-            sums.take_in_all(worker);
+            sums.add_all(worker);
         }
         sums
     }

@@ -26,12 +26,12 @@ pub(crate) struct Tally {
 
 /// The counts of all prefixes.
 #[derive(Debug, Default)]
-pub(crate) struct Details {
+pub(crate) struct DetailStats {
     on: AtomicBool,
     prefixes: Mutex<BTreeMap<Box<[u8]>, Tally>>,
 }
 
-impl Details {
+impl DetailStats {
     pub(crate) fn is_on(&self) -> bool {
         self.on.load(Ordering::Relaxed)
     }
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn prefixes_are_bounded_and_keys_without_one_are_left_out() {
-        let details = Details::default();
+        let details = DetailStats::default();
         details.note_store(b"off:1");
         details.set_on(true);
         details.note_store(b"plain");

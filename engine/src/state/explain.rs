@@ -20,7 +20,7 @@ impl Shared {
         KeyReport {
             removal,
             failed_write: self.failed_writes.latest(key),
-            is_synced: self.is_counted(topology, key.partition()),
+            is_synced: self.counts_in_quorum(topology, key.partition()),
             ..report
         }
     }

@@ -71,14 +71,14 @@ impl Shared {
     /// Whether this node may read the key alone: one copy is enough, its own copy is complete, and it stays a home
     /// after any move under way. If that move has already ended, later writes need not reach a home that goes.
     #[inline(always)]
-    pub(crate) fn reads_alone(&self, topology: &Topology, key: KeyRef<'_>, level: Option<Level>) -> bool {
+    pub(crate) fn can_read_locally(&self, topology: &Topology, key: KeyRef<'_>, level: Option<Level>) -> bool {
         let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return false };
         let (partition, replicas) = (key.partition(), layout.replicas(key.partition()));
         let level = level.unwrap_or_else(|| self.read_level(topology, key.as_bytes()));
         level.needed(replicas.len()) == 1
             && replicas.contains(&me)
             && layout.next_replicas(partition).is_none_or(|next| next.contains(&me))
-            && self.is_counted(topology, partition)
+            && self.counts_in_quorum(topology, partition)
     }
 
     /// The write level for a key.
@@ -90,7 +90,7 @@ impl Shared {
     /// How many copies a write waits for. More than there are homes means that the level can never be met. If hints
     /// count as copies and too few homes can be asked, one copy is enough for a write that needs no order: the other
     /// homes get hints.
-    pub(crate) fn copies_wanted(&self, topology: &Topology, key: &Key, level: Level, mutation: &Mutation) -> usize {
+    pub(crate) fn copies_needed(&self, topology: &Topology, key: &Key, level: Level, mutation: &Mutation) -> usize {
         let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(key.partition()));
         let needed = if *mutation == Mutation::Confirm { 1 } else { level.needed(replicas.len()) };
         let can_be_sloppy = self.levels.is_sloppy() && needed > 1 && needed <= replicas.len();

@@ -24,7 +24,7 @@ pub(crate) struct AdvertisedList {
 
 impl ListVersion {
     /// What another node's counts say of its list. Nothing if it has given none, or is of an earlier release.
-    pub(crate) fn among(counts: &[(String, u64)]) -> Option<Self> {
+    pub(crate) fn from_counts(counts: &[(String, u64)]) -> Option<Self> {
         let count = |key: &str| counts.iter().find(|(name, _)| name == key).map(|(_, count)| *count);
         let version = u32::try_from(count(VERSION)?).ok().filter(|version| (1..i32::MAX as u32).contains(version))?;
         Some(Self { version, digest: count(DIGEST)? })
@@ -38,10 +38,10 @@ mod tests {
     #[test]
     fn what_no_client_could_read_is_no_version() {
         let count = |version| [(VERSION.to_owned(), version), (DIGEST.to_owned(), 5)];
-        assert_eq!(ListVersion::among(&count(7)), Some(ListVersion { version: 7, digest: 5 }));
+        assert_eq!(ListVersion::from_counts(&count(7)), Some(ListVersion { version: 7, digest: 5 }));
         for version in [0, i32::MAX as u64, u64::MAX] {
-            assert_eq!(ListVersion::among(&count(version)), None, "{version}");
+            assert_eq!(ListVersion::from_counts(&count(version)), None, "{version}");
         }
-        assert_eq!(ListVersion::among(&[("uptime".to_owned(), 3)]), None);
+        assert_eq!(ListVersion::from_counts(&[("uptime".to_owned(), 3)]), None);
     }
 }

@@ -20,7 +20,7 @@ impl Shared {
     pub fn set_memory_limit(&self, bytes: usize) -> bool {
         let is_set = self.store.set_limit(bytes);
         if is_set {
-            self.share_out();
+            self.apply_shares();
         }
         is_set
     }

@@ -4,13 +4,13 @@
 
 pub(crate) mod addresses;
 mod availability;
-pub(crate) mod contact;
 pub(crate) mod counters;
 mod demand;
 pub(crate) mod details;
 mod disks;
 mod drain;
 mod explain;
+pub(crate) mod flush_sync;
 mod key_reports;
 mod levels;
 pub(crate) mod list_version;
@@ -28,7 +28,7 @@ mod saved_copies;
 mod settings;
 pub mod snapshot;
 pub(crate) mod topology;
-mod wall;
+mod wall_clock;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -45,12 +45,12 @@ use parking_lot::Mutex;
 
 use self::addresses::ALWAYS;
 pub use self::addresses::{Admission, LinkPermit, PeerAddresses};
-use self::contact::Contact;
 use self::counters::CounterSets;
 pub use self::counters::{Counter, Counters};
 use self::demand::PartitionDemand;
-use self::details::Details;
+use self::details::DetailStats;
 pub use self::drain::{DrainState, DrainView};
+use self::flush_sync::FlushSync;
 use self::key_reports::{DroppedKeys, FailedWrites};
 pub use self::levels::{LevelsView, NamespaceView};
 use self::list_version::AdvertisedList;
@@ -58,15 +58,15 @@ pub use self::live_levels::Levels;
 use self::live_levels::LiveLevels;
 pub(crate) use self::namespaces::NamespaceReads;
 pub use self::namespaces::NamespaceReport;
-use self::namespaces::{Entitled, NamespaceSets};
-use self::peers::Peers;
-pub use self::portion::Portion;
+use self::namespaces::{NamespaceSets, ShareConfig};
+use self::peers::PeerHealth;
+pub use self::portion::MemoryPortion;
 use self::prefix_support::PrefixSupport;
 pub use self::process::ProcessStats;
 use self::roles::PartitionRoles;
 use self::saved_copies::SavedCopies;
 pub use self::settings::{Namespace, Repeated, Settings, TlsSettings, Unmet};
-use self::topology::TopologyView;
+use self::topology::TopologyCache;
 pub use self::topology::{Layout, Topology};
 use crate::clock::HybridClock;
 use crate::cluster::availability::Availability;
@@ -84,7 +84,7 @@ pub(crate) const REPAIR_QUEUE_BYTES_MAX: usize = 16 << 20;
 
 /// What the control thread has heard of a node in pings.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Heard {
+pub(crate) struct PingReport {
     /// Its start, in unix milliseconds.
     pub(crate) generation: u64,
     /// The ring config that its other figures refer to.
@@ -102,7 +102,7 @@ pub struct Shared {
     pub(crate) store: Store,
     pub(crate) clock: HybridClock,
     pub(crate) roles: PartitionRoles,
-    pub(crate) contact: Contact,
+    pub(crate) flush_sync: FlushSync,
     pub(crate) prefix_support: PrefixSupport,
     pub(crate) demand: PartitionDemand,
     pub(crate) hints: Mutex<Hints>,
@@ -121,20 +121,20 @@ pub struct Shared {
     /// The mark of the topology, to check an older view against.
     mark: AtomicU64,
     /// What each namespace is entitled to, as it was last read.
-    shares: Mutex<Vec<Entitled>>,
+    shares: Mutex<Vec<ShareConfig>>,
     addresses: Arc<PeerAddresses>,
     /// Until when this process counts as awake, on the monotonic clock.
-    pub(crate) awake_until: AtomicU64,
+    pub(crate) running_until: AtomicU64,
     /// What this node's own traffic says of its peers.
-    pub(crate) peers: Peers,
+    pub(crate) peers: PeerHealth,
     /// By name.
-    pub(crate) heard: SharedMap<String, Heard>,
+    pub(crate) heard: SharedMap<String, PingReport>,
     /// The last list of nodes that clients were told.
     pub(crate) advertised_list: Mutex<AdvertisedList>,
     pub(crate) process: ArcSwap<ProcessStats>,
     /// The facts at the last `stats reset`: their counts start there.
     pub(crate) process_at_reset: ArcSwap<ProcessStats>,
-    pub(crate) details: Details,
+    pub(crate) details: DetailStats,
     pub(crate) failed_writes: FailedWrites,
     pub(crate) dropped_keys: DroppedKeys,
     /// Whether the store looks for expired items.
@@ -147,7 +147,7 @@ pub struct Shared {
     departure: Mutex<(DrainView, bool)>,
     availability: ArcSwap<Availability>,
     /// A client has asked this node to leave the ring; the control thread has not begun yet.
-    pub(crate) drain_wanted: AtomicBool,
+    pub(crate) drain_requested: AtomicBool,
     /// How far the clients' wall clock is ahead of cluster time: see `wall`.
     pub(crate) wall_ahead_ms: AtomicI64,
     /// How far that clock is ahead of this node's own.
@@ -185,7 +185,7 @@ impl Shared {
             allowed_single_copies: AtomicBool::new(false),
             clock: HybridClock::default(),
             roles: PartitionRoles::new(),
-            contact: Contact::new(),
+            flush_sync: FlushSync::new(),
             prefix_support: PrefixSupport::default(),
             demand: PartitionDemand::new(),
             hints: Mutex::new(match settings.hint_disk_bytes {
@@ -201,13 +201,13 @@ impl Shared {
             topology: Arc::default(),
             mark: AtomicU64::new(0),
             addresses: Arc::default(),
-            awake_until: AtomicU64::new(ALWAYS),
-            peers: Peers::default(),
+            running_until: AtomicU64::new(ALWAYS),
+            peers: PeerHealth::default(),
             heard: SharedMap::default(),
             advertised_list: Mutex::default(),
             process: ArcSwap::default(),
             process_at_reset: ArcSwap::default(),
-            details: Details::default(),
+            details: DetailStats::default(),
             failed_writes: FailedWrites::default(),
             dropped_keys: DroppedKeys::new(),
             crawler_enabled: AtomicBool::new(true),
@@ -216,7 +216,7 @@ impl Shared {
             stopping: AtomicBool::new(false),
             departure: Mutex::default(),
             availability: ArcSwap::default(),
-            drain_wanted: AtomicBool::new(false),
+            drain_requested: AtomicBool::new(false),
             wall_ahead_ms: AtomicI64::new(0),
             clock_offset_ms: AtomicI64::new(0),
             synced_permille: AtomicU16::new(0),
@@ -248,7 +248,7 @@ impl Shared {
     }
 
     /// The current view for one thread, which follows later changes.
-    pub(crate) fn follow_topology(&self) -> TopologyView {
+    pub(crate) fn follow_topology(&self) -> TopologyCache {
         Cache::new(Arc::clone(&self.topology))
     }
 
@@ -259,8 +259,8 @@ impl Shared {
     }
 
     /// Any thread may call this while the control thread makes a new view. The new view keeps it.
-    pub(crate) fn sleep_in_view(&self) {
-        self.topology.rcu(|topology| topology.after_sleep(true));
+    pub(crate) fn mark_paused(&self) {
+        self.topology.rcu(|topology| topology.with_paused(true));
     }
 
     /// Whether this view still has the right homes, and the same processes behind them. Ask this after storing an
@@ -366,7 +366,7 @@ impl Shared {
     /// nothing is in doubt.
     pub(crate) fn unmet_text(&self, topology: &Topology, copies: Option<(usize, usize)>) -> String {
         match copies {
-            _ if !topology.has_anybody() && topology.me().is_none() => self.no_ring_text(),
+            _ if !topology.has_member_up() && topology.me().is_none() => self.no_ring_text(),
             Some((acknowledged, needed)) => format!("quorum not reached ({acknowledged} of {needed})"),
             None => "quorum not reached".to_owned(),
         }
@@ -383,7 +383,7 @@ impl Shared {
     }
 
     /// Takes in another node's flushes. Later stamps of this node are above them.
-    pub(crate) fn take_flush(&self, flush: FlushState) {
+    pub(crate) fn merge_flush(&self, flush: FlushState) {
         self.clock.observe(flush.latest());
         self.store.merge_flush(flush);
     }

@@ -10,12 +10,12 @@ use parking_lot::Mutex;
 
 use super::Shared;
 use super::counters::Counter;
-use super::portion::Portion;
+use super::portion::MemoryPortion;
 use super::settings::Namespace;
 use crate::store::{NamespaceStats, Share};
 
 /// The least and the most of the memory that a namespace is given.
-pub(super) type Entitled = (Option<Portion>, Option<Portion>);
+pub(super) type ShareConfig = (Option<MemoryPortion>, Option<MemoryPortion>);
 
 /// Keys that were read in one namespace.
 #[derive(Debug, Default)]
@@ -100,22 +100,22 @@ impl Shared {
     /// Other prefixes are ignored, because the store has not counted their items.
     pub fn reload_shares(&self, read: &[Namespace]) {
         let own = &self.settings().namespaces;
-        let entitled = |namespace: &Namespace| {
+        let share_config = |namespace: &Namespace| {
             let reloaded = read.iter().rfind(|reloaded| reloaded.prefix == namespace.prefix);
             reloaded.map_or((None, None), |reloaded| (reloaded.memory_min, reloaded.memory_max))
         };
-        *self.shares.lock() = own.iter().map(entitled).collect();
-        self.share_out();
+        *self.shares.lock() = own.iter().map(share_config).collect();
+        self.apply_shares();
     }
 
     /// Tells the store what the shares come to under its present limit.
-    pub(crate) fn share_out(&self) {
+    pub(crate) fn apply_shares(&self) {
         self.store.set_shares(&self.shares());
     }
 
     fn shares(&self) -> Vec<Share> {
         let limit = self.store.limit_bytes();
-        let share = |(min, max): &Entitled| Share {
+        let share = |(min, max): &ShareConfig| Share {
             min: min.map_or(Share::NONE.min, |min| min.of(limit)),
             max: max.map_or(Share::NONE.max, |max| max.of(limit)),
         };

@@ -14,7 +14,7 @@ use memring_protocol::ring::MemberState;
 use memring_protocol::version::{SLOTS_MAX, Slot};
 use parking_lot::Mutex;
 
-use super::roles::Writer;
+use super::roles::LastWriter;
 use super::topology::Topology;
 use super::{Shared, SharedMap};
 use crate::cluster::health::Trust;
@@ -25,13 +25,13 @@ pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A set of peers that every request checks, and that is nearly always empty.
 #[derive(Debug, Default)]
-struct Few {
+struct TrustMap {
     peers: SharedMap<SocketAddr, Trust>,
     /// Their number. If it is 0, no request takes the lock, which all threads share.
     count: AtomicUsize,
 }
 
-impl Few {
+impl TrustMap {
     fn is_empty(&self) -> bool {
         self.count.load(Ordering::Relaxed) == 0
     }
@@ -65,9 +65,9 @@ impl Few {
 
 /// Shared by the threads of one process.
 #[derive(Debug, Default)]
-pub(crate) struct Peers {
-    doubted: Few,
-    slow: Few,
+pub(crate) struct PeerHealth {
+    doubted: TrustMap,
+    slow: TrustMap,
     /// Peers whose links workers have lost since the control thread last looked: at most one entry for each peer.
     lost: SharedMap<SocketAddr, Mono>,
     /// One for each worker.
@@ -76,7 +76,7 @@ pub(crate) struct Peers {
     pub(crate) trips: AtomicU64,
 }
 
-impl Peers {
+impl PeerHealth {
     /// How far a peer is trusted.
     pub(crate) fn trust_of(&self, peer: SocketAddr) -> Trust {
         self.doubted.trust_of(peer)
@@ -145,7 +145,7 @@ impl Peers {
     }
 
     /// How many replies a member has given, and how long they took together, in microseconds.
-    pub(crate) fn paces(&self, slot: Slot) -> (u64, u64) {
+    pub(crate) fn latency_sums(&self, slot: Slot) -> (u64, u64) {
         let replies = self.replies.lock();
         let sums = replies.values().map(|replies| replies.of(slot));
         sums.fold((0, 0), |(count, sum), of| {
@@ -157,7 +157,7 @@ impl Peers {
 /// How one worker's peers answer the questions that they could answer at once, by slot.
 #[derive(Debug)]
 pub(crate) struct Replies {
-    each: Box<[OfPeer]>,
+    each: Box<[PeerReplyStats]>,
 }
 
 /// No open question. Links keep their order: if the latest question has an answer, an earlier one without was lost on
@@ -166,7 +166,7 @@ const NOTHING: u64 = u64::MAX;
 
 /// Written by one thread, without locked instructions.
 #[derive(Debug, Default)]
-struct OfPeer {
+struct PeerReplyStats {
     waiting: AtomicU64,
     /// When the oldest open question since the last answer was asked, or [`NOTHING`].
     since: AtomicU64,
@@ -177,7 +177,7 @@ struct OfPeer {
     took_us: AtomicU64,
 }
 
-impl OfPeer {
+impl PeerReplyStats {
     fn waiting_since(&self) -> Option<Mono> {
         let since = self.since.load(Ordering::Relaxed);
         (self.waiting.load(Ordering::Relaxed) > 0 && since != NOTHING).then_some(Mono(since))
@@ -195,10 +195,10 @@ fn add(counter: &AtomicU64, count: u64) {
 
 impl Replies {
     fn new() -> Self {
-        Self { each: (0..SLOTS_MAX).map(|_| OfPeer::default()).collect() }
+        Self { each: (0..SLOTS_MAX).map(|_| PeerReplyStats::default()).collect() }
     }
 
-    fn of(&self, slot: Slot) -> &OfPeer {
+    fn of(&self, slot: Slot) -> &PeerReplyStats {
         &self.each[slot.index()]
     }
 
@@ -222,7 +222,7 @@ impl Replies {
     /// The member has answered a question of `asked`. `counts`: the time of this answer shows how fast it is.
     #[inline]
     pub(crate) fn on_answered(&self, slot: Slot, sent_at: Mono, now: Mono, counts: bool) {
-        self.on_given_up(slot);
+        self.on_abandoned(slot);
         let of = self.of(slot);
         let is_last = sent_at.0 >= of.last_sent.load(Ordering::Relaxed);
         of.since.store(if is_last { NOTHING } else { now.0 }, Ordering::Relaxed);
@@ -243,7 +243,7 @@ impl Replies {
 
     /// Nobody waits for the member's answers any more.
     #[inline]
-    pub(crate) fn on_given_up(&self, slot: Slot) {
+    pub(crate) fn on_abandoned(&self, slot: Slot) {
         let of = self.of(slot);
         of.waiting.store(of.waiting.load(Ordering::Relaxed).saturating_sub(1), Ordering::Relaxed);
     }
@@ -260,7 +260,7 @@ impl Shared {
     /// Whether a member may be asked as the last choice. Silent and failed members may not, because nobody must wait
     /// for them.
     pub(crate) fn may_query(&self, topology: &Topology, slot: Slot) -> bool {
-        Some(slot) == topology.me() || (topology.peer(slot).is_some() && !self.is_hopeless(topology, slot))
+        Some(slot) == topology.me() || (topology.peer(slot).is_some() && !self.is_unreachable(topology, slot))
     }
 
     /// Whether a member may be asked and gossip has it as up, so that an answer is likely.
@@ -269,17 +269,17 @@ impl Shared {
     }
 
     /// Whether a member is known to be silent or failed.
-    pub(crate) fn is_hopeless(&self, topology: &Topology, slot: Slot) -> bool {
+    pub(crate) fn is_unreachable(&self, topology: &Topology, slot: Slot) -> bool {
         topology
             .peer(slot)
             .is_some_and(|peer| peer.state == MemberState::Failed || self.peers.trust_of(peer.address) == Trust::Silent)
     }
 
     /// Whether no home of a partition will answer soon.
-    pub(crate) fn is_in_vain(&self, topology: &Topology, partition: Partition) -> bool {
+    pub(crate) fn is_partition_unreachable(&self, topology: &Topology, partition: Partition) -> bool {
         let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
         topology.has_lost(partition)
-            || replicas.iter().all(|slot| Some(*slot) != topology.me() && self.is_hopeless(topology, *slot))
+            || replicas.iter().all(|slot| Some(*slot) != topology.me() && self.is_unreachable(topology, *slot))
     }
 
     /// Whether a member answers much later than the others.
@@ -289,15 +289,15 @@ impl Shared {
 
     /// Whether to read a partition from the home that takes its writes. While other homes may lack its last write, this
     /// holds even if it is slow or far.
-    pub(crate) fn is_to_be_read(&self, topology: &Topology, writer: Writer, now: Mono) -> bool {
+    pub(crate) fn prefers_writer(&self, topology: &Topology, writer: LastWriter, now: Mono) -> bool {
         let is_near = || !topology.is_far(writer.slot) && !self.is_slow(topology, writer.slot);
         self.is_usable(topology, writer.slot) && (writer.is_ahead(now) || is_near())
     }
 
     /// The average time of a member's replies since `before`, if there are at least `least`, and the present sums of
     /// [`Peers::paces`].
-    pub(crate) fn pace_since(&self, slot: Slot, before: (u64, u64), least: u64) -> (Option<Duration>, (u64, u64)) {
-        let after = self.peers.paces(slot);
+    pub(crate) fn latency_since(&self, slot: Slot, before: (u64, u64), least: u64) -> (Option<Duration>, (u64, u64)) {
+        let after = self.peers.latency_sums(slot);
         let (count, took_us) = (after.0.saturating_sub(before.0), after.1.saturating_sub(before.1));
         ((count >= least.max(1)).then(|| Duration::from_micros(took_us / count)), after)
     }
@@ -313,7 +313,7 @@ mod tests {
 
     #[test]
     fn a_peer_is_avoided_until_it_is_not_or_is_forgotten() {
-        let (peers, a, b) = (Peers::default(), address(1), address(2));
+        let (peers, a, b) = (PeerHealth::default(), address(1), address(2));
         let trusts = || [a, b].map(|peer| peers.trust_of(peer));
         for (peer, trust, expected, count) in [
             (a, Trust::Silent, [Trust::Silent, Trust::Trusted], 1),
@@ -339,7 +339,7 @@ mod tests {
 
     #[test]
     fn silence_lasts_from_the_last_word_while_something_is_unanswered() {
-        let (peers, slot) = (Peers::default(), Slot::new(3).expect("a slot"));
+        let (peers, slot) = (PeerHealth::default(), Slot::new(3).expect("a slot"));
         let (one, other) = (peers.replies_of(0), peers.replies_of(1));
         assert_eq!((peers.waiting_since(slot), peers.used_at(slot)), (None, None));
         one.on_relied_on(slot, Mono(50));
@@ -356,10 +356,10 @@ mod tests {
             Some(Mono(400)),
             "what was asked before an answered one was lost on its way"
         );
-        one.on_given_up(slot);
+        one.on_abandoned(slot);
         assert_eq!(peers.waiting_since(slot), Some(Mono(400)));
         other.on_answered(slot, Mono(150), Mono(650), false);
-        assert_eq!((peers.waiting_since(slot), peers.paces(slot)), (None, (1, 100)));
+        assert_eq!((peers.waiting_since(slot), peers.latency_sums(slot)), (None, (1, 100)));
         one.on_sent(slot, Mono(900));
         one.on_sent(slot, Mono(950));
         one.on_answered(slot, Mono(900), Mono(970), true);

@@ -8,14 +8,14 @@ const UNITS: [(u64, char); 3] = [(1 << 30, 'g'), (1 << 20, 'm'), (1 << 10, 'k')]
 
 /// See the top of the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Portion {
+pub enum MemoryPortion {
     /// So much, whatever the limit is.
     Bytes(u64),
     /// So many hundredths of the limit.
     Percent(u8),
 }
 
-impl Portion {
+impl MemoryPortion {
     /// What that is under a limit, in bytes.
     pub fn of(self, limit_bytes: usize) -> usize {
         match self {
@@ -25,7 +25,7 @@ impl Portion {
     }
 }
 
-impl fmt::Display for Portion {
+impl fmt::Display for MemoryPortion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Percent(percent) => write!(f, "{percent}%"),
@@ -44,12 +44,12 @@ mod tests {
     #[test]
     fn a_portion_is_bytes_or_hundredths_of_the_limit() {
         for (portion, bytes, shown) in [
-            (Portion::Percent(25), 250, "25%"),
-            (Portion::Percent(100), 1000, "100%"),
-            (Portion::Bytes(3 << 20), 3 << 20, "3m"),
-            (Portion::Bytes(1536 << 20), 1536 << 20, "1536m"),
-            (Portion::Bytes(2 << 30), 2 << 30, "2g"),
-            (Portion::Bytes(0), 0, "0"),
+            (MemoryPortion::Percent(25), 250, "25%"),
+            (MemoryPortion::Percent(100), 1000, "100%"),
+            (MemoryPortion::Bytes(3 << 20), 3 << 20, "3m"),
+            (MemoryPortion::Bytes(1536 << 20), 1536 << 20, "1536m"),
+            (MemoryPortion::Bytes(2 << 30), 2 << 30, "2g"),
+            (MemoryPortion::Bytes(0), 0, "0"),
         ] {
             assert_eq!((portion.of(1000), portion.to_string().as_str()), (bytes, shown));
         }

@@ -43,7 +43,7 @@ impl Shared {
     }
 
     pub(crate) fn merge_prefix_reply(&self, reply: &PrefixReply) {
-        self.take_flush(reply.flush);
+        self.merge_flush(reply.flush);
         self.merge_prefixes(&reply.table);
     }
 
@@ -54,7 +54,7 @@ impl Shared {
 
     /// Merges the flushes of both kinds that came with a page.
     pub(crate) fn merge_flushes_of(&self, page: &FetchReply) {
-        self.take_flush(page.flush);
+        self.merge_flush(page.flush);
         if let Some(table) = &page.prefixes {
             self.merge_prefixes(table);
         }

@@ -13,7 +13,7 @@ use crate::now::Mono;
 
 /// The term in which this node leads a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Lead {
+pub(crate) struct Term {
     pub(crate) ballot: Ballot,
     /// Whether this node's copy equalled those of a majority when the term began. If so, no key needs a look at other
     /// homes.
@@ -25,7 +25,7 @@ pub(crate) struct Lead {
 pub(crate) struct PartitionRoles {
     synced: Box<[AtomicBool]>,
     copies: Box<[AtomicU64]>,
-    lead: Box<[AtomicU64]>,
+    ballots: Box<[AtomicU64]>,
     whole: Box<[AtomicBool]>,
     taking_over: Box<[AtomicBool]>,
     /// The home that answered the last write of this node's clients, and when: see [`Writer`].
@@ -37,12 +37,12 @@ pub(crate) struct PartitionRoles {
 
 /// The home that takes a partition's writes, as far as this node knows, and when it last answered one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Writer {
+pub(crate) struct LastWriter {
     pub(crate) slot: Slot,
     answered: Mono,
 }
 
-impl Writer {
+impl LastWriter {
     /// Whether it has just answered a write of this node's clients, which other homes may not have yet. Reads at level
     /// one go there then, even if another home is nearer or faster. Asking homes for writes on their way would cost
     /// every get a message.
@@ -77,7 +77,7 @@ impl PartitionRoles {
         Self {
             synced: flags(),
             copies: numbers(),
-            lead: numbers(),
+            ballots: numbers(),
             whole: flags(),
             taking_over: flags(),
             writer: (0..PARTITIONS).map(|_| AtomicU64::new(NO_WRITER)).collect(),
@@ -107,28 +107,28 @@ impl PartitionRoles {
     }
 
     /// The term in which this node leads the partition, if it does.
-    pub(crate) fn lead(&self, partition: Partition) -> Option<Lead> {
-        let ballot = Ballot(self.lead[partition.index()].load(Ordering::Acquire));
+    pub(crate) fn term(&self, partition: Partition) -> Option<Term> {
+        let ballot = Ballot(self.ballots[partition.index()].load(Ordering::Acquire));
         let whole = self.whole[partition.index()].load(Ordering::Acquire);
-        (ballot != Ballot::NONE).then_some(Lead { ballot, whole })
+        (ballot != Ballot::NONE).then_some(Term { ballot, whole })
     }
 
     /// A reader may see the old ballot with the new `whole`. That does no harm: the store has promised the new ballot
     /// by then, and refuses the old one.
-    pub(crate) fn set_lead(&self, partition: Partition, lead: Lead) {
-        self.whole[partition.index()].store(lead.whole, Ordering::Release);
-        self.lead[partition.index()].store(lead.ballot.0, Ordering::Release);
+    pub(crate) fn set_term(&self, partition: Partition, term: Term) {
+        self.whole[partition.index()].store(term.whole, Ordering::Release);
+        self.ballots[partition.index()].store(term.ballot.0, Ordering::Release);
     }
 
     /// The term `ballot` is over. A later term that another thread has begun stays.
-    pub(crate) fn end_lead(&self, partition: Partition, ballot: Ballot) {
-        let lead = &self.lead[partition.index()];
+    pub(crate) fn end_term(&self, partition: Partition, ballot: Ballot) {
+        let lead = &self.ballots[partition.index()];
         let _ = lead.compare_exchange(ballot.0, 0, Ordering::AcqRel, Ordering::Acquire);
     }
 
     /// This node is no longer a home of the partition, and leads no term of it.
     pub(crate) fn forget(&self, partition: Partition) {
-        self.lead[partition.index()].store(Ballot::NONE.0, Ordering::Release);
+        self.ballots[partition.index()].store(Ballot::NONE.0, Ordering::Release);
         self.whole[partition.index()].store(false, Ordering::Release);
         self.writer[partition.index()].store(NO_WRITER, Ordering::Relaxed);
     }
@@ -139,7 +139,7 @@ impl PartitionRoles {
         if self.taking_over[partition.index()].swap(true, Ordering::AcqRel) {
             return false;
         }
-        let leads = self.lead(partition).is_some_and(|lead| lead.ballot > above);
+        let leads = self.term(partition).is_some_and(|lead| lead.ballot > above);
         if leads {
             self.end_takeover(partition);
         }
@@ -171,8 +171,8 @@ impl PartitionRoles {
     }
 
     /// The home that took the partition's writes when this node last heard: its leader, if there is one.
-    pub(crate) fn writer(&self, partition: Partition) -> Option<Writer> {
-        Writer::unpack(self.writer[partition.index()].load(Ordering::Relaxed))
+    pub(crate) fn writer(&self, partition: Partition) -> Option<LastWriter> {
+        LastWriter::unpack(self.writer[partition.index()].load(Ordering::Relaxed))
     }
 
     /// Another home names this one.
@@ -182,7 +182,7 @@ impl PartitionRoles {
 
     /// This home has just answered a write.
     pub(crate) fn note_written(&self, partition: Partition, slot: Slot, now: Mono) {
-        self.writer[partition.index()].store(Writer { slot, answered: now }.pack(), Ordering::Relaxed);
+        self.writer[partition.index()].store(LastWriter { slot, answered: now }.pack(), Ordering::Relaxed);
     }
 }
 
@@ -196,12 +196,12 @@ mod tests {
         let (first, later) = (Ballot(1 << 20), Ballot(2 << 20));
         assert!(roles.claim_takeover(partition, Ballot::NONE));
         assert!(!roles.claim_takeover(partition, Ballot::NONE), "another thread is at it");
-        roles.set_lead(partition, Lead { ballot: first, whole: true });
+        roles.set_term(partition, Term { ballot: first, whole: true });
         roles.end_takeover(partition);
         assert!(!roles.claim_takeover(partition, Ballot::NONE), "another thread has done it");
         assert!(roles.claim_takeover(partition, first), "a later term is asked for");
         roles.end_takeover(partition);
-        roles.end_lead(partition, first);
+        roles.end_term(partition, first);
         assert!(roles.claim_takeover(partition, later));
     }
 }

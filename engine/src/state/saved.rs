@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 
 use super::Shared;
 pub use super::saved_copies::SavedCopies;
-use super::snapshot::{self, ItemHead, PAGE_BYTES, Restored, SnapshotPage};
+use super::snapshot::{self, ItemHead, PAGE_BYTES, RestoreStats, SnapshotPage};
 use crate::store::{AccessState, ApplyOutcome, Handover, HandoverItem};
 
 const STOP: u8 = 1;
@@ -46,7 +46,7 @@ const LOST_VALUES_ONE_IN: u64 = 100;
 
 /// Why saved sections cannot be used.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Unusable {
+pub enum LoadError {
     /// A section that this release would not write.
     #[error("it has a section that this release cannot read")]
     Section,
@@ -62,7 +62,7 @@ pub enum Unusable {
 }
 
 /// Makes the sections of a node that was [sealed](crate::control::Control::seal).
-pub struct Saving<'a> {
+pub struct SectionWriter<'a> {
     shared: &'a Shared,
     saved: SavedCopies,
     handover: Option<Handover>,
@@ -77,7 +77,7 @@ struct Sections {
     open: SnapshotPage,
 }
 
-impl<'a> Saving<'a> {
+impl<'a> SectionWriter<'a> {
     /// Begins with the section that describes the stop.
     pub fn new(shared: &'a Shared, saved: SavedCopies) -> Self {
         let mut first = SnapshotPage::default();
@@ -123,7 +123,7 @@ impl<'a> Saving<'a> {
     }
 }
 
-impl Iterator for Saving<'_> {
+impl Iterator for SectionWriter<'_> {
     type Item = SnapshotPage;
 
     fn next(&mut self) -> Option<SnapshotPage> {
@@ -180,7 +180,7 @@ fn put_head(section: &mut SnapshotPage, kind: u8, ballot: Ballot, head: &ItemHea
 /// Loads sections, on any number of threads, before the node has a ring and after its disks were read.
 ///
 /// The time of the stop stands for the present: this node's clock may be wrong until it has heard the others.
-pub struct Loading<'a> {
+pub struct SectionLoader<'a> {
     shared: &'a Shared,
     saved: SavedCopies,
     marks: Mutex<Option<Vec<u8>>>,
@@ -188,16 +188,16 @@ pub struct Loading<'a> {
     lost_on_disk: AtomicU64,
 }
 
-impl<'a> Loading<'a> {
+impl<'a> SectionLoader<'a> {
     /// Takes the first section.
-    pub fn new(shared: &'a Shared, first: &[u8]) -> Result<Self, Unusable> {
-        let body = first.strip_prefix(&[STOP]).ok_or(Unusable::Section)?;
-        let saved: SavedCopies = codec::decode_all(body).map_err(|_| Unusable::Section)?;
+    pub fn new(shared: &'a Shared, first: &[u8]) -> Result<Self, LoadError> {
+        let body = first.strip_prefix(&[STOP]).ok_or(LoadError::Section)?;
+        let saved: SavedCopies = codec::decode_all(body).map_err(|_| LoadError::Section)?;
         if saved.config.check().is_err() || !saved.partitions.is_sorted() {
-            return Err(Unusable::Section);
+            return Err(LoadError::Section);
         }
         if saved.name != shared.settings().name {
-            return Err(Unusable::Owner(saved.name));
+            return Err(LoadError::Owner(saved.name));
         }
         // From now on the store marks what it evicts, and keeps tombstones.
         saved.partitions.iter().for_each(|partition| shared.store.set_settled(*partition, Stamp::ZERO));
@@ -206,23 +206,23 @@ impl<'a> Loading<'a> {
 
     /// Takes any other section. `value` is that of its only item, if it is not in `section`. Items that are loaded later are
     /// evicted later.
-    pub fn load(&self, section: &[u8], value: &Bytes) -> Result<Restored, Unusable> {
-        let mut restored = Restored::default();
+    pub fn load(&self, section: &[u8], value: &Bytes) -> Result<RestoreStats, LoadError> {
+        let mut restored = RestoreStats::default();
         match section.split_first() {
             Some((&ENTRIES, mut entries)) => {
                 while !entries.is_empty() {
-                    self.load_entry(&mut entries, value, &mut restored).ok_or(Unusable::Section)?;
+                    self.load_entry(&mut entries, value, &mut restored).ok_or(LoadError::Section)?;
                 }
             }
             Some((&MARKS, marks)) if marks.len() == self.saved.partitions.len() * MARK_BYTES => {
                 *self.marks.lock() = Some(marks.to_vec());
             }
-            _ => return Err(Unusable::Section),
+            _ => return Err(LoadError::Section),
         }
         Ok(restored)
     }
 
-    fn load_entry<'b>(&self, entries: &mut &'b [u8], value: &'b Bytes, restored: &mut Restored) -> Option<()> {
+    fn load_entry<'b>(&self, entries: &mut &'b [u8], value: &'b Bytes, restored: &mut RestoreStats) -> Option<()> {
         let (kind, ballot) = (entries.try_get_u8().ok()?, Ballot(entries.try_get_u64_le().ok()?));
         let (key, entry, reads) = snapshot::take(entries, value)?;
         self.saved.partitions.binary_search(&key.partition()).ok()?;
@@ -256,12 +256,12 @@ impl<'a> Loading<'a> {
 
     /// Hands the copies to the node's [`Control`](crate::control::Control), which must be made afterwards, or clears them.
     /// `is_whole`: every section was loaded.
-    pub fn finish(self, is_whole: bool) -> Result<(), Unusable> {
+    pub fn finish(self, is_whole: bool) -> Result<(), LoadError> {
         let Self { shared, saved, marks, on_disk, lost_on_disk } = self;
         let (on_disk, lost) = (on_disk.into_inner(), lost_on_disk.into_inner());
         let outcome = match marks.into_inner().filter(|_| is_whole) {
-            None => Err(Unusable::Incomplete),
-            Some(_) if lost * LOST_VALUES_ONE_IN > on_disk => Err(Unusable::Values(lost, on_disk)),
+            None => Err(LoadError::Incomplete),
+            Some(_) if lost * LOST_VALUES_ONE_IN > on_disk => Err(LoadError::Values(lost, on_disk)),
             Some(marks) => restore_marks(shared, &marks),
         };
         if outcome.is_ok() {
@@ -274,9 +274,9 @@ impl<'a> Loading<'a> {
     }
 }
 
-fn restore_marks(shared: &Shared, marks: &[u8]) -> Result<(), Unusable> {
+fn restore_marks(shared: &Shared, marks: &[u8]) -> Result<(), LoadError> {
     for mut fields in marks.chunks_exact(MARK_BYTES) {
-        let partition = Partition::new(fields.get_u16_le()).ok_or(Unusable::Section)?;
+        let partition = Partition::new(fields.get_u16_le()).ok_or(LoadError::Section)?;
         shared.store.raise_promised(partition, Ballot(fields.get_u64_le()));
         let mark = EvictionMark { ballot: Ballot(fields.get_u64_le()), stamp: Stamp(fields.get_u64_le()) };
         shared.store.raise_eviction_mark(partition, mark);

@@ -7,7 +7,7 @@ use memring_protocol::level::Level;
 use memring_protocol::ring::NodeName;
 
 use super::live_levels::Levels;
-use super::portion::Portion;
+use super::portion::MemoryPortion;
 use crate::cluster::prefix_retention::PREFIX_RETENTION;
 
 /// What to answer when too few replicas can answer a read.
@@ -29,9 +29,9 @@ pub struct Namespace {
     /// Instead of the node's write level.
     pub write: Option<Level>,
     /// While they hold less memory, others give way to them.
-    pub memory_min: Option<Portion>,
+    pub memory_min: Option<MemoryPortion>,
     /// While they hold more, they give way to others.
-    pub memory_max: Option<Portion>,
+    pub memory_max: Option<MemoryPortion>,
 }
 
 /// Arguments of memcached that `stats settings` repeats. No decision of the engine depends on them.

@@ -51,7 +51,7 @@ pub struct SnapshotPage {
 
 /// How far a snapshot is.
 #[derive(Debug, Default)]
-pub struct Snapshot {
+pub struct SnapshotCursor {
     handover: Handover,
     full: VecDeque<SnapshotPage>,
     page: SnapshotPage,
@@ -59,7 +59,7 @@ pub struct Snapshot {
 
 /// What happened to the kept items.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Restored {
+pub struct RestoreStats {
     /// Their number.
     pub items: u64,
     /// They have expired or were flushed.
@@ -101,8 +101,8 @@ impl Shared {
     }
 
     /// The next live items, those that would be evicted last first. `None` at the end.
-    pub fn next_snapshot_page(&self, now: UnixMillis, snapshot: &mut Snapshot) -> Option<SnapshotPage> {
-        let Snapshot { handover, full, page } = snapshot;
+    pub fn next_snapshot_page(&self, now: UnixMillis, snapshot: &mut SnapshotCursor) -> Option<SnapshotPage> {
+        let SnapshotCursor { handover, full, page } = snapshot;
         let ahead = self.wall_ahead();
         while full.is_empty() && self.store.hand_over(now, handover, |handed| put(handed, ahead, page, full)) {}
         full.pop_front().or_else(|| Some(std::mem::take(page)).filter(|page| page.items > 0))
@@ -110,16 +110,16 @@ impl Shared {
 
     /// Restores the flushes that the last run has kept. Call it before restoring items.
     pub fn restore_flush(&self, flush: FlushState) {
-        self.take_flush(flush);
+        self.merge_flush(flush);
     }
 
     /// Restores the items of a page. This happens before there is a ring, so nothing has been ordered yet. Stamps,
     /// which are cas tokens, stay the same. Ballots belong to another ring and are dropped. Items that are restored
     /// later are evicted later.
-    pub fn restore<'a>(&self, now: UnixMillis, mut page: &'a [u8], value: &'a Bytes) -> Result<Restored, BadPage> {
+    pub fn restore<'a>(&self, now: UnixMillis, mut page: &'a [u8], value: &'a Bytes) -> Result<RestoreStats, BadPage> {
         debug_assert!(self.topology().layout().is_none(), "a ring has been found already");
         self.restored.store(true, Ordering::Relaxed);
-        let mut restored = Restored::default();
+        let mut restored = RestoreStats::default();
         while !page.is_empty() {
             let (key, entry, reads) = take(&mut page, value).ok_or(BadPage)?;
             restored.count(self.inherit(now, &key, &entry, reads));
@@ -128,9 +128,9 @@ impl Shared {
     }
 
     /// Does the same for a page of the first snapshot version, which does not say how items were read.
-    pub fn restore_entries(&self, now: UnixMillis, page: &FetchReply) -> Restored {
-        self.take_flush(page.flush);
-        let mut restored = Restored::default();
+    pub fn restore_entries(&self, now: UnixMillis, page: &FetchReply) -> RestoreStats {
+        self.merge_flush(page.flush);
+        let mut restored = RestoreStats::default();
         for (key, entry) in &page.entries {
             let reads = AccessState { accessed_s: now.seconds() as u32, ..AccessState::default() };
             // A slice would keep the whole page in memory.
@@ -141,7 +141,7 @@ impl Shared {
 
     /// At its first ring config a node without other members keeps the restored items. Otherwise it drops them, because
     /// the others have answered meanwhile.
-    pub(crate) fn judge_restored(&self, is_alone: bool) {
+    pub(crate) fn keep_or_drop_restored(&self, is_alone: bool) {
         if self.restored.swap(false, Ordering::Relaxed) && !is_alone {
             tracing::warn!("dropping the items kept from the last run: the ring has other members with newer data");
             Partition::all().for_each(|partition| self.store.clear_partition(partition));
@@ -158,7 +158,7 @@ impl Shared {
     }
 }
 
-impl Restored {
+impl RestoreStats {
     fn count(&mut self, applied: ApplyOutcome) {
         self.items += 1;
         self.over += u64::from(applied == ApplyOutcome::Superseded);
@@ -166,7 +166,7 @@ impl Restored {
     }
 }
 
-impl std::ops::AddAssign for Restored {
+impl std::ops::AddAssign for RestoreStats {
     fn add_assign(&mut self, other: Self) {
         let Self { items, over, too_large } = other;
         self.items += items;

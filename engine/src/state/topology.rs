@@ -86,7 +86,7 @@ impl Layout {
 
 /// The view of one thread, which follows the shared one. While nothing changes a look costs one load, and leaves the
 /// shared count of references alone.
-pub(crate) type TopologyView = Cache<Arc<ArcSwap<Topology>>, Arc<Topology>>;
+pub(crate) type TopologyCache = Cache<Arc<ArcSwap<Topology>>, Arc<Topology>>;
 
 /// The view. A change of liveness alone makes a new one cheaply.
 #[derive(Clone, Debug, Default)]
@@ -101,7 +101,7 @@ pub struct Topology {
     /// How often a member's name has gone to another process.
     moves: u16,
     /// Whether this process was stopped for long, and has heard too few members since.
-    has_slept: bool,
+    was_paused: bool,
 }
 
 impl Topology {
@@ -116,7 +116,7 @@ impl Topology {
             far,
             peers: Arc::default(),
             moves: self.moves,
-            has_slept: self.has_slept,
+            was_paused: self.was_paused,
         }
     }
 
@@ -134,14 +134,14 @@ impl Topology {
     }
 
     /// The same view for a process that was stopped for long, or that counts again.
-    pub(crate) fn after_sleep(&self, has_slept: bool) -> Self {
-        Self { has_slept, ..self.clone() }
+    pub(crate) fn with_paused(&self, was_paused: bool) -> Self {
+        Self { was_paused, ..self.clone() }
     }
 
     /// Whether this process was stopped for long, and has heard too few members since.
     #[inline]
-    pub(crate) fn has_slept(&self) -> bool {
-        self.has_slept
+    pub(crate) fn was_paused(&self) -> bool {
+        self.was_paused
     }
 
     /// Where partitions lie; `None` before a ring is known.
@@ -187,7 +187,7 @@ impl Topology {
     }
 
     /// Whether the ring has any member that may answer.
-    pub fn has_anybody(&self) -> bool {
+    pub fn has_member_up(&self) -> bool {
         self.layout.as_ref().is_some_and(|layout| layout.config.members.iter().any(|member| self.is_up(member.slot)))
     }
 

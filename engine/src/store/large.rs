@@ -9,12 +9,12 @@ use memring_protocol::entry::ValueRef;
 use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
 
 use super::accounting::allocation;
-use crate::passing::{KEPT_BYTES, exact_copy};
+use crate::passing::{POOLED_BYTES, exact_copy};
 
 /// From here on a value is taken as it comes: from a client or, in fragments, from another node.
 const OWN_BYTES: usize = UNFRAGMENTED_BYTES_MAX;
 
-const _: () = assert!(OWN_BYTES >= KEPT_BYTES.end, "what is kept is no buffer that others wait for");
+const _: () = assert!(OWN_BYTES >= POOLED_BYTES.end, "what is kept is no buffer that others wait for");
 
 /// What an allocation of this size is rounded to by the system.
 const PAGE_BYTES: usize = 4096;

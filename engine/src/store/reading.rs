@@ -88,7 +88,7 @@ impl Shard {
             return self.larges.get(number).clone();
         }
         let record = self.record(addr);
-        if record.value_len() >= passing::KEPT_BYTES.start {
+        if record.value_len() >= passing::POOLED_BYTES.start {
             return self.long_value(addr, record);
         }
         let mut value = BytesMut::with_capacity(record.value_len());

@@ -2,21 +2,21 @@
 
 use memring_protocol::text::{ErrorReply, Response, Step, WatchKinds, parse};
 
-use super::{Alone, LIMITS};
-use crate::event::{Event, StoreStatus, StoreWord};
+use super::{LIMITS, SingleNode};
+use crate::event::{Event, StoreCommand, StoreStatus};
 use crate::report::{self, DumpCursor};
 use crate::store::MissReason;
-use crate::worker::Unkept;
+use crate::worker::RejectReason;
 
-fn watched(kinds: &[WatchKinds]) -> Alone {
-    let alone = Alone::founded();
+fn watched(kinds: &[WatchKinds]) -> SingleNode {
+    let alone = SingleNode::founded();
     alone.shared.set_watched(kinds.iter().fold(WatchKinds::NONE, |all, kind| all.with(*kind)));
     alone
 }
 
 #[test]
 fn nothing_is_emitted_while_nobody_watches() {
-    let mut alone = Alone::founded();
+    let mut alone = SingleNode::founded();
     for line in ["set a 0 0 1\r\nx\r\n", "get a b\r\n", "mg a v\r\n", "gat 5 a\r\n", "md a\r\n", "delete b\r\n"] {
         assert_eq!(alone.request(line).1, [], "{line:?}");
     }
@@ -56,9 +56,9 @@ fn an_event_names_connection_key_size_and_outcome() {
         size,
     };
     let rows = [
-        ("add key 0 50 3\r\nabc\r\n", vec![lookup(None), stored(StoreStatus::Stored, StoreWord::Add, 50, 3)]),
-        ("append key 0 9 1\r\nd\r\n", vec![lookup(Some(3)), stored(StoreStatus::Stored, StoreWord::Append, 50, 4)]),
-        ("cas key 0 9 1 1\r\nd\r\n", vec![lookup(Some(4)), stored(StoreStatus::Exists, StoreWord::Cas, 9, 1)]),
+        ("add key 0 50 3\r\nabc\r\n", vec![lookup(None), stored(StoreStatus::Stored, StoreCommand::Add, 50, 3)]),
+        ("append key 0 9 1\r\nd\r\n", vec![lookup(Some(3)), stored(StoreStatus::Stored, StoreCommand::Append, 50, 4)]),
+        ("cas key 0 9 1 1\r\nd\r\n", vec![lookup(Some(4)), stored(StoreStatus::Exists, StoreCommand::Cas, 9, 1)]),
         ("incr key 1\r\n", vec![lookup(Some(4))]),
         ("mg key N30\r\n", vec![lookup(Some(4))]),
         ("me key\r\n", vec![lookup(Some(4))]),
@@ -96,10 +96,11 @@ fn a_lookup_of_a_dead_item_reports_why_it_is_missing() {
 #[test]
 fn discarded_values_are_reported() {
     let mut alone = watched(&[WatchKinds::MUTATIONS]);
-    for (line, word) in [("set big 0 0 20000\r\n", StoreWord::Set), ("add big 0 0 20000\r\n", StoreWord::Unknown)] {
+    for (line, word) in [("set big 0 0 20000\r\n", StoreCommand::Set), ("add big 0 0 20000\r\n", StoreCommand::Unknown)]
+    {
         let Step::TooLarge { key, removes, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("not too large") };
         let (_, events) = alone.submit(|node, now, ticket, effects| {
-            node.on_unkept(now, ticket, Unkept::TooLarge, &key, removes, effects);
+            node.on_rejected_value(now, ticket, RejectReason::TooLarge, &key, removes, effects);
         });
         let reported = Event::Stored {
             connection: 9,
@@ -112,7 +113,7 @@ fn discarded_values_are_reported() {
         };
         assert_eq!(events, std::slice::from_ref(&reported));
         let (response, events) = alone.submit(|node, now, ticket, effects| {
-            node.on_unkept(now, ticket, Unkept::NoMemory, &key, removes, effects);
+            node.on_rejected_value(now, ticket, RejectReason::NoMemory, &key, removes, effects);
         });
         assert_eq!(response, Response::Failed(ErrorReply::OutOfMemoryStoring));
         let Event::Stored { connection, key, word, ttl_s, class, size, .. } = reported else { panic!("it is a store") };
@@ -143,7 +144,7 @@ fn every_eviction_is_reported_or_counted() {
 
 #[test]
 fn a_dump_is_made_of_bounded_pages() {
-    let mut alone = Alone::founded();
+    let mut alone = SingleNode::founded();
     for number in 0..500 {
         alone.request(&format!("set key{number} 0 0 1\r\nx\r\n"));
     }

@@ -2,14 +2,14 @@
 
 use bytes::BytesMut;
 
-use super::{Alone, settings};
+use super::{SingleNode, settings};
 use crate::state::Settings;
 
 /// The answers to `config get cluster` and `config get ring`.
 fn advertised(adjust: fn(&mut Settings)) -> [String; 2] {
     let mut settings = settings();
     adjust(&mut settings);
-    let mut alone = Alone::founded_with(settings);
+    let mut alone = SingleNode::founded_with(settings);
     ["cluster", "ring"].map(|what| {
         let mut text = BytesMut::new();
         alone.request(&format!("config get {what}\r\n")).0.encode(&mut text);

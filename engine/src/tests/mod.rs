@@ -26,14 +26,14 @@ const START: UnixMillis = UnixMillis(1_800_000_000_000);
 
 const LIMITS: TextLimits = TextLimits { item_bytes_max: 10 << 10, get_line_bytes_max: 8 << 20 };
 
-struct Alone {
+struct SingleNode {
     shared: Arc<Shared>,
     node: Node,
     now: Now,
     requests: u64,
 }
 
-impl Alone {
+impl SingleNode {
     fn founded() -> Self {
         Self::founded_with(settings())
     }

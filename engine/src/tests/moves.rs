@@ -11,13 +11,13 @@ use memring_protocol::ring::{Epoch, MemberState, MemberStatus, NodeName, RingCon
 use memring_protocol::text::{Step, parse};
 use memring_protocol::version::{Slot, Stamp, Version};
 
-use super::{Alone, Duration, Effect, LIMITS, START, Shared};
+use super::{Duration, Effect, LIMITS, START, Shared, SingleNode};
 use crate::replica::keep;
 use crate::state::topology::{Layout, Peer};
 
 /// A node alone, and the config in which another one is about to take a part of its ring.
-fn with_joiner() -> (Alone, RingConfig) {
-    let alone = Alone::founded();
+fn with_joiner() -> (SingleNode, RingConfig) {
+    let alone = SingleNode::founded();
     let topology = alone.shared.topology();
     let config = &topology.layout().expect("it has founded").config;
     let joiner = RingMember {
@@ -49,7 +49,7 @@ fn moving(config: &RingConfig) -> String {
 
 #[test]
 fn a_set_that_is_ordered_by_an_old_view_is_answered_when_the_replica_to_come_has_it() {
-    let (Alone { shared, mut node, mut now, .. }, config) = with_joiner();
+    let (SingleNode { shared, mut node, mut now, .. }, config) = with_joiner();
     let line = format!("set {} 0 0 1\r\nx\r\n", moving(&config));
     let Step::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("not a command") };
     let mut effects = Vec::new();
@@ -64,7 +64,7 @@ fn a_set_that_is_ordered_by_an_old_view_is_answered_when_the_replica_to_come_has
 
 #[test]
 fn a_set_by_an_old_view_is_not_answered_alone() {
-    let (Alone { shared, mut node, now, .. }, config) = with_joiner();
+    let (SingleNode { shared, mut node, now, .. }, config) = with_joiner();
     let line = format!("set {} 0 0 1\r\nx\r\n", moving(&config));
     let Step::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("not a command") };
     let (mut out, old) = (BytesMut::new(), Arc::clone(&shared.topology()));
@@ -75,7 +75,7 @@ fn a_set_by_an_old_view_is_not_answered_alone() {
     );
     out.clear();
     adopt(&shared, config);
-    assert!(!node.answers_by(&old, now, &command, &mut out) && out.is_empty());
+    assert!(!node.answers_with_topology(&old, now, &command, &mut out) && out.is_empty());
 }
 
 #[test]

@@ -5,10 +5,10 @@ use memring_protocol::level::Level;
 
 use super::*;
 use crate::report;
-use crate::state::{DrainState, Namespace, NamespaceReport, Portion};
+use crate::state::{DrainState, MemoryPortion, Namespace, NamespaceReport};
 use crate::worker::{AnswerStatus, Answered};
 
-fn with_namespaces(prefixes: &[(&str, Option<Level>)]) -> Alone {
+fn with_namespaces(prefixes: &[(&str, Option<Level>)]) -> SingleNode {
     let namespace = |(prefix, level): &(&str, Option<Level>)| Namespace {
         prefix: prefix.as_bytes().to_vec(),
         read: *level,
@@ -17,10 +17,10 @@ fn with_namespaces(prefixes: &[(&str, Option<Level>)]) -> Alone {
     };
     let namespaces = prefixes.iter().map(namespace).collect();
     let (shared, _, now) = found(Settings { namespaces, ..settings() }, START);
-    Alone { node: Node::new(Arc::clone(&shared), 0), shared, now, requests: 0 }
+    SingleNode { node: Node::new(Arc::clone(&shared), 0), shared, now, requests: 0 }
 }
 
-impl Alone {
+impl SingleNode {
     /// Has these commands answered together: how many were, and what is told of them.
     fn together(&mut self, lines: &[&str]) -> (usize, Vec<Answered>) {
         let command = |line: &&'static str| match parse(line.as_bytes(), &LIMITS) {
@@ -48,7 +48,7 @@ impl Alone {
 
 #[test]
 fn a_single_node_reports_that_it_has_all_partitions() {
-    let mut alone = Alone::founded();
+    let mut alone = SingleNode::founded();
     alone.request("set a 0 0 1\r\nx\r\n");
     let stats = report::node_stats(&alone.shared, alone.now.cluster);
     let alive: Vec<_> = stats.members.iter().filter(|(_, count)| *count > 0).collect();
@@ -96,7 +96,7 @@ fn a_prefix_that_is_given_twice_is_reported_once() {
 
 #[test]
 fn without_namespaces_all_reads_are_of_one() {
-    let mut alone = Alone::founded();
+    let mut alone = SingleNode::founded();
     alone.request("set a 0 0 1\r\nx\r\n");
     alone.request("get a b c\r\n");
     assert_eq!(alone.reads(), [(None, 1, 2)]);
@@ -167,7 +167,7 @@ fn what_each_namespace_holds_is_reported_with_its_share() {
         let prefix = ["a:", "a:", "a:", "ab:", "c:"][number % 5];
         alone.request(&format!("set {prefix}{number:05} 0 0 4\r\nabcd\r\n"));
     }
-    let shares = [(Some(Portion::Percent(50)), None), (None, Some(Portion::Bytes(1 << 20)))];
+    let shares = [(Some(MemoryPortion::Percent(50)), None), (None, Some(MemoryPortion::Bytes(1 << 20)))];
     let again = |prefixes: [&str; 2]| {
         let of = |(prefix, (memory_min, memory_max)): (&str, _)| Namespace {
             prefix: prefix.into(),

@@ -5,13 +5,13 @@ use memring_protocol::key::Key;
 use memring_protocol::message::{Acknowledgement, Refusal, ReplicateRef, RequestId};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
-use super::{Alone, Effect, START};
+use super::{Effect, START, SingleNode};
 use crate::effect::LinkId;
 use crate::replica::plausible::{AHEAD_MAX_MS, is_plausible_acknowledgement};
 
 #[test]
 fn a_replicate_is_kept_if_its_fence_holds_and_its_stamp_can_be_true() {
-    let mut alone = Alone::founded();
+    let mut alone = SingleNode::founded();
     let key = Key::copy_from(b"key").expect("legal");
     let slot = Slot::new(0).expect("legal");
     let promised = alone.shared.store.promised(key.partition());

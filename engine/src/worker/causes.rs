@@ -6,7 +6,7 @@ use memring_protocol::message::RequestId;
 use smallvec::SmallVec;
 
 use super::Node;
-use super::command::Who;
+use super::command::Requester;
 use super::read::ReplyShape;
 use super::runtime::ops::OpId;
 use super::runtime::purpose::{Attempt, Purpose};
@@ -28,7 +28,7 @@ pub type Causes = SmallVec<[Cause; 2]>;
 impl Node {
     /// For whom this question was asked. Empty if nobody waits for its answer any more, or if it is the node's own business.
     pub fn causes(&self, id: RequestId) -> Causes {
-        let commands = &self.machine.commands;
+        let commands = &self.dispatcher.commands;
         let found = match self.calls.purpose(id) {
             Some(Purpose::Read(read_ids)) => {
                 return read_ids.iter().filter_map(|read_id| self.cause_of_gather(read_id.gather)).collect();
@@ -53,15 +53,15 @@ impl Node {
     }
 
     fn cause_of_write(&self, attempt: Attempt) -> Option<Cause> {
-        let who = &self.machine.commands.writes.writes.get(attempt.write)?.parent.who;
+        let who = &self.dispatcher.commands.writes.writes.get(attempt.write)?.parent.who;
         match who {
-            Who::Gather(read_id) | Who::Read(read_id) => self.cause_of_gather(read_id.gather),
+            Requester::Gather(read_id) | Requester::Read(read_id) => self.cause_of_gather(read_id.gather),
             _ => who.ticket().map(Cause::Client),
         }
     }
 
     fn cause_of_gather(&self, gather: OpId) -> Option<Cause> {
-        let ticket = match self.machine.commands.reads.shape(gather)? {
+        let ticket = match self.dispatcher.commands.reads.shape(gather)? {
             ReplyShape::Values { ticket, .. } => *ticket,
             ReplyShape::Meta(call) => call.ticket(),
         };

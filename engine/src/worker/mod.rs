@@ -20,12 +20,12 @@
 mod alone;
 mod causes;
 mod command;
+mod dispatcher;
 mod level_of;
-mod machine;
 mod peers;
 mod read;
+mod replica_requests;
 mod runtime;
-mod serving;
 mod write;
 
 use std::sync::Arc;
@@ -36,20 +36,20 @@ use memring_protocol::key::KeyRef;
 use memring_protocol::limits::READ_KEYS_MAX;
 use memring_protocol::text::{Command, MetaKey, WatchKinds};
 
-use self::alone::{Alone, answers_alone};
 pub use self::alone::{AnswerStatus, Answered};
+use self::alone::{FastPath, is_available};
 pub use self::causes::{Cause, Causes};
-pub use self::command::Unkept;
-use self::machine::Machine;
+pub use self::command::RejectReason;
+use self::dispatcher::Machine;
 use self::runtime::calls::Calls;
 use self::runtime::context::Context;
-use self::runtime::loads::Loads;
+use self::runtime::loads::DiskLoads;
 use self::runtime::tally::Tally;
 use self::runtime::timers::{Timer, Timers};
 use crate::effect::{Effect, Ticket};
 use crate::now::{Mono, Now};
-use crate::report::StatusText;
-use crate::state::topology::TopologyView;
+use crate::report::StatusFormatter;
+use crate::state::topology::TopologyCache;
 use crate::state::{Counters, NamespaceReads, Shared};
 use crate::store::{DiskRead, LoadOutcome};
 use crate::trace::{self, Tracer};
@@ -61,37 +61,37 @@ pub struct Node {
     counters: Arc<Counters>,
     namespace_reads: Arc<NamespaceReads>,
     /// The view between two turns; `None` before the first.
-    view: Option<TopologyView>,
-    worker: u16,
+    view: Option<TopologyCache>,
+    number: u16,
     timers: Timers,
     calls: Calls,
-    loads: Loads,
-    machine: Machine,
+    loads: DiskLoads,
+    dispatcher: Machine,
 }
 
 impl Node {
     /// Makes the machine of worker number `worker`. There must be only one of each number.
-    pub fn new(shared: Arc<Shared>, worker: u16) -> Self {
+    pub fn new(shared: Arc<Shared>, number: u16) -> Self {
         let mut timers = Timers::new();
-        if worker == 0 {
+        if number == 0 {
             timers.insert(Mono(0), Timer::Replay);
         }
         Self {
-            counters: shared.counters.of_worker(worker),
-            namespace_reads: shared.namespace_reads.of_worker(worker),
+            counters: shared.counters.of_worker(number),
+            namespace_reads: shared.namespace_reads.of_worker(number),
             view: None,
-            calls: Calls::new(worker, shared.peers.replies_of(worker)),
+            calls: Calls::new(number, shared.peers.replies_of(number)),
             shared,
-            worker,
+            number,
             timers,
-            loads: Loads::default(),
-            machine: Machine::new(),
+            loads: DiskLoads::default(),
+            dispatcher: Machine::new(),
         }
     }
 
     /// Sets what writes the answer to `config get status`. Without it the command is unknown.
-    pub fn write_status_by(&mut self, write: StatusText) {
-        self.machine.commands.status_text = Some(write);
+    pub fn set_status_formatter(&mut self, formatter: StatusFormatter) {
+        self.dispatcher.commands.status_formatter = Some(formatter);
     }
 
     /// One turn: the step itself, then everything that follows at once.
@@ -107,11 +107,12 @@ impl Node {
         effects: &mut Vec<Effect>,
         step: impl FnOnce(&mut Machine, &mut Context<'_>),
     ) {
-        if !self.shared.is_awake(now.mono) {
-            self.shared.note_sleep();
+        if !self.shared.has_run_recently(now.mono) {
+            self.shared.note_pause();
         }
         let before = effects.len();
-        let Self { shared, counters, namespace_reads, view, worker, timers, calls, loads, machine } = self;
+        let Self { shared, counters, namespace_reads, view, number: worker, timers, calls, loads, dispatcher: machine } =
+            self;
         let topology = view.get_or_insert_with(|| shared.follow_topology()).load();
         let tally = Tally { shared, counters, namespace_reads };
         let worker = *worker;
@@ -125,7 +126,7 @@ impl Node {
     }
 
     fn tracer(&self) -> Tracer<'_> {
-        Tracer::new(self.shared.settings(), Some(self.worker))
+        Tracer::new(self.shared.settings(), Some(self.number))
     }
 
     /// A client's command. Gives exactly one [`Effect::Respond`] for the ticket, now or later, and none for quit.
@@ -159,11 +160,11 @@ impl Node {
     }
 
     /// A client's storage command whose value is not received, with the reason. It is answered like a request.
-    pub fn on_unkept(
+    pub fn on_rejected_value(
         &mut self,
         now: Now,
         ticket: Ticket,
-        reason: Unkept,
+        reason: RejectReason,
         key: &MetaKey<'_>,
         removes: bool,
         effects: &mut Vec<Effect>,
@@ -179,7 +180,7 @@ impl Node {
     /// Runs the timers that are due.
     pub fn on_timer(&mut self, now: Now, effects: &mut Vec<Effect>) {
         // If a caller forgot to release the questions, clients must not wait for ever.
-        self.machine.commands.reads.hold_queries(false);
+        self.dispatcher.commands.reads.hold_queries(false);
         self.run_step(now, effects, Machine::run_timers);
     }
 
@@ -190,7 +191,7 @@ impl Node {
 
     /// How many operations are under way, for tests that wait until all is quiet.
     pub fn operations(&self) -> usize {
-        self.machine.commands.len()
+        self.dispatcher.commands.len()
     }
 
     /// A client's get with so many keys that the answer could exceed what one request may keep ready. True: it is
@@ -209,13 +210,13 @@ impl Node {
     /// Holds back questions to peers until [`Node::release_asks`]. Call that before the thread waits for anything: no
     /// peer is asked before. From 4096 questions on a turn sends them anyway, and [`Node::on_timer`] ends the holding.
     pub fn hold_queries(&mut self) {
-        self.machine.commands.reads.hold_queries(true);
+        self.dispatcher.commands.reads.hold_queries(true);
     }
 
     /// Sends the questions held back since [`Node::hold_asks`], similar ones to one peer in one message.
     pub fn release_queries(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        self.machine.commands.reads.hold_queries(false);
-        if self.machine.commands.reads.are_queries_due() {
+        self.dispatcher.commands.reads.hold_queries(false);
+        if self.dispatcher.commands.reads.are_queries_due() {
             self.run_step(now, effects, |_, _| {});
         }
     }
@@ -245,19 +246,19 @@ impl Node {
 
     /// What answers from this node's own copies; `None` where every request must take the long way.
     #[inline(always)]
-    fn alone(&mut self, now: Now, reply_bytes_max: usize) -> Option<Alone<'_>> {
+    fn alone(&mut self, now: Now, reply_bytes_max: usize) -> Option<FastPath<'_>> {
         // A trace must show each request.
         if self.shared.watched() != WatchKinds::NONE || self.shared.details.is_on() || trace::is_on() {
             return None;
         }
-        if !self.shared.is_awake(now.mono) {
-            self.shared.note_sleep();
+        if !self.shared.has_run_recently(now.mono) {
+            self.shared.note_pause();
         }
         let Self { shared, counters, namespace_reads, view, .. } = self;
         let topology = view.get_or_insert_with(|| shared.follow_topology()).load();
         let tally = Tally { shared, counters, namespace_reads };
-        let alone = Alone { topology, shared, tally, now: now.cluster, reply_bytes_max };
-        answers_alone(shared, topology).then_some(alone)
+        let alone = FastPath { topology, shared, tally, now: now.cluster, reply_bytes_max };
+        is_available(shared, topology).then_some(alone)
     }
 
     /// Has the processor fetch what is needed to answer these keys soon: all of them are waited for together.
@@ -266,9 +267,9 @@ impl Node {
     }
 
     /// Whether this node answers any commands alone. If not, callers need not try.
-    pub fn answers_alone(&mut self) -> bool {
+    pub fn has_fast_path(&mut self) -> bool {
         let view = self.view.get_or_insert_with(|| self.shared.follow_topology());
-        answers_alone(&self.shared, view.load())
+        is_available(&self.shared, view.load())
     }
 
     /// Like [`Node::on_request`], with a step of a test between taking the view and the request.
@@ -276,19 +277,19 @@ impl Node {
     pub(crate) fn on_request_after(
         &mut self,
         now: Now,
-        happens: impl FnOnce(),
+        interleave: impl FnOnce(),
         command: &Command<'_>,
         effects: &mut Vec<Effect>,
     ) {
         self.run_step(now, effects, |machine, ctx| {
-            happens();
+            interleave();
             machine.commands.start(ctx, Ticket { connection: 1, sequence: 1 }, command);
         });
     }
 
     /// Like [`Node::answer_together`] for one command, with a view that may be old.
     #[cfg(test)]
-    pub(crate) fn answers_by(
+    pub(crate) fn answers_with_topology(
         &self,
         topology: &crate::state::Topology,
         now: Now,
@@ -297,7 +298,7 @@ impl Node {
     ) -> bool {
         let Self { shared, counters, namespace_reads, .. } = self;
         let tally = Tally { shared, counters, namespace_reads };
-        let alone = Alone { topology, shared, tally, now: now.cluster, reply_bytes_max: usize::MAX };
+        let alone = FastPath { topology, shared, tally, now: now.cluster, reply_bytes_max: usize::MAX };
         alone.answer_all(std::slice::from_ref(command), None, out, |_, _| {}) == 1
     }
 

@@ -11,7 +11,7 @@ use memring_protocol::message::{
 use super::runtime::calls::Call;
 use super::runtime::purpose::Purpose;
 use super::write::order::Origin;
-use super::{Node, serving};
+use super::{Node, replica_requests};
 use crate::effect::{Effect, LinkId};
 use crate::now::Now;
 use crate::replica::plausible;
@@ -42,7 +42,7 @@ impl Node {
                 let counts = Reply::Control(ControlReply::Stats(stats::counts(ctx.shared, ctx.cluster())));
                 ctx.effects.push(Effect::Answer(link, Message::Reply(id, counts)));
             }
-            request => serving::answer(ctx, link, id, request),
+            request => replica_requests::answer(ctx, link, id, request),
         });
     }
 
@@ -97,16 +97,16 @@ impl Node {
         effects: &mut Vec<Effect>,
     ) {
         self.run_step(now, effects, |machine, ctx| {
-            for (id, said) in acknowledgements {
+            for (id, ack) in acknowledgements {
                 if trace::is_on() {
-                    Tracer::new(ctx.shared.settings(), Some(ctx.worker)).acknowledgement(from, id, said);
+                    Tracer::new(ctx.shared.settings(), Some(ctx.worker)).acknowledgement(from, id, ack);
                 }
                 let Some(call) = ctx.calls.answered(ctx.mono(), from, id) else { continue };
-                match (call, plausible::is_plausible_acknowledgement(now.cluster, said)) {
+                match (call, plausible::is_plausible_acknowledgement(now.cluster, ack)) {
                     (Call { purpose: Purpose::Replicate(op), slot, .. }, true) => {
-                        machine.commands.writes.orders.on_acknowledgement(ctx, op, slot, said);
+                        machine.commands.writes.orders.on_acknowledgement(ctx, op, slot, ack);
                     }
-                    (call, plausible) => machine.on_answer(ctx, call, plausible.then_some(Reply::Replicate(said))),
+                    (call, plausible) => machine.on_answer(ctx, call, plausible.then_some(Reply::Replicate(ack))),
                 }
             }
         });

@@ -2,7 +2,7 @@
 //!
 //! Must not know what a node does with them.
 
-use memring_engine::state::{Namespace, Portion};
+use memring_engine::state::{MemoryPortion, Namespace};
 use memring_protocol::key::KEY_BYTES_MAX;
 use memring_protocol::level::Level;
 
@@ -38,7 +38,7 @@ fn namespace(value: toml::Value) -> Result<Namespace, String> {
     let level = |name: &str, text: Option<String>| -> Result<Option<Level>, String> {
         text.map(|text| text.parse().map_err(|error| wrong(name, &text, &error))).transpose()
     };
-    let memory = |name: &str, text: Option<String>| -> Result<Option<Portion>, String> {
+    let memory = |name: &str, text: Option<String>| -> Result<Option<MemoryPortion>, String> {
         text.map(|text| portion(&text).map_err(|error| wrong(name, &text, &error))).transpose()
     };
     let namespace = Namespace {
@@ -55,18 +55,18 @@ fn namespace(value: toml::Value) -> Result<Namespace, String> {
 }
 
 /// A part of the memory: a size as of `--memory-limit`, or per cent of it.
-fn portion(text: &str) -> Result<Portion, String> {
+fn portion(text: &str) -> Result<MemoryPortion, String> {
     let percent = text.strip_suffix('%').map(|number| number.trim_end().parse::<u8>().ok());
     match percent {
-        Some(Some(percent @ ..=100)) => Ok(Portion::Percent(percent)),
-        None if bytes(text, 1 << 20).is_ok() => bytes(text, 1 << 20).map(Portion::Bytes),
+        Some(Some(percent @ ..=100)) => Ok(MemoryPortion::Percent(percent)),
+        None if bytes(text, 1 << 20).is_ok() => bytes(text, 1 << 20).map(MemoryPortion::Bytes),
         _ => Err("expected a size such as 512m or 2g, or 0% to 100% of the memory limit".to_owned()),
     }
 }
 
 /// Whether the shares can be had together under this limit.
 pub(crate) fn check(namespaces: &[Namespace], limit_bytes: usize, evicts: bool) -> Result<(), String> {
-    let of = |portion: Option<Portion>, none: usize| portion.map_or(none, |portion| portion.of(limit_bytes));
+    let of = |portion: Option<MemoryPortion>, none: usize| portion.map_or(none, |portion| portion.of(limit_bytes));
     for Namespace { prefix, memory_min, memory_max, .. } in namespaces {
         let prefix = prefix.escape_ascii();
         if !evicts && (memory_min.is_some() || memory_max.is_some()) {
@@ -105,8 +105,8 @@ mod tests {
                     [[namespace]]\nprefix = 'b'\nmemory_min = 64\nmemory_max = '50 %'";
         let shares: Vec<_> = read(text).expect("legal").iter().map(|read| (read.memory_min, read.memory_max)).collect();
         let portions = [
-            (Some(Portion::Percent(25)), Some(Portion::Bytes(512 << 20))),
-            (Some(Portion::Bytes(64 << 20)), Some(Portion::Percent(50))),
+            (Some(MemoryPortion::Percent(25)), Some(MemoryPortion::Bytes(512 << 20))),
+            (Some(MemoryPortion::Bytes(64 << 20)), Some(MemoryPortion::Percent(50))),
         ];
         assert_eq!(shares, portions);
     }

@@ -3,7 +3,7 @@
 //! Must not know what commands do, nor how answers are spelled (`protocol::binary`).
 
 use memring_engine::now::Now;
-use memring_engine::worker::Unkept;
+use memring_engine::worker::RejectReason;
 use memring_protocol::binary::{BinaryResponder, BinaryStep, MetaFlagBuffer, Opcode, parse};
 use memring_protocol::text::{Command, Response, Step};
 
@@ -95,7 +95,7 @@ impl Connection {
             Step::TooLarge { consumed, swallow, key, removes, .. }
                 if !self.denied(now, &Demand::store(key), consumed + swallow) =>
             {
-                self.start(now, Part::Whole, &WorkerRequest::Unkept { why: Unkept::TooLarge, key: &key, removes })
+                self.start(now, Part::Whole, &WorkerRequest::Unkept { why: RejectReason::TooLarge, key: &key, removes })
             }
             Step::Reject { error, .. } => {
                 self.mailbox.replies.borrow_mut().reject(error);

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::Now;
 use memring_engine::store::PREFETCH_KEYS_MAX;
-use memring_engine::worker::{Node, Unkept};
+use memring_engine::worker::{Node, RejectReason};
 use memring_protocol::text::{Command, Keys, MetaKey, Step, parse};
 use smallvec::SmallVec;
 
@@ -35,7 +35,7 @@ pub(super) enum WorkerRequest<'a> {
         frame: &'a Bytes,
     },
     Unkept {
-        why: Unkept,
+        why: RejectReason,
         key: &'a MetaKey<'a>,
         removes: bool,
     },
@@ -167,7 +167,7 @@ impl Connection {
             }
             Step::TooLarge { consumed, swallow, key, removes, quiet } => {
                 let part = if quiet { Part::Quiet } else { Part::Whole };
-                self.start(now, part, &WorkerRequest::Unkept { why: Unkept::TooLarge, key: &key, removes })
+                self.start(now, part, &WorkerRequest::Unkept { why: RejectReason::TooLarge, key: &key, removes })
                     .map(|()| (consumed, swallow))
             }
             Step::Reject { consumed, swallow, error, quiet } => {
@@ -293,7 +293,9 @@ impl Connection {
             match request {
                 WorkerRequest::Command(command) => node.on_request(now, ticket, command, fx),
                 WorkerRequest::Large { command, frame } => node.on_large_request(now, ticket, command, frame, fx),
-                WorkerRequest::Unkept { why, key, removes } => node.on_unkept(now, ticket, *why, key, *removes, fx),
+                WorkerRequest::Unkept { why, key, removes } => {
+                    node.on_rejected_value(now, ticket, *why, key, *removes, fx)
+                }
             }
             true
         };

@@ -6,7 +6,7 @@
 //! out (`large`).
 
 use memring_engine::now::Now;
-use memring_engine::worker::Unkept;
+use memring_engine::worker::RejectReason;
 use memring_protocol::binary::{MetaFlagBuffer, awaited_value};
 use memring_protocol::text::{ErrorReply, Step, awaited_block, parse};
 
@@ -57,7 +57,11 @@ impl Connection {
         let (Some(block), mut longer) = (awaited(input.bytes()), Vec::new()) else { return Err(Stall::Input) };
         let Some(key) = self.whole_key(block.key, &mut longer) else { return Err(Stall::Input) };
         let part = if block.quiet { Part::Quiet } else { Part::Whole };
-        self.start(now, part, &WorkerRequest::Unkept { why: Unkept::NoMemory, key: &key, removes: block.removes })?;
+        self.start(
+            now,
+            part,
+            &WorkerRequest::Unkept { why: RejectReason::NoMemory, key: &key, removes: block.removes },
+        )?;
         self.queueing = None;
         Ok((block.consumed, block.swallow))
     }

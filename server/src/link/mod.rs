@@ -162,9 +162,9 @@ impl Links {
     }
 
     /// The same, for an acknowledgement.
-    pub(crate) fn acknowledge(&self, link: LinkId, id: RequestId, said: Acknowledgement) {
+    pub(crate) fn acknowledge(&self, link: LinkId, id: RequestId, ack: Acknowledgement) {
         if let Some(outbox) = self.incoming.borrow().get(&link) {
-            outbox.acknowledge(id, said);
+            outbox.acknowledge(id, ack);
         }
     }
 

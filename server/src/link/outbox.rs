@@ -180,13 +180,13 @@ impl Outbox {
     }
 
     /// Queues an acknowledgement; those of one turn go in one frame if the peer takes it.
-    pub(super) fn acknowledge(&self, id: RequestId, said: Acknowledgement) {
+    pub(super) fn acknowledge(&self, id: RequestId, ack: Acknowledgement) {
         match &self.acknowledgements {
             Some(batch) => {
-                batch.borrow_mut().push(id, said, &mut self.unsent.borrow_mut());
+                batch.borrow_mut().push(id, ack, &mut self.unsent.borrow_mut());
                 self.wake_to_send();
             }
-            None => self.push(&Message::Reply(id, Reply::Replicate(said))),
+            None => self.push(&Message::Reply(id, Reply::Replicate(ack))),
         }
     }
 

@@ -161,8 +161,8 @@ fn deliver<M: Machine, S: EffectHandler>(
     incoming: Incoming<'_>,
 ) -> Result<(), LinkEnd> {
     match incoming {
-        Incoming::InPlace(BorrowedMessage::Acknowledgements(said)) => {
-            let hear = |machine: &mut M, now, fx: &mut _| machine.on_peer_acknowledgements(now, peer, said, fx);
+        Incoming::InPlace(BorrowedMessage::Acknowledgements(acks)) => {
+            let hear = |machine: &mut M, now, fx: &mut _| machine.on_peer_acknowledgements(now, peer, acks, fx);
             thread.call_at(now, hear, |_effects| {});
             Ok(())
         }

@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use memring_engine::state::Shared;
-use memring_engine::state::saved::{BEFORE_ITEM_BYTES, Loading};
-use memring_engine::state::snapshot::{ITEM_HEAD_BYTES_MAX, PAGE_BYTES_MAX, Restored, item_head_len};
+use memring_engine::state::saved::{BEFORE_ITEM_BYTES, SectionLoader};
+use memring_engine::state::snapshot::{ITEM_HEAD_BYTES_MAX, PAGE_BYTES_MAX, RestoreStats, item_head_len};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::frame::{self, HEADER_BYTES};
 use memring_protocol::limits::{FRAME_BYTES_MAX, ITEM_BYTES_MAX};
@@ -75,7 +75,7 @@ struct Contents {
 /// What has come of the pages that were read.
 #[derive(Debug, Default)]
 struct Tally {
-    restored: Restored,
+    restored: RestoreStats,
     /// Pages that were lost, and why the first one was.
     lost: Option<(usize, String)>,
 }
@@ -87,7 +87,7 @@ pub(super) struct Reading<'a> {
     head: Head,
     contents: Contents,
     /// Set if the file is that of a member of a larger ring.
-    loading: Option<Loading<'a>>,
+    loading: Option<SectionLoader<'a>>,
     /// Pages in the order in which they are read.
     order: Vec<PageExtent>,
     next: AtomicUsize,
@@ -148,7 +148,7 @@ impl<'a> Reading<'a> {
         id: Option<u64>,
         shared: &'a Shared,
         attempt: &Attempt,
-    ) -> Result<(Head, Contents, Option<Loading<'a>>, Vec<PageExtent>), String> {
+    ) -> Result<(Head, Contents, Option<SectionLoader<'a>>, Vec<PageExtent>), String> {
         let to_text = |error: io::Error| error.to_string();
         let length = file.metadata().map_err(to_text)?.len();
         let mut first = vec![0; length.min(head::BYTES as u64) as usize];
@@ -166,7 +166,7 @@ impl<'a> Reading<'a> {
                 return Err(why.to_owned());
             }
             let (first, others) = contents.pages.split_first().ok_or("it is empty")?;
-            let loading = Loading::new(shared, &read_whole(file, first)?).map_err(|why| why.to_string())?;
+            let loading = SectionLoader::new(shared, &read_whole(file, first)?).map_err(|why| why.to_string())?;
             (Some(loading), others.to_vec())
         } else {
             if let Some(table) = &contents.prefix_flushes {
@@ -203,7 +203,7 @@ impl<'a> Reading<'a> {
         }
     }
 
-    fn read(&self, page: &PageExtent) -> Result<Restored, String> {
+    fn read(&self, page: &PageExtent) -> Result<RestoreStats, String> {
         if self.head.version > 1 && page.length as usize > PAGE_BYTES_MAX {
             return self.read_large(page);
         }
@@ -214,7 +214,7 @@ impl<'a> Reading<'a> {
         self.restore(&bytes, &Bytes::new())
     }
 
-    fn restore(&self, page: &[u8], value: &Bytes) -> Result<Restored, String> {
+    fn restore(&self, page: &[u8], value: &Bytes) -> Result<RestoreStats, String> {
         match &self.loading {
             Some(loading) => loading.load(page, value).map_err(|why| why.to_string()),
             None => self.shared.restore(self.now, page, value).map_err(|why| why.to_string()),
@@ -222,14 +222,14 @@ impl<'a> Reading<'a> {
     }
 
     /// Reads a page of one item, whose value goes into memory of its own.
-    fn read_large(&self, page: &PageExtent) -> Result<Restored, String> {
+    fn read_large(&self, page: &PageExtent) -> Result<RestoreStats, String> {
         let to_text = |error: io::Error| error.to_string();
         let before = if self.loading.is_some() { BEFORE_ITEM_BYTES } else { 0 };
         if page.length as usize > self.shared.settings().item_bytes_max + before + ITEM_HEAD_BYTES_MAX {
             return match self.loading {
                 // Its eviction mark would not cover the item.
                 Some(_) => Err("an item is larger than --max-item-size".to_owned()),
-                None => Ok(Restored { items: 1, too_large: 1, ..Restored::default() }),
+                None => Ok(RestoreStats { items: 1, too_large: 1, ..RestoreStats::default() }),
             };
         }
         let _alone = self.large.lock();

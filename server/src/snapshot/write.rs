@@ -10,8 +10,8 @@ use std::path::Path;
 
 use memring_engine::now::Mono;
 use memring_engine::state::Shared;
-use memring_engine::state::saved::{SavedCopies, Saving};
-use memring_engine::state::snapshot::{Snapshot, SnapshotPage};
+use memring_engine::state::saved::{SavedCopies, SectionWriter};
+use memring_engine::state::snapshot::{SnapshotCursor, SnapshotPage};
 
 use super::Attempt;
 use super::head::{self, Head};
@@ -28,7 +28,7 @@ struct Written {
 pub(super) fn write_items(path: &Path, shared: &Shared, attempt: &Attempt, until: Mono) {
     let (now, held) = (attempt.clock.now().cluster, shared.items_held());
     let head = Head::new(&shared.settings().cluster, shared.wall_ahead().shown(now), held, shared.flush_state());
-    let mut snapshot = Snapshot::default();
+    let mut snapshot = SnapshotCursor::default();
     let mut pages = std::iter::from_fn(|| shared.next_snapshot_page(now, &mut snapshot));
     let written = write_file(path, head, &mut pages, attempt, until);
     if shared.pending_prefixes().is_some_and(|table| table.next_due().is_some())
@@ -68,7 +68,7 @@ pub(super) fn write_copies(
 ) -> Option<u64> {
     let written_at = shared.wall_ahead().shown(attempt.clock.now().cluster);
     let head = Head::of_member(&shared.settings().cluster, written_at, shared.keys_held());
-    let why = match write_file(path, head, &mut Saving::new(shared, saved), attempt, until) {
+    let why = match write_file(path, head, &mut SectionWriter::new(shared, saved), attempt, until) {
         Ok(Written { items, bytes, cut: None }) => {
             log_saved(path, items, bytes, attempt);
             return Some(head.id());

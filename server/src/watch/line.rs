@@ -5,7 +5,7 @@
 use std::fmt::Write;
 
 use bytes::BytesMut;
-use memring_engine::event::{Event, StoreStatus, StoreWord};
+use memring_engine::event::{Event, StoreCommand, StoreStatus};
 use memring_engine::store::MissReason;
 use memring_protocol::text::put_uri_encoded;
 
@@ -102,14 +102,14 @@ fn status_name(status: StoreStatus) -> &'static str {
     }
 }
 
-fn word_name(word: StoreWord) -> &'static str {
+fn word_name(word: StoreCommand) -> &'static str {
     match word {
-        StoreWord::Set => "set",
-        StoreWord::Add => "add",
-        StoreWord::Replace => "replace",
-        StoreWord::Append => "append",
-        StoreWord::Prepend => "prepend",
-        StoreWord::Cas => "cas",
-        StoreWord::Unknown => "na",
+        StoreCommand::Set => "set",
+        StoreCommand::Add => "add",
+        StoreCommand::Replace => "replace",
+        StoreCommand::Append => "append",
+        StoreCommand::Prepend => "prepend",
+        StoreCommand::Cas => "cas",
+        StoreCommand::Unknown => "na",
     }
 }

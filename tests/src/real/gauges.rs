@@ -54,12 +54,12 @@ impl Gauges {
 
     pub(super) fn look(&mut self, cluster: &Cluster) {
         for number in 0..NODES {
-            self.look_at(cluster, number);
+            self.sample_node(cluster, number);
         }
     }
 
     /// A node that does not answer now is looked at the next time.
-    fn look_at(&mut self, cluster: &Cluster, number: usize) {
+    fn sample_node(&mut self, cluster: &Cluster, number: usize) {
         let node = &cluster.nodes[number];
         self.resident_bytes = self.resident_bytes.max(node.resident_bytes());
         let Ok(stats) = node.stats() else { return };
@@ -86,7 +86,7 @@ impl Gauges {
 
     /// The last look before a node's process ends.
     pub(super) fn look_last(&mut self, cluster: &Cluster, number: usize) {
-        self.look_at(cluster, number);
+        self.sample_node(cluster, number);
         self.unmet[number].last = 0;
         self.refounded[number].last = 0;
     }

@@ -228,12 +228,12 @@ fn query_isolated(node: SocketAddr, tokens: &[Vec<u64>], answers: &mut [BTreeSet
     let query = |command: usize| -> io::Result<Vec<String>> {
         let Case(request, ends, ..) = &COMMANDS[command];
         let mut wire = Wire::connect(node)?;
-        let mut said = Vec::new();
+        let mut replies = Vec::new();
         for (case, token) in CASES.iter().zip(&tokens[command]) {
             let request = request.replace("{k}", &case_key(command, case)).replace("{t}", &token.to_string());
-            said.push(wire.request(&request, *ends)?.line);
+            replies.push(wire.request(&request, *ends)?.line);
         }
-        Ok(said)
+        Ok(replies)
     };
     std::thread::scope(|scope| {
         let threads: Vec<_> = (0..COMMANDS.len()).map(|command| scope.spawn(move || query(command))).collect();
@@ -247,16 +247,16 @@ fn query_isolated(node: SocketAddr, tokens: &[Vec<u64>], answers: &mut [BTreeSet
 /// Tells what the lone node said; what of it is false.
 fn check_replies(answers: &[BTreeSet<String>]) -> Vec<String> {
     let mut wrong = Vec::new();
-    for (Case(request, _, _, _, honest), said) in COMMANDS.iter().zip(answers) {
+    for (Case(request, _, _, _, honest), replies) in COMMANDS.iter().zip(answers) {
         let is_honest = |line: &&String| match honest {
             Error => line.starts_with("SERVER_ERROR "),
             Miss => line.starts_with("SERVER_ERROR ") || *line == "END" || *line == "EN",
             Own => true,
         };
-        let samples: Vec<&str> = said.iter().map(String::as_str).take(4).collect();
+        let samples: Vec<&str> = replies.iter().map(String::as_str).take(4).collect();
         let shown = request.replace("\r\n", " ");
         println!("minority: alone {shown:<24} {}", samples.join(" | "));
-        wrong.extend(said.iter().filter(|line| !is_honest(line)).map(|line| format!("alone {shown}: {line}")));
+        wrong.extend(replies.iter().filter(|line| !is_honest(line)).map(|line| format!("alone {shown}: {line}")));
     }
     wrong
 }

@@ -10,7 +10,7 @@ use memring_engine::cluster::hints::HintDiskResult;
 use memring_engine::cluster::membership::JoinList;
 use memring_engine::control::Control;
 use memring_engine::effect::{Effect, LinkId, Ticket};
-use memring_engine::now::{ClusterTime, Mono, Now, OwnClock};
+use memring_engine::now::{ClusterTime, LocalClock, Mono, Now};
 use memring_engine::report::{ClusterView, DumpCursor, cluster_view, dump};
 use memring_engine::state::{Admission, Namespace, Settings, Shared, Unmet};
 use memring_engine::store::{DiskRead, LoadOutcome};
@@ -816,13 +816,13 @@ impl Cluster {
     /// Lets time pass until `done`, at most so long; false if it never was.
     pub fn run_until(&mut self, time: Duration, mut done: impl FnMut(&Self) -> bool) -> bool {
         let until = self.now_us + time.as_micros() as u64;
-        let mut look_at = self.now_us;
+        let mut check_at = self.now_us;
         loop {
-            if self.now_us >= look_at {
+            if self.now_us >= check_at {
                 if done(self) {
                     return true;
                 }
-                look_at = self.now_us + 20_000;
+                check_at = self.now_us + 20_000;
             }
             if !self.step(until) {
                 self.now_us = until;
@@ -943,7 +943,7 @@ impl Cluster {
     }
 
     fn on_clock(&mut self, node: usize, generation: u64) {
-        let own = OwnClock { wall: self.wall_clock(node), suspended: Duration::ZERO };
+        let own = LocalClock { wall: self.wall_clock(node), suspended: Duration::ZERO };
         self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
             if let Machine::Control(control) = machine {
                 control.read_clock(now, own, effects);
@@ -1047,10 +1047,10 @@ impl Cluster {
 
     fn on_answer(&mut self, to: Thread, from: usize, mut bytes: BytesMut) {
         let from = self.address_of(from);
-        if let Ok(Some((BorrowedMessage::Acknowledgements(said), _))) = frame::decode_borrowed(&bytes) {
+        if let Ok(Some((BorrowedMessage::Acknowledgements(acks), _))) = frame::decode_borrowed(&bytes) {
             return self.on_thread(to, |machine, now, effects| match machine {
                 Machine::Control(_) => panic!("a control thread replicates nothing"),
-                Machine::Worker(node) => node.on_peer_acknowledgements(now, from, said, effects),
+                Machine::Worker(node) => node.on_peer_acknowledgements(now, from, acks, effects),
             });
         }
         let Ok(Some(Message::Reply(id, reply))) = frame::decode(&mut bytes) else {
@@ -1104,9 +1104,9 @@ impl Cluster {
                         self.send(from, peer, &Message::Request(id, Request::Replicate(replicate.clone())));
                     }
                 }
-                Effect::Acknowledge(link, id, said) => {
+                Effect::Acknowledge(link, id, acks) => {
                     let (mut batch, mut bytes) = (AckBatch::default(), BytesMut::new());
-                    batch.push(id, said, &mut bytes);
+                    batch.push(id, acks, &mut bytes);
                     batch.end(&mut bytes);
                     self.answer(node, link, &bytes);
                 }

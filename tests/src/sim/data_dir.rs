@@ -3,7 +3,7 @@
 use memring_engine::control::Control;
 use memring_engine::now::Now;
 use memring_engine::state::Shared;
-use memring_engine::state::saved::{Loading, Saving};
+use memring_engine::state::saved::{SectionLoader, SectionWriter};
 use memring_engine::state::snapshot::SnapshotPage;
 
 /// What `--data-dir` holds of a member's items.
@@ -15,14 +15,14 @@ pub struct DataDir {
 impl DataDir {
     /// At a planned stop.
     pub(super) fn save(&mut self, now: Now, shared: &Shared, control: &mut Control) {
-        self.sections = control.seal(now).map(|saved| Saving::new(shared, saved).collect()).unwrap_or_default();
+        self.sections = control.seal(now).map(|saved| SectionWriter::new(shared, saved).collect()).unwrap_or_default();
     }
 
     /// At a start. As in the server, the sections are read from the last to the second, and only once.
     pub(super) fn load(&mut self, shared: &Shared) {
         let sections = std::mem::take(&mut self.sections);
         let Some((first, others)) = sections.split_first() else { return };
-        let loading = Loading::new(shared, &first.bytes).expect("the node has written it");
+        let loading = SectionLoader::new(shared, &first.bytes).expect("the node has written it");
         for section in others.iter().rev() {
             loading.load(&section.bytes, &section.value).expect("the node has written it");
         }

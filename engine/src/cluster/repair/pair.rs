@@ -241,7 +241,7 @@ impl ReplicaPair {
 
     fn digests(&mut self, now: Mono, is_ready: impl Fn(Partition) -> bool) -> Option<RepairQuery> {
         let delivered = |(partition, pass): (&Partition, &RepairPass)| match pass.stage {
-            PassStage::Delivering(look_at) if look_at <= now && is_ready(*partition) => Some(*partition),
+            PassStage::Delivering(poll_at) if poll_at <= now && is_ready(*partition) => Some(*partition),
             _ => None,
         };
         let mut batch: BTreeSet<Partition> =

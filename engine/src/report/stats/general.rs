@@ -48,7 +48,7 @@ const THREADS: &[&str] = &[
 const NETWORK_QUEUES: &[&str] = &["unexpected_napi_ids", "round_robin_fallback"];
 
 /// Figures that `stats cluster` does not add up: those that are no counts, and some that are always 0.
-const NOT_ADDED: &[&str] = &[
+const NOT_SUMMED: &[&str] = &[
     "pid",
     "uptime",
     "time",
@@ -82,8 +82,8 @@ const NOT_ADDED: &[&str] = &[
 ];
 
 /// Whether `stats cluster` adds a figure up over the nodes.
-pub(super) fn is_added(name: &str) -> bool {
-    ![NOT_ADDED, BUFFERS, SLAB_MOVES, THREADS, NETWORK_QUEUES].iter().any(|names| names.contains(&name))
+pub(super) fn is_summed(name: &str) -> bool {
+    ![NOT_SUMMED, BUFFERS, SLAB_MOVES, THREADS, NETWORK_QUEUES].iter().any(|names| names.contains(&name))
 }
 
 pub(super) fn lines(shared: &Shared, now: UnixMillis) -> Lines {

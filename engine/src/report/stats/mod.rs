@@ -76,7 +76,7 @@ pub fn stat_lines(shared: &Shared, now: UnixMillis, arguments: &str) -> Vec<(Cow
 /// The counts that can be added up over a cluster's nodes.
 pub(crate) fn summable(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
     let lines = general::lines(shared, now);
-    let counts = lines.into_iter().filter(|(name, _)| general::is_added(name));
+    let counts = lines.into_iter().filter(|(name, _)| general::is_summed(name));
     counts.filter_map(|(name, value)| Some((name.into_owned(), value.parse().ok()?))).collect()
 }
 

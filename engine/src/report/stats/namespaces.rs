@@ -12,7 +12,7 @@ use crate::state::{NamespaceReport, Shared};
 use crate::store::Share;
 
 /// How the names of counts begin that nodes tell each other.
-const MARK: &str = "namespace:";
+const NAME_PREFIX: &str = "namespace:";
 
 /// The figure that is a maximum over the nodes, and no sum.
 const AGE: &str = "evicted_age";
@@ -72,14 +72,14 @@ pub(crate) fn counts(shared: &Shared) -> Vec<(String, u64)> {
     let stats = namespace_stats(shared);
     let named = stats.iter().flat_map(|namespace| {
         let prefix = prefix_of(namespace);
-        counts_of(namespace).map(move |(what, count)| (format!("{MARK}{what}:{prefix}"), count))
+        counts_of(namespace).map(move |(what, count)| (format!("{NAME_PREFIX}{what}:{prefix}"), count))
     });
     named.collect()
 }
 
 /// Adds a count of another node to the sum.
 pub(crate) fn add(name: &str, sum: &mut u64, count: u64) {
-    let is_age = name.strip_prefix(MARK).is_some_and(|name| name.starts_with(AGE));
+    let is_age = name.strip_prefix(NAME_PREFIX).is_some_and(|name| name.starts_with(AGE));
     *sum = if is_age { count.max(*sum) } else { sum.saturating_add(count) };
 }
 
@@ -87,7 +87,7 @@ pub(crate) fn add(name: &str, sum: &mut u64, count: u64) {
 pub(crate) fn rows(sums: &BTreeMap<String, u64>) -> Vec<NamespaceRow> {
     let mut rows = BTreeMap::<&str, BTreeMap<String, u64>>::new();
     for (name, sum) in sums {
-        if let Some((what, prefix)) = name.strip_prefix(MARK).and_then(|name| name.split_once(':')) {
+        if let Some((what, prefix)) = name.strip_prefix(NAME_PREFIX).and_then(|name| name.split_once(':')) {
             rows.entry(prefix).or_default().insert(what.to_owned(), *sum);
         }
     }

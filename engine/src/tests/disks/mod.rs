@@ -15,7 +15,7 @@ use memring_protocol::key::Key;
 use memring_protocol::text::Response;
 use parking_lot::Mutex;
 
-use super::{Alone, START, found_on};
+use super::{START, SingleNode, found_on};
 use crate::disk::{self, DiskFile, DiskWriter, Found};
 use crate::now::{Mono, Now};
 use crate::state::{Settings, Shared};
@@ -72,7 +72,7 @@ impl DiskFile for File {
 
 /// One run of the node.
 struct Run {
-    alone: Alone,
+    alone: SingleNode,
     tier: Arc<DiskTier>,
     file: Arc<File>,
     writer: DiskWriter,
@@ -101,7 +101,7 @@ impl Run {
         let (tier, now) = (shared.use_disks(&[config]).remove(0), Now { mono: Mono(0), cluster: START });
         let mut writer = DiskWriter::new(Arc::clone(&shared), Arc::clone(&tier), file.clone());
         let found = writer.open(now, |_, _| true).expect("nobody calls it off");
-        let alone = Alone { node: Node::new(Arc::clone(&shared), 0), shared, now, requests: 0 };
+        let alone = SingleNode { node: Node::new(Arc::clone(&shared), 0), shared, now, requests: 0 };
         Self { alone, tier, file, writer, found }
     }
 

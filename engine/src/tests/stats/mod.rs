@@ -17,7 +17,7 @@ use crate::effect::{Effect, Ticket};
 use crate::now::Now;
 use crate::state::topology::Peer;
 use crate::state::{ProcessStats, Settings, Shared, Topology};
-use crate::worker::{Node, Unkept};
+use crate::worker::{Node, RejectReason};
 
 const LIMITS: TextLimits = TextLimits { item_bytes_max: 1 << 20, get_line_bytes_max: 8 << 20 };
 
@@ -67,7 +67,7 @@ impl Alone {
             Step::Command { command: Command::Quit, .. } => panic!("nobody quits"),
             Step::Command { command, .. } => self.node.on_request(self.now, ticket, &command, &mut effects),
             Step::TooLarge { key, removes, .. } => {
-                self.node.on_unkept(self.now, ticket, Unkept::TooLarge, &key, removes, &mut effects);
+                self.node.on_rejected_value(self.now, ticket, RejectReason::TooLarge, &key, removes, &mut effects);
             }
             Step::Reject { error, .. } => {
                 if error == ErrorReply::BadDataChunk {

@@ -7,10 +7,10 @@ use memring_protocol::binary::{FastGet, FastRequest, FastSet};
 use memring_protocol::key::KeyRef;
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 
-use super::{Alone, AnswerStatus, Answered, NewValue, is_only_copy};
+use super::{AnswerStatus, Answered, BorrowedValue, FastPath, is_only_copy};
 use crate::store::{ItemLookup, ItemView};
 
-impl Alone<'_> {
+impl FastPath<'_> {
     /// Appends the answer to `out`. `None` if the request must take the long way.
     pub(crate) fn answer_binary(&self, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<Answered> {
         match request {
@@ -22,7 +22,7 @@ impl Alone<'_> {
     fn get_binary(&self, get: &FastGet<'_>, out: &mut BytesMut) -> Option<Answered> {
         let key = KeyRef::new(get.key).ok()?;
         let level = self.shared.read_level(self.topology, get.key);
-        if !self.shared.reads_alone(self.topology, key, Some(level)) {
+        if !self.shared.can_read_locally(self.topology, key, Some(level)) {
             return None;
         }
         let put = |item: &ItemView<'_>| {
@@ -55,9 +55,9 @@ impl Alone<'_> {
         let key = KeyRef::new(set.key).ok()?;
         let level = self.shared.write_level(self.topology, set.key);
         let expiry = self.shared.exptimes(self.now)(set.exptime);
-        let new = NewValue { value: set.value, flags: set.flags, expiry };
+        let new = BorrowedValue { value: set.value, flags: set.flags, expiry };
         // An error takes the long way too, where it is found again.
-        let cas = self.put_alone(key, level, &new).ok()?;
+        let cas = self.store_value(key, level, &new).ok()?;
         set.put_stored(cas, out);
         Some(Answered { status: AnswerStatus::Hit, level: Some(level) })
     }

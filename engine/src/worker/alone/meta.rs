@@ -8,7 +8,7 @@ use memring_protocol::key::KeyRef;
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 use memring_protocol::text::{MetaCode, MetaReplyFields, MetaRequest, Response, VALUE_OVERHEAD, put_meta_line};
 
-use super::{Alone, AnswerStatus, Answered, NewValue, Unset, is_only_copy};
+use super::{AnswerStatus, Answered, BorrowedValue, FastPath, SetError, is_only_copy};
 use crate::store::{ItemLookup, ItemView};
 use crate::worker::command::meta_answers::ttl;
 
@@ -18,19 +18,14 @@ const RARE_GET_FLAGS: &[u8] = b"NRTCL";
 /// Flags of ms that make it more than a plain set.
 const RARE_SET_FLAGS: &[u8] = b"CEILN";
 
-impl Alone<'_> {
-    pub(super) fn meta_get_alone(
-        &self,
-        request: &MetaRequest<'_>,
-        key: KeyRef<'_>,
-        out: &mut BytesMut,
-    ) -> Option<Answered> {
+impl FastPath<'_> {
+    pub(super) fn meta_get(&self, request: &MetaRequest<'_>, key: KeyRef<'_>, out: &mut BytesMut) -> Option<Answered> {
         let now = self.now;
         if request.has_any(RARE_GET_FLAGS) {
             return None;
         }
         let level = self.shared.read_level(self.topology, key.as_bytes());
-        if !self.shared.reads_alone(self.topology, key, Some(level)) {
+        if !self.shared.can_read_locally(self.topology, key, Some(level)) {
             return None;
         }
         let put = |item: &ItemView<'_>| {
@@ -83,7 +78,7 @@ impl Alone<'_> {
         }
     }
 
-    pub(super) fn meta_set_alone(
+    pub(super) fn meta_set(
         &self,
         request: &MetaRequest<'_>,
         key: KeyRef<'_>,
@@ -95,16 +90,16 @@ impl Alone<'_> {
         }
         let level = self.shared.write_level(self.topology, key.as_bytes());
         let expiry = request.exptime().map_or(Expiry::NEVER, self.shared.exptimes(self.now));
-        let new = NewValue { value, flags: request.flags(), expiry };
-        match self.put_alone(key, level, &new) {
+        let new = BorrowedValue { value, flags: request.flags(), expiry };
+        match self.store_value(key, level, &new) {
             Ok(_) if request.is_quiet() => {}
             Ok(token) => {
                 let (size, token) = (Some(value.len()), Some(token));
                 let fields = MetaReplyFields { key: key.as_bytes(), size, token, ..MetaReplyFields::default() };
                 put_meta_line(MetaCode::Done, request, &fields, out);
             }
-            Err(Unset::Declined) => return None,
-            Err(Unset::Refused(error)) => {
+            Err(SetError::Declined) => return None,
+            Err(SetError::Refused(error)) => {
                 Response::Failed(error).encode(out);
                 return Some(Answered { status: AnswerStatus::Error, level: Some(level) });
             }

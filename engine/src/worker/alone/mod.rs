@@ -24,7 +24,7 @@ use crate::state::{Layout, Shared, Topology};
 use crate::store::{self, ItemLookup, ItemView, PREFETCH_KEYS_MAX, UpdateOutcome};
 
 /// What all commands that are answered together share.
-pub(crate) struct Alone<'a> {
+pub(crate) struct FastPath<'a> {
     pub(crate) topology: &'a Topology,
     pub(crate) shared: &'a Shared,
     pub(crate) tally: Tally<'a>,
@@ -62,34 +62,34 @@ struct Answering {
     hits: u64,
     misses: u64,
     /// For each key its place among the namespaces and whether it was found; empty without namespaces.
-    of_namespaces: Vec<(usize, bool)>,
+    namespace_hits: Vec<(usize, bool)>,
 }
 
 /// Key and value lengths that a get of several keys has found. They are counted once the get is answered.
 type Sizes = SmallVec<[(usize, usize); 128]>;
 
 /// A value to be set.
-struct NewValue<'a> {
+struct BorrowedValue<'a> {
     value: &'a [u8],
     flags: u32,
     expiry: Expiry,
 }
 
 /// Why a set was not done here.
-enum Unset {
+enum SetError {
     Declined,
     Refused(ErrorReply),
 }
 
 /// Whether this node answers any commands alone in this view. If not, callers need not try.
-pub(crate) fn answers_alone(shared: &Shared, topology: &Topology) -> bool {
+pub(crate) fn is_available(shared: &Shared, topology: &Topology) -> bool {
     topology.layout().is_some_and(|layout| {
         let replicas = layout.replica_count();
         replicas == 1 || shared.levels.has_namespaces() || shared.read_level(topology, b"").needed(replicas) == 1
     })
 }
 
-impl Alone<'_> {
+impl FastPath<'_> {
     /// See [`Node::answer_together`](super::Node::answer_together).
     pub(crate) fn answer_all<'c>(
         &self,
@@ -141,13 +141,13 @@ impl Alone<'_> {
 
     fn answer_one(&self, command: &Command<'_>, key: Option<KeyRef<'_>>, out: &mut BytesMut) -> Option<Answered> {
         match (command, key) {
-            (Command::Get { keys, with_cas }, _) => self.get_alone(keys, key, *with_cas, out),
-            (Command::MetaGet(request), Some(key)) => self.meta_get_alone(request, key, out),
+            (Command::Get { keys, with_cas }, _) => self.get(keys, key, *with_cas, out),
+            (Command::MetaGet(request), Some(key)) => self.meta_get(request, key, out),
             (Command::Store { flags, exptime, value, .. }, Some(key)) => {
                 let expiry = self.shared.exptimes(self.now)(*exptime);
-                self.set_alone(key, &NewValue { value, flags: *flags, expiry }, out)
+                self.set(key, &BorrowedValue { value, flags: *flags, expiry }, out)
             }
-            (Command::MetaSet { request, value, .. }, Some(key)) => self.meta_set_alone(request, key, value, out),
+            (Command::MetaSet { request, value, .. }, Some(key)) => self.meta_set(request, key, value, out),
             (Command::MetaNoop, _) => {
                 Response::MetaNoop.encode(out);
                 Some(Answered { status: AnswerStatus::Hit, level: None })
@@ -157,18 +157,12 @@ impl Alone<'_> {
     }
 
     /// `only` is the key with its hash, if there is exactly one.
-    fn get_alone(
-        &self,
-        keys: &Keys<'_>,
-        only: Option<KeyRef<'_>>,
-        with_cas: bool,
-        out: &mut BytesMut,
-    ) -> Option<Answered> {
+    fn get(&self, keys: &Keys<'_>, only: Option<KeyRef<'_>>, with_cas: bool, out: &mut BytesMut) -> Option<Answered> {
         let start = out.len();
         let level = self.shared.read_level(self.topology, keys.iter().next().unwrap_or_default());
         let is_shared = only.is_some() || self.tally.namespace_reads.is_empty();
-        let (hits, misses, of_namespaces) = (0, 0, Vec::new());
-        let mut get = Answering { with_cas, start, level: is_shared.then_some(level), hits, misses, of_namespaces };
+        let (hits, misses, namespace_hits) = (0, 0, Vec::new());
+        let mut get = Answering { with_cas, start, level: is_shared.then_some(level), hits, misses, namespace_hits };
         if let Some(key) = only {
             if let Some(value_len) = self.put_value(&mut get, key, out)? {
                 self.tally.count_hit(false, key.len(), value_len);
@@ -180,7 +174,7 @@ impl Alone<'_> {
         }
         put_end(out);
         self.tally.count_reads(false, get.hits, get.misses);
-        for (index, is_hit) in get.of_namespaces {
+        for (index, is_hit) in get.namespace_hits {
             self.tally.namespace_reads.count(index, is_hit);
         }
         Some(Answered { status: if get.hits > 0 { AnswerStatus::Hit } else { AnswerStatus::Miss }, level: Some(level) })
@@ -210,7 +204,7 @@ impl Alone<'_> {
 
     /// Appends one value, unless it is a miss, and returns its length. `None` if this node cannot answer alone.
     fn put_value(&self, get: &mut Answering, key: KeyRef<'_>, out: &mut BytesMut) -> Option<Option<usize>> {
-        if !self.shared.reads_alone(self.topology, key, get.level) {
+        if !self.shared.can_read_locally(self.topology, key, get.level) {
             return None;
         }
         let put = |item: &ItemView<'_>| {
@@ -234,17 +228,17 @@ impl Alone<'_> {
             ItemLookup::Absent | ItemLookup::Declined => return None,
         };
         if !self.tally.namespace_reads.is_empty() {
-            get.of_namespaces.push((self.shared.namespace_number(key.as_bytes()), found.is_some()));
+            get.namespace_hits.push((self.shared.namespace_number(key.as_bytes()), found.is_some()));
         }
         Some(found)
     }
 
-    fn set_alone(&self, key: KeyRef<'_>, new: &NewValue<'_>, out: &mut BytesMut) -> Option<Answered> {
+    fn set(&self, key: KeyRef<'_>, new: &BorrowedValue<'_>, out: &mut BytesMut) -> Option<Answered> {
         let level = self.shared.write_level(self.topology, key.as_bytes());
-        match self.put_alone(key, level, new) {
+        match self.store_value(key, level, new) {
             Ok(_) => Response::Stored.encode(out),
-            Err(Unset::Declined) => return None,
-            Err(Unset::Refused(error)) => {
+            Err(SetError::Declined) => return None,
+            Err(SetError::Refused(error)) => {
                 Response::Failed(error).encode(out);
                 return Some(Answered { status: AnswerStatus::Error, level: Some(level) });
             }
@@ -253,35 +247,35 @@ impl Alone<'_> {
     }
 
     /// Sets a value as a write at level one does, if this node is the key's only home. Returns the cas token.
-    fn put_alone(&self, key: KeyRef<'_>, level: Level, new: &NewValue<'_>) -> Result<u64, Unset> {
+    fn store_value(&self, key: KeyRef<'_>, level: Level, new: &BorrowedValue<'_>) -> Result<u64, SetError> {
         let Self { topology, now, .. } = *self;
         let partition = key.partition();
-        let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return Err(Unset::Declined) };
+        let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return Err(SetError::Declined) };
         let is_ours = is_only_replica(layout, me, partition)
             && level.needed(1) == 1
-            && self.shared.is_counted(topology, partition);
+            && self.shared.counts_in_quorum(topology, partition);
         if !is_ours || key.len() + new.value.len() > self.shared.settings().item_bytes_max {
-            return Err(Unset::Declined);
+            return Err(SetError::Declined);
         }
         let (updated, token) = self.shared.store.update(now, key, |held| {
             let before = held.version().unwrap_or_default();
             let stamp = self.shared.clock.stamp(now, me, before.stamp);
             let version = Version { ballot: held.promised().max(before.ballot), stamp };
-            let NewValue { value, flags, expiry } = *new;
+            let BorrowedValue { value, flags, expiry } = *new;
             let item = ItemRef { value: ValueRef::Part(value), flags, cas: stamp.0, expiry, marks: Marks::NONE };
             (store::Change::Write(EntryRef { version, body: BodyRef::Item(item) }), stamp.0)
         });
         if !self.shared.is_current(topology) {
             // A new home may have copied the partition before this set. The long way brings the set there.
-            return Err(Unset::Declined);
+            return Err(SetError::Declined);
         }
         self.tally.count_store(key.len(), new.value.len());
         match updated {
             UpdateOutcome::Put | UpdateOutcome::Kept => Ok(token),
-            UpdateOutcome::TooLarge => Err(Unset::Refused(ErrorReply::ObjectTooLarge)),
+            UpdateOutcome::TooLarge => Err(SetError::Refused(ErrorReply::ObjectTooLarge)),
             UpdateOutcome::OutOfMemory => {
                 self.tally.counters.store_no_memory.increment();
-                Err(Unset::Refused(ErrorReply::OutOfMemoryStoring))
+                Err(SetError::Refused(ErrorReply::OutOfMemoryStoring))
             }
         }
     }

@@ -24,7 +24,7 @@ const STEP_AFTER: Duration = Duration::from_millis(1);
 
 /// Work on the whole store that runs in steps.
 #[derive(Debug)]
-pub(crate) enum Chore {
+pub(crate) enum StoreTask {
     /// A crawl, with the number of places left.
     Crawl(usize),
     /// The store shrinks to a smaller limit.
@@ -35,13 +35,13 @@ impl Commands {
     /// Answers at once, unless other nodes must be asked.
     pub(crate) fn administer(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
         let response = match command {
-            Command::Stats { arguments: b"cluster" } => return self.start_sum(ctx, ticket, SumFormat::Sum),
+            Command::Stats { arguments: b"cluster" } => return self.start_sum(ctx, ticket, SumFormat::SumOp),
             Command::ConfigGetStatus => return self.start_sum(ctx, ticket, SumFormat::Status),
-            Command::ConfigDrain => want_drain(ctx),
+            Command::ConfigDrain => request_drain(ctx),
             Command::Stats { arguments } => stats::respond(ctx.shared, ctx.cluster(), arguments),
             Command::MemoryLimit { megabytes, .. } => self.set_memory_limit(ctx, *megabytes),
             Command::Crawler(what) => self.crawl(ctx, *what),
-            Command::ConfigGetCluster => return self.start_listing(ctx, ticket),
+            Command::ConfigGetCluster => return self.start_node_list(ctx, ticket),
             Command::ConfigGetRing => advertised_ring(ctx.shared),
             _ => Response::Failed(ErrorReply::Unknown),
         };
@@ -53,7 +53,7 @@ impl Commands {
         if !ctx.shared.set_memory_limit(bytes) {
             return Response::Failed(ErrorReply::MemoryLimitFailed);
         }
-        self.start_chore(ctx, Chore::Shrink);
+        self.start_task(ctx, StoreTask::Shrink);
         Response::Ok
     }
 
@@ -69,7 +69,7 @@ impl Commands {
                 if !ctx.shared.crawling.swap(true, Ordering::Relaxed) {
                     ctx.shared.crawls.fetch_add(1, Ordering::Relaxed);
                     let slots = ctx.shared.store.sweep_len();
-                    self.start_chore(ctx, Chore::Crawl(slots));
+                    self.start_task(ctx, StoreTask::Crawl(slots));
                 }
                 Response::Ok
             }
@@ -78,16 +78,16 @@ impl Commands {
         }
     }
 
-    fn start_chore(&mut self, ctx: &mut Context<'_>, chore: Chore) {
-        let id = self.chores.insert(chore);
-        self.step_chore(ctx, id);
+    fn start_task(&mut self, ctx: &mut Context<'_>, task: StoreTask) {
+        let id = self.tasks.insert(task);
+        self.step_task(ctx, id);
     }
 
     /// Runs the next step of a chore, and ends the chore after its last.
-    pub(crate) fn step_chore(&mut self, ctx: &mut Context<'_>, id: OpId) {
+    pub(crate) fn step_task(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let (store, now) = (&ctx.shared.store, ctx.cluster());
-        let done = match self.chores.get_mut(id) {
-            Some(Chore::Crawl(left)) => {
+        let done = match self.tasks.get_mut(id) {
+            Some(StoreTask::Crawl(left)) => {
                 let step = CRAWL_STEP.min(*left);
                 store.sweep(now, step);
                 *left -= step;
@@ -97,19 +97,19 @@ impl Commands {
                 }
                 done
             }
-            Some(Chore::Shrink) => ctx.shared.shrink(now),
+            Some(StoreTask::Shrink) => ctx.shared.shrink(now),
             _ => return,
         };
         if done {
-            self.chores.close(id, ctx);
+            self.tasks.close(id, ctx);
         } else {
-            self.chores.set_timer(ctx.mono().after(STEP_AFTER), id, ctx);
+            self.tasks.set_timer(ctx.mono().after(STEP_AFTER), id, ctx);
         }
     }
 }
 
 /// A client asks this node to leave the ring.
-fn want_drain(ctx: &Context<'_>) -> Response {
+fn request_drain(ctx: &Context<'_>) -> Response {
     if !ctx.shared.settings().drain_enabled {
         return Response::ServerError("drain is disabled on this node".into());
     }
@@ -118,7 +118,7 @@ fn want_drain(ctx: &Context<'_>) -> Response {
     }
     // The control thread begins at its next tick.
     if ctx.shared.drain_view().state == DrainState::None {
-        ctx.shared.drain_wanted.store(true, Ordering::Relaxed);
+        ctx.shared.drain_requested.store(true, Ordering::Relaxed);
     }
     Response::Ok
 }

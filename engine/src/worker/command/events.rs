@@ -5,24 +5,24 @@ use memring_protocol::key::Key;
 use memring_protocol::message::{Mutation, Outcome, RemoveMutation, StoreMode, StoreMutation};
 use memring_protocol::text::WatchKinds;
 
-use super::parent::{Parent, Unkept, Who};
+use super::parent::{RejectReason, Requester, WriteParent};
 use crate::cluster::mutation::counts_as_cas;
 use crate::effect::{Effect, Ticket};
-use crate::event::{Event, StoreStatus, StoreWord};
+use crate::event::{Event, StoreCommand, StoreStatus};
 use crate::store::MissReason;
 use crate::worker::runtime::context::Context;
-use crate::worker::runtime::watching::{Before, class};
-use crate::worker::write::{Write, WriteEnd};
+use crate::worker::runtime::watching::{PriorState, class};
+use crate::worker::write::{Write, WriteResult};
 
 /// Tells how a client's write ended. Nothing is told of a write in doubt.
-pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &Write<Parent>, end: &WriteEnd) {
+pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &Write<WriteParent>, end: &WriteResult) {
     if ctx.shared.watched() == WatchKinds::NONE {
         return;
     }
-    let (Some(ticket), WriteEnd::Done(outcome)) = (write.parent.who.ticket(), end) else { return };
+    let (Some(ticket), WriteResult::Done(outcome)) = (write.parent.who.ticket(), end) else { return };
     let (key, before) = (&write.key, &write.parent.before);
-    if let Who::Refused(_, reason) = write.parent.who {
-        emit_rejected(ctx, ticket, key.clone(), reason, StoreWord::Set);
+    if let Requester::Refused(_, reason) = write.parent.who {
+        emit_rejected(ctx, ticket, key.clone(), reason, StoreCommand::Set);
         ctx.emit_lookup(ticket, key, before);
         return;
     }
@@ -31,16 +31,16 @@ pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &Write<Parent>, end: &Wri
             ctx.emit_lookup(ticket, key, before);
             if let Some((status, size)) = stored_size(store, outcome) {
                 let ttl_s = ttl_s(stored_expiry(store, outcome, before), ctx.cluster());
-                ctx.emit_store(ticket, key, (status, word_of(&write.mutation, store.mode)), (size, ttl_s));
+                ctx.emit_store(ticket, key, (status, event_verb(&write.mutation, store.mode)), (size, ttl_s));
             }
         }
         (Mutation::Arithmetic(_), Outcome::Stored { bytes, .. }) => {
             // memcached looks the key up again before it adds, and sets the expiry afterwards.
             ctx.emit_lookup(ticket, key, before);
-            if matches!(before, Before::Missing(_)) {
-                ctx.emit_lookup(ticket, key, &Before::Missing(MissReason::Absent));
+            if matches!(before, PriorState::Missing(_)) {
+                ctx.emit_lookup(ticket, key, &PriorState::Missing(MissReason::Absent));
             }
-            ctx.emit_store(ticket, key, (StoreStatus::Stored, StoreWord::Add), (*bytes as usize, 0));
+            ctx.emit_store(ticket, key, (StoreStatus::Stored, StoreCommand::Add), (*bytes as usize, 0));
         }
         (Mutation::Remove(remove), Outcome::Deleted) => emit_removal(ctx, ticket, write, remove),
         (Mutation::MetaGet(fetch), Outcome::Item(fetched)) => {
@@ -60,7 +60,7 @@ pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &Write<Parent>, end: &Wri
     }
 }
 
-fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &Write<Parent>, remove: &RemoveMutation) {
+fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &Write<WriteParent>, remove: &RemoveMutation) {
     let (key, before) = (&write.key, &write.parent.before);
     ctx.emit_lookup(ticket, key, before);
     let instead = remove.invalidate.unwrap_or_default();
@@ -68,13 +68,13 @@ fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &Write<Parent>, re
     if empties {
         ctx.emit_lookup(ticket, key, before);
         let ttl_s = ttl_s(instead.expiry.unwrap_or(Expiry::NEVER), ctx.cluster());
-        ctx.emit_store(ticket, key, (StoreStatus::Stored, StoreWord::Set), (0, ttl_s));
+        ctx.emit_store(ticket, key, (StoreStatus::Stored, StoreCommand::Set), (0, ttl_s));
     }
     if !instead.stale && ctx.shared.watched().has(WatchKinds::DELETIONS) {
         let size = if empties { Some(0) } else { before.size() };
         let deleted = Event::Deleted {
             key: key.to_bytes(),
-            meta: matches!(write.parent.who, Who::Meta(_)),
+            meta: matches!(write.parent.who, Requester::Meta(_)),
             class: size.map_or(0, |size| class(key, size)),
             size: size.unwrap_or(0),
         };
@@ -83,14 +83,14 @@ fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &Write<Parent>, re
 }
 
 /// Tells of a value that was not received.
-pub(crate) fn emit_rejected(ctx: &mut Context<'_>, ticket: Ticket, key: Key, reason: Unkept, word: StoreWord) {
+pub(crate) fn emit_rejected(ctx: &mut Context<'_>, ticket: Ticket, key: Key, reason: RejectReason, word: StoreCommand) {
     if ctx.shared.watched().has(WatchKinds::MUTATIONS) {
         let stored = Event::Stored {
             connection: ticket.connection,
             key: key.to_bytes(),
             status: match reason {
-                Unkept::TooLarge => StoreStatus::TooLarge,
-                Unkept::NoMemory => StoreStatus::NoMemory,
+                RejectReason::TooLarge => StoreStatus::TooLarge,
+                RejectReason::NoMemory => StoreStatus::NoMemory,
             },
             word,
             ttl_s: 0,
@@ -106,14 +106,14 @@ fn ttl_s(expiry: Expiry, now: UnixMillis) -> u32 {
     expiry.seconds_left(now).map_or(0, |left| left as u32)
 }
 
-fn word_of(mutation: &Mutation, mode: StoreMode) -> StoreWord {
+fn event_verb(mutation: &Mutation, mode: StoreMode) -> StoreCommand {
     match mode {
-        StoreMode::Set | StoreMode::Replace if counts_as_cas(mutation) => StoreWord::Cas,
-        StoreMode::Set => StoreWord::Set,
-        StoreMode::Add => StoreWord::Add,
-        StoreMode::Replace => StoreWord::Replace,
-        StoreMode::Append => StoreWord::Append,
-        StoreMode::Prepend => StoreWord::Prepend,
+        StoreMode::Set | StoreMode::Replace if counts_as_cas(mutation) => StoreCommand::Cas,
+        StoreMode::Set => StoreCommand::Set,
+        StoreMode::Add => StoreCommand::Add,
+        StoreMode::Replace => StoreCommand::Replace,
+        StoreMode::Append => StoreCommand::Append,
+        StoreMode::Prepend => StoreCommand::Prepend,
     }
 }
 
@@ -132,10 +132,10 @@ fn stored_size(store: &StoreMutation, outcome: &Outcome) -> Option<(StoreStatus,
 }
 
 /// The expiry of a store command's item. An item that was extended, or replaced by an older state, keeps its own.
-fn stored_expiry(store: &StoreMutation, outcome: &Outcome, before: &Before) -> Expiry {
+fn stored_expiry(store: &StoreMutation, outcome: &Outcome, before: &PriorState) -> Expiry {
     let joins = matches!(store.mode, StoreMode::Append | StoreMode::Prepend);
     match before {
-        Before::Held(item) if matches!(outcome, Outcome::Stored { .. }) => {
+        PriorState::Held(item) if matches!(outcome, Outcome::Stored { .. }) => {
             let older = store.accept_older && store.compare.is_some_and(|token| token < item.cas);
             if joins || older { item.expiry } else { store.new.expiry }
         }

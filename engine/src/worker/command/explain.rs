@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The requests of one worker that wait for other members.
 #[derive(Debug)]
-pub(crate) struct Inquiries {
+pub(crate) struct ExplainOps {
     pub(super) ops: Ops<ExplainOp>,
 }
 
@@ -32,7 +32,7 @@ pub(super) struct ExplainOp {
     answers: Vec<(String, MemberAnswer)>,
 }
 
-impl Inquiries {
+impl ExplainOps {
     pub(super) fn new() -> Self {
         Self { ops: Ops::new(Timer::Explain) }
     }

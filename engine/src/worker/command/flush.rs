@@ -20,10 +20,10 @@ use memring_protocol::text::Response;
 use memring_protocol::version::{SLOTS_MAX, Slot, Stamp};
 
 use super::Commands;
-use super::flush_support::Support;
+use super::flush_support::SupportCheck;
 use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
-use crate::state::contact::IN_TOUCH;
+use crate::state::flush_sync::FLUSH_SYNC_TTL;
 use crate::state::{Layout, Shared};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
@@ -34,11 +34,11 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// How long the second round waits after the last answer. A home that does not hear of the flush stops ordering writes
 /// before that (`contact`).
-const COMMIT_TIMEOUT: Duration = IN_TOUCH.saturating_add(Duration::from_millis(100));
+const COMMIT_TIMEOUT: Duration = FLUSH_SYNC_TTL.saturating_add(Duration::from_millis(100));
 
 /// When a flush happens.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum When {
+pub(crate) enum FlushSchedule {
     Now,
     At(UnixMillis),
     /// Partition by partition, over this many milliseconds.
@@ -51,7 +51,7 @@ pub(crate) enum When {
 #[derive(Debug)]
 pub(crate) struct Flush {
     ticket: Ticket,
-    when: When,
+    schedule: FlushSchedule,
     highest: Stamp,
     needed: usize,
     /// The number of ring members when this round began.
@@ -60,16 +60,16 @@ pub(crate) struct Flush {
     took: Slots,
     waiting: Slots,
     committing: bool,
-    support: Support,
+    support: SupportCheck,
 }
 
 impl Commands {
-    pub(crate) fn start_flush(&mut self, ctx: &mut Context<'_>, ticket: Ticket, when: When) {
+    pub(crate) fn start_flush(&mut self, ctx: &mut Context<'_>, ticket: Ticket, schedule: FlushSchedule) {
         let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else {
             ctx.effects.push(Effect::Respond(ticket, Response::Unmet(ctx.shared.no_ring_text())));
             return;
         };
-        if matches!(when, When::Over(_)) && ctx.shared.store.flush().running(ctx.cluster()).is_some() {
+        if matches!(schedule, FlushSchedule::Over(_)) && ctx.shared.store.flush().running(ctx.cluster()).is_some() {
             // A second paced flush would have to do the rest of the first at once.
             let refusal = Response::ServerError("a paced flush goes on already".to_owned());
             ctx.effects.push(Effect::Respond(ticket, refusal));
@@ -80,14 +80,14 @@ impl Commands {
         let waiting = others_up(ctx, layout, me);
         let highest = ctx.shared.clock.latest();
         let took = Slots::from_slice(&[me]);
-        let mut support = Support::default();
-        let probe = if matches!(when, When::Prefix(..)) {
+        let mut support = SupportCheck::default();
+        let probe = if matches!(schedule, FlushSchedule::Prefix(..)) {
             support.on_report(&ctx.shared.prefix_support.of_members(&layout.config));
             ctx.shared.prefix_request(PrefixTable::default())
         } else {
             Request::Control(ControlRequest::FlushProbe)
         };
-        let flush = Flush { ticket, when, highest, needed, members, took, waiting, committing: false, support };
+        let flush = Flush { ticket, schedule, highest, needed, members, took, waiting, committing: false, support };
         let id = self.flushes.insert(flush);
         self.flushes.set_timer(ctx.mono().after(PROBE_TIMEOUT), id, ctx);
         self.send_flush_round(ctx, id, &probe);
@@ -102,7 +102,7 @@ impl Commands {
                 self.on_flush_reply(ctx, id, slot, committing, None);
             }
         }
-        self.judge_flush(ctx, id);
+        self.check_flush(ctx, id);
     }
 
     /// The answer of a member; `None` when it is lost.
@@ -137,13 +137,13 @@ impl Commands {
             }
             _ => {}
         }
-        self.judge_flush(ctx, id);
+        self.check_flush(ctx, id);
     }
 
     /// The first round ends once every member that seems alive has answered or is lost. The second ends early only if
     /// all members have taken the flush. A member that seems dead, or that this node cannot reach, may still order
     /// writes for a while: so the second round waits until that time is over.
-    fn judge_flush(&mut self, ctx: &mut Context<'_>, id: OpId) {
+    fn check_flush(&mut self, ctx: &mut Context<'_>, id: OpId) {
         if let Some(flush) = self.flushes.get(id)
             && flush.waiting.is_empty()
             && (!flush.committing || flush.took.len() == flush.members)
@@ -162,7 +162,7 @@ impl Commands {
             self.finish_flush(ctx, id);
             return;
         }
-        let (highest, when) = (flush.highest, flush.when.clone());
+        let (highest, schedule) = (flush.highest, flush.schedule.clone());
         let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else { return };
         flush.committing = true;
         flush.members = layout.config.members.len();
@@ -170,7 +170,7 @@ impl Commands {
         flush.waiting = others_up(ctx, layout, me);
         ctx.shared.clock.observe(highest);
         let stamp = ctx.shared.clock.stamp(ctx.cluster(), me, highest);
-        let Some(request) = commit(ctx.shared, ctx.cluster(), when, stamp) else {
+        let Some(request) = commit(ctx.shared, ctx.cluster(), schedule, stamp) else {
             let refusal = format!(
                 "too many prefix flushes are pending ({PREFIXES_MAX}): they end 10 to 20 minutes after every node has them; \
                  try again later, or flush a shorter prefix that covers some of them"
@@ -211,7 +211,7 @@ impl Commands {
 impl Flush {
     /// Why the members cannot apply this flush, at the end of its first round.
     fn unsupported(&self, layout: &Layout) -> Option<String> {
-        if self.committing || !matches!(self.when, When::Prefix(..)) {
+        if self.committing || !matches!(self.schedule, FlushSchedule::Prefix(..)) {
             return None;
         }
         // Without a majority, the missing quorum is the better explanation.
@@ -222,14 +222,14 @@ impl Flush {
 }
 
 /// Applies a flush on this node, and returns the request of the second round. `None` if the table of prefixes is full.
-fn commit(shared: &Shared, now: UnixMillis, when: When, stamp: Stamp) -> Option<Request> {
+fn commit(shared: &Shared, now: UnixMillis, schedule: FlushSchedule, stamp: Stamp) -> Option<Request> {
     let none = FlushState::default();
-    shared.take_flush(match when {
+    shared.merge_flush(match schedule {
         // Also set as pending, in the past: so it replaces any flush that was still to come.
-        When::Now => FlushState { floor: stamp, pending: Some((stamp, UnixMillis(0))), ..none },
-        When::At(at) => FlushState { pending: Some((stamp, at)), ..none },
-        When::Over(over_ms) => FlushState { paced: Some(PacedFlush { stamp, from: now, over_ms }), ..none },
-        When::Prefix(prefix, at) => {
+        FlushSchedule::Now => FlushState { floor: stamp, pending: Some((stamp, UnixMillis(0))), ..none },
+        FlushSchedule::At(at) => FlushState { pending: Some((stamp, at)), ..none },
+        FlushSchedule::Over(over_ms) => FlushState { paced: Some(PacedFlush { stamp, from: now, over_ms }), ..none },
+        FlushSchedule::Prefix(prefix, at) => {
             let flush = match at {
                 Some(at) => PrefixTable::single_delayed(&prefix, stamp, at),
                 None => PrefixTable::single(&prefix, stamp),

@@ -10,13 +10,13 @@ use memring_protocol::version::Slot;
 
 /// What the first round of a prefix flush has found out about the members.
 #[derive(Debug, Default)]
-pub(super) struct Support {
+pub(super) struct SupportCheck {
     /// Whether each member supports prefix flushes, by the word of others.
     reported: BTreeMap<Slot, bool>,
     refused: BTreeSet<Slot>,
 }
 
-impl Support {
+impl SupportCheck {
     /// Adds what one node knows. If two nodes disagree, the member counts as one without support.
     pub(super) fn on_report(&mut self, report: &[(Slot, bool)]) {
         for (slot, is_supported) in report {

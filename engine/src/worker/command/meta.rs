@@ -16,14 +16,14 @@ use memring_protocol::text::{
 
 use super::call::{Kind, MetaCall};
 use super::meta_answers::{debug_response, hit_response, respond};
-use super::{Commands, Who};
+use super::{Commands, Requester};
 use crate::cluster::mutation::counts_as_cas;
 use crate::effect::{Effect, Ticket};
 use crate::state::Unmet;
 use crate::store::MissReason;
 use crate::worker::read::{KeyReads, Read, ReplyShape};
 use crate::worker::runtime::context::Context;
-use crate::worker::write::{Target, WriteEnd};
+use crate::worker::write::{Target, WriteResult};
 
 impl Commands {
     pub(crate) fn start_meta_get(&mut self, ctx: &mut Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) {
@@ -41,7 +41,7 @@ impl Commands {
                 token: request.token(),
                 is_peek: request.is_peek(),
             };
-            self.start_write(ctx, target, Mutation::MetaGet(fetch), Who::Meta(call), None);
+            self.start_write(ctx, target, Mutation::MetaGet(fetch), Requester::Meta(call), None);
         } else {
             self.start_meta_read(ctx, target.key, call);
         }
@@ -69,7 +69,7 @@ impl Commands {
 
     /// A read that changes nothing, unless it finds an item that is stale or has a lease.
     fn start_meta_read(&mut self, ctx: &mut Context<'_>, key: Key, mut call: MetaCall) {
-        call.missing = ctx.missing_before(&key);
+        call.missing = ctx.miss_reason(&key);
         let (noticed, target) = (call.is_noticed(), Target::at(key, call.level));
         match self.reads.read_at_once(ctx, &target, noticed) {
             Some(found) => self.end_meta_read(ctx, target.key, call, Ok(Some(found))),
@@ -97,7 +97,7 @@ impl Commands {
                 call.seen = Some(seen);
                 let fetch = GetMutation { is_peek: call.unnoticed, ..GetMutation::default() };
                 let target = Target::at(key, call.level);
-                self.start_write(ctx, target, Mutation::MetaGet(fetch), Who::Meta(call), None);
+                self.start_write(ctx, target, Mutation::MetaGet(fetch), Requester::Meta(call), None);
             }
             Ok(found) => {
                 let size = found.as_ref().map(|(item, _)| item.value.len());
@@ -141,13 +141,13 @@ impl Commands {
             token: request.token().filter(|&token| token != 0),
             create: joins && request.vivify().is_some(),
         };
-        self.start_write(ctx, target, Mutation::Store(store), Who::Meta(call), None);
+        self.start_write(ctx, target, Mutation::Store(store), Requester::Meta(call), None);
     }
 
     pub(crate) fn start_meta_delete(&mut self, ctx: &mut Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) {
         let expiry = ctx.shared.exptimes(ctx.cluster());
-        let stays = request.invalidates() || request.empties();
-        let instead = stays.then(|| Invalidate {
+        let keeps_item = request.invalidates() || request.empties();
+        let instead = keeps_item.then(|| Invalidate {
             stale: request.invalidates(),
             empty: request.empties().then(|| request.flags()),
             expiry: request.exptime().map(expiry),
@@ -156,7 +156,7 @@ impl Commands {
         let remove = RemoveMutation { compare: request.compare(), invalidate: instead };
         let call = MetaCall::new(ticket, Kind::Delete(request.invalidates()), request, expiry);
         let target = Target::at(request.key().to_key(), request.level());
-        self.start_write(ctx, target, Mutation::Remove(remove), Who::Meta(call), None);
+        self.start_write(ctx, target, Mutation::Remove(remove), Requester::Meta(call), None);
     }
 
     pub(crate) fn start_meta_arithmetic(
@@ -181,7 +181,7 @@ impl Commands {
         };
         let call = MetaCall::new(ticket, Kind::Arithmetic, request, expiry);
         let target = Target::at(request.key().to_key(), request.level());
-        self.start_write(ctx, target, Mutation::Arithmetic(count), Who::Meta(call), None);
+        self.start_write(ctx, target, Mutation::Arithmetic(count), Requester::Meta(call), None);
     }
 
     /// Answers a meta command that ran at the leader.
@@ -191,11 +191,11 @@ impl Commands {
         key: &Key,
         mutation: &Mutation,
         call: &MetaCall,
-        end: WriteEnd,
+        end: WriteResult,
     ) {
         let outcome = match end {
-            WriteEnd::Done(outcome) => outcome,
-            WriteEnd::Unmet(acknowledged, needed) => {
+            WriteResult::Done(outcome) => outcome,
+            WriteResult::Unmet(acknowledged, needed) => {
                 if call.is_read() {
                     ctx.counters.reads_unmet.increment();
                 }

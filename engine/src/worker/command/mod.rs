@@ -8,9 +8,9 @@ mod events;
 mod explain;
 mod flush;
 mod flush_support;
-mod listing;
 mod meta;
 pub(crate) mod meta_answers;
+mod node_list;
 mod parent;
 mod sum;
 
@@ -22,38 +22,38 @@ use memring_protocol::message::{
 };
 use memring_protocol::text::{Command, Direction, ErrorReply, Keys, MetaKey, Response, StoreVerb};
 
-use self::admin::Chore;
+use self::admin::StoreTask;
 use self::call::MetaCall;
 use self::events::{emit_rejected, emit_write};
-use self::explain::Inquiries;
-use self::flush::{Flush, When};
-use self::listing::NodeListOp;
-pub use self::parent::Unkept;
-pub(crate) use self::parent::{Parent, Who};
-use self::sum::Sum;
+use self::explain::ExplainOps;
+use self::flush::{Flush, FlushSchedule};
+use self::node_list::NodeListOp;
+pub use self::parent::RejectReason;
+pub(crate) use self::parent::{Requester, WriteParent};
+use self::sum::SumOp;
 use super::read::{Read, Reads, ReplyShape, key_of};
 use super::runtime::context::Context;
 use super::runtime::ops::Ops;
 use super::runtime::purpose::KeyReadId;
 use super::runtime::timers::Timer;
-use super::runtime::watching::Before;
-use super::write::{Target, Write, WriteEnd, Writes};
+use super::runtime::watching::PriorState;
+use super::write::{Target, Write, WriteResult, Writes};
 use crate::effect::{Effect, Ticket};
-use crate::event::StoreWord;
+use crate::event::StoreCommand;
 use crate::now::Mono;
-use crate::report::{StatusText, VERSION};
+use crate::report::{StatusFormatter, VERSION};
 
 /// The requests of one thread's clients, and the operations behind them.
 pub(crate) struct Commands {
     pub(crate) reads: Reads<MetaCall>,
-    pub(crate) writes: Writes<Parent>,
+    pub(crate) writes: Writes<WriteParent>,
     flushes: Ops<Flush>,
-    sums: Ops<Sum>,
+    sums: Ops<SumOp>,
     lists: Ops<NodeListOp>,
-    pub(crate) inquiries: Inquiries,
-    chores: Ops<Chore>,
+    pub(crate) explains: ExplainOps,
+    tasks: Ops<StoreTask>,
     /// Writes the answer to `config get status`. Without it the command is unknown.
-    pub(crate) status_text: Option<StatusText>,
+    pub(crate) status_formatter: Option<StatusFormatter>,
 }
 
 impl Commands {
@@ -64,16 +64,16 @@ impl Commands {
             flushes: Ops::new(Timer::Flush),
             sums: Ops::new(Timer::Sum),
             lists: Ops::new(Timer::List),
-            inquiries: Inquiries::new(),
-            chores: Ops::new(Timer::Chore),
-            status_text: None,
+            explains: ExplainOps::new(),
+            tasks: Ops::new(Timer::StoreTask),
+            status_formatter: None,
         }
     }
 
     /// How many operations are under way.
     pub(crate) fn len(&self) -> usize {
-        let own = self.flushes.len() + self.sums.len() + self.lists.len() + self.chores.len();
-        own + self.reads.len() + self.writes.len() + self.inquiries.ops.len()
+        let own = self.flushes.len() + self.sums.len() + self.lists.len() + self.tasks.len();
+        own + self.reads.len() + self.writes.len() + self.explains.ops.len()
     }
 
     /// Whether a timer still counts. Only operations cancel their timers.
@@ -84,8 +84,8 @@ impl Commands {
             Timer::Flush(id) => self.flushes.wake_at(id),
             Timer::Sum(id) => self.sums.wake_at(id),
             Timer::List(id) => self.lists.wake_at(id),
-            Timer::Explain(id) => self.inquiries.ops.wake_at(id),
-            Timer::Chore(id) => self.chores.wake_at(id),
+            Timer::Explain(id) => self.explains.ops.wake_at(id),
+            Timer::StoreTask(id) => self.tasks.wake_at(id),
             Timer::Takeover(..) | Timer::Replay => return true,
         };
         wake_at == Some(at)
@@ -99,8 +99,8 @@ impl Commands {
             Timer::Flush(id) => self.flushes.woken(id),
             Timer::Sum(id) => self.sums.woken(id),
             Timer::List(id) => self.lists.woken(id),
-            Timer::Explain(id) => self.inquiries.ops.woken(id),
-            Timer::Chore(id) => self.chores.woken(id),
+            Timer::Explain(id) => self.explains.ops.woken(id),
+            Timer::StoreTask(id) => self.tasks.woken(id),
             Timer::Takeover(..) | Timer::Replay => {}
         }
     }
@@ -111,48 +111,50 @@ impl Commands {
         ctx: &mut Context<'_>,
         target: Target,
         mutation: Mutation,
-        who: Who,
+        who: Requester,
         deadline: Option<Mono>,
     ) {
-        let before = if who.ticket().is_some() { ctx.look_before(&target.key) } else { Before::Unknown };
-        self.writes.start(ctx, target, mutation, Parent { who, before }, deadline);
+        let before = if who.ticket().is_some() { ctx.prior_state(&target.key) } else { PriorState::Unknown };
+        self.writes.start(ctx, target, mutation, WriteParent { who, before }, deadline);
     }
 
     /// Tells a client how its write ended, or a read what its leader has found.
-    pub(crate) fn end_write(&mut self, ctx: &mut Context<'_>, write: Write<Parent>, end: WriteEnd) {
-        if let (Who::Client(_) | Who::Meta(_), WriteEnd::Done(outcome)) = (&write.parent.who, &end) {
+    pub(crate) fn end_write(&mut self, ctx: &mut Context<'_>, write: Write<WriteParent>, end: WriteResult) {
+        if let (Requester::Client(_) | Requester::Meta(_), WriteResult::Done(outcome)) = (&write.parent.who, &end) {
             ctx.tally.count_cas(write.key.len(), &write.mutation, outcome);
-        } else if let (Who::Client(_) | Who::Meta(_), Mutation::Store(_)) = (&write.parent.who, &write.mutation) {
+        } else if let (Requester::Client(_) | Requester::Meta(_), Mutation::Store(_)) =
+            (&write.parent.who, &write.mutation)
+        {
             ctx.shared.failed_writes.note_unmet(&write.key, ctx.cluster());
         }
         emit_write(ctx, &write, &end);
         let Write { key, mutation, parent, .. } = write;
         match parent.who {
-            Who::Client(ticket) => answer_write(ctx, ticket, &mutation, end),
-            Who::Meta(call) => self.answer_meta(ctx, &key, &mutation, &call, end),
-            Who::Refused(ticket, reason) => answer_unkept(ctx, ticket, reason),
-            Who::Read(read_id) => {
+            Requester::Client(ticket) => answer_write(ctx, ticket, &mutation, end),
+            Requester::Meta(call) => self.answer_meta(ctx, &key, &mutation, &call, end),
+            Requester::Refused(ticket, reason) => answer_rejected(ctx, ticket, reason),
+            Requester::Read(read_id) => {
                 let outcome = match end {
-                    WriteEnd::Done(outcome) => Some(outcome),
-                    WriteEnd::Unmet(..) => None,
+                    WriteResult::Done(outcome) => Some(outcome),
+                    WriteResult::Unmet(..) => None,
                 };
                 self.reads.on_confirmed(ctx, read_id, outcome);
             }
-            Who::Gather(read_id) => {
+            Requester::Gather(read_id) => {
                 let result = match end {
-                    WriteEnd::Done(Outcome::Item(fetched)) => Ok(Some((fetched.item, fetched.access))),
-                    WriteEnd::Done(_) => Ok(None),
-                    WriteEnd::Unmet(..) => Err(()),
+                    WriteResult::Done(Outcome::Item(fetched)) => Ok(Some((fetched.item, fetched.access))),
+                    WriteResult::Done(_) => Ok(None),
+                    WriteResult::Unmet(..) => Err(()),
                 };
                 self.reads.set_result(ctx, read_id, result);
             }
-            Who::Replay(_) => debug_assert!(false, "replays are told before"),
+            Requester::Replay(_) => debug_assert!(false, "replays are told before"),
         }
     }
 
     pub(crate) fn start(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
         let expiry = ctx.shared.exptimes(ctx.cluster());
-        let client = Who::Client(ticket);
+        let client = Requester::Client(ticket);
         match command {
             Command::Get { keys, with_cas } => self.reads.start_get(ctx, ticket, keys, *with_cas),
             Command::GetAndTouch { exptime, keys, with_cas } => {
@@ -203,18 +205,18 @@ impl Commands {
             ctx.effects.push(Effect::Respond(ticket, Response::Failed(ErrorReply::FlushDisabled)));
             return;
         }
-        let when = match command {
-            Command::FlushOver { seconds, .. } => When::Over(u64::from(*seconds) * 1000),
+        let schedule = match command {
+            Command::FlushOver { seconds, .. } => FlushSchedule::Over(u64::from(*seconds) * 1000),
             Command::FlushPrefix { prefix, exptime, .. } => {
                 let at = exptime.and_then(|exptime| ctx.shared.flush_moment(exptime, ctx.cluster()));
-                When::Prefix(Bytes::copy_from_slice(prefix), at)
+                FlushSchedule::Prefix(Bytes::copy_from_slice(prefix), at)
             }
             Command::FlushAll { exptime: Some(exptime), .. } => {
-                ctx.shared.flush_moment(*exptime, ctx.cluster()).map_or(When::Now, When::At)
+                ctx.shared.flush_moment(*exptime, ctx.cluster()).map_or(FlushSchedule::Now, FlushSchedule::At)
             }
-            _ => When::Now,
+            _ => FlushSchedule::Now,
         };
-        self.start_flush(ctx, ticket, when);
+        self.start_flush(ctx, ticket, schedule);
     }
 
     fn start_meta(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
@@ -247,7 +249,7 @@ impl Commands {
             Command::Accepted { .. } => Response::Ok,
             Command::MetaNoop => Response::MetaNoop,
             Command::Quit => return,
-            Command::Explain { key } => return self.inquiries.start(ctx, ticket, key.to_key()),
+            Command::Explain { key } => return self.explains.start(ctx, ticket, key.to_key()),
             Command::Stats { .. }
             | Command::MemoryLimit { .. }
             | Command::Crawler(_)
@@ -273,7 +275,7 @@ impl Commands {
         let reads = keys.iter().cloned().map(Read::of).collect();
         let gather = self.reads.open(ctx, ReplyShape::Values { ticket, with_cas, touching: true }, reads);
         for (index, key) in keys.into_iter().enumerate() {
-            let parent = Who::Gather(KeyReadId { gather, index: index as u32 });
+            let parent = Requester::Gather(KeyReadId { gather, index: index as u32 });
             self.start_write(ctx, Target::of(key), Mutation::GetAndTouch(expiry), parent, None);
         }
     }
@@ -286,43 +288,43 @@ impl Commands {
         ticket: Ticket,
         key: &MetaKey<'_>,
         removes: bool,
-        reason: Unkept,
+        reason: RejectReason,
     ) {
         match reason {
-            Unkept::TooLarge => {
+            RejectReason::TooLarge => {
                 ctx.counters.store_too_large.increment();
                 ctx.shared.log_too_large();
                 ctx.shared.failed_writes.note_too_large(&key.to_key(), ctx.cluster());
             }
-            Unkept::NoMemory => ctx.counters.store_no_memory.increment(),
+            RejectReason::NoMemory => ctx.counters.store_no_memory.increment(),
         }
         let key = key.to_key();
         ctx.shared.details.note_store(key.as_bytes());
         if removes {
             let mutation = Mutation::Remove(RemoveMutation::default());
-            self.start_write(ctx, Target::of(key), mutation, Who::Refused(ticket, reason), None);
+            self.start_write(ctx, Target::of(key), mutation, Requester::Refused(ticket, reason), None);
         } else {
-            emit_rejected(ctx, ticket, key, reason, StoreWord::Unknown);
-            answer_unkept(ctx, ticket, reason);
+            emit_rejected(ctx, ticket, key, reason, StoreCommand::Unknown);
+            answer_rejected(ctx, ticket, reason);
         }
     }
 }
 
-fn answer_unkept(ctx: &mut Context<'_>, ticket: Ticket, reason: Unkept) {
+fn answer_rejected(ctx: &mut Context<'_>, ticket: Ticket, reason: RejectReason) {
     let error = match reason {
-        Unkept::TooLarge => ErrorReply::ObjectTooLarge,
-        Unkept::NoMemory => ErrorReply::OutOfMemoryStoring,
+        RejectReason::TooLarge => ErrorReply::ObjectTooLarge,
+        RejectReason::NoMemory => ErrorReply::OutOfMemoryStoring,
     };
     ctx.effects.push(Effect::Respond(ticket, Response::Failed(error)));
 }
 
-fn answer_write(ctx: &mut Context<'_>, ticket: Ticket, mutation: &Mutation, end: WriteEnd) {
+fn answer_write(ctx: &mut Context<'_>, ticket: Ticket, mutation: &Mutation, end: WriteResult) {
     let response = match end {
-        WriteEnd::Done(outcome) => {
+        WriteResult::Done(outcome) => {
             ctx.tally.count_write(mutation, &outcome);
             response_to(outcome)
         }
-        WriteEnd::Unmet(acknowledged, needed) => {
+        WriteResult::Unmet(acknowledged, needed) => {
             ctx.counters.writes_unmet.increment();
             Response::Unmet(ctx.shared.unmet_text(ctx.topology, Some((acknowledged, needed))))
         }

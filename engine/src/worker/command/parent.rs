@@ -2,12 +2,12 @@
 
 use super::call::MetaCall;
 use crate::effect::Ticket;
-use crate::worker::runtime::purpose::{KeyReadId, Missed};
-use crate::worker::runtime::watching::Before;
+use crate::worker::runtime::purpose::{KeyReadId, MissedWrite};
+use crate::worker::runtime::watching::PriorState;
 
 /// Why a value was not received.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Unkept {
+pub enum RejectReason {
     /// It exceeds the item limit.
     TooLarge,
     /// Too many large values are being received.
@@ -16,29 +16,29 @@ pub enum Unkept {
 
 /// Who waits, and what the key held when the write came, if somebody watches.
 #[derive(Debug)]
-pub(crate) struct Parent {
-    pub(crate) who: Who,
-    pub(crate) before: Before,
+pub(crate) struct WriteParent {
+    pub(crate) who: Requester,
+    pub(crate) before: PriorState,
 }
 
 /// Who waits for a write.
 #[derive(Clone, Debug)]
-pub(crate) enum Who {
+pub(crate) enum Requester {
     /// A client's command.
     Client(Ticket),
     /// A client's meta command.
     Meta(MetaCall),
     /// A client's value that was not received: the old value goes, and the answer gives the reason.
-    Refused(Ticket, Unkept),
+    Refused(Ticket, RejectReason),
     /// One key of a gat.
     Gather(KeyReadId),
     /// A key of a read whose homes differ.
     Read(KeyReadId),
     /// An entry that a home has missed, in a partition with a later term.
-    Replay(Box<Missed>),
+    Replay(Box<MissedWrite>),
 }
 
-impl Who {
+impl Requester {
     /// The client's request; `None` if the write is only a part or a result of one.
     pub(crate) fn ticket(&self) -> Option<Ticket> {
         match self {

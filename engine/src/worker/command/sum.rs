@@ -26,14 +26,14 @@ const SUM_TIMEOUT: Duration = Duration::from_millis(1000);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SumFormat {
     /// The sum of all counts.
-    Sum,
+    SumOp,
     /// The state of the cluster, with the load of each member.
     Status,
 }
 
 /// A sum on its way.
 #[derive(Debug)]
-pub(crate) struct Sum {
+pub(crate) struct SumOp {
     ticket: Ticket,
     format: SumFormat,
     loads: Vec<(Slot, MemberLoad)>,
@@ -56,7 +56,7 @@ impl Commands {
             .map_or_else(Slots::new, |layout| layout.config.members.iter().map(|member| member.slot).collect());
         let others = members.iter().copied().filter(|slot| Some(*slot) != me && ctx.topology.is_up(*slot));
         let waiting: Slots = others.collect();
-        let sum = Sum {
+        let sum = SumOp {
             ticket,
             format,
             loads: me.map(|me| (me, MemberLoad::of(&mine))).into_iter().collect(),
@@ -73,7 +73,7 @@ impl Commands {
                 self.on_stats_reply(ctx, id, slot, None);
             }
         }
-        self.judge_sum(ctx, id);
+        self.check_sum(ctx, id);
     }
 
     /// The counts of a member; `None` when they are lost. Names that this node does not add up are left out.
@@ -92,10 +92,10 @@ impl Commands {
                 }
             }
         }
-        self.judge_sum(ctx, id);
+        self.check_sum(ctx, id);
     }
 
-    fn judge_sum(&mut self, ctx: &mut Context<'_>, id: OpId) {
+    fn check_sum(&mut self, ctx: &mut Context<'_>, id: OpId) {
         if let Some(sum) = self.sums.get(id)
             && sum.waiting.is_empty()
         {
@@ -122,7 +122,7 @@ impl Commands {
         ctx.effects.push(Effect::Respond(sum.ticket, Response::Stats(lines)));
     }
 
-    fn status(&self, ctx: &Context<'_>, sum: &Sum) -> Response {
+    fn status(&self, ctx: &Context<'_>, sum: &SumOp) -> Response {
         let mut cluster = cluster_view(ctx.shared);
         for (slot, load) in &sum.loads {
             let member = ctx.topology.layout().and_then(|layout| layout.config.member(*slot));
@@ -134,7 +134,7 @@ impl Commands {
         }
         let namespaces = stats::namespaces::rows(&sum.counts);
         let view = StatusView { cluster, namespaces, drain: ctx.shared.drain_view() };
-        let text = self.status_text.as_ref().and_then(|write| write(ctx.shared, view));
+        let text = self.status_formatter.as_ref().and_then(|write| write(ctx.shared, view));
         text.map_or(Response::Failed(ErrorReply::Unknown), |text| config_text("status", &text))
     }
 }

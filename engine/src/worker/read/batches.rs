@@ -9,7 +9,7 @@ use memring_protocol::message::{ReadRequest, Request};
 use memring_protocol::version::Slot;
 
 use super::Reads;
-use crate::replica::How;
+use crate::replica::ReadOptions;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::purpose::{KeyReadId, KeyReadIds, Purpose};
 
@@ -19,8 +19,8 @@ const HELD_MAX: usize = 4 * READ_KEYS_MAX;
 #[derive(Debug)]
 struct QueryBatch {
     slot: Slot,
-    options: How,
-    is_again: bool,
+    options: ReadOptions,
+    is_retry: bool,
     keys: Vec<Key>,
     read_ids: KeyReadIds,
 }
@@ -43,25 +43,25 @@ impl QueryBatches {
         self.waiting > 0 && (!self.held || self.waiting >= HELD_MAX)
     }
 
-    pub(crate) fn push(&mut self, slot: Slot, options: How, read_id: KeyReadId, key: &Key) {
+    pub(crate) fn push(&mut self, slot: Slot, options: ReadOptions, read_id: KeyReadId, key: &Key) {
         self.add(slot, options, false, read_id, key);
     }
 
     /// For a key that a home has put off. It shares no message with new ones, or it would be put off for these again.
     #[cold]
-    pub(crate) fn push_again(&mut self, slot: Slot, options: How, read_id: KeyReadId, key: &Key) {
+    pub(crate) fn push_retry(&mut self, slot: Slot, options: ReadOptions, read_id: KeyReadId, key: &Key) {
         self.add(slot, options, true, read_id, key);
     }
 
     #[inline(always)]
-    fn add(&mut self, slot: Slot, options: How, is_again: bool, read_id: KeyReadId, key: &Key) {
+    fn add(&mut self, slot: Slot, options: ReadOptions, is_retry: bool, read_id: KeyReadId, key: &Key) {
         self.waiting += 1;
         // The last batch of its kind: the batches before it are full.
         let batch = self
             .batches
             .iter_mut()
             .rev()
-            .find(|batch| batch.slot == slot && batch.options == options && batch.is_again == is_again);
+            .find(|batch| batch.slot == slot && batch.options == options && batch.is_retry == is_retry);
         match batch.filter(|batch| batch.keys.len() < READ_KEYS_MAX) {
             Some(batch) => {
                 batch.keys.push(key.clone());
@@ -69,7 +69,7 @@ impl QueryBatches {
             }
             None => {
                 let read_ids = KeyReadIds::from_slice(&[read_id]);
-                self.batches.push(QueryBatch { slot, options, is_again, keys: vec![key.clone()], read_ids });
+                self.batches.push(QueryBatch { slot, options, is_retry, keys: vec![key.clone()], read_ids });
             }
         }
     }
@@ -89,9 +89,10 @@ impl<M> Reads<M> {
     pub(crate) fn send_queries(&mut self, ctx: &mut Context<'_>) {
         self.queries.waiting = 0;
         let mut batches = std::mem::take(&mut self.queries.batches);
-        for QueryBatch { slot, options: How { epoch, want, noticed }, keys, read_ids, .. } in batches.drain(..) {
+        for QueryBatch { slot, options: ReadOptions { epoch, want, noticed }, keys, read_ids, .. } in batches.drain(..)
+        {
             let request = Request::Read(ReadRequest { epoch, want, is_access: noticed, keys });
-            if let Err(Purpose::Read(read_ids)) = ctx.call_or_give_back(slot, Purpose::Read(read_ids), request) {
+            if let Err(Purpose::Read(read_ids)) = ctx.try_call(slot, Purpose::Read(read_ids), request) {
                 for read_id in read_ids {
                     self.on_lost(ctx, read_id, slot);
                 }
@@ -119,7 +120,7 @@ mod tests {
     fn a_message_has_one_peer_and_one_set_of_options() {
         let mut queries = QueryBatches::new();
         let slot = |number| Slot::new(number).unwrap();
-        let options = |want, noticed| How { epoch: Epoch(1), want, noticed };
+        let options = |want, noticed| ReadOptions { epoch: Epoch(1), want, noticed };
         let key = Key::copy_from(b"key").unwrap();
         for index in 0..7 {
             let read_id = KeyReadId { gather: 1, index };
@@ -130,7 +131,7 @@ mod tests {
         queries.push(slot(1), options(ReadMode::Value, false), KeyReadId { gather: 2, index: 0 }, &key);
         queries.push(
             slot(1),
-            How { epoch: Epoch(2), ..options(ReadMode::Value, true) },
+            ReadOptions { epoch: Epoch(2), ..options(ReadMode::Value, true) },
             KeyReadId { gather: 2, index: 0 },
             &key,
         );
@@ -144,7 +145,7 @@ mod tests {
     #[test]
     fn what_is_held_back_is_sent_when_it_is_a_lot() {
         let mut queries = QueryBatches::new();
-        let options = How { epoch: Epoch(1), want: ReadMode::Digest, noticed: true };
+        let options = ReadOptions { epoch: Epoch(1), want: ReadMode::Digest, noticed: true };
         let key = Key::copy_from(b"key").unwrap();
         queries.held = true;
         assert!(!queries.are_due());

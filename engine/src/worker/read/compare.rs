@@ -31,7 +31,7 @@ const BLOCKS_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// A get with its reply ready, until the other homes agree.
 #[derive(Debug)]
-pub(crate) struct Comparing {
+pub(crate) struct ComparedGet {
     ticket: Ticket,
     with_cas: bool,
     blocks: BytesMut,
@@ -42,7 +42,7 @@ pub(crate) struct Comparing {
     waiting: usize,
 }
 
-impl Comparing {
+impl ComparedGet {
     pub(super) fn ticket(&self) -> Ticket {
         self.ticket
     }
@@ -93,12 +93,12 @@ impl<M> Reads<M> {
             return false;
         }
         let waiting = batches.len();
-        let id = self.comparisons.insert(Comparing { ticket, with_cas, blocks, keys: keys_bytes, rows, waiting });
+        let id = self.comparisons.insert(ComparedGet { ticket, with_cas, blocks, keys: keys_bytes, rows, waiting });
         self.comparisons.set_timer(ctx.mono().after(HEDGE_AFTER_MAX), id, ctx);
         for (slot, holdings) in batches {
             let compare = CompareRequest { epoch: ctx.topology.epoch(), is_access: true, versions: holdings };
             if !ctx.call(slot, Purpose::Compare(id), Request::Compare(compare)) {
-                self.read_anew(ctx, id);
+                self.fall_back(ctx, id);
                 break;
             }
         }
@@ -107,36 +107,36 @@ impl<M> Reads<M> {
 
     /// The answer of a home; `None` if it is lost.
     pub(crate) fn on_compared(&mut self, ctx: &mut Context<'_>, id: OpId, reply: Option<Reply>) {
-        let Some(comparing) = self.comparisons.get_mut(id) else { return };
+        let Some(get) = self.comparisons.get_mut(id) else { return };
         if !matches!(reply, Some(Reply::Compare(true))) {
-            return self.read_anew(ctx, id);
+            return self.fall_back(ctx, id);
         }
-        comparing.waiting -= 1;
-        if comparing.waiting == 0 {
+        get.waiting -= 1;
+        if get.waiting == 0 {
             self.finish_comparing(ctx, id);
         }
     }
 
     fn finish_comparing(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(comparing) = self.comparisons.close(id, ctx) else { return };
+        let Some(get) = self.comparisons.close(id, ctx) else { return };
         let (mut hits, mut at) = (0, 0);
-        for row in &comparing.rows {
+        for row in &get.rows {
             let end = at + usize::from(row.key_len);
-            ctx.tally.count_in_namespace(&comparing.keys[at..end], row.found.is_some());
+            ctx.tally.count_in_namespace(&get.keys[at..end], row.found.is_some());
             at = end;
             if let Some(value_len) = row.found {
                 hits += 1;
                 ctx.tally.count_hit(false, row.key_len.into(), value_len as usize);
             }
         }
-        ctx.tally.count_reads(false, hits, comparing.rows.len() as u64 - hits);
-        let response = Response::Blocks(self.spare.give(comparing.blocks));
-        ctx.effects.push(Effect::Respond(comparing.ticket, response));
+        ctx.tally.count_reads(false, hits, get.rows.len() as u64 - hits);
+        let response = Response::Blocks(self.spare.give(get.blocks));
+        ctx.effects.push(Effect::Respond(get.ticket, response));
     }
 
     /// Drops the reply and reads every key by itself.
-    pub(crate) fn read_anew(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(Comparing { ticket, with_cas, blocks, keys, rows, .. }) = self.comparisons.close(id, ctx) else {
+    pub(crate) fn fall_back(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(ComparedGet { ticket, with_cas, blocks, keys, rows, .. }) = self.comparisons.close(id, ctx) else {
             return;
         };
         self.spare.put_back(blocks);

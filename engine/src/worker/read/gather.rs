@@ -15,8 +15,8 @@ use super::hedging::{HEDGE_AFTER_MAX, Hedging};
 use crate::cluster::quorum::Slots;
 use crate::cluster::read::{ReadOp, ReadStep};
 use crate::now::{Mono, Now};
-use crate::replica::{self, How};
-use crate::state::roles::Writer;
+use crate::replica::{self, ReadOptions};
+use crate::state::roles::LastWriter;
 use crate::state::{Counters, Shared, Topology};
 use crate::store::MissReason;
 use crate::worker::runtime::purpose::KeyReadId;
@@ -53,7 +53,7 @@ pub(crate) struct Read {
     pub(super) key: Key,
     /// When to ask one more home.
     pub(super) hedge_at: Mono,
-    pub(super) progress: Progress,
+    pub(super) state: Progress,
 }
 
 #[derive(Debug)]
@@ -102,15 +102,15 @@ impl Reader<'_> {
         let replicas = layout.map_or(&[][..], |layout| layout.replicas(partition));
         let level = level.unwrap_or_else(|| shared.read_level(topology, read.key.as_bytes()));
         let needed = level.needed(replicas.len());
-        let alone = shared.reads_alone(topology, (&read.key).into(), Some(level));
+        let alone = shared.can_read_locally(topology, (&read.key).into(), Some(level));
         // One copy is enough, and it is here: the store counts this as a client's read.
         let found = if alone { self.fetch(&read.key) } else { None };
         if found.is_some() || (alone && replicas.len() == 1) {
-            read.progress = Progress::Done(found);
+            read.state = Progress::Done(found);
             return Next::Done;
         }
         if replicas.is_empty() || needed > replicas.len() {
-            read.progress = Progress::Done(None);
+            read.state = Progress::Done(None);
             return Next::Unmet;
         }
         shared.demand.note(partition);
@@ -123,7 +123,7 @@ impl Reader<'_> {
             // Another home may answer sooner, but may lack the last write.
             read.hedge_at = now.mono.after(HEDGE_AFTER_MAX);
         }
-        read.progress = Progress::Querying(self.read_op(replicas, next, needed, writer));
+        read.state = Progress::Querying(self.read_op(replicas, next, needed, writer));
         self.go_on(read_id, read)
     }
 
@@ -138,7 +138,7 @@ impl Reader<'_> {
     /// Takes the next steps of a key's read, until other homes must answer.
     pub(super) fn go_on(&mut self, read_id: KeyReadId, read: &mut Read) -> Next {
         loop {
-            let Progress::Querying(op) = &mut read.progress else { return Next::Wait };
+            let Progress::Querying(op) = &mut read.state else { return Next::Wait };
             match op.next_step() {
                 None => {
                     if op.has_missed() {
@@ -155,15 +155,15 @@ impl Reader<'_> {
                     };
                     let found = found.filter(|(entry, _)| !is_flushed(entry.version));
                     let live = found.and_then(|(entry, seen)| Some((entry.into_live_item(self.now.cluster)?, seen)));
-                    read.progress = Progress::Done(live);
+                    read.state = Progress::Done(live);
                     return Next::Done;
                 }
                 Some(ReadStep::Confirm) => {
-                    read.progress = Progress::Confirming(op.seen_before());
+                    read.state = Progress::Confirming(op.seen_before());
                     return Next::Confirm;
                 }
                 Some(ReadStep::Unmet) => {
-                    read.progress = Progress::Done(None);
+                    read.state = Progress::Done(None);
                     return Next::Unmet;
                 }
             }
@@ -171,7 +171,7 @@ impl Reader<'_> {
     }
 
     fn query(&mut self, read_id: KeyReadId, key: &Key, op: &mut ReadOp, slot: Slot, want: ReadMode) {
-        let options = How { epoch: self.topology.epoch(), want, noticed: self.noticed };
+        let options = ReadOptions { epoch: self.topology.epoch(), want, noticed: self.noticed };
         if !self.topology.is_up(slot) {
             // Gossip counts the home as failed: it will not answer.
             op.on_lost(slot);
@@ -197,7 +197,7 @@ impl Reader<'_> {
         counters: &Counters,
     ) -> Next {
         read.hedge_at = NEVER;
-        let Progress::Querying(op) = &mut read.progress else { return Next::Wait };
+        let Progress::Querying(op) = &mut read.state else { return Next::Wait };
         if op.has_missed() {
             op.settle();
         } else if op.spare().is_some_and(|slot| self.shared.is_usable(self.topology, slot)) {
@@ -214,9 +214,10 @@ impl Reader<'_> {
 
     /// The read of a key from its homes. `writer`, the home that takes the writes, comes right after this node if its
     /// copy may be ahead. While a member moves, homes that stay come first.
-    fn read_op(&self, replicas: &[Slot], next: Option<&[Slot]>, needed: usize, writer: Option<Writer>) -> ReadOp {
+    fn read_op(&self, replicas: &[Slot], next: Option<&[Slot]>, needed: usize, writer: Option<LastWriter>) -> ReadOp {
         let mut candidates = self.candidates(replicas);
-        if let Some(writer) = writer.filter(|writer| self.shared.is_to_be_read(self.topology, *writer, self.now.mono)) {
+        if let Some(writer) = writer.filter(|writer| self.shared.prefers_writer(self.topology, *writer, self.now.mono))
+        {
             let first = usize::from(candidates.first().copied() == self.topology.me());
             if let Some(offset) = candidates.iter().skip(first).position(|slot| *slot == writer.slot) {
                 candidates[first..=first + offset].rotate_right(1);
@@ -249,7 +250,7 @@ impl Reader<'_> {
             });
         }
         if !all_usable {
-            candidates.retain(|slot| !self.shared.is_hopeless(topology, *slot));
+            candidates.retain(|slot| !self.shared.is_unreachable(topology, *slot));
         }
         candidates
     }
@@ -266,11 +267,11 @@ pub(super) fn preferred_leader(shared: &Shared, topology: &Topology, partition: 
 impl Read {
     /// A key before any question.
     pub(crate) fn of(key: Key) -> Self {
-        Self { key, hedge_at: NEVER, progress: Progress::Written }
+        Self { key, hedge_at: NEVER, state: Progress::Written }
     }
 
     pub(super) fn found(&self) -> Option<&(Item, AccessInfo)> {
-        match &self.progress {
+        match &self.state {
             Progress::Done(found) => found.as_ref(),
             _ => None,
         }

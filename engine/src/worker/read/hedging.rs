@@ -13,7 +13,7 @@ pub(super) const HEDGE_AFTER_MIN: Duration = Duration::from_millis(2);
 pub(super) const HEDGE_AFTER_MAX: Duration = Duration::from_millis(100);
 
 /// This many reads earn one hedge: 5 %.
-const READS_A_HEDGE: u32 = 20;
+const READS_PER_HEDGE: u32 = 20;
 
 /// The most hedges that a quiet time saves up: enough for one large get.
 const SAVED_HEDGES_MAX: u32 = 100;
@@ -38,7 +38,10 @@ pub(crate) struct Hedging {
 
 impl Hedging {
     pub(super) fn new() -> Self {
-        Self { after: (HEDGE_AFTER_MAX.as_micros() as u64) << FRACTION_BITS, earned: SAVED_HEDGES_MAX * READS_A_HEDGE }
+        Self {
+            after: (HEDGE_AFTER_MAX.as_micros() as u64) << FRACTION_BITS,
+            earned: SAVED_HEDGES_MAX * READS_PER_HEDGE,
+        }
     }
 
     /// How long a read waits before it is hedged.
@@ -51,7 +54,7 @@ impl Hedging {
     #[inline]
     pub(super) fn on_begun(&mut self, keys: usize) {
         let earned = u32::try_from(keys).unwrap_or(u32::MAX).saturating_add(self.earned);
-        self.earned = earned.min(SAVED_HEDGES_MAX * READS_A_HEDGE);
+        self.earned = earned.min(SAVED_HEDGES_MAX * READS_PER_HEDGE);
     }
 
     /// A read has ended after this time.
@@ -66,7 +69,7 @@ impl Hedging {
 
     /// Takes one hedge, if there is one.
     pub(super) fn spend(&mut self) -> bool {
-        let left = self.earned.checked_sub(READS_A_HEDGE);
+        let left = self.earned.checked_sub(READS_PER_HEDGE);
         self.earned = left.unwrap_or(self.earned);
         left.is_some()
     }

@@ -28,7 +28,7 @@ impl<M> Reads<M> {
         let mut reader = Reader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
         let mut decided = Vec::new();
         for (index, read) in gather.reads.iter_mut().enumerate() {
-            match read.progress {
+            match read.state {
                 Progress::Querying(_) if read.hedge_at <= now => {
                     let read_id = KeyReadId { gather: id, index: index as u32 };
                     match reader.hedge(read_id, read, hedging, counters) {
@@ -48,13 +48,13 @@ impl<M> Reads<M> {
     }
 
     /// A part of a large answer has moved: wait longer, and ask no other home before `look_after`.
-    pub(crate) fn moved(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, look_after: Duration) {
+    pub(crate) fn moved(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, hedge_after: Duration) {
         let Some(gather) = self.gathers.get_mut(read_id.gather) else { return };
         gather.deadline = gather.deadline.max(ctx.mono().after(READ_TIMEOUT));
         if let Some(read) = gather.reads.get_mut(read_id.index as usize)
             && read.hedge_at != NEVER
         {
-            read.hedge_at = ctx.mono().after(look_after);
+            read.hedge_at = ctx.mono().after(hedge_after);
         }
     }
 
@@ -74,14 +74,14 @@ impl<M> Reads<M> {
         let Some(gather) = gathers.get_mut(read_id.gather) else { return };
         let (level, noticed) = (gather.level, gather.noticed);
         let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return };
-        if !matches!(read.progress, Progress::Loading) {
+        if !matches!(read.state, Progress::Loading) {
             return;
         }
         read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
         let mut reader =
             Reader { shared: ctx.shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk };
         let next = reader.begin(read_id, read, level, ctx.counters);
-        let look_at = read.hedge_at;
-        self.wait_or_end(ctx, read_id, next, look_at);
+        let wake_at = read.hedge_at;
+        self.wait_or_end(ctx, read_id, next, wake_at);
     }
 }

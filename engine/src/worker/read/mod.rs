@@ -22,7 +22,7 @@ use memring_protocol::text::{Keys, Response, WatchKinds};
 use memring_protocol::version::Slot;
 
 use self::batches::QueryBatches;
-use self::compare::Comparing;
+use self::compare::ComparedGet;
 pub(crate) use self::gather::{Found, KeyReads, Read};
 use self::gather::{Gather, Next, Progress, Reader};
 use self::hedging::{HEDGE_AFTER_MAX, Hedging};
@@ -32,12 +32,12 @@ use super::runtime::context::Context;
 use super::runtime::loads::Waiter;
 use super::runtime::ops::{OpId, Ops};
 use super::runtime::purpose::KeyReadId;
-use super::runtime::spare::Spare;
+use super::runtime::spare::ReplyBuffers;
 use super::runtime::timers::Timer;
 use super::write::Target;
 use crate::effect::{Effect, Ticket};
 use crate::now::Mono;
-use crate::replica::{How, prefetch};
+use crate::replica::{ReadOptions, prefetch};
 use crate::state::Unmet;
 use crate::store::PREFETCH_KEYS_MAX;
 
@@ -58,7 +58,7 @@ pub(crate) enum ReplyShape<M> {
 
 /// The homes of a key differ, or may differ: its leader must make them agree.
 #[derive(Debug)]
-pub(crate) struct Disputed {
+pub(crate) struct DisputedRead {
     pub(crate) read_id: KeyReadId,
     pub(crate) target: Target,
     pub(crate) deadline: Mono,
@@ -71,11 +71,11 @@ pub(crate) type Ended<M> = (Key, M, Result<Found, ()>);
 #[derive(Debug)]
 pub(crate) struct Reads<M> {
     gathers: Ops<Gather<M>>,
-    comparisons: Ops<Comparing>,
+    comparisons: Ops<ComparedGet>,
     hedging: Hedging,
     queries: QueryBatches,
-    spare: Spare,
-    pub(crate) disputed: VecDeque<Disputed>,
+    spare: ReplyBuffers,
+    pub(crate) disputed: VecDeque<DisputedRead>,
     pub(crate) ended: VecDeque<Ended<M>>,
 }
 
@@ -86,7 +86,7 @@ impl<M> Reads<M> {
             comparisons: Ops::new(Timer::Compare),
             hedging: Hedging::new(),
             queries: QueryBatches::new(),
-            spare: Spare::default(),
+            spare: ReplyBuffers::default(),
             disputed: VecDeque::new(),
             ended: VecDeque::new(),
         }
@@ -104,7 +104,7 @@ impl<M> Reads<M> {
 
     /// Who waits for a comparison.
     pub(crate) fn compared_for(&self, id: OpId) -> Option<Ticket> {
-        self.comparisons.get(id).map(Comparing::ticket)
+        self.comparisons.get(id).map(ComparedGet::ticket)
     }
 
     /// Whether an operation has a timer for exactly this moment.
@@ -163,7 +163,7 @@ impl<M> Reads<M> {
                 && let Some(away) = shared.store.away(ctx.now.cluster, &read.key)
                 && ctx.loads.start(away, &read.key, Waiter::Read(read_id), ctx.effects)
             {
-                (read.progress, load_budget) = (Progress::Loading, load_budget.saturating_sub(away.value_len()));
+                (read.state, load_budget) = (Progress::Loading, load_budget.saturating_sub(away.value_len()));
                 continue;
             }
             match reader.begin(read_id, read, level, counters) {
@@ -206,14 +206,14 @@ impl<M> Reads<M> {
     ) -> Gather<M> {
         let watched = ctx.shared.watched().has(WatchKinds::FETCHERS);
         let watched_reads = if watched { &reads[..] } else { &[] };
-        let missing = watched_reads.iter().map(|read| ctx.missing_before(&read.key)).collect();
+        let missing = watched_reads.iter().map(|read| ctx.miss_reason(&read.key)).collect();
         let (waiting, deadline) = (reads.len(), ctx.mono().after(READ_TIMEOUT));
         Gather { shape, level, noticed, reads, missing, waiting, unmet: false, begun: None, deadline }
     }
 
     /// Reads this node's own copy if one copy is enough, and the copy is complete and has the item. `None`: ask others.
     pub(crate) fn read_at_once(&self, ctx: &Context<'_>, target: &Target, noticed: bool) -> Found {
-        let alone = ctx.shared.reads_alone(ctx.topology, (&target.key).into(), target.level);
+        let alone = ctx.shared.can_read_locally(ctx.topology, (&target.key).into(), target.level);
         if alone { ctx.shared.store.fetch(ctx.cluster(), &target.key, noticed) } else { None }
     }
 
@@ -245,25 +245,25 @@ impl<M> Reads<M> {
         let Some(gather) = gathers.get_mut(read_id.gather) else { return };
         let noticed = gather.noticed;
         let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return };
-        let Progress::Querying(op) = &mut read.progress else { return };
+        let Progress::Querying(op) = &mut read.state else { return };
         if result == ReadResult::Later {
             // Other keys' values filled the reply, or were nearer than its disk. So the home is not slow.
             gather.deadline = gather.deadline.max(ctx.mono().after(READ_TIMEOUT));
             read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
-            let options = How { epoch: ctx.topology.epoch(), want: ReadMode::Value, noticed };
-            return queries.push_again(from, options, read_id, &read.key);
+            let options = ReadOptions { epoch: ctx.topology.epoch(), want: ReadMode::Value, noticed };
+            return queries.push_retry(from, options, read_id, &read.key);
         }
         op.on_result(from, result);
         let mut reader = Reader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
         let next = reader.go_on(read_id, read);
-        let look_at = read.hedge_at;
-        self.wait_or_end(ctx, read_id, next, look_at);
+        let wake_at = read.hedge_at;
+        self.wait_or_end(ctx, read_id, next, wake_at);
     }
 
     #[inline(always)]
-    fn wait_or_end(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, next: Next, look_at: Mono) {
-        if matches!(next, Next::Wait) && self.gathers.wake_at(read_id.gather).is_some_and(|at| at > look_at) {
-            self.gathers.set_timer(look_at, read_id.gather, ctx);
+    fn wait_or_end(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, next: Next, wake_at: Mono) {
+        if matches!(next, Next::Wait) && self.gathers.wake_at(read_id.gather).is_some_and(|at| at > wake_at) {
+            self.gathers.set_timer(wake_at, read_id.gather, ctx);
         }
         self.after_steps(ctx, read_id, next);
     }
@@ -280,7 +280,7 @@ impl<M> Reads<M> {
                 let (target, deadline) =
                     (Target { key, level: gather.level, is_background: !gather.noticed }, gather.deadline);
                 ctx.counters.read_repairs.increment();
-                self.disputed.push_back(Disputed { read_id, target, deadline });
+                self.disputed.push_back(DisputedRead { read_id, target, deadline });
             }
         }
     }
@@ -288,7 +288,7 @@ impl<M> Reads<M> {
     /// The leader has made the homes agree, or could not.
     pub(crate) fn on_confirmed(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, outcome: Option<Outcome>) {
         let Some(gather) = self.gathers.get(read_id.gather) else { return };
-        let before = match gather.reads.get(read_id.index as usize).map(|read| &read.progress) {
+        let before = match gather.reads.get(read_id.index as usize).map(|read| &read.state) {
             Some(Progress::Confirming(before)) => *before,
             _ => return,
         };
@@ -312,11 +312,11 @@ impl<M> Reads<M> {
     pub(crate) fn set_result(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, result: Result<Found, ()>) {
         let Some(gather) = self.gathers.get_mut(read_id.gather) else { return };
         let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return };
-        if matches!(read.progress, Progress::Done(_)) {
+        if matches!(read.state, Progress::Done(_)) {
             return;
         }
         let is_unmet = result.is_err();
-        read.progress = Progress::Done(result.unwrap_or_default());
+        read.state = Progress::Done(result.unwrap_or_default());
         self.end_read(ctx, read_id.gather, is_unmet);
     }
 
@@ -353,8 +353,8 @@ impl<M> Reads<M> {
                 ctx.effects.push(Effect::Respond(ticket, response));
             }
             ReplyShape::Meta(call) => {
-                if let Some(Read { key, progress, .. }) = reads.pop() {
-                    let found = if let Progress::Done(found) = progress { found } else { None };
+                if let Some(Read { key, state, .. }) = reads.pop() {
+                    let found = if let Progress::Done(found) = state { found } else { None };
                     self.ended.push_back((key, call, if unmet { Err(()) } else { Ok(found) }));
                 }
             }

@@ -12,8 +12,8 @@ pub(super) fn values_response(ctx: &Context<'_>, reads: KeyReads, with_cas: bool
     ctx.shared.details.note_reads(reads.iter().map(|read| (&read.key, read.found().is_some())));
     let count = reads.len() as u64;
     let mut values: Vec<(Bytes, Item)> = Vec::with_capacity(reads.len());
-    for Read { key, progress, .. } in reads {
-        let found = if let Progress::Done(found) = progress { found } else { None };
+    for Read { key, state, .. } in reads {
+        let found = if let Progress::Done(found) = state { found } else { None };
         if !touching {
             ctx.tally.count_in_namespace(key.as_bytes(), found.is_some());
         }

@@ -20,7 +20,7 @@ use crate::now::Mono;
 use crate::state::peers::{CALL_TIMEOUT, Replies};
 
 /// A call that has waited this long is checked: its peer may be silent by now.
-const LOOK_AFTER: Duration = Duration::from_millis(100);
+const CHECK_AFTER: Duration = Duration::from_millis(100);
 
 /// How often it is checked from then on.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -143,15 +143,15 @@ impl Calls {
     /// Takes out the calls to a silent peer for which others can be asked. A large message that has moved keeps its own
     /// patience.
     pub(crate) fn take_reroutable(&mut self, peer: SocketAddr) -> Vec<Call> {
-        let is_unheard = |open: &Open| open.call.peer == peer && !open.is_large && open.call.purpose.is_rerouted();
-        let take_reroutable = self.open.remove_where(is_unheard);
+        let is_reroutable = |open: &Open| open.call.peer == peer && !open.is_large && open.call.purpose.is_rerouted();
+        let take_reroutable = self.open.remove_where(is_reroutable);
         self.give_up(take_reroutable)
     }
 
     fn give_up(&mut self, calls: Vec<Open>) -> Vec<Call> {
         self.drop_answered();
         for open in calls.iter().filter(|open| open.call.purpose.is_prompt()) {
-            self.replies.on_given_up(open.call.slot);
+            self.replies.on_abandoned(open.call.slot);
         }
         calls.into_iter().map(|open| open.call).collect()
     }
@@ -161,7 +161,7 @@ impl Calls {
         self.checked_at = now;
         let mut peers = SmallVec::new();
         for (deadline, id) in &self.deadlines {
-            if *deadline > now.after(CALL_TIMEOUT - LOOK_AFTER) {
+            if *deadline > now.after(CALL_TIMEOUT - CHECK_AFTER) {
                 break;
             }
             let waits_for = self.open.get(slab_key(*id)).map(|open| (open.call.slot, open.call.peer));
@@ -187,19 +187,19 @@ impl Calls {
     /// When to check the calls again; no call expires before.
     pub(crate) fn next_deadline(&self) -> Option<Mono> {
         let (deadline, _) = self.deadlines.front()?;
-        let look_at = Mono(deadline.0.saturating_sub((CALL_TIMEOUT - LOOK_AFTER).as_micros() as u64));
-        Some(look_at.max(self.checked_at.after(LOOK_EVERY)))
+        let check_at = Mono(deadline.0.saturating_sub((CALL_TIMEOUT - CHECK_AFTER).as_micros() as u64));
+        Some(check_at.max(self.checked_at.after(LOOK_EVERY)))
     }
 }
 
 impl Context<'_> {
     /// Sends a request to a member. False if its address is unknown or too many calls are open: nothing was sent.
     pub(crate) fn call(&mut self, slot: Slot, purpose: Purpose, request: Request) -> bool {
-        self.call_or_give_back(slot, purpose, request).is_ok()
+        self.try_call(slot, purpose, request).is_ok()
     }
 
     /// Like [`Turn::call`], but gives the purpose back if nothing was sent.
-    pub(crate) fn call_or_give_back(&mut self, slot: Slot, purpose: Purpose, request: Request) -> Result<(), Purpose> {
+    pub(crate) fn try_call(&mut self, slot: Slot, purpose: Purpose, request: Request) -> Result<(), Purpose> {
         let (peer, id) = self.open_call(slot, purpose)?;
         self.effects.push(Effect::Send(peer, Message::Request(id, request)));
         Ok(())
@@ -223,10 +223,10 @@ fn slab_key(id: RequestId) -> SlabKey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::peers::Peers;
+    use crate::state::peers::PeerHealth;
 
     fn calls_of(thread: u16) -> Calls {
-        Calls::new(thread, Peers::default().replies_of(thread))
+        Calls::new(thread, PeerHealth::default().replies_of(thread))
     }
 
     #[test]
@@ -277,12 +277,12 @@ mod tests {
             assert!(calls.answered(Mono(0), peer, id).is_some());
             assert!(calls.deadlines.len() <= 4 * DEADLINES_SWEPT_ABOVE);
         }
-        assert_eq!(calls.next_deadline(), Some(Mono(0).after(LOOK_AFTER)));
+        assert_eq!(calls.next_deadline(), Some(Mono(0).after(CHECK_AFTER)));
     }
 
     #[test]
     fn calls_that_wait_are_looked_at_and_those_to_a_silent_peer_given_up_but_for_what_counts_answers() {
-        let peers = Peers::default();
+        let peers = PeerHealth::default();
         let mut calls = Calls::new(0, peers.replies_of(0));
         let of = |number: u16| (Slot::new(number).unwrap(), SocketAddr::from(([127, 0, 0, 1], number)));
         let call = |number, purpose| Call { slot: of(number).0, peer: of(number).1, purpose };
@@ -295,12 +295,12 @@ mod tests {
         }
         let large = calls.open(Mono(4_000), call(1, Purpose::Replicate(10))).unwrap();
         assert!(calls.moved(Mono(5_000), of(1).1, large).is_some());
-        let look_at = calls.next_deadline().unwrap();
-        assert_eq!(look_at, Mono(1_000).after(LOOK_AFTER));
+        let wake_at = calls.next_deadline().unwrap();
+        assert_eq!(wake_at, Mono(1_000).after(CHECK_AFTER));
         assert_eq!(calls.overdue(Mono(2_000)).len(), 0);
-        assert_eq!(calls.overdue(look_at)[..], [of(1)]);
-        assert_eq!(calls.next_deadline(), Some(look_at.after(LOOK_EVERY)));
-        assert_eq!(calls.overdue(look_at.after(LOOK_EVERY))[..], [of(1), of(2)], "each once");
+        assert_eq!(calls.overdue(wake_at)[..], [of(1)]);
+        assert_eq!(calls.next_deadline(), Some(wake_at.after(LOOK_EVERY)));
+        assert_eq!(calls.overdue(wake_at.after(LOOK_EVERY))[..], [of(1), of(2)], "each once");
         let given_up: Vec<Purpose> = calls.take_reroutable(of(1).1).into_iter().map(|call| call.purpose).collect();
         assert!(matches!(given_up[..], [Purpose::Replicate(7), Purpose::Write(_)]), "{given_up:?}");
         assert_eq!([1, 2].map(|number| peers.waiting_since(of(number).0)), [Some(Mono(5_000)), Some(Mono(1_000))]);

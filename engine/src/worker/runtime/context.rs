@@ -5,7 +5,7 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Key;
 
 use super::calls::Calls;
-use super::loads::{Loads, Waiter};
+use super::loads::{DiskLoads, Waiter};
 use super::tally::Tally;
 use super::timers::Timers;
 use crate::effect::Effect;
@@ -24,7 +24,7 @@ pub(crate) struct Context<'a> {
     pub(crate) tally: Tally<'a>,
     pub(crate) timers: &'a mut Timers,
     pub(crate) calls: &'a mut Calls,
-    pub(crate) loads: &'a mut Loads,
+    pub(crate) loads: &'a mut DiskLoads,
     pub(crate) effects: &'a mut Vec<Effect>,
     /// The bytes that hold this turn's command, if its value is kept as a part of them and not copied.
     pub(crate) frame: Option<&'a Bytes>,
@@ -37,11 +37,11 @@ impl Context<'_> {
 
     /// Has the value of a key read from disk, if it is there alone. False: it is here or nowhere, or too many wait.
     pub(crate) fn load(&mut self, key: &Key, waiter: Waiter) -> bool {
-        self.shared.store.has_disks() && self.load_away(key, waiter)
+        self.shared.store.has_disks() && self.load_from_disk(key, waiter)
     }
 
     #[cold]
-    fn load_away(&mut self, key: &Key, waiter: Waiter) -> bool {
+    fn load_from_disk(&mut self, key: &Key, waiter: Waiter) -> bool {
         let away = self.shared.store.away(self.now.cluster, key);
         away.is_some_and(|read| self.loads.start(read, key, waiter, self.effects))
     }

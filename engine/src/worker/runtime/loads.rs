@@ -9,9 +9,9 @@ use memring_protocol::message::{ReadResult, RequestId};
 use memring_protocol::version::Slot;
 
 use super::ops::OpId;
-use super::purpose::{KeyReadId, Missed};
+use super::purpose::{KeyReadId, MissedWrite};
 use crate::effect::{Effect, LinkId};
-use crate::replica::How;
+use crate::replica::ReadOptions;
 use crate::store::DiskRead;
 
 /// The most that wait on one thread. For further ones the disk is late.
@@ -27,7 +27,7 @@ pub(crate) enum Waiter {
     /// A touch, for a home that lacks what was touched.
     Touch(OpId, Slot),
     /// An entry for a home that lacks it.
-    Replay(Missed),
+    Replay(MissedWrite),
     /// One of the keys of a peer's read.
     Peer { read: u64, index: usize },
 }
@@ -37,20 +37,20 @@ pub(crate) enum Waiter {
 pub(crate) struct PeerRead {
     pub(crate) link: LinkId,
     pub(crate) id: RequestId,
-    pub(crate) options: How,
+    pub(crate) options: ReadOptions,
     pub(crate) results: Vec<ReadResult>,
     pub(crate) missing: usize,
 }
 
 /// See the top of the file.
 #[derive(Debug, Default)]
-pub(crate) struct Loads {
+pub(crate) struct DiskLoads {
     reads: BTreeMap<DiskRead, (Key, Vec<Waiter>)>,
     waiters: usize,
     pub(crate) peer_reads: BTreeMap<u64, PeerRead>,
 }
 
-impl Loads {
+impl DiskLoads {
     /// Has a value read for somebody. False: too many wait.
     pub(crate) fn start(&mut self, read: DiskRead, key: &Key, waiter: Waiter, effects: &mut Vec<Effect>) -> bool {
         if self.waiters >= WAITERS_MAX {

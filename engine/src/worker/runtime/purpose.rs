@@ -25,7 +25,7 @@ pub(crate) enum Purpose {
     Touch(OpId),
     Prepare(Partition, Ballot),
     /// To renew the contact with a home, asked at this moment: see `contact`.
-    Contact(Mono),
+    FlushSync(Mono),
     FlushProbe(OpId),
     FlushCommit(OpId),
     /// Counts, to add up.
@@ -35,7 +35,7 @@ pub(crate) enum Purpose {
     /// A report on a key.
     Explain(OpId),
     /// With the number of bytes of the value.
-    Replay(Box<Missed>, usize),
+    Replay(Box<MissedWrite>, usize),
 }
 
 /// One attempt of a write: only the answer to the last one counts.
@@ -66,7 +66,7 @@ pub(crate) enum ReplayKind {
 
 /// An entry that a home has missed, on its way there.
 #[derive(Clone, Debug)]
-pub(crate) struct Missed {
+pub(crate) struct MissedWrite {
     pub(crate) kind: ReplayKind,
     pub(crate) target: Slot,
     pub(crate) key: Key,
@@ -86,7 +86,7 @@ impl Purpose {
             | Self::Replicate(_)
             | Self::Touch(_)
             | Self::Prepare(..)
-            | Self::Contact(_)
+            | Self::FlushSync(_)
             | Self::Replay(..) => true,
             Self::Write(_)
             | Self::FlushProbe(_)
@@ -113,7 +113,7 @@ pub(crate) fn hops_of<'a>(counters: &'a Counters, purpose: &Purpose) -> &'a Coun
         Purpose::Write(_) => &counters.hops_forward,
         Purpose::Replicate(_) | Purpose::Touch(_) => &counters.hops_replicate,
         Purpose::Prepare(..) => &counters.hops_promise,
-        Purpose::Contact(_) => &counters.hops_touch,
+        Purpose::FlushSync(_) => &counters.hops_touch,
         Purpose::FlushProbe(_) | Purpose::FlushCommit(_) => &counters.hops_flush,
         Purpose::Sum(_) | Purpose::List(_) | Purpose::Explain(_) => &counters.hops_stats,
         Purpose::Replay(..) => &counters.hops_replay,

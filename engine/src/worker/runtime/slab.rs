@@ -18,7 +18,7 @@ pub(crate) struct SlabKey {
 #[derive(Debug)]
 struct SlabSlot<T> {
     generation: u32,
-    thing: Option<T>,
+    value: Option<T>,
 }
 
 #[derive(Debug)]
@@ -34,20 +34,20 @@ struct Chunk<T> {
 pub(crate) struct Slab<T> {
     chunks: Vec<Chunk<T>>,
     /// Chunks with a free place; the last one is filled first.
-    roomy: Vec<u32>,
+    non_full: Vec<u32>,
     len: usize,
     /// Counts everything that was ever held. So a number comes back only when the count wraps around.
     generation: u32,
-    generations: u32,
+    generation_mask: u32,
     /// The empty chunk that keeps its memory.
     spare: Option<u32>,
 }
 
 impl<T> Slab<T> {
     /// `generations` is the highest generation: a number whose bits are all set.
-    pub(crate) fn new(generations: u32) -> Self {
-        assert!((generations & generations.wrapping_add(1)) == 0, "a mask: {generations:x}");
-        Self { chunks: Vec::new(), roomy: Vec::new(), len: 0, generation: 0, generations, spare: None }
+    pub(crate) fn new(generation_mask: u32) -> Self {
+        assert!((generation_mask & generation_mask.wrapping_add(1)) == 0, "a mask: {generation_mask:x}");
+        Self { chunks: Vec::new(), non_full: Vec::new(), len: 0, generation: 0, generation_mask, spare: None }
     }
 
     /// How many things are held.
@@ -56,14 +56,14 @@ impl<T> Slab<T> {
     }
 
     #[inline]
-    pub(crate) fn insert(&mut self, thing: T) -> SlabKey {
-        let number = match self.roomy.last() {
+    pub(crate) fn insert(&mut self, value: T) -> SlabKey {
+        let number = match self.non_full.last() {
             Some(number) => *number,
             None => self.add_chunk(),
         };
         let chunk = &mut self.chunks[number as usize];
         if chunk.slots.is_empty() {
-            chunk.slots.resize_with(CHUNK_SLOTS, || SlabSlot { generation: 0, thing: None });
+            chunk.slots.resize_with(CHUNK_SLOTS, || SlabSlot { generation: 0, value: None });
         }
         if self.spare == Some(number) {
             self.spare = None;
@@ -71,11 +71,11 @@ impl<T> Slab<T> {
         let at = chunk.vacant.trailing_zeros();
         chunk.vacant &= chunk.vacant - 1;
         if chunk.vacant == 0 {
-            self.roomy.pop();
+            self.non_full.pop();
         }
-        self.generation = self.generation.wrapping_add(1) & self.generations;
+        self.generation = self.generation.wrapping_add(1) & self.generation_mask;
         self.len += 1;
-        chunk.slots[at as usize] = SlabSlot { generation: self.generation, thing: Some(thing) };
+        chunk.slots[at as usize] = SlabSlot { generation: self.generation, value: Some(value) };
         SlabKey { index: number * CHUNK_SLOTS as u32 + at, generation: self.generation }
     }
 
@@ -83,14 +83,14 @@ impl<T> Slab<T> {
         let number = u32::try_from(self.chunks.len()).expect("fewer chunks than numbers");
         assert!(number <= u32::MAX / CHUNK_SLOTS as u32, "fewer places than numbers");
         self.chunks.push(Chunk { vacant: u64::MAX, slots: Vec::new() });
-        self.roomy.push(number);
+        self.non_full.push(number);
         number
     }
 
     #[inline]
     pub(crate) fn get(&self, key: SlabKey) -> Option<&T> {
         let slot = self.chunks.get(key.index as usize / CHUNK_SLOTS)?.slots.get(key.index as usize % CHUNK_SLOTS)?;
-        if slot.generation == key.generation { slot.thing.as_ref() } else { None }
+        if slot.generation == key.generation { slot.value.as_ref() } else { None }
     }
 
     #[inline]
@@ -100,15 +100,15 @@ impl<T> Slab<T> {
 
     #[inline]
     pub(crate) fn remove(&mut self, key: SlabKey) -> Option<T> {
-        let thing = self.named(key)?.take();
+        let value = self.named(key)?.take();
         self.vacate(key);
-        thing
+        value
     }
 
     /// Drops a thing in place, because moving a large one costs time. False if it is gone.
     pub(crate) fn discard(&mut self, key: SlabKey) -> bool {
-        let Some(thing) = self.named(key) else { return false };
-        *thing = None;
+        let Some(value) = self.named(key) else { return false };
+        *value = None;
         self.vacate(key);
         true
     }
@@ -117,14 +117,14 @@ impl<T> Slab<T> {
     fn named(&mut self, key: SlabKey) -> Option<&mut Option<T>> {
         let chunk = self.chunks.get_mut(key.index as usize / CHUNK_SLOTS)?;
         let slot = chunk.slots.get_mut(key.index as usize % CHUNK_SLOTS)?;
-        (slot.generation == key.generation && slot.thing.is_some()).then_some(&mut slot.thing)
+        (slot.generation == key.generation && slot.value.is_some()).then_some(&mut slot.value)
     }
 
     fn vacate(&mut self, key: SlabKey) {
         let number = key.index / CHUNK_SLOTS as u32;
         let (chunk, at) = (&mut self.chunks[number as usize], key.index as usize % CHUNK_SLOTS);
         if chunk.vacant == 0 {
-            self.roomy.push(number);
+            self.non_full.push(number);
         }
         chunk.vacant |= 1 << at;
         self.len -= 1;
@@ -141,7 +141,7 @@ impl<T> Slab<T> {
         let mut keys = Vec::new();
         for (number, chunk) in self.chunks.iter().enumerate() {
             for (at, slot) in chunk.slots.iter().enumerate() {
-                if slot.thing.as_ref().is_some_and(&predicate) {
+                if slot.value.as_ref().is_some_and(&predicate) {
                     let index = (number * CHUNK_SLOTS + at) as u32;
                     keys.push(SlabKey { index, generation: slot.generation });
                 }

@@ -16,14 +16,14 @@ const KEPT_BYTES_MAX: usize = 256 * 1024;
 
 /// Buffers whose bytes were given away.
 #[derive(Debug, Default)]
-pub(crate) struct Spare {
+pub(crate) struct ReplyBuffers {
     /// In the order in which they were given away.
     kept: VecDeque<BytesMut>,
     /// The expected size of the next reply: that of the last one, rounded up to what its buffer may have.
     guess: usize,
 }
 
-impl Spare {
+impl ReplyBuffers {
     /// An empty buffer, about as large as the last one became.
     pub(crate) fn take(&mut self) -> BytesMut {
         if let Some(mut buffer) = self.kept.pop_front() {
@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn memory_comes_back_when_its_bytes_are_not_held_and_not_before() {
-        let mut spare = Spare::default();
+        let mut spare = ReplyBuffers::default();
         let mut buffer = spare.take();
         buffer.extend_from_slice(&[7; 1000]);
         let (first, held) = (buffer.as_ptr(), spare.give(buffer));
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn it_keeps_few_buffers_and_no_large_ones() {
-        let mut spare = Spare::default();
+        let mut spare = ReplyBuffers::default();
         let held: Vec<bytes::Bytes> = (0..100)
             .map(|number| {
                 let mut buffer = spare.take();

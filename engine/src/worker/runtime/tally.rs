@@ -77,7 +77,7 @@ impl Tally<'_> {
     }
 
     /// Counts an ordered mutation in the size class of the old item.
-    pub(crate) fn count_order(self, key_len: usize, mutation: &Mutation, held_len: Option<usize>, outcome: &Outcome) {
+    pub(crate) fn count_ordered(self, key_len: usize, mutation: &Mutation, held_len: Option<usize>, outcome: &Outcome) {
         let class = |value_len| self.counters.class_of(item_size(key_len, value_len));
         match (mutation, outcome, held_len) {
             (Mutation::Arithmetic(ArithmeticMutation { step: Step::Up(_), .. }), Outcome::Number(_), Some(held)) => {

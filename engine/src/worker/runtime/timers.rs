@@ -24,7 +24,7 @@ pub(crate) enum Timer {
     Sum(OpId),
     List(OpId),
     Explain(OpId),
-    Chore(OpId),
+    StoreTask(OpId),
     Takeover(Partition, Ballot),
     Replay,
 }

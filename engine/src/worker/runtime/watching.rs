@@ -8,19 +8,19 @@ use memring_protocol::text::WatchKinds;
 
 use super::context::Context;
 use crate::effect::{Effect, Ticket};
-use crate::event::{Event, StoreStatus, StoreWord};
+use crate::event::{Event, StoreCommand, StoreStatus};
 use crate::store::{ItemMetadata, MissReason, class_of, item_size};
 
 /// What this node held of a key when a write of it arrived.
 #[derive(Clone, Debug)]
-pub(crate) enum Before {
+pub(crate) enum PriorState {
     /// Nobody watches, or this node is not a home of the key.
     Unknown,
     Missing(MissReason),
     Held(Box<ItemMetadata>),
 }
 
-impl Before {
+impl PriorState {
     pub(crate) fn size(&self) -> Option<usize> {
         match self {
             Self::Held(listing) => Some(listing.value_bytes),
@@ -41,7 +41,7 @@ impl Context<'_> {
 
     /// Why a read would find nothing. It must be asked before the read: a read removes a dead item, and the reason with
     /// it.
-    pub(crate) fn missing_before(&self, key: &Key) -> MissReason {
+    pub(crate) fn miss_reason(&self, key: &Key) -> MissReason {
         if !self.shared.watched().has(WatchKinds::FETCHERS) {
             return MissReason::Absent;
         }
@@ -49,19 +49,19 @@ impl Context<'_> {
     }
 
     /// What this node holds of a key before a client's write.
-    pub(crate) fn look_before(&self, key: &Key) -> Before {
+    pub(crate) fn prior_state(&self, key: &Key) -> PriorState {
         let watched = self.shared.watched();
         let kinds = [WatchKinds::FETCHERS, WatchKinds::MUTATIONS, WatchKinds::DELETIONS];
         if watched == WatchKinds::NONE || !kinds.iter().any(|kind| watched.has(*kind)) {
-            return Before::Unknown;
+            return PriorState::Unknown;
         }
         let replicas = self.topology.layout().map_or(&[][..], |layout| layout.replicas(key.partition()));
         if self.topology.me().is_none_or(|me| !replicas.contains(&me)) {
-            return Before::Unknown;
+            return PriorState::Unknown;
         }
         match self.shared.store.listing(self.cluster(), key) {
-            Ok(listing) => Before::Held(Box::new(listing)),
-            Err(why) => Before::Missing(why),
+            Ok(listing) => PriorState::Held(Box::new(listing)),
+            Err(why) => PriorState::Missing(why),
         }
     }
 
@@ -88,8 +88,8 @@ impl Context<'_> {
     }
 
     /// Tells of the lookup that a write begins with, if this node made one.
-    pub(crate) fn emit_lookup(&mut self, ticket: Ticket, key: &Key, before: &Before) {
-        if !matches!(before, Before::Unknown) {
+    pub(crate) fn emit_lookup(&mut self, ticket: Ticket, key: &Key, before: &PriorState) {
+        if !matches!(before, PriorState::Unknown) {
             self.emit_fetch(ticket, key, before.size().ok_or(before.missing()));
         }
     }
@@ -98,7 +98,7 @@ impl Context<'_> {
         &mut self,
         ticket: Ticket,
         key: &Key,
-        (status, word): (StoreStatus, StoreWord),
+        (status, word): (StoreStatus, StoreCommand),
         (size, ttl_s): (usize, u32),
     ) {
         if self.shared.watched().has(WatchKinds::MUTATIONS) {
@@ -109,7 +109,7 @@ impl Context<'_> {
     }
 }
 
-impl Before {
+impl PriorState {
     pub(crate) fn missing(&self) -> MissReason {
         match self {
             Self::Missing(why) => *why,

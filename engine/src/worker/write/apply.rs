@@ -16,7 +16,7 @@ use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 use super::order::Order;
 use crate::cluster::look::{LeaderCopy, QuorumLookup};
 use crate::cluster::mutation::{Change, NewItem, is_blind, is_unordered_at_one, mutate, with_token};
-use crate::state::roles::Lead;
+use crate::state::roles::Term;
 use crate::store::{self, CurrentEntry, UpdateOutcome};
 use crate::worker::runtime::context::Context;
 
@@ -40,7 +40,7 @@ pub(crate) enum ApplyResult {
 
 /// A look at the other replicas, and the state of the leader when it began.
 #[derive(Debug)]
-pub(crate) struct Lookup {
+pub(crate) struct LeaderLookup {
     pub(super) ballot: Ballot,
     pub(super) epoch: Epoch,
     pub(super) look: QuorumLookup,
@@ -48,7 +48,7 @@ pub(crate) struct Lookup {
     pub(super) changes_ended: u32,
 }
 
-impl Lookup {
+impl LeaderLookup {
     /// Whether a further answer could prove what the present ones do not.
     pub(super) fn can_learn_more(&self, ctx: &Context<'_>, key: &Key) -> bool {
         let store = &ctx.shared.store;
@@ -71,7 +71,7 @@ impl Lookup {
 
 /// What a leader knows about a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Knowledge {
+enum Certainty {
     /// The newest version that it has found is the newest one.
     Newest,
     /// No replica holds the key.
@@ -83,23 +83,23 @@ enum Knowledge {
 }
 
 /// Applies the mutation under the shard lock, in the term of `lead`.
-pub(crate) fn apply_order(ctx: &Context<'_>, order: &Order, lead: Lead) -> ApplyResult {
+pub(crate) fn apply_ordered(ctx: &Context<'_>, order: &Order, term: Term) -> ApplyResult {
     let (shared, request, now) = (ctx.shared, &order.request, ctx.cluster());
-    let (me, partition, blind) = (member(ctx), request.key.partition(), is_blind(&request.mutation));
+    let (me, partition, blind) = (own_slot(ctx), request.key.partition(), is_blind(&request.mutation));
     let decide = |held: &CurrentEntry<'_>| -> (store::Change<'_>, ApplyResult) {
-        if held.promised() != lead.ballot {
+        if held.promised() != term.ballot {
             return (store::Change::Keep, ApplyResult::Deposed);
         }
-        let (knowledge, found) = if blind || knows_newest(ctx, request, held, lead) {
-            (Knowledge::Newest, None)
-        } else if let Some(lookup) = order.looked.as_deref().filter(|lookup| lookup.ballot == lead.ballot) {
+        let (certainty, found) = if blind || knows_newest(ctx, request, held, term) {
+            (Certainty::Newest, None)
+        } else if let Some(lookup) = order.lookup.as_deref().filter(|lookup| lookup.ballot == term.ballot) {
             // What has expired here may be newer than what another home still has.
             let found = lookup.look.newest().filter(|entry| held.version() < Some(entry.version));
             (weigh(ctx, request, lookup, held), found)
         } else {
             return (store::Change::Keep, ApplyResult::NeedsLookup);
         };
-        let is_proven = knowledge == Knowledge::Newest;
+        let is_proven = certainty == Certainty::Newest;
         // A plain delete does not look at the value.
         if is_proven && !blind && held.is_on_disk_only() && !is_unordered_at_one(&request.mutation) {
             return (store::Change::Keep, ApplyResult::OnDisk);
@@ -107,12 +107,12 @@ pub(crate) fn apply_order(ctx: &Context<'_>, order: &Order, lead: Lead) -> Apply
         let base = if is_proven && !blind { newest(held.entry(), found.cloned()) } else { None };
         let item = base.as_ref().and_then(|entry| entry.live_item(now));
         let (outcome, change) = mutate(&request.mutation, item, held.seen(), value_bytes_max(ctx, request));
-        ctx.tally.count_order(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
-        let must_stay_absent = match knowledge {
-            Knowledge::Newest | Knowledge::NoCopy => false,
-            Knowledge::Unprovable => true,
+        ctx.tally.count_ordered(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
+        let must_stay_absent = match certainty {
+            Certainty::Newest | Certainty::NoCopy => false,
+            Certainty::Unprovable => true,
             // A read may miss now and hit later.
-            Knowledge::Incomplete => request.mutation != Mutation::Confirm,
+            Certainty::Incomplete => request.mutation != Mutation::Confirm,
         };
         let (change, is_dropped) =
             if must_stay_absent && change == Change::Keep { (Change::Delete, true) } else { (change, false) };
@@ -121,22 +121,22 @@ pub(crate) fn apply_order(ctx: &Context<'_>, order: &Order, lead: Lead) -> Apply
             shared.roles.begin_change(partition);
         }
         let noticed = change == Change::MarkRead;
-        let version = |stamp| Version { ballot: lead.ballot, stamp };
+        let version = |stamp| Version { ballot: term.ballot, stamp };
         match make(&request.mutation, outcome, change, || version(shared.clock.stamp(now, me, floor))) {
             // A touch counts as a change too: a client may see its effect, whatever a later attempt meets.
-            Made::New(outcome, change, entry) => {
+            KeyUpdate::New(outcome, change, entry) => {
                 if is_dropped {
                     shared.dropped_keys.note(&request.key, entry.version.stamp);
                 }
                 (change, ApplyResult::Changed(outcome, entry))
             }
-            Made::Same(outcome) if knowledge == Knowledge::NoCopy => {
+            KeyUpdate::Same(outcome) if certainty == Certainty::NoCopy => {
                 (store::Change::Keep, ApplyResult::Absent(outcome))
             }
-            Made::Same(outcome) if knowledge == Knowledge::Incomplete => {
+            KeyUpdate::Same(outcome) if certainty == Certainty::Incomplete => {
                 (store::Change::Keep, ApplyResult::Undecided(outcome))
             }
-            Made::Same(outcome) => {
+            KeyUpdate::Same(outcome) => {
                 let entry = base.map(|entry| Entry { version: version(entry.version.stamp), ..entry });
                 let kept =
                     entry.as_ref().filter(|entry| !request.is_background || !held.may_have_evicted(entry.version));
@@ -169,28 +169,28 @@ fn unchanged<'a>(held: &CurrentEntry<'_>, entry: Option<&Entry>, noticed: bool) 
 }
 
 /// Whether the leader knows the newest version of a key without asking. Every write of its term has passed through its store.
-fn knows_newest(ctx: &Context<'_>, request: &WriteRequest, held: &CurrentEntry<'_>, lead: Lead) -> bool {
+fn knows_newest(ctx: &Context<'_>, request: &WriteRequest, held: &CurrentEntry<'_>, term: Term) -> bool {
     match held.version() {
-        Some(version) => lead.whole || version.ballot == lead.ballot,
-        None => lead.whole && (held.eviction_mark() == EvictionMark::NONE || !has_other_replicas(ctx, request)),
+        Some(version) => term.whole || version.ballot == term.ballot,
+        None => term.whole && (held.eviction_mark() == EvictionMark::NONE || !has_other_replicas(ctx, request)),
     }
 }
 
 #[cold]
-fn weigh(ctx: &Context<'_>, request: &WriteRequest, lookup: &Lookup, held: &CurrentEntry<'_>) -> Knowledge {
+fn weigh(ctx: &Context<'_>, request: &WriteRequest, lookup: &LeaderLookup, held: &CurrentEntry<'_>) -> Certainty {
     let (look, own) = (&lookup.look, lookup.own_copy(ctx, &request.key, held.version(), held.eviction_mark()));
     // A replica that joins may have copied the key, and was not asked.
     let is_stable = ctx.topology.epoch() == lookup.epoch
         && ctx.topology.layout().is_some_and(|layout| layout.next_replicas(request.key.partition()).is_none());
     let has_seen_all = look.is_complete() && is_stable && own.was_idle;
     if has_seen_all && own.version.is_none() && look.newest().is_none() {
-        Knowledge::NoCopy
+        Certainty::NoCopy
     } else if look.proves_newest(own) {
-        Knowledge::Newest
+        Certainty::Newest
     } else if has_seen_all {
-        Knowledge::Unprovable
+        Certainty::Unprovable
     } else {
-        Knowledge::Incomplete
+        Certainty::Incomplete
     }
 }
 
@@ -198,7 +198,7 @@ fn weigh(ctx: &Context<'_>, request: &WriteRequest, lookup: &Lookup, held: &Curr
 /// version is of no term: replaying such a hint confirms the key again.
 #[cold]
 pub(super) fn confirm_again_later(ctx: &Context<'_>, order: &Order, ballot: Ballot) {
-    let (Some(lookup), Some(me), true) = (&order.looked, ctx.topology.me(), order.request.is_background) else {
+    let (Some(lookup), Some(me), true) = (&order.lookup, ctx.topology.me(), order.request.is_background) else {
         return;
     };
     let version =
@@ -209,18 +209,18 @@ pub(super) fn confirm_again_later(ctx: &Context<'_>, order: &Order, ballot: Ball
 /// Applies a set or delete at level one. This home makes the stamp, and versions alone decide between writes. Returns
 /// the entry that the others must hold, if anything changed.
 pub(crate) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (Outcome, Option<Entry>) {
-    let (shared, now, me) = (ctx.shared, ctx.cluster(), member(ctx));
+    let (shared, now, me) = (ctx.shared, ctx.cluster(), own_slot(ctx));
     let decide = |held: &CurrentEntry<'_>| {
         let entry = if is_blind(&request.mutation) { None } else { held.entry() };
         let item = entry.as_ref().and_then(|entry| entry.live_item(now));
         let (outcome, change) = mutate(&request.mutation, item, held.seen(), value_bytes_max(ctx, request));
-        ctx.tally.count_order(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
+        ctx.tally.count_ordered(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
         let version = held.version().unwrap_or_default();
         let ballot = held.promised().max(version.ballot);
         let next = || Version { ballot, stamp: shared.clock.stamp(now, me, version.stamp) };
         match make(&request.mutation, outcome, change, next) {
-            Made::New(outcome, change, entry) => (change, (outcome, Some(entry))),
-            Made::Same(outcome) => (store::Change::Keep, (outcome, None)),
+            KeyUpdate::New(outcome, change, entry) => (change, (outcome, Some(entry))),
+            KeyUpdate::Same(outcome) => (store::Change::Keep, (outcome, None)),
         }
     };
     match shared.store.update(now, &request.key, decide) {
@@ -232,7 +232,7 @@ pub(crate) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (Out
 
 /// Stores a set at level one that another home has made, with the stamp that it gave. The entry also arrives from
 /// there. False if there is no room.
-pub(crate) fn apply_alike(ctx: &Context<'_>, key: &Key, mutation: &Mutation, stamp: Stamp) -> bool {
+pub(crate) fn apply_stamped(ctx: &Context<'_>, key: &Key, mutation: &Mutation, stamp: Stamp) -> bool {
     ctx.shared.clock.observe(stamp);
     let decide = |held: &CurrentEntry<'_>| {
         let before = held.version().unwrap_or_default();
@@ -242,8 +242,8 @@ pub(crate) fn apply_alike(ctx: &Context<'_>, key: &Key, mutation: &Mutation, sta
         }
         let (outcome, change) = mutate(mutation, None, held.seen(), ctx.shared.settings().item_bytes_max);
         match make(mutation, outcome, change, || version) {
-            Made::New(_, change, _) => (change, ()),
-            Made::Same(_) => (store::Change::Keep, ()),
+            KeyUpdate::New(_, change, _) => (change, ()),
+            KeyUpdate::Same(_) => (store::Change::Keep, ()),
         }
     };
     let (updated, ()) = ctx.shared.store.update(ctx.cluster(), key, decide);
@@ -258,24 +258,29 @@ fn value_bytes_max(ctx: &Context<'_>, request: &WriteRequest) -> usize {
     ctx.shared.settings().item_bytes_max.saturating_sub(request.key.len())
 }
 
-fn member(ctx: &Context<'_>) -> Slot {
+fn own_slot(ctx: &Context<'_>) -> Slot {
     ctx.topology.me().expect("orders are admitted by members only")
 }
 
 /// The effect of a change on a key.
-enum Made<'a> {
+enum KeyUpdate<'a> {
     /// A new version.
     New(Outcome, store::Change<'a>, Entry),
     /// No new version.
     Same(Outcome),
 }
 
-fn make(mutation: &Mutation, outcome: Outcome, change: Change, next_version: impl FnOnce() -> Version) -> Made<'_> {
+fn make(
+    mutation: &Mutation,
+    outcome: Outcome,
+    change: Change,
+    next_version: impl FnOnce() -> Version,
+) -> KeyUpdate<'_> {
     match change {
-        Change::Keep | Change::MarkRead => Made::Same(outcome),
+        Change::Keep | Change::MarkRead => KeyUpdate::Same(outcome),
         Change::Delete => {
             let entry = Entry { version: next_version(), body: Body::Tombstone };
-            Made::New(outcome, store::Change::Put(entry.clone()), entry)
+            KeyUpdate::New(outcome, store::Change::Put(entry.clone()), entry)
         }
         Change::Put(put) => {
             let version = next_version();
@@ -285,16 +290,16 @@ fn make(mutation: &Mutation, outcome: Outcome, change: Change, next_version: imp
             let change = if amends || noticed {
                 store::Change::Amend { entry: entry.clone(), bump: noticed }
             } else {
-                holding(mutation, &entry)
+                borrowing_change(mutation, &entry)
             };
-            Made::New(outcome, change, entry)
+            KeyUpdate::New(outcome, change, entry)
         }
     }
 }
 
 /// The change that stores the entry. It borrows the value from the mutation if possible: the most frequent write then
 /// shares no memory.
-fn holding<'a>(mutation: &'a Mutation, entry: &Entry) -> store::Change<'a> {
+fn borrowing_change<'a>(mutation: &'a Mutation, entry: &Entry) -> store::Change<'a> {
     match (mutation, &entry.body) {
         (Mutation::Store(store), Body::Item(item)) if item.value.as_ptr_range() == store.new.value.as_ptr_range() => {
             let Item { flags, cas, expiry, marks, .. } = *item;

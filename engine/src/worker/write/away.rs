@@ -8,7 +8,7 @@ use memring_protocol::message::{Acknowledgement, Mutation, Outcome, Refusal, Rep
 use memring_protocol::version::{Slot, Version};
 
 use super::order::{Order, Orders, WritePhase};
-use crate::state::roles::Lead;
+use crate::state::roles::Term;
 use crate::store::ApplyOutcome;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::loads::Waiter;
@@ -20,21 +20,21 @@ const RETRY_AFTER: Duration = Duration::from_millis(1);
 
 impl Orders {
     #[cold]
-    pub(super) fn on_away(&mut self, ctx: &mut Context<'_>, id: OpId, lead: Lead) {
+    pub(super) fn on_value_on_disk(&mut self, ctx: &mut Context<'_>, id: OpId, term: Term) {
         let Some(order) = self.orders.get_mut(id) else { return };
-        if let Some((from, version)) = touch(ctx, order, lead) {
-            return self.spread_touch(ctx, id, from, version);
+        if let Some((from, version)) = touch(ctx, order, term) {
+            return self.replicate_touch(ctx, id, from, version);
         }
         let is_loading = ctx.load(&order.request.key, Waiter::Order(id));
-        order.stage = if is_loading { WritePhase::Load } else { WritePhase::Lead };
+        order.phase = if is_loading { WritePhase::Load } else { WritePhase::AwaitTerm };
         let at = if is_loading { order.deadline } else { ctx.mono().after(RETRY_AFTER) };
         self.orders.set_timer(at, id, ctx);
     }
 
     /// The value is here, or evicted.
     pub(crate) fn on_loaded(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        if let Some(Order { stage: stage @ WritePhase::Load, .. }) = self.orders.get_mut(id) {
-            *stage = WritePhase::Lead;
+        if let Some(Order { phase: stage @ WritePhase::Load, .. }) = self.orders.get_mut(id) {
+            *stage = WritePhase::AwaitTerm;
             self.advance(ctx, id);
         }
     }
@@ -45,8 +45,8 @@ impl Orders {
         let Some(order) = self.orders.get(id) else { return };
         match reply {
             None => self.on_replicate_lost(ctx, id, from),
-            Some(Reply::Replicate(said)) if said != Acknowledgement::Refused(Refusal::Busy) => {
-                self.on_acknowledgement(ctx, id, from, said);
+            Some(Reply::Replicate(ack)) if ack != Acknowledgement::Refused(Refusal::Busy) => {
+                self.on_acknowledgement(ctx, id, from, ack);
             }
             // It lacks the value, or is of an earlier release.
             Some(_) if ctx.load(&order.request.key, Waiter::Touch(id, from)) => {}
@@ -56,7 +56,7 @@ impl Orders {
 
     /// Sends a home the whole entry that a touch has made, or a later one of the same term.
     pub(crate) fn send_touched(&mut self, ctx: &mut Context<'_>, id: OpId, to: Slot) {
-        let Some(Order { request, stage: WritePhase::Spread(spread), .. }) = self.orders.get(id) else { return };
+        let Some(Order { request, phase: WritePhase::Spread(spread), .. }) = self.orders.get(id) else { return };
         let Some(made) = spread.version() else { return };
         let held = ctx.shared.store.peek(ctx.cluster(), &request.key);
         let entry = held.filter(|entry| entry.version >= made && entry.version.ballot == made.ballot);
@@ -74,19 +74,19 @@ impl Orders {
 }
 
 /// Applies an order to the stub, if it is a touch and no other home has a newer entry. Returns the old and the new version.
-fn touch(ctx: &Context<'_>, order: &Order, lead: Lead) -> Option<(Version, Version)> {
+fn touch(ctx: &Context<'_>, order: &Order, term: Term) -> Option<(Version, Version)> {
     let (shared, request, now) = (ctx.shared, &order.request, ctx.cluster());
     let Mutation::Touch(expiry) = request.mutation else { return None };
     let (from, value_len) = shared.store.version_on_disk(now, &request.key)?;
-    if order.looked.as_deref().and_then(|lookup| lookup.look.newest()).is_some_and(|found| found.version > from) {
+    if order.lookup.as_deref().and_then(|lookup| lookup.look.newest()).is_some_and(|found| found.version > from) {
         return None;
     }
-    let to = Version { ballot: lead.ballot, stamp: shared.clock.stamp(now, ctx.topology.me()?, from.stamp) };
+    let to = Version { ballot: term.ballot, stamp: shared.clock.stamp(now, ctx.topology.me()?, from.stamp) };
     shared.roles.begin_change(request.key.partition());
     if shared.store.touch(now, &request.key, from, to, expiry) != Some(ApplyOutcome::Stored) {
         shared.roles.end_change(request.key.partition());
         return None;
     }
-    ctx.tally.count_order(request.key.len(), &request.mutation, Some(value_len), &Outcome::Touched);
+    ctx.tally.count_ordered(request.key.len(), &request.mutation, Some(value_len), &Outcome::Touched);
     Some((from, to))
 }

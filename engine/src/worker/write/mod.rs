@@ -10,7 +10,7 @@
 
 mod apply;
 mod away;
-mod contact;
+mod flush_sync;
 mod operation;
 pub(crate) mod order;
 mod own_copy;
@@ -26,10 +26,10 @@ use memring_protocol::level::Level;
 use memring_protocol::message::{COPIES_ALL, Mutation, Outcome, Refusal, Request, WriteReply, WriteRequest};
 use memring_protocol::version::{Ballot, Slot};
 
-pub(crate) use self::operation::{Target, Write, WriteEnd};
+pub(crate) use self::operation::{Target, Write, WriteResult};
 use self::operation::{after_doubt, extra_timeout, is_unordered};
 use self::order::{Orders, Origin, WRITE_TIMEOUT};
-use self::own_copy::Fetching;
+use self::own_copy::OwnCopyFetch;
 use self::takeover::round_at;
 use super::runtime::context::Context;
 use super::runtime::ops::{OpId, Ops};
@@ -59,10 +59,10 @@ const ROUNDS_AHEAD: u64 = 500;
 #[derive(Debug)]
 pub(crate) struct Writes<P> {
     pub(super) writes: Ops<Write<P>>,
-    pub(super) fetches: Ops<Box<Fetching<P>>>,
+    pub(super) fetches: Ops<Box<OwnCopyFetch<P>>>,
     pub(crate) orders: Orders,
     /// Writes that have ended, for those who wait for them.
-    pub(crate) ended: VecDeque<(Write<P>, WriteEnd)>,
+    pub(crate) ended: VecDeque<(Write<P>, WriteResult)>,
 }
 
 impl<P> Writes<P> {
@@ -109,7 +109,7 @@ impl<P> Writes<P> {
         let Target { key, level, is_background } = target;
         let replicas = ctx.topology.layout().map_or(0, |layout| layout.replicas(key.partition()).len());
         let level = level.unwrap_or_else(|| ctx.shared.write_level(ctx.topology, key.as_bytes()));
-        let copies = ctx.shared.copies_wanted(ctx.topology, &key, level, &mutation);
+        let copies = ctx.shared.copies_needed(ctx.topology, &key, level, &mutation);
         let deadline = deadline.unwrap_or_else(|| ctx.mono().after(WRITE_TIMEOUT + extra_timeout(&mutation)));
         let write = Write {
             key,
@@ -134,7 +134,7 @@ impl<P> Writes<P> {
             deadline,
         };
         if replicas == 0 || copies > replicas {
-            return self.end(write, WriteEnd::Unmet(0, copies));
+            return self.end(write, WriteResult::Unmet(0, copies));
         }
         let id = self.writes.insert(write);
         self.attempt(ctx, id);
@@ -143,10 +143,10 @@ impl<P> Writes<P> {
     /// Asks the home that is most likely the leader. If no home can be asked, waits a little.
     fn attempt(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get(id) else { return };
-        if ctx.mono() >= write.deadline || ctx.shared.is_in_vain(ctx.topology, write.key.partition()) {
+        if ctx.mono() >= write.deadline || ctx.shared.is_partition_unreachable(ctx.topology, write.key.partition()) {
             let needed = write.copies;
             let Some(write) = self.writes.close(id, ctx) else { return };
-            self.end(write, WriteEnd::Unmet(0, needed));
+            self.end(write, WriteResult::Unmet(0, needed));
             return;
         }
         let named = write.named.filter(|slot| ctx.shared.is_usable(ctx.topology, *slot));
@@ -203,10 +203,10 @@ impl<P> Writes<P> {
             WriteReply::Done(outcome) => {
                 let Some(write) = self.writes.close(id, ctx) else { return };
                 if Some(from) == ctx.topology.me() {
-                    return self.end(write, WriteEnd::Done(outcome));
+                    return self.end(write, WriteResult::Done(outcome));
                 }
                 ctx.shared.roles.note_written(write.key.partition(), from, ctx.mono());
-                self.end_elsewhere(ctx, write, from, outcome);
+                self.end_remote(ctx, write, from, outcome);
             }
             WriteReply::Redirect(slot) => self.on_redirect(ctx, id, from, slot),
             WriteReply::Deposed(slot) => {
@@ -235,7 +235,7 @@ impl<P> Writes<P> {
             }
             WriteReply::InDoubt { acknowledged, needed } => {
                 let Some(write) = self.writes.close(id, ctx) else { return };
-                self.end(write, WriteEnd::Unmet(usize::from(acknowledged), usize::from(needed)));
+                self.end(write, WriteResult::Unmet(usize::from(acknowledged), usize::from(needed)));
             }
         }
     }
@@ -252,7 +252,7 @@ impl<P> Writes<P> {
             write.takeover = true;
             write.named = Some(from);
         }
-        self.attempt_again(ctx, id);
+        self.retry_redirected(ctx, id);
     }
 
     /// `from` leads a term that the attempt was not meant for. Nothing was done.
@@ -261,11 +261,11 @@ impl<P> Writes<P> {
         write.upto = write.upto.max(ballot);
         write.sent_to = None;
         write.named = Some(from);
-        self.attempt_again(ctx, id);
+        self.retry_redirected(ctx, id);
     }
 
     /// Waits after some redirects: two homes that name each other must not keep a thread busy.
-    fn attempt_again(&mut self, ctx: &mut Context<'_>, id: OpId) {
+    fn retry_redirected(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
         // A counter that saturates would never reach another multiple, and the write would never wait again.
         write.redirects = write.redirects.wrapping_add(1);
@@ -286,7 +286,7 @@ impl<P> Writes<P> {
         if sent && !is_idempotent(&write.mutation) {
             let Some(write) = self.writes.close(id, ctx) else { return };
             let needed = write.copies;
-            self.end(write, WriteEnd::Unmet(0, needed));
+            self.end(write, WriteResult::Unmet(0, needed));
             return;
         }
         if sent {
@@ -319,7 +319,7 @@ impl<P> Writes<P> {
             Some(_) => {
                 let Some(write) = self.writes.close(id, ctx) else { return };
                 let needed = write.copies;
-                self.end(write, WriteEnd::Unmet(0, needed));
+                self.end(write, WriteResult::Unmet(0, needed));
             }
         }
     }
@@ -344,9 +344,9 @@ impl<P> Writes<P> {
         Some(&write.parent)
     }
 
-    pub(super) fn end(&mut self, write: Write<P>, end: WriteEnd) {
+    pub(super) fn end(&mut self, write: Write<P>, end: WriteResult) {
         let end = match end {
-            WriteEnd::Done(outcome) if write.in_doubt => after_doubt(&write, outcome),
+            WriteResult::Done(outcome) if write.in_doubt => after_doubt(&write, outcome),
             end => end,
         };
         self.ended.push_back((write, end));
@@ -358,7 +358,7 @@ fn follow_replica_count<P>(ctx: &Context<'_>, write: &mut Write<P>) {
     let replicas = ctx.topology.layout().map_or(0, |layout| layout.replicas(write.key.partition()).len());
     if replicas != 0 && replicas != usize::from(write.replica_count) {
         write.replica_count = replicas as u8;
-        write.copies = ctx.shared.copies_wanted(ctx.topology, &write.key, write.level, &write.mutation);
+        write.copies = ctx.shared.copies_needed(ctx.topology, &write.key, write.level, &write.mutation);
         write.copies_requested = copies_requested(write.level, write.copies);
     }
 }

@@ -15,7 +15,7 @@ use crate::cluster::quorum::Slots;
 use crate::now::Mono;
 
 /// How fast a busy machine copies a large value, at least, before any part of it moves.
-const COPIED_BYTES_A_SECOND: u64 = 32 * 1024 * 1024;
+const COPY_BYTES_PER_SECOND: u64 = 32 * 1024 * 1024;
 
 /// A key, and the level that the request itself asks for.
 #[derive(Clone, Debug)]
@@ -75,13 +75,13 @@ pub(crate) struct Write<P> {
 
 /// How a write ended.
 #[derive(Debug)]
-pub(crate) enum WriteEnd {
+pub(crate) enum WriteResult {
     Done(Outcome),
     /// In doubt, with how many copies are known and how many are needed.
     Unmet(usize, usize),
 }
 
-impl WriteEnd {
+impl WriteResult {
     /// Whether the outcome is known.
     pub(crate) fn is_done(&self) -> bool {
         matches!(self, Self::Done(_))
@@ -96,26 +96,26 @@ pub(super) fn is_unordered<P>(write: &Write<P>) -> bool {
 /// How much longer a write waits because of the size of its value.
 pub(super) fn extra_timeout(mutation: &Mutation) -> Duration {
     match mutation {
-        Mutation::Store(store) => Duration::from_millis(store.new.value.len() as u64 * 1000 / COPIED_BYTES_A_SECOND),
+        Mutation::Store(store) => Duration::from_millis(store.new.value.len() as u64 * 1000 / COPY_BYTES_PER_SECOND),
         _ => Duration::ZERO,
     }
 }
 
 /// The answer to the client when an earlier attempt may have been applied too.
-pub(super) fn after_doubt<P>(write: &Write<P>, outcome: Outcome) -> WriteEnd {
+pub(super) fn after_doubt<P>(write: &Write<P>, outcome: Outcome) -> WriteResult {
     match (&write.mutation, outcome) {
         // An earlier attempt of this delete has most likely removed the key.
         (Mutation::Remove(remove), Outcome::NotFound) if *remove == RemoveMutation::default() => {
-            WriteEnd::Done(Outcome::Deleted)
+            WriteResult::Done(Outcome::Deleted)
         }
         // If this miss comes from a write in doubt, the item may return, and the earlier attempt may have touched it.
         (Mutation::Touch(_) | Mutation::GetAndTouch(_) | Mutation::MetaGet(_), Outcome::NotFound | Outcome::Miss) => {
-            WriteEnd::Unmet(0, write.copies)
+            WriteResult::Unmet(0, write.copies)
         }
         // The earlier attempt may have won the lease. The client must not be told to wait for itself.
         (Mutation::MetaGet(_), Outcome::Item(fetched)) if fetched.item.marks.has(Marks::WON) && !fetched.won => {
-            WriteEnd::Unmet(0, write.copies)
+            WriteResult::Unmet(0, write.copies)
         }
-        (_, outcome) => WriteEnd::Done(outcome),
+        (_, outcome) => WriteResult::Done(outcome),
     }
 }

@@ -15,8 +15,8 @@ use memring_protocol::message::{
 };
 use memring_protocol::version::{Ballot, EvictionMark, Slot};
 
-use super::apply::{ApplyResult, Lookup, apply_order, apply_unordered, confirm_again_later};
-use super::contact::Renewal;
+use super::apply::{ApplyResult, LeaderLookup, apply_ordered, apply_unordered, confirm_again_later};
+use super::flush_sync::FlushSyncQueue;
 use super::spread::Spread;
 use super::takeover::Takeover;
 use crate::cluster::look::QuorumLookup;
@@ -33,7 +33,7 @@ use crate::worker::runtime::timers::Timer;
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_millis(3000);
 
 /// How many writes a thread may be ordering and still take orders from peers.
-const ORDERS_MAX: usize = 65_536;
+const WRITES_MAX: usize = 65_536;
 
 /// How long to wait for another thread of this process that is taking the partition over.
 const TAKEOVER_POLL: Duration = Duration::from_millis(2);
@@ -42,7 +42,7 @@ const TAKEOVER_POLL: Duration = Duration::from_millis(2);
 const LOOKUP_RETRY_AFTER: Duration = Duration::from_millis(20);
 
 /// How long a leader waits for the other replicas after a majority has answered without proving a version.
-const LOOK_GRACE: Duration = Duration::from_millis(100);
+const LOOKUP_GRACE: Duration = Duration::from_millis(100);
 
 /// The longest time that an order waits, whatever its coordinator asks: it bounds what a hostile peer can pile up. An
 /// order with a large value waits on while that moves.
@@ -65,13 +65,13 @@ pub(crate) enum Origin {
 #[expect(clippy::large_enum_variant, reason = "every write is spread, and a box would cost each one an allocation")]
 pub(crate) enum WritePhase {
     /// Waiting until this node is in touch with the partition's homes.
-    Touch,
+    AwaitFlushState,
     /// Waiting until this node leads the partition.
-    Lead,
+    AwaitTerm,
     /// Its value is being read from disk.
     Load,
     /// Looking at the key on the other replicas: this term has not seen it yet, or this node may have evicted it.
-    Lookup(Box<Lookup>),
+    Lookup(Box<LeaderLookup>),
     /// Waiting for acknowledgements.
     Spread(Spread),
 }
@@ -81,12 +81,12 @@ pub(crate) enum WritePhase {
 pub(crate) struct Order {
     pub(crate) origin: Origin,
     pub(crate) request: WriteRequest,
-    pub(crate) stage: WritePhase,
+    pub(crate) phase: WritePhase,
     /// What the last look found.
-    pub(crate) looked: Option<Box<Lookup>>,
+    pub(crate) lookup: Option<Box<LeaderLookup>>,
     pub(crate) deadline: Mono,
     /// When a part of a large value last moved for this order.
-    pub(crate) moved_at: Option<Mono>,
+    pub(crate) progress_at: Option<Mono>,
     /// When its coordinator last heard that it goes on.
     pub(crate) notified_at: Mono,
 }
@@ -96,7 +96,7 @@ pub(crate) struct Order {
 pub(crate) struct Orders {
     pub(super) orders: Ops<Order>,
     pub(super) takeovers: BTreeMap<Partition, Takeover>,
-    pub(super) renewal: Renewal,
+    pub(super) flush_sync: FlushSyncQueue,
     /// Answers to writes that this thread coordinates itself.
     pub(super) local_replies: VecDeque<(Attempt, WriteReply)>,
 }
@@ -106,7 +106,7 @@ impl Orders {
         Self {
             orders: Ops::new(Timer::Order),
             takeovers: BTreeMap::new(),
-            renewal: Renewal::default(),
+            flush_sync: FlushSyncQueue::default(),
             local_replies: VecDeque::new(),
         }
     }
@@ -128,9 +128,9 @@ impl Orders {
             Some(Refusal::Epoch(ctx.topology.epoch()))
         } else if let Err(refusal) = admitted {
             Some(refusal)
-        } else if !ctx.shared.is_counted(ctx.topology, request.key.partition()) {
+        } else if !ctx.shared.counts_in_quorum(ctx.topology, request.key.partition()) {
             Some(Refusal::Recovering)
-        } else if matches!(origin, Origin::Remote(..)) && self.orders.len() >= ORDERS_MAX {
+        } else if matches!(origin, Origin::Remote(..)) && self.orders.len() >= WRITES_MAX {
             Some(Refusal::Busy)
         } else {
             None
@@ -141,15 +141,15 @@ impl Orders {
         }
         let timeout = Duration::from_millis(u64::from(request.timeout_ms)).min(WRITE_TIMEOUT_MAX);
         let deadline = ctx.mono().after(timeout);
-        if !self.renewal.is_quiet() {
-            self.go_on_in_touch(ctx);
+        if !self.flush_sync.is_empty() {
+            self.resume_flush_synced(ctx);
         }
         let unordered = is_unordered(&request);
-        let (stage, notified_at) = (WritePhase::Lead, ctx.mono());
-        let order = Order { origin, request, stage, looked: None, deadline, moved_at: None, notified_at };
+        let (phase, notified_at) = (WritePhase::AwaitTerm, ctx.mono());
+        let order = Order { origin, request, phase, lookup: None, deadline, progress_at: None, notified_at };
         let id = self.orders.insert(order);
         if unordered {
-            self.order_at_one(ctx, id)
+            self.write_unordered(ctx, id)
         } else {
             self.advance(ctx, id)
         }
@@ -164,37 +164,37 @@ impl Orders {
         let Some(order) = self.orders.get(id) else { return };
         let partition = order.request.key.partition();
         // The copy must be complete, and this node must know the latest flushes.
-        if !ctx.shared.is_counted(ctx.topology, partition) {
+        if !ctx.shared.counts_in_quorum(ctx.topology, partition) {
             return self.refuse(ctx, id, Refusal::Recovering);
         }
-        if !ctx.shared.is_in_touch(ctx.mono(), ctx.topology, partition) {
-            return self.await_touch(ctx, partition, id);
+        if !ctx.shared.is_flush_synced(ctx.mono(), ctx.topology, partition) {
+            return self.await_flush_state(ctx, partition, id);
         }
         for _ in 0..2 {
-            let Some(lead) = ctx.shared.roles.lead(partition) else { break };
+            let Some(term) = ctx.shared.roles.term(partition) else { break };
             let Some(order) = self.orders.get(id) else { return };
-            if lead.ballot <= order.request.above {
+            if term.ballot <= order.request.above {
                 break;
             }
-            if lead.ballot > order.request.upto {
-                return self.refuse(ctx, id, Refusal::Fenced(lead.ballot));
+            if term.ballot > order.request.upto {
+                return self.refuse(ctx, id, Refusal::Fenced(term.ballot));
             }
-            match apply_order(ctx, order, lead) {
-                ApplyResult::Deposed => ctx.shared.roles.end_lead(partition, lead.ballot),
-                ApplyResult::OnDisk => return self.on_away(ctx, id, lead),
-                ApplyResult::NeedsLookup => return self.start_look(ctx, id, lead.ballot),
+            match apply_ordered(ctx, order, term) {
+                ApplyResult::Deposed => ctx.shared.roles.end_term(partition, term.ballot),
+                ApplyResult::OnDisk => return self.on_value_on_disk(ctx, id, term),
+                ApplyResult::NeedsLookup => return self.start_lookup(ctx, id, term.ballot),
                 ApplyResult::Changed(outcome, entry) => {
-                    return self.spread_change(ctx, id, lead.ballot, outcome, entry);
+                    return self.replicate_change(ctx, id, term.ballot, outcome, entry);
                 }
-                ApplyResult::Unchanged(outcome, newest) => return self.confirm(ctx, id, lead.ballot, outcome, newest),
+                ApplyResult::Unchanged(outcome, newest) => return self.confirm(ctx, id, term.ballot, outcome, newest),
                 ApplyResult::Undecided(outcome) => {
-                    confirm_again_later(ctx, order, lead.ballot);
-                    return self.confirm(ctx, id, lead.ballot, outcome, None);
+                    confirm_again_later(ctx, order, term.ballot);
+                    return self.confirm(ctx, id, term.ballot, outcome, None);
                 }
                 ApplyResult::Absent(outcome) => return self.conclude(ctx, id, WriteReply::Done(outcome)),
             }
         }
-        self.gain_lead(ctx, id);
+        self.redirect_or_take_over(ctx, id);
     }
 
     pub(crate) fn refuse(&mut self, ctx: &mut Context<'_>, id: OpId, refusal: Refusal) {
@@ -208,10 +208,10 @@ impl Orders {
     }
 
     /// This node does not lead the partition: name the one that does, or take over.
-    fn gain_lead(&mut self, ctx: &mut Context<'_>, id: OpId) {
+    fn redirect_or_take_over(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let partition = order.request.key.partition();
-        order.stage = WritePhase::Lead;
+        order.phase = WritePhase::AwaitTerm;
         let replicas = ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
         let holder = ctx.shared.store.promised(partition).holder();
         let other = holder.filter(|slot| {
@@ -238,35 +238,35 @@ impl Orders {
     }
 
     /// A set or delete at level one.
-    fn order_at_one(&mut self, ctx: &mut Context<'_>, id: OpId) {
+    fn write_unordered(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(order) = self.orders.get(id) else { return };
         let (outcome, entry) = apply_unordered(ctx, &order.request);
         let (origin, partition) = (order.origin, order.request.key.partition());
         // While the only home gives the key away, or has just done so, both homes must hold the write, at level one
         // too.
-        let stays = ctx.topology.layout().is_some_and(|layout| {
+        let answers_now = ctx.topology.layout().is_some_and(|layout| {
             layout.replicas(partition).len() > 1
                 || (layout.next_replicas(partition).is_none() && ctx.shared.is_current(ctx.topology))
         });
-        if stays || entry.is_none() {
+        if answers_now || entry.is_none() {
             self.answer(ctx, origin, WriteReply::Done(outcome.clone()));
         }
         match entry {
-            Some(entry) => self.spread_unordered(ctx, id, outcome, entry, stays),
+            Some(entry) => self.replicate_unordered(ctx, id, outcome, entry, answers_now),
             None => self.orders.discard(id, ctx),
         }
     }
 
     /// Looks at the key on a majority of the homes. A home that is looked at promises this ballot first. Without that
     /// promise a write of an earlier term, still on its way to the home, could be acknowledged after the look.
-    fn start_look(&mut self, ctx: &mut Context<'_>, id: OpId, ballot: Ballot) {
+    fn start_lookup(&mut self, ctx: &mut Context<'_>, id: OpId, ballot: Ballot) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else { return };
         let key = order.request.key.clone();
         let changes_ended = ctx.shared.roles.changes_ended(key.partition());
         let look = QuorumLookup::new(layout.replicas(key.partition()), me);
         let epoch = ctx.topology.epoch();
-        order.stage = WritePhase::Lookup(Box::new(Lookup { ballot, epoch, look, changes_ended }));
+        order.phase = WritePhase::Lookup(Box::new(LeaderLookup { ballot, epoch, look, changes_ended }));
         for slot in layout.replicas(key.partition()).iter().copied().filter(|slot| *slot != me) {
             let request = Request::Read(ReadRequest {
                 epoch,
@@ -277,15 +277,15 @@ impl Orders {
             let is_sent =
                 ctx.shared.can_answer(ctx.topology, slot) && ctx.call(slot, Purpose::Lookup(id, ballot), request);
             if !is_sent {
-                self.on_look_reply(ctx, id, ballot, slot, None);
+                self.on_lookup_reply(ctx, id, ballot, slot, None);
             }
         }
-        self.finish_look(ctx, id, false);
+        self.check_lookup(ctx, id, false);
     }
 
     /// The entry that a home holds; `None` when the answer is lost. Only looks of this term count: another leader may
     /// have overwritten since what a home held in an earlier term.
-    pub(crate) fn on_look_reply(
+    pub(crate) fn on_lookup_reply(
         &mut self,
         ctx: &mut Context<'_>,
         id: OpId,
@@ -296,7 +296,7 @@ impl Orders {
         let now = ctx.cluster();
         let Some(order) = self.orders.get_mut(id) else { return };
         let partition = order.request.key.partition();
-        let look = match &mut order.stage {
+        let look = match &mut order.phase {
             WritePhase::Lookup(lookup) if lookup.ballot == ballot => &mut lookup.look,
             _ => return,
         };
@@ -318,32 +318,32 @@ impl Orders {
                 // This term is over and no home lets it look any more. The leader of the later term must order the
                 // write.
                 ctx.shared.store.raise_promised(partition, later);
-                order.stage = WritePhase::Lead;
+                order.phase = WritePhase::AwaitTerm;
                 return self.advance(ctx, id);
             }
             Some(ReadResult::Digest(_) | ReadResult::Refused(_) | ReadResult::Later) | None => look.on_failure(from),
         }
-        self.finish_look(ctx, id, false);
+        self.check_lookup(ctx, id, false);
     }
 
-    fn finish_look(&mut self, ctx: &mut Context<'_>, id: OpId, grace_is_over: bool) {
+    fn check_lookup(&mut self, ctx: &mut Context<'_>, id: OpId, grace_is_over: bool) {
         let Some(order) = self.orders.get_mut(id) else { return };
-        let WritePhase::Lookup(lookup) = &order.stage else { return };
+        let WritePhase::Lookup(lookup) = &order.phase else { return };
         match lookup.look.verdict() {
             Verdict::Pending => {}
             Verdict::Reached if !grace_is_over && lookup.can_learn_more(ctx, &order.request.key) => {
-                let at = ctx.mono().after(LOOK_GRACE).min(order.deadline);
+                let at = ctx.mono().after(LOOKUP_GRACE).min(order.deadline);
                 self.orders.set_timer(at, id, ctx);
             }
             Verdict::Reached => {
-                if let WritePhase::Lookup(lookup) = std::mem::replace(&mut order.stage, WritePhase::Lead) {
-                    order.looked = Some(lookup);
+                if let WritePhase::Lookup(lookup) = std::mem::replace(&mut order.phase, WritePhase::AwaitTerm) {
+                    order.lookup = Some(lookup);
                 }
                 self.advance(ctx, id);
             }
             Verdict::Impossible => {
                 // Nothing has changed yet. A home may be back in a moment.
-                order.stage = WritePhase::Lead;
+                order.phase = WritePhase::AwaitTerm;
                 let retry_at = ctx.mono().after(LOOKUP_RETRY_AFTER).min(order.deadline);
                 self.orders.set_timer(retry_at, id, ctx);
             }
@@ -354,16 +354,18 @@ impl Orders {
         let Some(order) = self.orders.get_mut(id) else { return };
         let overdue = ctx.mono() >= order.deadline;
         let (origin, partition) = (order.origin, order.request.key.partition());
-        match &mut order.stage {
-            WritePhase::Touch | WritePhase::Lead | WritePhase::Load | WritePhase::Lookup(_) if overdue => {
+        match &mut order.phase {
+            WritePhase::AwaitFlushState | WritePhase::AwaitTerm | WritePhase::Load | WritePhase::Lookup(_)
+                if overdue =>
+            {
                 self.orders.discard(id, ctx);
                 self.answer(ctx, origin, WriteReply::Refused(Refusal::Busy));
             }
-            WritePhase::Touch => self.on_touch_timer(ctx, partition, id),
-            WritePhase::Lead => self.advance(ctx, id),
+            WritePhase::AwaitFlushState => self.on_flush_sync_timer(ctx, partition, id),
+            WritePhase::AwaitTerm => self.advance(ctx, id),
             WritePhase::Load => {}
-            WritePhase::Lookup(_) => self.finish_look(ctx, id, true),
-            WritePhase::Spread(_) => self.on_spread_timer(ctx, id, overdue),
+            WritePhase::Lookup(_) => self.check_lookup(ctx, id, true),
+            WritePhase::Spread(_) => self.on_replication_timer(ctx, id, overdue),
         }
     }
 
@@ -380,14 +382,14 @@ impl Orders {
     pub(crate) fn moved(&mut self, ctx: &mut Context<'_>, id: OpId) -> Option<(Origin, bool)> {
         let order = self.orders.get_mut(id)?;
         let now = ctx.mono();
-        order.moved_at = Some(now);
+        order.progress_at = Some(now);
         order.deadline = order.deadline.max(now.after(WRITE_TIMEOUT));
         let must_notify = now.since(order.notified_at) >= PROGRESS_INTERVAL;
         if must_notify {
             order.notified_at = now;
         }
         let (origin, deadline) = (order.origin, order.deadline);
-        if matches!(order.stage, WritePhase::Lookup(_)) {
+        if matches!(order.phase, WritePhase::Lookup(_)) {
             self.orders.set_timer(deadline, id, ctx);
         }
         Some((origin, must_notify))

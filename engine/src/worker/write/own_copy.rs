@@ -14,8 +14,8 @@ use memring_protocol::message::{
 };
 use memring_protocol::version::{Slot, Stamp};
 
-use super::apply::apply_alike;
-use super::{Write, WriteEnd, Writes, is_unordered};
+use super::apply::apply_stamped;
+use super::{Write, WriteResult, Writes, is_unordered};
 use crate::replica::plausible::is_plausible_stamp;
 use crate::store::{ItemLookup, ItemView};
 use crate::worker::runtime::context::Context;
@@ -27,46 +27,46 @@ const FETCH_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A write that is done, and that this node fetches.
 #[derive(Debug)]
-pub(crate) struct Fetching<P> {
+pub(crate) struct OwnCopyFetch<P> {
     write: Write<P>,
     outcome: Outcome,
 }
 
 impl<P> Writes<P> {
     /// Ends a write that another home has done. If clients read the key here, this copy gets it first.
-    pub(crate) fn end_elsewhere(&mut self, ctx: &mut Context<'_>, write: Write<P>, from: Slot, outcome: Outcome) {
+    pub(crate) fn end_remote(&mut self, ctx: &mut Context<'_>, write: Write<P>, from: Slot, outcome: Outcome) {
         if !self.is_read_here(ctx, &write) || self.shows(ctx, &write, &outcome) {
-            return self.end(write, WriteEnd::Done(outcome));
+            return self.end(write, WriteResult::Done(outcome));
         }
         let (epoch, keys) = (ctx.topology.epoch(), vec![write.key.clone()]);
-        let id = self.fetches.insert(Box::new(Fetching { write, outcome }));
+        let id = self.fetches.insert(Box::new(OwnCopyFetch { write, outcome }));
         let request = Request::Read(ReadRequest { epoch, want: ReadMode::Value, is_access: false, keys });
         if ctx.call(from, Purpose::Fetch(id), request) {
             self.fetches.set_timer(ctx.mono().after(FETCH_TIMEOUT), id, ctx);
         } else {
-            self.end_fetching(ctx, id);
+            self.end_fetch(ctx, id);
         }
     }
 
     /// The entry that the other home holds now; `None` if its answer is lost.
     pub(crate) fn on_fetched(&mut self, ctx: &mut Context<'_>, id: OpId, reply: Option<Reply>) {
-        let Some(fetching) = self.fetches.get(id) else { return };
+        let Some(fetch) = self.fetches.get(id) else { return };
         if let Some(Reply::Read(results)) = reply
             && let Some(ReadResult::Found(entry, _)) = results.first()
         {
             // This is the entry that is on its way here, only sooner.
             let fence = Some(entry.version.ballot);
             ctx.shared.clock.observe(entry.version.stamp);
-            ctx.shared.store.apply(ctx.cluster(), &fetching.write.key, fence, entry);
+            ctx.shared.store.apply(ctx.cluster(), &fetch.write.key, fence, entry);
         }
-        self.end_fetching(ctx, id);
+        self.end_fetch(ctx, id);
     }
 
     /// Answers the client.
-    pub(crate) fn end_fetching(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(fetching) = self.fetches.close(id, ctx) else { return };
-        let Fetching { write, outcome } = *fetching;
-        self.end(write, WriteEnd::Done(outcome));
+    pub(crate) fn end_fetch(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(fetch) = self.fetches.close(id, ctx) else { return };
+        let OwnCopyFetch { write, outcome } = *fetch;
+        self.end(write, WriteResult::Done(outcome));
     }
 
     /// Whether reads of the key through this node use its own copy, which the acknowledgement does not cover.
@@ -88,7 +88,7 @@ impl<P> Writes<P> {
             && is_unordered(write)
             && is_plausible_stamp(ctx.cluster(), Stamp(*token))
         {
-            return apply_alike(ctx, &write.key, &write.mutation, Stamp(*token));
+            return apply_stamped(ctx, &write.key, &write.mutation, Stamp(*token));
         }
         let look = |item: &ItemView<'_>| Some((item.cas(), item.expiry(), item.marks()));
         let held = match ctx.shared.store.lookup_with_version(ctx.cluster(), &write.key, false, look).1 {

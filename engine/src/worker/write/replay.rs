@@ -24,14 +24,14 @@ use crate::state::Shared;
 use crate::store::ItemLookup;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::loads::Waiter;
-use crate::worker::runtime::purpose::{Missed, Purpose, ReplayKind};
+use crate::worker::runtime::purpose::{MissedWrite, Purpose, ReplayKind};
 use crate::worker::runtime::timers::Timer;
 
 /// How often targets are looked at.
-pub(crate) const REPLAY_EVERY: Duration = Duration::from_millis(50);
+pub(crate) const REPLAY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The same, while no target has anything to get.
-const REPLAY_QUIET: Duration = Duration::from_millis(250);
+const REPLAY_IDLE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Hints in flight to one target. With values of 1 KB and answers after 50 ms this allows 40 MB/s.
 const HINTS_IN_FLIGHT: usize = 2048;
@@ -44,10 +44,10 @@ const REPAIRS_IN_FLIGHT: usize = 512;
 const REPLAY_BYTES_IN_FLIGHT: usize = 1024 * 1024;
 
 /// How much a target may get at once after a pause: two rounds' worth, because rounds may come late.
-const BURST: Duration = REPLAY_EVERY.saturating_mul(2);
+const BURST: Duration = REPLAY_INTERVAL.saturating_mul(2);
 
 /// About how many bytes a second a node sends to repair copies elsewhere: an eighth of a gigabit link.
-const REPAIR_BYTES_A_SECOND: u64 = 16 << 20;
+const REPAIR_BYTES_PER_SECOND: u64 = 16 << 20;
 
 fn queue(kind: ReplayKind, shared: &Shared) -> &Mutex<Hints> {
     match kind {
@@ -65,7 +65,7 @@ fn in_flight_max(kind: ReplayKind) -> usize {
 
 /// What is on its way to one target.
 #[derive(Debug, Default)]
-pub(crate) struct Replaying {
+pub(crate) struct ReplayWindow {
     bytes: usize,
     after: Option<Key>,
     keys: BTreeSet<Key>,
@@ -96,56 +96,56 @@ impl Pace {
 /// What is on its way to all targets. One thread of a process has it.
 #[derive(Debug, Default)]
 pub(crate) struct Replays {
-    replaying: BTreeMap<(ReplayKind, Slot), Replaying>,
+    windows: BTreeMap<(ReplayKind, Slot), ReplayWindow>,
     /// Bytes of repairs that may go out now.
     repair_budget: i64,
     /// Entries whose key must be confirmed through its leader.
-    pub(crate) to_confirm: VecDeque<Missed>,
+    pub(crate) to_confirm: VecDeque<MissedWrite>,
 }
 
 impl Replays {
     pub(crate) fn on_timer(&mut self, ctx: &mut Context<'_>) {
-        let mut every = REPLAY_QUIET;
-        let in_a_round = (REPAIR_BYTES_A_SECOND as u128 * REPLAY_EVERY.as_millis() / 1000) as i64;
+        let mut interval = REPLAY_IDLE_INTERVAL;
+        let in_a_round = (REPAIR_BYTES_PER_SECOND as u128 * REPLAY_INTERVAL.as_millis() / 1000) as i64;
         self.repair_budget = (self.repair_budget + in_a_round).min(in_a_round);
         for kind in [ReplayKind::Hint, ReplayKind::Repair] {
             let targets: Vec<Slot> = queue(kind, ctx.shared).lock().targets().collect();
             for target in targets {
-                every = REPLAY_EVERY;
+                interval = REPLAY_INTERVAL;
                 let known = ctx.topology.layout().is_some_and(|layout| layout.config.member(target).is_some());
                 if !known {
                     queue(kind, ctx.shared).lock().forget(target);
                 } else if ctx.shared.is_usable(ctx.topology, target) && self.replay_to(ctx, kind, target) == 0 {
                     // Begin again with the first hint: some were lost, others came meanwhile.
-                    if let Some(replaying) = self.replaying.get_mut(&(kind, target)) {
-                        replaying.after = None;
+                    if let Some(window) = self.windows.get_mut(&(kind, target)) {
+                        window.after = None;
                     }
                 }
             }
         }
-        ctx.timers.insert(ctx.mono().after(every), Timer::Replay);
+        ctx.timers.insert(ctx.mono().after(interval), Timer::Replay);
     }
 
     /// Sends as much as the limits allow, and returns how much there was to send.
     fn replay_to(&mut self, ctx: &mut Context<'_>, kind: ReplayKind, target: Slot) -> usize {
-        let replaying = self.replaying.entry((kind, target)).or_default();
+        let window = self.windows.entry((kind, target)).or_default();
         let rate = ctx.shared.settings().hint_rate_bytes;
-        replaying.pace.fill(ctx.mono(), rate);
-        let capacity = in_flight_max(kind).saturating_sub(replaying.keys.len());
+        window.pace.fill(ctx.mono(), rate);
+        let capacity = in_flight_max(kind).saturating_sub(window.keys.len());
         if capacity == 0 || self.must_wait(kind, target) {
             return capacity.max(1);
         }
-        let after = self.replaying.get(&(kind, target)).and_then(|replaying| replaying.after.as_ref());
+        let after = self.windows.get(&(kind, target)).and_then(|window| window.after.as_ref());
         let batch = queue(kind, ctx.shared).lock().batch(target, after, capacity);
         let (found, mut loading) = (batch.len(), 0);
         for Hint { key, version, inherited } in batch {
             if self.must_wait(kind, target) || loading > REPLAY_BYTES_IN_FLIGHT {
                 break;
             }
-            let replaying = self.replaying.entry((kind, target)).or_default();
-            replaying.after = Some(key.clone());
-            if replaying.keys.insert(key.clone()) {
-                let missed = Missed { kind, target, key, version, inherited };
+            let window = self.windows.entry((kind, target)).or_default();
+            window.after = Some(key.clone());
+            if window.keys.insert(key.clone()) {
+                let missed = MissedWrite { kind, target, key, version, inherited };
                 let away = ctx.shared.store.version_on_disk(ctx.cluster(), &missed.key);
                 match away.filter(|_| ctx.load(&missed.key, Waiter::Replay(missed.clone()))) {
                     Some((_, bytes)) => loading += bytes,
@@ -158,13 +158,13 @@ impl Replays {
 
     /// Whether a limit of bytes or of entries in flight is reached.
     fn must_wait(&self, kind: ReplayKind, target: Slot) -> bool {
-        let Some(replaying) = self.replaying.get(&(kind, target)) else { return false };
-        let budget = if kind == ReplayKind::Hint { replaying.pace.bytes } else { self.repair_budget };
-        replaying.bytes > REPLAY_BYTES_IN_FLIGHT || budget <= 0
+        let Some(window) = self.windows.get(&(kind, target)) else { return false };
+        let budget = if kind == ReplayKind::Hint { window.pace.bytes } else { self.repair_budget };
+        window.bytes > REPLAY_BYTES_IN_FLIGHT || budget <= 0
     }
 
     /// Sends what a replica has missed. `from_disk` is the key's entry, if its value was just read from disk.
-    pub(crate) fn replay(&mut self, ctx: &mut Context<'_>, mut missed: Missed, from_disk: Option<&Entry>) {
+    pub(crate) fn replay(&mut self, ctx: &mut Context<'_>, mut missed: MissedWrite, from_disk: Option<&Entry>) {
         let partition = missed.key.partition();
         let layout = ctx.topology.layout();
         let is_replica = |slot| layout.is_some_and(|layout| layout.all_replicas(partition).contains(&slot));
@@ -186,7 +186,7 @@ impl Replays {
         };
         // These bytes count in both cases: a confirmation also sends the value to all homes.
         let bytes = missed.key.len() + held.as_ref().map_or(0, Entry::value_len);
-        self.replaying.entry((missed.kind, missed.target)).or_default().pace.bytes -= bytes as i64;
+        self.windows.entry((missed.kind, missed.target)).or_default().pace.bytes -= bytes as i64;
         let promised = ctx.shared.store.promised(partition);
         let entry = match (held.filter(|entry| entry.version >= missed.version), missed.kind) {
             (Some(entry), _) if promised > entry.version.ballot => {
@@ -204,7 +204,7 @@ impl Replays {
             (None, ReplayKind::Hint) if missed.inherited || !is_mine || promised > missed.version.ballot => {
                 return self.confirm(missed);
             }
-            (None, ReplayKind::Hint) => forgotten(missed.version),
+            (None, ReplayKind::Hint) => covering_tombstone(missed.version),
             (None, ReplayKind::Repair) => return self.end(ctx, &missed, true),
         };
         let (to, fence) = (missed.target, entry.version.ballot);
@@ -212,7 +212,7 @@ impl Replays {
     }
 
     /// Sends an entry to its target, or to the leader of a later term.
-    fn send_missed(&mut self, ctx: &mut Context<'_>, missed: Missed, entry: Entry, to: Slot, fence: Ballot) {
+    fn send_missed(&mut self, ctx: &mut Context<'_>, missed: MissedWrite, entry: Entry, to: Slot, fence: Ballot) {
         let (bytes, value_bytes) = (missed.key.len() + entry.value_len(), entry.value_len());
         let key = missed.key.clone();
         let resend = Some(Resend::Replay(ctx.shared.store.popularity(&key)));
@@ -221,8 +221,8 @@ impl Replays {
         if !ctx.call(to, purpose, Request::Replicate(request)) {
             return self.end(ctx, &missed, false);
         }
-        let replaying = self.replaying.entry((missed.kind, missed.target)).or_default();
-        replaying.bytes += value_bytes;
+        let window = self.windows.entry((missed.kind, missed.target)).or_default();
+        window.bytes += value_bytes;
         if missed.kind == ReplayKind::Repair {
             self.repair_budget -= bytes as i64;
             ctx.counters.repairs_sent.increment();
@@ -231,7 +231,7 @@ impl Replays {
     }
 
     /// A later term than the entry's is promised: its leader gets the entry.
-    fn offer(&mut self, ctx: &mut Context<'_>, missed: Missed, entry: Entry, promised: Ballot) {
+    fn offer(&mut self, ctx: &mut Context<'_>, missed: MissedWrite, entry: Entry, promised: Ballot) {
         let holder = promised.holder().filter(|slot| ctx.shared.is_usable(ctx.topology, *slot));
         match holder {
             Some(slot) if Some(slot) != ctx.topology.me() => self.send_missed(ctx, missed, entry, slot, promised),
@@ -241,36 +241,37 @@ impl Replays {
     }
 
     /// Asks the key's leader to bring all homes to the same version.
-    fn confirm(&mut self, missed: Missed) {
+    fn confirm(&mut self, missed: MissedWrite) {
         self.to_confirm.push_back(missed);
     }
 
     /// The key was confirmed, or could not be. If this node still holds the old version, the confirmation has missed
     /// the entry, and it is tried again.
-    pub(crate) fn on_confirmed(&mut self, ctx: &mut Context<'_>, missed: &Missed, is_done: bool) {
+    pub(crate) fn on_confirmed(&mut self, ctx: &mut Context<'_>, missed: &MissedWrite, is_done: bool) {
         let held = ctx.shared.store.version(ctx.cluster(), &missed.key, false);
         self.end(ctx, missed, is_done && held != Some(missed.version));
     }
 
     /// The answer to an entry that was sent; `None` when it is lost, and the entry goes out again. The next hints leave
     /// when half of the bytes in flight have arrived. Repairs wait for the next round.
-    pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, missed: Missed, bytes: usize, reply: Option<Reply>) {
+    pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, missed: MissedWrite, bytes: usize, reply: Option<Reply>) {
         let (kind, target, is_answered) = (missed.kind, missed.target, reply.is_some());
-        let replaying = self.replaying.entry((kind, target)).or_default();
-        replaying.bytes = replaying.bytes.saturating_sub(bytes);
-        self.judge_replay(ctx, missed, reply);
-        let is_half_free = self.replaying.get(&(kind, target)).is_some_and(|replaying| {
-            replaying.bytes < REPLAY_BYTES_IN_FLIGHT / 2 && replaying.keys.len() < HINTS_IN_FLIGHT / 2
-        });
+        let window = self.windows.entry((kind, target)).or_default();
+        window.bytes = window.bytes.saturating_sub(bytes);
+        self.on_acknowledgement(ctx, missed, reply);
+        let is_half_free = self
+            .windows
+            .get(&(kind, target))
+            .is_some_and(|window| window.bytes < REPLAY_BYTES_IN_FLIGHT / 2 && window.keys.len() < HINTS_IN_FLIGHT / 2);
         if kind == ReplayKind::Hint && is_answered && is_half_free && ctx.shared.is_usable(ctx.topology, target) {
             self.replay_to(ctx, kind, target);
         }
     }
 
-    fn judge_replay(&mut self, ctx: &mut Context<'_>, missed: Missed, reply: Option<Reply>) {
-        let Some(Reply::Replicate(said)) = reply else { return self.end(ctx, &missed, false) };
+    fn on_acknowledgement(&mut self, ctx: &mut Context<'_>, missed: MissedWrite, reply: Option<Reply>) {
+        let Some(Reply::Replicate(ack)) = reply else { return self.end(ctx, &missed, false) };
         let partition = missed.key.partition();
-        match said {
+        match ack {
             // The leader of a later term took the entry. That may be the target itself.
             Acknowledgement::Held { .. } if ctx.shared.store.promised(partition) > missed.version.ballot => {
                 self.confirm(missed);
@@ -297,12 +298,12 @@ impl Replays {
     }
 
     /// An entry is no longer on its way. It is tried again unless it is settled.
-    fn end(&mut self, ctx: &Context<'_>, missed: &Missed, is_settled: bool) {
+    fn end(&mut self, ctx: &Context<'_>, missed: &MissedWrite, is_settled: bool) {
         if is_settled {
             queue(missed.kind, ctx.shared).lock().settle(missed.target, &missed.key, missed.version);
         }
-        if let Some(replaying) = self.replaying.get_mut(&(missed.kind, missed.target)) {
-            replaying.keys.remove(&missed.key);
+        if let Some(window) = self.windows.get_mut(&(missed.kind, missed.target)) {
+            window.keys.remove(&missed.key);
         }
     }
 }
@@ -310,7 +311,7 @@ impl Replays {
 /// The message for a value that this home no longer has, because it was evicted, expired, flushed or moved away.
 /// Anything older than `version` must go. The stamp is one lower than the entry's: homes with the entry itself must
 /// still differ, or two homes would agree on a version that one of them lacks.
-fn forgotten(version: Version) -> Entry {
+fn covering_tombstone(version: Version) -> Entry {
     let before = Version { stamp: Stamp(version.stamp.0.saturating_sub(1)), ..version };
     Entry { version: before, body: Body::Tombstone }
 }

@@ -27,11 +27,11 @@ use crate::worker::runtime::purpose::Purpose;
 const HINT_AFTER: Duration = Duration::from_millis(1000);
 
 /// How long to wait before sending again to homes with another ring config.
-const SPREAD_AGAIN_AFTER: Duration = Duration::from_millis(15);
+const RESEND_AFTER: Duration = Duration::from_millis(15);
 
 /// How often an answered write is sent again before the remaining homes get hints: for about [`HINT_AFTER`]. A hint
 /// alone is worth little if this node is about to drop its copy.
-const SPREAD_AGAIN_MAX: u8 = 60;
+const RESENDS_MAX: u8 = 60;
 
 /// An ordered write on its way to the other homes.
 #[derive(Clone, Debug)]
@@ -81,7 +81,7 @@ impl Spread {
 
 impl Orders {
     /// Sends an ordered write to the other homes.
-    pub(super) fn spread_change(
+    pub(super) fn replicate_change(
         &mut self,
         ctx: &mut Context<'_>,
         id: OpId,
@@ -90,7 +90,7 @@ impl Orders {
         entry: Entry,
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
-        self.send_spread(ctx, id, Spread::new(quorum, Some(ballot), outcome, Some(entry)));
+        self.send_replication(ctx, id, Spread::new(quorum, Some(ballot), outcome, Some(entry)));
     }
 
     /// Has the other homes confirm the term of a write that has changed nothing, and restores their copies of the key's entry.
@@ -105,11 +105,11 @@ impl Orders {
         let Some(quorum) = self.quorum(ctx, id) else { return };
         let (entry, newest_at) = newest.unzip();
         let spread = Spread { newest_at, changed: false, ..Spread::new(quorum, Some(ballot), outcome, entry) };
-        self.send_spread(ctx, id, spread);
+        self.send_replication(ctx, id, spread);
     }
 
     /// Sends a write at level one, which has no order. `answered`: the client has its answer already.
-    pub(crate) fn spread_unordered(
+    pub(crate) fn replicate_unordered(
         &mut self,
         ctx: &mut Context<'_>,
         id: OpId,
@@ -118,14 +118,18 @@ impl Orders {
         answered: bool,
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
-        self.send_spread(ctx, id, Spread { answered, ..Spread::new(quorum, None, outcome, Some(entry)) });
+        self.send_replication(ctx, id, Spread { answered, ..Spread::new(quorum, None, outcome, Some(entry)) });
     }
 
     /// Sends a touch without its value.
-    pub(super) fn spread_touch(&mut self, ctx: &mut Context<'_>, id: OpId, from: Version, to: Version) {
+    pub(super) fn replicate_touch(&mut self, ctx: &mut Context<'_>, id: OpId, from: Version, to: Version) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
         let touched = Some(Box::new((from, to)));
-        self.send_spread(ctx, id, Spread { touched, ..Spread::new(quorum, Some(to.ballot), Outcome::Touched, None) });
+        self.send_replication(
+            ctx,
+            id,
+            Spread { touched, ..Spread::new(quorum, Some(to.ballot), Outcome::Touched, None) },
+        );
     }
 
     fn quorum(&self, ctx: &Context<'_>, id: OpId) -> Option<Quorum> {
@@ -134,7 +138,7 @@ impl Orders {
 
     #[cold]
     fn send_touch(&mut self, ctx: &mut Context<'_>, id: OpId, replicas: &[Slot]) {
-        let Some(Order { request, stage: WritePhase::Spread(spread), .. }) = self.orders.get(id) else { return };
+        let Some(Order { request, phase: WritePhase::Spread(spread), .. }) = self.orders.get(id) else { return };
         let (&Mutation::Touch(expiry), Some(&(from, to))) = (&request.mutation, spread.touched.as_deref()) else {
             return;
         };
@@ -145,11 +149,11 @@ impl Orders {
                 self.on_replicate_lost(ctx, id, slot);
             }
         }
-        self.judge_spread(ctx, id);
+        self.check_quorum(ctx, id);
     }
 
     /// Sends the write to all other homes of this view. This node may no longer be a home.
-    fn send_spread(&mut self, ctx: &mut Context<'_>, id: OpId, mut spread: Spread) {
+    fn send_replication(&mut self, ctx: &mut Context<'_>, id: OpId, mut spread: Spread) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let key = order.request.key.clone();
         let resend = spread.newest_at.filter(|_| !order.request.is_background).map(Resend::Restore);
@@ -162,8 +166,8 @@ impl Orders {
         let (replicas, answered, outdated) = (spread.quorum.replicas(), spread.answered, spread.outdated);
         let (epoch, is_touch) = (ctx.topology.epoch(), spread.touched.is_some());
         let replicate = Replicate { epoch, fence: spread.fence, key, entry: spread.entry.clone(), resend };
-        order.stage = WritePhase::Spread(spread);
-        let wait = if outdated { SPREAD_AGAIN_AFTER } else { HINT_AFTER };
+        order.phase = WritePhase::Spread(spread);
+        let wait = if outdated { RESEND_AFTER } else { HINT_AFTER };
         let at = ctx.mono().after(wait);
         let timer = if answered { at } else { at.min(order.deadline) };
         self.orders.set_timer(timer, id, ctx);
@@ -182,23 +186,23 @@ impl Orders {
             }
         }
         if !avoided.is_empty() {
-            self.spread_to_avoided(ctx, id, avoided, &mut receivers);
+            self.replicate_to_avoided(ctx, id, avoided, &mut receivers);
         }
         if !receivers.is_empty() {
             ctx.effects.push(Effect::Replicate(receivers, replicate));
         }
-        self.judge_spread(ctx, id);
+        self.check_quorum(ctx, id);
     }
 
     /// Silent and failed homes get hints. A home that may be back is asked only if the others are too few.
-    fn spread_to_avoided(&mut self, ctx: &mut Context<'_>, id: OpId, avoided: Slots, receivers: &mut Receivers) {
+    fn replicate_to_avoided(&mut self, ctx: &mut Context<'_>, id: OpId, avoided: Slots, receivers: &mut Receivers) {
         let (doubted, lost): (Slots, Slots) =
             avoided.into_iter().partition(|slot| ctx.shared.can_answer(ctx.topology, *slot));
         for slot in lost {
             self.on_replicate_lost(ctx, id, slot);
         }
         for slot in doubted {
-            if self.could_do_without(id, slot) {
+            if self.is_dispensable(id, slot) {
                 self.on_replicate_lost(ctx, id, slot);
             } else {
                 self.replicate_to(ctx, id, slot, receivers);
@@ -213,9 +217,9 @@ impl Orders {
         }
     }
 
-    fn could_do_without(&self, id: OpId, slot: Slot) -> bool {
+    fn is_dispensable(&self, id: OpId, slot: Slot) -> bool {
         match self.orders.get(id) {
-            Some(Order { stage: WritePhase::Spread(Spread { quorum, answered, .. }), .. }) => {
+            Some(Order { phase: WritePhase::Spread(Spread { quorum, answered, .. }), .. }) => {
                 let mut without = quorum.clone();
                 without.no(slot);
                 *answered || without.verdict() != Verdict::Impossible
@@ -227,12 +231,12 @@ impl Orders {
     pub(crate) fn on_acknowledgement(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, ack: Acknowledgement) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let partition = order.request.key.partition();
-        let WritePhase::Spread(spread) = &mut order.stage else { return };
+        let WritePhase::Spread(spread) = &mut order.phase else { return };
         match ack {
             Acknowledgement::Held { synced } => spread.quorum.yes(from, synced),
-            Acknowledgement::Refused(Refusal::Epoch(_)) if !spread.answered || spread.resends < SPREAD_AGAIN_MAX => {
+            Acknowledgement::Refused(Refusal::Epoch(_)) if !spread.answered || spread.resends < RESENDS_MAX => {
                 spread.outdated = true;
-                let retry_at = ctx.mono().after(SPREAD_AGAIN_AFTER);
+                let retry_at = ctx.mono().after(RESEND_AFTER);
                 let retry_at = if spread.answered { retry_at } else { retry_at.min(order.deadline) };
                 self.orders.set_timer(retry_at, id, ctx);
                 return;
@@ -245,13 +249,13 @@ impl Orders {
                 ctx.shared.store.raise_promised(partition, ballot);
             }
         }
-        self.judge_spread(ctx, id);
+        self.check_quorum(ctx, id);
     }
 
     /// A home did not take the write: it gets a hint.
     pub(crate) fn on_replicate_lost(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot) {
         let Some(order) = self.orders.get_mut(id) else { return };
-        let WritePhase::Spread(spread) = &mut order.stage else { return };
+        let WritePhase::Spread(spread) = &mut order.phase else { return };
         if spread.quorum.is_held_by(from) {
             return;
         }
@@ -259,17 +263,17 @@ impl Orders {
         if let Some(version) = spread.version() {
             ctx.shared.keep_hint(from, &order.request.key, version);
         }
-        self.judge_spread(ctx, id);
+        self.check_quorum(ctx, id);
     }
 
     /// Answers when the count is decided. Forgets the order when every home has answered.
-    fn judge_spread(&mut self, ctx: &mut Context<'_>, id: OpId) {
+    fn check_quorum(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let partition = order.request.key.partition();
-        let WritePhase::Spread(Spread { quorum, fence, outcome, changed, answered, .. }) = &mut order.stage else {
+        let WritePhase::Spread(Spread { quorum, fence, outcome, changed, answered, .. }) = &mut order.phase else {
             return;
         };
-        let (all_heard, origin) = (quorum.is_held_by_all(), order.origin);
+        let (all_acked, origin) = (quorum.is_held_by_all(), order.origin);
         let mut reply = None;
         if !*answered && let verdict @ (Verdict::Reached | Verdict::Impossible) = quorum.verdict() {
             *answered = true;
@@ -289,7 +293,7 @@ impl Orders {
                 }
             });
         }
-        if all_heard {
+        if all_acked {
             self.orders.discard(id, ctx);
         }
         if let Some(reply) = reply {
@@ -298,16 +302,16 @@ impl Orders {
     }
 
     /// Silent homes get hints. A client that still waits is answered at its deadline.
-    pub(crate) fn on_spread_timer(&mut self, ctx: &mut Context<'_>, id: OpId, overdue: bool) {
+    pub(crate) fn on_replication_timer(&mut self, ctx: &mut Context<'_>, id: OpId, overdue: bool) {
         let Some(order) = self.orders.get_mut(id) else { return };
         let (origin, deadline) = (order.origin, order.deadline);
-        let hint_at = order.moved_at.map(|at| at.after(HINT_AFTER)).filter(|at| *at > ctx.mono());
-        let WritePhase::Spread(spread) = &mut order.stage else { return };
-        let may_resend = if spread.answered { spread.resends < SPREAD_AGAIN_MAX } else { !overdue };
+        let hint_at = order.progress_at.map(|at| at.after(HINT_AFTER)).filter(|at| *at > ctx.mono());
+        let WritePhase::Spread(spread) = &mut order.phase else { return };
+        let may_resend = if spread.answered { spread.resends < RESENDS_MAX } else { !overdue };
         if spread.outdated && may_resend {
             let Some(quorum) = quorum_of(ctx.topology, &order.request) else { return };
             let spread = Spread { quorum, resends: spread.resends.saturating_add(1), ..spread.clone() };
-            return self.send_spread(ctx, id, spread);
+            return self.send_replication(ctx, id, spread);
         }
         if let Some(hint_at) = hint_at {
             return self.orders.set_timer(hint_at, id, ctx);

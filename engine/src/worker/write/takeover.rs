@@ -17,7 +17,7 @@ use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot};
 
 use super::order::Orders;
 use crate::cluster::quorum::{Quorum, Verdict};
-use crate::state::roles::Lead;
+use crate::state::roles::Term;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
@@ -83,7 +83,7 @@ impl Orders {
                 self.on_promise(ctx, partition, ballot, slot, None);
             }
         }
-        self.judge_takeover(ctx, partition);
+        self.check_takeover(ctx, partition);
         true
     }
 
@@ -116,28 +116,28 @@ impl Orders {
             }
             Some(PromiseReply::Refused(_)) | None => takeover.quorum.no(from),
         }
-        self.judge_takeover(ctx, partition);
+        self.check_takeover(ctx, partition);
     }
 
-    fn judge_takeover(&mut self, ctx: &mut Context<'_>, partition: Partition) {
+    fn check_takeover(&mut self, ctx: &mut Context<'_>, partition: Partition) {
         let Some(takeover) = self.takeovers.get(&partition) else { return };
         let verdict = takeover.quorum.verdict();
         let outbid = ctx.shared.store.promised(partition) != takeover.ballot;
         match verdict {
             Verdict::Pending if !outbid => {}
             Verdict::Reached if !outbid => {
-                let lead = Lead { ballot: takeover.ballot, whole: takeover.whole };
-                ctx.shared.roles.set_lead(partition, lead);
+                let term = Term { ballot: takeover.ballot, whole: takeover.whole };
+                ctx.shared.roles.set_term(partition, term);
                 ctx.counters.takeovers.increment();
                 self.end_takeover(ctx, partition, Duration::ZERO);
             }
-            Verdict::Impossible if !outbid && is_hopeless(ctx, partition) => self.give_up_takeover(ctx, partition),
+            Verdict::Impossible if !outbid && lacks_majority(ctx, partition) => self.abandon_takeover(ctx, partition),
             _ => self.end_takeover(ctx, partition, backoff(ctx)),
         }
     }
 
     /// Too many homes are down for any takeover: the orders that wait are answered at once.
-    fn give_up_takeover(&mut self, ctx: &mut Context<'_>, partition: Partition) {
+    fn abandon_takeover(&mut self, ctx: &mut Context<'_>, partition: Partition) {
         let Some(takeover) = self.takeovers.remove(&partition) else { return };
         ctx.shared.roles.end_takeover(partition);
         for waiting in takeover.waiting {
@@ -176,7 +176,7 @@ fn backoff(ctx: &Context<'_>) -> Duration {
 }
 
 /// Whether gossip counts too many homes as failed for a majority.
-fn is_hopeless(ctx: &Context<'_>, partition: Partition) -> bool {
+fn lacks_majority(ctx: &Context<'_>, partition: Partition) -> bool {
     let Some(layout) = ctx.topology.layout() else { return false };
     let mut quorum = Quorum::for_promises(layout.replicas(partition), layout.next_replicas(partition));
     for slot in quorum.replicas() {

@@ -11,15 +11,15 @@ use memring_protocol::limits::FRAME_BYTES_MAX;
 use memring_protocol::message::{Acknowledgement, ControlReply, Message, Mutation, Refusal, Reply};
 use memring_protocol::version::Slot;
 
-use super::command::{Commands, Who};
+use super::command::{Commands, Requester};
 use super::read::READ_TIMEOUT;
+use super::replica_requests;
 use super::runtime::calls::Call;
 use super::runtime::context::Context;
 use super::runtime::loads::Waiter;
 use super::runtime::ops::OpId;
 use super::runtime::purpose::{Attempt, Purpose};
 use super::runtime::timers::Timer;
-use super::serving;
 use super::write::Target;
 use super::write::order::Origin;
 use super::write::replay::Replays;
@@ -27,7 +27,7 @@ use crate::effect::Effect;
 use crate::store::{DiskRead, LoadOutcome};
 
 /// A read whose large value has stopped for this long asks one more home.
-const HEDGE_STOPPED_AFTER: Duration = Duration::from_millis(500);
+const HEDGE_STALLED_AFTER: Duration = Duration::from_millis(500);
 
 /// What a worker has under way.
 pub(super) struct Machine {
@@ -46,18 +46,20 @@ impl Machine {
         loop {
             if let Some((write, end)) = commands.writes.ended.pop_front() {
                 match &write.parent.who {
-                    Who::Replay(missed) => replays.on_confirmed(ctx, missed, end.is_done()),
+                    Requester::Replay(missed) => replays.on_confirmed(ctx, missed, end.is_done()),
                     _ => commands.end_write(ctx, write, end),
                 }
             } else if commands.writes.take_local_reply(ctx) {
             } else if let Some((key, call, found)) = commands.reads.ended.pop_front() {
                 commands.end_meta_read(ctx, key, call, found);
             } else if let Some(disputed) = commands.reads.disputed.pop_front() {
-                let (who, deadline) = (Who::Read(disputed.read_id), Some(disputed.deadline));
+                let (who, deadline) = (Requester::Read(disputed.read_id), Some(disputed.deadline));
                 commands.start_write(ctx, disputed.target, Mutation::Confirm, who, deadline);
             } else if let Some(missed) = replays.to_confirm.pop_front() {
-                let (target, who) =
-                    (Target { is_background: true, ..Target::of(missed.key.clone()) }, Who::Replay(Box::new(missed)));
+                let (target, who) = (
+                    Target { is_background: true, ..Target::of(missed.key.clone()) },
+                    Requester::Replay(Box::new(missed)),
+                );
                 commands.start_write(ctx, target, Mutation::Confirm, who, None);
             } else if commands.reads.are_queries_due() {
                 commands.reads.send_queries(ctx);
@@ -80,15 +82,15 @@ impl Machine {
             return waiters.into_iter().for_each(|waiter| self.resume(ctx, waiter, &key, Some(&found)));
         }
         // A write cannot ask another home instead: rather than fail, it finds the item evicted.
-        let stays =
+        let stays_on_disk =
             matches!(loaded, LoadOutcome::TimedOut) && !waiters.iter().any(|waiter| matches!(waiter, Waiter::Order(_)));
-        if !stays {
+        if !stays_on_disk {
             let value = if let LoadOutcome::Value(value) = loaded { Some(value) } else { None };
             ctx.shared.store.load_value(ctx.cluster(), &key, read, value);
         }
         for waiter in waiters {
             // The value may have moved meanwhile, or a newer one have gone there.
-            if stays || !ctx.load(&key, waiter.clone()) {
+            if stays_on_disk || !ctx.load(&key, waiter.clone()) {
                 self.resume(ctx, waiter, &key, None);
             }
         }
@@ -111,7 +113,7 @@ impl Machine {
             Waiter::Order(id) => self.commands.writes.orders.on_loaded(ctx, id),
             Waiter::Touch(id, to) => self.commands.writes.orders.send_touched(ctx, id, to),
             Waiter::Replay(missed) => self.replays.replay(ctx, missed, from_disk.map(|(entry, _)| entry)),
-            Waiter::Peer { read, index } => serving::on_loaded(ctx, read, index, key, from_disk),
+            Waiter::Peer { read, index } => replica_requests::on_loaded(ctx, read, index, key, from_disk),
         }
     }
 
@@ -142,15 +144,15 @@ impl Machine {
         commands.woken(timer);
         match timer {
             Timer::Gather(id) => commands.reads.on_timer(ctx, id),
-            Timer::Compare(id) => commands.reads.read_anew(ctx, id),
+            Timer::Compare(id) => commands.reads.fall_back(ctx, id),
             Timer::Write(id) => commands.writes.on_timer(ctx, id),
-            Timer::Fetch(id) => commands.writes.end_fetching(ctx, id),
+            Timer::Fetch(id) => commands.writes.end_fetch(ctx, id),
             Timer::Order(id) => commands.writes.orders.on_timer(ctx, id),
             Timer::Flush(id) => commands.end_flush_round(ctx, id),
             Timer::Sum(id) => commands.finish_sum(ctx, id),
-            Timer::List(id) => commands.finish_listing(ctx, id),
-            Timer::Explain(id) => commands.inquiries.finish(ctx, id),
-            Timer::Chore(id) => commands.step_chore(ctx, id),
+            Timer::List(id) => commands.finish_node_list(ctx, id),
+            Timer::Explain(id) => commands.explains.finish(ctx, id),
+            Timer::StoreTask(id) => commands.step_task(ctx, id),
             Timer::Takeover(partition, ballot) => {
                 commands.writes.orders.on_takeover_timer(ctx, partition, ballot);
             }
@@ -170,24 +172,24 @@ impl Machine {
                 }
             }
             (Purpose::Compare(op), reply) => reads.on_compared(ctx, op, reply),
-            (Purpose::Lookup(op, ballot), reply) => writes.orders.on_look_reply(ctx, op, ballot, from, reply),
+            (Purpose::Lookup(op, ballot), reply) => writes.orders.on_lookup_reply(ctx, op, ballot, from, reply),
             (Purpose::Write(attempt), Some(Reply::Write(reply))) => writes.on_reply(ctx, attempt, from, reply),
             (Purpose::Write(attempt), _) => writes.on_lost(ctx, attempt, from, true),
             (Purpose::Fetch(op), reply) => writes.on_fetched(ctx, op, reply),
             (Purpose::Replicate(op), reply) => match reply {
-                Some(Reply::Replicate(said)) => writes.orders.on_acknowledgement(ctx, op, from, said),
+                Some(Reply::Replicate(ack)) => writes.orders.on_acknowledgement(ctx, op, from, ack),
                 _ => writes.orders.on_acknowledgement(ctx, op, from, Acknowledgement::Refused(Refusal::Busy)),
             },
             (Purpose::Touch(op), reply) => writes.orders.on_touch_reply(ctx, op, from, reply),
             (Purpose::Prepare(partition, ballot), reply) => {
                 writes.orders.on_promise(ctx, partition, ballot, from, reply);
             }
-            (Purpose::Contact(sent), reply) => writes.orders.on_touched(ctx, from, sent, reply),
+            (Purpose::FlushSync(sent), reply) => writes.orders.on_flush_state(ctx, from, sent, reply),
             (Purpose::FlushProbe(op), reply) => commands.on_flush_reply(ctx, op, from, false, reply),
             (Purpose::FlushCommit(op), reply) => commands.on_flush_reply(ctx, op, from, true, reply),
             (Purpose::Sum(op), reply) => commands.on_stats_reply(ctx, op, from, reply),
             (Purpose::List(op), reply) => commands.on_list_version(ctx, op, from, reply),
-            (Purpose::Explain(op), reply) => commands.inquiries.on_reply(ctx, op, from, reply),
+            (Purpose::Explain(op), reply) => commands.explains.on_reply(ctx, op, from, reply),
             (Purpose::Replay(missed, bytes), reply) => replays.on_reply(ctx, *missed, bytes, reply),
         }
     }
@@ -197,16 +199,16 @@ impl Machine {
     pub(super) fn on_progress(&mut self, ctx: &mut Context<'_>, slot: Slot, purpose: Purpose) {
         match purpose {
             Purpose::Read(read_ids) => {
-                read_ids.into_iter().for_each(|read_id| self.commands.reads.moved(ctx, read_id, HEDGE_STOPPED_AFTER));
+                read_ids.into_iter().for_each(|read_id| self.commands.reads.moved(ctx, read_id, HEDGE_STALLED_AFTER));
             }
-            Purpose::Write(attempt) => self.write_moved(ctx, attempt, slot),
-            Purpose::Replicate(op) | Purpose::Lookup(op, _) => self.order_moved(ctx, op),
+            Purpose::Write(attempt) => self.on_write_progress(ctx, attempt, slot),
+            Purpose::Replicate(op) | Purpose::Lookup(op, _) => self.on_leader_progress(ctx, op),
             // These messages and their answers are short.
             Purpose::Compare(_)
             | Purpose::Fetch(_)
             | Purpose::Touch(_)
             | Purpose::Prepare(..)
-            | Purpose::Contact(_)
+            | Purpose::FlushSync(_)
             | Purpose::FlushProbe(_)
             | Purpose::FlushCommit(_)
             | Purpose::Sum(_)
@@ -216,20 +218,20 @@ impl Machine {
         }
     }
 
-    fn write_moved(&mut self, ctx: &mut Context<'_>, attempt: Attempt, from: Slot) {
+    fn on_write_progress(&mut self, ctx: &mut Context<'_>, attempt: Attempt, from: Slot) {
         if let Some(parent) = self.commands.writes.moved(ctx, attempt, from)
-            && let Who::Read(read_id) = parent.who
+            && let Requester::Read(read_id) = parent.who
         {
             self.commands.reads.moved(ctx, read_id, READ_TIMEOUT);
         }
     }
 
     /// The leader tells the coordinator that a large write goes on: the coordinator cannot see it.
-    fn order_moved(&mut self, ctx: &mut Context<'_>, id: OpId) {
+    fn on_leader_progress(&mut self, ctx: &mut Context<'_>, id: OpId) {
         match self.commands.writes.orders.moved(ctx, id) {
             Some((Origin::Local(attempt), _)) => {
                 if let Some(me) = ctx.topology.me() {
-                    self.write_moved(ctx, attempt, me);
+                    self.on_write_progress(ctx, attempt, me);
                 }
             }
             // Peers of an earlier release know neither this message nor items of such a size.

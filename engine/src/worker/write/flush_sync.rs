@@ -22,74 +22,74 @@ const QUERY_RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// Orders that wait for contact, in order of arrival, and whom this thread has asked and when.
 #[derive(Debug, Default)]
-pub(super) struct Renewal {
+pub(super) struct FlushSyncQueue {
     waiting: Vec<OpId>,
     queried: Vec<(Slot, Mono)>,
 }
 
 impl Orders {
     /// Lets an order wait for contact with its partition's homes, or refuses it if too few can answer.
-    pub(super) fn await_touch(&mut self, ctx: &mut Context<'_>, partition: Partition, id: OpId) {
+    pub(super) fn await_flush_state(&mut self, ctx: &mut Context<'_>, partition: Partition, id: OpId) {
         self.query_flush_state(ctx, partition);
-        if !self.may_be_in_touch(ctx, partition) {
+        if !self.can_sync_flushes(ctx, partition) {
             return self.refuse(ctx, id, Refusal::Recovering);
         }
         let Some(order) = self.orders.get_mut(id) else { return };
-        let look_at = ctx.mono().after(QUERY_RETRY_AFTER).min(order.deadline);
-        if !matches!(order.stage, WritePhase::Touch) {
-            order.stage = WritePhase::Touch;
-            self.renewal.waiting.push(id);
+        let wake_at = ctx.mono().after(QUERY_RETRY_AFTER).min(order.deadline);
+        if !matches!(order.phase, WritePhase::AwaitFlushState) {
+            order.phase = WritePhase::AwaitFlushState;
+            self.flush_sync.waiting.push(id);
         }
-        self.orders.set_timer(look_at, id, ctx);
+        self.orders.set_timer(wake_at, id, ctx);
     }
 
     /// Asks the homes of a partition that this node is not in touch with.
     fn query_flush_state(&mut self, ctx: &mut Context<'_>, partition: Partition) {
         let now = ctx.mono();
-        self.renewal.queried.retain(|(_, at)| now.since(*at) < QUERY_RETRY_AFTER);
+        self.flush_sync.queried.retain(|(_, at)| now.since(*at) < QUERY_RETRY_AFTER);
         for replica in ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(partition)) {
-            let is_known = Some(*replica) == ctx.topology.me() || ctx.shared.contact.is(now, *replica);
-            if is_known || self.renewal.has_queried(*replica) || !ctx.shared.can_answer(ctx.topology, *replica) {
+            let is_known = Some(*replica) == ctx.topology.me() || ctx.shared.flush_sync.is(now, *replica);
+            if is_known || self.flush_sync.has_queried(*replica) || !ctx.shared.can_answer(ctx.topology, *replica) {
                 continue;
             }
-            let nothing = Request::Fetch(FetchRequest { epoch: ctx.topology.epoch(), wants: Vec::new() });
-            if ctx.call(*replica, Purpose::Contact(now), nothing) {
-                self.renewal.queried.push((*replica, now));
+            let empty_fetch = Request::Fetch(FetchRequest { epoch: ctx.topology.epoch(), wants: Vec::new() });
+            if ctx.call(*replica, Purpose::FlushSync(now), empty_fetch) {
+                self.flush_sync.queried.push((*replica, now));
             }
         }
     }
 
     /// Whether this node is in touch with a majority of the homes, or can be once those that were asked answer.
-    fn may_be_in_touch(&self, ctx: &Context<'_>, partition: Partition) -> bool {
+    fn can_sync_flushes(&self, ctx: &Context<'_>, partition: Partition) -> bool {
         let replicas = ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
         let counts = |replica: &&Slot| {
-            let is_synced = Some(**replica) == ctx.topology.me() || ctx.shared.contact.is(ctx.mono(), **replica);
-            is_synced || self.renewal.has_queried(**replica)
+            let is_synced = Some(**replica) == ctx.topology.me() || ctx.shared.flush_sync.is(ctx.mono(), **replica);
+            is_synced || self.flush_sync.has_queried(**replica)
         };
         replicas.iter().filter(counts).count() >= majority(replicas.len())
     }
 
     /// The flushes that a home knows, asked at `sent`; `None` if its answer is lost.
-    pub(crate) fn on_touched(&mut self, ctx: &mut Context<'_>, from: Slot, sent: Mono, reply: Option<Reply>) {
-        self.renewal.queried.retain(|(slot, _)| *slot != from);
+    pub(crate) fn on_flush_state(&mut self, ctx: &mut Context<'_>, from: Slot, sent: Mono, reply: Option<Reply>) {
+        self.flush_sync.queried.retain(|(slot, _)| *slot != from);
         if let Some(Reply::Fetch(page)) = reply {
             ctx.shared.merge_flushes_of(&page);
-            ctx.shared.contact.note(from, sent);
+            ctx.shared.flush_sync.note(from, sent);
         }
-        self.go_on_in_touch(ctx);
+        self.resume_flush_synced(ctx);
     }
 
     /// Continues the orders whose partition is in touch, before any that comes later. Refuses those for which too few
     /// homes can still answer.
-    pub(super) fn go_on_in_touch(&mut self, ctx: &mut Context<'_>) {
-        for id in std::mem::take(&mut self.renewal.waiting) {
+    pub(super) fn resume_flush_synced(&mut self, ctx: &mut Context<'_>) {
+        for id in std::mem::take(&mut self.flush_sync.waiting) {
             let Some(order) = self.orders.get_mut(id) else { continue };
             let partition = order.request.key.partition();
-            if ctx.shared.is_in_touch(ctx.mono(), ctx.topology, partition) {
-                order.stage = WritePhase::Lead;
+            if ctx.shared.is_flush_synced(ctx.mono(), ctx.topology, partition) {
+                order.phase = WritePhase::AwaitTerm;
                 self.advance(ctx, id);
-            } else if self.may_be_in_touch(ctx, partition) {
-                self.renewal.waiting.push(id);
+            } else if self.can_sync_flushes(ctx, partition) {
+                self.flush_sync.waiting.push(id);
             } else {
                 self.refuse(ctx, id, Refusal::Recovering);
             }
@@ -97,19 +97,19 @@ impl Orders {
     }
 
     /// An order has waited for a while: a ping may have renewed the contact, or an answer is lost.
-    pub(super) fn on_touch_timer(&mut self, ctx: &mut Context<'_>, partition: Partition, id: OpId) {
-        if ctx.shared.is_in_touch(ctx.mono(), ctx.topology, partition) {
-            self.go_on_in_touch(ctx);
+    pub(super) fn on_flush_sync_timer(&mut self, ctx: &mut Context<'_>, partition: Partition, id: OpId) {
+        if ctx.shared.is_flush_synced(ctx.mono(), ctx.topology, partition) {
+            self.resume_flush_synced(ctx);
         } else {
-            self.await_touch(ctx, partition, id);
+            self.await_flush_state(ctx, partition, id);
         }
     }
 }
 
-impl Renewal {
+impl FlushSyncQueue {
     /// Whether no order waits.
     #[inline]
-    pub(super) fn is_quiet(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 

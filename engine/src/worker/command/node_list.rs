@@ -41,7 +41,7 @@ pub(crate) struct NodeListOp {
 }
 
 impl Commands {
-    pub(crate) fn start_listing(&mut self, ctx: &mut Context<'_>, ticket: Ticket) {
+    pub(crate) fn start_node_list(&mut self, ctx: &mut Context<'_>, ticket: Ticket) {
         let Some((list, newest_start)) = node_list(ctx.shared, ctx.topology) else {
             // memcached gives the same answer. Clients then keep the address that they have.
             ctx.effects.push(Effect::Respond(ticket, Response::Failed(ErrorReply::Unknown)));
@@ -67,27 +67,27 @@ impl Commands {
                 self.on_list_version(ctx, id, slot, None);
             }
         }
-        self.judge_listing(ctx, id);
+        self.check_node_list(ctx, id);
     }
 
     /// The version that another node has told; `None` if its answer is lost.
     pub(crate) fn on_list_version(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
-        let Some(listing) = self.lists.get_mut(id) else { return };
-        listing.waiting.retain(|slot| *slot != from);
+        let Some(op) = self.lists.get_mut(id) else { return };
+        op.waiting.retain(|slot| *slot != from);
         if let Some(Reply::Control(ControlReply::Stats(counts))) = reply {
-            listing.others.extend(ListVersion::among(&counts));
+            op.others.extend(ListVersion::from_counts(&counts));
         }
-        self.judge_listing(ctx, id);
+        self.check_node_list(ctx, id);
     }
 
-    fn judge_listing(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        if self.lists.get(id).is_some_and(|listing| listing.waiting.is_empty()) {
-            self.finish_listing(ctx, id);
+    fn check_node_list(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        if self.lists.get(id).is_some_and(|op| op.waiting.is_empty()) {
+            self.finish_node_list(ctx, id);
         }
     }
 
     /// Answers with the versions that have arrived.
-    pub(crate) fn finish_listing(&mut self, ctx: &mut Context<'_>, id: OpId) {
+    pub(crate) fn finish_node_list(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(NodeListOp { ticket, list, least, others, waiting }) = self.lists.close(id, ctx) else { return };
         let mut last = ctx.shared.advertised_list.lock();
         let advertised = next_version(digest_of(&list), least, last.list, &others);

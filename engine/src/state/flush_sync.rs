@@ -19,24 +19,24 @@ use super::{Shared, Topology};
 use crate::now::Mono;
 
 /// How long a question that was answered keeps a member in touch. Nine pings in a row to a member in use may get lost.
-pub(crate) const IN_TOUCH: Duration = Duration::from_secs(1);
+pub(crate) const FLUSH_SYNC_TTL: Duration = Duration::from_secs(1);
 
 /// Until when each member is in touch, on this process's monotonic clock.
 #[derive(Debug)]
-pub(crate) struct Contact {
+pub(crate) struct FlushSync {
     /// Until when all members are in touch, so that most writes check one number.
     all: AtomicU64,
     each: Box<[AtomicU64]>,
 }
 
-impl Contact {
+impl FlushSync {
     pub(crate) fn new() -> Self {
         Self { all: AtomicU64::new(0), each: (0..SLOTS_MAX).map(|_| AtomicU64::new(0)).collect() }
     }
 
     /// A member has told its flushes, in answer to a question sent at `sent`.
     pub(crate) fn note(&self, slot: Slot, sent: Mono) {
-        self.each[slot.index()].fetch_max(sent.after(IN_TOUCH).0, Ordering::Relaxed);
+        self.each[slot.index()].fetch_max(sent.after(FLUSH_SYNC_TTL).0, Ordering::Relaxed);
     }
 
     /// Forgets all members: in another ring the slots belong to others.
@@ -46,7 +46,7 @@ impl Contact {
     }
 
     /// Updates the time for all members. `others` are the members without this node.
-    pub(crate) fn sum_up(&self, others: impl Iterator<Item = Slot>) {
+    pub(crate) fn update_all(&self, others: impl Iterator<Item = Slot>) {
         let until = others.map(|slot| self.each[slot.index()].load(Ordering::Relaxed)).min();
         self.all.store(until.unwrap_or(u64::MAX), Ordering::Relaxed);
     }
@@ -59,16 +59,16 @@ impl Contact {
 impl Shared {
     /// Whether this node is in touch with a majority of the partition's homes. It must be a home itself.
     #[inline]
-    pub(crate) fn is_in_touch(&self, now: Mono, topology: &Topology, partition: Partition) -> bool {
-        now.0 <= self.contact.all.load(Ordering::Relaxed) || self.is_in_touch_with_enough(now, topology, partition)
+    pub(crate) fn is_flush_synced(&self, now: Mono, topology: &Topology, partition: Partition) -> bool {
+        now.0 <= self.flush_sync.all.load(Ordering::Relaxed) || self.is_majority_flush_synced(now, topology, partition)
     }
 
     #[cold]
-    fn is_in_touch_with_enough(&self, now: Mono, topology: &Topology, partition: Partition) -> bool {
+    fn is_majority_flush_synced(&self, now: Mono, topology: &Topology, partition: Partition) -> bool {
         let (Some(layout), me) = (topology.layout(), topology.me()) else { return false };
         let replicas = layout.replicas(partition);
-        let in_touch = replicas.iter().filter(|replica| Some(**replica) == me || self.contact.is(now, **replica));
-        in_touch.count() >= majority(replicas.len())
+        let fresh = replicas.iter().filter(|replica| Some(**replica) == me || self.flush_sync.is(now, **replica));
+        fresh.count() >= majority(replicas.len())
     }
 }
 
@@ -78,19 +78,19 @@ mod tests {
 
     #[test]
     fn all_are_in_touch_for_as_long_as_each_of_them_is() {
-        let (touch, slots) = (Contact::new(), [1, 2].map(|number| Slot::new(number).expect("a slot")));
-        let all = |touch: &Contact| touch.all.load(Ordering::Relaxed);
+        let (touch, slots) = (FlushSync::new(), [1, 2].map(|number| Slot::new(number).expect("a slot")));
+        let all = |touch: &FlushSync| touch.all.load(Ordering::Relaxed);
         touch.note(slots[0], Mono(5_000_000));
-        touch.sum_up(slots.into_iter());
+        touch.update_all(slots.into_iter());
         assert_eq!(all(&touch), 0);
         touch.note(slots[1], Mono(4_000_000));
-        touch.sum_up(slots.into_iter());
+        touch.update_all(slots.into_iter());
         assert_eq!(all(&touch), 5_000_000);
         // An answer that was overtaken is no news.
         touch.note(slots[0], Mono(1_000_000));
         assert!(touch.is(Mono(6_000_000), slots[0]) && !touch.is(Mono(6_000_001), slots[0]));
         assert!(touch.is(Mono(5_000_000), slots[1]) && !touch.is(Mono(5_000_001), slots[1]));
-        touch.sum_up(std::iter::empty());
+        touch.update_all(std::iter::empty());
         assert_eq!(all(&touch), u64::MAX, "nobody else");
         touch.forget();
         assert!(all(&touch) == 0 && !touch.is(Mono(1), slots[0]));

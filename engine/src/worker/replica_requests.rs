@@ -14,9 +14,9 @@ use super::runtime::context::Context;
 use super::runtime::loads::{PeerRead, Waiter};
 use crate::effect::{Effect, LinkId};
 use crate::now::Now;
-use crate::replica::compare::holds_the_same;
+use crate::replica::compare::holds_versions;
 use crate::replica::plausible::is_plausible_replicate;
-use crate::replica::{self, How, ON_DISK, READ_REPLY_BYTES, keep};
+use crate::replica::{self, ON_DISK, READ_REPLY_BYTES, ReadOptions, keep};
 use crate::trace;
 
 /// Answers a request from what this node holds.
@@ -44,7 +44,7 @@ fn answer_with_disks(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request
         before < READ_REPLY_BYTES
     };
     let missing = request.keys.iter().take_while(fits).count();
-    let how = How { epoch: request.epoch, want: request.want, noticed: request.is_access };
+    let how = ReadOptions { epoch: request.epoch, want: request.want, noticed: request.is_access };
     let read = ctx.loads.peer_reads.last_key_value().map_or(0, |(last, _)| last + 1);
     ctx.loads.peer_reads.insert(read, PeerRead { link, id, options: how, results, missing });
     for (index, key) in request.keys[..missing].iter().enumerate() {
@@ -113,7 +113,7 @@ impl Node {
         effects: &mut Vec<Effect>,
     ) {
         let view = self.view.get_or_insert_with(|| self.shared.follow_topology());
-        let same = holds_the_same(&self.shared, view.load(), now.cluster, options, holdings);
+        let same = holds_versions(&self.shared, view.load(), now.cluster, options, holdings);
         effects.push(Effect::Answer(link, Message::Reply(id, Reply::Compare(same))));
         if trace::is_on() {
             self.tracer().effects(&effects[effects.len() - 1..]);
