@@ -72,7 +72,7 @@ fn replicate_of(bytes: usize) -> Message {
 }
 
 fn read_of(count: usize) -> Message {
-    let read = ReadRequest { epoch: Epoch(1), want: ReadMode::Value, is_access: true, keys: keys(count) };
+    let read = ReadRequest { epoch: Epoch(1), mode: ReadMode::Value, is_access: true, keys: keys(count) };
     Message::Request(ID, Request::Read(read))
 }
 

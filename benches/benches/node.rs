@@ -16,7 +16,7 @@ use memring_engine::state::{Settings, Shared};
 use memring_engine::worker::Node;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::ring::NodeName;
-use memring_protocol::text::{Response, Step, StoreVerb, TextLimits, encode_get, encode_store, parse};
+use memring_protocol::text::{ParseStep, Response, StoreVerb, TextLimits, encode_get, encode_store, parse};
 
 const LIMITS: TextLimits = TextLimits { item_bytes_max: 1 << 20, get_line_bytes_max: 8 << 20 };
 
@@ -40,7 +40,7 @@ fn one_size(criterion: &mut Criterion, name: &str, bytes: usize) {
         criterion.bench_function(&format!("node/bytes to bytes/{verb} {name}"), |bencher| {
             bencher.iter(|| alone.serve(round.next().expect("it goes round")).len());
         });
-        let Step::Command { command, .. } = parse(&requests[0], &LIMITS) else { panic!("not a command") };
+        let ParseStep::Command { command, .. } = parse(&requests[0], &LIMITS) else { panic!("not a command") };
         criterion.bench_function(&format!("node/on_request/{verb} {name}"), |bencher| {
             bencher.iter(|| {
                 alone.request(|node, now, ticket, effects| {
@@ -96,7 +96,7 @@ impl Alone {
 
     /// What a worker does between reading a request and writing its reply.
     fn serve(&mut self, request: &[u8]) -> &[u8] {
-        let Step::Command { command, .. } = parse(request, &LIMITS) else { panic!("not a command") };
+        let ParseStep::Command { command, .. } = parse(request, &LIMITS) else { panic!("not a command") };
         let response = self.request(|node, now, ticket, effects| node.on_request(now, ticket, &command, effects));
         self.output.clear();
         response.encode(&mut self.output);
@@ -123,6 +123,6 @@ fn settings() -> Settings {
         memory_limit_bytes: 64 << 20,
         listen: "127.0.0.1".to_owned(),
         generation: NOW.0,
-        ..Settings::alone(NodeName::new("n1").expect("a legal name"))
+        ..Settings::single_node(NodeName::new("n1").expect("a legal name"))
     }
 }

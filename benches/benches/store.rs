@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use criterion::{BatchSize, Criterion};
 use memring_benches::{KEYS, NOW, VALUES, ballot, entry, keys, quick, value};
-use memring_engine::store::{ApplyOutcome, Change, PREFETCH_KEYS_MAX, Store, StoreConfig, UpdateOutcome};
+use memring_engine::store::{ApplyOutcome, EntryChange, PREFETCH_KEYS_MAX, Store, StoreConfig, UpdateOutcome};
 use memring_protocol::entry::{Body, Entry, Expiry, UnixMillis};
 use memring_protocol::key::{Key, KeyRef, PARTITIONS, Partition};
 
@@ -126,7 +126,7 @@ fn updates(criterion: &mut Criterion) {
                 number += 1;
                 let key = round.next().expect("it goes round");
                 let (updated, version) =
-                    store.update(NOW, key, |held| (Change::Put(entry(number, &value)), held.version()));
+                    store.update(NOW, key, |held| (EntryChange::Put(entry(number, &value)), held.version()));
                 assert_eq!(updated, UpdateOutcome::Put);
                 version
             });

@@ -7,7 +7,7 @@ use std::hint::black_box;
 use bytes::BytesMut;
 use criterion::{Criterion, Throughput};
 use memring_benches::{item, key_bytes, quick, value};
-use memring_protocol::text::{Command, Response, Step, StoreVerb, TextLimits, encode_get, encode_store, parse};
+use memring_protocol::text::{Command, ParseStep, Response, StoreVerb, TextLimits, encode_get, encode_store, parse};
 
 const LIMITS: TextLimits = TextLimits { item_bytes_max: 1 << 20, get_line_bytes_max: 8 << 20 };
 
@@ -84,11 +84,11 @@ fn values_of(count: usize, bytes: usize) -> Response {
 }
 
 /// Looks at all that a command names: keys are cut out of the line only when they are asked for.
-fn bytes_named(step: &Step<'_>) -> usize {
+fn bytes_named(step: &ParseStep<'_>) -> usize {
     match step {
-        Step::Command { command: Command::Get { keys, .. }, .. } => keys.iter().map(<[u8]>::len).sum(),
-        Step::Command { command: Command::Store { key, value, .. }, .. } => key.len() + value.len(),
-        Step::Command { command: Command::MetaGet(request), .. } => usize::from(black_box(request).wants_value()),
+        ParseStep::Command { command: Command::Get { keys, .. }, .. } => keys.iter().map(<[u8]>::len).sum(),
+        ParseStep::Command { command: Command::Store { key, value, .. }, .. } => key.len() + value.len(),
+        ParseStep::Command { command: Command::MetaGet(request), .. } => usize::from(black_box(request).wants_value()),
         other => panic!("not what was sent: {other:?}"),
     }
 }

@@ -109,7 +109,7 @@ struct Plan {
 
 impl Plan {
     fn from_arguments(matches: &ArgMatches) -> Result<Self, String> {
-        let given = config::given_flags(matches);
+        let given = config::forwarded_flags(matches);
         if let Some((name, _)) = given.iter().find(|(name, _)| OWN_FLAGS.contains(name)) {
             return Err(format!("--{name}: memring cluster sets this option for each node (see --base-port)"));
         }
@@ -162,19 +162,19 @@ impl Plan {
         self.check_ports()?;
         let mut terminate = signal(SignalKind::terminate()).map_err(|error| error.to_string())?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(|error| error.to_string())?;
-        let (mut stdins, mut ends) = (Vec::new(), JoinSet::new());
+        let (mut stdins, mut exits) = (Vec::new(), JoinSet::new());
         for node in 0..self.nodes {
             let mut child = self.start(node).map_err(|error| format!("cannot start node {}: {error}", node + 1))?;
             stdins.extend(child.stdin.take());
-            ends.spawn(follow(format!("n{}", node + 1), child));
+            exits.spawn(follow(format!("n{}", node + 1), child));
         }
         let welcome = tokio::spawn(self.welcome());
         loop {
             tokio::select! {
-                end = ends.join_next() => {
-                    let Some(end) = end else { return Err("all nodes that this command started have stopped".to_owned()) };
-                    eprintln!("memring: {}; the other nodes continue", end.unwrap_or_else(|error| error.to_string()));
-                    if ends.is_empty() {
+                exit = exits.join_next() => {
+                    let Some(exit) = exit else { return Err("all nodes that this command started have stopped".to_owned()) };
+                    eprintln!("memring: {}; the other nodes continue", exit.unwrap_or_else(|error| error.to_string()));
+                    if exits.is_empty() {
                         return Err("all nodes that this command started have stopped".to_owned());
                     }
                 }
@@ -183,7 +183,7 @@ impl Plan {
             }
         }
         welcome.abort();
-        stop(stdins, ends).await;
+        stop(stdins, exits).await;
         Ok(())
     }
 
@@ -314,9 +314,9 @@ async fn follow(name: String, mut child: Child) -> String {
 }
 
 /// Nodes stop when their stdin closes; those that do not are killed when `ends` is dropped.
-async fn stop(stdins: Vec<ChildStdin>, mut ends: JoinSet<String>) {
+async fn stop(stdins: Vec<ChildStdin>, mut exits: JoinSet<String>) {
     drop(stdins);
-    let all = async { while ends.join_next().await.is_some() {} };
+    let all = async { while exits.join_next().await.is_some() {} };
     if tokio::time::timeout(STOP_TIMEOUT, all).await.is_err() {
         eprintln!("memring: some nodes did not stop in time; killing them");
     }

@@ -38,13 +38,13 @@ fn command(name: &'static str, about: &'static str) -> Command {
 }
 
 pub(crate) fn run(direction: Direction, matches: &ArgMatches) -> ExitCode {
-    outcome::of(count(direction, matches))
+    outcome::block_on(count(direction, matches))
 }
 
 async fn count(direction: Direction, matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let keys = keys::of(matches)?;
+    let keys = keys::from_args(matches)?;
     let key = keys.first().copied().unwrap_or_default();
-    let (by, level) = (matches.get_one("by").copied().unwrap_or(1), level::of(matches)?);
+    let (by, level) = (matches.get_one("by").copied().unwrap_or(1), level::from_args(matches)?);
     let answers = servers::first_of(matches, async |connection| {
         level::request(connection, level, |requests| requests.arithmetic(direction, key, by)).await
     });
@@ -53,7 +53,7 @@ async fn count(direction: Direction, matches: &ArgMatches) -> Result<ExitCode, F
         [Answer::NotFound] => return Err(Failure::Failed(format!("{}: not found", keys::escaped(key)))),
         other => return Err(Failure::Failed(format!("unexpected answer: {other:?}"))),
     };
-    if json::is_wanted(matches) {
+    if json::is_enabled(matches) {
         let mut object = Map::new();
         json::put_bytes(&mut object, "key", key);
         object.insert("value".to_owned(), number.into());

@@ -25,17 +25,17 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    outcome::of(delete(matches))
+    outcome::block_on(delete(matches))
 }
 
 async fn delete(matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let keys = keys::of(matches)?;
-    let level = level::of(matches)?;
+    let keys = keys::from_args(matches)?;
+    let level = level::from_args(matches)?;
     let answers = servers::first_of(matches, async |connection| {
         level::request(connection, level, |requests| keys.iter().try_for_each(|key| requests.delete(key))).await
     });
     let deleted: Vec<bool> = answers.await?.iter().map(|answer| *answer == Answer::Deleted).collect();
-    if json::is_wanted(matches) {
+    if json::is_enabled(matches) {
         let shown: Vec<Value> = keys
             .iter()
             .zip(&deleted)

@@ -90,16 +90,16 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    let shown = match json::is_wanted(matches) {
+    let style = match json::is_enabled(matches) {
         true => Shown::Json,
         false if std::io::stdout().is_terminal() => Shown::Bar,
         false => Shown::Lines,
     };
-    outcome::of(async {
-        let target = Target::of(matches).await?;
+    outcome::block_on(async {
+        let target = Target::from_args(matches).await?;
         match matches.get_flag("cancel") {
-            true => cancel(&target, shown).await,
-            false => drain(&target, matches.get_flag("force"), shown).await,
+            true => cancel(&target, style).await,
+            false => drain(&target, matches.get_flag("force"), style).await,
         }
     })
 }
@@ -114,11 +114,11 @@ enum Way<'a> {
 
 impl Way<'_> {
     /// How far the node is.
-    async fn look(&self) -> Result<Drain, String> {
+    async fn poll(&self) -> Result<Drain, String> {
         match self {
             Self::Clients(servers, server) => {
                 let status = servers.connect(server).await?.status().await.map_err(servers::describe_error)?;
-                let status: Status = serde_json::from_str(&status).map_err(|error| not_understood(&error))?;
+                let status: NodeStatus = serde_json::from_str(&status).map_err(|error| not_understood(&error))?;
                 Ok(status.drain)
             }
             Self::Admin(admin) => read(&admin.get(PATH).await.map_err(|error| error.to_string())?),
@@ -128,7 +128,7 @@ impl Way<'_> {
 
 /// What a node says of itself, as far as it is about this.
 #[derive(Deserialize)]
-struct Status {
+struct NodeStatus {
     drain: Drain,
 }
 
@@ -141,8 +141,8 @@ struct Target {
 }
 
 impl Target {
-    async fn of(matches: &ArgMatches) -> Result<Self, Failure> {
-        let (servers, token) = (Servers::of(matches)?, tls::token(matches)?);
+    async fn from_args(matches: &ArgMatches) -> Result<Self, Failure> {
+        let (servers, token) = (Servers::from_args(matches)?, tls::token(matches)?);
         let [server] = servers.all() else {
             return Err(Failure::Usage("--server: expected one node; drain one node at a time".to_owned()));
         };
@@ -175,20 +175,20 @@ impl Target {
     }
 }
 
-async fn drain(target: &Target, force: bool, shown: Shown) -> Result<ExitCode, Failure> {
+async fn drain(target: &Target, force: bool, style: Shown) -> Result<ExitCode, Failure> {
     let Target { name, server, .. } = target;
     let way = target.begin(force).await?;
-    if shown != Shown::Json && !way.look().await.is_ok_and(|drain| drain.state == "drained") {
+    if style != Shown::Json && !way.poll().await.is_ok_and(|drain| drain.state == "drained") {
         say(&format!("draining {name} ({server}); memring drain --cancel takes it back\n"));
     }
-    let mut progress = Progress { shown, node: name, last: None };
+    let mut progress = Progress { style, node: name, last: None };
     let watched = tokio::select! {
         watched = watch_shown(&way, &mut progress) => Some(watched?),
         _ = tokio::signal::ctrl_c() => None,
     };
     let line_end = progress.line_end();
     match watched {
-        Some(drain) if shown == Shown::Json => progress.show(&drain),
+        Some(drain) if style == Shown::Json => progress.show(&drain),
         Some(Drain { partitions_total: total, .. }) => {
             say(&format!("{line_end}drained: other nodes hold all {total} partitions, and {name} has left the ring\n"));
         }
@@ -203,7 +203,7 @@ async fn drain(target: &Target, force: bool, shown: Shown) -> Result<ExitCode, F
 }
 
 /// Ends the drain, and waits until the node is a full member.
-async fn cancel(target: &Target, shown: Shown) -> Result<ExitCode, Failure> {
+async fn cancel(target: &Target, style: Shown) -> Result<ExitCode, Failure> {
     let (admin, name) = (target.admin().await?, &target.name);
     let drain = post(&admin, CANCEL_PATH).await?;
     let mut waited = Duration::ZERO;
@@ -221,8 +221,8 @@ async fn cancel(target: &Target, shown: Shown) -> Result<ExitCode, Failure> {
         tokio::time::sleep(LOOK_EVERY).await;
         waited += LOOK_EVERY;
     }
-    match shown {
-        Shown::Json => Progress { shown, node: name, last: None }.show(&drain),
+    match style {
+        Shown::Json => Progress { style, node: name, last: None }.show(&drain),
         Shown::Bar | Shown::Lines => say(&format!("{name} is a member of the ring, and is not draining\n")),
     }
     Ok(ExitCode::SUCCESS)
@@ -241,7 +241,7 @@ pub(crate) async fn admin_of(servers: &Servers, server: &str, token: Option<Stri
 }
 
 /// The ring as a node sees it.
-pub(crate) async fn cluster(admin: &Admin) -> Result<doctor::Status, String> {
+pub(crate) async fn cluster(admin: &Admin) -> Result<doctor::RingStatus, String> {
     serde_json::from_str(&status::fetch_admin_status(admin).await?).map_err(|error| not_understood(&error))
 }
 
@@ -266,7 +266,7 @@ async fn post(admin: &Admin, path: &str) -> Result<Drain, String> {
 
 /// Until all is done, with a line for each change: how many partitions that were.
 pub(crate) async fn watch(admin: &Admin) -> Result<usize, String> {
-    let mut progress = Progress { shown: Shown::Lines, node: "", last: None };
+    let mut progress = Progress { style: Shown::Lines, node: "", last: None };
     watch_shown(&Way::Admin(admin.clone()), &mut progress).await.map(|drain| drain.partitions_total)
 }
 
@@ -274,7 +274,7 @@ pub(crate) async fn watch(admin: &Admin) -> Result<usize, String> {
 async fn watch_shown(way: &Way<'_>, progress: &mut Progress<'_>) -> Result<Drain, String> {
     let mut silent = Duration::ZERO;
     loop {
-        match way.look().await {
+        match way.poll().await {
             Ok(drain) if drain.state == "drained" => return Ok(drain),
             Ok(drain) if drain.state == "none" && (progress.last.is_some() || silent >= SILENCE_MAX) => {
                 return Err("the node is not draining: the drain was cancelled, or the node has restarted".to_owned());
@@ -302,7 +302,7 @@ fn not_understood(error: &serde_json::Error) -> String {
 
 /// What was shown last.
 struct Progress<'a> {
-    shown: Shown,
+    style: Shown,
     /// The name in the JSON.
     node: &'a str,
     last: Option<Drain>,
@@ -313,7 +313,7 @@ impl Progress<'_> {
         if self.last.as_ref() == Some(drain) {
             return;
         }
-        match self.shown {
+        match self.style {
             Shown::Bar => say(&format!("\r{} {}\x1b[K", bar(percent(drain)), sentence(drain))),
             Shown::Lines => say(&format!("{}\n", sentence(drain))),
             Shown::Json => {
@@ -325,7 +325,7 @@ impl Progress<'_> {
 
     /// Before anything else is said.
     fn line_end(&self) -> &'static str {
-        if self.shown == Shown::Bar && self.last.is_some() { "\n" } else { "" }
+        if self.style == Shown::Bar && self.last.is_some() { "\n" } else { "" }
     }
 }
 
@@ -352,8 +352,8 @@ mod tests {
     fn progress_is_what_a_node_says() {
         let drain = read(br#"{"state":"draining","partitions_total":5461,"partitions_left":1365,"later":1}"#);
         assert_eq!(drain.as_ref().map(sentence), Ok("75 %: 1365 of 5461 partitions left".to_owned()));
-        let shown = drain.map(|drain| serde_json::to_string(&drain).expect("JSON"));
-        assert_eq!(shown.as_deref(), Ok(r#"{"state":"draining","partitions_total":5461,"partitions_left":1365}"#));
+        let style = drain.map(|drain| serde_json::to_string(&drain).expect("JSON"));
+        assert_eq!(style.as_deref(), Ok(r#"{"state":"draining","partitions_total":5461,"partitions_left":1365}"#));
         let refused = read(br#"{"state":"none","partitions_total":0,"partitions_left":0,"error":"no"}"#);
         let refused = refused.expect("understood");
         assert_eq!(

@@ -29,11 +29,11 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    outcome::of(explain(matches))
+    outcome::block_on(explain(matches))
 }
 
 async fn explain(matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let key = keys::of(matches)?.first().copied().unwrap_or_default();
+    let key = keys::from_args(matches)?.first().copied().unwrap_or_default();
     let arguments = match std::str::from_utf8(key) {
         Ok(text) => format!("explain {text}"),
         Err(_) => format!("explain {} b", json::base64(key)),
@@ -44,8 +44,8 @@ async fn explain(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         }
         answer => answer,
     });
-    let explanation = Explanation::of(&stats.await?);
-    say(&if json::is_wanted(matches) { explanation.json(key) } else { explanation.text(key) });
+    let explanation = Explanation::parse(&stats.await?);
+    say(&if json::is_enabled(matches) { explanation.json(key) } else { explanation.text(key) });
     Ok(if explanation.found { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
 }
 
@@ -70,14 +70,14 @@ struct Replica {
 }
 
 impl Explanation {
-    fn of(stats: &[(String, String)]) -> Self {
+    fn parse(stats: &[(String, String)]) -> Self {
         let mut explanation = Self::default();
         for (name, value) in stats {
             match name.as_str() {
                 "found" => explanation.found = value == "yes",
                 "reason" => explanation.reason = Some(value.clone()),
                 "summary" => explanation.summary.clone_from(value),
-                name if name.starts_with("replica_") => explanation.replicas.push(Replica::of(value)),
+                name if name.starts_with("replica_") => explanation.replicas.push(Replica::parse(value)),
                 _ => {}
             }
         }
@@ -114,7 +114,7 @@ impl Explanation {
 
 impl Replica {
     /// Reads a line of `name=value` words with percent-encoded values.
-    fn of(line: &str) -> Self {
+    fn parse(line: &str) -> Self {
         let field = |name: &str| {
             let value = line.split(' ').find_map(|word| word.strip_prefix(name)?.strip_prefix('='))?;
             Some(percent_decode_str(value).decode_utf8_lossy().into_owned())
@@ -173,7 +173,7 @@ mod tests {
             ("replica_1", "node=n1 holds=item version=1-2 bytes=5 ttl_seconds=300 location=disk"),
             ("replica_2", "node=n2 holds=no_answer note=is%20down%1B"),
         ];
-        let explanation = Explanation::of(&stats.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let explanation = Explanation::parse(&stats.map(|(name, value)| (name.to_owned(), value.to_owned())));
         assert_eq!(
             explanation.text(b"k\xff"),
             "k\\xff: missing (quorum not reached)\nQuorum not reached.\\u{1b}[2J\n\n\

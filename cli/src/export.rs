@@ -20,8 +20,8 @@ use crate::items::key_file::{KeyReader, KeyWriter, temporary_file};
 use crate::items::pace::Pace;
 use crate::items::progress::Progress;
 use crate::items::retry::{Retry, Trouble};
-use crate::items::source::Source;
-use crate::items::tally::Tally;
+use crate::items::source::SourceReader;
+use crate::items::tally::CopyCounts;
 use crate::outcome::{self, FAILED, Failure, INTERRUPTED};
 use crate::servers::{self, Servers};
 use crate::{import, json};
@@ -52,7 +52,7 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    outcome::of(export(matches))
+    outcome::block_on(export(matches))
 }
 
 /// A file that is removed if it is not renamed.
@@ -67,14 +67,14 @@ impl Drop for Unfinished {
 /// The result of an export that ran to its end.
 struct Exported {
     items: u64,
-    tally: Tally,
+    tally: CopyCounts,
     /// Whether all servers listed their keys.
     is_whole: bool,
 }
 
 async fn export(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let path = matches.get_one::<PathBuf>("file").map_or(Path::new(""), PathBuf::as_path);
-    let (as_json, is_stdout) = (json::is_wanted(matches), path == Path::new("-"));
+    let (as_json, is_stdout) = (json::is_enabled(matches), path == Path::new("-"));
     let mut progress = if is_stdout { Progress::on_stderr(as_json) } else { Progress::new(as_json) };
     let exported = match is_stdout {
         true => to_stdout(matches, &mut progress).await.map(Some),
@@ -85,7 +85,7 @@ async fn export(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         outcome::complain(&format!("stopped: {} was not written", path.display()));
         return Ok(ExitCode::from(INTERRUPTED));
     };
-    let Tally { gone, conflicting, refused, .. } = &tally;
+    let CopyCounts { gone, conflicting, refused, .. } = &tally;
     progress.print(&match as_json {
         true => {
             format!("{}\n", json!({ "exported": items, "gone": gone, "conflicting": conflicting, "refused": refused }))
@@ -103,14 +103,14 @@ async fn to_stdout(matches: &ArgMatches, progress: &mut Progress) -> Result<Expo
         return Err(Failure::Usage(format!("{name} is a terminal; redirect it, or name a file")));
     }
     let out = File::from(io::stdout().as_fd().try_clone_to_owned().map_err(|error| format!("{name}: {error}"))?);
-    let cache = Cache::source(Servers::of(matches)?).await?;
+    let cache = Cache::source(Servers::from_args(matches)?).await?;
     Ok(write(matches, &cache, &std::env::temp_dir().join("memring-export"), (&out, name), progress).await?)
 }
 
 /// `None` after Ctrl-C.
 async fn to_file(matches: &ArgMatches, path: &Path, progress: &mut Progress) -> Result<Option<Exported>, Failure> {
     let path = target(path).map_err(|why| Failure::Usage(format!("{}: {why}", path.display())))?;
-    let cache = Cache::source(Servers::of(matches)?).await?;
+    let cache = Cache::source(Servers::from_args(matches)?).await?;
     let new = Unfinished(beside(&path, ".new"));
     let name = new.0.display().to_string();
     let out = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new.0);
@@ -151,11 +151,11 @@ async fn write(
             Err(trouble) => retry.wait(trouble).await?,
         }
     };
-    let mut source = Source::new(cache, Duplicates::find(cache, KeyReader::new(&keys, &keys_path, 0)?, all)?);
-    let (mut keys, mut pace) = (KeyReader::new(&keys, &keys_path, 0)?, Pace::of(import::rate_of(matches)));
+    let mut source = SourceReader::new(cache, Duplicates::find(cache, KeyReader::new(&keys, &keys_path, 0)?, all)?);
+    let (mut keys, mut pace) = (KeyReader::new(&keys, &keys_path, 0)?, Pace::new(import::rate_of(matches)));
     let with_name = |error: io::Error| format!("{name}: {error}");
     let mut items = ItemWriter::new(BufWriter::with_capacity(BUFFER_BYTES, out)).map_err(with_name)?;
-    let (mut done, mut tally) = (0, Tally::default());
+    let (mut done, mut tally) = (0, CopyCounts::default());
     progress.begin(0);
     while let Some((keys, bytes)) = keys.batch()? {
         pace.wait(keys.len(), bytes).await;

@@ -42,13 +42,13 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    outcome::of(async {
+    outcome::block_on(async {
         if let Some(prefix) = matches.get_one::<String>("prefix") {
             check_prefix(prefix).map_err(Failure::Usage)?;
-            return flush_prefix(&Servers::of(matches)?, prefix, json::is_wanted(matches)).await;
+            return flush_prefix(&Servers::from_args(matches)?, prefix, json::is_enabled(matches)).await;
         }
         let over = matches.get_one::<String>("over").map(|text| over(text)).transpose().map_err(Failure::Usage)?;
-        flush(&Servers::of(matches)?, over, json::is_wanted(matches)).await
+        flush(&Servers::from_args(matches)?, over, json::is_enabled(matches)).await
     })
 }
 
@@ -120,7 +120,7 @@ async fn watch(servers: &Servers, progress: &mut Progress) -> Result<(), String>
     let mut silent = Duration::ZERO;
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
-        match servers.first(async |server| look(&mut servers.connect(server).await?).await).await {
+        match servers.first(async |server| poll(&mut servers.connect(server).await?).await).await {
             Ok((_, 0)) => return Ok(()),
             Ok((done, left)) => {
                 silent = Duration::ZERO;
@@ -135,7 +135,7 @@ async fn watch(servers: &Servers, progress: &mut Progress) -> Result<(), String>
 }
 
 /// How many partitions are done and how many are left.
-async fn look(connection: &mut Connection) -> Result<(u32, u32), String> {
+async fn poll(connection: &mut Connection) -> Result<(u32, u32), String> {
     let stats = connection.stats("").await.map_err(servers::describe_error)?;
     let count = |stat: &str| {
         let found = stats.iter().find(|(name, _)| name == stat).and_then(|(_, value)| value.parse().ok());

@@ -28,12 +28,12 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    outcome::of(get(matches))
+    outcome::block_on(get(matches))
 }
 
 async fn get(matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let keys = keys::of(matches)?;
-    let level = level::of(matches)?;
+    let keys = keys::from_args(matches)?;
+    let level = level::from_args(matches)?;
     let values = servers::first_of(matches, async |connection| {
         // One key a request: with a level they are meta commands.
         let answers =
@@ -47,7 +47,7 @@ async fn get(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let values = values.await?;
     let found: Vec<(&[u8], Option<&Value>)> =
         keys.iter().map(|key| (*key, values.iter().find(|value| value.key == *key))).collect();
-    if json::is_wanted(matches) {
+    if json::is_enabled(matches) {
         let shown: Vec<_> = found.iter().map(|(key, value)| as_json(key, *value)).collect();
         say(&format!("{}\n", json!({ "keys": shown })));
     } else if let [(_, Some(value))] = found.as_slice() {

@@ -11,7 +11,7 @@ pub(crate) fn argument(help: &'static str) -> Arg {
 }
 
 /// Whether it was given.
-pub(crate) fn is_wanted(matches: &ArgMatches) -> bool {
+pub(crate) fn is_enabled(matches: &ArgMatches) -> bool {
     matches.get_flag("json")
 }
 
@@ -34,9 +34,9 @@ pub(crate) fn number_or_string(text: &str) -> Value {
         text.parse().ok().filter(|_| text.contains('.')).and_then(Number::from_f64)
     };
     let is_written_so = |number: &Number| match number.as_f64() {
-        Some(value) if number.is_f64() => text.split_once('.').is_some_and(|(whole, digits)| {
+        Some(value) if number.is_f64() => text.split_once('.').is_some_and(|(integer, digits)| {
             let is_plain = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-            is_plain(whole) && is_plain(digits) && (whole == "0" || !whole.starts_with('0')) && value.is_finite()
+            is_plain(integer) && is_plain(digits) && (integer == "0" || !integer.starts_with('0')) && value.is_finite()
         }),
         _ => number.to_string() == text,
     };

@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use crate::items::cache::Cache;
 use crate::items::copy::{Peer, now_ms};
 use crate::items::listing::Entry;
-use crate::items::progress::span;
+use crate::items::progress::format_duration;
 use crate::outcome::{self, FAILED, Failure};
 use crate::servers::{self, Servers};
 use crate::{json, keys};
@@ -50,13 +50,13 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    outcome::of(list(matches))
+    outcome::block_on(list(matches))
 }
 
 async fn list(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let pattern = matches.get_one::<OsString>("prefix").map_or(&b""[..], |pattern| pattern.as_encoded_bytes());
-    let as_json = json::is_wanted(matches);
-    let cache = Cache::source(Servers::of(matches)?).await?;
+    let as_json = json::is_enabled(matches);
+    let cache = Cache::source(Servers::from_args(matches)?).await?;
     // Times are those of the servers.
     let ahead_s = cache.time(0).await? as i64 - now_s();
     let mut listing = cache.list().await;
@@ -64,7 +64,7 @@ async fn list(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let has_header = !as_json && std::io::stdout().is_terminal();
     let mut written = if has_header { writeln!(out, "{}", row("SIZE", "TTL", "LAST ACCESS", "KEY")) } else { Ok(()) };
     let mut is_empty = true;
-    let mut peers: Vec<Peer<'_>> = (0..cache.origin_count()).map(|origin| Peer::of(&cache, origin)).collect();
+    let mut peers: Vec<Peer<'_>> = (0..cache.origin_count()).map(|origin| Peer::new(&cache, origin)).collect();
     let mut print = |listed: &Listed| {
         is_empty = false;
         let now = u64::try_from(now_s() + ahead_s).unwrap_or_default();
@@ -127,8 +127,8 @@ fn row(size: &str, left: &str, accessed: &str, key: &str) -> String {
 }
 
 fn line(listed: &Listed, now: u64) -> String {
-    let left = listed.expires.map_or_else(|| "-".to_owned(), |expires| span(expires.saturating_sub(now)));
-    let accessed = format!("{} ago", span(now.saturating_sub(listed.accessed)));
+    let left = listed.expires.map_or_else(|| "-".to_owned(), |expires| format_duration(expires.saturating_sub(now)));
+    let accessed = format!("{} ago", format_duration(now.saturating_sub(listed.accessed)));
     row(&listed.bytes.to_string(), &left, &accessed, &keys::escaped(&listed.key))
 }
 

@@ -30,7 +30,7 @@ pub(crate) fn several() -> Arg {
 }
 
 /// The keys that were given, in their order.
-pub(crate) fn of(matches: &ArgMatches) -> Result<Vec<&[u8]>, Failure> {
+pub(crate) fn from_args(matches: &ArgMatches) -> Result<Vec<&[u8]>, Failure> {
     let keys: Vec<&[u8]> =
         matches.get_many::<OsString>(KEY).into_iter().flatten().map(|key| key.as_encoded_bytes()).collect();
     if let Some(wrong) = keys.iter().find(|key| !is_sendable_key(key)) {

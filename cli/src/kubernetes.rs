@@ -65,7 +65,7 @@ pub(crate) struct StatefulSet {
     metadata: Metadata,
     spec: Spec,
     #[serde(default)]
-    status: Status,
+    status: SetStatus,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
@@ -92,7 +92,7 @@ struct Ordinals {
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Status {
+struct SetStatus {
     /// Includes pods that are terminating.
     replicas: u32,
     ready_replicas: u32,

@@ -18,7 +18,7 @@ pub(crate) fn argument() -> Arg {
 }
 
 /// The level that was given, if one was.
-pub(crate) fn of(matches: &ArgMatches) -> Result<Option<Level>, Failure> {
+pub(crate) fn from_args(matches: &ArgMatches) -> Result<Option<Level>, Failure> {
     let Some(text) = matches.get_one::<String>(LEVEL) else { return Ok(None) };
     text.parse().map(Some).map_err(|error| Failure::Usage(format!("--level {text}: {error}")))
 }

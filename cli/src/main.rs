@@ -180,9 +180,9 @@ fn refuse(error: &clap::Error) -> ExitCode {
     ExitCode::from(USAGE)
 }
 
-fn in_one_line(shown: &str) -> String {
+fn in_one_line(message: &str) -> String {
     let is_general = |line: &&str| !line.starts_with("Usage:") && !line.starts_with("For more information");
-    let lines = shown.lines().map(str::trim).take_while(is_general).filter(|line| !line.is_empty());
+    let lines = message.lines().map(str::trim).take_while(is_general).filter(|line| !line.is_empty());
     lines.fold(String::new(), |joined, line| match line.strip_prefix("tip: ") {
         Some(tip) => format!("{joined}; {tip}"),
         None if joined.is_empty() => line.trim_start_matches("error: ").to_owned(),

@@ -21,7 +21,7 @@ pub(crate) struct ClusterState {
     #[serde(flatten)]
     pub(crate) health: ClusterHealth,
     pub(crate) other_rings: Vec<OtherRing>,
-    pub(crate) members: Vec<Member>,
+    pub(crate) members: Vec<MemberReport>,
     pub(crate) namespaces: Vec<Namespace>,
 }
 
@@ -34,7 +34,7 @@ fn split_line(OtherRing { ring_id, node, peer, seconds, mutual, .. }: &OtherRing
 /// One node of it.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Member {
+pub(crate) struct MemberReport {
     pub(crate) name: String,
     pub(crate) state: String,
     pub(crate) zone: String,
@@ -66,7 +66,7 @@ pub(crate) struct Namespace {
 impl Namespace {
     const HEAD: [&str; 7] = ["NAMESPACE", "HIT RATE", "ITEMS", "MEMORY", "SHARE", "EVICTIONS", "EVICTION AGE"];
 
-    fn shown(&self) -> Vec<String> {
+    fn cells(&self) -> Vec<String> {
         let share = match (self.memory_min, self.memory_max) {
             (None, None) => "-".to_owned(),
             (Some(min), None) => format!("min {}", megabytes(min)),
@@ -105,7 +105,7 @@ pub(crate) struct Load {
 
 impl Load {
     /// Items, memory, hit rate, operations.
-    fn shown(self) -> [String; 4] {
+    fn cells(self) -> [String; 4] {
         [
             self.items.to_string(),
             format!("{} of {}", megabytes(self.bytes), megabytes(self.limit_bytes)),
@@ -138,7 +138,7 @@ fn megabytes(bytes: u64) -> String {
     }
 }
 
-impl Member {
+impl MemberReport {
     /// How much of its share it holds: `-` when it does not run, since what it last said of itself is gone with it.
     fn synced_shown(&self) -> String {
         let runs = !matches!(self.state.as_str(), "failed" | "restarting");
@@ -172,7 +172,7 @@ impl ClusterState {
         if has_loads {
             head.extend(["ITEMS", "MEMORY", "HIT RATE", "OPERATIONS"]);
         }
-        let disks = |member: &Member| member.load.and_then(Load::disks);
+        let disks = |member: &MemberReport| member.load.and_then(Load::disks);
         let has_disks = self.members.iter().any(|member| disks(member).is_some());
         head.extend(has_disks.then_some("DISK"));
         let mut rows: Vec<Vec<String>> = vec![head.into_iter().map(str::to_owned).collect()];
@@ -188,7 +188,7 @@ impl ClusterState {
                 member.synced_shown(),
             ];
             if has_loads {
-                row.extend(member.load.map_or_else(|| ["-"; 4].map(str::to_owned), Load::shown));
+                row.extend(member.load.map_or_else(|| ["-"; 4].map(str::to_owned), Load::cells));
             }
             row.extend(has_disks.then(|| dash(&disks(member))));
             row
@@ -206,7 +206,7 @@ impl ClusterState {
         );
         if !self.namespaces.is_empty() {
             let head = Namespace::HEAD.map(str::to_owned).to_vec();
-            let rows: Vec<_> = std::iter::once(head).chain(self.namespaces.iter().map(Namespace::shown)).collect();
+            let rows: Vec<_> = std::iter::once(head).chain(self.namespaces.iter().map(Namespace::cells)).collect();
             text.push('\n');
             text.push_str(&table(&rows));
         }

@@ -38,7 +38,7 @@ impl From<String> for Failure {
 }
 
 /// Does the work on this thread; says why, if it fails.
-pub(crate) fn of(work: impl Future<Output = Result<ExitCode, Failure>>) -> ExitCode {
+pub(crate) fn block_on(work: impl Future<Output = Result<ExitCode, Failure>>) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let ended = match runtime {
         Ok(runtime) => {

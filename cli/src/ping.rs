@@ -24,27 +24,27 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    outcome::of(ping(matches))
+    outcome::block_on(ping(matches))
 }
 
 async fn ping(matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let servers = servers::Servers::of(matches)?;
+    let servers = servers::Servers::from_args(matches)?;
     let (mut results, mut code) = (Vec::new(), ExitCode::SUCCESS);
     for server in servers.all() {
         let answer = ping_server(&servers, server).await;
         if let Err(error) = &answer {
             code = ExitCode::from(FAILED);
-            if !json::is_wanted(matches) {
+            if !json::is_enabled(matches) {
                 outcome::complain(&format!("{server}: {error}"));
             }
         }
         match answer {
-            _ if json::is_wanted(matches) => results.push(as_json(server, answer)),
+            _ if json::is_enabled(matches) => results.push(as_json(server, answer)),
             Ok((version, ms)) => say(&format!("{server}: {version}, {ms:.3} ms\n")),
             Err(_) => {}
         }
     }
-    if json::is_wanted(matches) {
+    if json::is_enabled(matches) {
         say(&format!("{}\n", json!({ "servers": results })));
     }
     Ok(code)

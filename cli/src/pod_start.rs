@@ -28,7 +28,7 @@ struct Start {
 }
 
 impl Start {
-    fn of(ordinal: u32, set: &StatefulSet) -> Self {
+    fn new(ordinal: u32, set: &StatefulSet) -> Self {
         let nodes_total = set.first_pods(ordinal).map(|pods| pods as usize);
         // A single pod has nobody to look up.
         Self { nodes_total, waits_for_dns: !set.has_ready_pod() && nodes_total != Some(1) }
@@ -57,7 +57,7 @@ async fn wait(pod: &Pod) -> Start {
     let port = variable("KUBERNETES_SERVICE_PORT").and_then(|port| port.parse().ok()).unwrap_or(443);
     let api = ApiServer { host: &host, port, credentials: Path::new(CREDENTIALS), timeout: API_TIMEOUT };
     let start = match api.stateful_set(&pod.namespace, &pod.stateful_set).await {
-        Ok(set) => set.map(|set| Start::of(pod.ordinal, &set)).unwrap_or_default(),
+        Ok(set) => set.map(|set| Start::new(pod.ordinal, &set)).unwrap_or_default(),
         Err(error) => {
             outcome::complain(&format!("cannot read StatefulSet {}, starting anyway: {}", pod.stateful_set, error.why));
             Start::default()
@@ -109,7 +109,7 @@ mod tests {
                 "status": { "replicas": existing, "readyReplicas": ready },
             });
             let set = serde_json::from_value(json.clone()).expect("valid");
-            assert_eq!(Start::of(ordinal, &set), Start { nodes_total, waits_for_dns }, "pod {ordinal} of {json}");
+            assert_eq!(Start::new(ordinal, &set), Start { nodes_total, waits_for_dns }, "pod {ordinal} of {json}");
         }
     }
 }

@@ -122,7 +122,9 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
             return ExitCode::from(outcome::USAGE);
         }
     };
-    outcome::of(async move { Ok(if hook.act().await { ExitCode::SUCCESS } else { ExitCode::from(outcome::FAILED) }) })
+    outcome::block_on(
+        async move { Ok(if hook.act().await { ExitCode::SUCCESS } else { ExitCode::from(outcome::FAILED) }) },
+    )
 }
 
 /// All that the hook is told, checked.
@@ -210,9 +212,9 @@ impl Hook {
     }
 
     async fn drain_if_scaled_in(&self) -> bool {
-        let end = Instant::now() + self.wait;
+        let deadline = Instant::now() + self.wait;
         let Some(pod) = &self.pod else { return self.done("no StatefulSet is set: assuming a restart").await };
-        match self.verdict_after_scale_in(pod, end).await {
+        match self.verdict_after_scale_in(pod, deadline).await {
             Ok(Verdict::Restart) => self.done("the pod will restart: nothing to drain").await,
             Ok(Verdict::RestartDuringScaleIn) => {
                 self.failed(&format!("the scale-in has not ended within {:?}: the pod stops anyway", self.wait)).await
@@ -226,35 +228,35 @@ impl Hook {
             Ok(Verdict::ScaledIn(replicas)) => {
                 let line = format!("StatefulSet {} scales to {replicas} pods and removes this pod", pod.stateful_set);
                 self.done(&line).await;
-                self.drain(end).await
+                self.drain(deadline).await
             }
             Err(error) => self.failed(&format!("the API server request failed, assuming a restart: {error}")).await,
         }
     }
 
     /// Holds a restart while other pods drain, because this node may be the only one that takes their items.
-    async fn verdict_after_scale_in(&self, pod: &Pod, end: Instant) -> Result<Verdict, String> {
-        let mut verdict = self.verdict(pod, end).await?;
+    async fn verdict_after_scale_in(&self, pod: &Pod, deadline: Instant) -> Result<Verdict, String> {
+        let mut verdict = self.verdict(pod, deadline).await?;
         if verdict == Verdict::RestartDuringScaleIn {
             self.report("the pod will restart: waiting until the scale-in has ended", false).await;
         }
-        while verdict == Verdict::RestartDuringScaleIn && Instant::now() + RETRY_DELAY < end {
+        while verdict == Verdict::RestartDuringScaleIn && Instant::now() + RETRY_DELAY < deadline {
             tokio::time::sleep(RETRY_DELAY).await;
-            verdict = self.verdict(pod, end).await?;
+            verdict = self.verdict(pod, deadline).await?;
         }
         Ok(verdict)
     }
 
     /// Asks again while the answer may be another one in some seconds.
-    async fn verdict(&self, pod: &Pod, end: Instant) -> Result<Verdict, String> {
+    async fn verdict(&self, pod: &Pod, deadline: Instant) -> Result<Verdict, String> {
         let host = self.api_host.as_deref().ok_or("KUBERNETES_SERVICE_HOST is not set")?;
-        let end = end.min(Instant::now() + self.api_wait);
+        let deadline = deadline.min(Instant::now() + self.api_wait);
         let timeout = ANSWER_MAX.min(self.api_wait);
         let api = ApiServer { host, port: self.api_port, credentials: &self.credentials, timeout };
         loop {
             match api.stateful_set(&pod.namespace, &pod.stateful_set).await {
                 Ok(set) => return Ok(Verdict::of(pod.ordinal, set.as_ref())),
-                Err(Unanswered { may_pass: true, .. }) if Instant::now() + RETRY_DELAY < end => {
+                Err(Unanswered { may_pass: true, .. }) if Instant::now() + RETRY_DELAY < deadline => {
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
                 Err(Unanswered { is_refusal: true, .. }) if self.refusal_means_deleted => return Ok(Verdict::Deleted),
@@ -263,12 +265,12 @@ impl Hook {
         }
     }
 
-    async fn drain(&self, end: Instant) -> bool {
+    async fn drain(&self, deadline: Instant) -> bool {
         let drained = async {
             drain::begin(&self.admin).await?;
             drain::watch(&self.admin).await
         };
-        match tokio::time::timeout_at(end, drained).await {
+        match tokio::time::timeout_at(deadline, drained).await {
             Ok(Ok(total)) => self.done(&format!("drained: other nodes hold all {total} partitions")).await,
             Ok(Err(error)) => self.failed(&format!("not drained: {error}")).await,
             Err(_elapsed) => self.failed(&format!("not drained within {:?}: the pod stops anyway", self.wait)).await,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use memring_client::Partition;
-use memring_server::doctor::{Status, listed};
+use memring_server::doctor::{RingStatus, join_names};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
@@ -56,14 +56,14 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    outcome::of(async {
-        let (servers, token) = (Servers::of(matches)?.with_cluster()?, tls::token(matches)?);
+    outcome::block_on(async {
+        let (servers, token) = (Servers::from_args(matches)?.with_cluster()?, tls::token(matches)?);
         let names: Vec<String> = matches.get_many::<String>("name").into_iter().flatten().cloned().collect();
         if let Some(name) = names.iter().find(|name| name.contains(',')) {
             return Err(Failure::Usage(format!("{name}: expected names separated by spaces")));
         }
         let admin = servers.first(async |server| member_admin(&servers, server, token.clone()).await).await?;
-        let removal = Removal { admin, force: matches.get_flag("force"), json: json::is_wanted(matches) };
+        let removal = Removal { admin, force: matches.get_flag("force"), json: json::is_enabled(matches) };
         tokio::select! {
             removed = removal.run(names) => removed?,
             _ = tokio::signal::ctrl_c() => {
@@ -78,7 +78,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 /// The admin port of this server, or of a member if the server is still waiting to join.
 async fn member_admin(servers: &Servers, server: &str, token: Option<String>) -> Result<Admin, String> {
     let admin = drain::admin_of(servers, server, token.clone()).await?;
-    let Status { node, members, .. } = drain::cluster(&admin).await?;
+    let RingStatus { node, members, .. } = drain::cluster(&admin).await?;
     let is_member = members.iter().any(|member| member.name == node);
     let other = members.into_iter().find(|member| !is_member && !member.is_down() && !member.admin.is_empty());
     Ok(other.map_or(admin, |member| servers.admin(member.admin, token)))
@@ -119,9 +119,9 @@ impl Removal {
         }
         match (self.json, plan.remove.is_empty()) {
             (true, _) => say(&format!("{}\n", serde_json::json!(plan))),
-            (false, true) => self.print(&format!("already removed: {}", listed(&names))),
+            (false, true) => self.print(&format!("already removed: {}", join_names(&names))),
             (false, false) => {
-                self.print(&format!("removed {}; members: {}", listed(&plan.remove), listed(&plan.remain)))
+                self.print(&format!("removed {}; members: {}", join_names(&plan.remove), join_names(&plan.remain)))
             }
         }
         Ok(())
@@ -133,7 +133,7 @@ impl Removal {
             consequences(plan).iter().for_each(|line| self.print(line));
         }
         if !plan.quorum && !self.force {
-            return Err(format!("nothing was removed: start {} again, or add --force", listed(&plan.remove)));
+            return Err(format!("nothing was removed: start {} again, or add --force", join_names(&plan.remove)));
         }
         // The node may force only what has been printed.
         let path = format!("{}&force={}", path(names), !plan.quorum);
@@ -167,7 +167,7 @@ fn path(names: &[String]) -> String {
 }
 
 fn consequences(plan: &Plan) -> Vec<String> {
-    let (remove, remain) = (listed(&plan.remove), listed(&plan.remain));
+    let (remove, remain) = (join_names(&plan.remove), join_names(&plan.remain));
     let share = |partitions: usize| (partitions * 100).div_ceil(Partition::all().count());
     let mut lines = vec![match plan.quorum {
         true => format!("removing {remove}: the other members copy the data"),

@@ -76,7 +76,7 @@ fn check(matches: &ArgMatches) -> Result<ExitCode, Failure> {
             outcome::complain(&format!("--auth-file {}: {warning}", file.path));
         }
     }
-    if json::is_wanted(matches) {
+    if json::is_enabled(matches) {
         say(&as_json(&effective, &in_use));
     } else {
         let note = |address| format!("# {address} is in use: the start fails unless that process ends first\n");
@@ -85,7 +85,7 @@ fn check(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn as_json(effective: &config::Effective, in_use: &[SocketAddr]) -> String {
+fn as_json(effective: &config::EffectiveConfig, in_use: &[SocketAddr]) -> String {
     let options: Map<String, Value> = effective
         .options
         .iter()
@@ -114,7 +114,7 @@ fn as_json(effective: &config::Effective, in_use: &[SocketAddr]) -> String {
         .iter()
         .map(|limit| {
             let prefix = String::from_utf8_lossy(&limit.prefix);
-            let (user, address) = (limit.users.shown(), limit.addresses.shown());
+            let (user, address) = (limit.users.to_toml(), limit.addresses.to_toml());
             json!({ "user": user, "address": address, "prefix": prefix, "operations": limit.operations, "bytes": limit.bytes })
         })
         .collect();

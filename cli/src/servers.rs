@@ -85,8 +85,8 @@ pub(crate) struct Servers {
 
 impl Servers {
     /// What flags and environment say.
-    pub(crate) fn of(matches: &ArgMatches) -> Result<Self, Failure> {
-        Self::with(matches, tls::of(matches, None)?)
+    pub(crate) fn from_args(matches: &ArgMatches) -> Result<Self, Failure> {
+        Self::with(matches, tls::from_args(matches, None)?)
     }
 
     /// The same with this TLS.
@@ -107,12 +107,12 @@ impl Servers {
     /// Others than those that are asked, of which flags tell that begin so.
     pub(crate) fn others(
         begin: &'static str,
-        named: &str,
+        list: &str,
         login: Option<Login>,
         tls: Option<Tls>,
     ) -> Result<Self, Failure> {
         let all: Vec<String> =
-            named.split(',').map(str::trim).filter(|server| !server.is_empty()).map(with_port).collect();
+            list.split(',').map(str::trim).filter(|server| !server.is_empty()).map(with_port).collect();
         if all.is_empty() {
             return Err(Failure::Usage(format!("{}: expected at least one server", begin.trim_end_matches('-'))));
         }
@@ -214,7 +214,7 @@ pub(crate) async fn first_of<T>(
     matches: &ArgMatches,
     request: impl AsyncFn(&mut Connection) -> Result<T, Error>,
 ) -> Result<T, Failure> {
-    let servers = Servers::of(matches)?;
+    let servers = Servers::from_args(matches)?;
     let answer = servers.first(async |server| match request(&mut servers.connect(server).await?).await {
         Err(error @ (Error::Refused(_) | Error::Failed(_) | Error::InvalidRequest(_))) => {
             Ok(Err(format!("{server}: {}", describe_error(error))))
@@ -255,8 +255,8 @@ pub(crate) fn login(begin: &str, user: Option<&str>, file: Option<&str>) -> Resu
         let why = why.replace("--user", &format!("{begin}user"));
         Failure::Usage(format!("{begin}password-file {file}: {why}"))
     };
-    let found = fs::metadata(file).map_err(|error| wrong(&error.to_string()))?;
-    if found.len() > PASSWORD_FILE_BYTES_MAX {
+    let metadata = fs::metadata(file).map_err(|error| wrong(&error.to_string()))?;
+    if metadata.len() > PASSWORD_FILE_BYTES_MAX {
         return Err(wrong("too large for a password file"));
     }
     let text = fs::read_to_string(file).map_err(|error| wrong(&error.to_string()))?;

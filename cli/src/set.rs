@@ -50,15 +50,15 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    outcome::of(set(matches))
+    outcome::block_on(set(matches))
 }
 
 async fn set(matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let keys = keys::of(matches)?;
+    let keys = keys::from_args(matches)?;
     let key = keys.first().copied().unwrap_or_default();
-    let ttl = ttl::of(matches)?;
+    let ttl = ttl::from_args(matches)?;
     let flags = matches.get_one("flags").copied().unwrap_or_default();
-    let level = level::of(matches)?;
+    let level = level::from_args(matches)?;
     let value = match matches.get_one::<OsString>("value") {
         Some(word) if word != "-" => word.as_encoded_bytes().to_vec(),
         _ => standard_input()?,
@@ -81,7 +81,7 @@ async fn set(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         [Answer::Stored] => {}
         other => return Err(Failure::Failed(format!("unexpected answer to set: {other:?}"))),
     }
-    if json::is_wanted(matches) {
+    if json::is_enabled(matches) {
         let mut object = Map::new();
         json::put_bytes(&mut object, "key", key);
         object.insert("stored".to_owned(), true.into());

@@ -35,12 +35,12 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    outcome::of(stats(matches))
+    outcome::block_on(stats(matches))
 }
 
 async fn stats(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let words: Vec<&str> = matches.get_many::<String>("of").into_iter().flatten().map(String::as_str).collect();
-    let (of, wants_json) = (words.join(" "), json::is_wanted(matches));
+    let (of, wants_json) = (words.join(" "), json::is_enabled(matches));
     let text = match of.split_whitespace().collect::<Vec<_>>()[..] {
         ["cachedump"] | ["cachedump", _] => {
             let usage = "expected cachedump CLASS LIMIT, with a class of `stats items` and a limit of 0 for all; \
@@ -65,7 +65,7 @@ async fn group(matches: &ArgMatches, name: &str) -> Result<Vec<(String, String)>
 
 /// A list whose lines have the form `ITEM key …` or `PREFIX prefix …`.
 async fn dump(matches: &ArgMatches, arguments: &str, wants_json: bool) -> Result<String, Failure> {
-    let servers = Servers::of(matches)?;
+    let servers = Servers::from_args(matches)?;
     let request = async |server: &str| {
         servers.connect(server).await?.stats_lines(arguments).await.map_err(servers::describe_error)
     };

@@ -31,8 +31,8 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    outcome::of(async {
-        let servers = Servers::of(matches)?;
+    outcome::block_on(async {
+        let servers = Servers::from_args(matches)?;
         let body = match matches.get_one::<String>("admin") {
             Some(address) => {
                 let admin = servers.admin(memring_client::with_port_or(address, ADMIN_PORT), None);
@@ -42,7 +42,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
         };
         let state: ClusterState = serde_json::from_str(&body)
             .map_err(|error| Failure::Failed(format!("cannot parse the answer: {error}")))?;
-        say(&if json::is_wanted(matches) { format!("{body}\n") } else { state.table() });
+        say(&if json::is_enabled(matches) { format!("{body}\n") } else { state.table() });
         Ok(if state.is_whole() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
     })
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use clap::builder::FalseyValueParser;
 use clap::{Arg, ArgAction, ArgMatches};
 use memring_client::{Error, Tls};
-use memring_tls::{SecureStream, Session, own_node_config, server_name, text_of};
+use memring_tls::{SecureStream, Session, own_node_config, read_text, server_name};
 use tokio::net::TcpStream;
 
 use crate::outcome::Failure;
@@ -74,7 +74,7 @@ pub(crate) fn token_argument() -> Arg {
 }
 
 /// What flags and environment say; `None` without TLS. `ca` counts where they name no CA.
-pub(crate) fn of(matches: &ArgMatches, ca: Option<&Path>) -> Result<Option<Tls>, Failure> {
+pub(crate) fn from_args(matches: &ArgMatches, ca: Option<&Path>) -> Result<Option<Tls>, Failure> {
     of_flags(&FLAGS, matches, ca)
 }
 
@@ -113,8 +113,8 @@ pub(crate) fn token(matches: &ArgMatches) -> Result<Option<String>, Failure> {
 
 /// A token in a file of its own.
 pub(crate) fn read_token(file: &Path) -> Result<String, String> {
-    let found = text_of(file).map_err(|error| error.to_string())?;
-    let token = std::str::from_utf8(&found).unwrap_or_default().trim();
+    let contents = read_text(file).map_err(|error| error.to_string())?;
+    let token = std::str::from_utf8(&contents).unwrap_or_default().trim();
     if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(format!("{}: not a token", file.display()));
     }

@@ -26,17 +26,17 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    outcome::of(touch(matches))
+    outcome::block_on(touch(matches))
 }
 
 async fn touch(matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let (keys, ttl, level) = (keys::of(matches)?, ttl::of(matches)?, level::of(matches)?);
+    let (keys, ttl, level) = (keys::from_args(matches)?, ttl::from_args(matches)?, level::from_args(matches)?);
     let answers = servers::first_of(matches, async |connection| {
         level::request(connection, level, |requests| keys.iter().try_for_each(|key| requests.touch(key, ttl))).await
     });
     let touched: Vec<bool> = answers.await?.iter().map(|answer| *answer == Answer::Touched).collect();
     let results = || keys.iter().zip(&touched);
-    if json::is_wanted(matches) {
+    if json::is_enabled(matches) {
         let shown = results().map(|(key, touched)| {
             let mut object = Map::new();
             json::put_bytes(&mut object, "key", key);

@@ -21,7 +21,7 @@ pub(crate) fn argument() -> Arg {
 }
 
 /// Seconds as the protocol has them: 0 for ever.
-pub(crate) fn of(matches: &ArgMatches) -> Result<i32, Failure> {
+pub(crate) fn from_args(matches: &ArgMatches) -> Result<i32, Failure> {
     matches.get_one::<String>(TTL).map_or(Ok(0), |text| ttl(text))
 }
 

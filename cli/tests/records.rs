@@ -4,10 +4,10 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use memring_tls::{ClientFiles, SEALED_BYTES_MAX, Session, client_config, server_name};
+use memring_tls::{CIPHERTEXT_BYTES_MAX, ClientFiles, Session, client_config, server_name};
 
 use crate::certificates::Authority;
-use crate::guarded::{Cluster, Node, serve, sign, write_key};
+use crate::guarded::{Node, TlsCluster, serve, sign, write_key};
 use crate::real::eventually;
 
 /// A client that chooses its records, and sees those of the node.
@@ -26,7 +26,7 @@ impl Client {
         while !session.is_established() {
             session.flush_to(|bytes| stream.write(bytes)).expect("sent");
             let count = stream.read(&mut sealed).ok().filter(|count| *count > 0).expect("an answer");
-            session.open(&mut sealed[..count], &mut []).expect("a handshake");
+            session.decrypt(&mut sealed[..count], &mut []).expect("a handshake");
         }
         Self { stream, session }
     }
@@ -35,10 +35,10 @@ impl Client {
     /// many bytes of replies.
     fn exchange<T: AsRef<[u8]>>(&mut self, requests: &[T], mut bytes: usize) -> Vec<Vec<u8>> {
         let Self { stream, session } = self;
-        let (mut wire, mut buffer) = (session.outgoing().to_vec(), vec![0; SEALED_BYTES_MAX]);
+        let (mut wire, mut buffer) = (session.outgoing().to_vec(), vec![0; CIPHERTEXT_BYTES_MAX]);
         session.sent(wire.len());
         for request in requests {
-            let count = session.seal(request.as_ref(), &mut buffer).expect("sealed").expect("established");
+            let count = session.encrypt(request.as_ref(), &mut buffer).expect("sealed").expect("established");
             wire.extend_from_slice(&buffer[..count]);
         }
         stream.write_all(&wire).expect("sent");
@@ -103,7 +103,7 @@ fn a_lone_node_answers_record_by_record() {
 
 #[test]
 fn a_cluster_answers_record_by_record() {
-    let cluster = Cluster::start_beside("", |files, name| {
+    let cluster = TlsCluster::start_beside("", |files, name| {
         let mut serve = serve(files, name);
         serve.args(["--max-item-size", "1m"]);
         serve

@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::certificates::{Authority, ended as long_ago, for_days};
 use crate::guarded::forgery::{self, Forged};
-use crate::guarded::{CLUSTER, Cluster, Node, names, serve, serve_plain, sign, write_key};
+use crate::guarded::{CLUSTER, Node, TlsCluster, names, serve, serve_plain, sign, write_key};
 use crate::real::{ended, eventually};
 
 /// So often is each refused, at least.
@@ -40,7 +40,7 @@ fn assert_refused_once<'a>(nodes: impl IntoIterator<Item = &'a Node>, why: &str)
     }
 }
 
-impl Cluster {
+impl TlsCluster {
     /// The same of all nodes, whose ring stays as it is.
     fn assert_refuses_once(&self, why: &str) {
         assert_refused_once(&self.nodes, why);
@@ -49,7 +49,7 @@ impl Cluster {
 }
 
 /// A node that wants to be the fourth.
-fn fourth(cluster: &Cluster, serve: &mut Command) -> Node {
+fn fourth(cluster: &TlsCluster, serve: &mut Command) -> Node {
     let join: Vec<String> = cluster.nodes.iter().map(|node| node.peers.to_string()).collect();
     Node::start("n4", &cluster.files.path(""), serve.args(["--join", &join.join(",")]))
 }
@@ -61,7 +61,7 @@ fn assert_logs(node: &Node, why: &str) {
 }
 
 /// Files that trust the cluster's CA, and have its gossip key.
-fn outsider(cluster: &Cluster) -> Authority {
+fn outsider(cluster: &TlsCluster) -> Authority {
     let own = Authority::new();
     std::fs::copy(cluster.files.path("ca.crt"), own.path("ca.crt")).expect("copied");
     write_key(&own, '1');
@@ -105,7 +105,7 @@ fn a_handshake_that_is_begun_and_left_is_a_refusal() {
 
 #[test]
 fn a_certificate_of_another_ca_is_refused() {
-    let cluster = Cluster::start();
+    let cluster = TlsCluster::start();
     let files = outsider(&cluster);
     sign(&files, "n4");
     let n4 = fourth(&cluster, &mut serve(&files, "n4"));
@@ -115,7 +115,7 @@ fn a_certificate_of_another_ca_is_refused() {
 
 #[test]
 fn an_expired_certificate_is_refused() {
-    let cluster = Cluster::start();
+    let cluster = TlsCluster::start();
     cluster.files.sign("n4", &names("n4", CLUSTER).each_ref().map(String::as_str), long_ago());
     let _n4 = fourth(&cluster, &mut serve(&cluster.files, "n4"));
     cluster.assert_refuses_once("its certificate has expired");
@@ -123,7 +123,7 @@ fn an_expired_certificate_is_refused() {
 
 #[test]
 fn a_node_without_tls_is_refused() {
-    let cluster = Cluster::start();
+    let cluster = TlsCluster::start();
     let n4 = fourth(&cluster, &mut serve_plain("n4"));
     cluster.assert_refuses_once("it is not sealed: that node has no --gossip-keys");
     assert_logs(&n4, "TLS (--gossip-keys)");
@@ -131,7 +131,7 @@ fn a_node_without_tls_is_refused() {
 
 #[test]
 fn another_gossip_key_is_refused() {
-    let cluster = Cluster::start();
+    let cluster = TlsCluster::start();
     let files = outsider(&cluster);
     write_key(&files, '2');
     sign(&cluster.files, "n4");
@@ -141,7 +141,7 @@ fn another_gossip_key_is_refused() {
 }
 
 /// Dials each node with this certificate, says that it is `name`, and waits until it is turned away; some times.
-fn dial(cluster: &Cluster, certificate: &str, name: &str) {
+fn dial(cluster: &TlsCluster, certificate: &str, name: &str) {
     let [cert, key] = ["crt", "key"].map(|end| cluster.files.path(&format!("{certificate}.{end}")));
     let files = ClientFiles { ca: Some(cluster.files.path("ca.crt")), own: Some((cert, key)) };
     let config = client_config(&files).expect("a certificate");
@@ -163,7 +163,7 @@ fn dial(cluster: &Cluster, certificate: &str, name: &str) {
 
 #[test]
 fn a_certificate_of_another_cluster_is_refused() {
-    let cluster = Cluster::start();
+    let cluster = TlsCluster::start();
     cluster.files.sign("other", &names("n4", "test").each_ref().map(String::as_str), for_days(1));
     dial(&cluster, "other", "n4");
     cluster.assert_refuses_once("it says that it is n4, but its certificate is for another name");
@@ -171,7 +171,7 @@ fn a_certificate_of_another_cluster_is_refused() {
 
 #[test]
 fn the_certificate_of_one_node_does_not_serve_another() {
-    let cluster = Cluster::start();
+    let cluster = TlsCluster::start();
     dial(&cluster, "n1", "n2");
     cluster.assert_refuses_once("it says that it is n2, but its certificate is for another name");
     // By mistake nobody gets so far.
@@ -184,7 +184,7 @@ fn the_certificate_of_one_node_does_not_serve_another() {
 
 #[test]
 fn a_node_that_was_killed_is_not_taken_for_another() {
-    let mut cluster = Cluster::start();
+    let mut cluster = TlsCluster::start();
     let [join, port] = [0, 1].map(|node| cluster.nodes[node].peers);
     let killed = cluster.nodes.remove(1);
     drop(killed);
@@ -212,7 +212,7 @@ fn assert_refused(nodes: &[Node], packets: &[Forged]) {
 fn a_packet_that_is_sent_again_is_refused() {
     let recorder = UdpSocket::bind("127.0.0.1:0").expect("a port");
     // Two of the nodes look for others there, too.
-    let cluster = Cluster::start_beside(&recorder.local_addr().expect("bound").to_string(), serve);
+    let cluster = TlsCluster::start_beside(&recorder.local_addr().expect("bound").to_string(), serve);
     let mut packet = [0; 2000];
     let length = recorder.recv(&mut packet).expect("a packet");
     let again = (cluster.nodes[0].peers, packet[..length].to_vec());
@@ -223,7 +223,7 @@ fn a_packet_that_is_sent_again_is_refused() {
 
 /// Forges this by what it knows of the nodes, without a seal and with one of another key.
 fn assert_forgery_refused(forge: impl Fn(&[NodeId], &str, u16) -> Vec<Forged>) {
-    let cluster = Cluster::start();
+    let cluster = TlsCluster::start();
     let plain = forge(&cluster.ids(), CLUSTER, 1000);
     let key = Keyring::parse("2".repeat(64).as_bytes()).expect("a key");
     let mut seal = GossipSeal::new(CLUSTER, key, [7; 48]);
@@ -249,7 +249,7 @@ fn a_forged_accusation_is_refused() {
 
 #[test]
 fn forgeries_would_work_on_nodes_without_keys() {
-    let cluster = Cluster::start_beside("", |_, name| serve_plain(name));
+    let cluster = TlsCluster::start_beside("", |_, name| serve_plain(name));
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
     let renewals =
         || cluster.nodes[1].log().iter().filter(|line| line.contains("others counted this node as failed")).count();

@@ -7,7 +7,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use memring_protocol::binary::{BinaryRequest, BinaryResponse, BinaryResponseStep, Status};
 use memring_protocol::key::KEY_BYTES_MAX;
 use memring_protocol::message::StoreMode;
-use memring_protocol::text::{Command, Keys, Step, StoreVerb, TextLimits, parse};
+use memring_protocol::text::{Command, Keys, ParseStep, StoreVerb, TextLimits, parse};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::answer::{Answer, Value, text};
@@ -86,7 +86,7 @@ impl BinaryPipeline {
     pub(crate) fn translate(pipeline: &Pipeline) -> Self {
         let (mut binary, mut rest) = (Self::new(), pipeline.bytes());
         let limits = TextLimits { item_bytes_max: rest.len(), get_line_bytes_max: rest.len() };
-        while let Step::Command { consumed, command } = parse(rest, &limits) {
+        while let ParseStep::Command { consumed, command } = parse(rest, &limits) {
             let expected = binary.put_command(&command);
             binary.expected.push(expected);
             rest = &rest[consumed..];

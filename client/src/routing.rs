@@ -65,9 +65,9 @@ impl Route {
                     return Some(other);
                 }
             } else if at - replicas < 2 * servers.len() {
-                let left = (self.rotation + at - replicas) % servers.len();
-                if !servers[left].is_up() && is_available(left) {
-                    return Some(left);
+                let down = (self.rotation + at - replicas) % servers.len();
+                if !servers[down].is_up() && is_available(down) {
+                    return Some(down);
                 }
             } else {
                 return None;

@@ -24,7 +24,7 @@ struct Folder {
 fn year() -> Validity {
     #[expect(clippy::disallowed_methods, reason = "certificates are checked against the real time")]
     let now = SystemTime::now();
-    Validity { now, lasts: Duration::from_secs(365 * 24 * 60 * 60) }
+    Validity { now, duration: Duration::from_secs(365 * 24 * 60 * 60) }
 }
 
 impl Folder {

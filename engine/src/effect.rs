@@ -49,7 +49,7 @@ pub enum Effect {
     /// Change or read files of hints, in the order of these effects, and report the result. Control thread only.
     HintDisk(HintDiskCall),
     /// End the process for this reason: another one has the node's name. Control thread only.
-    End(String),
+    Exit(String),
     /// Read this from a disk, and report the result once, within a second: as late if the disk does not answer.
     ReadDisk(DiskRead),
     /// Use this cluster time on all threads from now on. Control thread only.

@@ -30,7 +30,7 @@ pub enum Event {
         /// What became of it.
         status: StoreStatus,
         /// Its outcome.
-        word: StoreCommand,
+        verb: StoreCommand,
         /// Seconds that the item has left; 0 for ever. Past times wrap around, as in memcached.
         ttl_s: u32,
         /// The item's class; 0 if there is no item.

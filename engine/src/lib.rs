@@ -25,6 +25,7 @@
 //! Peers, clients and networks lead to a `Result`. A broken invariant of the engine itself panics, and a release build
 //! then aborts: a node that is wrong about itself must not go on answering, and the other homes hold its copies.
 
+pub mod buffer_pool;
 pub mod clock;
 pub mod cluster;
 pub mod control;
@@ -32,7 +33,6 @@ pub mod disk;
 pub mod effect;
 pub mod event;
 pub mod now;
-pub mod passing;
 pub mod replica;
 pub mod report;
 pub mod state;

@@ -87,7 +87,7 @@ impl<'a> Tracer<'a> {
 
     /// A peer's answer.
     pub(crate) fn reply(self, from: SocketAddr, id: RequestId, reply: &Reply) {
-        self.log(format_args!("{from} answers ({:x}): {}", id.0, answer(reply)));
+        self.log(format_args!("{from} answers ({:x}): {}", id.0, describe_reply(reply)));
     }
 
     /// A home's answer to a write.
@@ -107,7 +107,7 @@ impl<'a> Tracer<'a> {
                     self.log(format_args!("asks {peer} ({:x}): {}", id.0, self.describe_request(request)));
                 }
                 Effect::Answer(link, Message::Reply(id, reply)) => {
-                    self.log(format_args!("answers link {} ({:x}): {}", link.0, id.0, answer(reply)));
+                    self.log(format_args!("answers link {} ({:x}): {}", link.0, id.0, describe_reply(reply)));
                 }
                 Effect::Acknowledge(link, id, ack) => {
                     self.log(format_args!("answers link {} ({:x}): {}", link.0, id.0, describe_ack(*ack)));
@@ -123,7 +123,7 @@ impl<'a> Tracer<'a> {
                 | Effect::Answer(..)
                 | Effect::Packet(..)
                 | Effect::HintDisk(_)
-                | Effect::End(_)
+                | Effect::Exit(_)
                 | Effect::Time(_)
                 | Effect::Event(_) => {}
             }
@@ -133,7 +133,7 @@ impl<'a> Tracer<'a> {
     fn describe_request(self, request: &Request) -> String {
         match request {
             Request::Read(read) => {
-                let want = match read.want {
+                let want = match read.mode {
                     ReadMode::Value => "read",
                     ReadMode::Digest => "read the version of",
                     ReadMode::Lookup(_) => "look at",
@@ -218,7 +218,7 @@ fn describe_ack(ack: Acknowledgement) -> String {
     }
 }
 
-fn answer(reply: &Reply) -> String {
+fn describe_reply(reply: &Reply) -> String {
     match reply {
         Reply::Read(results) => {
             let found = results.iter().filter(|result| matches!(result, ReadResult::Found(..) | ReadResult::Digest(_)));
@@ -251,15 +251,15 @@ fn describe_response(response: &Response) -> String {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use memring_protocol::message::Outcome;
+    use memring_protocol::message::MutationOutcome;
 
     use super::*;
 
     #[test]
     fn variant_names_are_logged_without_their_content() {
-        assert_eq!(name_of(&Outcome::Stored { token: 1, bytes: 2 }), "stored");
+        assert_eq!(name_of(&MutationOutcome::Stored { token: 1, bytes: 2 }), "stored");
         assert_eq!(name_of(&Response::Text(Bytes::from_static(b"secret"))), "text");
-        assert_eq!(name_of(&Outcome::NotFound), "notfound");
+        assert_eq!(name_of(&MutationOutcome::NotFound), "notfound");
     }
 
     #[test]

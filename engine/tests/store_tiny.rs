@@ -5,7 +5,7 @@
 mod store_world;
 
 use bytes::Bytes;
-use memring_engine::store::{ApplyOutcome, Change, CurrentEntry, Store, StoreConfig, UpdateOutcome};
+use memring_engine::store::{ApplyOutcome, CurrentEntry, EntryChange, Store, StoreConfig, UpdateOutcome};
 use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, UnixMillis};
 use memring_protocol::key::Key;
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot, Stamp, Version};
@@ -98,12 +98,12 @@ fn write_over(store: &Store, key: &Key, overwrite: &Overwrite) {
     let entry = item(7, overwrite.after);
     match overwrite.how {
         How::Applied => assert_eq!(store.apply(at(7), key, None, &entry), ApplyOutcome::Stored),
-        How::Updated => assert_eq!(store.update(at(7), key, |_| (Change::Put(entry), ())).0, UpdateOutcome::Put),
+        How::Updated => assert_eq!(store.update(at(7), key, |_| (EntryChange::Put(entry), ())).0, UpdateOutcome::Put),
         How::Amended => {
             let amend = |held: &CurrentEntry<'_>| {
                 let Some(Entry { body: Body::Item(held), .. }) = held.entry() else { unreachable!("it is held") };
                 let amended = Entry { version: entry.version, body: Body::Item(Item { flags: 9, ..held }) };
-                (Change::Amend { entry: amended, bump: false }, ())
+                (EntryChange::Amend { entry: amended, bump: false }, ())
             };
             assert_eq!(store.update(at(7), key, amend).0, UpdateOutcome::Put);
         }

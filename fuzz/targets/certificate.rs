@@ -17,7 +17,7 @@ const NAMES: [&str; 4] = ["n1.memring.memring", "*.example.com", "127.0.0.1", ":
 static CERTIFICATES: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(|| {
     let lasting = |years: u64| Validity {
         now: SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000),
-        lasts: Duration::from_secs(years * 365 * 24 * 60 * 60),
+        duration: Duration::from_secs(years * 365 * 24 * 60 * 60),
     };
     let (authority, own) = Authority::new(lasting(9)).expect("a CA");
     let sign = |years| authority.sign(&NAMES.map(str::to_owned), lasting(years)).expect("signed");
@@ -37,7 +37,7 @@ fuzz_target!(|bytes: &[u8]| {
 });
 
 fn check(certificate: &[u8]) {
-    let Some(facts) = CertificateInfo::of(&CertificateDer::from(certificate)) else { return };
+    let Some(facts) = CertificateInfo::parse(&CertificateDer::from(certificate)) else { return };
     assert!(facts.names.len() <= certificate.len(), "more names than bytes");
     // Each byte that is no text takes three.
     assert!(facts.names.iter().all(|name| name.len() <= 3 * certificate.len()), "a name is longer than all");

@@ -6,7 +6,7 @@
 use std::net::SocketAddr;
 
 use libfuzzer_sys::fuzz_target;
-use memring_tls::{GossipSeal, Keyring, Opened};
+use memring_tls::{GossipSeal, Keyring, OpenedPacket};
 
 fuzz_target!(|bytes: &[u8]| {
     let keys = match Keyring::parse(bytes) {
@@ -20,5 +20,5 @@ fuzz_target!(|bytes: &[u8]| {
     assert!((1..=8).contains(&names.len()) && names.iter().all(|name| name.len() == 8), "{names:?}");
     let [mut one, mut other] = [1, 2].map(|number| GossipSeal::new("memring", keys.clone(), [number; 48]));
     let opened = other.open(0, SocketAddr::from(([127, 0, 0, 1], 1)), &one.seal(b"n1 is alive"));
-    assert!(matches!(opened, Ok(Opened::Reply(_))), "two with the same keys do not meet");
+    assert!(matches!(opened, Ok(OpenedPacket::Reply(_))), "two with the same keys do not meet");
 });

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use libfuzzer_sys::fuzz_target;
-use memring_tls::{ENVELOPE_BYTES, GossipSeal, Keyring, Opened};
+use memring_tls::{ENVELOPE_BYTES, GossipSeal, Keyring, OpenedPacket};
 
 const CLUSTER: &str = "memring";
 
@@ -89,17 +89,17 @@ impl World {
         }
         let is_changed = change.is_some_and(|(_, mask)| mask != 0);
         match self.processes[to].open(0, address(from), &packet) {
-            Ok(Opened::Gossip(Some(word))) => {
+            Ok(OpenedPacket::Gossip(Some(word))) => {
                 assert!(!is_changed, "a changed packet counts");
                 let said_by = self.words.get(&word).expect("what counts was said");
                 assert_eq!(key_of(*said_by), key_of(to), "a word with another key counts");
                 assert!(self.taken[to].insert(word), "a word counts twice");
             }
-            Ok(Opened::Reply(reply)) => {
+            Ok(OpenedPacket::Reply(reply)) => {
                 assert!(!is_changed && reply.len() <= packet.len(), "an answer is longer than its question");
                 self.send(Sent { from: to, to: from, packet: reply });
             }
-            Ok(Opened::Gossip(None)) | Err(_) => {}
+            Ok(OpenedPacket::Gossip(None)) | Err(_) => {}
         }
     }
 }

@@ -124,7 +124,7 @@ pub enum ValueRef<'a> {
     /// Bytes of something larger: whoever keeps them copies them.
     Part(&'a [u8]),
     /// Bytes that may be kept by reference.
-    Whole(&'a Bytes),
+    Shared(&'a Bytes),
 }
 
 impl std::ops::Deref for ValueRef<'_> {
@@ -134,7 +134,7 @@ impl std::ops::Deref for ValueRef<'_> {
     fn deref(&self) -> &[u8] {
         match self {
             Self::Part(bytes) => bytes,
-            Self::Whole(bytes) => bytes,
+            Self::Shared(bytes) => bytes,
         }
     }
 }
@@ -144,7 +144,7 @@ impl ValueRef<'_> {
     pub fn to_bytes(self) -> Bytes {
         match self {
             Self::Part(bytes) => Bytes::copy_from_slice(bytes),
-            Self::Whole(bytes) => bytes.clone(),
+            Self::Shared(bytes) => bytes.clone(),
         }
     }
 }
@@ -184,10 +184,10 @@ pub struct EntryRef<'a> {
 
 impl<'a> EntryRef<'a> {
     /// An entry whose value is a part of something larger: whoever keeps it copies it.
-    pub fn part(entry: &'a Entry) -> Self {
+    pub fn borrowed(entry: &'a Entry) -> Self {
         let mut entry = Self::from(entry);
         if let BodyRef::Item(item) = &mut entry.body
-            && let ValueRef::Whole(bytes) = item.value
+            && let ValueRef::Shared(bytes) = item.value
         {
             item.value = ValueRef::Part(bytes);
         }
@@ -219,7 +219,7 @@ impl<'a> From<&'a Item> for ItemRef<'a> {
     #[inline]
     fn from(item: &'a Item) -> Self {
         let Item { value, flags, cas, expiry, marks } = item;
-        Self { value: ValueRef::Whole(value), flags: *flags, cas: *cas, expiry: *expiry, marks: *marks }
+        Self { value: ValueRef::Shared(value), flags: *flags, cas: *cas, expiry: *expiry, marks: *marks }
     }
 }
 

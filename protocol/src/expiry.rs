@@ -28,19 +28,19 @@ pub struct WallOffset(pub i64);
 
 impl WallOffset {
     /// What the wall clock shows at this moment of cluster time.
-    pub fn shown(self, at: UnixMillis) -> UnixMillis {
+    pub fn to_wall(self, at: UnixMillis) -> UnixMillis {
         UnixMillis(at.0.saturating_add_signed(self.0))
     }
 
     /// The same of whole unix seconds.
     pub fn to_wall_second(self, second: u32) -> u32 {
-        let shown = self.shown(UnixMillis(u64::from(second) * 1000)).seconds();
-        u32::try_from(shown).unwrap_or(u32::MAX)
+        let wall = self.to_wall(UnixMillis(u64::from(second) * 1000)).seconds();
+        u32::try_from(wall).unwrap_or(u32::MAX)
     }
 
     /// The moment of cluster time at which the wall clock shows this.
-    pub fn to_cluster(self, shown: UnixMillis) -> UnixMillis {
-        UnixMillis(shown.0.saturating_add_signed(self.0.saturating_neg()))
+    pub fn to_cluster(self, wall: UnixMillis) -> UnixMillis {
+        UnixMillis(wall.0.saturating_add_signed(self.0.saturating_neg()))
     }
 }
 
@@ -110,7 +110,7 @@ impl Expiry {
 
     /// The same moment as the wall clock shows it.
     pub fn on_wall(self, ahead: WallOffset) -> Self {
-        self.0.map_or(Self::NEVER, |at| Self::at_millis(ahead.shown(UnixMillis(at.get())).0))
+        self.0.map_or(Self::NEVER, |at| Self::at_millis(ahead.to_wall(UnixMillis(at.get())).0))
     }
 
     /// Whether a count of seconds tells it as it is.
@@ -163,13 +163,13 @@ mod tests {
     fn a_second_of_the_wall_clock_is_that_of_the_corrected_one() {
         let now = UnixMillis(1_800_000_000_400);
         for ahead in [WallOffset(-HOUR_MS), WallOffset(0), WallOffset(HOUR_MS)] {
-            let soon = ahead.shown(now).seconds() as i64 + 60;
+            let soon = ahead.to_wall(now).seconds() as i64 + 60;
             let left = Expiry::from_exptime(soon, now, ahead).unix_millis().map(|at| at - now.0);
             assert_eq!(left, Some(59_600), "{ahead:?}");
             assert_eq!(Expiry::from_exptime(60, now, ahead).unix_millis(), Some(now.0 + 60_000), "{ahead:?}");
-            assert_eq!(ahead.to_cluster(ahead.shown(now)), now);
+            assert_eq!(ahead.to_cluster(ahead.to_wall(now)), now);
         }
-        assert_eq!(WallOffset(-HOUR_MS).shown(UnixMillis(5)), UnixMillis(0));
+        assert_eq!(WallOffset(-HOUR_MS).to_wall(UnixMillis(5)), UnixMillis(0));
     }
 
     #[test]

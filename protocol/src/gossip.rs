@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub use self::envelope::{
     Envelope, GOSSIP_BYTES_MAX, PACKET_BYTES_MAX, PacketError, PacketFlags, SENT_PACKET_BYTES_MAX,
 };
-pub use self::rings::{MergeNotice, Origin, Probe, RingListing, RingReport, RingTag};
+pub use self::rings::{MergeNotice, PacketOrigin, Probe, RingListing, RingReport, RingTag};
 /// Why a piece of gossip does not read.
 pub use crate::codec::CodecError as GossipError;
 use crate::codec::{CodecError, decode_limited, encode_limited};
@@ -312,12 +312,12 @@ mod tests {
         let sealed = envelope.seal_tagged(&hello, PacketFlags::default(), tag);
         let golden = "d1008197a9e2dbad9b2f00030000000000000102066e6f64652d31fb2c01000a000001fb0a1ffbcb2bfb901f";
         assert_eq!(sealed.iter().map(|byte| format!("{byte:02x}")).collect::<String>(), golden);
-        assert_eq!((envelope.open(&sealed), Envelope::origin(&sealed)), (Ok(hello.clone()), Origin::Tagged(tag)));
+        assert_eq!((envelope.open(&sealed), Envelope::origin(&sealed)), (Ok(hello.clone()), PacketOrigin::Tagged(tag)));
         assert!((0..sealed.len()).all(|length| envelope.open(&sealed[..length]).is_err()));
         let fallback = envelope.seal_with(&hello, PacketFlags::FALLBACK);
-        assert_eq!(Envelope::origin(&fallback), Origin::Fallback);
+        assert_eq!(Envelope::origin(&fallback), PacketOrigin::Fallback);
         assert_eq!(fallback[2..], envelope.seal(&hello)[2..]);
-        assert_eq!(Envelope::origin(&envelope.seal(&hello)), Origin::EarlierRelease);
+        assert_eq!(Envelope::origin(&envelope.seal(&hello)), PacketOrigin::EarlierRelease);
     }
 
     #[test]

@@ -141,7 +141,7 @@ pub enum VoteStep {
         generation: u64,
     },
     /// Answer to [`VoteStep::Recover`].
-    Memory {
+    RecoverReply {
         /// The life that asked.
         generation: u64,
         /// Whether the sender may vote; if not, the rest says nothing.

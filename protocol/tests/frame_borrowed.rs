@@ -58,7 +58,7 @@ proptest! {
         let part = &frames[..split.index(frames.len())];
         prop_assert!(matches!(decode_borrowed(part), Ok(None)));
         let mut buffer = BytesMut::from(part);
-        prop_assert_eq!(FrameDecoder::default().take(&mut buffer), Ok(None));
+        prop_assert_eq!(FrameDecoder::default().decode(&mut buffer), Ok(None));
         prop_assert_eq!(&buffer[..], part);
     }
 
@@ -128,7 +128,7 @@ fn batched(words: &[Word]) -> BytesMut {
     for (id, acknowledgement) in words {
         batch.push(*id, *acknowledgement, &mut out);
     }
-    batch.end(&mut out);
+    batch.flush(&mut out);
     out
 }
 

@@ -18,10 +18,10 @@ fn a_context_comes_before_its_request_from_any_split() {
     for split in 0..frame_len {
         let (mut streams, mut input) = (FrameDecoder::default(), BytesMut::from(&wire[..split]));
         assert!(matches!(decode_borrowed(&input), Ok(None)));
-        assert_eq!(streams.take(&mut input), Ok(None), "{split}");
+        assert_eq!(streams.decode(&mut input), Ok(None), "{split}");
         input.extend_from_slice(&wire[split..]);
-        assert_eq!(streams.take(&mut input), Ok(Some(DecodedFrame::Context(RequestId(3), CONTEXT))));
-        assert_eq!(streams.take(&mut input), Ok(Some(DecodedFrame::Message(request.clone()))));
+        assert_eq!(streams.decode(&mut input), Ok(Some(DecodedFrame::Context(RequestId(3), CONTEXT))));
+        assert_eq!(streams.decode(&mut input), Ok(Some(DecodedFrame::Message(request.clone()))));
         assert!(input.is_empty());
     }
 }
@@ -30,7 +30,7 @@ fn a_context_comes_before_its_request_from_any_split() {
 fn later_versions_may_add_to_it_and_nothing_else_passes() {
     let mut wire = BytesMut::new();
     put_context(RequestId(3), &CONTEXT, &mut wire);
-    let take = |bytes: &[u8]| FrameDecoder::default().take(&mut BytesMut::from(bytes));
+    let take = |bytes: &[u8]| FrameDecoder::default().decode(&mut BytesMut::from(bytes));
     let with_length = |length: u8, more: &[u8]| {
         let mut bytes = [&wire[..], more].concat();
         bytes[0] = length;

@@ -61,7 +61,7 @@ proptest! {
             // The link cuts wherever it likes.
             let mut input = wire.split_to(wire.len().min(cut));
             input.unsplit(std::mem::take(&mut wire));
-            while let Some(taken) = streams.take(&mut input).expect("as sent") {
+            while let Some(taken) = streams.decode(&mut input).expect("as sent") {
                 match taken {
                     DecodedFrame::Begun(id, bytes) => {
                         prop_assert!(bytes > UNFRAGMENTED_BYTES_MAX && streams.go_on(id));
@@ -97,9 +97,9 @@ fn a_fragment_that_is_cut_anywhere_waits_for_its_rest() {
     put(&mut message, &mut wire);
     for cut in (0..HEADER_BYTES + 12).chain([wire.len() - 1]) {
         let (mut streams, mut input) = (FrameDecoder::default(), BytesMut::from(&wire[..cut]));
-        assert!(matches!(streams.take(&mut input), Ok(None)), "{cut}");
+        assert!(matches!(streams.decode(&mut input), Ok(None)), "{cut}");
         input.extend_from_slice(&wire[cut..]);
-        assert!(matches!(streams.take(&mut input), Ok(Some(DecodedFrame::Begun(RequestId(7), _)))), "{cut}");
+        assert!(matches!(streams.decode(&mut input), Ok(Some(DecodedFrame::Begun(RequestId(7), _)))), "{cut}");
     }
 }
 
@@ -115,7 +115,7 @@ fn a_large_value_is_copied_neither_into_fragments_nor_out_of_what_they_make() {
         let length: usize = fragment.iter().map(Bytes::len).sum();
         assert!(length <= FRAGMENT_FRAME_BYTES_MAX);
         fragment.iter().for_each(|part| wire.put_slice(part));
-        match streams.take(&mut wire).expect("as sent").expect("whole") {
+        match streams.decode(&mut wire).expect("as sent").expect("whole") {
             DecodedFrame::Begun(id, bytes) => assert!(bytes == message.body_len() && streams.go_on(id)),
             DecodedFrame::Part(_) => {}
             DecodedFrame::Message(Message::Request(_, Request::Replicate(got))) => {
@@ -155,7 +155,7 @@ fn a_reply_of_many_values_goes_in_fragments_too() {
     let mut last = None;
     while message_in_pieces.unsent_bytes() > 0 {
         put(&mut message_in_pieces, &mut wire);
-        last = streams.take(&mut wire).expect("as sent");
+        last = streams.decode(&mut wire).expect("as sent");
         if let Some(DecodedFrame::Begun(id, _)) = last {
             assert!(streams.go_on(id));
         }
@@ -168,14 +168,14 @@ fn nothing_half_received_costs_more_than_was_sent_before_there_is_leave() {
     let mut streams = FrameDecoder::default();
     for id in 0..STREAMS_MAX as u64 {
         let opening = fragment(OF_REQUEST, id, REPLICATE, MESSAGE_BYTES_MAX, 0, 100);
-        assert!(matches!(streams.take(&mut opening.clone()), Ok(Some(DecodedFrame::Begun(..)))));
+        assert!(matches!(streams.decode(&mut opening.clone()), Ok(Some(DecodedFrame::Begun(..)))));
     }
     assert_eq!(streams.held_bytes(), STREAMS_MAX * 100);
     let mut one_more = fragment(OF_REQUEST, 99, REPLICATE, 1000, 0, 100);
-    assert!(matches!(streams.take(&mut one_more), Err(FrameError::Fragment(_))));
+    assert!(matches!(streams.decode(&mut one_more), Err(FrameError::Fragment(_))));
     streams.deny(RequestId(0));
     let mut one_more = fragment(OF_REQUEST, 99, REPLICATE, 1000, 0, 100);
-    assert!(matches!(streams.take(&mut one_more), Ok(Some(DecodedFrame::Begun(..)))));
+    assert!(matches!(streams.decode(&mut one_more), Ok(Some(DecodedFrame::Begun(..)))));
     // Room for a gigabyte is address space until its bytes come.
     assert!(streams.go_on(RequestId(1)) && !streams.go_on(RequestId(1)) && streams.is_promised_more());
     assert_eq!(streams.held_bytes(), STREAMS_MAX * 100);
@@ -207,20 +207,20 @@ fn fragments_that_no_node_sends_end_the_link() {
     for (name, after_opening, mut bytes) in bad {
         let mut streams = FrameDecoder::default();
         if after_opening {
-            assert!(matches!(streams.take(&mut opening()), Ok(Some(DecodedFrame::Begun(..)))));
+            assert!(matches!(streams.decode(&mut opening()), Ok(Some(DecodedFrame::Begun(..)))));
             assert!(streams.go_on(RequestId(7)));
         }
-        let error = streams.take(&mut bytes).expect_err(name);
+        let error = streams.decode(&mut bytes).expect_err(name);
         assert!(error.is_fatal(), "{name}: {error}");
     }
     // In its place, but nobody has given leave.
     let mut streams = FrameDecoder::default();
-    assert!(matches!(streams.take(&mut opening()), Ok(Some(DecodedFrame::Begun(..)))));
-    assert!(streams.take(&mut fragment(OF_REQUEST, 7, REPLICATE, 1000, 100, 100)).is_err());
+    assert!(matches!(streams.decode(&mut opening()), Ok(Some(DecodedFrame::Begun(..)))));
+    assert!(streams.decode(&mut fragment(OF_REQUEST, 7, REPLICATE, 1000, 100, 100)).is_err());
     // A message that is no such message.
     let mut streams = FrameDecoder::default();
-    assert!(matches!(streams.take(&mut opening()), Ok(Some(DecodedFrame::Begun(..)))) && streams.go_on(RequestId(7)));
-    assert!(streams.take(&mut fragment(OF_REQUEST, 7, REPLICATE, 1000, 100, 900)).is_err());
+    assert!(matches!(streams.decode(&mut opening()), Ok(Some(DecodedFrame::Begun(..)))) && streams.go_on(RequestId(7)));
+    assert!(streams.decode(&mut fragment(OF_REQUEST, 7, REPLICATE, 1000, 100, 900)).is_err());
 }
 
 #[test]
@@ -231,11 +231,11 @@ fn a_leave_comes_back_and_a_malformed_one_ends_the_link() {
         let mut bytes = BytesMut::new();
         put_credit(RequestId(5), of_reply, leave, &mut bytes);
         assert_eq!(
-            FrameDecoder::default().take(&mut bytes.clone()),
+            FrameDecoder::default().decode(&mut bytes.clone()),
             Ok(Some(DecodedFrame::Leave(RequestId(5), leave)))
         );
         bytes[HEADER_BYTES] = 3;
-        assert!(FrameDecoder::default().take(&mut bytes).is_err());
+        assert!(FrameDecoder::default().decode(&mut bytes).is_err());
     }
 }
 

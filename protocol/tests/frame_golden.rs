@@ -15,11 +15,11 @@ use memring_protocol::key_report::{KeyCopy, KeyEvent, KeyEventKind, KeyReport, U
 use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
 use memring_protocol::message::{
     Acknowledgement, AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, ArithmeticMutation,
-    ArithmeticResult, CompareRequest, ControlReply, ControlRequest, CopyDifference, CopyDigest, FetchRange, FetchReply,
-    FetchRequest, FetchedPartition, GetMutation, Invalidate, ItemResult, KeyVersions, List, Message, Mutation,
-    NewValue, NodeStatus, Outcome, PartitionState, PrefixReply, PrefixRequest, PromiseReply, ReadMode, ReadRequest,
-    ReadResult, RefetchRequest, Refusal, RemoveMutation, Replicate, Reply, Request, RequestId, Resend, Step, StoreMode,
-    StoreMutation, TouchRequest, Watermark, WriteReply, WriteRequest,
+    ArithmeticResult, ArithmeticStep, CompareRequest, ControlReply, ControlRequest, CopyDifference, CopyDigest,
+    FetchRange, FetchReply, FetchRequest, FetchedPartition, GetMutation, Invalidate, ItemResult, KeyVersions, List,
+    Message, Mutation, MutationOutcome, NewValue, NodeStatus, PartitionState, PrefixReply, PrefixRequest, PromiseReply,
+    ReadMode, ReadRequest, ReadResult, RefetchRequest, Refusal, RemoveMutation, Replicate, Reply, Request, RequestId,
+    Resend, StoreMode, StoreMutation, TouchRequest, Watermark, WriteReply, WriteRequest,
 };
 use memring_protocol::popularity::Popularity;
 use memring_protocol::prefix_flush::PrefixTable;
@@ -31,7 +31,8 @@ const ID: RequestId = RequestId(0x0807_0605_0403_0201);
 
 #[test]
 fn requests_have_these_bytes() {
-    let read = |want, noticed, keys| Request::Read(ReadRequest { epoch: Epoch(9), want, is_access: noticed, keys });
+    let read =
+        |want, noticed, keys| Request::Read(ReadRequest { epoch: Epoch(9), mode: want, is_access: noticed, keys });
     check_request(
         read(ReadMode::Digest, true, vec![key("a"), key("bc")]),
         "1100000001010000 0900000000000000020102000161026263",
@@ -108,12 +109,12 @@ fn writes_have_these_bytes() {
          01100000001000060010500000076616c7565",
     );
     check_write(
-        Mutation::Arithmetic(ArithmeticMutation::plain(Step::Up(3))),
+        Mutation::Arithmetic(ArithmeticMutation::plain(ArithmeticStep::Up(3))),
         "3000000001020000 0900000000000000020103000000000000000500000000000000f4010000036b657902010300000\
          00000000000000000",
     );
     let full = ArithmeticMutation {
-        step: Step::Down(3),
+        step: ArithmeticStep::Down(3),
         compare: Some(0x22),
         token: Some(0x33),
         expiry: Some(Expiry::at(0x6000_0001)),
@@ -183,30 +184,33 @@ fn replies_have_these_bytes() {
          0000000000402090000000000000005",
     );
     let done = |outcome| Reply::Write(WriteReply::Done(outcome));
-    check_reply(done(Outcome::Stored { token: 0x33, bytes: 5 }), "0e00000001820000 0101330000000000000005000000");
+    check_reply(
+        done(MutationOutcome::Stored { token: 0x33, bytes: 5 }),
+        "0e00000001820000 0101330000000000000005000000",
+    );
     for (outcome, number) in [
-        (Outcome::NotStored, 0x02),
-        (Outcome::Exists, 0x03),
-        (Outcome::NotFound, 0x04),
-        (Outcome::Deleted, 0x05),
-        (Outcome::Touched, 0x06),
-        (Outcome::Miss, 0x09),
-        (Outcome::NonNumeric, 0x0a),
-        (Outcome::TooLarge, 0x0b),
-        (Outcome::OutOfMemory, 0x0c),
+        (MutationOutcome::NotStored, 0x02),
+        (MutationOutcome::Exists, 0x03),
+        (MutationOutcome::NotFound, 0x04),
+        (MutationOutcome::Deleted, 0x05),
+        (MutationOutcome::Touched, 0x06),
+        (MutationOutcome::Miss, 0x09),
+        (MutationOutcome::NonNumeric, 0x0a),
+        (MutationOutcome::TooLarge, 0x0b),
+        (MutationOutcome::OutOfMemory, 0x0c),
     ] {
         check_reply(done(outcome), &format!("0200000001820000 01{number:02x}"));
     }
     let expiry = Expiry::at(0x6000_0001);
     check_reply(
-        done(Outcome::Number(ArithmeticResult { number: 12, token: 0x33, before: Expiry::NEVER, expiry })),
+        done(MutationOutcome::Number(ArithmeticResult { number: 12, token: 0x33, old_expiry: Expiry::NEVER, expiry })),
         "1a00000001820000 01070c0000000000000033000000000000000000000001000060",
     );
     check_reply(
-        done(Outcome::Item(ItemResult {
+        done(MutationOutcome::Item(ItemResult {
             item: item(),
             access: seen(),
-            before: Expiry::NEVER,
+            old_expiry: Expiry::NEVER,
             won: true,
             created: false,
         })),
@@ -276,14 +280,14 @@ fn anti_entropy_messages_have_these_bytes() {
         "17000000010a0000 0903060201fb3412010203040805010107fb0001fb0302",
     );
     check_request(request_for(AntiEntropyQuery::Start(vec![partition()])), "08000000010a0000 0903060301fb3412");
-    let say = |found| Reply::AntiEntropy(AntiEntropyReply { latest: Stamp(6), found });
+    let say = |found| Reply::AntiEntropy(AntiEntropyReply { latest: Stamp(6), result: found });
     let digests = vec![Ok(CopyDigest { digest: 5, copy_id: 7 }), Err(Refusal::Busy)];
     check_reply(say(AntiEntropyResult::Digests(digests)), "08000000018a0000 0600020005070103");
     check_reply(
         say(AntiEntropyResult::Buckets(vec![Ok(vec![1, 2]), Err(Refusal::Recovering)])),
         "09000000018a0000 060102000201020100",
     );
-    let difference = CopyDifference { missing: vec![1], to_send: 2, too_recent: 3, left: 4, whole: true };
+    let difference = CopyDifference { missing: vec![1], to_send: 2, too_recent: 3, deferred: 4, is_complete: true };
     check_reply(
         say(AntiEntropyResult::Lists(vec![Ok(difference), Err(Refusal::NotReplica)])),
         "0c000000018a0000 060202000101020304010102",
@@ -303,7 +307,7 @@ fn acknowledgements_in_one_frame_have_these_bytes() {
     ] {
         batch.push(RequestId(ID.0 + behind), said, &mut bytes);
     }
-    batch.end(&mut bytes);
+    batch.flush(&mut bytes);
     let (fenced, held) = ("ff0502030405060708020700000000000000", "ff01021324050607080101");
     assert_eq!(hex(&bytes), format!("2300000001880000 0102030405060708 00000003{fenced}fefe{held}").replace(' ', ""));
 }
@@ -372,7 +376,7 @@ fn messages_with_milliseconds_have_these_bytes() {
         upto: Ballot(5),
         timeout_ms: 500,
     };
-    let counted = ArithmeticResult { number: 12, token: 0x33, before: Expiry::NEVER, expiry: ends };
+    let counted = ArithmeticResult { number: 12, token: 0x33, old_expiry: Expiry::NEVER, expiry: ends };
     let page = FetchReply {
         partitions: Vec::new(),
         entries: vec![(key("a"), entry.clone())],
@@ -399,7 +403,7 @@ fn messages_with_milliseconds_have_these_bytes() {
              00050500000076616c75650107000000",
         ),
         (
-            Message::Reply(ID, Reply::Write(WriteReply::Done(Outcome::Number(counted)))),
+            Message::Reply(ID, Reply::Write(WriteReply::Done(MutationOutcome::Number(counted)))),
             "2200000001c20000 01070c00000000000000330000000000000000000000000000000200010000600000",
         ),
         (
@@ -559,7 +563,7 @@ fn a_report_on_a_key_has_these_bytes() {
 #[test]
 fn recovery_requests_and_their_answers() {
     use memring_protocol::message::{
-        Delta, DeltaQuery, DeltaRequest, Finding, HeldEntries, LastStop, Provenance, RecoveryRequest,
+        Delta, DeltaQuery, DeltaRequest, DeltaResult, HeldEntries, LastStop, Provenance, RecoveryRequest,
     };
     let (partition, version) =
         (|number| Partition::new(number).unwrap(), Version { ballot: Ballot(3), stamp: Stamp(4) });
@@ -576,8 +580,8 @@ fn recovery_requests_and_their_answers() {
         let message = Message::Request(ID, request(vec![(partition(7), DeltaQuery::Buckets(vec![5; digests]))]));
         assert!(encode(&message, &mut BytesMut::new()).is_err(), "{digests} digests");
     }
-    let compared = Finding::Compared { shared: vec![1], withheld: vec![(7, version)] };
-    let findings = vec![Finding::Refused, Finding::Rebuilt, Finding::Differing(5), compared];
+    let compared = DeltaResult::Compared { shared: vec![1], withheld: vec![(7, version)] };
+    let findings = vec![DeltaResult::Refused, DeltaResult::Rebuilt, DeltaResult::Differing(5), compared];
     let delta = Some(Box::new(Delta { findings, acknowledges_single_copies: true }));
     check_reply(
         Reply::Fetch(FetchReply {

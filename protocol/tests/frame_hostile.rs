@@ -92,7 +92,7 @@ fn check_hostile_borrowed(bytes: &[u8]) {
             for (id, acknowledgement) in read.clone() {
                 batch.push(id, acknowledgement, &mut again);
             }
-            batch.end(&mut again);
+            batch.flush(&mut again);
             assert!(again.len() <= frame_len, "a batch grew");
             let Ok(Some((BorrowedMessage::Acknowledgements(back), _))) = decode_borrowed(&again) else {
                 panic!("not a batch")
@@ -109,7 +109,7 @@ fn check_hostile_streams(bytes: &[u8]) {
     let (mut streams, mut buffer) = (FrameDecoder::default(), BytesMut::from(bytes));
     loop {
         let before = buffer.len();
-        match streams.take(&mut buffer) {
+        match streams.decode(&mut buffer) {
             Ok(Some(DecodedFrame::Begun(id, bytes))) => {
                 assert!(bytes <= MESSAGE_BYTES_MAX);
                 if id.0 % 2 == 0 { assert!(streams.go_on(id)) } else { streams.deny(id) }

@@ -118,7 +118,7 @@ fn lists_of_reads_stop_at_their_limit_in_both_directions() {
     let key = Key::copy_from(b"k").expect("legal");
     let read = |count| {
         let keys = vec![key.clone(); count];
-        request(Request::Read(ReadRequest { epoch: Epoch(1), want: ReadMode::Value, is_access: true, keys }))
+        request(Request::Read(ReadRequest { epoch: Epoch(1), mode: ReadMode::Value, is_access: true, keys }))
     };
     let results = |count| reply(Reply::Read(vec![ReadResult::Absent; count]));
     let count = (READ_KEYS_MAX as u16 + 1).to_le_bytes();
@@ -190,7 +190,7 @@ fn anti_entropy_lists_stop_at_their_limit_in_both_directions() {
         let message = |count| request(Request::AntiEntropy(request_for(what(count))));
         check_list(&message, max, (0x0a, coded(&request_for(what(max + 1)))));
     }
-    let say = |found| AntiEntropyReply { latest: Stamp(1), found };
+    let say = |found| AntiEntropyReply { latest: Stamp(1), result: found };
     type Say<'a> = &'a dyn Fn(usize) -> AntiEntropyResult;
     let lacking = |count| Ok(CopyDifference { missing: vec![1; count], ..CopyDifference::default() });
     let says: [(Say<'_>, usize); 5] = [

@@ -3,7 +3,9 @@
 //! Each stream is given whole and byte by byte, except where memcached itself answers by how the bytes arrive. Must not
 //! know what a command does: stores and replies are tested elsewhere.
 
-use memring_protocol::text::{Command, Direction, ErrorReply, LineScanner, Step, TextLimits, awaited_block, parse};
+use memring_protocol::text::{
+    Command, Direction, ErrorReply, LineScanner, ParseStep, TextLimits, awaited_block, parse,
+};
 
 use crate::text_stream::Feed;
 
@@ -124,9 +126,10 @@ fn a_long_line_in_small_pieces_is_scanned_once() {
     let mut scanner = LineScanner::default();
     for end in (4096..line.len()).step_by(4096) {
         let step = scanner.parse(&line.as_bytes()[..end], &LIMITS);
-        assert_eq!(step, Step::Incomplete { needed: end + 1 });
+        assert_eq!(step, ParseStep::Incomplete { needed: end + 1 });
     }
-    let Step::Command { consumed, command: Command::Get { keys, .. } } = scanner.parse(line.as_bytes(), &LIMITS) else {
+    let ParseStep::Command { consumed, command: Command::Get { keys, .. } } = scanner.parse(line.as_bytes(), &LIMITS)
+    else {
         panic!("a whole line is a command");
     };
     assert_eq!((consumed, keys.count()), (line.len(), 4 * 1024 * 1024 - 4));
@@ -299,7 +302,7 @@ fn a_value_over_the_limit_is_refused_before_it_arrives() {
     let line = b"cas key 0 0 2000000000 9\r\n";
     let step = parse(line, &LIMITS);
     let swallow = 2_000_000_002;
-    let Step::TooLarge { consumed, swallow: announced, key, removes: false, quiet: false } = step else {
+    let ParseStep::TooLarge { consumed, swallow: announced, key, removes: false, quiet: false } = step else {
         panic!("{step:?}");
     };
     assert_eq!((consumed, announced, key.to_key().as_bytes()), (line.len(), swallow, &b"key"[..]));
@@ -308,9 +311,9 @@ fn a_value_over_the_limit_is_refused_before_it_arrives() {
 #[test]
 fn an_unfinished_data_block_says_how_much_is_missing() {
     let line = b"set k 0 0 1000\r\nabc";
-    assert_eq!(parse(line, &LIMITS), Step::Incomplete { needed: 16 + 1000 + 2 });
-    assert_eq!(parse(b"", &LIMITS), Step::Incomplete { needed: 1 });
-    assert_eq!(parse(b"set k", &LIMITS), Step::Incomplete { needed: 6 });
+    assert_eq!(parse(line, &LIMITS), ParseStep::Incomplete { needed: 16 + 1000 + 2 });
+    assert_eq!(parse(b"", &LIMITS), ParseStep::Incomplete { needed: 1 });
+    assert_eq!(parse(b"set k", &LIMITS), ParseStep::Incomplete { needed: 6 });
 }
 
 #[test]
@@ -486,7 +489,7 @@ fn commands_say_whether_they_are_quiet() {
         ("quit", false),
     ] {
         let line = format!("{sent}\r\n");
-        let Step::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("{sent} is a command") };
+        let ParseStep::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("{sent} is a command") };
         assert_eq!(command.is_quiet(), is_quiet, "{sent}");
     }
     let (direction, key, delta) = (Direction::Increase, &b"k"[..], 1);

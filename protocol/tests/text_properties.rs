@@ -12,7 +12,7 @@
 use bytes::{Bytes, BytesMut};
 use memring_protocol::entry::{Expiry, Item, Marks};
 use memring_protocol::text::{
-    Command, Direction, ErrorReply, Keys, ReplyLine, ReplyStep, Response, Step, StoreVerb, TextLimits,
+    Command, Direction, ErrorReply, Keys, ParseStep, ReplyLine, ReplyStep, Response, StoreVerb, TextLimits,
     encode_arithmetic, encode_delete, encode_flush_all, encode_get, encode_get_and_touch, encode_quit, encode_stats,
     encode_store, encode_touch, encode_verbosity, encode_version, parse, parse_reply, read_ring_text, ring_text,
 };
@@ -251,7 +251,7 @@ fn every_request_is_read_back_as_it_was_written() {
         let mut out = BytesMut::new();
         let expected = encode_request(seeded, &key, &keys, &value, &mut out);
         let parsed = parse(&out, &limits);
-        let Step::Command { consumed, command } = parsed else { panic!("{parsed:?} from {}", out.escape_ascii()) };
+        let ParseStep::Command { consumed, command } = parsed else { panic!("{parsed:?} from {}", out.escape_ascii()) };
         assert_eq!(consumed, out.len());
         let same_keys = |read: &Keys<'_>| read.iter().eq(keys.iter().map(|key| &key[..]));
         match (expected, command) {

@@ -25,7 +25,7 @@ use crate::link::handshake::{PEER_LINKS_MAX, first_byte, handshake, refusal, sen
 use crate::link::{self, CONTROL_LINK, Caller};
 use crate::reactor::{Remote, Stream};
 use crate::security::Security;
-use crate::security::handshakes::{Handshakes, Secured};
+use crate::security::handshakes::{HandshakeThread, Secured};
 use crate::worker::{Handoff, Phase};
 
 /// How long to wait when the system has no file or memory for another connection.
@@ -59,7 +59,7 @@ impl Dealer {
         if handoffs.try_send(handoff).is_err() {
             tracing::warn!(worker = index, "the worker is overloaded; closing a new connection");
         }
-        remote.call();
+        remote.notify();
     }
 }
 
@@ -79,23 +79,23 @@ pub(crate) struct Reception {
 pub(crate) struct Guard {
     pub(crate) security: Arc<Security>,
     /// Absent where nothing is secure.
-    pub(crate) handshakes: Option<Handshakes>,
+    pub(crate) handshakes: Option<HandshakeThread>,
 }
 
 impl Guard {
     pub(crate) fn new(security: &Arc<Security>) -> io::Result<Self> {
-        let handshakes = security.is_on().then(Handshakes::start).transpose()?;
+        let handshakes = security.is_enabled().then(HandshakeThread::start).transpose()?;
         Ok(Self { security: Arc::clone(security), handshakes })
     }
 
     /// A connection after its handshake; the error is for the log.
-    pub(crate) async fn shake(
+    pub(crate) async fn handshake(
         &self,
         stream: std::net::TcpStream,
         session: Result<Session, TlsError>,
     ) -> io::Result<Secured> {
         let Some(handshakes) = &self.handshakes else { return Err(io::ErrorKind::Unsupported.into()) };
-        let shaken = handshakes.shake(stream, session.map_err(io::Error::other)?).await;
+        let shaken = handshakes.handshake(stream, session.map_err(io::Error::other)?).await;
         let count = if shaken.is_ok() { &self.security.handshakes } else { &self.security.failed_handshakes };
         count.increment();
         shaken
@@ -132,7 +132,7 @@ impl Reception {
                     let (dealer, guard) = (Rc::clone(&dealer), Rc::clone(&guard));
                     tokio::task::spawn_local(async move {
                         let address = stream.peer_addr().ok().map(|from| from.ip());
-                        match guard.shake(stream, session).await {
+                        match guard.handshake(stream, session).await {
                             Ok((stream, session)) => {
                                 dealer.deal(Handoff::Client(Stream::Tcp(stream), Some(session), admission));
                             }
@@ -257,8 +257,8 @@ async fn secure(stream: TcpStream, first: u8, guard: &Guard) -> io::Result<PeerS
     if guard.security.plain_peers().is_some() && first != TLS_HANDSHAKE {
         return Ok(PeerStream::Plain(stream));
     }
-    let (stream, session) = guard.shake(stream.into_std()?, session).await?;
-    Ok(PeerStream::Secure(SecureStream::of(TcpStream::from_std(stream)?, session)))
+    let (stream, session) = guard.handshake(stream.into_std()?, session).await?;
+    Ok(PeerStream::Secure(SecureStream::new(TcpStream::from_std(stream)?, session)))
 }
 
 /// The next connection, however long the system has no means for one; `gauge` is told of that.

@@ -45,13 +45,13 @@ use crate::clock::Clock;
 use crate::context::ServerContext;
 use crate::control::ControlHandle;
 use crate::health;
-use crate::inspect::STEP;
+use crate::inspect::HISTORY_INTERVAL;
 use crate::joining::Findings;
 use crate::metrics::Metrics;
 use crate::profile::Profiler;
 use crate::security::Security;
 
-pub(crate) use self::others::rounds;
+pub(crate) use self::others::fan_out_limit;
 
 /// What may be asked without TLS where that is allowed. `/` and `*` are only probes then.
 const OPEN_PATHS: [&str; 6] = ["/", "*", "/livez", "/readyz", "/startupz", "/metrics"];
@@ -67,11 +67,11 @@ pub(crate) struct Admin {
     /// When each event loop last turned, in microseconds of the monotonic clock.
     pub(crate) heartbeats: Vec<Arc<AtomicU64>>,
     pub(crate) stopping: Arc<AtomicBool>,
-    pub(crate) reading_back: Arc<Progress>,
+    pub(crate) restore_progress: Arc<Progress>,
     pub(crate) control: ControlHandle,
     pub(crate) metrics: Metrics,
     /// Limits how often other nodes are asked for visitors.
-    pub(crate) rounds: Semaphore,
+    pub(crate) fan_outs: Semaphore,
     /// None without `--profiling`.
     pub(crate) profiler: Option<Profiler>,
 }
@@ -81,23 +81,23 @@ impl Admin {
     /// CA, nobody may.
     fn may_see_keys(&self, visitor: Visitor, headers: &HeaderMap) -> bool {
         let context = &self.metrics.context;
-        let is_open = !context.security.guards_admin() && context.auth.is_none();
-        is_open || visitor.has_certificate || shows_token(&context.security, headers)
+        let is_open = !context.security.has_admin_auth() && context.auth.is_none();
+        is_open || visitor.has_certificate || has_token(&context.security, headers)
     }
 
     /// What a visitor lacks who may not.
-    fn key_to_keys(&self) -> &'static str {
-        match self.metrics.context.security.guards_admin() {
+    fn key_access_error(&self) -> &'static str {
+        match self.metrics.context.security.has_admin_auth() {
             true => "this needs the token of --admin-token-file or a client certificate",
             false => "clients log in here (--auth-file), so this needs --admin-token-file, or --tls-cert and --tls-ca",
         }
     }
 
     /// Counts steps of the history, for ever.
-    async fn keep_history(&self) {
+    async fn record_history(&self) {
         loop {
-            tokio::time::sleep(STEP).await;
-            self.metrics.end_step(self.clock.now());
+            tokio::time::sleep(HISTORY_INTERVAL).await;
+            self.metrics.end_interval(self.clock.now());
         }
     }
 }
@@ -106,9 +106,9 @@ impl Admin {
 pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<Guard>) {
     let (security, admin) = (Arc::clone(&guard.security), Arc::new(admin));
     let history = Arc::clone(&admin);
-    tokio::task::spawn_local(async move { history.keep_history().await });
+    tokio::task::spawn_local(async move { history.record_history().await });
     tokio::task::spawn_local(live::sample_members(Arc::clone(&admin)));
-    tokio::task::spawn_local(findings::keep_sampling(Arc::clone(&admin)));
+    tokio::task::spawn_local(findings::sample_counters(Arc::clone(&admin)));
     let routes = Router::new()
         .route("/", get(index).options(readyz))
         .merge(page::files())
@@ -120,7 +120,7 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<Guard>)
         .route("/api/usage", get(usage::cluster))
         .route(usage::NODE_PATH, get(usage::node))
         .route("/debug/flamegraph", get(profile::flame_graph))
-        .route("/debug/pprof/profile", get(profile::for_programs))
+        .route("/debug/pprof/profile", get(profile::pprof_profile))
         .route("/livez", get(livez).options(livez))
         .route("/readyz", get(readyz).options(readyz))
         .route("/startupz", get(startupz).options(startupz))
@@ -135,7 +135,7 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<Guard>)
         .route("/api/prestop", post(prestop).layer(DefaultBodyLimit::max(REPORT_BYTES_MAX)))
         .fallback(not_found)
         .with_state(admin)
-        .layer(middleware::from_fn_with_state(security, admit));
+        .layer(middleware::from_fn_with_state(security, authorize));
     let admin_listener = AdminListener::open(listener, guard);
     if let Err(error) = axum::serve(admin_listener, routes.into_make_service_with_connect_info::<Visitor>()).await {
         tracing::error!(%error, "the admin port has stopped");
@@ -143,17 +143,17 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<Guard>)
 }
 
 /// Whether a visitor may ask this. What changes something takes a token or a certificate, once there are any.
-async fn admit(
+async fn authorize(
     State(security): State<Arc<Security>>,
     ConnectInfo(visitor): ConnectInfo<Visitor>,
     request: Request,
     next: Next,
 ) -> Response {
     if visitor.wants_tls && !OPEN_PATHS.contains(&request.uri().path()) {
-        return needs_tls();
+        return tls_required();
     }
     let is_read = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
-    if !is_read && security.guards_admin() && !visitor.has_certificate && !shows_token(&security, request.headers()) {
+    if !is_read && security.has_admin_auth() && !visitor.has_certificate && !has_token(&security, request.headers()) {
         let challenge = [(header::WWW_AUTHENTICATE, "Bearer")];
         return (
             StatusCode::UNAUTHORIZED,
@@ -165,13 +165,13 @@ async fn admit(
     next.run(request).await
 }
 
-fn needs_tls() -> Response {
+fn tls_required() -> Response {
     (StatusCode::FORBIDDEN, "without TLS, only probes and /metrics are answered\n").into_response()
 }
 
-fn shows_token(security: &Security, headers: &HeaderMap) -> bool {
-    let shown = headers.get(header::AUTHORIZATION).map(|value| value.as_bytes());
-    shown.is_some_and(|shown| match shown.split_at_checked(BEARER.len()) {
+fn has_token(security: &Security, headers: &HeaderMap) -> bool {
+    let presented = headers.get(header::AUTHORIZATION).map(|value| value.as_bytes());
+    presented.is_some_and(|presented| match presented.split_at_checked(BEARER.len()) {
         Some((scheme, token)) => scheme.eq_ignore_ascii_case(BEARER) && security.is_token(token.trim_ascii()),
         None => false,
     })
@@ -189,7 +189,7 @@ async fn index(
     let accepted = headers.get(header::ACCEPT).and_then(|types| types.to_str().ok());
     let is_browser = accepted.is_some_and(|types| types.contains("text/html"));
     match (visitor.wants_tls, is_browser) {
-        (true, true) => needs_tls(),
+        (true, true) => tls_required(),
         (true, false) => readyz(State(admin)).await,
         (false, true) => page::index().await,
         (false, false) => (readyz(State(admin)).await.status(), page::index().await).into_response(),
@@ -205,29 +205,29 @@ async fn not_found(admin: State<Arc<Admin>>, request: Request) -> Response {
 }
 
 async fn livez(State(admin): State<Arc<Admin>>) -> Response {
-    let turned = admin.heartbeats.iter().map(|heartbeat| Mono(heartbeat.load(Ordering::Relaxed)));
-    probe_response(health::live(admin.clock.mono(), turned))
+    let heartbeats = admin.heartbeats.iter().map(|heartbeat| Mono(heartbeat.load(Ordering::Relaxed)));
+    probe_response(health::live(admin.clock.mono(), heartbeats))
 }
 
 async fn readyz(State(admin): State<Arc<Admin>>) -> Response {
     let is_stopping = admin.stopping.load(Ordering::Relaxed);
     let ready = || health::ready(is_stopping, admin.shared.drain_view().state, admin.shared.is_ready());
-    probe_response(health::has_items(admin.reading_back.percent()).and_then(|()| ready()))
+    probe_response(health::has_items(admin.restore_progress.percent()).and_then(|()| ready()))
 }
 
 async fn startupz(State(admin): State<Arc<Admin>>) -> Response {
     let waiting = admin.findings.waiting(&admin.shared);
     let has_ring = admin.shared.waiting().is_none_or(|waiting| waiting.knows_ring);
     let started = || health::started(admin.clock.mono(), admin.shared.is_settled(), has_ring, waiting);
-    probe_response(health::has_items(admin.reading_back.percent()).and_then(|()| started()))
+    probe_response(health::has_items(admin.restore_progress.percent()).and_then(|()| started()))
 }
 
 async fn metrics(State(admin): State<Arc<Admin>>, headers: HeaderMap) -> Response {
-    admin.metrics.answer(admin.clock.now(), &headers)
+    admin.metrics.respond(admin.clock.now(), &headers)
 }
 
 async fn cluster(State(admin): State<Arc<Admin>>) -> Response {
-    let restoring = health::has_items(admin.reading_back.percent()).err();
+    let restoring = health::has_items(admin.restore_progress.percent()).err();
     let waiting = restoring.or_else(|| admin.findings.waiting(&admin.shared));
     Json(ClusterView { waiting, ..cluster_view(&admin.shared) }).into_response()
 }

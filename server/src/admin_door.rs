@@ -46,9 +46,9 @@ pub(crate) struct Visitor {
 
 impl Visitor {
     /// Makes an answer that takes long.
-    pub(crate) async fn wait_for<T>(&self, answer: impl Future<Output = T>) -> T {
+    pub(crate) async fn wait_for<T>(&self, response: impl Future<Output = T>) -> T {
         self.promised.fetch_add(1, Ordering::Relaxed);
-        let result = answer.await;
+        let result = response.await;
         let promised = Arc::clone(&self.promised);
         // So long it may take to arrive.
         tokio::spawn(async move {
@@ -119,9 +119,9 @@ async fn greet(mut stream: TcpStream, guard: &Guard) -> io::Result<(HttpStream, 
         let _ = stream.write_all(SPEAK_TLS).await;
         return Err(io::Error::new(io::ErrorKind::InvalidData, "it does not speak TLS"));
     }
-    let (stream, session) = guard.shake(stream.into_std()?, session).await?;
+    let (stream, session) = guard.handshake(stream.into_std()?, session).await?;
     let visitor = Visitor { has_certificate: session.peer_certificate().is_some(), ..plain };
-    Ok((HttpStream::Secure(Box::new(SecureStream::of(TcpStream::from_std(stream)?, session))), visitor))
+    Ok((HttpStream::Secure(Box::new(SecureStream::new(TcpStream::from_std(stream)?, session))), visitor))
 }
 
 impl Listener for AdminListener {

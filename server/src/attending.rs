@@ -41,7 +41,7 @@ impl Progress {
 /// One writing or reading, as its threads and the one that waits for them see it.
 pub(crate) struct Attempt {
     pub(crate) clock: Clock,
-    begun: Mono,
+    started: Mono,
     called_off: AtomicBool,
     done: AtomicU64,
     total: AtomicU64,
@@ -50,11 +50,11 @@ pub(crate) struct Attempt {
 impl Attempt {
     fn new(clock: Clock) -> Self {
         let (done, total) = (AtomicU64::new(0), AtomicU64::new(0));
-        Self { clock, begun: clock.mono(), called_off: AtomicBool::new(false), done, total }
+        Self { clock, started: clock.mono(), called_off: AtomicBool::new(false), done, total }
     }
 
-    pub(crate) fn took(&self) -> Duration {
-        self.clock.mono().since(self.begun)
+    pub(crate) fn elapsed(&self) -> Duration {
+        self.clock.mono().since(self.started)
     }
 
     pub(crate) fn is_called_off(&self) -> bool {

@@ -68,8 +68,8 @@ impl Budget {
     /// Takes so many out, whether they are there or not.
     pub(crate) fn spend(&self, now: Mono, count: u64) {
         let (now, cost) = (nanoseconds(now), self.allowance.time_for(count));
-        let most = now.saturating_add(self.allowance.over_ns.saturating_mul(DEBT_BUDGETS_MAX));
-        let spend = |until: u64| Some(until.max(now).saturating_add(cost).min(most.max(until)));
+        let latest = now.saturating_add(self.allowance.over_ns.saturating_mul(DEBT_BUDGETS_MAX));
+        let spend = |until: u64| Some(until.max(now).saturating_add(cost).min(latest.max(until)));
         let _ = self.spent_until.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend);
     }
 

@@ -10,7 +10,7 @@ impl Chance {
         Self(Cell::new(seed))
     }
 
-    pub(crate) fn number(&self) -> u64 {
+    pub(crate) fn next_u64(&self) -> u64 {
         let state = self.0.get().wrapping_add(0x9e37_79b9_7f4a_7c15);
         self.0.set(state);
         let mixed = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -19,7 +19,7 @@ impl Chance {
     }
 
     /// Above 0, and not above 1.
-    pub(crate) fn share(&self) -> f64 {
-        ((self.number() >> 11) + 1) as f64 / (1u64 << 53) as f64
+    pub(crate) fn next_fraction(&self) -> f64 {
+        ((self.next_u64() >> 11) + 1) as f64 / (1u64 << 53) as f64
     }
 }

@@ -80,14 +80,14 @@ impl ClientListener {
     }
 
     /// The same as `--listen` has it, with what goes before keys.
-    pub(crate) fn shown(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let prefix = self.prefix().map(|prefix| format!("/{}", prefix.escape_ascii()));
         format!("{}{}", self.endpoint(), prefix.unwrap_or_default())
     }
 
     /// What of TLS its clients speak. Those of this host are among themselves.
     pub(crate) fn tls(&self) -> ListenTls {
-        if let Self::Tcp { tls, .. } = self { *tls } else { ListenTls::Without }
+        if let Self::Tcp { tls, .. } = self { *tls } else { ListenTls::Disabled }
     }
 
     /// The protocol of its clients, if it has one of its own.
@@ -157,12 +157,12 @@ mod tests {
     #[test]
     fn ends_are_shown_as_memcached_shows_them() {
         let tcp = |text: &str| Endpoint::Tcp(text.parse().expect("an address"));
-        for (endpoint, shown) in [
+        for (endpoint, describe) in [
             (tcp("127.0.0.1:11211"), "tcp:127.0.0.1:11211"),
             (tcp("[::1]:5"), "tcp6:[::1]:5"),
             (Endpoint::Unix("/run/m.sock".into()), "unix:/run/m.sock"),
         ] {
-            assert_eq!(endpoint.to_string(), shown);
+            assert_eq!(endpoint.to_string(), describe);
         }
     }
 }

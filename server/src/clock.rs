@@ -21,12 +21,12 @@ pub(crate) struct Clock {
     suspended_us: u64,
     wall_at_start: UnixMillis,
     /// Lives as long as the process, as its clocks do.
-    cluster: &'static Cluster,
+    cluster: &'static ClusterClock,
 }
 
 /// Cluster time, as all threads count it.
 #[derive(Debug)]
-struct Cluster {
+struct ClusterClock {
     /// The base while it runs at full speed, which is nearly always; 0 while it is slowed.
     steady_base: AtomicU64,
     slowed: Mutex<ClusterTime>,
@@ -36,7 +36,7 @@ impl Clock {
     /// Starts counting: once a process.
     pub(crate) fn start() -> Self {
         let wall_at_start = UnixMillis(millis(wall()).max(1));
-        let cluster = Cluster {
+        let cluster = ClusterClock {
             steady_base: AtomicU64::new(wall_at_start.0),
             slowed: Mutex::new(ClusterTime::of_base(wall_at_start.0)),
         };
@@ -73,7 +73,7 @@ impl Clock {
     }
 
     /// What the engine is to be told again and again.
-    pub(crate) fn own(&self) -> LocalClock {
+    pub(crate) fn read_system(&self) -> LocalClock {
         let suspended = Duration::from_micros(suspended_us().saturating_sub(self.suspended_us));
         LocalClock { wall: UnixMillis(millis(wall())), suspended }
     }

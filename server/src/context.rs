@@ -18,7 +18,7 @@ use crate::logins::Failures;
 use crate::security::Security;
 use crate::signals::Stop;
 use crate::spans::{Exemplars, SpanCounts};
-use crate::usage::Usage;
+use crate::usage::UsageWindow;
 use crate::value_disks::ValueDisks;
 use crate::watch::Watchers;
 
@@ -40,7 +40,7 @@ pub(crate) struct ServerContext {
     pub(crate) history: History,
     pub(crate) recent: RecentCounts,
     pub(crate) slow: Arc<SlowRequests>,
-    pub(crate) usage: Arc<Usage>,
+    pub(crate) usage: Arc<UsageWindow>,
     pub(crate) exemplars: Arc<Exemplars>,
     pub(crate) spans: Arc<SpanCounts>,
     /// Files for values, if there are any.

@@ -15,7 +15,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use crate::context::ServerContext;
 use crate::event_loop::{EffectHandler, EventLoop};
 use crate::hint_disk::HintDisk;
-use crate::security::gossip::Gossip;
+use crate::security::gossip::SecureGossipSocket;
 
 /// The control thread's event loop.
 pub(crate) type ControlLoop = EventLoop<Control, Outside>;
@@ -31,21 +31,21 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Performs the effects that only the control thread has.
 pub(crate) struct Outside {
-    udp: Rc<Gossip>,
+    udp: Rc<SecureGossipSocket>,
     hint_disk: Option<HintDisk>,
     context: Arc<ServerContext>,
     /// Told why the process must end.
-    end: Cell<Option<oneshot::Sender<String>>>,
+    exit: Cell<Option<oneshot::Sender<String>>>,
 }
 
 impl Outside {
     pub(crate) fn new(
-        udp: Rc<Gossip>,
+        udp: Rc<SecureGossipSocket>,
         hint_disk: Option<HintDisk>,
         context: Arc<ServerContext>,
-        end: oneshot::Sender<String>,
+        exit: oneshot::Sender<String>,
     ) -> Self {
-        Self { udp, hint_disk, context, end: Cell::new(Some(end)) }
+        Self { udp, hint_disk, context, exit: Cell::new(Some(exit)) }
     }
 }
 
@@ -68,9 +68,9 @@ impl EffectHandler for Outside {
                     disks.read(self.context.shared.settings().workers.into(), read);
                 }
             }
-            Effect::End(reason) => {
+            Effect::Exit(reason) => {
                 // Whoever waits for it may have a reason already.
-                let _ = self.end.take().map(|end| end.send(reason));
+                let _ = self.exit.take().map(|exit| exit.send(reason));
             }
             // Not shown: effects can hold values.
             _ => tracing::error!("unexpected effect in the control thread"),
@@ -146,7 +146,7 @@ async fn receive_packets(thread: Rc<ControlLoop>) {
 async fn keep_reading_clock(thread: Rc<ControlLoop>) {
     loop {
         tokio::time::sleep(CLOCK_READ_EVERY).await;
-        let own = thread.clock.own();
+        let own = thread.clock.read_system();
         thread.call(|control, now, fx| control.read_clock(now, own, fx));
     }
 }
@@ -156,16 +156,16 @@ pub(crate) async fn receive_values(thread: Rc<ControlLoop>, context: Arc<ServerC
     let Some(disks) = &context.disks else { return };
     let (number, called) = (usize::from(context.shared.settings().workers), Arc::new(Notify::new()));
     let call = Arc::clone(&called);
-    disks.connect(number, Box::new(move || call.notify_one()));
+    disks.register(number, Box::new(move || call.notify_one()));
     let receive = async {
         loop {
-            for (read, loaded) in disks.take(number) {
+            for (read, loaded) in disks.take_completed(number) {
                 thread.call(|control, now, fx| control.on_disk_read(now, read, &loaded, fx));
             }
             called.notified().await;
         }
     };
-    tokio::join!(receive, disks.watch());
+    tokio::join!(receive, disks.expire_reads());
 }
 
 /// Runs the calls of the admin port for ever.

@@ -20,7 +20,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use memring_engine::effect::Effect;
 use memring_engine::now::{Mono, Now};
-use memring_engine::worker::{Answered, Node};
+use memring_engine::worker::{FastAnswer, Node};
 use memring_protocol::binary::FastRequest;
 use memring_protocol::key::KeyRef;
 use memring_protocol::message::ReplicateRef;
@@ -230,13 +230,13 @@ impl<S: EffectHandler> EventLoop<Node, S> {
         known: Option<KeyRef<'_>>,
         reply_bytes_max: usize,
         out: &mut BytesMut,
-        on_answered: impl FnMut(&Command<'c>, Answered),
+        on_answered: impl FnMut(&Command<'c>, FastAnswer),
     ) -> usize {
         self.machine.borrow_mut().answer_together(now, commands, known, reply_bytes_max, out, on_answered)
     }
 
     /// [`Node::answer_binary`]: has no effects and sets no timers.
-    pub(crate) fn answer_binary(&self, now: Now, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<Answered> {
+    pub(crate) fn answer_binary(&self, now: Now, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<FastAnswer> {
         self.machine.borrow_mut().answer_binary(now, request, out)
     }
 

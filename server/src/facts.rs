@@ -64,7 +64,7 @@ impl FactSources {
             uptime_s: now.mono.0 / 1_000_000,
             rusage_user_us: cpu.user_us,
             rusage_system_us: cpu.system_us,
-            unix_s: ahead.shown(now.cluster).seconds(),
+            unix_s: ahead.to_wall(now.cluster).seconds(),
             threads: self.traffic.len() as u16,
             curr_connections: connections.current(),
             max_connections: self.conn_limit as u64,

@@ -195,7 +195,7 @@ impl Drop for Admission {
 pub(crate) struct Traffic {
     read: Counter,
     written: Counter,
-    begun: Counter,
+    started: Counter,
     ended: Counter,
 }
 
@@ -210,7 +210,7 @@ impl Traffic {
 
     /// A request waits for others from now on.
     pub(crate) fn count_begun(&self) {
-        self.begun.increment();
+        self.started.increment();
     }
 
     /// So many requests wait no more.
@@ -222,7 +222,7 @@ impl Traffic {
     pub(crate) fn in_flight(&self) -> u64 {
         // Another thread may end some between the two readings.
         let ended = self.ended.value();
-        self.begun.value().saturating_sub(ended)
+        self.started.value().saturating_sub(ended)
     }
 
     /// Read and written.

@@ -15,8 +15,8 @@ const LOOP_SILENT_MAX: Duration = Duration::from_secs(5);
 const STARTUP_MAX: Duration = Duration::from_secs(5 * 60);
 
 /// Whether the event loops turn, by when each last did: else the process is to be started anew.
-pub(crate) fn live(now: Mono, mut turned: impl Iterator<Item = Mono>) -> Result<(), String> {
-    match turned.position(|turned| now.since(turned) > LOOP_SILENT_MAX) {
+pub(crate) fn live(now: Mono, mut heartbeats: impl Iterator<Item = Mono>) -> Result<(), String> {
+    match heartbeats.position(|heartbeat| now.since(heartbeat) > LOOP_SILENT_MAX) {
         None => Ok(()),
         Some(number) => Err(format!("event loop {number} does not respond")),
     }
@@ -59,15 +59,15 @@ mod tests {
 
     #[test]
     fn a_loop_that_has_not_turned_for_five_seconds_hangs() {
-        for (turned, expected) in [
+        for (heartbeats, expected) in [
             (vec![], "ok"),
             (vec![100 * S, 95 * S], "ok"),
             (vec![100 * S, 95 * S - 1], "event loop 1 does not respond"),
             (vec![0, 0, 100 * S], "event loop 0 does not respond"),
             (vec![101 * S], "ok"),
         ] {
-            let verdict = live(Mono(100 * S), turned.iter().map(|turned| Mono(*turned)));
-            assert_eq!(said(verdict), expected, "{turned:?}");
+            let verdict = live(Mono(100 * S), heartbeats.iter().map(|heartbeats| Mono(*heartbeats)));
+            assert_eq!(said(verdict), expected, "{heartbeats:?}");
         }
     }
 

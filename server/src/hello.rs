@@ -16,7 +16,7 @@ pub(crate) fn log_banner(
     clients: &[ClientListener],
     [peers, admin]: [SocketAddr; 2],
 ) {
-    let clients: Vec<String> = clients.iter().map(ClientListener::shown).collect();
+    let clients: Vec<String> = clients.iter().map(ClientListener::describe).collect();
     tracing::info!(
         "memring {} node {}: clients on {}, peers on {} (told to others as {}), admin on {}://{}",
         env!("CARGO_PKG_VERSION"),

@@ -22,7 +22,7 @@ use crate::data_dir::DataDir;
 use crate::threads;
 
 /// What the folder of segments is called.
-const FOLDER: &str = "hints";
+const DIRECTORY: &str = "hints";
 
 /// The most that a planned stop waits for the disk to take the hints that are in memory.
 const SAVE_WAIT: Duration = Duration::from_secs(10);
@@ -41,7 +41,7 @@ impl HintDisk {
     pub(crate) fn start(dir: &DataDir) -> io::Result<(Self, UnboundedReceiver<HintDiskResult>)> {
         let (calls, requests) = mpsc::channel();
         let (answers, responses) = unbounded_channel();
-        let files = Files { folder: dir.folder(FOLDER)?, is_listed: false, is_failing: false };
+        let files = Files { folder: dir.folder(DIRECTORY)?, is_listed: false, is_failing: false };
         threads::spawn("hint-disk".to_owned(), move || serve(files, &requests, &answers))?;
         Ok((Self { calls }, responses))
     }

@@ -172,8 +172,8 @@ impl Joining {
         let mut are_all_own = true;
         for resolved in targets {
             let finding = self.diagnose_target(resolved).await;
-            are_all_own &= matches!(finding, Finding::Own);
-            if let Finding::Wrong(why) = finding {
+            are_all_own &= matches!(finding, Diagnosis::Own);
+            if let Diagnosis::Wrong(why) = finding {
                 findings.push(why);
             }
         }
@@ -191,11 +191,11 @@ impl Joining {
         }
     }
 
-    async fn diagnose_target(&self, resolved: &ResolvedTarget) -> Finding {
+    async fn diagnose_target(&self, resolved: &ResolvedTarget) -> Diagnosis {
         let target = &resolved.target;
         let addresses = match &resolved.addresses {
             Ok(addresses) => addresses,
-            Err(error) => return Finding::Wrong(format!("cannot resolve {target} ({error})")),
+            Err(error) => return Diagnosis::Wrong(format!("cannot resolve {target} ({error})")),
         };
         let own = self.shared.settings().peer;
         let others: Vec<SocketAddr> = addresses.iter().copied().filter(|&address| address != own).collect();
@@ -206,9 +206,9 @@ impl Joining {
         let mut worst = match others.first() {
             Some(first) if reachable.clone().next().is_none() => {
                 let why = self.unreachable_from_here(*first).unwrap_or_default();
-                Finding::Wrong(format!("{} {why}", named(*first)))
+                Diagnosis::Wrong(format!("{} {why}", named(*first)))
             }
-            _ => Finding::Own,
+            _ => Diagnosis::Own,
         };
         for address in reachable.take(KNOCKS_MAX) {
             // What is wrong with our own files was told when they were read.
@@ -219,9 +219,9 @@ impl Joining {
                 tokio::time::sleep(ANSWER_TIME).await;
             }
             match self.weigh(&named(address), resident) {
-                Finding::Well => return Finding::Well,
-                finding @ Finding::Wrong(_) if matches!(worst, Finding::Own) => worst = finding,
-                Finding::Wrong(_) | Finding::Own => {}
+                Diagnosis::Well => return Diagnosis::Well,
+                finding @ Diagnosis::Wrong(_) if matches!(worst, Diagnosis::Own) => worst = finding,
+                Diagnosis::Wrong(_) | Diagnosis::Own => {}
             }
         }
         worst
@@ -237,15 +237,15 @@ impl Joining {
         self.shared.waiting().is_none_or(|waiting| waiting.present.contains(node))
     }
 
-    fn weigh(&self, at: &str, resident: Resident) -> Finding {
+    fn weigh(&self, at: &str, resident: Resident) -> Diagnosis {
         let settings = self.shared.settings();
         let (name, cluster) = (&settings.name, &settings.cluster);
-        Finding::Wrong(match resident {
+        Diagnosis::Wrong(match resident {
             Resident::Node(node, generation) if node == *name && generation == settings.generation => {
-                return Finding::Own;
+                return Diagnosis::Own;
             }
             Resident::Node(node, _) if node == *name => format!("the node at {at} is also called {node} (--name)"),
-            Resident::Node(node, _) if self.is_known(&node) => return Finding::Well,
+            Resident::Node(node, _) if self.is_known(&node) => return Diagnosis::Well,
             Resident::Node(node, _) => {
                 format!(
                     "{node} at {at} answers over TCP but not over UDP: check its UDP port and its --advertise address"
@@ -270,13 +270,13 @@ impl Joining {
             Resident::OfAnotherVersion(error) => format!("{at} runs another version: {error}"),
             Resident::Memcached => format!("{at} is a client port: --join needs the peer port, 11212 by default"),
             Resident::Http => format!("{at} is an HTTP port: --join needs the peer port, 11212 by default"),
-            Resident::Stranger => format!("{at} is not a memring node"),
+            Resident::Unknown => format!("{at} is not a memring node"),
         })
     }
 }
 
 /// What is found at a place.
-enum Finding {
+enum Diagnosis {
     /// This node itself.
     Own,
     /// A node that is here.

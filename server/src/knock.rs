@@ -47,7 +47,7 @@ pub(crate) enum Resident {
     /// It speaks no TLS, or is not trusted.
     Unsafe(io::Error),
     /// Something else, or it says nothing.
-    Stranger,
+    Unknown,
 }
 
 /// Asks; `hello` is this node's preamble, encoded, and `session` its half of TLS, if it speaks that.
@@ -79,7 +79,7 @@ async fn identify(mut stream: impl AsyncRead + AsyncWrite + Unpin, hello: &[u8],
             Err(_elapsed) => {}
         }
     }
-    Resident::Stranger
+    Resident::Unknown
 }
 
 /// Reads until it can be told; `None` if the other side ends before.
@@ -109,7 +109,7 @@ fn recognise(words: &[u8], cluster: &str) -> Option<Resident> {
         Err(_) if words.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace()) => {
             return Some(Resident::Memcached);
         }
-        Err(_) => return Some(Resident::Stranger),
+        Err(_) => return Some(Resident::Unknown),
     };
     match preamble.check(cluster) {
         Ok(()) => Some(Resident::Node(preamble.sender, preamble.generation)),
@@ -118,7 +118,7 @@ fn recognise(words: &[u8], cluster: &str) -> Option<Resident> {
         Err(PreambleError::Cluster(_)) => match frame::decode(&mut words) {
             Ok(None) => None,
             Ok(Some(Message::Request(_, Request::Control(ControlRequest::Ring { from, message })))) => {
-                let RingMessage::OtherCluster { cluster } = message else { return Some(Resident::Stranger) };
+                let RingMessage::OtherCluster { cluster } = message else { return Some(Resident::Unknown) };
                 Some(Resident::OfAnotherCluster(Some((from, cluster))))
             }
             _ => Some(Resident::OfAnotherCluster(None)),

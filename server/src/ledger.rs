@@ -50,7 +50,7 @@ impl<K: Ord, V: Account> Ledger<K, V> {
     }
 
     /// An owner's; a new one if the owner is not known.
-    pub(crate) fn open(&mut self, now: Mono, owner: K, new: impl FnOnce() -> V) -> Arc<V> {
+    pub(crate) fn get_or_insert(&mut self, now: Mono, owner: K, new: impl FnOnce() -> V) -> Arc<V> {
         if let Some(account) = self.accounts.get(&owner) {
             return Arc::clone(account);
         }
@@ -84,17 +84,18 @@ mod tests {
     #[test]
     fn owners_are_forgotten_once_they_are_like_new_ones() {
         let mut ledger = Ledger::new(budget());
-        let held = ledger.open(at(0), OWNERS_MAX, budget);
+        let held = ledger.get_or_insert(at(0), OWNERS_MAX, budget);
         for owner in 0..OWNERS_MAX - 1 {
-            ledger.open(at(0), owner, budget).spend(at(0), 1);
+            ledger.get_or_insert(at(0), owner, budget).spend(at(0), 1);
         }
         assert!(ledger.find(&5).is_some() && ledger.accounts.len() == OWNERS_MAX);
         // No room: they share one.
-        let late = [ledger.open(at(1), usize::MAX, budget), ledger.open(at(1), usize::MAX - 1, budget)];
+        let late =
+            [ledger.get_or_insert(at(1), usize::MAX, budget), ledger.get_or_insert(at(1), usize::MAX - 1, budget)];
         assert!(Arc::ptr_eq(&late[0], &late[1]) && ledger.find(&usize::MAX).is_none());
-        assert!(Arc::ptr_eq(&held, &ledger.open(at(1), OWNERS_MAX, budget)));
+        assert!(Arc::ptr_eq(&held, &ledger.get_or_insert(at(1), OWNERS_MAX, budget)));
         // Once the others have their budgets back, there is.
-        ledger.open(at(10), usize::MAX, budget).spend(at(10), 1);
+        ledger.get_or_insert(at(10), usize::MAX, budget).spend(at(10), 1);
         assert!(ledger.find(&usize::MAX).is_some() && ledger.find(&5).is_none());
         assert_eq!(ledger.accounts.len(), 2, "the one that is held, and the new one");
     }

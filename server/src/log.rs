@@ -46,7 +46,7 @@ const RECENT_LINE_BYTES_MAX: usize = 500;
 /// Starts logging for the whole process. A second call changes nothing: tests run several nodes in one process.
 pub(crate) fn start(config: &Config) {
     let level = match config.verbosity {
-        0 if config.only_warns => LevelFilter::WARN,
+        0 if config.warnings_only => LevelFilter::WARN,
         0 => LevelFilter::INFO,
         1 => LevelFilter::DEBUG,
         _ => LevelFilter::TRACE,

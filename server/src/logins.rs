@@ -39,8 +39,8 @@ impl Failures {
     }
 
     /// Notes a failed login; whether it is the one after which others wait.
-    pub(crate) fn note(&self, now: Mono, from: Option<IpAddr>) -> bool {
-        let limiter = self.0.lock().open(now, from, new_limiter);
+    pub(crate) fn record_failure(&self, now: Mono, from: Option<IpAddr>) -> bool {
+        let limiter = self.0.lock().get_or_insert(now, from, new_limiter);
         let had_some = limiter.has_some_for(now, Priority::First);
         limiter.spend(now, 1);
         had_some && !limiter.has_some_for(now, Priority::First)
@@ -61,14 +61,14 @@ mod tests {
         let (guesser, other) = (Some("10.0.0.1".parse().expect("legal")), Some("10.0.0.2".parse().expect("legal")));
         for failure in 1..=FREE_FAILURES {
             assert!(!failures.slow_down(Mono(5), guesser));
-            assert_eq!(failures.note(Mono(5), guesser), failure == FREE_FAILURES);
+            assert_eq!(failures.record_failure(Mono(5), guesser), failure == FREE_FAILURES);
         }
         assert!(failures.slow_down(Mono(5), guesser));
         assert!(!failures.slow_down(Mono(5), other) && !failures.slow_down(Mono(5), None));
-        assert!(!failures.note(Mono(5), guesser), "told once");
+        assert!(!failures.record_failure(Mono(5), guesser), "told once");
         // It is forgotten in time, however many there were.
         for _ in 0..100_000 {
-            failures.note(Mono(5), guesser);
+            failures.record_failure(Mono(5), guesser);
         }
         assert!(failures.slow_down(Mono(5).after(FORGOTTEN_AFTER), guesser));
         assert!(!failures.slow_down(Mono(5).after(10 * FORGOTTEN_AFTER), guesser));

@@ -13,7 +13,7 @@ use memring_engine::now::Mono;
 use parking_lot::Mutex;
 
 use crate::budget::{Allowance, Budget, Priority};
-use crate::config::{Limit, Whose};
+use crate::config::{LimitScope, RateLimit};
 use crate::gauges::SharedCounter;
 use crate::ledger::{Account, Ledger};
 
@@ -33,7 +33,7 @@ pub(crate) struct Rates {
 /// One limit.
 #[derive(Debug)]
 struct Rule {
-    limit: Limit,
+    limit: RateLimit,
     /// By user and address, where those have budgets of their own.
     purses: Mutex<Ledger<Owner, Purse>>,
     refused: Arc<Refused>,
@@ -64,16 +64,16 @@ pub(crate) struct Share {
 }
 
 impl Rates {
-    pub(crate) fn new(limits: &[Limit]) -> Self {
+    pub(crate) fn new(limits: &[RateLimit]) -> Self {
         let rates = Self { rules: Mutex::default(), generation: AtomicU64::new(0), refused_total: Arc::default() };
         rates.replace(limits);
         rates
     }
 
     /// Replaces the limits. Unchanged ones keep their budgets. Clients keep their shares until they ask for new ones.
-    pub(crate) fn replace(&self, limits: &[Limit]) {
+    pub(crate) fn replace(&self, limits: &[RateLimit]) {
         let mut rules = self.rules.lock();
-        let rule = |limit: &Limit| match rules.iter().find(|rule| rule.limit.to_string() == limit.to_string()) {
+        let rule = |limit: &RateLimit| match rules.iter().find(|rule| rule.limit.to_string() == limit.to_string()) {
             Some(rule) if rule.limit == *limit => Arc::clone(rule),
             previous => Arc::new(Rule {
                 limit: limit.clone(),
@@ -103,28 +103,28 @@ impl Rates {
     }
 
     /// Those that this client is under. Without logins there is no user, and on a Unix socket no address.
-    pub(crate) fn shares(&self, now: Mono, user: Option<&[u8]>, address: Option<IpAddr>) -> Vec<Share> {
-        let share = |rule: &Arc<Rule>| {
+    pub(crate) fn limits_for(&self, now: Mono, user: Option<&[u8]>, address: Option<IpAddr>) -> Vec<Share> {
+        let apply = |rule: &Arc<Rule>| {
             let user = match &rule.limit.users {
-                Whose::All => None,
-                Whose::Each => Some(Box::from(user?)),
-                Whose::Only(name) => (name.as_bytes() == user?).then_some(None)?,
+                LimitScope::All => None,
+                LimitScope::Each => Some(Box::from(user?)),
+                LimitScope::Only(name) => (name.as_bytes() == user?).then_some(None)?,
             };
             let address = match &rule.limit.addresses {
-                Whose::All => None,
-                Whose::Each => Some(address?),
-                Whose::Only(network) => network.has(address?).then_some(None)?,
+                LimitScope::All => None,
+                LimitScope::Each => Some(address?),
+                LimitScope::Only(network) => network.contains(address?).then_some(None)?,
             };
-            let purse = rule.purses.lock().open(now, (user, address), || Purse::of(&rule.limit));
+            let purse = rule.purses.lock().get_or_insert(now, (user, address), || Purse::of(&rule.limit));
             Some(Share { rule: Arc::clone(rule), purse })
         };
         let rules = self.rules.lock().clone();
-        rules.iter().filter_map(share).collect()
+        rules.iter().filter_map(apply).collect()
     }
 }
 
 impl Purse {
-    fn of(limit: &Limit) -> Self {
+    fn of(limit: &RateLimit) -> Self {
         let budget = |rate: Option<u64>| rate.map(|rate| Budget::new(Allowance::new(rate, SECOND)));
         Self { operations: budget(limit.operations), bytes: budget(limit.bytes) }
     }

@@ -73,15 +73,15 @@ const STATES: [(State, &str); 8] = [
 impl Registry {
     /// Adds a client, with the end it came from and the end it came to.
     pub(crate) fn enter_client(&self, from: Endpoint, to: Endpoint, now: Mono) -> Arc<Entry> {
-        self.enter(from, Some(to), State::Read, now)
+        self.add(from, Some(to), State::Read, now)
     }
 
     /// Adds a listener; it stays.
     pub(crate) fn enter_listener(&self, at: Endpoint, now: Mono) {
-        self.enter(at, None, State::Listening, now);
+        self.add(at, None, State::Listening, now);
     }
 
-    fn enter(&self, from: Endpoint, to: Option<Endpoint>, state: State, now: Mono) -> Arc<Entry> {
+    fn add(&self, from: Endpoint, to: Option<Endpoint>, state: State, now: Mono) -> Arc<Entry> {
         let number = self.last.fetch_add(1, Ordering::Relaxed) + 1;
         let (state, last_command) = (AtomicU8::new(state as u8), AtomicU64::new(now.0));
         let is_binary = AtomicBool::new(false);

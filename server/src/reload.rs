@@ -10,7 +10,7 @@ use memring_engine::state::{Levels, MemoryPortion, Namespace, Unmet};
 use memring_protocol::level::Level;
 
 use crate::cgroup;
-use crate::config::{self, Change, Config, Limit, Reread};
+use crate::config::{self, Config, RateLimit, Reread, SettingChange};
 use crate::context::ServerContext;
 use crate::log::UNLIMITED;
 
@@ -26,7 +26,7 @@ pub(crate) struct Reloader {
     memory_limit_bytes: usize,
     /// The namespaces of the start, with the shares in force.
     shares: Vec<Namespace>,
-    limits: Vec<Limit>,
+    limits: Vec<RateLimit>,
 }
 
 impl Reloader {
@@ -51,7 +51,7 @@ impl Reloader {
                 return tracing::error!("cannot reload the configuration, so nothing changed: {}", printable(&error.0));
             }
         };
-        let mut report = Report::default();
+        let mut report = ReloadReport::default();
         self.apply_memory_limit(config.memory_limit_bytes, is_memory_limit_default, &mut report);
         self.apply_levels(config.levels(), &mut report);
         self.apply_shares(&config.namespaces, &mut report);
@@ -59,18 +59,18 @@ impl Reloader {
         for (change, reason) in ignored {
             report.refused(&[change], &reason);
         }
-        let Report { applied, refused } = report;
+        let ReloadReport { applied, refused } = report;
         tracing::info!(target: UNLIMITED, "reloaded --config {path}: {applied} applied, {refused} not applied");
     }
 
-    fn apply_memory_limit(&mut self, requested: usize, is_default: bool, report: &mut Report) {
+    fn apply_memory_limit(&mut self, requested: usize, is_default: bool, report: &mut ReloadReport) {
         let current = self.context.shared.memory_limit_bytes();
         if requested == self.memory_limit_bytes || requested == current {
             self.memory_limit_bytes = requested;
             return;
         }
         let size = |bytes: usize| MemoryPortion::Bytes(bytes as u64).to_string();
-        let change = |from, to| [Change { name: "memory-limit".to_owned(), from: size(from), to: size(to) }];
+        let change = |from, to| [SettingChange { name: "memory-limit".to_owned(), from: size(from), to: size(to) }];
         let allowed = cgroup::memory_limit_max(&self.started).map_or(requested, |max| requested.min(max.max(current)));
         let refusal = if is_default && requested < current {
             // A file that an editor has only half written must not empty the cache.
@@ -103,7 +103,7 @@ impl Reloader {
     }
 
     /// Applies all levels or none, because read and write levels are chosen to fit each other.
-    fn apply_levels(&self, requested: Levels, report: &mut Report) {
+    fn apply_levels(&self, requested: Levels, report: &mut ReloadReport) {
         let shared = &self.context.shared;
         let current = shared.levels();
         let changes = level_changes(&current, &requested);
@@ -120,7 +120,7 @@ impl Reloader {
         }
     }
 
-    fn apply_shares(&mut self, requested: &[Namespace], report: &mut Report) {
+    fn apply_shares(&mut self, requested: &[Namespace], report: &mut ReloadReport) {
         let is_known = |namespace: &Namespace| self.started.namespaces.iter().any(|own| own.prefix == namespace.prefix);
         let (known, new): (Vec<_>, Vec<_>) = requested.iter().cloned().partition(is_known);
         report.refused(&share_changes(&[], &new), "the share of a new prefix needs a restart");
@@ -135,7 +135,7 @@ impl Reloader {
         }
     }
 
-    fn apply_limits(&mut self, requested: Vec<Limit>, report: &mut Report) {
+    fn apply_limits(&mut self, requested: Vec<RateLimit>, report: &mut ReloadReport) {
         let changes = limit_changes(&self.limits, &requested);
         if !changes.is_empty() {
             self.context.resources.rates.replace(&requested);
@@ -147,29 +147,29 @@ impl Reloader {
 
 /// Logs changes, and counts them.
 #[derive(Default)]
-struct Report {
+struct ReloadReport {
     applied: usize,
     refused: usize,
 }
 
-impl Report {
-    fn applied(&mut self, changes: &[Change]) {
+impl ReloadReport {
+    fn applied(&mut self, changes: &[SettingChange]) {
         self.applied += changes.len();
-        for Change { name, from, to } in changes {
+        for SettingChange { name, from, to } in changes {
             tracing::info!(target: UNLIMITED, "{}", printable(&format!("changed {name} from {from} to {to}")));
         }
     }
 
-    fn refused(&mut self, changes: &[Change], reason: &str) {
+    fn refused(&mut self, changes: &[SettingChange], reason: &str) {
         self.refused += changes.len();
-        for Change { name, from, to } in changes {
+        for SettingChange { name, from, to } in changes {
             let line = format!("cannot change {name} from {from} to {to}: {reason}");
             tracing::warn!(target: UNLIMITED, "{}", printable(&line));
         }
     }
 }
 
-fn level_changes(old: &Levels, new: &Levels) -> Vec<Change> {
+fn level_changes(old: &Levels, new: &Levels) -> Vec<SettingChange> {
     let unmet = |levels: &Levels| Some(if levels.unmet == Unmet::Error { "error" } else { "miss" });
     let own = [
         change("read".to_owned(), old.read, new.read, "(default)"),
@@ -181,7 +181,7 @@ fn level_changes(old: &Levels, new: &Levels) -> Vec<Change> {
     own.into_iter().flatten().chain(namespace_changes(&old.namespaces, &new.namespaces, fields, "(default)")).collect()
 }
 
-fn share_changes(old: &[Namespace], new: &[Namespace]) -> Vec<Change> {
+fn share_changes(old: &[Namespace], new: &[Namespace]) -> Vec<SettingChange> {
     let fields: [Field<MemoryPortion>; 2] =
         [("memory_min", |namespace| namespace.memory_min), ("memory_max", |namespace| namespace.memory_max)];
     namespace_changes(old, new, fields, "none")
@@ -195,7 +195,7 @@ fn namespace_changes<T: PartialEq + ToString>(
     new: &[Namespace],
     fields: [Field<T>; 2],
     unset: &str,
-) -> Vec<Change> {
+) -> Vec<SettingChange> {
     let prefixes: BTreeSet<&[u8]> = old.iter().chain(new).map(|namespace| &namespace.prefix[..]).collect();
     let mut changes = Vec::new();
     for prefix in prefixes {
@@ -212,11 +212,11 @@ fn namespace_changes<T: PartialEq + ToString>(
     changes
 }
 
-fn limit_changes(old: &[Limit], new: &[Limit]) -> Vec<Change> {
+fn limit_changes(old: &[RateLimit], new: &[RateLimit]) -> Vec<SettingChange> {
     let names: BTreeSet<String> = old.iter().chain(new).map(ToString::to_string).collect();
     let mut changes = Vec::new();
     for name in names {
-        let rates = |all: &[Limit]| {
+        let rates = |all: &[RateLimit]| {
             let limit = all.iter().find(|limit| limit.to_string() == name);
             limit.map_or((None, None), |limit| (limit.operations, limit.bytes.map(MemoryPortion::Bytes)))
         };
@@ -227,9 +227,9 @@ fn limit_changes(old: &[Limit], new: &[Limit]) -> Vec<Change> {
     changes
 }
 
-fn change<T: PartialEq + ToString>(name: String, old: Option<T>, new: Option<T>, unset: &str) -> Option<Change> {
+fn change<T: PartialEq + ToString>(name: String, old: Option<T>, new: Option<T>, unset: &str) -> Option<SettingChange> {
     let shown = |value: &Option<T>| value.as_ref().map_or_else(|| unset.to_owned(), ToString::to_string);
-    (old != new).then(|| Change { name, from: shown(&old), to: shown(&new) })
+    (old != new).then(|| SettingChange { name, from: shown(&old), to: shown(&new) })
 }
 
 /// Escapes control characters, so that a value of the file cannot break a log line.

@@ -49,7 +49,7 @@ use crate::profile::Profiler;
 use crate::rates::Rates;
 use crate::reactor::Remote;
 use crate::reload::Reloader;
-use crate::security::gossip::Gossip;
+use crate::security::gossip::SecureGossipSocket;
 use crate::signals::{Hangups, Signals, Stop};
 use crate::spans::Traces;
 use crate::stopwatch::Latencies;
@@ -131,7 +131,7 @@ struct Process {
     /// By which workers are told to look at the phase, and at the rate limits.
     remotes: Rc<RefCell<Vec<Arc<Remote>>>>,
     stopping: Arc<AtomicBool>,
-    reading_back: Arc<Progress>,
+    restore_progress: Arc<Progress>,
     findings: Arc<Findings>,
 }
 
@@ -161,16 +161,16 @@ async fn run(
     if !process.take_items_back(config, dir.as_ref(), &mut signals).await? {
         return Ok(());
     }
-    let (clients, peers) = sockets::open(sockets.clients, sockets.peers, config.repeated.backlog)?;
+    let (clients, peers) = sockets::open(sockets.clients, sockets.peers, config.compat.backlog)?;
     hello::log_banner(config, process.shared.settings(), &clients, sockets.local_addresses);
     let traces = Traces::start(config, &process.context, clock);
     let (workers, handles) = start_workers(&process, config.io, traces.as_ref())?;
     let disk = dir.as_ref().map(HintDisk::start).transpose();
     let (disk, hint_answers) = disk.map_err(|error| format!("cannot use the data folder: {error}"))?.unzip();
-    let (end, must_end) = oneshot::channel();
-    let gossip = Gossip::new(sockets.gossip, Arc::clone(&security), clock, &config.cluster_name);
+    let (exit, must_end) = oneshot::channel();
+    let gossip = SecureGossipSocket::new(sockets.gossip, Arc::clone(&security), clock, &config.cluster_name);
     let gossip = gossip.map_err(|error| format!("cannot seal gossip: {error}"))?;
-    let control = control_loop(&process, Outside::new(Rc::new(gossip), disk, Arc::clone(&process.context), end))?;
+    let control = control_loop(&process, Outside::new(Rc::new(gossip), disk, Arc::clone(&process.context), exit))?;
     if let Some(hint_answers) = hint_answers {
         tokio::task::spawn_local(hint_disk::receive_answers(Rc::clone(&control), hint_answers));
     }
@@ -202,7 +202,7 @@ async fn run(
         () = until_one_ends(&handles) => Err("a worker thread has ended".to_owned()),
         Ok(reason) = must_end => Err(reason),
     };
-    let is_quiet = process.end(handles).await;
+    let is_quiet = process.join_workers(handles).await;
     if let Some(until) = keep_until {
         hint_disk::save(&control, &process.shared).await;
         // A worker that still runs could acknowledge a write that the saved copies lack.
@@ -251,7 +251,7 @@ impl Process {
             phase: watch::Sender::new(Phase::Serving),
             remotes: Rc::default(),
             stopping: Arc::new(AtomicBool::new(false)),
-            reading_back: Arc::new(Progress::new()),
+            restore_progress: Arc::new(Progress::new()),
             findings,
         })
     }
@@ -259,7 +259,7 @@ impl Process {
     /// Tells all threads how far the process is.
     fn enter_phase(&self, phase: Phase) {
         self.phase.send_replace(phase);
-        self.remotes.borrow().iter().for_each(|remote| remote.call());
+        self.remotes.borrow().iter().for_each(|remote| remote.notify());
     }
 
     fn spawn_stats_publisher(&self) {
@@ -274,10 +274,10 @@ impl Process {
             clock: self.clock,
             heartbeats: self.heartbeats.clone(),
             stopping: Arc::clone(&self.stopping),
-            reading_back: Arc::clone(&self.reading_back),
+            restore_progress: Arc::clone(&self.restore_progress),
             control,
             metrics: Metrics { context: Arc::clone(&self.context), latencies: self.latencies.clone() },
-            rounds: admin::rounds(),
+            fan_outs: admin::fan_out_limit(),
             profiler: config.profiling.then(Profiler::new),
         }
     }
@@ -289,7 +289,7 @@ impl Process {
         tokio::task::spawn_local(hangups.for_each(move || {
             context.auth.iter().for_each(Auth::reload);
             reloader.reload();
-            remotes.borrow().iter().for_each(|remote| remote.call());
+            remotes.borrow().iter().for_each(|remote| remote.notify());
             // It is told there if a file is wrong.
             let _ = context.security.reload();
         }));

@@ -75,7 +75,7 @@ impl BoundTcp {
         socket.set_tcp_keepalive(&keepalive.with_retries(QUESTIONS))?;
         socket.bind(&address.into())?;
         let address = socket.local_addr()?.as_socket().unwrap_or(address);
-        Ok(Self { socket, address, flag: flag.to_owned(), tls: ListenTls::AsOthers, protocol: None, prefix: None })
+        Ok(Self { socket, address, flag: flag.to_owned(), tls: ListenTls::Inherit, protocol: None, prefix: None })
     }
 
     /// Opens it.
@@ -176,8 +176,8 @@ pub(crate) async fn bind(config: &Config) -> Result<Sockets, String> {
     let Ports { mut clients, peers, admin, advertised } = Binder::default().bind_all(config).await?;
     let client_addresses: Vec<SocketAddr> = clients.iter().filter_map(ClientSocket::tcp_address).collect();
     // Nobody is told of the others: whoever is told of a port asks there for whole keys.
-    let whole = clients.iter().filter(|client| client.has_whole_keys());
-    let advertised_addresses: Vec<SocketAddr> = whole.filter_map(ClientSocket::tcp_address).collect();
+    let unprefixed = clients.iter().filter(|client| client.has_whole_keys());
+    let advertised_addresses: Vec<SocketAddr> = unprefixed.filter_map(ClientSocket::tcp_address).collect();
     let local_addresses = [peers.address, admin.address];
     let [peer_port, admin_port] = local_addresses.map(|address| address.port());
     let admin = admin.listen(BACKLOG)?;
@@ -337,7 +337,7 @@ mod tests {
             let entry = |host: &str| ListenAddress {
                 host: host.to_owned(),
                 port: Some(free.port()),
-                tls: ListenTls::AsOthers,
+                tls: ListenTls::Inherit,
                 protocol: None,
                 prefix: String::new(),
             };

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use memring_engine::now::Mono;
 use memring_engine::state::Counter;
-use memring_engine::worker::{AnswerStatus, Answered};
+use memring_engine::worker::{AnswerStatus, FastAnswer};
 use memring_protocol::level::Level;
 use memring_protocol::message::StoreMode;
 use memring_protocol::text::{Command, Direction, Response, StoreVerb};
@@ -128,14 +128,14 @@ impl CommandLabel {
         LEVELS[usize::from(self.0) % LEVELS.len()]
     }
 
-    fn kind(self, outcome: Outcome) -> Kind {
-        Kind(self.0 * OUTCOMES.len() as u16 + outcome as u16)
+    fn series(self, outcome: CommandOutcome) -> Series {
+        Series(self.0 * OUTCOMES.len() as u16 + outcome as u16)
     }
 }
 
 /// What came of a command: a place in [`OUTCOMES`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Outcome {
+pub(crate) enum CommandOutcome {
     /// Something was found, or done.
     Hit,
     /// There was nothing; also a read that too few copies could answer, where that is told as a miss.
@@ -147,7 +147,7 @@ pub(crate) enum Outcome {
     Unmet,
 }
 
-impl Outcome {
+impl CommandOutcome {
     pub(crate) fn name(self) -> &'static str {
         OUTCOMES[self as usize]
     }
@@ -168,7 +168,7 @@ impl Outcome {
     }
 }
 
-impl From<AnswerStatus> for Outcome {
+impl From<AnswerStatus> for CommandOutcome {
     fn from(status: AnswerStatus) -> Self {
         match status {
             AnswerStatus::Hit => Self::Hit,
@@ -180,7 +180,7 @@ impl From<AnswerStatus> for Outcome {
 
 /// A command, its level and what came of it: a place among all histograms.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Kind(u16);
+struct Series(u16);
 
 /// How many kinds there are: what bounds the series.
 const KINDS: usize = COMMANDS.len() * LEVELS.len() * OUTCOMES.len();
@@ -244,8 +244,8 @@ impl Latencies {
         Self { each: (0..KINDS).map(|_| Histogram::default()).collect() }
     }
 
-    fn add(&self, kind: Kind, us: u64, count: u64) {
-        let histogram = &self.each[usize::from(kind.0)];
+    fn add(&self, series: Series, us: u64, count: u64) {
+        let histogram = &self.each[usize::from(series.0)];
         histogram.counts[bucket_of(us)].add(count);
         histogram.sum_us.add(us * count);
     }
@@ -253,15 +253,16 @@ impl Latencies {
     /// Those that are not empty, of all workers together.
     pub(crate) fn sums(workers: &[Arc<Self>]) -> Vec<Summed> {
         let mut sums = Vec::new();
-        for kind in 0..KINDS {
-            let (rest, outcome) = (kind / OUTCOMES.len(), kind % OUTCOMES.len());
+        for series in 0..KINDS {
+            let (rest, outcome) = (series / OUTCOMES.len(), series % OUTCOMES.len());
             let mut sum = Summed {
                 command: COMMANDS[rest / LEVELS.len()],
                 level: LEVELS[rest % LEVELS.len()],
                 outcome: OUTCOMES[outcome],
                 ..Summed::default()
             };
-            for histogram in workers.iter().map(|worker| &worker.each[kind]).filter(|histogram| !histogram.is_empty()) {
+            for histogram in workers.iter().map(|worker| &worker.each[series]).filter(|histogram| !histogram.is_empty())
+            {
                 for (total, count) in sum.counts.iter_mut().zip(&histogram.counts) {
                     *total += count.value();
                 }
@@ -282,15 +283,15 @@ pub(crate) struct Stopwatch {
     /// When the turn began that is under way.
     slice_start: Cell<Mono>,
     /// What was answered in it last, and how often in a row: those that come together are mostly alike.
-    last: Cell<(Kind, u32)>,
+    last: Cell<(Series, u32)>,
     /// What was answered before that, if anything was.
     has_before: Cell<bool>,
-    before: RefCell<SmallVec<[(Kind, u32); KINDS_AT_ONCE]>>,
+    before: RefCell<SmallVec<[(Series, u32); KINDS_AT_ONCE]>>,
 }
 
 impl Stopwatch {
     pub(crate) fn new(latencies: Option<Arc<Latencies>>) -> Self {
-        let (slice_start, last) = (Cell::new(NO_SLICE), Cell::new((Kind(0), 0)));
+        let (slice_start, last) = (Cell::new(NO_SLICE), Cell::new((Series(0), 0)));
         Self { latencies, slice_start, last, has_before: Cell::new(false), before: RefCell::default() }
     }
 
@@ -306,58 +307,58 @@ impl Stopwatch {
 
     /// They have run as far as they can: what was answered has taken until now.
     pub(crate) fn end_slice(&self, now: impl FnOnce() -> Mono) {
-        let begun = self.slice_start.replace(NO_SLICE);
-        let (kind, count) = self.last.get();
+        let started = self.slice_start.replace(NO_SLICE);
+        let (series, count) = self.last.get();
         if count == 0 {
             return;
         }
         let Some(latencies) = &self.latencies else { return };
-        let us = now().0.saturating_sub(begun.0);
-        latencies.add(kind, us, count.into());
-        self.last.set((kind, 0));
+        let us = now().0.saturating_sub(started.0);
+        latencies.add(series, us, count.into());
+        self.last.set((series, 0));
         if self.has_before.replace(false) {
-            self.before.borrow_mut().drain(..).for_each(|(kind, count)| latencies.add(kind, us, count.into()));
+            self.before.borrow_mut().drain(..).for_each(|(series, count)| latencies.add(series, us, count.into()));
         }
     }
 
     /// A command was answered by the node alone, in the turn that is under way.
     #[inline]
-    pub(crate) fn answered_alone(&self, command: &Command<'_>, answered: Answered) {
+    pub(crate) fn answered_alone(&self, command: &Command<'_>, answered: FastAnswer) {
         if self.is_on()
             && let Some(label) = CommandLabel::of(command, answered.level)
         {
-            self.note(label.kind(answered.status.into()));
+            self.note(label.series(answered.status.into()));
         }
     }
 
     /// A command that was begun at `begun` is answered now.
-    pub(crate) fn answered(&self, label: Option<CommandLabel>, outcome: Outcome, begun: Mono, now: Mono) {
+    pub(crate) fn answered(&self, label: Option<CommandLabel>, outcome: CommandOutcome, started: Mono, now: Mono) {
         let (Some(latencies), Some(label)) = (&self.latencies, label) else { return };
-        let kind = label.kind(outcome);
-        if self.slice_start.get() == begun {
-            self.note(kind);
+        let series = label.series(outcome);
+        if self.slice_start.get() == started {
+            self.note(series);
         } else {
-            latencies.add(kind, now.0.saturating_sub(begun.0), 1);
+            latencies.add(series, now.0.saturating_sub(started.0), 1);
         }
     }
 
     #[inline]
-    fn note(&self, kind: Kind) {
+    fn note(&self, series: Series) {
         let (last, count) = self.last.get();
-        if last == kind || count == 0 {
-            self.last.set((kind, count + 1));
+        if last == series || count == 0 {
+            self.last.set((series, count + 1));
         } else {
             self.note_before(last, count);
-            self.last.set((kind, 1));
+            self.last.set((series, 1));
         }
     }
 
-    fn note_before(&self, kind: Kind, count: u32) {
+    fn note_before(&self, series: Series, count: u32) {
         self.has_before.set(true);
         let mut before = self.before.borrow_mut();
-        match before.iter_mut().rev().find(|(known, _)| *known == kind) {
+        match before.iter_mut().rev().find(|(known, _)| *known == series) {
             Some((_, known)) => *known += count,
-            None => before.push((kind, count)),
+            None => before.push((series, count)),
         }
     }
 }
@@ -402,11 +403,11 @@ mod tests {
         let watch = Stopwatch::new(Some(Arc::clone(&latencies)));
         watch.begin_slice(Mono(1000));
         for status in [AnswerStatus::Hit, AnswerStatus::Miss, AnswerStatus::Hit] {
-            watch.answered_alone(&command(), Answered { status, level: Some(Level::One) });
+            watch.answered_alone(&command(), FastAnswer { status, level: Some(Level::One) });
         }
         let label = CommandLabel::of(&command(), Some(Level::One));
-        watch.answered(label, Outcome::Hit, Mono(1000), Mono(1000));
-        watch.answered_alone(&Command::MetaNoop, Answered { status: AnswerStatus::Hit, level: None });
+        watch.answered(label, CommandOutcome::Hit, Mono(1000), Mono(1000));
+        watch.answered_alone(&Command::MetaNoop, FastAnswer { status: AnswerStatus::Hit, level: None });
         watch.end_slice(|| Mono(1051));
         let (hits, misses) = (counts(&[(1, 3)]), counts(&[(1, 1)]));
         let expected = [("delete one hit".to_owned(), hits, 153), ("delete one miss".to_owned(), misses, 51)];
@@ -420,9 +421,9 @@ mod tests {
         let latencies = Arc::new(Latencies::new());
         let watch = Stopwatch::new(Some(Arc::clone(&latencies)));
         let label = CommandLabel::of(&command(), None);
-        watch.answered(label, Outcome::Unmet, Mono(1000), Mono(1050));
+        watch.answered(label, CommandOutcome::Unmet, Mono(1000), Mono(1050));
         watch.begin_slice(Mono(11_001_001));
-        watch.answered(label, Outcome::Unmet, Mono(1000), Mono(11_001_001));
+        watch.answered(label, CommandOutcome::Unmet, Mono(1000), Mono(11_001_001));
         watch.end_slice(|| panic!("nothing of this turn was answered"));
         let expected = [("delete none unmet".to_owned(), counts(&[(0, 1), (17, 1)]), 11_000_051)];
         assert_eq!(summaries(&latencies), expected);
@@ -432,8 +433,8 @@ mod tests {
     fn off_it_measures_nothing() {
         let watch = Stopwatch::new(None);
         watch.begin_slice(Mono(0));
-        watch.answered_alone(&command(), Answered { status: AnswerStatus::Hit, level: None });
-        watch.answered(CommandLabel::of(&command(), None), Outcome::Hit, Mono(0), Mono(0));
+        watch.answered_alone(&command(), FastAnswer { status: AnswerStatus::Hit, level: None });
+        watch.answered(CommandLabel::of(&command(), None), CommandOutcome::Hit, Mono(0), Mono(0));
         watch.end_slice(|| panic!("the clock need not be read"));
         assert!(!watch.is_on());
     }
@@ -444,8 +445,14 @@ mod tests {
         let (flush, level) = (Command::FlushAll { exptime: None, quiet: false }, None);
         for (command, level) in [(command(), Some(Level::One)), (flush, level)] {
             let label = CommandLabel::of(&command, level).expect("it is timed");
-            for outcome in [Outcome::Hit, Outcome::Miss, Outcome::Error, Outcome::Refused, Outcome::Unmet] {
-                indexes.push(label.kind(outcome).0);
+            for outcome in [
+                CommandOutcome::Hit,
+                CommandOutcome::Miss,
+                CommandOutcome::Error,
+                CommandOutcome::Refused,
+                CommandOutcome::Unmet,
+            ] {
+                indexes.push(label.series(outcome).0);
             }
         }
         indexes.sort_unstable();

@@ -105,7 +105,7 @@ impl Worker {
     /// Hands over what was read from disks.
     fn take_read(&self, thread: &Rc<WorkerLoop>) {
         let Some(disks) = &self.context.disks else { return };
-        for (read, loaded) in disks.take(self.number.into()) {
+        for (read, loaded) in disks.take_completed(self.number.into()) {
             thread.call(|node, now, fx| node.on_disk_read(now, read, &loaded, fx));
         }
     }
@@ -114,15 +114,15 @@ impl Worker {
     fn take_some(&mut self, thread: &Rc<WorkerLoop>) {
         for _ in 0..HANDOFF_BATCH_MAX {
             let Ok(handoff) = self.handoffs.try_recv() else { return };
-            take(thread, handoff);
+            accept_handoff(thread, handoff);
         }
-        thread.reactor.remote().call();
+        thread.reactor.remote().notify();
     }
 }
 
-fn take(thread: &Rc<WorkerLoop>, handoff: Handoff) {
+fn accept_handoff(thread: &Rc<WorkerLoop>, handoff: Handoff) {
     match handoff {
-        Handoff::Client(stream, session, admission) => connection::enter(thread, stream, session, admission),
+        Handoff::Client(stream, session, admission) => connection::serve(thread, stream, session, admission),
         Handoff::Peer(stream, caller, input, permit) => link::serve(thread, stream, caller, input, permit),
     }
 }

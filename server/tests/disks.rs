@@ -4,7 +4,7 @@
 use std::net::TcpStream;
 use std::process::ExitCode;
 
-use memring_server::config::{Config, DiskFile};
+use memring_server::config::{Config, DiskSpec};
 
 use crate::node::{Client, OneNode, free_port};
 
@@ -32,7 +32,7 @@ fn stat(client: &mut Client<TcpStream>, name: &str) -> u64 {
 #[test]
 fn values_on_disk_are_read_and_changed_like_those_in_memory() {
     let folder = tempfile::tempdir().expect("a folder");
-    let file = |name: &str| DiskFile { path: folder.path().join(name), bytes: 128 << 20 };
+    let file = |name: &str| DiskSpec { path: folder.path().join(name), bytes: 128 << 20 };
     let node = OneNode::start(Config {
         memory_limit_bytes: MEMORY_BYTES,
         item_bytes_max: 1 << 20,
@@ -72,7 +72,7 @@ fn values_on_disk_are_read_and_changed_like_those_in_memory() {
 #[test]
 fn a_file_that_cannot_be_used_ends_the_node_unless_memcached_would_have_had_it() {
     let folder = tempfile::tempdir().expect("a folder");
-    let disks = vec![DiskFile { path: folder.path().join("no/such/folder/file"), bytes: 64 << 20 }];
+    let disks = vec![DiskSpec { path: folder.path().join("no/such/folder/file"), bytes: 64 << 20 }];
     let node = OneNode::start(Config { disks: disks.clone(), disks_may_fail: true, ..Config::default() });
     node.connect().check("set a 0 0 1\r\nx\r\nget a\r\n", "STORED\r\nVALUE a 0 1\r\nx\r\nEND\r\n");
     let ports = [(); 3].map(|()| free_port());

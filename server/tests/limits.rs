@@ -6,15 +6,21 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use memring_server::config::{Accounts, AuthFile, Config, Limit, Whose};
+use memring_server::config::{Accounts, AuthFile, Config, LimitScope, RateLimit};
 use socket2::{Domain, Socket, Type};
 
 use crate::node::{Client, OneNode, pause, until};
 
 const LIMITED: &str = "SERVER_ERROR rate limit exceeded";
 
-fn limit(prefix: &str, operations: Option<u64>, bytes: Option<u64>) -> Limit {
-    Limit { users: Whose::All, addresses: Whose::All, prefix: prefix.as_bytes().to_vec(), operations, bytes }
+fn limit(prefix: &str, operations: Option<u64>, bytes: Option<u64>) -> RateLimit {
+    RateLimit {
+        users: LimitScope::All,
+        addresses: LimitScope::All,
+        prefix: prefix.as_bytes().to_vec(),
+        operations,
+        bytes,
+    }
 }
 
 fn with_users(users: &str, config: Config) -> OneNode {
@@ -151,9 +157,9 @@ fn bytes_are_counted_both_ways() {
 #[test]
 fn users_and_addresses_have_limits_of_their_own() {
     let limits = vec![
-        Limit { users: Whose::Each, ..limit("", Some(4), None) },
-        Limit { users: Whose::Only("b".to_owned()), ..limit("", Some(1), None) },
-        Limit { addresses: Whose::Each, ..limit("only:", Some(2), None) },
+        RateLimit { users: LimitScope::Each, ..limit("", Some(4), None) },
+        RateLimit { users: LimitScope::Only("b".to_owned()), ..limit("", Some(1), None) },
+        RateLimit { addresses: LimitScope::Each, ..limit("only:", Some(2), None) },
     ];
     let node = with_users("a:x\nb:x\nc:x\nd:x\ne:x\n", Config { limits, ..Config::default() });
     let enter = |mut client: Client<TcpStream>, user: &str| {

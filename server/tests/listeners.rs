@@ -14,7 +14,7 @@ use memring_server::config::{Accounts, AuthFile, Config, ListenAddress, ListenTl
 use crate::node::{Client, OneNode, free_port, pause, until};
 
 fn listen_address(host: &str, port: Option<u16>) -> ListenAddress {
-    ListenAddress { host: host.to_owned(), port, tls: ListenTls::AsOthers, protocol: None, prefix: String::new() }
+    ListenAddress { host: host.to_owned(), port, tls: ListenTls::Inherit, protocol: None, prefix: String::new() }
 }
 
 /// A folder that goes with the test, and a path in it.

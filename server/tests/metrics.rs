@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use memring_engine::state::{MemoryPortion, Namespace};
-use memring_server::config::{Config, DiskFile, JoinTarget, Limit, Whose};
+use memring_server::config::{Config, DiskSpec, JoinTarget, LimitScope, RateLimit};
 
 use crate::node::{OneNode, free_port};
 
@@ -208,12 +208,12 @@ fn what_clients_send_makes_no_series() {
 
 #[test]
 fn the_documents_describe_every_metric() {
-    let (users, addresses) = (Whose::All, Whose::All);
-    let limit = Limit { users, addresses, prefix: b"a:".to_vec(), operations: Some(1), bytes: None };
+    let (users, addresses) = (LimitScope::All, LimitScope::All);
+    let limit = RateLimit { users, addresses, prefix: b"a:".to_vec(), operations: Some(1), bytes: None };
     let share =
         Namespace { prefix: b"a:".to_vec(), memory_min: Some(MemoryPortion::Percent(1)), ..Namespace::default() };
     let folder = tempfile::tempdir().expect("a folder");
-    let disks = vec![DiskFile { path: folder.path().join("values"), bytes: 64 << 20 }];
+    let disks = vec![DiskSpec { path: folder.path().join("values"), bytes: 64 << 20 }];
     let node = OneNode::start(Config { limits: vec![limit], namespaces: vec![share], disks, ..Config::default() });
     node.connect().check("set a 0 0 1\r\nx\r\n", "STORED\r\n");
     let scrape = Scrape::text(&node);

@@ -6,7 +6,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::Shutdown;
 use std::time::Duration;
 
-use memring_server::config::{Config, Io, Repeated};
+use memring_server::config::{Config, IoBackend, Repeated};
 
 use crate::node::{OneNode, pause};
 
@@ -26,7 +26,7 @@ fn commands_are_answered_in_order_however_they_arrive() {
 
 #[test]
 fn concurrent_clients_each_get_their_own_value() {
-    for io in [Io::Auto, Io::Epoll] {
+    for io in [IoBackend::Auto, IoBackend::Epoll] {
         let node = OneNode::start(Config { io, threads: Some(1), ..Config::default() });
         let mut clients: Vec<_> = (0..40).map(|_| node.connect()).collect();
         for round in 0..50 {
@@ -49,7 +49,7 @@ fn concurrent_clients_each_get_their_own_value() {
 
 #[test]
 fn a_client_that_ends_its_side_with_its_last_request_is_answered_and_closed() {
-    for io in [Io::Auto, Io::Epoll] {
+    for io in [IoBackend::Auto, IoBackend::Epoll] {
         let node = OneNode::start(Config { io, ..Config::default() });
         for _ in 0..100 {
             let mut client = node.connect();
@@ -129,7 +129,7 @@ fn a_connection_ends_after_what_it_is_owed() {
 #[test]
 fn a_client_of_another_protocol_is_closed_at_once() {
     let repeated = Repeated { protocol: "ascii", ..Repeated::default() };
-    let node = OneNode::start(Config { repeated, ..Config::default() });
+    let node = OneNode::start(Config { compat: repeated, ..Config::default() });
     let mut get = b"\x80\x00\x00\x03\0\0\0\0\0\0\0\x03".to_vec();
     get.extend([0; 12]);
     get.extend(b"key");

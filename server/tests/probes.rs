@@ -30,7 +30,7 @@ fn default_checks(node: &OneNode) -> [String; 5] {
 #[test]
 fn open_probes_answer_default_checks_and_nothing_else() {
     #[expect(clippy::disallowed_methods, reason = "certificates are checked against the real time")]
-    let validity = Validity { now: SystemTime::now(), lasts: Duration::from_secs(86_400) };
+    let validity = Validity { now: SystemTime::now(), duration: Duration::from_secs(86_400) };
     let signed = Authority::new(validity).and_then(|(ca, _)| ca.sign(&["n1".to_owned()], validity)).expect("signed");
     let folder = tempfile::tempdir().expect("a folder");
     let [tls_cert, admin_token_file] =

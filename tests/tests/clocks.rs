@@ -145,11 +145,11 @@ fn n_seconds_are_n_seconds_on_every_copy_whichever_command_gives_them() {
                 let (answer, before, after) = timed_request(&mut cluster, node, &gives.replace("KEY", &key));
                 cluster.run_for(Duration::from_millis(200));
                 for copy in ALL {
-                    let ends = cluster.ends(copy, &key).and_then(Expiry::unix_millis);
+                    let ends = cluster.expiry(copy, &key).and_then(Expiry::unix_millis);
                     let ends = ends.unwrap_or_else(|| panic!("{gives}: {answer:?}, and no end on node {copy}"));
                     let (first, last) = (before + 5000 - TOGETHER_MS, after + 5000 + TOGETHER_MS);
                     assert!((first..=last).contains(&ends), "{gives} ends after {} ms on {copy}", ends - before);
-                    assert_eq!(Some(ends), cluster.ends(0, &key).and_then(Expiry::unix_millis), "{gives} on {copy}");
+                    assert_eq!(Some(ends), cluster.expiry(0, &key).and_then(Expiry::unix_millis), "{gives} on {copy}");
                 }
             }
         }
@@ -171,7 +171,7 @@ fn beside_nodes_that_know_whole_seconds_an_item_ends_no_sooner_and_a_second_late
             assert_eq!(answer, Response::Stored);
             cluster.run_for(Duration::from_millis(317));
             for copy in ALL {
-                let ends = cluster.ends(copy, &key).and_then(Expiry::unix_millis).expect("every node is a home");
+                let ends = cluster.expiry(copy, &key).and_then(Expiry::unix_millis).expect("every node is a home");
                 let (first, last) = (before + 5000 - TOGETHER_MS, after + 6000 + TOGETHER_MS);
                 assert!((first..=last).contains(&ends), "through {node}, on {copy}: {} ms", ends - before);
             }
@@ -229,7 +229,7 @@ fn one_wrong_wall_clock_changes_no_date() {
         cluster.run_for(seconds(15));
         let until = cluster.true_time().0 / 1000 + 10;
         assert_eq!(cluster.call(wrong, &format!("set key 0 {until} 1\r\nv")), Some(Response::Stored));
-        let ends = cluster.ends(wrong, "key").and_then(Expiry::unix_millis).expect("it is held");
+        let ends = cluster.expiry(wrong, "key").and_then(Expiry::unix_millis).expect("it is held");
         assert!(ends.abs_diff(until * 1000) <= 2 * TOGETHER_MS, "off by {} ms", ends as i64 - until as i64 * 1000);
         let offset = stat(&mut cluster, wrong, "clock_offset_ms");
         assert!((offset + hour_either_way(seed)).abs() <= 2 * TOGETHER_MS as i64, "it tells {offset}");

@@ -2,15 +2,15 @@
 //! chooses how many seeds, `SIM_SEED=x` replays one, and `SIM_FROM=x` leaves out those before it.
 
 use memring_tests::sim::events::{KINDS, hundred_nodes, six_nodes, thirty_nodes};
-use memring_tests::sim::seeds::{live, must_have_met, number};
+use memring_tests::sim::seeds::{env_number, live, must_have_met};
 
 /// So many seeds meet everything.
 const MEETS_ALL: u64 = 150;
 
 /// Thirty nodes take some ten times as long to simulate as six.
 fn seeds(of_thirty: bool) -> u64 {
-    let some = number("SIM_SEEDS").unwrap_or(20) / 6;
-    number("SIM_EVENTS").unwrap_or(if of_thirty { some.div_ceil(6) } else { some })
+    let some = env_number("SIM_SEEDS").unwrap_or(20) / 6;
+    env_number("SIM_EVENTS").unwrap_or(if of_thirty { some.div_ceil(6) } else { some })
 }
 
 #[test]
@@ -29,7 +29,7 @@ fn no_event_in_thirty_nodes_breaks_a_promise() {
 #[test]
 #[ignore = "takes minutes: make test-all"]
 fn no_event_in_a_hundred_nodes_breaks_a_promise() {
-    let count = number("SIM_EVENTS").unwrap_or(50);
+    let count = env_number("SIM_EVENTS").unwrap_or(50);
     let met = live("sim hundred", count, hundred_nodes);
     must_have_met("sim hundred", &met, &KINDS, count >= MEETS_ALL);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use memring_engine::control::RemovalError;
 use memring_protocol::text::Response;
 use memring_tests::sim::removals::{KINDS, are_the_ring, cancel_drain, is_seen, operate_through_faults, remove};
-use memring_tests::sim::seeds::{live, must_have_met, number};
+use memring_tests::sim::seeds::{env_number, live, must_have_met};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const KEYS: usize = 30;
@@ -54,7 +54,7 @@ fn configs_of_a_cancelled_drain(mut cluster: Cluster) -> u64 {
 #[test]
 #[ignore = "slow: make test-all PARTS=simulator"]
 fn nothing_is_lost_or_stale_over_removals_and_cancelled_drains() {
-    let count = number("SIM_SEEDS").unwrap_or(6);
+    let count = env_number("SIM_SEEDS").unwrap_or(6);
     let met = live("sim removals", count, operate_through_faults);
     must_have_met("sim removals", &met, &KINDS, count >= 100);
 }

@@ -10,7 +10,7 @@ use memring_tests::sim::prefix_flushes::{self, flush_prefixes_through_faults};
 use memring_tests::sim::runs::{
     contest_through_splits, lease_through_faults, live_through_faults, live_through_faults_with,
 };
-use memring_tests::sim::seeds::{live, must_have_met, number};
+use memring_tests::sim::seeds::{env_number, live, must_have_met};
 use memring_tests::sim::{neighbours, splits};
 
 /// The seeds of `make test`. CI runs 20, and `make test-all` 100.
@@ -21,26 +21,26 @@ const MEETS_ALL: u64 = 100;
 
 #[test]
 fn no_acknowledged_write_is_lost_and_no_quorum_read_is_stale_under_faults() {
-    let count = number("SIM_SEEDS").unwrap_or(SEEDS);
+    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = live("sim", count, live_through_faults);
     must_have_met("sim", &met, &KINDS, count >= MEETS_ALL);
 }
 
 #[test]
 fn nothing_is_lost_or_stale_while_values_are_on_disk() {
-    live("sim disks", number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(4), live_on_disks);
+    live("sim disks", env_number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(4), live_on_disks);
 }
 
 #[test]
 fn nothing_is_stale_while_disks_are_slow_torn_lost_or_full() {
-    let count = number("SIM_SEEDS").unwrap_or(SEEDS);
+    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = live("sim bad disks", count.div_ceil(4), live_on_bad_disks);
     must_have_met("sim bad disks", &met, &on_disks::KINDS, count >= MEETS_ALL);
 }
 
 #[test]
 fn nothing_returns_from_a_planned_stop_that_was_overwritten_deleted_flushed_or_expired() {
-    let count = number("SIM_SEEDS").unwrap_or(SEEDS);
+    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = live("sim planned stops", count, stop_and_return);
     must_have_met("sim planned stops", &met, &planned_stops::KINDS, count >= MEETS_ALL);
 }
@@ -66,24 +66,24 @@ fn a_late_stamp_of_an_old_term_is_not_taken_for_newer_than_what_was_evicted() {
 
 #[test]
 fn contested_keys_have_one_order_in_stable_clusters_on_the_majoritys_side_and_with_rival_leaders() {
-    live("sim order", number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(6).max(2), contest_through_splits);
+    live("sim order", env_number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(6).max(2), contest_through_splits);
 }
 
 #[test]
 fn each_lease_is_won_once_through_any_nodes_under_faults() {
-    live("sim leases", number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(6).max(2), lease_through_faults);
+    live("sim leases", env_number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(6).max(2), lease_through_faults);
 }
 
 #[test]
 fn one_name_has_one_process_and_no_acknowledged_write_is_lost_over_it() {
-    let count = number("SIM_SEEDS").unwrap_or(SEEDS);
+    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = live("sim names", count, one_name_twice);
     must_have_met("sim names", &met, &namesakes::KINDS, count >= MEETS_ALL);
 }
 
 #[test]
 fn no_item_of_a_flushed_prefix_returns_and_no_later_write_is_lost() {
-    let count = number("SIM_SEEDS").unwrap_or(SEEDS / 3);
+    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS / 3);
     let met = live("sim prefixes", count, flush_prefixes_through_faults);
     must_have_met("sim prefixes", &met, &prefix_flushes::KINDS, count >= MEETS_ALL);
 }
@@ -91,7 +91,7 @@ fn no_item_of_a_flushed_prefix_returns_and_no_later_write_is_lost() {
 #[test]
 #[ignore = "slow: make sim"]
 fn clusters_that_exchange_addresses_never_merge_nor_serve_each_others_items_nor_lose_a_node() {
-    let count = number("SIM_SEEDS").unwrap_or(SEEDS);
+    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = live("sim neighbours", count, neighbours::exchange_addresses);
     must_have_met("sim neighbours", &met, &neighbours::KINDS, count >= MEETS_ALL);
 }
@@ -99,7 +99,7 @@ fn clusters_that_exchange_addresses_never_merge_nor_serve_each_others_items_nor_
 #[test]
 #[ignore = "slow: make sim"]
 fn split_rings_merge_after_a_minute_and_serve_nothing_that_was_overwritten_in_either() {
-    let count = number("SIM_SEEDS").unwrap_or(SEEDS);
+    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = live("sim splits", count, splits::split_and_merge);
     must_have_met("sim splits", &met, &splits::KINDS, count >= MEETS_ALL);
 }

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use rustls::pki_types::PrivateKeyDer;
 
-use crate::certificate::Fields;
+use crate::certificate::CertificateFields;
 use crate::der::{BIT_STRING, Element, Elements, OBJECT_ID, OCTET_STRING, SEQUENCE};
 use crate::provider;
 
@@ -24,7 +24,7 @@ const RSA_VERIFYING_BITS: RangeInclusive<usize> = 2048..=8192;
 const CURVE: u8 = 0xa0;
 
 /// The algorithm of a certificate's key, if signatures cannot be verified with it.
-pub(crate) fn unsupported_public_key(certificate: &Fields<'_>) -> Option<String> {
+pub(crate) fn unsupported_public_key(certificate: &CertificateFields<'_>) -> Option<String> {
     let mut fields = certificate.public_key.children();
     let algorithm = fields.next_of(SEQUENCE)?;
     // The first byte of a bit string counts its unused bits.
@@ -49,7 +49,7 @@ pub(crate) fn unsupported_private_key(key: &PrivateKeyDer<'_>) -> Option<String>
 }
 
 /// The algorithm that a certificate is signed with, if it cannot be verified.
-pub(crate) fn unsupported_signature(certificate: &Fields<'_>) -> Option<String> {
+pub(crate) fn unsupported_signature(certificate: &CertificateFields<'_>) -> Option<String> {
     let algorithm = certificate.signature_algorithm;
     let supported = provider().signature_verification_algorithms.all;
     if supported.iter().any(|supported| supported.signature_alg_id().as_ref() == algorithm.content) {

@@ -13,11 +13,11 @@ use rcgen::{
 use crate::{TlsError, files};
 
 /// How long before `now` certificates are valid: clocks differ.
-const CLOCKS_DIFFER: Duration = Duration::from_secs(60 * 60);
+const CLOCK_SKEW: Duration = Duration::from_secs(60 * 60);
 
 /// A certificate or a CA's, and its private key, as PEM.
 #[derive(Clone)]
-pub struct Signed {
+pub struct CertifiedKeyPem {
     /// The certificate.
     pub cert: String,
     /// Its private key, which is nobody else's business.
@@ -30,7 +30,7 @@ pub struct Validity {
     /// The time now.
     pub now: SystemTime,
     /// How long from then.
-    pub lasts: Duration,
+    pub duration: Duration,
 }
 
 /// How all of them are called: so the key alone tells what a certificate is signed with.
@@ -41,48 +41,48 @@ pub struct Authority(Issuer<'static, KeyPair>);
 
 impl Authority {
     /// A new one, with its certificate.
-    pub fn new(validity: Validity) -> Result<(Self, Signed), Error> {
-        let (params, key) = (own_params(validity)?, KeyPair::generate()?);
-        let signed = Signed { cert: params.self_signed(&key)?.pem(), key: key.serialize_pem() };
+    pub fn new(validity: Validity) -> Result<(Self, CertifiedKeyPem), Error> {
+        let (params, key) = (ca_params(validity)?, KeyPair::generate()?);
+        let signed = CertifiedKeyPem { cert: params.self_signed(&key)?.pem(), key: key.serialize_pem() };
         Ok((Self(Issuer::new(params, key)), signed))
     }
 
     /// One that was made earlier, by its private key.
-    pub fn of_key(key: &str, validity: Validity) -> Result<Self, Error> {
-        Ok(Self(Issuer::new(own_params(validity)?, KeyPair::from_pem(key)?)))
+    pub fn from_key(key: &str, validity: Validity) -> Result<Self, Error> {
+        Ok(Self(Issuer::new(ca_params(validity)?, KeyPair::from_pem(key)?)))
     }
 
     /// Whether this file has its certificate. Another CA with the same key, but not its name, signs by other means.
     pub fn is_in(&self, ca: &Path) -> Result<bool, TlsError> {
-        let has = |whole: &[u8], part: &[u8]| whole.windows(part.len()).any(|window| window == part);
+        let has = |haystack: &[u8], needle: &[u8]| haystack.windows(needle.len()).any(|window| window == needle);
         let key = self.0.key().der_bytes();
         Ok(files::certificates(ca)?.iter().any(|found| has(found, key) && has(found, NAME.as_bytes())))
     }
 
     /// A certificate with a new key for these names and addresses, the first of which it is shown by.
-    pub fn sign(&self, names: &[String], validity: Validity) -> Result<Signed, Error> {
-        let shown = names.first().map_or("memring", String::as_str);
-        let (mut params, key) = (params(shown, names.to_vec(), validity)?, KeyPair::generate()?);
+    pub fn sign(&self, names: &[String], validity: Validity) -> Result<CertifiedKeyPem, Error> {
+        let common_name = names.first().map_or("memring", String::as_str);
+        let (mut params, key) = (params(common_name, names.to_vec(), validity)?, KeyPair::generate()?);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
-        Ok(Signed { cert: params.signed_by(&key, &self.0)?.pem(), key: key.serialize_pem() })
+        Ok(CertifiedKeyPem { cert: params.signed_by(&key, &self.0)?.pem(), key: key.serialize_pem() })
     }
 }
 
-fn own_params(validity: Validity) -> Result<CertificateParams, Error> {
+fn ca_params(validity: Validity) -> Result<CertificateParams, Error> {
     let mut params = params(NAME, Vec::new(), validity)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     Ok(params)
 }
 
-fn params(shown: &str, names: Vec<String>, validity: Validity) -> Result<CertificateParams, Error> {
+fn params(common_name: &str, names: Vec<String>, validity: Validity) -> Result<CertificateParams, Error> {
     let mut params = CertificateParams::new(names)?;
     params.distinguished_name = DistinguishedName::new();
     // The longest that X.509 allows.
-    params.distinguished_name.push(DnType::CommonName, shown.chars().take(64).collect::<String>());
-    params.not_before = (validity.now - CLOCKS_DIFFER).into();
-    params.not_after = (validity.now + validity.lasts).into();
+    params.distinguished_name.push(DnType::CommonName, common_name.chars().take(64).collect::<String>());
+    params.not_before = (validity.now - CLOCK_SKEW).into();
+    params.not_after = (validity.now + validity.duration).into();
     Ok(params)
 }

@@ -41,19 +41,19 @@ impl CertificateInfo {
     /// Of the first certificate of a file.
     pub fn read(path: &Path) -> Result<Self, TlsError> {
         let certificates = files::certificates(path)?;
-        Self::of(&certificates[0]).ok_or_else(|| TlsError::file(path, "not an X.509 certificate"))
+        Self::parse(&certificates[0]).ok_or_else(|| TlsError::file(path, "not an X.509 certificate"))
     }
 
     /// Of a certificate, if it is one.
-    pub fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
-        let fields = Fields::of(certificate)?;
+    pub fn parse(certificate: &CertificateDer<'_>) -> Option<Self> {
+        let fields = CertificateFields::parse(certificate)?;
         let not_after = fields.validity.children().nth(1)?;
-        let names = fields.alt_names().into_iter().flatten().filter_map(shown).collect();
+        let names = fields.alt_names().into_iter().flatten().filter_map(format_name).collect();
         Some(Self { names, expires: seconds(not_after.tag, not_after.content)? })
     }
 }
 
-fn shown(name: Element<'_>) -> Option<String> {
+fn format_name(name: Element<'_>) -> Option<String> {
     match name.tag {
         DNS_NAME => Some(String::from_utf8_lossy(name.content).into_owned()),
         ADDRESS => match *name.content {
@@ -66,7 +66,7 @@ fn shown(name: Element<'_>) -> Option<String> {
 
 /// A certificate, split into its fields.
 #[derive(Clone, Debug)]
-pub(crate) struct Fields<'a> {
+pub(crate) struct CertificateFields<'a> {
     /// The part that the issuer has signed: `tbsCertificate`.
     pub(crate) signed: Element<'a>,
     pub(crate) signature_algorithm: Element<'a>,
@@ -83,11 +83,11 @@ pub(crate) struct Fields<'a> {
     pub(crate) optional: Elements<'a>,
 }
 
-impl<'a> Fields<'a> {
+impl<'a> CertificateFields<'a> {
     /// `None` if the bytes are not exactly one certificate.
-    pub(crate) fn of(certificate: &'a [u8]) -> Option<Self> {
-        let mut whole = Elements(certificate);
-        let mut outer = whole.next_of(SEQUENCE)?.children();
+    pub(crate) fn parse(certificate: &'a [u8]) -> Option<Self> {
+        let mut input = Elements(certificate);
+        let mut outer = input.next_of(SEQUENCE)?.children();
         let (signed, signature_algorithm) = (outer.next_of(SEQUENCE)?, outer.next_of(SEQUENCE)?);
         let signature = outer.next_of(BIT_STRING)?;
         let mut inner = signed.children();
@@ -97,7 +97,7 @@ impl<'a> Fields<'a> {
         inner.next_of(SEQUENCE)?;
         let (issuer, validity) = (inner.next_of(SEQUENCE)?, inner.next_of(SEQUENCE)?);
         let (subject, public_key) = (inner.next_of(SEQUENCE)?, inner.next_of(SEQUENCE)?);
-        (whole.is_empty() && outer.is_empty()).then(|| Self {
+        (input.is_empty() && outer.is_empty()).then(|| Self {
             signed,
             signature_algorithm,
             signature,
@@ -189,7 +189,7 @@ mod tests {
     fn what_is_no_certificate_is_none() {
         for bytes in [&[][..], &[0x30], &[0x30, 0x80], &[0x30, 0x84, 0xff, 0xff, 0xff, 0xff], &[0x30, 0x02, 0x30, 0x00]]
         {
-            assert_eq!(CertificateInfo::of(&CertificateDer::from(bytes)), None, "{bytes:?}");
+            assert_eq!(CertificateInfo::parse(&CertificateDer::from(bytes)), None, "{bytes:?}");
         }
     }
 }

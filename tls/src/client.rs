@@ -9,8 +9,8 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, DEFAULT_VERSIONS, SupportedProtocolVersion};
 
 use crate::identity::Identity;
-use crate::known::{Known, Whose};
-use crate::trust::Trusted;
+use crate::trust::TrustStore;
+use crate::verifier::{ExpectedServer, ServerVerifier};
 use crate::{TlsError, files, provider};
 
 /// What a client has in files.
@@ -30,27 +30,29 @@ pub fn client_config(files: &ClientFiles) -> Result<Arc<ClientConfig>, TlsError>
 /// Reads the files, to reach servers of these names and nodes that they tell of: those may show one of these names instead of
 /// the one that they are reached by.
 pub fn cluster_config(files: &ClientFiles, names: Vec<ServerName<'static>>) -> Result<Arc<ClientConfig>, TlsError> {
-    let trusted = files.ca.as_deref().map_or_else(Trusted::of_system, Trusted::read)?;
+    let trusted = files.ca.as_deref().map_or_else(TrustStore::system, TrustStore::read)?;
     let own = files.own.as_ref().map(|(cert, key)| Identity::read(cert, key)).transpose()?;
-    config(Known::new(Whose::Named(names), Arc::new(trusted)), own.as_ref(), DEFAULT_VERSIONS).map(Arc::new)
+    config(ServerVerifier::new(ExpectedServer::Named(names), Arc::new(trusted)), own.as_ref(), DEFAULT_VERSIONS)
+        .map(Arc::new)
 }
 
 /// For a process beside a node, by the node's own files: whatever names are in the certificate, it is the right one. It is
 /// shown too, if `key` is given.
 pub fn own_node_config(cert: &Path, key: Option<&Path>, ca: Option<&Path>) -> Result<Arc<ClientConfig>, TlsError> {
     let own = files::certificates(cert)?.swap_remove(0);
-    let trusted = ca.map_or_else(|| Ok(Trusted::nobody()), Trusted::read)?;
-    let shown = key.map(|key| Identity::read(cert, key)).transpose()?;
-    config(Known::new(Whose::Itself(own), Arc::new(trusted)), shown.as_ref(), DEFAULT_VERSIONS).map(Arc::new)
+    let trusted = ca.map_or_else(|| Ok(TrustStore::empty()), TrustStore::read)?;
+    let identity = key.map(|key| Identity::read(cert, key)).transpose()?;
+    config(ServerVerifier::new(ExpectedServer::Local(own), Arc::new(trusted)), identity.as_ref(), DEFAULT_VERSIONS)
+        .map(Arc::new)
 }
 
 pub(crate) fn config(
-    known: Arc<Known>,
+    verifier: Arc<ServerVerifier>,
     own: Option<&Identity>,
     versions: &[&'static SupportedProtocolVersion],
 ) -> Result<ClientConfig, TlsError> {
     let builder = ClientConfig::builder_with_provider(provider()).with_protocol_versions(versions)?;
-    let builder = builder.dangerous().with_custom_certificate_verifier(known);
+    let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
     Ok(match own {
         Some(own) => builder.with_client_cert_resolver(own.resolver()),
         None => builder.with_no_client_auth(),

@@ -83,11 +83,11 @@ impl From<TlsError> for std::io::Error {
 /// Why a certificate is refused, where rustls has no error for it.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-struct Explanation(String);
+struct RejectionReason(String);
 
 /// Refuses a certificate with these words.
 pub(crate) fn invalid_certificate(why: String) -> Error {
-    CertificateError::Other(OtherError(Arc::new(Explanation(why)))).into()
+    CertificateError::Other(OtherError(Arc::new(RejectionReason(why)))).into()
 }
 
 /// rustls's errors in words that say what to do, where its own are for programmers.

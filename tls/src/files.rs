@@ -19,10 +19,10 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// What of UTF-16 a file begins with: some editors of Windows save it.
-const OTHER_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
+const UTF16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 
 /// The bytes of a file of text without its byte-order mark.
-pub fn text_of(path: &Path) -> Result<Vec<u8>, TlsError> {
+pub fn read_text(path: &Path) -> Result<Vec<u8>, TlsError> {
     let wrong = |why: &dyn ToString| TlsError::file(path, why.to_string());
     // Opening a pipe would wait for somebody to write to it.
     if !fs::metadata(path).map_err(|error| wrong(&error))?.is_file() {
@@ -34,7 +34,7 @@ pub fn text_of(path: &Path) -> Result<Vec<u8>, TlsError> {
     if text.len() as u64 > FILE_BYTES_MAX {
         return Err(wrong(&format!("more than {FILE_BYTES_MAX} bytes")));
     }
-    if OTHER_MARKS.iter().any(|mark| text.starts_with(mark)) {
+    if UTF16_MARKS.iter().any(|mark| text.starts_with(mark)) {
         return Err(wrong(&"saved as UTF-16: save it as UTF-8"));
     }
     if text.starts_with(BYTE_ORDER_MARK) {
@@ -45,7 +45,7 @@ pub fn text_of(path: &Path) -> Result<Vec<u8>, TlsError> {
 
 /// A certificate and those that it was signed with, in the order of the file.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let text = text_of(path)?;
+    let text = read_text(path)?;
     let found = CertificateDer::pem_slice_iter(&text).collect::<Result<Vec<_>, _>>();
     match found.map_err(|error| TlsError::file(path, describe(&error)))? {
         none if none.is_empty() => Err(TlsError::file(path, expected("CERTIFICATE", &text))),
@@ -55,10 +55,10 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
 
 /// A private key without a password.
 pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
-    let text = text_of(path)?;
+    let text = read_text(path)?;
     PrivateKeyDer::from_pem_slice(&text).map_err(|error| match error {
         // PKCS #8, and the older format of OpenSSL.
-        _ if has(&text, b"ENCRYPTED PRIVATE KEY") || has(&text, b"Proc-Type: 4,ENCRYPTED") => {
+        _ if contains(&text, b"ENCRYPTED PRIVATE KEY") || contains(&text, b"Proc-Type: 4,ENCRYPTED") => {
             TlsError::file(path, "the key has a password: save it without one (openssl pkey -in KEY -out NEW)")
         }
         Error::NoItemsFound => TlsError::file(path, expected("PRIVATE KEY", &text)),
@@ -67,14 +67,14 @@ pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsErro
 }
 
 fn expected(kind: &str, text: &[u8]) -> String {
-    if Elements(text).next_of(SEQUENCE).is_some_and(|whole| whole.encoded == text) {
+    if Elements(text).next_of(SEQUENCE).is_some_and(|element| element.encoded == text) {
         return "a binary file (DER or PKCS #12): convert it to PEM with openssl x509, pkey or pkcs12".to_owned();
     }
-    let found = if has(text, b"-----BEGIN ") { "other PEM blocks are there" } else { "no PEM blocks are there" };
+    let found = if contains(text, b"-----BEGIN ") { "other PEM blocks are there" } else { "no PEM blocks are there" };
     format!("expected -----BEGIN {kind}-----, but {found}")
 }
 
-fn has(text: &[u8], words: &[u8]) -> bool {
+fn contains(text: &[u8], words: &[u8]) -> bool {
     text.windows(words.len()).any(|window| window == words)
 }
 

@@ -22,11 +22,11 @@ use crate::keyring::{KEY_BYTES, Keyring, NAME_BYTES};
 const MAGIC: [u8; 4] = *b"MRS\x01";
 
 const SENDER_BYTES: usize = 16;
-const HEAD_BYTES: usize = MAGIC.len() + NAME_BYTES + SENDER_BYTES + 8;
+const HEADER_BYTES: usize = MAGIC.len() + NAME_BYTES + SENDER_BYTES + 8;
 const TAG_BYTES: usize = 16;
 
 /// What sealing adds to a packet.
-pub const ENVELOPE_BYTES: usize = HEAD_BYTES + 1 + TAG_BYTES;
+pub const ENVELOPE_BYTES: usize = HEADER_BYTES + 1 + TAG_BYTES;
 
 /// The most senders that are remembered: far above any cluster, with the processes that each node had lately.
 const SENDERS_MAX: usize = 8 * 1024;
@@ -35,7 +35,7 @@ const SENDERS_MAX: usize = 8 * 1024;
 const HELD_MAX: usize = 64;
 
 /// How long a question may be answered.
-const QUESTION_S: u64 = 30;
+const CHALLENGE_PERIOD_S: u64 = 30;
 
 /// What is asked and answered: shorter than any packet of gossip.
 const PROOF_BYTES: usize = 8;
@@ -45,14 +45,14 @@ const SINCE_HELD_MAX: u64 = 16;
 
 /// What a packet is for.
 const GOSSIP: u8 = 0;
-const QUESTION: u8 = 1;
-const ANSWER: u8 = 2;
+const CHALLENGE: u8 = 1;
+const RESPONSE: u8 = 2;
 
-type Sender = [u8; SENDER_BYTES];
+type SenderId = [u8; SENDER_BYTES];
 
 /// Why a packet is not taken.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, thiserror::Error)]
-pub enum Refusal {
+pub enum OpenError {
     /// It is no sealed packet.
     #[error("it is not sealed: that node has no --gossip-keys, or --allow-plain-peers, too")]
     Plain,
@@ -69,7 +69,7 @@ pub enum Refusal {
 
 /// What comes of a packet.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Opened {
+pub enum OpenedPacket {
     /// What gossip says, of one packet or of none.
     Gossip(Option<Vec<u8>>),
     /// This is to be sent back.
@@ -80,40 +80,40 @@ pub enum Opened {
 pub struct GossipSeal {
     cluster: String,
     keys: Keyring,
-    own: Sender,
-    number: u64,
+    own: SenderId,
+    sequence: u64,
     /// For questions.
     secret: hmac::Key,
-    senders: BTreeMap<Sender, Window>,
+    senders: BTreeMap<SenderId, ReplayWindow>,
     /// Counts what was heard, so that the sender that was silent longest can be forgotten.
     heard: u64,
-    held: BTreeMap<Sender, (u64, Vec<u8>)>,
+    held: BTreeMap<SenderId, (u64, Vec<u8>)>,
 }
 
 /// Which packets of a sender have come: the highest number, and the 64 before it.
 #[derive(Clone, Copy, Default)]
-struct Window {
+struct ReplayWindow {
     highest: u64,
-    before: u64,
+    bitmap: u64,
     heard: u64,
 }
 
-impl Window {
+impl ReplayWindow {
     /// Whether this number is new; notes it.
-    fn admit(&mut self, number: u64) -> bool {
-        if number > self.highest {
-            let ahead = number - self.highest;
-            self.before = if ahead > 64 { 0 } else { (self.before << 1 | 1) << (ahead - 1) };
-            self.highest = number;
+    fn admit(&mut self, sequence: u64) -> bool {
+        if sequence > self.highest {
+            let ahead = sequence - self.highest;
+            self.bitmap = if ahead > 64 { 0 } else { (self.bitmap << 1 | 1) << (ahead - 1) };
+            self.highest = sequence;
             return true;
         }
-        let behind = self.highest - number;
+        let behind = self.highest - sequence;
         if behind == 0 || behind > 64 {
             return false;
         }
         let bit = 1 << (behind - 1);
-        let is_new = self.before & bit == 0;
-        self.before |= bit;
+        let is_new = self.bitmap & bit == 0;
+        self.bitmap |= bit;
         is_new
     }
 }
@@ -128,10 +128,10 @@ impl GossipSeal {
             cluster: cluster.to_owned(),
             keys,
             own: sender,
-            number: 0,
+            sequence: 0,
             secret: hmac::Key::new(hmac::HMAC_SHA256, secret),
             // It hears itself, too: membership asks at its own address whether another process is there. Each word counts once.
-            senders: BTreeMap::from([(sender, Window::default())]),
+            senders: BTreeMap::from([(sender, ReplayWindow::default())]),
             heard: 0,
             held: BTreeMap::new(),
         }
@@ -153,109 +153,113 @@ impl GossipSeal {
     }
 
     /// Opens a packet; `now_s` is any clock that goes on.
-    pub fn open(&mut self, now_s: u64, from: SocketAddr, packet: &[u8]) -> Result<Opened, Refusal> {
-        let Some(head) = packet.get(..HEAD_BYTES).filter(|head| head.starts_with(&MAGIC)) else {
-            return Err(Refusal::Plain);
+    pub fn open(&mut self, now_s: u64, from: SocketAddr, packet: &[u8]) -> Result<OpenedPacket, OpenError> {
+        let Some(header) = packet.get(..HEADER_BYTES).filter(|header| header.starts_with(&MAGIC)) else {
+            return Err(OpenError::Plain);
         };
-        let (name, rest) = head[MAGIC.len()..].split_at(NAME_BYTES);
-        let (sender, number) = rest.split_at(SENDER_BYTES);
-        let sender: Sender = sender.try_into().map_err(|_| Refusal::Forged)?;
-        let number = u64::from_be_bytes(number.try_into().map_err(|_| Refusal::Forged)?);
-        let key = *self.keys.named(name).ok_or(Refusal::UnknownKey)?;
-        let mut body = packet[HEAD_BYTES..].to_vec();
-        let plain = self.key_of(&key, &sender).open_in_place(nonce(number), self.bound(head), &mut body);
-        let Some((&kind, payload)) = plain.map_err(|_| Refusal::Forged)?.split_first() else {
-            return Err(Refusal::Forged);
+        let (name, rest) = header[MAGIC.len()..].split_at(NAME_BYTES);
+        let (sender, sequence) = rest.split_at(SENDER_BYTES);
+        let sender: SenderId = sender.try_into().map_err(|_| OpenError::Forged)?;
+        let sequence = u64::from_be_bytes(sequence.try_into().map_err(|_| OpenError::Forged)?);
+        let key = *self.keys.find(name).ok_or(OpenError::UnknownKey)?;
+        let mut body = packet[HEADER_BYTES..].to_vec();
+        let plain =
+            self.sender_key(&key, &sender).open_in_place(nonce(sequence), self.associated_data(header), &mut body);
+        let Some((&kind, payload)) = plain.map_err(|_| OpenError::Forged)?.split_first() else {
+            return Err(OpenError::Forged);
         };
         match kind {
             // Whoever asks need not be known: the answer says nothing that he could not have recorded.
-            QUESTION if payload.len() == PROOF_BYTES => Ok(Opened::Reply(self.seal_as(ANSWER, payload))),
-            ANSWER => self.hear_answer(now_s, from, sender, number, payload),
-            GOSSIP => self.hear(now_s, from, sender, number, payload),
-            _ => Err(Refusal::Forged),
+            CHALLENGE if payload.len() == PROOF_BYTES => Ok(OpenedPacket::Reply(self.seal_as(RESPONSE, payload))),
+            RESPONSE => self.on_response(now_s, from, sender, sequence, payload),
+            GOSSIP => self.on_gossip(now_s, from, sender, sequence, payload),
+            _ => Err(OpenError::Forged),
         }
     }
 
-    fn hear(
+    fn on_gossip(
         &mut self,
         now_s: u64,
         from: SocketAddr,
-        sender: Sender,
-        number: u64,
+        sender: SenderId,
+        sequence: u64,
         payload: &[u8],
-    ) -> Result<Opened, Refusal> {
+    ) -> Result<OpenedPacket, OpenError> {
         self.heard += 1;
         if let Some(window) = self.senders.get_mut(&sender) {
             window.heard = self.heard;
-            return if window.admit(number) {
-                Ok(Opened::Gossip(Some(payload.to_vec())))
+            return if window.admit(sequence) {
+                Ok(OpenedPacket::Gossip(Some(payload.to_vec())))
             } else {
-                Err(Refusal::Replayed)
+                Err(OpenError::Replayed)
             };
         }
         if payload.len() < PROOF_BYTES {
             // The question would be longer.
-            return Err(Refusal::Forged);
+            return Err(OpenError::Forged);
         }
         if self.held.len() >= HELD_MAX {
             // Gossip expects losses.
             self.held.clear();
         }
-        self.held.insert(sender, (number, payload.to_vec()));
-        let proof = self.proof(now_s / QUESTION_S, from, &sender);
-        Ok(Opened::Reply(self.seal_as(QUESTION, &proof)))
+        self.held.insert(sender, (sequence, payload.to_vec()));
+        let proof = self.proof(now_s / CHALLENGE_PERIOD_S, from, &sender);
+        Ok(OpenedPacket::Reply(self.seal_as(CHALLENGE, &proof)))
     }
 
-    fn hear_answer(
+    fn on_response(
         &mut self,
         now_s: u64,
         from: SocketAddr,
-        sender: Sender,
-        number: u64,
+        sender: SenderId,
+        sequence: u64,
         payload: &[u8],
-    ) -> Result<Opened, Refusal> {
-        let period = now_s / QUESTION_S;
+    ) -> Result<OpenedPacket, OpenError> {
+        let period = now_s / CHALLENGE_PERIOD_S;
         // Who gets here has a key of the cluster, and nothing to learn from how long this takes.
         let is_right = |period| self.proof(period, from, &sender) == *payload;
         if !is_right(period) && !is_right(period.wrapping_sub(1)) {
-            return Err(Refusal::Replayed);
+            return Err(OpenError::Replayed);
         }
         if self.senders.contains_key(&sender) {
             // Two of its packets have made one question each.
-            return Ok(Opened::Gossip(None));
+            return Ok(OpenedPacket::Gossip(None));
         }
         if self.senders.len() >= SENDERS_MAX
             && let Some(silent) = self.senders.iter().min_by_key(|(_, window)| window.heard).map(|(&sender, _)| sender)
         {
             self.senders.remove(&silent);
         }
-        let held = self.held.remove(&sender).filter(|(held, _)| number.saturating_sub(*held) <= SINCE_HELD_MAX);
+        let held = self.held.remove(&sender).filter(|(held, _)| sequence.saturating_sub(*held) <= SINCE_HELD_MAX);
         // The packet that was held may have been sent after this answer. It has come.
-        let highest = held.as_ref().map_or(number, |(held, _)| number.max(*held));
-        self.senders.insert(sender, Window { highest, before: u64::MAX, heard: self.heard });
-        Ok(Opened::Gossip(held.map(|(_, payload)| payload)))
+        let highest = held.as_ref().map_or(sequence, |(held, _)| sequence.max(*held));
+        self.senders.insert(sender, ReplayWindow { highest, bitmap: u64::MAX, heard: self.heard });
+        Ok(OpenedPacket::Gossip(held.map(|(_, payload)| payload)))
     }
 
     fn seal_as(&mut self, kind: u8, payload: &[u8]) -> Vec<u8> {
-        self.number += 1;
-        let key = *self.keys.sending();
+        self.sequence += 1;
+        let key = *self.keys.sending_key();
         let mut packet = Vec::with_capacity(ENVELOPE_BYTES + payload.len());
         packet.extend_from_slice(&MAGIC);
         packet.extend_from_slice(&key.name());
         packet.extend_from_slice(&self.own);
-        packet.extend_from_slice(&self.number.to_be_bytes());
+        packet.extend_from_slice(&self.sequence.to_be_bytes());
         let mut body = Vec::with_capacity(1 + payload.len() + TAG_BYTES);
         body.push(kind);
         body.extend_from_slice(payload);
-        let sealed =
-            self.key_of(&key, &self.own).seal_in_place_append_tag(nonce(self.number), self.bound(&packet), &mut body);
+        let sealed = self.sender_key(&key, &self.own).seal_in_place_append_tag(
+            nonce(self.sequence),
+            self.associated_data(&packet),
+            &mut body,
+        );
         assert!(sealed.is_ok(), "a packet is far below the limit of the cipher");
         packet.extend_from_slice(&body);
         packet
     }
 
     /// A sender's own key: so no two seal two packets alike.
-    fn key_of(&self, key: &crate::keyring::Key, sender: &Sender) -> LessSafeKey {
+    fn sender_key(&self, key: &crate::keyring::GossipKey, sender: &SenderId) -> LessSafeKey {
         let secret = Salt::new(HKDF_SHA256, sender).extract(key.bytes());
         let mut own = [0; KEY_BYTES];
         let filled = secret.expand(&[b"memring gossip"], HKDF_SHA256).and_then(|derived| derived.fill(&mut own));
@@ -264,11 +268,11 @@ impl GossipSeal {
     }
 
     /// What a packet is bound to besides its key.
-    fn bound(&self, head: &[u8]) -> Aad<Vec<u8>> {
-        Aad::from([head, self.cluster.as_bytes()].concat())
+    fn associated_data(&self, header: &[u8]) -> Aad<Vec<u8>> {
+        Aad::from([header, self.cluster.as_bytes()].concat())
     }
 
-    fn proof(&self, period: u64, from: SocketAddr, sender: &Sender) -> [u8; PROOF_BYTES] {
+    fn proof(&self, period: u64, from: SocketAddr, sender: &SenderId) -> [u8; PROOF_BYTES] {
         let mut words = [&period.to_be_bytes()[..], sender].concat();
         words.extend_from_slice(from.to_string().as_bytes());
         let mut proof = [0; PROOF_BYTES];
@@ -277,9 +281,9 @@ impl GossipSeal {
     }
 }
 
-fn nonce(number: u64) -> Nonce {
+fn nonce(sequence: u64) -> Nonce {
     let mut nonce = [0; NONCE_LEN];
-    nonce[NONCE_LEN - 8..].copy_from_slice(&number.to_be_bytes());
+    nonce[NONCE_LEN - 8..].copy_from_slice(&sequence.to_be_bytes());
     Nonce::assume_unique_for_key(nonce)
 }
 
@@ -290,12 +294,12 @@ mod tests {
     const PACKET: &[u8] = b"n1 is alive";
 
     fn keys(numbers: &[u8]) -> Keyring {
-        let text: String = numbers.iter().map(|number| format!("{number:064}\n")).collect();
+        let text: String = numbers.iter().map(|sequence| format!("{sequence:064}\n")).collect();
         Keyring::parse(text.as_bytes()).expect("keys")
     }
 
-    fn process(number: u8, cluster: &str, own: &[u8]) -> GossipSeal {
-        GossipSeal::new(cluster, keys(own), [number; 48])
+    fn process(sequence: u8, cluster: &str, own: &[u8]) -> GossipSeal {
+        GossipSeal::new(cluster, keys(own), [sequence; 48])
     }
 
     fn at(port: u16) -> SocketAddr {
@@ -303,17 +307,17 @@ mod tests {
     }
 
     /// Sends a packet from one to the other, with all that is asked and answered about it.
-    fn send(from: &mut GossipSeal, to: &mut GossipSeal) -> Result<Option<Vec<u8>>, Refusal> {
+    fn send(from: &mut GossipSeal, to: &mut GossipSeal) -> Result<Option<Vec<u8>>, OpenError> {
         let packet = from.seal(PACKET);
         match to.open(0, at(1), &packet)? {
-            Opened::Gossip(gossip) => Ok(gossip),
-            Opened::Reply(question) => {
+            OpenedPacket::Gossip(gossip) => Ok(gossip),
+            OpenedPacket::Reply(question) => {
                 assert!(question.len() <= packet.len());
-                let Opened::Reply(answer) = from.open(0, at(2), &question)? else { panic!("no answer") };
+                let OpenedPacket::Reply(answer) = from.open(0, at(2), &question)? else { panic!("no answer") };
                 assert!(answer.len() <= question.len());
                 match to.open(0, at(1), &answer)? {
-                    Opened::Gossip(gossip) => Ok(gossip),
-                    Opened::Reply(_) => panic!("asked again"),
+                    OpenedPacket::Gossip(gossip) => Ok(gossip),
+                    OpenedPacket::Reply(_) => panic!("asked again"),
                 }
             }
         }
@@ -327,47 +331,47 @@ mod tests {
         let mut open = |index: usize| two.open(0, at(1), &packets[index]).map(drop);
         for index in [50, 49, 0, 99, 98, 36] {
             assert_eq!(open(index), Ok(()), "{index}");
-            assert_eq!(open(index), Err(Refusal::Replayed), "{index}");
+            assert_eq!(open(index), Err(OpenError::Replayed), "{index}");
         }
         // Too old to tell.
-        assert_eq!(open(34), Err(Refusal::Replayed));
+        assert_eq!(open(34), Err(OpenError::Replayed));
     }
 
     #[test]
     fn a_recording_is_worth_nothing_to_a_process_that_starts_anew() {
         let (mut one, mut two) = (process(1, "a", &[1]), process(2, "a", &[1]));
         let old = one.seal(PACKET);
-        let Ok(Opened::Reply(question)) = two.open(0, at(1), &old) else { panic!("no question") };
-        let Ok(Opened::Reply(answer)) = one.open(0, at(2), &question) else { panic!("no answer") };
+        let Ok(OpenedPacket::Reply(question)) = two.open(0, at(1), &old) else { panic!("no question") };
+        let Ok(OpenedPacket::Reply(answer)) = one.open(0, at(2), &question) else { panic!("no answer") };
         let mut restarted = process(3, "a", &[1]);
-        assert!(matches!(restarted.open(0, at(1), &old), Ok(Opened::Reply(_))));
-        assert_eq!(restarted.open(0, at(1), &answer), Err(Refusal::Replayed));
+        assert!(matches!(restarted.open(0, at(1), &old), Ok(OpenedPacket::Reply(_))));
+        assert_eq!(restarted.open(0, at(1), &answer), Err(OpenError::Replayed));
         // Answers to old questions, and from elsewhere, are none.
-        assert_eq!(two.open(3 * QUESTION_S, at(1), &answer), Err(Refusal::Replayed));
-        assert_eq!(two.open(0, at(3), &answer), Err(Refusal::Replayed));
+        assert_eq!(two.open(3 * CHALLENGE_PERIOD_S, at(1), &answer), Err(OpenError::Replayed));
+        assert_eq!(two.open(0, at(3), &answer), Err(OpenError::Replayed));
         // Its sender is there, but has said much since.
         (0..=SINCE_HELD_MAX).for_each(|_| drop(one.seal(PACKET)));
-        let Ok(Opened::Reply(answer)) = one.open(0, at(2), &question) else { panic!("no answer") };
-        assert_eq!(two.open(0, at(1), &answer), Ok(Opened::Gossip(None)));
+        let Ok(OpenedPacket::Reply(answer)) = one.open(0, at(2), &question) else { panic!("no answer") };
+        assert_eq!(two.open(0, at(1), &answer), Ok(OpenedPacket::Gossip(None)));
     }
 
     #[test]
     fn a_packet_that_overtook_the_proof_of_its_sender_counts_once() {
         let (mut one, mut two) = (process(1, "a", &[1]), process(2, "a", &[1]));
-        let Ok(Opened::Reply(question)) = two.open(0, at(1), &one.seal(PACKET)) else { panic!("no question") };
-        let Ok(Opened::Reply(answer)) = one.open(0, at(2), &question) else { panic!("no answer") };
+        let Ok(OpenedPacket::Reply(question)) = two.open(0, at(1), &one.seal(PACKET)) else { panic!("no question") };
+        let Ok(OpenedPacket::Reply(answer)) = one.open(0, at(2), &question) else { panic!("no answer") };
         let newer = one.seal(PACKET);
-        assert!(matches!(two.open(0, at(1), &newer), Ok(Opened::Reply(_))));
-        assert_eq!(two.open(0, at(1), &answer), Ok(Opened::Gossip(Some(PACKET.to_vec()))));
-        assert_eq!(two.open(0, at(1), &newer), Err(Refusal::Replayed));
+        assert!(matches!(two.open(0, at(1), &newer), Ok(OpenedPacket::Reply(_))));
+        assert_eq!(two.open(0, at(1), &answer), Ok(OpenedPacket::Gossip(Some(PACKET.to_vec()))));
+        assert_eq!(two.open(0, at(1), &newer), Err(OpenError::Replayed));
     }
 
     #[test]
     fn a_process_hears_itself_once() {
         let mut one = process(1, "a", &[1]);
         let packet = one.seal(PACKET);
-        assert_eq!(one.open(0, at(1), &packet), Ok(Opened::Gossip(Some(PACKET.to_vec()))));
-        assert_eq!(one.open(0, at(1), &packet), Err(Refusal::Replayed));
+        assert_eq!(one.open(0, at(1), &packet), Ok(OpenedPacket::Gossip(Some(PACKET.to_vec()))));
+        assert_eq!(one.open(0, at(1), &packet), Err(OpenError::Replayed));
     }
 
     #[test]
@@ -393,14 +397,14 @@ mod tests {
         let mut node = process(2, "a", &[1]);
         let packet = process(1, "a", &[1]).seal(PACKET);
         let mut changed = packet.clone();
-        changed[HEAD_BYTES - 1] ^= 1;
+        changed[HEADER_BYTES - 1] ^= 1;
         for (packet, refusal) in [
-            (PACKET.to_vec(), Refusal::Plain),
-            (packet[..HEAD_BYTES - 1].to_vec(), Refusal::Plain),
-            (packet[..HEAD_BYTES].to_vec(), Refusal::Forged),
-            (process(1, "a", &[2]).seal(PACKET), Refusal::UnknownKey),
-            (process(1, "b", &[1]).seal(PACKET), Refusal::Forged),
-            (changed, Refusal::Forged),
+            (PACKET.to_vec(), OpenError::Plain),
+            (packet[..HEADER_BYTES - 1].to_vec(), OpenError::Plain),
+            (packet[..HEADER_BYTES].to_vec(), OpenError::Forged),
+            (process(1, "a", &[2]).seal(PACKET), OpenError::UnknownKey),
+            (process(1, "b", &[1]).seal(PACKET), OpenError::Forged),
+            (changed, OpenError::Forged),
         ] {
             assert_eq!(node.open(0, at(1), &packet), Err(refusal));
         }
@@ -409,11 +413,11 @@ mod tests {
     #[test]
     fn packets_of_unknown_senders_take_bounded_memory() {
         let mut node = process(0, "a", &[1]);
-        for number in 0..20_000_u32 {
+        for sequence in 0..20_000_u32 {
             let mut chance = [1; 48];
-            chance[..4].copy_from_slice(&number.to_be_bytes());
+            chance[..4].copy_from_slice(&sequence.to_be_bytes());
             let mut other = GossipSeal::new("a", keys(&[1]), chance);
-            if number % 2 == 0 {
+            if sequence % 2 == 0 {
                 assert_eq!(send(&mut other, &mut node), Ok(Some(PACKET.to_vec())));
             } else {
                 node.open(0, at(1), &other.seal(PACKET)).expect("asked");

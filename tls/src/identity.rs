@@ -9,9 +9,9 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use crate::algorithms::{USABLE_KEYS, unsupported_private_key};
-use crate::certificate::Fields;
-use crate::leaf::{Leaf, Usage};
-use crate::trust::{Trusted, translate};
+use crate::certificate::CertificateFields;
+use crate::leaf::{CertificateUsage, Leaf};
+use crate::trust::{TrustStore, translate};
 use crate::{TlsError, files, provider};
 
 /// See the top of the file.
@@ -31,7 +31,8 @@ impl Identity {
             Some(algorithm) => TlsError::file(key, format!("unsupported key ({algorithm}): {USABLE_KEYS}")),
             None => TlsError::file(key, format!("the key is damaged or unsupported: {USABLE_KEYS}")),
         })?;
-        let fields = Fields::of(&chain[0]).ok_or_else(|| TlsError::file(cert, "not an X.509 certificate"))?;
+        let fields =
+            CertificateFields::parse(&chain[0]).ok_or_else(|| TlsError::file(cert, "not an X.509 certificate"))?;
         if signer.public_key().is_none_or(|public_key| *public_key != *fields.public_key.encoded) {
             return Err(TlsError::file(key, format!("not the key of {}", cert.display())));
         }
@@ -49,7 +50,7 @@ impl Identity {
 
     /// Says why every client would refuse this server now, whichever CAs it trusts.
     pub(crate) fn refusal_by_clients(&self) -> Option<TlsError> {
-        let leaf = Leaf::new(self.certificate(), Usage::Server, true).ok()?;
+        let leaf = Leaf::new(self.certificate(), CertificateUsage::Server, true).ok()?;
         // webpki checks the validity and the usage before it looks for an issuer.
         let error = leaf.verify(&[], &[], UnixTime::now()).err()?;
         let is_certain = matches!(
@@ -59,13 +60,14 @@ impl Identity {
                 | webpki::Error::InvalidCertValidity
                 | webpki::Error::RequiredEkuNotFoundContext(_)
         );
-        is_certain.then(|| self.refusal("clients", translate(error, Usage::Server)))
+        is_certain.then(|| self.refusal("clients", translate(error, CertificateUsage::Server)))
     }
 
     /// Says why nodes that trust these certificates would refuse this one now, as a server or as a client.
-    pub(crate) fn refusal_by_peers(&self, trusted: &Trusted) -> Option<TlsError> {
+    pub(crate) fn refusal_by_peers(&self, trusted: &TrustStore) -> Option<TlsError> {
         let verify = |usage| trusted.verify(self.certificate(), &self.certified.cert[1..], usage, UnixTime::now());
-        let error = [Usage::Server, Usage::Client].into_iter().find_map(|usage| verify(usage).err())?;
+        let error =
+            [CertificateUsage::Server, CertificateUsage::Client].into_iter().find_map(|usage| verify(usage).err())?;
         Some(self.refusal("other nodes", error))
     }
 

@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use ring::digest::{SHA256, digest};
 
-use crate::{TlsError, text_of};
+use crate::{TlsError, read_text};
 
 pub(crate) const KEY_BYTES: usize = 32;
 
@@ -21,12 +21,12 @@ const KEYS_MAX: usize = 8;
 
 /// See the top of the file. Never empty.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Keyring(Vec<Key>);
+pub struct Keyring(Vec<GossipKey>);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Key([u8; KEY_BYTES]);
+pub(crate) struct GossipKey([u8; KEY_BYTES]);
 
-impl Key {
+impl GossipKey {
     pub(crate) fn bytes(&self) -> &[u8] {
         &self.0
     }
@@ -42,7 +42,7 @@ impl Key {
 impl Keyring {
     /// Reads a file with a key on each line: 32 bytes as base64 or in hexadecimal digits. A line that begins with # is a comment.
     pub fn read(path: &Path) -> Result<Self, TlsError> {
-        Self::parse(&text_of(path)?).map_err(|why| TlsError::file(path, why))
+        Self::parse(&read_text(path)?).map_err(|why| TlsError::file(path, why))
     }
 
     /// The same of the file's text.
@@ -53,7 +53,7 @@ impl Keyring {
             if line.is_empty() || line.starts_with(b"#") {
                 continue;
             }
-            let key = key_of(line).ok_or_else(|| {
+            let key = parse_key(line).ok_or_else(|| {
                 format!(
                     "line {}: expected {KEY_BYTES} random bytes as base64 (openssl rand -base64 {KEY_BYTES})",
                     index + 1
@@ -74,11 +74,11 @@ impl Keyring {
         self.0.iter().map(|key| key.name().iter().map(|byte| format!("{byte:02x}")).collect()).collect()
     }
 
-    pub(crate) fn sending(&self) -> &Key {
+    pub(crate) fn sending_key(&self) -> &GossipKey {
         &self.0[0]
     }
 
-    pub(crate) fn named(&self, name: &[u8]) -> Option<&Key> {
+    pub(crate) fn find(&self, name: &[u8]) -> Option<&GossipKey> {
         self.0.iter().find(|key| key.name() == name)
     }
 }
@@ -89,7 +89,7 @@ impl fmt::Debug for Keyring {
     }
 }
 
-fn key_of(line: &[u8]) -> Option<Key> {
+fn parse_key(line: &[u8]) -> Option<GossipKey> {
     let bytes = match line.len() {
         length if length == 2 * KEY_BYTES => {
             let digit = |byte: u8| (byte as char).to_digit(16).map(|digit| digit as u8);
@@ -97,7 +97,7 @@ fn key_of(line: &[u8]) -> Option<Key> {
         }
         _ => STANDARD.decode(line).or_else(|_| STANDARD_NO_PAD.decode(line)).ok()?,
     };
-    bytes.try_into().ok().map(Key)
+    bytes.try_into().ok().map(GossipKey)
 }
 
 #[cfg(test)]

@@ -18,7 +18,9 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error};
 use webpki::{EndEntityCert, KeyUsage};
 
-use crate::certificate::{ADDRESS, BASIC_CONSTRAINTS, DNS_NAME, EXTENSIONS, Fields, SUBJECT_ALT_NAME, VERSION, has_id};
+use crate::certificate::{
+    ADDRESS, BASIC_CONSTRAINTS, CertificateFields, DNS_NAME, EXTENSIONS, SUBJECT_ALT_NAME, VERSION, has_id,
+};
 use crate::der::{INTEGER, OBJECT_ID, OCTET_STRING, SEQUENCE, encode};
 use crate::error::invalid_certificate;
 use crate::provider;
@@ -28,7 +30,7 @@ const VERSION_3: &[u8] = &[INTEGER, 1, 2];
 
 /// What a certificate is shown for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Usage {
+pub(crate) enum CertificateUsage {
     Server,
     Client,
 }
@@ -40,13 +42,13 @@ pub(crate) struct Leaf<'a> {
     encoded: Cow<'a, [u8]>,
     /// The part of the original that the issuer has signed.
     signed: &'a [u8],
-    usage: Usage,
+    usage: CertificateUsage,
 }
 
 impl<'a> Leaf<'a> {
     /// `is_trusted` says that this very certificate is trusted, which lets it be marked as a CA.
-    pub(crate) fn new(certificate: &'a [u8], usage: Usage, is_trusted: bool) -> Result<Self, Error> {
-        let fields = Fields::of(certificate).ok_or(CertificateError::BadEncoding)?;
+    pub(crate) fn new(certificate: &'a [u8], usage: CertificateUsage, is_trusted: bool) -> Result<Self, Error> {
+        let fields = CertificateFields::parse(certificate).ok_or(CertificateError::BadEncoding)?;
         let needs_copy = match fields.version {
             None => fields.optional.is_empty(),
             Some(version) => is_trusted && version.content == VERSION_3,
@@ -57,7 +59,7 @@ impl<'a> Leaf<'a> {
 
     /// With its key and its alternative names unchanged.
     pub(crate) fn as_issued(certificate: &'a [u8]) -> Result<Self, Error> {
-        Self::new(certificate, Usage::Client, false)
+        Self::new(certificate, CertificateUsage::Client, false)
     }
 
     /// Verifies the validity, the usage and the chain to one of the anchors.
@@ -67,15 +69,15 @@ impl<'a> Leaf<'a> {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), webpki::Error> {
-        let copy = Fields::of(&self.encoded).ok_or(webpki::Error::BadDer)?.signed.encoded;
+        let copy = CertificateFields::parse(&self.encoded).ok_or(webpki::Error::BadDer)?.signed.encoded;
         let supported = provider().signature_verification_algorithms.all;
         let adapters: Vec<_> =
-            supported.iter().map(|&algorithm| OfOriginal { algorithm, copy, original: self.signed }).collect();
+            supported.iter().map(|&algorithm| OriginalSignature { algorithm, copy, original: self.signed }).collect();
         let algorithms: Vec<_> =
             adapters.iter().map(|adapter| adapter as &dyn SignatureVerificationAlgorithm).collect();
         let usage = match self.usage {
-            Usage::Server => KeyUsage::server_auth(),
-            Usage::Client => KeyUsage::client_auth(),
+            CertificateUsage::Server => KeyUsage::server_auth(),
+            CertificateUsage::Client => KeyUsage::client_auth(),
         };
         let certificate = self.certificate();
         let parsed = EndEntityCert::try_from(&certificate)?;
@@ -84,7 +86,7 @@ impl<'a> Leaf<'a> {
 
     /// Verifies that it is for this server.
     pub(crate) fn verify_name(&self, name: &ServerName<'_>) -> Result<(), Error> {
-        if Fields::of(&self.encoded).is_some_and(|fields| fields.alt_names().is_none()) {
+        if CertificateFields::parse(&self.encoded).is_some_and(|fields| fields.alt_names().is_none()) {
             return Err(invalid_certificate(format!(
                 "its certificate names no host: issue it again with {} in subjectAltName",
                 name.to_str()
@@ -120,8 +122,9 @@ pub(crate) fn verify_tls13(
 
 /// The certificate as version 3 without basic constraints. A server without alternative names gets its common name as one, as
 /// in OpenSSL. That also puts it under the name constraints of its CAs.
-fn copy(fields: &Fields<'_>, usage: Usage) -> Vec<u8> {
-    let needs_name = usage == Usage::Server && !fields.extensions().any(|found| has_id(found, SUBJECT_ALT_NAME));
+fn copy(fields: &CertificateFields<'_>, usage: CertificateUsage) -> Vec<u8> {
+    let needs_name =
+        usage == CertificateUsage::Server && !fields.extensions().any(|found| has_id(found, SUBJECT_ALT_NAME));
     let name = fields.common_name().filter(|_| needs_name).and_then(alt_name_extension).unwrap_or_default();
     let kept = fields.extensions().filter(|extension| !has_id(*extension, BASIC_CONSTRAINTS));
     let extensions: Vec<&[u8]> = kept.map(|extension| extension.encoded).chain([&name[..]]).collect();
@@ -148,13 +151,13 @@ fn alt_name_extension(host: &str) -> Option<Vec<u8>> {
 ///
 /// A copy cannot serve as an intermediate CA by this, because it has no basic constraints.
 #[derive(Debug)]
-struct OfOriginal<'a> {
+struct OriginalSignature<'a> {
     algorithm: &'static dyn SignatureVerificationAlgorithm,
     copy: &'a [u8],
     original: &'a [u8],
 }
 
-impl SignatureVerificationAlgorithm for OfOriginal<'_> {
+impl SignatureVerificationAlgorithm for OriginalSignature<'_> {
     fn verify_signature(&self, public_key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
         let message = if message == self.copy { self.original } else { message };
         self.algorithm.verify_signature(public_key, message, signature)

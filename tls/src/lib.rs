@@ -25,7 +25,6 @@ mod files;
 mod gossip;
 mod identity;
 mod keyring;
-mod known;
 mod leaf;
 mod peers;
 mod server;
@@ -34,6 +33,7 @@ mod socket;
 #[cfg(feature = "tokio")]
 mod stream;
 mod trust;
+mod verifier;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -42,16 +42,16 @@ use rustls::crypto::{CryptoProvider, ring};
 pub use rustls::{ClientConfig, ServerConfig};
 
 #[cfg(feature = "authority")]
-pub use self::authority::{Authority, Signed, Validity};
+pub use self::authority::{Authority, CertifiedKeyPem, Validity};
 pub use self::certificate::CertificateInfo;
 pub use self::client::{ClientFiles, client_config, cluster_config, own_node_config, server_name};
 pub use self::error::TlsError;
-pub use self::files::text_of;
-pub use self::gossip::{ENVELOPE_BYTES, GossipSeal, Opened, Refusal};
+pub use self::files::read_text;
+pub use self::gossip::{ENVELOPE_BYTES, GossipSeal, OpenError, OpenedPacket};
 pub use self::keyring::Keyring;
 pub use self::peers::{PeerConfigs, PeerNames};
 pub use self::server::{MinVersion, ServerCredentials, ServerFiles, Verify, server_config};
-pub use self::session::{PLAIN_BYTES_MAX, RECORD_OVERHEAD_BYTES, SEALED_BYTES_MAX, Session};
+pub use self::session::{CIPHERTEXT_BYTES_MAX, PLAIN_BYTES_MAX, RECORD_OVERHEAD_BYTES, Session};
 #[cfg(feature = "tokio")]
 pub use self::stream::SecureStream;
 
@@ -59,12 +59,12 @@ pub use self::stream::SecureStream;
 pub const TLS_HANDSHAKE: u8 = 0x16;
 
 /// When the certificate in a file ends, in seconds since 1970.
-pub fn certificate_ends(path: &Path) -> Option<u64> {
+pub fn certificate_expiry(path: &Path) -> Option<u64> {
     CertificateInfo::read(path).ok().and_then(|info| info.expires.try_into().ok())
 }
 
 /// Bytes that nobody can guess.
-pub fn unpredictable<const COUNT: usize>() -> std::io::Result<[u8; COUNT]> {
+pub fn random_bytes<const COUNT: usize>() -> std::io::Result<[u8; COUNT]> {
     let mut bytes = [0; COUNT];
     let filled = ::ring::rand::SecureRandom::fill(&::ring::rand::SystemRandom::new(), &mut bytes);
     filled.map(|()| bytes).map_err(|_| std::io::Error::other("the system has no random numbers"))

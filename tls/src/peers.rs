@@ -11,9 +11,9 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
 
-use crate::known::{Known, Whose};
 use crate::leaf::Leaf;
 use crate::server::{MinVersion, ServerCredentials, ServerFiles, Verify};
+use crate::verifier::{ExpectedServer, ServerVerifier};
 use crate::{Session, TlsError, client};
 
 /// Ends the names of nodes: a domain that nobody else gives certificates for.
@@ -62,8 +62,8 @@ fn name(shown: &str, text: String) -> Result<ServerName<'static>, TlsError> {
 pub struct PeerConfigs {
     names: PeerNames,
     credentials: ServerCredentials,
-    accepts: Arc<ServerConfig>,
-    dials: Arc<ClientConfig>,
+    server: Arc<ServerConfig>,
+    client: Arc<ClientConfig>,
 }
 
 impl PeerConfigs {
@@ -81,14 +81,14 @@ impl PeerConfigs {
                 )
             }
         })?;
-        let mut accepts = Arc::unwrap_or_clone(credentials.config(Verify::Require, MinVersion::V1_3, None)?);
-        accepts.send_tls13_tickets = 0;
-        let known = Known::new(Whose::Peer, Arc::clone(&credentials.trusted));
-        let mut dials = client::config(known, Some(&credentials.identity), &[&TLS13])?;
+        let mut server = Arc::unwrap_or_clone(credentials.config(Verify::Require, MinVersion::V1_3, None)?);
+        server.send_tls13_tickets = 0;
+        let verifier = ServerVerifier::new(ExpectedServer::Peer, Arc::clone(&credentials.trusted));
+        let mut client = client::config(verifier, Some(&credentials.identity), &[&TLS13])?;
         // Links last, and who is meant is nobody else's business.
-        dials.resumption = Resumption::disabled();
-        dials.enable_sni = false;
-        Ok(Self { names, credentials, accepts: Arc::new(accepts), dials: Arc::new(dials) })
+        client.resumption = Resumption::disabled();
+        client.enable_sni = false;
+        Ok(Self { names, credentials, server: Arc::new(server), client: Arc::new(client) })
     }
 
     /// Says why nodes with the same CAs would refuse the certificate now, as a server or as a client.
@@ -98,12 +98,12 @@ impl PeerConfigs {
 
     /// The end of a link that another node has dialled.
     pub fn accept(&self) -> Result<Session, TlsError> {
-        Session::server(Arc::clone(&self.accepts))
+        Session::server(Arc::clone(&self.server))
     }
 
     /// The end of a link that this node dials: whoever is there must be of this cluster.
     pub fn dial(&self) -> Result<Session, TlsError> {
-        Session::client(Arc::clone(&self.dials), self.names.every.clone())
+        Session::client(Arc::clone(&self.client), self.names.every.clone())
     }
 
     /// Whether the other side of a link, whose handshake is over, is this node.

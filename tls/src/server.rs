@@ -16,8 +16,8 @@ use rustls::{
 };
 
 use crate::identity::Identity;
-use crate::leaf::{Usage, verify_tls12, verify_tls13};
-use crate::trust::Trusted;
+use crate::leaf::{CertificateUsage, verify_tls12, verify_tls13};
+use crate::trust::TrustStore;
 use crate::{TlsError, provider};
 
 /// Whether clients show a certificate.
@@ -70,14 +70,14 @@ pub fn server_config(files: &ServerFiles, verify: Verify, min: MinVersion) -> Re
 pub struct ServerCredentials {
     pub(crate) identity: Identity,
     /// Nobody, if there is no file.
-    pub(crate) trusted: Arc<Trusted>,
+    pub(crate) trusted: Arc<TrustStore>,
 }
 
 impl ServerCredentials {
     /// Reads the files.
     pub fn read(files: &ServerFiles) -> Result<Self, TlsError> {
         let identity = Identity::read(&files.cert, &files.key)?;
-        let trusted = files.ca.as_deref().map_or_else(|| Ok(Trusted::nobody()), Trusted::read)?;
+        let trusted = files.ca.as_deref().map_or_else(|| Ok(TrustStore::empty()), TrustStore::read)?;
         Ok(Self { identity, trusted: Arc::new(trusted) })
     }
 
@@ -127,7 +127,7 @@ impl ServerCredentials {
 struct ClientVerifier {
     verify: Verify,
     subjects: Vec<DistinguishedName>,
-    trusted: Arc<Trusted>,
+    trusted: Arc<TrustStore>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -154,7 +154,9 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trusted.verify(certificate, intermediates, Usage::Client, now).map(|_| ClientCertVerified::assertion())
+        self.trusted
+            .verify(certificate, intermediates, CertificateUsage::Client, now)
+            .map(|_| ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(

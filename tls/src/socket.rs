@@ -5,10 +5,10 @@
 use std::cell::RefCell;
 use std::io;
 
-use crate::session::{PLAIN_BYTES_MAX, SEALED_BYTES_MAX, Session};
+use crate::session::{CIPHERTEXT_BYTES_MAX, PLAIN_BYTES_MAX, Session};
 
 thread_local! {
-    static SEALED: RefCell<Vec<u8>> = RefCell::new(vec![0; SEALED_BYTES_MAX]);
+    static CIPHERTEXT: RefCell<Vec<u8>> = RefCell::new(vec![0; CIPHERTEXT_BYTES_MAX]);
 }
 
 impl Session {
@@ -18,16 +18,16 @@ impl Session {
         let plain = &plain[..plain.len().min(PLAIN_BYTES_MAX)];
         loop {
             self.flush_to(&mut send)?;
-            let is_taken = SEALED.with_borrow_mut(|sealed| -> io::Result<bool> {
-                let Some(count) = self.seal(plain, sealed)? else {
+            let is_taken = CIPHERTEXT.with_borrow_mut(|ciphertext| -> io::Result<bool> {
+                let Some(count) = self.encrypt(plain, ciphertext)? else {
                     // Something of TLS's own comes first. During a handshake, nobody is asked for more.
                     return if self.outgoing().is_empty() { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(false) };
                 };
-                let sent = match send(&sealed[..count]) {
-                    Err(error) if is_for_later(&error) => 0,
+                let sent = match send(&ciphertext[..count]) {
+                    Err(error) if is_retryable(&error) => 0,
                     sent => sent?,
                 };
-                self.send_later(&sealed[sent..count]);
+                self.send_later(&ciphertext[sent..count]);
                 Ok(true)
             })?;
             if is_taken {
@@ -56,27 +56,27 @@ impl Session {
         mut send: impl FnMut(&[u8]) -> io::Result<usize>,
     ) -> io::Result<usize> {
         loop {
-            if self.has_opened() && !buffer.is_empty() {
+            if self.has_plaintext() && !buffer.is_empty() {
                 return Ok(self.take(buffer));
             }
-            if self.is_ended() {
+            if self.is_peer_closed() {
                 return Ok(0);
             }
-            let opened = SEALED.with_borrow_mut(|sealed| match receive(sealed)? {
+            let decrypted = CIPHERTEXT.with_borrow_mut(|ciphertext| match receive(ciphertext)? {
                 0 => Ok(None),
-                count => io::Result::Ok(Some(self.open(&mut sealed[..count], buffer))),
+                count => io::Result::Ok(Some(self.decrypt(&mut ciphertext[..count], buffer))),
             })?;
-            let Some(opened) = opened else { return Ok(0) };
+            let Some(decrypted) = decrypted else { return Ok(0) };
             // What does not leave now leaves with what is written next.
             let _ = self.flush_to(&mut send);
-            match opened? {
+            match decrypted? {
                 0 => {}
-                opened => return Ok(opened),
+                decrypted => return Ok(decrypted),
             }
         }
     }
 }
 
-fn is_for_later(error: &io::Error) -> bool {
+fn is_retryable(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
 }

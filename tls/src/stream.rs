@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
-use crate::session::{PLAIN_BYTES_MAX, SEALED_BYTES_MAX, Session};
+use crate::session::{CIPHERTEXT_BYTES_MAX, PLAIN_BYTES_MAX, Session};
 use crate::{TLS_HANDSHAKE, TlsError};
 
 /// What one read of sealed bytes may take.
@@ -27,7 +27,7 @@ pub struct SecureStream<S> {
 impl<S: AsyncRead + AsyncWrite + Unpin> SecureStream<S> {
     /// Shakes hands over a stream. How long that may take is the caller's to say.
     pub async fn establish(mut stream: S, mut session: Session) -> io::Result<Self> {
-        let mut sealed = vec![0; READ_BYTES];
+        let mut ciphertext = vec![0; READ_BYTES];
         let mut is_first = true;
         loop {
             let outgoing = session.outgoing();
@@ -40,18 +40,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> SecureStream<S> {
             if session.is_established() {
                 return Ok(Self { stream, session });
             }
-            let count = stream.read(&mut sealed).await?;
+            let count = stream.read(&mut ciphertext).await?;
             if count == 0 {
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "closed during the TLS handshake"));
             }
             // Plain text would be taken for a record of another length and waited for.
-            if std::mem::take(&mut is_first) && sealed[0] != TLS_HANDSHAKE && !is_alert(&sealed[..count]) {
+            if std::mem::take(&mut is_first) && ciphertext[0] != TLS_HANDSHAKE && !is_alert(&ciphertext[..count]) {
                 // Whoever it is sees what is spoken here.
                 let _ = stream.write_all(&NOT_TLS).await;
                 let _ = stream.flush().await;
                 return Err(TlsError::NotTls.into());
             }
-            if let Err(error) = session.open(&mut sealed[..count], &mut []) {
+            if let Err(error) = session.decrypt(&mut ciphertext[..count], &mut []) {
                 // It is told why, if it still listens.
                 let _ = stream.write_all(session.outgoing()).await;
                 let _ = stream.flush().await;
@@ -62,13 +62,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> SecureStream<S> {
 }
 
 /// Whether the other side begins by refusing.
-fn is_alert(sealed: &[u8]) -> bool {
-    sealed.starts_with(&[0x15, 0x03])
+fn is_alert(ciphertext: &[u8]) -> bool {
+    ciphertext.starts_with(&[0x15, 0x03])
 }
 
 impl<S> SecureStream<S> {
     /// Of a session whose handshake is over.
-    pub fn of(stream: S, session: Session) -> Self {
+    pub fn new(stream: S, session: Session) -> Self {
         Self { stream, session }
     }
 
@@ -103,32 +103,32 @@ impl<S: AsyncWrite + Unpin> SecureStream<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for SecureStream<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let own = self.get_mut();
+        let this = self.get_mut();
         loop {
             // A read fills no more than this. Clearing all the room for a large value each time would take quadratic time.
             let unfilled = buffer.initialize_unfilled_to(buffer.remaining().min(PLAIN_BYTES_MAX));
             if unfilled.is_empty() {
                 return Poll::Ready(Ok(()));
             }
-            if own.session.has_opened() {
-                let count = own.session.take(unfilled);
+            if this.session.has_plaintext() {
+                let count = this.session.take(unfilled);
                 buffer.advance(count);
                 return Poll::Ready(Ok(()));
             }
-            if own.session.is_ended() {
+            if this.session.is_peer_closed() {
                 return Poll::Ready(Ok(()));
             }
-            let mut sealed = [0; READ_BYTES];
-            let mut arrived = ReadBuf::new(&mut sealed);
-            ready!(Pin::new(&mut own.stream).poll_read(cx, &mut arrived))?;
+            let mut ciphertext = [0; READ_BYTES];
+            let mut arrived = ReadBuf::new(&mut ciphertext);
+            ready!(Pin::new(&mut this.stream).poll_read(cx, &mut arrived))?;
             if arrived.filled().is_empty() {
                 // Nobody knows whether something was cut off.
                 return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
             }
-            let opened = own.session.open(arrived.filled_mut(), unfilled);
+            let decrypted = this.session.decrypt(arrived.filled_mut(), unfilled);
             // Answers of TLS's own; what does not leave now leaves with what is written next.
-            let _ = own.poll_send(cx)?;
-            let count = opened?;
+            let _ = this.poll_send(cx)?;
+            let count = decrypted?;
             if count > 0 {
                 buffer.advance(count);
                 return Poll::Ready(Ok(()));
@@ -139,30 +139,30 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for SecureStream<S> {
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for SecureStream<S> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let own = self.get_mut();
+        let this = self.get_mut();
         let plain = &bytes[..bytes.len().min(PLAIN_BYTES_MAX)];
-        let mut sealed = vec![0; SEALED_BYTES_MAX];
+        let mut ciphertext = vec![0; CIPHERTEXT_BYTES_MAX];
         loop {
-            ready!(own.poll_send(cx))?;
-            if let Some(count) = own.session.seal(plain, &mut sealed)? {
-                own.session.send_later(&sealed[..count]);
+            ready!(this.poll_send(cx))?;
+            if let Some(count) = this.session.encrypt(plain, &mut ciphertext)? {
+                this.session.send_later(&ciphertext[..count]);
                 // What does not leave now leaves before the next bytes, or when it is flushed.
-                let _ = own.poll_send(cx)?;
+                let _ = this.poll_send(cx)?;
                 return Poll::Ready(Ok(plain.len()));
             }
         }
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let own = self.get_mut();
-        ready!(own.poll_send(cx))?;
-        Pin::new(&mut own.stream).poll_flush(cx)
+        let this = self.get_mut();
+        ready!(this.poll_send(cx))?;
+        Pin::new(&mut this.stream).poll_flush(cx)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let own = self.get_mut();
-        own.session.end();
-        ready!(own.poll_send(cx))?;
-        Pin::new(&mut own.stream).poll_shutdown(cx)
+        let this = self.get_mut();
+        this.session.close();
+        ready!(this.poll_send(cx))?;
+        Pin::new(&mut this.stream).poll_shutdown(cx)
     }
 }

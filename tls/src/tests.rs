@@ -22,7 +22,7 @@ impl Folder {
         let dir = tempfile::tempdir().expect("a folder");
         fs::write(dir.path().join("ca.crt"), signed.cert).expect("written");
         drop(authority);
-        let authority = Authority::of_key(&signed.key, year()).expect("the same CA");
+        let authority = Authority::from_key(&signed.key, year()).expect("the same CA");
         Self { dir, authority }
     }
 
@@ -57,7 +57,7 @@ impl Folder {
 fn year() -> Validity {
     #[expect(clippy::disallowed_methods, reason = "certificates are checked against the real time")]
     let now = SystemTime::now();
-    Validity { now, lasts: Duration::from_secs(365 * 24 * 60 * 60) }
+    Validity { now, duration: Duration::from_secs(365 * 24 * 60 * 60) }
 }
 
 /// Two ends, and what they say to each other in pieces of this size.
@@ -82,7 +82,7 @@ impl Pair {
                 self.ends[from].sent(count);
                 is_idle &= count == 0;
                 let mut buffer = [0; 1000];
-                let mut opened = self.ends[to].open(&mut bytes, &mut buffer)?;
+                let mut opened = self.ends[to].decrypt(&mut bytes, &mut buffer)?;
                 while opened > 0 {
                     received[to].extend_from_slice(&buffer[..opened]);
                     opened = self.ends[to].take(&mut buffer);
@@ -95,13 +95,13 @@ impl Pair {
     }
 
     fn say(&mut self, end: usize, words: &[u8]) {
-        let mut sealed = vec![0; SEALED_BYTES_MAX];
+        let mut sealed = vec![0; CIPHERTEXT_BYTES_MAX];
         for plain in words.chunks(PLAIN_BYTES_MAX) {
             let count = loop {
                 // What is queued is sent before.
                 let queued = self.ends[end].outgoing().to_vec();
                 self.ends[end].sent(queued.len());
-                let sealed = self.ends[end].seal(plain, &mut sealed).expect("sealed");
+                let sealed = self.ends[end].encrypt(plain, &mut sealed).expect("sealed");
                 self.ends[end].send_later(&queued);
                 if let Some(count) = sealed {
                     break count;
@@ -127,10 +127,12 @@ fn what_is_said_arrives_however_it_is_cut() {
         pair.say(1, b"hello");
         let [by_server, by_client] = pair.carry().expect("carried");
         assert!(by_server == b"hello" && by_client == words, "in pieces of {piece}");
-        assert!(pair.ends.iter().all(|end| end.partial_bytes() == 0 && !end.has_opened() && end.outgoing().is_empty()));
-        pair.ends[0].end();
+        assert!(
+            pair.ends.iter().all(|end| end.partial_bytes() == 0 && !end.has_plaintext() && end.outgoing().is_empty())
+        );
+        pair.ends[0].close();
         pair.carry().expect("carried");
-        assert!(pair.ends[1].is_ended());
+        assert!(pair.ends[1].is_peer_closed());
     }
 }
 
@@ -149,7 +151,7 @@ fn a_read_does_not_clear_the_entire_buffer_of_a_large_value() {
     pair.carry().expect("a handshake");
     pair.say(1, b"hello");
     let [client, server] = pair.ends;
-    let mut stream = SecureStream::of(std::io::Cursor::new(server.outgoing().to_vec()), client);
+    let mut stream = SecureStream::new(std::io::Cursor::new(server.outgoing().to_vec()), client);
     let mut memory = Vec::with_capacity(1 << 20);
     let mut buffer = ReadBuf::uninit(memory.spare_capacity_mut());
     assert!(Pin::new(&mut stream).poll_read(&mut Context::from_waker(Waker::noop()), &mut buffer).is_ready());
@@ -169,13 +171,13 @@ fn a_damaged_record_ends_a_session_with_one_alert() {
             pair.carry().expect("a handshake");
         }
         let [client, server] = &mut pair.ends;
-        server.open(&mut damaged.to_vec(), &mut []).expect_err("damaged");
+        server.decrypt(&mut damaged.to_vec(), &mut []).expect_err("damaged");
         let mut alert = server.outgoing().to_vec();
-        server.open(&mut damaged.to_vec(), &mut []).expect_err("still damaged");
-        server.seal(b"END", &mut vec![0; SEALED_BYTES_MAX]).expect_err("nothing is sent any more");
-        server.end();
+        server.decrypt(&mut damaged.to_vec(), &mut []).expect_err("still damaged");
+        server.encrypt(b"END", &mut vec![0; CIPHERTEXT_BYTES_MAX]).expect_err("nothing is sent any more");
+        server.close();
         assert_eq!(server.outgoing(), alert);
-        let message = client.open(&mut alert, &mut []).expect_err("an alert").to_string();
+        let message = client.decrypt(&mut alert, &mut []).expect_err("an alert").to_string();
         assert!(message.starts_with("the other side refused"), "{message}");
     }
 }
@@ -200,7 +202,7 @@ fn a_client_and_a_server_refuse_those_they_do_not_trust() {
     let server = |verify| Session::server(folder.server(verify, MinVersion::V1_2)).expect("a server");
     let own = folder.sign("ann", &["ann"], year());
     let strange = other.sign("eve", &["eve"], year());
-    let past = Validity { now: UNIX_EPOCH + Duration::from_secs(1_500_000_000), lasts: Duration::from_secs(60) };
+    let past = Validity { now: UNIX_EPOCH + Duration::from_secs(1_500_000_000), duration: Duration::from_secs(60) };
     let expired = folder.sign("old", &["old"], past);
     for (got, expected) in [
         (failure(client(folder.client(None), "127.0.0.1"), server(Verify::None)), "established"),
@@ -269,7 +271,7 @@ fn an_advertised_node_may_have_a_configured_name() {
 fn a_certificate_has_names_and_an_expiry() {
     let folder = Folder::new();
     let names = ["n1.prod.memring", "prod.memring", "10.0.0.1", "::1"];
-    let validity = Validity { now: UNIX_EPOCH + Duration::from_secs(1_800_000_000), lasts: Duration::from_secs(60) };
+    let validity = Validity { now: UNIX_EPOCH + Duration::from_secs(1_800_000_000), duration: Duration::from_secs(60) };
     let (cert, key) = folder.sign("n1", &names, validity);
     let facts = CertificateInfo::read(&cert).expect("a certificate");
     assert_eq!((facts.expires, facts.names), (1_800_000_060, names.map(str::to_owned).to_vec()));
@@ -278,7 +280,7 @@ fn a_certificate_has_names_and_an_expiry() {
     // Cut anywhere, it is none, or tells the same.
     let whole = files::certificates(&cert).expect("a certificate").swap_remove(0);
     for length in 0..whole.len() {
-        assert_eq!(CertificateInfo::of(&whole[..length].into()), None, "{length}");
+        assert_eq!(CertificateInfo::parse(&whole[..length].into()), None, "{length}");
     }
 }
 
@@ -362,7 +364,7 @@ fn files_are_read_as_people_save_them() {
     }
     fs::write(&cert, &good).expect("written");
     let seconds = year().now.duration_since(UNIX_EPOCH).expect("later").as_secs() + 365 * 24 * 60 * 60;
-    assert!(certificate_ends(&cert).expect("a certificate").abs_diff(seconds) < 60);
+    assert!(certificate_expiry(&cert).expect("a certificate").abs_diff(seconds) < 60);
     let (_, others) = folder.sign("m", &["m"], year());
     let error = read(good.as_bytes(), &text(&others)).expect_err("another's key");
     assert!(error.contains("n.key: not the key of "), "{error}");

@@ -8,9 +8,9 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{CertificateError, DistinguishedName, Error, ExtendedKeyPurpose, RootCertStore};
 
 use crate::algorithms::{USABLE_KEYS, USABLE_SIGNATURES, unsupported_public_key, unsupported_signature};
-use crate::certificate::Fields;
+use crate::certificate::CertificateFields;
 use crate::error::invalid_certificate;
-use crate::leaf::{Leaf, Usage};
+use crate::leaf::{CertificateUsage, Leaf};
 use crate::{TlsError, files};
 
 /// Where Linux distributions keep the CAs that everybody trusts: Debian, Alpine and Arch; Fedora and RHEL; openSUSE.
@@ -19,14 +19,14 @@ const SYSTEM_AUTHORITIES: [&str; 3] =
 
 /// CAs and self-signed certificates of one file.
 #[derive(Debug)]
-pub(crate) struct Trusted {
+pub(crate) struct TrustStore {
     path: PathBuf,
     certificates: Vec<CertificateDer<'static>>,
     roots: RootCertStore,
 }
 
-impl Trusted {
-    pub(crate) fn nobody() -> Self {
+impl TrustStore {
+    pub(crate) fn empty() -> Self {
         Self { path: PathBuf::new(), certificates: Vec::new(), roots: RootCertStore::empty() }
     }
 
@@ -39,7 +39,7 @@ impl Trusted {
         Ok(Self { path: path.to_owned(), certificates, roots })
     }
 
-    pub(crate) fn of_system() -> Result<Self, TlsError> {
+    pub(crate) fn system() -> Result<Self, TlsError> {
         let found = SYSTEM_AUTHORITIES.iter().map(Path::new).find(|path| path.exists());
         let path = found.unwrap_or(Path::new(SYSTEM_AUTHORITIES[0]));
         let (certificates, mut roots) = (files::certificates(path)?, RootCertStore::empty());
@@ -58,7 +58,8 @@ impl Trusted {
 
     /// Says why one of the certificates cannot verify anything.
     pub(crate) fn unusable(&self) -> Option<TlsError> {
-        let algorithm = self.certificates.iter().find_map(|found| unsupported_public_key(&Fields::of(found)?))?;
+        let algorithm =
+            self.certificates.iter().find_map(|found| unsupported_public_key(&CertificateFields::parse(found)?))?;
         let why = format!("a CA has an unsupported key ({algorithm}), so its certificates are refused: {USABLE_KEYS}");
         Some(TlsError::file(&self.path, why))
     }
@@ -68,10 +69,10 @@ impl Trusted {
         &self,
         certificate: &'a CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        usage: Usage,
+        usage: CertificateUsage,
         now: UnixTime,
     ) -> Result<Leaf<'a>, Error> {
-        let fields = Fields::of(certificate).ok_or(CertificateError::BadEncoding)?;
+        let fields = CertificateFields::parse(certificate).ok_or(CertificateError::BadEncoding)?;
         if let Some(algorithm) = unsupported_public_key(&fields) {
             let why = format!("its certificate has an unsupported key ({algorithm}): {USABLE_KEYS}");
             return Err(invalid_certificate(why));
@@ -92,11 +93,16 @@ impl Trusted {
     }
 
     /// The first algorithm on the way from a certificate to its CA that cannot be verified.
-    fn unsupported_in_chain(&self, leaf: Fields<'_>, intermediates: &[CertificateDer<'_>]) -> Option<String> {
-        let intermediates = intermediates.iter().filter_map(|found| Fields::of(found));
+    fn unsupported_in_chain(
+        &self,
+        leaf: CertificateFields<'_>,
+        intermediates: &[CertificateDer<'_>],
+    ) -> Option<String> {
+        let intermediates = intermediates.iter().filter_map(|found| CertificateFields::parse(found));
         let chain: Vec<_> = [leaf].into_iter().chain(intermediates.filter(|found| !found.is_self_issued())).collect();
-        let is_issuer = |ca: &Fields<'_>| chain.iter().any(|found| found.issuer.content == ca.subject.content);
-        let mut cas = self.certificates.iter().filter_map(|found| Fields::of(found)).filter(is_issuer);
+        let is_issuer =
+            |ca: &CertificateFields<'_>| chain.iter().any(|found| found.issuer.content == ca.subject.content);
+        let mut cas = self.certificates.iter().filter_map(|found| CertificateFields::parse(found)).filter(is_issuer);
         if let Some(algorithm) = cas.find_map(|ca| unsupported_public_key(&ca)) {
             return Some(format!(
                 "its CA in {} has an unsupported key ({algorithm}): {USABLE_KEYS}",
@@ -121,7 +127,7 @@ fn is_about_signature(error: &webpki::Error) -> bool {
 }
 
 /// webpki's error as one of rustls, which chooses the alert for the other side by it.
-pub(crate) fn translate(error: webpki::Error, usage: Usage) -> Error {
+pub(crate) fn translate(error: webpki::Error, usage: CertificateUsage) -> Error {
     let why = match error {
         webpki::Error::UnknownIssuer => return CertificateError::UnknownIssuer.into(),
         webpki::Error::CertExpired { .. } | webpki::Error::InvalidCertValidity => {
@@ -129,8 +135,11 @@ pub(crate) fn translate(error: webpki::Error, usage: Usage) -> Error {
         }
         webpki::Error::CertNotValidYet { .. } => return CertificateError::NotValidYet.into(),
         webpki::Error::RequiredEkuNotFoundContext(_) => {
-            let required =
-                if usage == Usage::Server { ExtendedKeyPurpose::ServerAuth } else { ExtendedKeyPurpose::ClientAuth };
+            let required = if usage == CertificateUsage::Server {
+                ExtendedKeyPurpose::ServerAuth
+            } else {
+                ExtendedKeyPurpose::ClientAuth
+            };
             return CertificateError::InvalidPurposeContext { required, presented: Vec::new() }.into();
         }
         webpki::Error::CaUsedAsEndEntity => {

@@ -20,7 +20,7 @@ impl Ring {
         match self.0 {}
     }
 
-    pub fn enter(&mut self, _index: usize, _socket: &impl AsFd) {
+    pub fn register(&mut self, _index: usize, _socket: &impl AsFd) {
         match self.0 {}
     }
 

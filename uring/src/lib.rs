@@ -10,9 +10,9 @@ mod buffers;
 #[cfg(not(target_os = "linux"))]
 mod elsewhere;
 #[cfg(target_os = "linux")]
-mod end;
-#[cfg(target_os = "linux")]
 mod ring;
+#[cfg(target_os = "linux")]
+mod socket_state;
 #[cfg(target_os = "linux")]
 mod writes;
 
@@ -34,7 +34,7 @@ pub enum Happened {
 
 /// What came of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Written {
+pub enum WriteResult {
     /// All of it leaves with the next wait.
     Queued,
     /// The one before is not over: [`Happened::Writable`] will tell.

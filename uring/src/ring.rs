@@ -13,9 +13,9 @@ use io_uring::types::{Fd, SubmitArgs, Timespec};
 use io_uring::{EnterFlags, IoUring, cqueue, opcode, squeue};
 
 use crate::buffers::{BUFFERS, Buffers, GROUP};
-use crate::end::{End, Receive};
+use crate::socket_state::{Receive, SocketState};
 use crate::writes::{WriteSlice, Writes};
-use crate::{Happened, Written};
+use crate::{Happened, WriteResult};
 
 /// Requests that one system call takes; more need another.
 const ENTRIES: u32 = 1024;
@@ -43,12 +43,12 @@ pub struct Ring {
     io: IoUring,
     buffers: Buffers,
     others: RawFd,
-    ends: Vec<End>,
+    sockets: Vec<SocketState>,
     writes: Writes,
     /// Writes of sockets that are gone, until the kernel has let go of their bytes.
-    left: BTreeMap<u64, WriteSlice>,
+    orphaned_writes: BTreeMap<u64, WriteSlice>,
     /// Requests that the queue had no room for, although it was submitted.
-    waiting: VecDeque<squeue::Entry>,
+    overflow: VecDeque<squeue::Entry>,
     /// Names of the receives that found no buffer, oldest first. Those of closed sockets are skipped.
     starved: VecDeque<u64>,
     wait_flags: EnterFlags,
@@ -75,10 +75,10 @@ impl Ring {
             io,
             buffers,
             others: others.as_raw_fd(),
-            ends: Vec::new(),
+            sockets: Vec::new(),
             writes: Writes::default(),
-            left: BTreeMap::new(),
-            waiting: VecDeque::new(),
+            orphaned_writes: BTreeMap::new(),
+            overflow: VecDeque::new(),
             starved: VecDeque::new(),
             wait_flags,
         };
@@ -92,12 +92,12 @@ impl Ring {
     }
 
     /// Takes a socket in. It receives from [`Ring::begin`] on.
-    pub fn enter(&mut self, index: usize, socket: &impl AsFd) {
-        if self.ends.len() <= index {
-            self.ends.resize_with(index + 1, End::default);
+    pub fn register(&mut self, index: usize, socket: &impl AsFd) {
+        if self.sockets.len() <= index {
+            self.sockets.resize_with(index + 1, SocketState::default);
         }
-        let generation = self.ends[index].generation.wrapping_add(1);
-        self.ends[index] = End { generation, fd: socket.as_fd().as_raw_fd(), ..End::default() };
+        let generation = self.sockets[index].generation.wrapping_add(1);
+        self.sockets[index] = SocketState { generation, fd: socket.as_fd().as_raw_fd(), ..SocketState::default() };
     }
 
     /// The socket is connected: begins to receive.
@@ -107,15 +107,15 @@ impl Ring {
 
     /// A socket is about to be closed. What it has not sent is given up. The kernel keeps it open for whatever is still asked.
     pub fn leave(&mut self, index: usize) {
-        let next = End { generation: self.ends[index].generation.wrapping_add(1), ..End::default() };
+        let next = SocketState { generation: self.sockets[index].generation.wrapping_add(1), ..SocketState::default() };
         let names = [RECEIVE, SEND, READABLE, WRITABLE].map(|kind| self.name(kind, index));
-        let end = std::mem::replace(&mut self.ends[index], next);
-        end.piece.into_iter().for_each(|piece| self.buffers.give_back(piece));
-        let is_receiving = matches!(end.receive, Receive::Armed | Receive::Retried);
-        let in_flight = [is_receiving, end.write.is_some(), end.awaits_readable, end.awaits_writable];
+        let state = std::mem::replace(&mut self.sockets[index], next);
+        state.piece.into_iter().for_each(|piece| self.buffers.give_back(piece));
+        let is_receiving = matches!(state.receive, Receive::Armed | Receive::Retried);
+        let in_flight = [is_receiving, state.write.is_some(), state.awaits_readable, state.awaits_writable];
         names.into_iter().zip(in_flight).filter(|(_, in_flight)| *in_flight).for_each(|(name, _)| self.cancel(name));
-        if let Some(slice) = end.write {
-            self.left.insert(names[1], slice);
+        if let Some(slice) = state.write {
+            self.orphaned_writes.insert(names[1], slice);
         }
         // The kernel must know what is meant before the descriptor is another's. If it cannot be told now, the next wait fails too.
         let _ = self.io.submit();
@@ -123,13 +123,13 @@ impl Ring {
 
     /// Copies what has arrived, as much as fits: 0 if no more will arrive, `None` if nothing has. Then it goes on receiving.
     pub fn read(&mut self, index: usize, into: &mut [u8]) -> io::Result<Option<usize>> {
-        let end = &mut self.ends[index];
-        let count = match &mut end.piece {
+        let state = &mut self.sockets[index];
+        let count = match &mut state.piece {
             Some(piece) => self.buffers.take(piece, into),
             None => {
-                let count = end.held.len().min(into.len());
-                into[..count].copy_from_slice(&end.held[..count]);
-                end.held.drain(..count);
+                let count = state.held.len().min(into.len());
+                into[..count].copy_from_slice(&state.held[..count]);
+                state.held.drain(..count);
                 count
             }
         };
@@ -137,93 +137,93 @@ impl Ring {
     }
 
     fn end_read(&mut self, index: usize, count: usize) -> io::Result<Option<usize>> {
-        let end = &mut self.ends[index];
-        if let Some(piece) = end.piece.take_if(|piece| piece.len() == 0) {
+        let state = &mut self.sockets[index];
+        if let Some(piece) = state.piece.take_if(|piece| piece.len() == 0) {
             self.buffers.give_back(piece);
         }
-        if !end.has_news() && end.receive == Receive::Idle {
-            end.held = Vec::new();
+        if !state.has_news() && state.receive == Receive::Idle {
+            state.held = Vec::new();
             self.receive(index);
         }
-        let end = &self.ends[index];
-        match (count, end.error) {
+        let state = &self.sockets[index];
+        match (count, state.error) {
             (1.., _) => Ok(Some(count)),
             (0, Some(error)) => Err(io::Error::from_raw_os_error(error)),
-            (0, None) => Ok(end.has_ended.then_some(0)),
+            (0, None) => Ok(state.has_ended.then_some(0)),
         }
     }
 
     /// Moves at most so much of what has arrived behind what is in `into`. What comes after that is the owner's to read from the
     /// socket, until it reads here again: [`Ring::await_readable`]. `None` while the ring still receives.
-    pub fn take_rest(&mut self, index: usize, into: &mut Vec<u8>, most: usize) -> Option<usize> {
-        if self.ends[index].receive != Receive::Idle {
+    pub fn take_rest(&mut self, index: usize, into: &mut Vec<u8>, max: usize) -> Option<usize> {
+        if self.sockets[index].receive != Receive::Idle {
             return None;
         }
         self.hold(index);
-        let held = &mut self.ends[index].held;
-        let count = held.len().min(most);
+        let held = &mut self.sockets[index].held;
+        let count = held.len().min(max);
         into.extend(held.drain(..count));
         Some(count)
     }
 
     /// What was not read after all waits in memory of its own: a socket must not keep a buffer from others.
     pub fn hold(&mut self, index: usize) {
-        let Some(end) = self.ends.get_mut(index) else { return };
-        if let Some(piece) = end.piece.take() {
-            end.held.extend_from_slice(self.buffers.bytes(&piece));
+        let Some(state) = self.sockets.get_mut(index) else { return };
+        if let Some(piece) = state.piece.take() {
+            state.held.extend_from_slice(self.buffers.bytes(&piece));
             self.buffers.give_back(piece);
         }
     }
 
     /// Whether a read would find something.
     pub fn is_readable(&self, index: usize) -> bool {
-        self.ends[index].has_news()
+        self.sockets[index].has_news()
     }
 
     /// Whether the connection is broken, as far as is known.
     pub fn is_broken(&self, index: usize) -> bool {
-        self.ends[index].error.is_some()
+        self.sockets[index].error.is_some()
     }
 
     /// Sends these bytes with the next wait.
-    pub fn write(&mut self, index: usize, bytes: &[u8]) -> Written {
-        let end = &mut self.ends[index];
-        if end.write.is_some() {
-            end.wants_write = true;
-            return Written::Later;
+    pub fn write(&mut self, index: usize, bytes: &[u8]) -> WriteResult {
+        let state = &mut self.sockets[index];
+        if state.write.is_some() {
+            state.wants_write = true;
+            return WriteResult::Later;
         }
         let slice = if bytes.len() > WRITE_BYTES_MAX { None } else { self.writes.begin(bytes) };
-        let Some(slice) = slice else { return Written::Declined };
-        end.write = Some(slice);
-        let (bytes, fd) = (self.writes.bytes(slice), Fd(end.fd));
+        let Some(slice) = slice else { return WriteResult::Declined };
+        state.write = Some(slice);
+        let (bytes, fd) = (self.writes.bytes(slice), Fd(state.fd));
         let send = opcode::Send::new(fd, bytes.as_ptr(), bytes.len() as u32);
         let send = send.flags(libc::MSG_WAITALL | libc::MSG_NOSIGNAL).build();
         self.push(send, self.name(SEND, index));
-        Written::Queued
+        WriteResult::Queued
     }
 
     /// Whether all that was written has left; if not, [`Happened::Writable`] will tell.
     pub fn is_flushed(&mut self, index: usize) -> bool {
-        let end = &mut self.ends[index];
-        end.wants_write = end.write.is_some();
-        end.write.is_none()
+        let state = &mut self.sockets[index];
+        state.wants_write = state.write.is_some();
+        state.write.is_none()
     }
 
     /// Has [`Happened::Readable`] tell when the socket can be read by its owner.
     pub fn await_readable(&mut self, index: usize) {
-        if std::mem::replace(&mut self.ends[index].awaits_readable, true) {
+        if std::mem::replace(&mut self.sockets[index].awaits_readable, true) {
             return;
         }
-        let poll = opcode::PollAdd::new(Fd(self.ends[index].fd), libc::POLLIN as u32).build();
+        let poll = opcode::PollAdd::new(Fd(self.sockets[index].fd), libc::POLLIN as u32).build();
         self.push(poll, self.name(READABLE, index));
     }
 
     /// Has [`Happened::Writable`] tell when the socket takes bytes from its owner again.
     pub fn await_writable(&mut self, index: usize) {
-        if std::mem::replace(&mut self.ends[index].awaits_writable, true) {
+        if std::mem::replace(&mut self.sockets[index].awaits_writable, true) {
             return;
         }
-        let poll = opcode::PollAdd::new(Fd(self.ends[index].fd), libc::POLLOUT as u32).build();
+        let poll = opcode::PollAdd::new(Fd(self.sockets[index].fd), libc::POLLOUT as u32).build();
         self.push(poll, self.name(WRITABLE, index));
     }
 
@@ -240,15 +240,15 @@ impl Ring {
     }
 
     fn has_backlog(&self) -> bool {
-        !self.waiting.is_empty() || !self.starved.is_empty()
+        !self.overflow.is_empty() || !self.starved.is_empty()
     }
 
     /// Queues the requests that had no room, and one starved receive for each buffer. Returns whether none is left.
     #[cold]
     fn submit_backlog(&mut self) -> bool {
-        while let Some(request) = self.waiting.pop_front() {
+        while let Some(request) = self.overflow.pop_front() {
             if !self.is_queued(&request) {
-                self.waiting.push_front(request);
+                self.overflow.push_front(request);
                 return false;
             }
         }
@@ -258,7 +258,7 @@ impl Ring {
         {
             let index = (name >> 32) as usize;
             if self.name(RECEIVE, index) == name {
-                self.ends[index].receive = Receive::Retried;
+                self.sockets[index].receive = Receive::Retried;
                 // Without `POLL_FIRST` it runs during submission, before the deferred receives can take the buffers.
                 self.push_receive(index, 0);
                 retries += 1;
@@ -270,18 +270,18 @@ impl Ring {
     /// The next thing that has happened.
     pub fn take_next(&mut self) -> Option<Happened> {
         loop {
-            let answer = self.io.completion().next()?;
-            let (name, result, flags) = (answer.user_data(), answer.result(), answer.flags());
+            let completion = self.io.completion().next()?;
+            let (name, result, flags) = (completion.user_data(), completion.result(), completion.flags());
             let index = (name >> 32) as usize;
             let happened = match name & 0xff {
                 RECEIVE => self.received(name, result, flags),
                 SEND => self.sent(name, result),
                 READABLE if self.name(READABLE, index) == name => {
-                    self.ends[index].awaits_readable = false;
+                    self.sockets[index].awaits_readable = false;
                     Some(Happened::Readable(index))
                 }
                 WRITABLE if self.name(WRITABLE, index) == name => {
-                    self.ends[index].awaits_writable = false;
+                    self.sockets[index].awaits_writable = false;
                     Some(Happened::Writable(index))
                 }
                 OTHERS => {
@@ -305,51 +305,51 @@ impl Ring {
             piece.into_iter().for_each(|piece| self.buffers.give_back(piece));
             return None;
         }
-        let end = &mut self.ends[index];
+        let state = &mut self.sockets[index];
         match (result, piece) {
-            (1.., Some(piece)) => end.piece = Some(piece),
+            (1.., Some(piece)) => state.piece = Some(piece),
             (0, piece) => {
                 piece.into_iter().for_each(|piece| self.buffers.give_back(piece));
-                end.has_ended = true;
+                state.has_ended = true;
             }
             _ if result == -libc::ENOBUFS => {
                 // A retry fails if completions that were not taken yet hold buffers. It keeps its turn.
-                match std::mem::replace(&mut end.receive, Receive::Queued) {
+                match std::mem::replace(&mut state.receive, Receive::Queued) {
                     Receive::Retried => self.starved.push_front(name),
                     _ => self.starved.push_back(name),
                 }
                 return None;
             }
-            _ => end.error = Some(-result),
+            _ => state.error = Some(-result),
         }
-        end.receive = Receive::Idle;
+        state.receive = Receive::Idle;
         Some(Happened::Readable(index))
     }
 
     fn sent(&mut self, name: u64, result: i32) -> Option<Happened> {
         let index = (name >> 32) as usize;
         if self.name(SEND, index) != name {
-            let left = self.left.remove(&name);
-            left.into_iter().for_each(|slice| self.writes.end(slice));
+            let orphaned = self.orphaned_writes.remove(&name);
+            orphaned.into_iter().for_each(|slice| self.writes.release(slice));
             return None;
         }
-        let end = &mut self.ends[index];
-        end.write.take().into_iter().for_each(|slice| self.writes.end(slice));
+        let state = &mut self.sockets[index];
+        state.write.take().into_iter().for_each(|slice| self.writes.release(slice));
         if result < 0 {
-            end.error = Some(-result);
+            state.error = Some(-result);
             return Some(Happened::Readable(index));
         }
-        std::mem::take(&mut end.wants_write).then_some(Happened::Writable(index))
+        std::mem::take(&mut state.wants_write).then_some(Happened::Writable(index))
     }
 
     fn receive(&mut self, index: usize) {
-        self.ends[index].receive = Receive::Armed;
+        self.sockets[index].receive = Receive::Armed;
         self.push_receive(index, POLL_FIRST);
     }
 
     #[inline(always)]
     fn push_receive(&mut self, index: usize, flags: u16) {
-        let receive = opcode::Recv::new(Fd(self.ends[index].fd), std::ptr::null_mut(), 0).buf_group(GROUP);
+        let receive = opcode::Recv::new(Fd(self.sockets[index].fd), std::ptr::null_mut(), 0).buf_group(GROUP);
         let receive = receive.ioprio(flags).build().flags(squeue::Flags::BUFFER_SELECT);
         self.push(receive, self.name(RECEIVE, index));
     }
@@ -365,18 +365,18 @@ impl Ring {
 
     /// What the answer to a request is called.
     fn name(&self, kind: u64, index: usize) -> u64 {
-        kind | u64::from(self.ends[index].generation & 0x00ff_ffff) << 8 | (index as u64) << 32
+        kind | u64::from(self.sockets[index].generation & 0x00ff_ffff) << 8 | (index as u64) << 32
     }
 
     fn push(&mut self, request: squeue::Entry, name: u64) {
         let request = request.user_data(name);
-        if self.waiting.is_empty() && self.is_queued(&request) {
+        if self.overflow.is_empty() && self.is_queued(&request) {
             return;
         }
         // The queue is full. The kernel empties it, unless too many answers wait to be looked at.
-        let is_empty = self.waiting.is_empty() && self.io.submit().is_ok();
+        let is_empty = self.overflow.is_empty() && self.io.submit().is_ok();
         if !is_empty || !self.is_queued(&request) {
-            self.waiting.push_back(request);
+            self.overflow.push_back(request);
         }
     }
 

@@ -22,7 +22,7 @@ struct Block {
     /// Never more than its capacity, so that it never moves.
     bytes: Vec<u8>,
     /// Writes that the kernel has not taken.
-    open: usize,
+    in_flight: usize,
 }
 
 /// See the top of the file.
@@ -42,7 +42,7 @@ impl Writes {
                 Some(found) => found,
                 None if self.blocks.len() == BLOCKS_MAX || bytes.len() > BLOCK_BYTES => return None,
                 None => {
-                    self.blocks.push(Block { bytes: Vec::with_capacity(BLOCK_BYTES), open: 0 });
+                    self.blocks.push(Block { bytes: Vec::with_capacity(BLOCK_BYTES), in_flight: 0 });
                     self.blocks.len() - 1
                 }
             };
@@ -50,7 +50,7 @@ impl Writes {
         let block = &mut self.blocks[self.current];
         let start = block.bytes.len() as u32;
         block.bytes.extend_from_slice(bytes);
-        block.open += 1;
+        block.in_flight += 1;
         Some(WriteSlice { block: self.current as u32, start, len: bytes.len() as u32 })
     }
 
@@ -60,10 +60,10 @@ impl Writes {
     }
 
     /// The kernel has taken them, or never will.
-    pub(crate) fn end(&mut self, slice: WriteSlice) {
+    pub(crate) fn release(&mut self, slice: WriteSlice) {
         let block = &mut self.blocks[slice.block as usize];
-        block.open -= 1;
-        if block.open == 0 {
+        block.in_flight -= 1;
+        if block.in_flight == 0 {
             block.bytes.clear();
         }
     }

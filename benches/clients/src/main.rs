@@ -64,7 +64,7 @@ fn run() -> Result<(), Failure> {
     }
     let medians: Vec<Rate> = rates.into_iter().map(median).collect();
     println!("single gets of 100 B, {ASKERS} at a time, one core for the client, median of {rounds}");
-    let print = |who: &str, rate: &Rate| {
+    let print = |requester: &str, rate: &Rate| {
         println!("  {who}: {:.0} a second, {:.2} us of processor each", rate.a_second, rate.processor_us);
     };
     print(&format!("memring-client, {ASKERS} tasks, 1 connection"), &medians[0]);

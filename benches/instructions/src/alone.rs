@@ -14,7 +14,7 @@ use memring_engine::state::{Settings, Shared};
 use memring_engine::worker::Node;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::ring::NodeName;
-use memring_protocol::text::{Command, Response, Step, TextLimits, parse};
+use memring_protocol::text::{Command, ParseStep, Response, TextLimits, parse};
 use memring_protocol::version::STAMP_EPOCH_UNIX_MS;
 
 const LIMITS: TextLimits = TextLimits { item_bytes_max: 1 << 20, get_line_bytes_max: 8 << 20 };
@@ -76,7 +76,7 @@ struct LoneNode {
 impl LoneNode {
     fn founded() -> Self {
         let name = NodeName::new("n1").expect("a legal name");
-        let settings = Settings { replicas: 1, memory_limit_bytes: 64 << 20, ..Settings::alone(name) };
+        let settings = Settings { replicas: 1, memory_limit_bytes: 64 << 20, ..Settings::single_node(name) };
         let shared = Shared::new(settings);
         let mut control = Control::new(Arc::clone(&shared));
         let mut now = moment(0);
@@ -92,7 +92,7 @@ impl LoneNode {
 
     /// A write by the way that every command may take.
     fn write(&mut self, request: &str) {
-        let Step::Command { command, .. } = parse(request.as_bytes(), &LIMITS) else { panic!("a whole command") };
+        let ParseStep::Command { command, .. } = parse(request.as_bytes(), &LIMITS) else { panic!("a whole command") };
         let mut effects = Vec::new();
         self.node.on_request(moment(60_000_000), Ticket { connection: 1, sequence: 0 }, &command, &mut effects);
         assert!(matches!(effects[..], [Effect::Respond(_, Response::Stored)]), "stored at once: {effects:?}");
@@ -101,7 +101,7 @@ impl LoneNode {
     fn answer(&mut self, request: &[u8]) {
         let mut commands: smallvec::SmallVec<[Command<'_>; PIPELINED]> = smallvec::SmallVec::new();
         let mut rest = black_box(request);
-        while let Step::Command { consumed, command } = parse(rest, &LIMITS) {
+        while let ParseStep::Command { consumed, command } = parse(rest, &LIMITS) {
             rest = &rest[consumed..];
             commands.push(command);
         }

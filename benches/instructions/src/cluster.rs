@@ -271,7 +271,7 @@ impl Ring {
                 Effect::Time(_) => {}
                 Effect::Packet(to, bytes) => parcels.push_back(Parcel::Packet { from, to: node_at(to), bytes }),
                 Effect::Event(event) => panic!("nobody watches: {event:?}"),
-                Effect::End(reason) => panic!("nobody has another's name: {reason}"),
+                Effect::Exit(reason) => panic!("nobody has another's name: {reason}"),
                 Effect::HintDisk(call) => panic!("nobody has a disk: {call:?}"),
                 Effect::ReadDisk(read) => panic!("nobody has a disk: {read:?}"),
             }
@@ -300,7 +300,7 @@ fn machines(node: usize) -> Machines {
         peer: address(node),
         generation: START.0 + node as u64,
         seed: node as u64,
-        ..Settings::alone(name)
+        ..Settings::single_node(name)
     });
     Machines { control: Control::new(Arc::clone(&shared)), node: Node::new(Arc::clone(&shared), 0), shared }
 }

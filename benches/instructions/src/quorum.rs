@@ -3,7 +3,7 @@
 //! Must not know sockets: see `cluster`.
 
 use bytes::Bytes;
-use memring_protocol::text::{Command, Response, Step, TextLimits, parse};
+use memring_protocol::text::{Command, ParseStep, Response, TextLimits, parse};
 
 use super::cluster::{COORDINATOR, Ring};
 
@@ -104,6 +104,6 @@ fn key(number: usize) -> String {
 }
 
 fn command(line: &str) -> Command<'_> {
-    let Step::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("not a command: {line:?}") };
+    let ParseStep::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("not a command: {line:?}") };
     command
 }

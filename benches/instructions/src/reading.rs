@@ -5,7 +5,7 @@
 use std::hint::black_box;
 
 use memring_protocol::key::KeyRef;
-use memring_protocol::text::{Command, Step, TextLimits, parse};
+use memring_protocol::text::{Command, ParseStep, TextLimits, parse};
 
 const LIMITS: TextLimits = TextLimits { item_bytes_max: 1 << 20, get_line_bytes_max: 8 << 20 };
 
@@ -48,8 +48,8 @@ fn request(case: &str) -> Option<Vec<u8>> {
 }
 
 /// Whether the request was read as one command, and as what it is.
-fn is_whole(step: &Step<'_>, bytes: usize) -> bool {
-    let Step::Command { consumed, command } = step else { return false };
+fn is_whole(step: &ParseStep<'_>, bytes: usize) -> bool {
+    let ParseStep::Command { consumed, command } = step else { return false };
     let is_right = match command {
         Command::Get { keys, .. } => keys.iter().all(|key| key == KEY.as_bytes()),
         Command::MetaGet(request) | Command::MetaSet { request, .. } => {

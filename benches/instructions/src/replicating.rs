@@ -5,7 +5,7 @@
 use bytes::BytesMut;
 use memring_protocol::frame::{AckBatch, HEADER_BYTES};
 use memring_protocol::message::{Acknowledgement, RequestId};
-use memring_protocol::text::{Command, Step, StoreVerb, TextLimits, encode_store, parse};
+use memring_protocol::text::{Command, ParseStep, StoreVerb, TextLimits, encode_store, parse};
 
 use crate::ring::{NODES, Ring};
 
@@ -128,7 +128,7 @@ fn acknowledge(ring: &mut Ring, replica: usize) {
             rest = &rest[HEADER_BYTES + (number(0) as u32) as usize..];
         }
     });
-    batch.end(&mut said);
+    batch.flush(&mut said);
     ring.put_replies(replica, 0, &said);
     assert!(ring.hear_replies(replica, 0));
 }
@@ -145,7 +145,7 @@ fn requests() -> Vec<BytesMut> {
 
 fn commands(requests: &[BytesMut]) -> Vec<Command<'_>> {
     let command = |request| match parse(request, &LIMITS) {
-        Step::Command { command, .. } => command,
+        ParseStep::Command { command, .. } => command,
         other => panic!("not a command: {other:?}"),
     };
     requests.iter().map(|request| command(&request[..])).collect()

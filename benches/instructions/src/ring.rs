@@ -82,7 +82,7 @@ fn settings(node: usize) -> Settings {
         listen: "127.0.0.1".to_owned(),
         peer: address(node),
         generation: NOW.0,
-        ..Settings::alone(NodeName::new(&format!("n{}", node + 1)).expect("a legal name"))
+        ..Settings::single_node(NodeName::new(&format!("n{}", node + 1)).expect("a legal name"))
     }
 }
 
@@ -196,7 +196,7 @@ impl Ring {
                 way.bytes.advance(frame_len);
                 continue;
             }
-            match way.streams.take(&mut way.bytes).expect("a frame") {
+            match way.streams.decode(&mut way.bytes).expect("a frame") {
                 Some(DecodedFrame::Message(Message::Request(id, request))) => {
                     worker.on_peer_request(now, link, id, request, &mut self.effects);
                 }
@@ -222,7 +222,7 @@ impl Ring {
                 way.bytes.advance(frame_len);
                 continue;
             }
-            match way.streams.take(&mut way.bytes).expect("a frame") {
+            match way.streams.decode(&mut way.bytes).expect("a frame") {
                 Some(DecodedFrame::Message(Message::Reply(id, reply))) => {
                     worker.on_peer_reply(now, address(from), id, reply, &mut self.effects);
                 }
@@ -257,7 +257,7 @@ impl Ring {
             }
         }
         for way in &mut self.replies[node] {
-            way.batch.end(&mut way.bytes);
+            way.batch.flush(&mut way.bytes);
         }
     }
 

@@ -4,7 +4,7 @@
 
 use std::hint::black_box;
 
-use memring_engine::store::{Change, Store, StoreConfig, UpdateOutcome};
+use memring_engine::store::{EntryChange, Store, StoreConfig, UpdateOutcome};
 use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemRef, Marks, UnixMillis, ValueRef};
 use memring_protocol::key::{KeyRef, Partition};
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot, Stamp, Version};
@@ -125,7 +125,7 @@ fn write(store: &Store, key: KeyRef<'_>, number: usize, value: &[u8]) {
     let value = ValueRef::Part(value);
     let item = ItemRef { value, flags: 0, cas: stamp.0, expiry: Expiry::NEVER, marks: Marks::NONE };
     let entry = EntryRef { version, body: BodyRef::Item(item) };
-    let (updated, ()) = store.update(NOW, key, |_| (Change::Write(entry), ()));
+    let (updated, ()) = store.update(NOW, key, |_| (EntryChange::Write(entry), ()));
     assert_eq!(updated, UpdateOutcome::Put);
 }
 

@@ -36,7 +36,7 @@ use std::process::ExitCode;
 
 use clock::Stopwatch;
 use recorded::Recording;
-use servers::{Contestant, Kind};
+use servers::{Contestant, ServerKind};
 
 const USAGE: &str =
     "memring-side-by-side memory|hits|speed [--quick] --memring BINARY --memcached BINARY [--older BINARY]
@@ -95,14 +95,14 @@ fn main() -> ExitCode {
 
 fn carry_out(order: &Order) -> Result<()> {
     let mut contestants = vec![
-        Contestant::new(Kind::Memring, Path::new(&order.memring))?,
-        Contestant::new(Kind::Memcached, Path::new(&order.memcached))?,
+        Contestant::new(ServerKind::Memring, Path::new(&order.memring))?,
+        Contestant::new(ServerKind::Memcached, Path::new(&order.memcached))?,
     ];
     if !order.older.is_empty() {
-        contestants.push(Contestant::new(Kind::Memcached, Path::new(&order.older))?);
+        contestants.push(Contestant::new(ServerKind::Memcached, Path::new(&order.older))?);
     }
     if !order.redis.is_empty() {
-        contestants.push(Contestant::new(Kind::Redis, Path::new(&order.redis))?);
+        contestants.push(Contestant::new(ServerKind::Redis, Path::new(&order.redis))?);
     }
     match (order.what.as_str(), order.is_quick) {
         ("memory", false) => memory_report::run(&contestants, memory::Plan::FULL),

@@ -23,7 +23,7 @@ const GUARD: &str = r#"exec 2>/dev/null; trap '' HUP INT TERM; "$@" >/dev/null 2
 
 /// Which command line a binary has.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) enum Kind {
+pub(crate) enum ServerKind {
     Memring,
     Memcached,
     /// Valkey, too.
@@ -51,7 +51,7 @@ impl Settings {
 /// A server that is compared: a column of the tables.
 #[derive(Clone, Debug)]
 pub(crate) struct Contestant {
-    pub(crate) kind: Kind,
+    pub(crate) kind: ServerKind,
     /// With its version, which the binary has told.
     pub(crate) name: String,
     binary: PathBuf,
@@ -59,17 +59,19 @@ pub(crate) struct Contestant {
 
 impl Contestant {
     /// Fails when the binary cannot be run.
-    pub(crate) fn new(kind: Kind, binary: &Path) -> Result<Self> {
+    pub(crate) fn new(kind: ServerKind, binary: &Path) -> Result<Self> {
         let failed = |error| Error::other(format!("{}: {error}", binary.display()));
         let output = Command::new(binary).arg("--version").output().map_err(failed)?;
         let version_text = String::from_utf8_lossy(&output.stdout);
         let name = match kind {
             // `Redis server v=7.0.15 sha=…`, or `Valkey server …`
-            Kind::Redis => version_text.split_once(" server v=").and_then(|(whose, more)| {
+            ServerKind::Redis => version_text.split_once(" server v=").and_then(|(whose, more)| {
                 let version = more.split_ascii_whitespace().next()?;
                 Some(format!("{whose} {version}"))
             }),
-            Kind::Memring | Kind::Memcached => version_text.lines().next().map(|line| line.trim().to_owned()),
+            ServerKind::Memring | ServerKind::Memcached => {
+                version_text.lines().next().map(|line| line.trim().to_owned())
+            }
         };
         let name = name.unwrap_or_default();
         if !output.status.success() || name.is_empty() {
@@ -79,7 +81,7 @@ impl Contestant {
     }
 
     pub(crate) fn words(&self) -> ServerProtocol {
-        if self.kind == Kind::Redis { ServerProtocol::Redis } else { ServerProtocol::Memcached }
+        if self.kind == ServerKind::Redis { ServerProtocol::Redis } else { ServerProtocol::Memcached }
     }
 
     pub(crate) fn binary(&self) -> &Path {
@@ -102,7 +104,7 @@ impl Contestant {
     pub(crate) fn launch(&self, settings: &Settings, ports: [u16; 3], more: &str) -> Result<Server> {
         let line = format!("{} {} {more}", self.binary.display(), self.command(settings, ports));
         let mut server = launch(line.split_ascii_whitespace(), settings.cores, ports[0])?;
-        server.is_redis = self.kind == Kind::Redis;
+        server.is_redis = self.kind == ServerKind::Redis;
         Ok(server)
     }
 
@@ -110,16 +112,16 @@ impl Contestant {
         let Settings { cap_mib, threads, connections_max, .. } = settings;
         let [port, peers, administrators] = ports;
         match self.kind {
-            Kind::Memring => format!(
+            ServerKind::Memring => format!(
                 "serve -p {port} -l 127.0.0.1 -m {cap_mib} -I 1m -t {threads} -c {connections_max} \
                  --name side-{port} --peer-port {peers} --admin-port {administrators}"
             ),
             // `-u` counts only for root, whom memcached refuses without.
-            Kind::Memcached => {
+            ServerKind::Memcached => {
                 format!("-p {port} -l 127.0.0.1 -m {cap_mib} -t {threads} -c {connections_max} -U 0 -u root")
             }
             // Nothing is saved within the first months.
-            Kind::Redis => format!(
+            ServerKind::Redis => format!(
                 "--port {port} --bind 127.0.0.1 --maxmemory {cap_mib}mb --maxmemory-policy allkeys-lru \
                  --maxclients {connections_max} --save 9999999 1 --appendonly no"
             ),
@@ -236,7 +238,7 @@ pub(crate) fn free_ports_of(nodes: usize) -> Result<Vec<[u16; 3]>> {
 mod tests {
     use std::path::Path;
 
-    use super::{Contestant, Kind, Settings, free_ports_of, resident_bytes_in};
+    use super::{Contestant, ServerKind, Settings, free_ports_of, resident_bytes_in};
 
     #[test]
     fn resident_memory_is_read_in_bytes() {
@@ -254,14 +256,14 @@ mod tests {
 
     #[test]
     fn a_binary_that_is_not_there_is_named_in_the_error() {
-        let error = Contestant::new(Kind::Memcached, Path::new("/nowhere/memcached")).expect_err("there is none");
+        let error = Contestant::new(ServerKind::Memcached, Path::new("/nowhere/memcached")).expect_err("there is none");
         assert!(error.to_string().starts_with("/nowhere/memcached: "), "{error}");
     }
 
     #[test]
     fn a_program_that_is_no_server_is_not_taken_for_one_that_started() {
         let contestant =
-            Contestant { kind: Kind::Memcached, name: "true".to_owned(), binary: Path::new("true").to_owned() };
+            Contestant { kind: ServerKind::Memcached, name: "true".to_owned(), binary: Path::new("true").to_owned() };
         let error = contestant.start(&Settings::of_cap(1), "").err().expect("it ended at once");
         assert!(error.to_string().contains("did not start: true -p"), "{error}");
     }

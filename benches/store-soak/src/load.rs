@@ -3,7 +3,7 @@
 //! Must not read a clock.
 
 use bytes::Bytes;
-use memring_engine::store::{Change, Store, StoreConfig, UpdateOutcome};
+use memring_engine::store::{EntryChange, Store, StoreConfig, UpdateOutcome};
 use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, UnixMillis};
 use memring_protocol::key::Key;
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot, Stamp, Version};
@@ -75,7 +75,7 @@ pub(crate) fn get(store: &Store, now: UnixMillis, key: &Key, reply: &mut Vec<u8>
 
 /// A client's write, as its leader makes it.
 pub(crate) fn set(store: &Store, now: UnixMillis, key: &Key, entry: Entry) {
-    let (updated, ()) = store.update(now, key, |_| (Change::Put(entry), ()));
+    let (updated, ()) = store.update(now, key, |_| (EntryChange::Put(entry), ()));
     assert_eq!(updated, UpdateOutcome::Put, "a store that evicts has room");
 }
 

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::report::Row;
+use super::report::SecondRow;
 use super::tally::Interval;
 
 /// The whole so far.
@@ -14,28 +14,28 @@ pub(super) struct Collector {
     has_due_times: bool,
     total: Interval,
     /// By second: how many threads have told it, and what.
-    open: BTreeMap<u32, (usize, Interval)>,
-    series: Vec<Row>,
+    partial: BTreeMap<u32, (usize, Interval)>,
+    series: Vec<SecondRow>,
     last_answer: u64,
 }
 
 impl Collector {
     pub(super) fn new(threads: usize, has_due_times: bool) -> Self {
         let total = Interval::new(has_due_times);
-        Self { threads, has_due_times, total, open: BTreeMap::new(), series: Vec::new(), last_answer: 0 }
+        Self { threads, has_due_times, total, partial: BTreeMap::new(), series: Vec::new(), last_answer: 0 }
     }
 
     /// A thread has told a second: the second's row, if it was the last to tell it.
-    pub(super) fn on_interval(&mut self, second: u32, interval: &Interval) -> Option<&Row> {
+    pub(super) fn on_interval(&mut self, second: u32, interval: &Interval) -> Option<&SecondRow> {
         self.total.add(interval);
-        let (seen, sum) = self.open.entry(second).or_insert_with(|| (0, Interval::new(self.has_due_times)));
+        let (seen, sum) = self.partial.entry(second).or_insert_with(|| (0, Interval::new(self.has_due_times)));
         sum.add(interval);
         *seen += 1;
         if *seen < self.threads {
             return None;
         }
-        let (_, sum) = self.open.remove(&second)?;
-        self.series.push(Row::new(second, &sum));
+        let (_, sum) = self.partial.remove(&second)?;
+        self.series.push(SecondRow::new(second, &sum));
         self.series.last()
     }
 
@@ -45,9 +45,9 @@ impl Collector {
     }
 
     /// All of it, the series in order, and when the last answer came.
-    pub(super) fn finish(mut self) -> (Interval, Vec<Row>, u64) {
-        let rest = std::mem::take(&mut self.open);
-        self.series.extend(rest.into_iter().map(|(second, (_, sum))| Row::new(second, &sum)));
+    pub(super) fn finish(mut self) -> (Interval, Vec<SecondRow>, u64) {
+        let rest = std::mem::take(&mut self.partial);
+        self.series.extend(rest.into_iter().map(|(second, (_, sum))| SecondRow::new(second, &sum)));
         self.series.sort_by_key(|row| row.second);
         (self.total, self.series, self.last_answer)
     }

@@ -17,7 +17,7 @@ use super::wire::{Security, Wire};
 use super::workload::Workload;
 
 /// Requests that may wait for their replies on one connection: more are held back until some have come, and are late.
-pub(super) const WAITING_MAX: usize = 10_000;
+pub(super) const IN_FLIGHT_MAX: usize = 10_000;
 
 /// Bytes that may wait for the socket: what is more is held back likewise.
 const UNSENT_BYTES_MAX: usize = 1024 * 1024;
@@ -59,7 +59,7 @@ pub(super) struct Socket {
 
 /// One connection.
 #[derive(Debug)]
-pub(super) struct Connection {
+pub(super) struct LoadConnection {
     address: SocketAddr,
     login: Option<Bytes>,
     /// The answer to a login has not come yet.
@@ -72,7 +72,7 @@ pub(super) struct Connection {
     received: BytesMut,
 }
 
-impl Connection {
+impl LoadConnection {
     pub(super) fn new(
         Socket { stream, address, login, security }: Socket,
         workload: Workload,
@@ -94,11 +94,11 @@ impl Connection {
 
     /// Whether another request may be sent now.
     pub(super) fn has_capacity(&self) -> bool {
-        self.is_up() && self.replies.len() < WAITING_MAX && self.unsent.len() < UNSENT_BYTES_MAX
+        self.is_up() && self.replies.len() < IN_FLIGHT_MAX && self.unsent.len() < UNSENT_BYTES_MAX
     }
 
     /// How many requests wait for their replies.
-    pub(super) fn waiting(&self) -> usize {
+    pub(super) fn in_flight(&self) -> usize {
         self.replies.len()
     }
 
@@ -115,7 +115,7 @@ impl Connection {
                 Ok(0) => return self.break_off(ErrorKind::Lost, now, recorder),
                 Ok(sent) => {
                     self.unsent.advance(sent);
-                    recorder.moved(sent, 0, now);
+                    recorder.record_bytes(sent, 0, now);
                 }
                 Err(error) if error.kind() == IoError::WouldBlock => return,
                 Err(error) if error.kind() == IoError::Interrupted => {}
@@ -146,7 +146,7 @@ impl Connection {
                     return false;
                 }
                 Ok((count, has_more)) => {
-                    recorder.moved(0, count, now);
+                    recorder.record_bytes(0, count, now);
                     if self.on_bytes(&scratch[..count], now, recorder).is_err() {
                         self.break_off(ErrorKind::Protocol, now, recorder);
                         return false;
@@ -181,13 +181,14 @@ impl Connection {
             self.is_logging_in = false;
             return self.on_bytes(rest, now, recorder);
         }
-        let on_reply = |waiting, outcome: super::replies::Outcome<'_>| recorder.answered(waiting, outcome, now);
+        let on_reply =
+            |request, outcome: super::replies::ReplyOutcome<'_>| recorder.record_reply(request, outcome, now);
         if self.received.is_empty() {
-            let taken = self.replies.take(bytes, on_reply)?;
+            let taken = self.replies.parse(bytes, on_reply)?;
             self.received.extend_from_slice(&bytes[taken..]);
         } else {
             self.received.extend_from_slice(bytes);
-            let taken = self.replies.take(&self.received, on_reply)?;
+            let taken = self.replies.parse(&self.received, on_reply)?;
             self.received.advance(taken);
         }
         Ok(())
@@ -196,7 +197,7 @@ impl Connection {
     fn on_dialed(&mut self, now: u64, recorder: &mut Recorder) {
         let State::Dialing(wire, _) = &mut self.state else { return };
         let is_ready = match (wire.stream.take_error(), wire.stream.peer_addr()) {
-            (Ok(None), Ok(_)) => wire.shake(),
+            (Ok(None), Ok(_)) => wire.handshake(),
             (Ok(None), Err(error)) if error.kind() == IoError::NotConnected => Ok(false),
             _ => Err(IoError::NotConnected.into()),
         };
@@ -253,8 +254,8 @@ impl Connection {
         if why == ErrorKind::Connect {
             recorder.failed(why, now);
         }
-        for waiting in self.replies.give_up() {
-            recorder.failed(why, waiting.due);
+        for request in self.replies.abort_all() {
+            recorder.failed(why, request.due);
         }
     }
 }

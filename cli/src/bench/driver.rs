@@ -13,7 +13,7 @@ use mio::{Events, Poll, Token};
 use tokio::sync::mpsc;
 
 use super::alarm::{Alarm, TICK};
-use super::connection::{Connection, READ_BYTES, Socket};
+use super::connection::{LoadConnection, READ_BYTES, Socket};
 use super::schedule::{Arrivals, Timeline};
 use super::tally::{ErrorKind, Interval, Recorder};
 use super::workload::{Mix, Workload};
@@ -56,7 +56,7 @@ pub(super) enum DriverEvent {
     /// All of one of its seconds, or of the rest of one.
     Interval(u32, Box<Interval>),
     /// It has ended, and when the last answer that counts had come.
-    Ended { last_answer: u64 },
+    Finished { last_answer: u64 },
     /// It cannot go on.
     Failed(io::Error),
 }
@@ -67,7 +67,7 @@ pub(super) struct Driver {
     orders: Orders,
     poll: Poll,
     alarm: Alarm,
-    connections: Vec<Connection>,
+    connections: Vec<LoadConnection>,
     recorder: Recorder,
     /// The connection whose turn it is.
     next_connection: usize,
@@ -95,7 +95,7 @@ impl Driver {
             .enumerate()
             .map(|(at, (number, socket))| {
                 let workload = Workload::new(Arc::clone(mix), number);
-                Connection::new(socket, workload, Token(at), poll.registry())
+                LoadConnection::new(socket, workload, Token(at), poll.registry())
             })
             .collect::<io::Result<_>>()?;
         let recorder = Recorder::new(orders.timeline, matches!(orders.pace, Pace::Open(_)));
@@ -119,7 +119,7 @@ impl Driver {
             Ok(()) => {
                 let (second, interval) = self.recorder.take();
                 let _ = self.sender.blocking_send(DriverEvent::Interval(second, Box::new(interval)));
-                DriverEvent::Ended { last_answer: self.recorder.last_answer }
+                DriverEvent::Finished { last_answer: self.recorder.last_answer }
             }
             Err(error) => DriverEvent::Failed(error),
         };
@@ -135,7 +135,7 @@ impl Driver {
             let sends = self.may_send(now);
             if sends {
                 self.send(now);
-            } else if self.connections.iter().all(|connection| connection.waiting() == 0) {
+            } else if self.connections.iter().all(|connection| connection.in_flight() == 0) {
                 return Ok(());
             }
             let wait = if self.unread.is_empty() { self.wait(start, sends)? } else { Duration::ZERO };
@@ -176,7 +176,7 @@ impl Driver {
             Pace::Open(arrivals) if sends => {
                 let due = arrivals.due();
                 let now = nanos_since(start);
-                if due <= now && !self.connections.iter().any(Connection::has_capacity) {
+                if due <= now && !self.connections.iter().any(LoadConnection::has_capacity) {
                     // It is late already: a reply makes room for it.
                     return Ok(TICK);
                 }
@@ -229,7 +229,9 @@ impl Driver {
 
     /// Sends until the pipeline is full.
     fn fill(&mut self, at: usize, pipeline: usize, now: u64) {
-        while self.orders.budget > 0 && self.connections[at].waiting() < pipeline && self.connections[at].has_capacity()
+        while self.orders.budget > 0
+            && self.connections[at].in_flight() < pipeline
+            && self.connections[at].has_capacity()
         {
             self.connections[at].enqueue(now, now);
             self.spend(now);
@@ -253,7 +255,7 @@ impl Driver {
         for connection in &mut self.connections {
             connection.tick(now, self.orders.timeout, self.poll.registry(), &mut self.recorder);
         }
-        if self.connections.iter().any(Connection::is_up) {
+        if self.connections.iter().any(LoadConnection::is_up) {
             self.connected_at = now;
         } else if self.orders.timeline.ends_at.is_none() && now - self.connected_at > GIVE_UP_AFTER.as_nanos() as u64 {
             self.orders.budget = 0;

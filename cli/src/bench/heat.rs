@@ -67,21 +67,21 @@ impl Heat {
 
     /// All of it, from the first slice.
     pub(super) fn map(&self) -> HeatMap {
-        let mut whole = self.clone();
-        while whole.columns.last().is_some_and(|(last, _)| *last >= COLUMNS_MAX) {
-            whole.halve();
+        let mut merged = self.clone();
+        while merged.columns.last().is_some_and(|(last, _)| *last >= COLUMNS_MAX) {
+            merged.halve();
         }
-        let is_used = |row: &usize| whole.columns.iter().any(|(_, counts)| counts[*row] > 0);
+        let is_used = |row: &usize| merged.columns.iter().any(|(_, counts)| counts[*row] > 0);
         let (first, last) = ((0..ROWS).find(is_used), (0..ROWS).rfind(is_used));
         let rows = first.unwrap_or(0)..last.map_or(0, |last| last + 1);
         let mut columns = Vec::new();
-        for (at, counts) in &whole.columns {
+        for (at, counts) in &merged.columns {
             columns.resize(*at as usize, Vec::new());
             let used = counts[rows.clone()].iter().rposition(|count| *count > 0).map_or(0, |last| last + 1);
             columns.push(counts[rows.clone()][..used].to_vec());
         }
         let rows_us = (rows.start..=rows.end).map(row_begin_us).collect();
-        HeatMap { column_ms: u64::from(whole.width) * SLICE_MS, rows_us, columns }
+        HeatMap { column_ms: u64::from(merged.width) * SLICE_MS, rows_us, columns }
     }
 
     /// The counts of a column: nearly always of the last one.
@@ -138,15 +138,15 @@ mod tests {
 
     #[test]
     fn a_day_has_no_more_columns_than_a_minute_and_loses_nothing() {
-        let (mut whole, slices_per_second) = (Heat::default(), 1000 / SLICE_MS as u32);
+        let (mut merged, slices_per_second) = (Heat::default(), 1000 / SLICE_MS as u32);
         for second in 0..24 * 60 * 60 {
             let mut interval = Heat::default();
             interval.record(second * slices_per_second, 50_000);
             interval.record((second + 1) * slices_per_second - 1, 900_000);
-            whole.add(&interval);
-            assert!(whole.columns.len() <= COLUMNS_MAX as usize);
+            merged.add(&interval);
+            assert!(merged.columns.len() <= COLUMNS_MAX as usize);
         }
-        let map = whole.map();
+        let map = merged.map();
         assert!((100..=COLUMNS_MAX as usize).contains(&map.columns.len()), "{}", map.columns.len());
         assert!(map.columns.len() as u64 * map.column_ms >= 24 * 60 * 60 * 1000);
         assert_eq!(map.columns.iter().flatten().sum::<u64>(), 2 * 24 * 60 * 60);

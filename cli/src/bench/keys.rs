@@ -64,12 +64,12 @@ impl Names {
 
 /// Draws numbers of keys, from 0 to below their count.
 #[derive(Clone, Debug)]
-pub(super) enum Sampler {
+pub(super) enum KeySampler {
     Uniform { count: u64 },
     Zipf(Zipf),
 }
 
-impl Sampler {
+impl KeySampler {
     pub(super) fn new(distribution: Distribution, count: u64) -> Self {
         match distribution {
             Distribution::Uniform => Self::Uniform { count },
@@ -151,7 +151,7 @@ mod tests {
 
     /// How often each key is drawn.
     fn drawn(distribution: Distribution, count: u64) -> Vec<f64> {
-        let (sampler, mut random) = (Sampler::new(distribution, count), Random::new(1, 1));
+        let (sampler, mut random) = (KeySampler::new(distribution, count), Random::new(1, 1));
         let mut seen = vec![0.0; count as usize];
         for _ in 0..DRAWS {
             seen[sampler.draw(&mut random) as usize] += 1.0;
@@ -177,7 +177,8 @@ mod tests {
 
     #[test]
     fn zipf_of_many_keys_stays_among_them() {
-        let (sampler, mut random) = (Sampler::new(Distribution::Zipf { exponent: 0.7 }, KEYS_MAX), Random::new(3, 0));
+        let (sampler, mut random) =
+            (KeySampler::new(Distribution::Zipf { exponent: 0.7 }, KEYS_MAX), Random::new(3, 0));
         let highest = (0..100_000).map(|_| sampler.draw(&mut random)).max();
         assert!(highest.is_some_and(|highest| (KEYS_MAX / 2..KEYS_MAX).contains(&highest)), "{highest:?}");
     }

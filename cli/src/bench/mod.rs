@@ -51,11 +51,11 @@ use tokio::time::timeout;
 use self::collect::Collector;
 use self::connection::Socket;
 use self::driver::{Driver, DriverEvent, Orders, Pace};
-use self::keys::{Names, Sampler};
+use self::keys::{KeySampler, Names};
 use self::options::{Csv, Length, Loop, Plan};
 use self::output::Output;
 use self::plot::{Plots, Run};
-use self::report::Report;
+use self::report::BenchReport;
 use self::schedule::{Arrivals, Timeline, share};
 use self::wire::Security;
 use self::workload::Mix;
@@ -76,7 +76,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     if let Some((_, matches)) = matches.subcommand() {
         return plot::run(matches);
     }
-    outcome::of(async {
+    outcome::block_on(async {
         let plan = Plan::from_arguments(matches).map_err(Failure::Usage)?;
         bench(&plan).await
     })
@@ -85,14 +85,14 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 async fn bench(plan: &Plan) -> Result<ExitCode, Failure> {
     let plots = Plots::open(&plan.plots)?;
     let csv = match &plan.csv {
-        Some(Csv::Written(path)) => Some(Output::open(path).map_err(Failure::Usage)?),
+        Some(Csv::File(path)) => Some(Output::open(path).map_err(Failure::Usage)?),
         Some(Csv::Said) | None => None,
     };
     // Connections are files.
     let _ = memring_server::raise_open_files_max();
     let mix = Arc::new(Mix {
         names: Names::new(&plan.prefix),
-        sampler: Sampler::new(plan.distribution, plan.keys),
+        sampler: KeySampler::new(plan.distribution, plan.keys),
         block: values::block(plan.sizes.largest(), plan.seed),
         sizes: plan.sizes.clone(),
         gets: plan.gets,
@@ -134,7 +134,7 @@ async fn bench(plan: &Plan) -> Result<ExitCode, Failure> {
 }
 
 /// The load itself: what it has shown, and whether Ctrl-C ended it.
-async fn load(plan: &Plan, mix: &Arc<Mix>) -> Result<(Report, bool), Failure> {
+async fn load(plan: &Plan, mix: &Arc<Mix>) -> Result<(BenchReport, bool), Failure> {
     let sockets = connect(plan).await?;
     let mut interrupts = signal(SignalKind::interrupt()).map_err(|error| error.to_string())?;
     let stop = Arc::new(AtomicBool::new(false));
@@ -152,7 +152,7 @@ async fn load(plan: &Plan, mix: &Arc<Mix>) -> Result<(Report, bool), Failure> {
                         progress.show(&row.sentence());
                     }
                 }
-                Some(DriverEvent::Ended { last_answer }) => collector.on_ended(last_answer),
+                Some(DriverEvent::Finished { last_answer }) => collector.on_ended(last_answer),
                 Some(DriverEvent::Failed(error)) => {
                     stop.store(true, Ordering::Relaxed);
                     return Err(Failure::Failed(error.to_string()));
@@ -174,7 +174,7 @@ async fn load(plan: &Plan, mix: &Arc<Mix>) -> Result<(Report, bool), Failure> {
     }
     let (total, series, last_answer) = collector.finish();
     let seconds = measured(plan, stopped_at, Duration::from_nanos(last_answer)).as_secs_f64();
-    Ok((Report::new(plan, &total, seconds, stopped_at.is_some(), series), stopped_at.is_some()))
+    Ok((BenchReport::new(plan, &total, seconds, stopped_at.is_some(), series), stopped_at.is_some()))
 }
 
 /// The time that what was counted took: as long as was planned, or until the last answer where that came later.
@@ -230,13 +230,13 @@ async fn connect_one(plan: &Plan, server: &str) -> Result<Socket, String> {
 
 /// What the server wants to be told first, also by later connections.
 async fn log_in(plan: &Plan, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Result<Option<Bytes>, String> {
-    let Some(own) = plan.servers.login() else { return Ok(None) };
-    let log_in = async { if plan.is_binary { own.on_binary(stream).await } else { own.on(stream).await } };
+    let Some(login) = plan.servers.login() else { return Ok(None) };
+    let log_in = async { if plan.is_binary { login.on_binary(stream).await } else { login.on(stream).await } };
     let required = timeout(CONNECT_TIMEOUT, log_in).await;
     let required = required.map_err(|_elapsed| "no answer to the login in time".to_owned())?;
     Ok(required
         .map_err(servers::describe_error)?
-        .then(|| if plan.is_binary { own.sasl_request() } else { own.request() }.clone()))
+        .then(|| if plan.is_binary { login.sasl_request() } else { login.request() }.clone()))
 }
 
 /// Starts the threads, each with its share of connections and requests.

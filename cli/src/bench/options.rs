@@ -23,7 +23,7 @@ const CONNECTIONS_MAX: u64 = 10_000;
 const THREADS_MAX: u64 = 64;
 
 /// The deepest pipeline: what one connection may have on its way.
-const PIPELINE_MAX: u64 = super::connection::WAITING_MAX as u64;
+const PIPELINE_MAX: u64 = super::connection::IN_FLIGHT_MAX as u64;
 
 /// The most keys of a get.
 const KEYS_PER_GET_MAX: u64 = 1000;
@@ -69,7 +69,7 @@ pub(super) enum Csv {
     /// To standard output, in place of the tables.
     Said,
     /// To this file.
-    Written(PathBuf),
+    File(PathBuf),
 }
 
 /// A load.
@@ -183,10 +183,10 @@ impl Plan {
             fill: matches.get_flag("fill"),
             timeout: flags.read("timeout", time)?,
             seed: flags.read("seed", |text| count(text, 0, u64::MAX))?,
-            as_json: json::is_wanted(matches),
+            as_json: json::is_enabled(matches),
             plots: plot::paths(matches)?,
             csv: csv(matches)?,
-            servers: Servers::of(matches).map_err(Failure::into_words)?,
+            servers: Servers::from_args(matches).map_err(Failure::into_words)?,
             connections,
             threads,
         };
@@ -238,12 +238,12 @@ fn csv(matches: &ArgMatches) -> Result<Option<Csv>, String> {
     let Some(path) = matches.get_one::<PathBuf>("csv") else { return Ok(None) };
     if path == Path::new("-") {
         let also = "--csv -: not possible with --json, which also prints to standard output";
-        return if json::is_wanted(matches) { Err(also.to_owned()) } else { Ok(Some(Csv::Said)) };
+        return if json::is_enabled(matches) { Err(also.to_owned()) } else { Ok(Some(Csv::Said)) };
     }
     if path.extension().is_none_or(|ending| !ending.eq_ignore_ascii_case("csv")) {
         return Err(format!("--csv {}: expected a name that ends in .csv, or -", path.display()));
     }
-    Ok(Some(Csv::Written(path.clone())))
+    Ok(Some(Csv::File(path.clone())))
 }
 
 fn requests(flags: &Flags<'_>) -> Result<Loop, String> {
@@ -358,10 +358,7 @@ mod tests {
     fn results_can_go_to_files() {
         let plan = |words| plan(words).expect("a plan");
         assert_eq!(plan("--plot a.svg --plot b.PNG").plots, [Path::new("a.svg"), Path::new("b.PNG")]);
-        assert_eq!(
-            (plan("--csv a.csv").csv, plan("--csv -").csv),
-            (Some(Csv::Written("a.csv".into())), Some(Csv::Said))
-        );
+        assert_eq!((plan("--csv a.csv").csv, plan("--csv -").csv), (Some(Csv::File("a.csv".into())), Some(Csv::Said)));
     }
 
     #[test]

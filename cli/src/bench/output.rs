@@ -19,7 +19,7 @@ impl Output {
     /// An error names the file.
     pub(super) fn open(path: &Path) -> Result<Self, String> {
         // Opening a pipe would wait for somebody to read it.
-        if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
+        if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
             return Err(format!("{}: not a regular file", path.display()));
         }
         let (file, is_new) = match OpenOptions::new().write(true).create_new(true).open(path) {

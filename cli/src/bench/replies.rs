@@ -20,7 +20,7 @@ pub(super) struct Waiting {
 
 /// What a reply says.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Outcome<'a> {
+pub(super) enum ReplyOutcome<'a> {
     /// So many of the keys had a value.
     Values { hits: u16 },
     /// The value was stored.
@@ -38,18 +38,18 @@ pub(super) struct OutOfStep;
 /// Requests on their way, oldest first.
 #[derive(Default, Debug)]
 pub(super) struct Replies {
-    waiting: VecDeque<Waiting>,
+    in_flight: VecDeque<Waiting>,
     /// Values so far of the get that is being answered.
     hits: u16,
     is_binary: bool,
 }
 
 /// One answer, of either protocol.
-enum Answer<'a> {
+enum ReplyPart<'a> {
     /// One of the keys has a value; more of the answer follows.
     Value,
     /// Nothing was said of one of the keys.
-    Nothing,
+    Miss,
     /// A get is answered, with so many values more.
     End(u16),
     Stored,
@@ -64,59 +64,59 @@ impl Replies {
 
     /// How many requests wait.
     pub(super) fn len(&self) -> usize {
-        self.waiting.len()
+        self.in_flight.len()
     }
 
     /// The one that has waited longest.
     pub(super) fn oldest(&self) -> Option<&Waiting> {
-        self.waiting.front()
+        self.in_flight.front()
     }
 
     /// A request has been sent.
     pub(super) fn expect(&mut self, request: Request, due: u64, sent: u64) {
-        self.waiting.push_back(Waiting { request, due, sent });
+        self.in_flight.push_back(Waiting { request, due, sent });
     }
 
     /// Takes what can be understood of these bytes, and hands over each request with its outcome; how many bytes that were.
-    pub(super) fn take(
+    pub(super) fn parse(
         &mut self,
         bytes: &[u8],
-        mut on_reply: impl FnMut(Waiting, Outcome<'_>),
+        mut on_reply: impl FnMut(Waiting, ReplyOutcome<'_>),
     ) -> Result<usize, OutOfStep> {
         let mut taken = 0;
         while taken < bytes.len() {
             let read = if self.is_binary { binary_answer } else { text_answer };
             let Some((consumed, answer)) = read(&bytes[taken..])? else { break };
             taken += consumed;
-            let Some(waiting) = self.waiting.front().copied() else { return Err(OutOfStep) };
-            let outcome = match (answer, waiting.request) {
-                (Answer::Value, Request::Get { keys }) if self.hits < keys => {
+            let Some(oldest) = self.in_flight.front().copied() else { return Err(OutOfStep) };
+            let outcome = match (answer, oldest.request) {
+                (ReplyPart::Value, Request::Get { keys }) if self.hits < keys => {
                     self.hits += 1;
                     continue;
                 }
-                (Answer::Nothing, Request::Get { .. }) => continue,
-                (Answer::End(more), Request::Get { .. }) => Outcome::Values { hits: self.hits + more },
-                (Answer::Stored, Request::Set) => Outcome::Stored,
-                (Answer::Refused(words), _) => Outcome::Refused(words),
-                (Answer::Failed(words), _) => Outcome::Failed(words),
+                (ReplyPart::Miss, Request::Get { .. }) => continue,
+                (ReplyPart::End(more), Request::Get { .. }) => ReplyOutcome::Values { hits: self.hits + more },
+                (ReplyPart::Stored, Request::Set) => ReplyOutcome::Stored,
+                (ReplyPart::Refused(words), _) => ReplyOutcome::Refused(words),
+                (ReplyPart::Failed(words), _) => ReplyOutcome::Failed(words),
                 _ => return Err(OutOfStep),
             };
             self.hits = 0;
-            self.waiting.pop_front();
-            on_reply(waiting, outcome);
+            self.in_flight.pop_front();
+            on_reply(oldest, outcome);
         }
         Ok(taken)
     }
 
     /// Nothing that waits will be answered.
-    pub(super) fn give_up(&mut self) -> impl Iterator<Item = Waiting> + '_ {
+    pub(super) fn abort_all(&mut self) -> impl Iterator<Item = Waiting> + '_ {
         self.hits = 0;
-        self.waiting.drain(..)
+        self.in_flight.drain(..)
     }
 }
 
 /// The answer at the front, and how many bytes it has; `None` if it is not all there.
-type Read<'a> = Result<Option<(usize, Answer<'a>)>, OutOfStep>;
+type Read<'a> = Result<Option<(usize, ReplyPart<'a>)>, OutOfStep>;
 
 fn text_answer(bytes: &[u8]) -> Read<'_> {
     let (consumed, reply) = match parse_reply(bytes) {
@@ -125,11 +125,11 @@ fn text_answer(bytes: &[u8]) -> Read<'_> {
         ReplyStep::Malformed => return Err(OutOfStep),
     };
     let answer = match reply {
-        ReplyLine::Value { .. } => Answer::Value,
-        ReplyLine::End => Answer::End(0),
-        ReplyLine::Stored => Answer::Stored,
-        ReplyLine::Error(words) | ReplyLine::ClientError(words) => Answer::Refused(words),
-        ReplyLine::ServerError(words) => Answer::Failed(words),
+        ReplyLine::Value { .. } => ReplyPart::Value,
+        ReplyLine::End => ReplyPart::End(0),
+        ReplyLine::Stored => ReplyPart::Stored,
+        ReplyLine::Error(words) | ReplyLine::ClientError(words) => ReplyPart::Refused(words),
+        ReplyLine::ServerError(words) => ReplyPart::Failed(words),
         _ => return Err(OutOfStep),
     };
     Ok(Some((consumed, answer)))
@@ -138,12 +138,12 @@ fn text_answer(bytes: &[u8]) -> Read<'_> {
 fn binary_answer(bytes: &[u8]) -> Read<'_> {
     let Some((answer, consumed)) = read_binary_answer(bytes) else { return Ok(None) };
     let answer = match answer {
-        BinaryAnswer::Value => Answer::Value,
-        BinaryAnswer::Nothing => Answer::Nothing,
-        BinaryAnswer::End(is_hit) => Answer::End(is_hit.into()),
-        BinaryAnswer::Stored => Answer::Stored,
-        BinaryAnswer::Error(words, false) => Answer::Refused(words),
-        BinaryAnswer::Error(words, true) => Answer::Failed(words),
+        BinaryAnswer::Value => ReplyPart::Value,
+        BinaryAnswer::Nothing => ReplyPart::Miss,
+        BinaryAnswer::End(is_hit) => ReplyPart::End(is_hit.into()),
+        BinaryAnswer::Stored => ReplyPart::Stored,
+        BinaryAnswer::Error(words, false) => ReplyPart::Refused(words),
+        BinaryAnswer::Error(words, true) => ReplyPart::Failed(words),
         BinaryAnswer::Malformed => return Err(OutOfStep),
     };
     Ok(Some((consumed, answer)))
@@ -170,7 +170,7 @@ mod tests {
             for piece in bytes.chunks(piece) {
                 received.extend_from_slice(piece);
                 let taken =
-                    replies.take(&received, |waiting, outcome| outcomes.push(format!("{} {outcome:?}", waiting.due)));
+                    replies.parse(&received, |oldest, outcome| outcomes.push(format!("{} {outcome:?}", oldest.due)));
                 match taken {
                     Ok(taken) => drop(received.drain(..taken)),
                     Err(error) => {
@@ -220,13 +220,13 @@ mod tests {
     #[test]
     fn what_is_given_up_is_handed_back() {
         let mut replies = replies(&[GET, Request::Set]);
-        replies.take(b"VALUE a 0 0\r\n\r\n", |_, _| panic!("not complete")).expect("in step");
-        assert_eq!((replies.len(), replies.oldest().map(|waiting| waiting.due)), (2, Some(0)));
-        assert_eq!(replies.give_up().map(|waiting| waiting.due).collect::<Vec<_>>(), [0, 1]);
+        replies.parse(b"VALUE a 0 0\r\n\r\n", |_, _| panic!("not complete")).expect("in step");
+        assert_eq!((replies.len(), replies.oldest().map(|oldest| oldest.due)), (2, Some(0)));
+        assert_eq!(replies.abort_all().map(|oldest| oldest.due).collect::<Vec<_>>(), [0, 1]);
         // The value that came belongs to nothing that follows.
         replies.expect(GET, 7, 7);
         let mut hits = None;
-        replies.take(b"END\r\n", |_, outcome| hits = Some(format!("{outcome:?}"))).expect("in step");
+        replies.parse(b"END\r\n", |_, outcome| hits = Some(format!("{outcome:?}"))).expect("in step");
         assert_eq!(hits.as_deref(), Some("Values { hits: 0 }"));
     }
 }

@@ -23,7 +23,7 @@ const POINTS_PER_HALF: u32 = 5;
 
 /// What was asked and what came of it. Other releases read it, too: fields stay as they are.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(super) struct Report {
+pub(super) struct BenchReport {
     #[serde(rename = "asked")]
     pub(super) parameters: Parameters,
     interrupted: bool,
@@ -46,7 +46,7 @@ pub(super) struct Report {
     pub(super) percentiles: Vec<(f64, f64)>,
     /// Of the same latencies.
     pub(super) heat_map: Option<HeatMap>,
-    pub(super) series: Vec<Row>,
+    pub(super) series: Vec<SecondRow>,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -95,7 +95,7 @@ pub(super) struct Percentiles {
 
 /// A second of the series.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(super) struct Row {
+pub(super) struct SecondRow {
     /// From 1; the time at which answers came.
     pub(super) second: u32,
     operations: u64,
@@ -107,8 +107,8 @@ pub(super) struct Row {
     max_us: f64,
 }
 
-impl Report {
-    pub(super) fn new(plan: &Plan, total: &Interval, seconds: f64, interrupted: bool, series: Vec<Row>) -> Self {
+impl BenchReport {
+    pub(super) fn new(plan: &Plan, total: &Interval, seconds: f64, interrupted: bool, series: Vec<SecondRow>) -> Self {
         let tally = &total.tally;
         let operations = tally.operations();
         Self {
@@ -152,7 +152,7 @@ impl Report {
 
     /// The series as CSV, with a header.
     pub(super) fn csv(&self) -> String {
-        let rows = self.series.iter().map(Row::csv);
+        let rows = self.series.iter().map(SecondRow::csv);
         std::iter::once(CSV_HEADER.to_owned()).chain(rows).collect()
     }
 
@@ -250,9 +250,9 @@ impl Parameters {
 impl Kinds {
     fn new(latencies: &Latencies) -> Self {
         Self {
-            all: Percentiles::of(&latencies.all()),
-            get: Percentiles::of(&latencies.gets),
-            set: Percentiles::of(&latencies.sets),
+            all: Percentiles::new(&latencies.all()),
+            get: Percentiles::new(&latencies.gets),
+            set: Percentiles::new(&latencies.sets),
         }
     }
 
@@ -270,7 +270,7 @@ impl Kinds {
 }
 
 impl Percentiles {
-    fn of(nanos: &Histogram<u64>) -> Self {
+    fn new(nanos: &Histogram<u64>) -> Self {
         let at = |quantile| micros(nanos.value_at_quantile(quantile));
         Self {
             count: nanos.len(),
@@ -284,7 +284,7 @@ impl Percentiles {
     }
 }
 
-impl Row {
+impl SecondRow {
     pub(super) fn new(second: u32, interval: &Interval) -> Self {
         let (tally, felt) = (&interval.tally, interval.felt().all());
         Self {
@@ -347,13 +347,13 @@ mod tests {
     use serde_json::Value;
 
     use super::super::options::command;
-    use super::super::replies::{Outcome, Waiting};
+    use super::super::replies::{ReplyOutcome, Waiting};
     use super::super::schedule::Timeline;
     use super::super::tally::Recorder;
     use super::super::workload::Request;
     use super::*;
 
-    fn report(words: &str, interrupted: bool) -> Report {
+    fn report(words: &str, interrupted: bool) -> BenchReport {
         let words = std::iter::once("bench").chain(words.split_whitespace());
         let matches = command().try_get_matches_from(words).expect("legal flags");
         let plan = Plan::from_arguments(&matches).expect("a plan");
@@ -361,13 +361,13 @@ mod tests {
         let mut recorder = Recorder::new(Timeline::new(Duration::ZERO, None), is_open);
         for at in 1..=1000u64 {
             let waiting = Waiting { request: Request::Get { keys: 2 }, due: 0, sent: 1000 * at };
-            recorder.answered(waiting, Outcome::Values { hits: 1 }, 1000 * at + 50_000);
+            recorder.record_reply(waiting, ReplyOutcome::Values { hits: 1 }, 1000 * at + 50_000);
         }
         let set = Waiting { request: Request::Set, due: 0, sent: 0 };
-        recorder.answered(set, Outcome::Stored, 2_000_000);
-        recorder.answered(set, Outcome::Failed(b"out of memory"), 2_000_000);
+        recorder.record_reply(set, ReplyOutcome::Stored, 2_000_000);
+        recorder.record_reply(set, ReplyOutcome::Failed(b"out of memory"), 2_000_000);
         let (second, interval) = recorder.take();
-        Report::new(&plan, &interval, 2.0, interrupted, vec![Row::new(second, &interval)])
+        BenchReport::new(&plan, &interval, 2.0, interrupted, vec![SecondRow::new(second, &interval)])
     }
 
     #[test]

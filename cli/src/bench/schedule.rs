@@ -65,24 +65,24 @@ impl Timeline {
     /// Which second of the series something belongs to that was answered at this time. Answers that come after the end
     /// belong to its last second.
     pub(super) fn second(&self, now: u64) -> u32 {
-        (self.counted(now) / NANOS) as u32
+        (self.elapsed(now) / NANOS) as u32
     }
 
     /// The same in slices of [`SLICE_MS`].
     pub(super) fn slice(&self, now: u64) -> u32 {
-        (self.counted(now) / (SLICE_MS * 1_000_000)) as u32
+        (self.elapsed(now) / (SLICE_MS * 1_000_000)) as u32
     }
 
     /// The time since what counts began, up to the end.
-    fn counted(&self, now: u64) -> u64 {
+    fn elapsed(&self, now: u64) -> u64 {
         let now = self.ends_at.map_or(now, |end| now.min(end.saturating_sub(1)));
         now.saturating_sub(self.counts_from).min(u64::from(SERIES_MAX) * NANOS - 1)
     }
 }
 
 /// A share of `whole` for one of several, so that all of it is dealt out.
-pub(super) fn share(whole: u64, part: u64, parts: u64) -> u64 {
-    whole / parts + u64::from(part < whole % parts)
+pub(super) fn share(total: u64, part: u64, parts: u64) -> u64 {
+    total / parts + u64::from(part < total % parts)
 }
 
 #[cfg(test)]

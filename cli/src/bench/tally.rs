@@ -5,7 +5,7 @@
 use hdrhistogram::Histogram;
 
 use super::heat::Heat;
-use super::replies::{Outcome, Waiting};
+use super::replies::{ReplyOutcome, Waiting};
 use super::schedule::Timeline;
 use super::workload::Request;
 
@@ -58,7 +58,7 @@ impl ErrorKind {
 
 /// Counts.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub(super) struct Tally {
+pub(super) struct RequestCounts {
     /// Gets and sets that were answered as they should.
     pub(super) gets: u64,
     pub(super) sets: u64,
@@ -72,7 +72,7 @@ pub(super) struct Tally {
     pub(super) words: Option<String>,
 }
 
-impl Tally {
+impl RequestCounts {
     pub(super) fn operations(&self) -> u64 {
         self.gets + self.sets
     }
@@ -129,7 +129,7 @@ impl Latencies {
 /// What happened in a stretch of time.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Interval {
-    pub(super) tally: Tally,
+    pub(super) tally: RequestCounts,
     /// From when a request was sent to its answer.
     pub(super) from_sent: Latencies,
     /// From when it was due, where that is another time.
@@ -141,7 +141,7 @@ pub(super) struct Interval {
 impl Interval {
     pub(super) fn new(has_due_times: bool) -> Self {
         Self {
-            tally: Tally::default(),
+            tally: RequestCounts::default(),
             from_sent: Latencies::new(),
             from_due: has_due_times.then(Latencies::new),
             heat: Heat::default(),
@@ -179,30 +179,30 @@ impl Recorder {
     }
 
     /// An answer has come.
-    pub(super) fn answered(&mut self, waiting: Waiting, outcome: Outcome<'_>, now: u64) {
-        if !self.timeline.counts(waiting.due) {
+    pub(super) fn record_reply(&mut self, sent: Waiting, outcome: ReplyOutcome<'_>, now: u64) {
+        if !self.timeline.counts(sent.due) {
             return;
         }
         self.last_answer = now;
         let tally = &mut self.interval.tally;
-        match (outcome, waiting.request) {
-            (Outcome::Values { hits }, Request::Get { keys }) => {
+        match (outcome, sent.request) {
+            (ReplyOutcome::Values { hits }, Request::Get { keys }) => {
                 tally.gets += 1;
                 tally.hits += u64::from(hits);
                 tally.misses += u64::from(keys.saturating_sub(hits));
             }
-            (Outcome::Stored, Request::Set) => tally.sets += 1,
-            (Outcome::Refused(words), _) => return self.record_error(ErrorKind::Refused, words),
-            (Outcome::Failed(words), _) => return self.record_error(ErrorKind::Failed, words),
-            (Outcome::Values { .. }, Request::Set) | (Outcome::Stored, Request::Get { .. }) => {
-                return self.failed(ErrorKind::Protocol, waiting.due);
+            (ReplyOutcome::Stored, Request::Set) => tally.sets += 1,
+            (ReplyOutcome::Refused(words), _) => return self.record_error(ErrorKind::Refused, words),
+            (ReplyOutcome::Failed(words), _) => return self.record_error(ErrorKind::Failed, words),
+            (ReplyOutcome::Values { .. }, Request::Set) | (ReplyOutcome::Stored, Request::Get { .. }) => {
+                return self.failed(ErrorKind::Protocol, sent.due);
             }
         }
-        let mut felt = now.saturating_sub(waiting.sent);
-        self.interval.from_sent.record(waiting.request, felt);
+        let mut felt = now.saturating_sub(sent.sent);
+        self.interval.from_sent.record(sent.request, felt);
         if let Some(from_due) = &mut self.interval.from_due {
-            felt = now.saturating_sub(waiting.due);
-            from_due.record(waiting.request, felt);
+            felt = now.saturating_sub(sent.due);
+            from_due.record(sent.request, felt);
         }
         self.interval.heat.record(self.timeline.slice(now), felt);
     }
@@ -220,7 +220,7 @@ impl Recorder {
         }
     }
 
-    pub(super) fn moved(&mut self, sent: usize, received: usize, now: u64) {
+    pub(super) fn record_bytes(&mut self, sent: usize, received: usize, now: u64) {
         if self.timeline.counts(now) {
             self.interval.tally.bytes_sent += sent as u64;
             self.interval.tally.bytes_received += received as u64;
@@ -267,12 +267,12 @@ mod tests {
     #[test]
     fn answers_are_counted_and_timed_from_both_times() {
         let mut recorder = Recorder::new(Timeline::new(Duration::from_secs(1), None), true);
-        recorder.answered(get(1, SECOND - 1, SECOND), Outcome::Values { hits: 1 }, SECOND + 5);
-        recorder.answered(get(3, SECOND, SECOND + 40_000), Outcome::Values { hits: 2 }, SECOND + 100_000);
-        recorder.answered(set(SECOND), Outcome::Stored, SECOND + 20_000);
-        recorder.answered(set(SECOND), Outcome::Failed(b"quorum\xff"), SECOND + 20_000);
-        recorder.answered(set(SECOND), Outcome::Refused(b"later"), SECOND + 20_000);
-        recorder.answered(set(SECOND), Outcome::Values { hits: 0 }, SECOND + 20_000);
+        recorder.record_reply(get(1, SECOND - 1, SECOND), ReplyOutcome::Values { hits: 1 }, SECOND + 5);
+        recorder.record_reply(get(3, SECOND, SECOND + 40_000), ReplyOutcome::Values { hits: 2 }, SECOND + 100_000);
+        recorder.record_reply(set(SECOND), ReplyOutcome::Stored, SECOND + 20_000);
+        recorder.record_reply(set(SECOND), ReplyOutcome::Failed(b"quorum\xff"), SECOND + 20_000);
+        recorder.record_reply(set(SECOND), ReplyOutcome::Refused(b"later"), SECOND + 20_000);
+        recorder.record_reply(set(SECOND), ReplyOutcome::Values { hits: 0 }, SECOND + 20_000);
         recorder.failed(ErrorKind::Lost, SECOND - 1);
         recorder.failed(ErrorKind::Timeout, SECOND);
         let (_, interval) = recorder.take();
@@ -289,13 +289,13 @@ mod tests {
     #[test]
     fn every_second_is_handed_over_once_and_in_order() {
         let mut recorder = Recorder::new(Timeline::new(Duration::ZERO, None), false);
-        recorder.answered(set(0), Outcome::Stored, 10);
+        recorder.record_reply(set(0), ReplyOutcome::Stored, 10);
         assert!(recorder.next_complete(SECOND - 1).is_none());
         let complete: Vec<(u32, u64)> = std::iter::from_fn(|| recorder.next_complete(3 * SECOND))
             .map(|(second, interval)| (second, interval.tally.sets))
             .collect();
         assert_eq!(complete, [(0, 1), (1, 0), (2, 0)]);
-        recorder.answered(set(3 * SECOND), Outcome::Stored, 3 * SECOND + 1);
+        recorder.record_reply(set(3 * SECOND), ReplyOutcome::Stored, 3 * SECOND + 1);
         recorder.ends_at(3 * SECOND + 2);
         // What comes late belongs to the last second.
         assert!(recorder.next_complete(9 * SECOND).is_none());
@@ -307,14 +307,14 @@ mod tests {
     fn intervals_add_up() {
         let timeline = Timeline::new(Duration::ZERO, None);
         let (mut one, mut other) = (Recorder::new(timeline, true), Recorder::new(timeline, true));
-        one.answered(get(1, 0, 0), Outcome::Values { hits: 0 }, 1_000_000);
-        other.answered(get(1, 0, 0), Outcome::Values { hits: 1 }, 3_000_000);
-        other.answered(set(0), Outcome::Failed(b"no"), 1);
-        other.moved(7, 8, 1);
+        one.record_reply(get(1, 0, 0), ReplyOutcome::Values { hits: 0 }, 1_000_000);
+        other.record_reply(get(1, 0, 0), ReplyOutcome::Values { hits: 1 }, 3_000_000);
+        other.record_reply(set(0), ReplyOutcome::Failed(b"no"), 1);
+        other.record_bytes(7, 8, 1);
         let mut sum = Interval::new(true);
         sum.add(&one.take().1);
         sum.add(&other.take().1);
-        let Tally { gets, hits, misses, bytes_sent, bytes_received, words, .. } = &sum.tally;
+        let RequestCounts { gets, hits, misses, bytes_sent, bytes_received, words, .. } = &sum.tally;
         assert_eq!((*gets, *hits, *misses, *bytes_sent, *bytes_received), (2, 1, 1, 7, 8));
         assert_eq!((words.as_deref(), sum.tally.errors()), (Some("no"), 1));
         assert_eq!((sum.felt().gets.len(), sum.felt().gets.max() / 100_000), (2, 30));

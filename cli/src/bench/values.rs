@@ -51,7 +51,7 @@ impl Sizes {
     }
 
     /// The size of a key's value.
-    pub(super) fn of(&self, key: u64, seed: u64) -> usize {
+    pub(super) fn size_for(&self, key: u64, seed: u64) -> usize {
         let random = || Random::new(seed, mixed(key));
         match self {
             Self::Fixed(size) => *size,
@@ -133,18 +133,18 @@ mod tests {
     #[test]
     fn a_key_s_value_always_has_the_same_size() {
         let sizes = Sizes::parse("100..10k").expect("a range");
-        let all: Vec<usize> = (0..10_000).map(|key| sizes.of(key, 1)).collect();
-        assert_eq!(all, (0..10_000).map(|key| sizes.of(key, 1)).collect::<Vec<_>>());
+        let all: Vec<usize> = (0..10_000).map(|key| sizes.size_for(key, 1)).collect();
+        assert_eq!(all, (0..10_000).map(|key| sizes.size_for(key, 1)).collect::<Vec<_>>());
         assert!(all.iter().all(|size| (100..=10_240).contains(size)));
         let mean = all.iter().sum::<usize>() / all.len();
         assert!((5_000..5_340).contains(&mean), "{mean}");
-        assert_ne!(all, (0..10_000).map(|key| sizes.of(key, 2)).collect::<Vec<_>>());
+        assert_ne!(all, (0..10_000).map(|key| sizes.size_for(key, 2)).collect::<Vec<_>>());
     }
 
     #[test]
     fn weights_are_kept() {
         let sizes = Sizes::parse("1:70,2:20,3:10").expect("a list");
-        let count = |wanted| (0..10_000).filter(|key| sizes.of(*key, 1) == wanted).count();
+        let count = |wanted| (0..10_000).filter(|key| sizes.size_for(*key, 1) == wanted).count();
         assert!((6_800..7_200).contains(&count(1)) && (850..1_150).contains(&count(3)));
     }
 

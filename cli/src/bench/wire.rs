@@ -34,7 +34,7 @@ impl Security {
 
 impl Wire {
     /// Goes on with the handshake: whether it is over.
-    pub(super) fn shake(&mut self) -> io::Result<bool> {
+    pub(super) fn handshake(&mut self) -> io::Result<bool> {
         let Self { stream, security: Some(security) } = self else { return Ok(true) };
         let (stream, session) = (&*stream, &mut security.session);
         if session.is_established() {

@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use memring_client::StoreVerb;
 use memring_client::raw::{encode_get, encode_store, put_binary_get, put_binary_set};
 
-use super::keys::{Names, Sampler};
+use super::keys::{KeySampler, Names};
 use super::random::Random;
 use super::values::Sizes;
 
@@ -17,7 +17,7 @@ use super::values::Sizes;
 #[derive(Debug)]
 pub(super) struct Mix {
     pub(super) names: Names,
-    pub(super) sampler: Sampler,
+    pub(super) sampler: KeySampler,
     pub(super) sizes: Sizes,
     /// Any value is its beginning.
     pub(super) block: Vec<u8>,
@@ -96,7 +96,7 @@ impl Workload {
 impl Mix {
     /// What is stored under the key of a number.
     pub(super) fn value(&self, number: u64) -> &[u8] {
-        &self.block[..self.sizes.of(number, self.seed)]
+        &self.block[..self.sizes.size_for(number, self.seed)]
     }
 }
 
@@ -110,7 +110,7 @@ mod tests {
         let sizes = Sizes::parse("1..4").expect("a range");
         Arc::new(Mix {
             names: Names::new("k"),
-            sampler: Sampler::new(Distribution::Uniform, 100),
+            sampler: KeySampler::new(Distribution::Uniform, 100),
             block: block(4, 1),
             sizes,
             gets,

@@ -8,7 +8,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use memring_tls::{Authority, CertificateInfo, Signed, Validity};
+use memring_tls::{Authority, CertificateInfo, CertifiedKeyPem, Validity};
 
 /// How long a CA lasts.
 const CA_LASTS: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
@@ -23,7 +23,7 @@ pub(super) const CA: &str = "ca";
 pub(super) struct Folder(PathBuf);
 
 /// A certificate with its key, which `certs` made.
-pub(super) struct Known {
+pub(super) struct IssuedCert {
     /// Of the file, without `.crt`.
     pub(super) name: String,
     pub(super) info: CertificateInfo,
@@ -52,10 +52,10 @@ impl Folder {
         let (cert, key) = (self.path("ca.crt"), self.path("ca.key"));
         match (cert.exists(), key.exists()) {
             (true, true) => {
-                let text = memring_tls::text_of(&key).map_err(|error| error.to_string())?;
+                let text = memring_tls::read_text(&key).map_err(|error| error.to_string())?;
                 let text = String::from_utf8_lossy(&text);
                 let unusable = |why: &dyn ToString| format!("{}: {}", key.display(), why.to_string());
-                let authority = Authority::of_key(&text, validity(CA_LASTS)).map_err(|error| unusable(&error))?;
+                let authority = Authority::from_key(&text, validity(CA_LASTS)).map_err(|error| unusable(&error))?;
                 match authority.is_in(&cert).map_err(|error| error.to_string())? {
                     true => Ok((authority, false)),
                     false => Err(unusable(&format!("not the key of {}, or not made by memring certs", cert.display()))),
@@ -74,8 +74,8 @@ impl Folder {
 
     /// Signs a certificate of this name for these names and addresses, instead of the one that is there: when it ends.
     pub(super) fn sign(&self, authority: &Authority, name: &str, names: &[String], days: u32) -> Result<i64, String> {
-        let lasts = Duration::from_secs(u64::from(days) * 24 * 60 * 60);
-        let signed = authority.sign(names, validity(lasts)).map_err(|error| format!("{name}: {error}"))?;
+        let lifetime = Duration::from_secs(u64::from(days) * 24 * 60 * 60);
+        let signed = authority.sign(names, validity(lifetime)).map_err(|error| format!("{name}: {error}"))?;
         self.write(name, &signed)?;
         self.cert_info(name).map(|info| info.expires)
     }
@@ -91,21 +91,21 @@ impl Folder {
     }
 
     /// All that the CA has signed, by name.
-    pub(super) fn signed(&self) -> Result<Vec<Known>, String> {
+    pub(super) fn signed(&self) -> Result<Vec<IssuedCert>, String> {
         let unreadable = |error: io::Error| format!("{}: {error}", self.0.display());
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.0).map_err(unreadable)? {
             let name = entry.map_err(unreadable)?.file_name();
             let name = name.to_str().and_then(|name| name.strip_suffix(".crt"));
             if let Some(name) = name.filter(|name| *name != CA && self.path(&format!("{name}.key")).exists()) {
-                found.push(Known { name: name.to_owned(), info: self.cert_info(name)? });
+                found.push(IssuedCert { name: name.to_owned(), info: self.cert_info(name)? });
             }
         }
         found.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(found)
     }
 
-    fn write(&self, name: &str, signed: &Signed) -> Result<(), String> {
+    fn write(&self, name: &str, signed: &CertifiedKeyPem) -> Result<(), String> {
         // The key first: a certificate is never there without it.
         self.replace(&format!("{name}.key"), &signed.key, PRIVATE)?;
         self.replace(&format!("{name}.crt"), &signed.cert, PUBLIC)
@@ -148,10 +148,10 @@ fn keep_readers(file: &File, before: &fs::Metadata) -> io::Result<()> {
     file.set_permissions(fs::Permissions::from_mode(before.mode() & 0o777))
 }
 
-fn validity(lasts: Duration) -> Validity {
+fn validity(lifetime: Duration) -> Validity {
     #[expect(clippy::disallowed_methods, reason = "certificates are valid by the real time")]
     let now = SystemTime::now();
-    Validity { now, lasts }
+    Validity { now, duration: lifetime }
 }
 
 /// The day of a time in Unix seconds, as people write it.

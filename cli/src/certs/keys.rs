@@ -2,7 +2,7 @@
 //!
 //! Comments stay where they are. Must not know who reads the file.
 
-use memring_tls::{Keyring, unpredictable};
+use memring_tls::{Keyring, random_bytes};
 
 use super::folder::Folder;
 use crate::json::base64;
@@ -26,7 +26,7 @@ impl Keys {
 
     pub(super) fn read(folder: &Folder) -> Result<Self, String> {
         let path = folder.path(FILE);
-        let text = memring_tls::text_of(&path).map_err(|error| error.to_string())?;
+        let text = memring_tls::read_text(&path).map_err(|error| error.to_string())?;
         Self::parse(&String::from_utf8_lossy(&text)).map_err(|why| format!("{}: {why}", path.display()))
     }
 
@@ -55,7 +55,7 @@ impl Keys {
 
     /// Adds a new key, which opens and does not send: its name.
     pub(super) fn add(&mut self) -> Result<String, String> {
-        let key = unpredictable::<32>().map_err(|error| error.to_string())?;
+        let key = random_bytes::<32>().map_err(|error| error.to_string())?;
         self.lines.push(base64(&key));
         Keyring::parse(self.text().as_bytes())?;
         Ok(self.names().pop().unwrap_or_default())

@@ -184,8 +184,8 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
         planned.push((file, names));
     }
     let (authority, is_new) = folder.authority()?;
-    let ends = folder.cert_info(folder::CA)?.expires;
-    print_file(&folder, "ca.crt", &format!("{}, ends on {}", if is_new { "new" } else { "kept" }, day(ends)));
+    let expires = folder.cert_info(folder::CA)?.expires;
+    print_file(&folder, "ca.crt", &format!("{}, ends on {}", if is_new { "new" } else { "kept" }, day(expires)));
     for (file, names) in planned {
         let shown = format!("{file}.crt");
         if folder.has(&file) {
@@ -218,8 +218,8 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
 
 /// The cluster of the certificates that are there.
 fn cluster_of(folder: &Folder) -> Option<String> {
-    let known = folder.signed().ok()?;
-    let names = known.iter().flat_map(|known| &known.info.names);
+    let issued = folder.signed().ok()?;
+    let names = issued.iter().flat_map(|issued| &issued.info.names);
     // Of `NODE.CLUSTER.memring` and `CLUSTER.memring`, the second.
     names.filter_map(|name| name.strip_suffix(".memring")).min_by_key(|name| name.len()).map(str::to_owned)
 }
@@ -261,15 +261,15 @@ fn renew(matches: &ArgMatches) -> Result<(), Failure> {
 
 /// Those that are wanted, or all if none is named; they are for these hosts too.
 fn renew_all(folder: &Folder, selected: &[String], hosts: &[String], days: u32) -> Result<(), String> {
-    let known = folder.signed()?;
-    if let Some(name) = selected.iter().find(|name| !known.iter().any(|known| known.name == **name)) {
+    let issued = folder.signed()?;
+    if let Some(name) = selected.iter().find(|name| !issued.iter().any(|issued| issued.name == **name)) {
         return Err(format!("{name}.crt: not there, or without its key"));
     }
     let (authority, _) = folder.authority()?;
-    for mut known in known.into_iter().filter(|known| selected.is_empty() || selected.contains(&known.name)) {
-        add(&mut known.info.names, hosts);
-        let expires = folder.sign(&authority, &known.name, &known.info.names, days)?;
-        print_file(folder, &format!("{}.crt", known.name), &format!("renewed, ends on {}", day(expires)));
+    for mut issued in issued.into_iter().filter(|issued| selected.is_empty() || selected.contains(&issued.name)) {
+        add(&mut issued.info.names, hosts);
+        let expires = folder.sign(&authority, &issued.name, &issued.info.names, days)?;
+        print_file(folder, &format!("{}.crt", issued.name), &format!("renewed, ends on {}", day(expires)));
     }
     Ok(())
 }
@@ -288,11 +288,11 @@ fn change_keys(matches: &ArgMatches) -> Result<(), String> {
         _ => drop(keys.remove(key_name)?),
     }
     keys.write(&folder)?;
-    print_file(&folder, keys::FILE, &shown(&keys));
+    print_file(&folder, keys::FILE, &describe_keys(&keys));
     Ok(())
 }
 
-fn shown(keys: &Keys) -> String {
+fn describe_keys(keys: &Keys) -> String {
     let names = keys.names();
     let others = if names.len() > 1 { format!("; {} can also be read", names[1..].join(", ")) } else { String::new() };
     format!("{} sends{others}", names[0])
@@ -300,28 +300,28 @@ fn shown(keys: &Keys) -> String {
 
 fn show(matches: &ArgMatches) -> Result<(), String> {
     let folder = Folder::existing(&folder_of(matches))?;
-    let (ca, known) = (folder.cert_info(folder::CA)?, folder.signed()?);
+    let (ca, issued) = (folder.cert_info(folder::CA)?, folder.signed()?);
     let keys = if folder.path(keys::FILE).exists() { Some(Keys::read(&folder)?) } else { None };
-    if json::is_wanted(matches) {
-        let certificates: Vec<_> = known
+    if json::is_enabled(matches) {
+        let certificates: Vec<_> = issued
             .iter()
-            .map(|known| json!({ "name": known.name, "expires": known.info.expires, "names": known.info.names }))
+            .map(|issued| json!({ "name": issued.name, "expires": issued.info.expires, "names": issued.info.names }))
             .collect();
         let keys = keys.map(|keys| keys.names()).unwrap_or_default();
         say(&format!("{}\n", json!({ "ca_expires": ca.expires, "certificates": certificates, "gossip_keys": keys })));
         return Ok(());
     }
     print_file(&folder, "ca.crt", &format!("ends on {}", day(ca.expires)));
-    for known in known {
-        let names = known.info.names.join(", ");
+    for issued in issued {
+        let names = issued.info.names.join(", ");
         print_file(
             &folder,
-            &format!("{}.crt", known.name),
-            &format!("ends on {}, for {names}", day(known.info.expires)),
+            &format!("{}.crt", issued.name),
+            &format!("ends on {}, for {names}", day(issued.info.expires)),
         );
     }
     if let Some(keys) = keys {
-        print_file(&folder, keys::FILE, &shown(&keys));
+        print_file(&folder, keys::FILE, &describe_keys(&keys));
     }
     Ok(())
 }

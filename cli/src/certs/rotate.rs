@@ -45,8 +45,8 @@ pub(super) fn command() -> Command {
 }
 
 pub(super) fn run(matches: &ArgMatches) -> ExitCode {
-    outcome::of(async {
-        let rotation = Rotation::of(matches)?;
+    outcome::block_on(async {
+        let rotation = Rotation::from_args(matches)?;
         tokio::select! {
             done = rotation.run() => done.map(|()| ExitCode::SUCCESS).map_err(Failure::Failed),
             _ = tokio::signal::ctrl_c() => {
@@ -76,12 +76,12 @@ struct LoadedKeys {
 }
 
 impl Rotation {
-    fn of(matches: &ArgMatches) -> Result<Self, Failure> {
+    fn from_args(matches: &ArgMatches) -> Result<Self, Failure> {
         let path = folder_of(matches);
         let folder = Folder::existing(&path)?;
         let wait = matches.get_one::<String>("wait").map_or("", String::as_str);
         let wait = config::duration(wait).map_err(|why| Failure::Usage(format!("--wait {wait}: {why}")))?;
-        let tls = if matches.get_flag(NO_TLS) { None } else { tls::of(matches, Some(&folder.path("ca.crt")))? };
+        let tls = if matches.get_flag(NO_TLS) { None } else { tls::from_args(matches, Some(&folder.path("ca.crt")))? };
         let servers = Servers::with(matches, tls)?.with_cluster()?;
         let hook = matches.get_one::<String>("deploy-hook").cloned();
         Ok(Self { folder, path, days: days_of(matches), hook, wait, servers, by_folder: BTreeSet::new() })
@@ -116,7 +116,7 @@ impl Rotation {
         if let Some(hook) = &self.hook {
             run_hook(hook, &self.path).await?;
         }
-        let (names, end) = (keys.names(), Instant::now() + self.wait);
+        let (names, deadline) = (keys.names(), Instant::now() + self.wait);
         let mut shown = String::new();
         loop {
             let missing = match self.poll_nodes().await {
@@ -127,7 +127,7 @@ impl Rotation {
                 say("all nodes have read the files\n");
                 return Ok(());
             }
-            if Instant::now() >= end {
+            if Instant::now() >= deadline {
                 return Err(format!(
                     "not all nodes have read the files of {} within {:?}: {missing}; run the command again to continue",
                     self.path.display(),

@@ -7,7 +7,7 @@ mod visit;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command};
-use memring_server::doctor::{Finding, findings};
+use memring_server::doctor::{DoctorFinding, findings};
 
 use crate::outcome::{self, FAILED, Failure};
 use crate::servers::{self, Servers};
@@ -26,8 +26,8 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    outcome::of(async {
-        let servers = Servers::of(matches)?.with_cluster()?;
+    outcome::block_on(async {
+        let servers = Servers::from_args(matches)?.with_cluster()?;
         let visits = visit::all(&servers).await;
         if visits.iter().all(|visit| visit.report.is_err()) {
             let why =
@@ -35,20 +35,20 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
             return Err(Failure::Failed(why.collect::<Vec<_>>().join("; ")));
         }
         let found = findings(&visits);
-        say(&if json::is_wanted(matches) { as_json(&found) } else { as_text(&found, visits.len()) });
+        say(&if json::is_enabled(matches) { as_json(&found) } else { as_text(&found, visits.len()) });
         Ok(if found.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
     })
 }
 
-fn as_json(found: &[Finding]) -> String {
+fn as_json(found: &[DoctorFinding]) -> String {
     format!("{}\n", serde_json::json!(found))
 }
 
-fn as_text(found: &[Finding], nodes: usize) -> String {
+fn as_text(found: &[DoctorFinding], nodes: usize) -> String {
     if found.is_empty() {
         return format!("{nodes} {} asked, nothing found\n", if nodes == 1 { "node" } else { "nodes" });
     }
-    let lines = |Finding { finding, remedy, .. }: &Finding| {
+    let lines = |DoctorFinding { finding, remedy, .. }: &DoctorFinding| {
         format!("{}\n  {}\n", outcome::one_line(finding), outcome::one_line(&remedy.to_string()))
     };
     found.iter().map(lines).collect()

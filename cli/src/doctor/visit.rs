@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use memring_server::doctor::{Member, Report, Status, Visit};
+use memring_server::doctor::{NodeReport, NodeResult, ReportedMember, RingStatus};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -19,29 +19,30 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const NODES_MAX: usize = 1000;
 
 /// Asks the servers that were named, then all nodes that those know.
-pub(super) async fn all(servers: &Servers) -> Vec<Visit> {
+pub(super) async fn all(servers: &Servers) -> Vec<NodeResult> {
     let mut visits = Vec::new();
     for server in servers.all() {
-        visits.push(Visit { server: server.clone(), report: fetch_report(servers, server).await });
+        visits.push(NodeResult { server: server.clone(), report: fetch_report(servers, server).await });
     }
     let statuses = || visits.iter().filter_map(|visit| Some(&visit.report.as_ref().ok()?.status));
     let queried: BTreeSet<&String> = statuses().map(|status| &status.node).collect();
-    let is_new = |member: &&Member| !queried.contains(&member.name) && !member.client.is_empty();
+    let is_new = |member: &&ReportedMember| !queried.contains(&member.name) && !member.client.is_empty();
     let others = statuses().flat_map(|status| &status.members).filter(is_new);
     let others: BTreeMap<String, bool> = others.map(|member| (member.client.clone(), member.is_down())).collect();
     for (server, is_down) in others.into_iter().take(NODES_MAX) {
         let report = fetch_report(servers, &server).await;
         // A member that is down has its own finding.
         if report.is_ok() || !is_down {
-            visits.push(Visit { server, report });
+            visits.push(NodeResult { server, report });
         }
     }
     visits
 }
 
-async fn fetch_report(servers: &Servers, server: &str) -> Result<Report, String> {
+async fn fetch_report(servers: &Servers, server: &str) -> Result<NodeReport, String> {
     let status = status::fetch_status(servers, server).await?;
-    let status: Status = serde_json::from_str(&status).map_err(|error| format!("cannot parse the answer: {error}"))?;
+    let status: RingStatus =
+        serde_json::from_str(&status).map_err(|error| format!("cannot parse the answer: {error}"))?;
     let mut connection = servers.connect(server).await?;
     let settings = connection.stats("settings").await.map_err(servers::describe_error)?.into_iter().collect();
     let stats = connection.stats("").await.map_err(servers::describe_error)?.into_iter().collect();
@@ -54,5 +55,5 @@ async fn fetch_report(servers: &Servers, server: &str) -> Result<Report, String>
             unreachable.push((member.name.clone(), member.peer.clone()));
         }
     }
-    Ok(Report { status, stats, settings, received_at_s, unreachable })
+    Ok(NodeReport { status, stats, settings, received_at_s, unreachable })
 }

@@ -18,7 +18,7 @@ use crate::items::evictions::Evictions;
 use crate::items::item_file::{Fault, ItemReader};
 use crate::items::pace::Pace;
 use crate::items::progress::Progress;
-use crate::items::tally::Tally;
+use crate::items::tally::CopyCounts;
 use crate::json;
 use crate::outcome::{self, Failure, INTERRUPTED};
 use crate::servers::Servers;
@@ -49,15 +49,15 @@ pub(super) async fn import(matches: &ArgMatches, path: &Path) -> Result<ExitCode
     }
     let Checked { count, fault } = check(&file).map_err(|fault| format!("{name}: {fault}"))?;
     if let (Some(count), Some(fault)) = (count, &fault) {
-        let whole = format!("{name}: {fault} after {count} whole items");
+        let message = format!("{name}: {fault} after {count} whole items");
         if !matches.get_flag("partial") {
-            return Err(Failure::Failed(format!("{whole}; nothing was imported (--partial imports these items)")));
+            return Err(Failure::Failed(format!("{message}; nothing was imported (--partial imports these items)")));
         }
-        outcome::complain(&whole);
+        outcome::complain(&message);
     }
-    let to = Cache::target(Servers::of(matches)?).await?;
+    let to = Cache::target(Servers::from_args(matches)?).await?;
     let mut items = reader(&file).map_err(|fault| format!("{name}: {fault}"))?;
-    let (mut tally, as_json) = (Tally::default(), json::is_wanted(matches));
+    let (mut tally, as_json) = (CopyCounts::default(), json::is_enabled(matches));
     let (mut progress, mut evictions) = (Progress::new(as_json), Evictions::watch(&to).await);
     let ended = tokio::select! {
         ended = copy(matches, &mut items, count, &to, &mut tally, &mut progress, &mut evictions) => Some(ended),
@@ -104,12 +104,12 @@ async fn copy(
     items: &mut ItemReader<BufReader<&File>>,
     count: Option<u64>,
     to: &Cache,
-    tally: &mut Tally,
+    tally: &mut CopyCounts,
     progress: &mut Progress,
     evictions: &mut Evictions<'_>,
 ) -> Result<Option<Fault>, String> {
-    let (prefix, mut pace) = (prefix_of(matches).as_bytes(), Pace::of(rate_of(matches)));
-    let mut target = Peer::of(to, 0);
+    let (prefix, mut pace) = (prefix_of(matches).as_bytes(), Pace::new(rate_of(matches)));
+    let mut target = Peer::new(to, 0);
     loop {
         let (mut batch, mut bytes, mut end) = (Vec::<Carried>::new(), 0, None);
         while end.is_none() && batch.len() < BATCH_ITEMS && bytes < BATCH_BYTES {

@@ -12,7 +12,7 @@ use std::process::ExitCode;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser};
 use serde_json::json;
 
-use crate::items::tally::Tally;
+use crate::items::tally::CopyCounts;
 use crate::outcome::{self, FAILED};
 use crate::{json, say, servers};
 
@@ -84,8 +84,8 @@ pub(crate) fn rate_of(matches: &ArgMatches) -> u32 {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    outcome::of(async {
-        match (source::of(matches)?, matches.get_one::<PathBuf>("file")) {
+    outcome::block_on(async {
+        match (source::from_args(matches)?, matches.get_one::<PathBuf>("file")) {
             (Some(from), _) => running::import(matches, from).await,
             (None, path) => file::import(matches, path.map_or(Path::new(""), PathBuf::as_path)).await,
         }
@@ -93,9 +93,9 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 }
 
 /// What became of all items.
-fn report(tally: &Tally, as_json: bool, is_whole: bool) -> ExitCode {
+fn report(tally: &CopyCounts, as_json: bool, is_whole: bool) -> ExitCode {
     if as_json {
-        let Tally { copied, already_there, gone, conflicting, refused } = tally;
+        let CopyCounts { copied, already_there, gone, conflicting, refused } = tally;
         let counts = json!({
             "copied": copied, "already_there": already_there, "gone": gone, "conflicting": conflicting, "refused": refused,
         });

@@ -12,14 +12,14 @@ use tokio::time::Instant;
 
 use super::{prefix_of, rate_of, report};
 use crate::items::cache::Cache;
-use crate::items::checkpoint::{Checkpoint, Job, Mark};
+use crate::items::checkpoint::{Checkpoint, ImportJob, Mark};
 use crate::items::copy::Peer;
 use crate::items::duplicates::Duplicates;
 use crate::items::evictions::Evictions;
 use crate::items::pace::Pace;
 use crate::items::progress::Progress;
 use crate::items::retry::{Retry, Trouble};
-use crate::items::source::Source;
+use crate::items::source::SourceReader;
 use crate::outcome::{self, Failure, INTERRUPTED};
 use crate::servers::Servers;
 use crate::{json, say};
@@ -35,14 +35,14 @@ const SECOND: Duration = Duration::from_millis(1100);
 
 pub(super) async fn import(matches: &ArgMatches, from: Servers) -> Result<ExitCode, Failure> {
     let from = Cache::source(from).await?;
-    let to = Cache::target(Servers::of(matches)?).await?;
+    let to = Cache::target(Servers::from_args(matches)?).await?;
     if from.name() == to.name() {
         return Err(Failure::Usage(format!("--from and --server are the same cache ({})", to.name())));
     }
     let rate = rate_of(matches);
-    let as_json = json::is_wanted(matches);
+    let as_json = json::is_enabled(matches);
     let path = matches.get_one::<PathBuf>("state").map_or(Path::new(""), PathBuf::as_path);
-    let job = Job { from: from.name(), to: to.name(), prefix: prefix_of(matches).to_owned() };
+    let job = ImportJob { from: from.name(), to: to.name(), prefix: prefix_of(matches).to_owned() };
     let mut checkpoint = Checkpoint::open(path, job)?;
     if checkpoint.is_resumed() && !as_json {
         say(&format!("continuing the import that {} describes\n", path.display()));
@@ -91,7 +91,7 @@ async fn copy(
             }
         }
         progress.begin(checkpoint.reached.done);
-        copy_listed(from, to, Pace::of(rate), checkpoint, progress, evictions).await?;
+        copy_listed(from, to, Pace::new(rate), checkpoint, progress, evictions).await?;
         checkpoint.reached.lists_done += 1;
         checkpoint.reached.listed = None;
     }
@@ -135,7 +135,7 @@ async fn copy_listed(
         _ => Duplicates::Any,
     };
     let (mut list, mut saved) = (checkpoint.read_list()?, Instant::now());
-    let (mut source, mut target) = (Source::new(from, duplicates), Peer::of(to, 0));
+    let (mut source, mut target) = (SourceReader::new(from, duplicates), Peer::new(to, 0));
     while let Some((keys, bytes)) = list.batch()? {
         pace.wait(keys.len(), bytes).await;
         let mut tally = checkpoint.reached.tally.clone();

@@ -53,8 +53,8 @@ pub(super) fn arguments() -> [Arg; 8] {
 }
 
 /// The servers that are copied from, if any are named.
-pub(super) fn of(matches: &ArgMatches) -> Result<Option<Servers>, Failure> {
-    let Some(named) = matches.get_one::<String>(FROM) else { return Ok(None) };
+pub(super) fn from_args(matches: &ArgMatches) -> Result<Option<Servers>, Failure> {
+    let Some(list) = matches.get_one::<String>(FROM) else { return Ok(None) };
     let login = servers::login(BEGIN, text(matches, USER), text(matches, PASSWORD_FILE))?;
-    Servers::others(BEGIN, named, login, tls::of_flags(&TLS, matches, None)?).map(Some)
+    Servers::others(BEGIN, list, login, tls::of_flags(&TLS, matches, None)?).map(Some)
 }

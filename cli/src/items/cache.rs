@@ -112,7 +112,7 @@ impl Cache {
 
     /// An error of a place.
     pub(super) fn trouble(&self, origin: usize, error: Error) -> Trouble {
-        Trouble::of(&self.servers, &self.origin_name(origin), error)
+        Trouble::classify(&self.servers, &self.origin_name(origin), error)
     }
 
     /// A connection that reads and stores the keys of a place: of a ring, any node does.
@@ -125,7 +125,7 @@ impl Cache {
             };
             match connection {
                 Ok(connection) => return Ok(connection),
-                Err(error) => first_trouble = first_trouble.or(Some(Trouble::of(&self.servers, server, error))),
+                Err(error) => first_trouble = first_trouble.or(Some(Trouble::classify(&self.servers, server, error))),
             }
         }
         Err(first_trouble.expect("a place has an address"))
@@ -182,7 +182,7 @@ impl Cache {
             }
             groups.push(Group { origin, servers, copies });
         }
-        Listing::of(self.servers.clone(), groups.into(), is_whole)
+        Listing::new(self.servers.clone(), groups.into(), is_whole)
     }
 
     /// The addresses of the nodes that answer, and the names of the others.
@@ -214,8 +214,8 @@ impl Origin {
         loop {
             match Self::identify(servers, server).await {
                 Ok(origin) => return origin.map_err(|why| format!("{server}: {why}")),
-                Err(error) if is_overloaded(&error) => retry.wait(Trouble::of(servers, server, error)).await?,
-                Err(error) => return Err(Trouble::of(servers, server, error).why),
+                Err(error) if is_overloaded(&error) => retry.wait(Trouble::classify(servers, server, error)).await?,
+                Err(error) => return Err(Trouble::classify(servers, server, error).why),
             }
         }
     }
@@ -225,7 +225,7 @@ impl Origin {
         let mut connection = servers.open(server).await?;
         let is_binary_only = connection.is_binary();
         let ring = match connection.ring().await {
-            Ok(Some(info)) => Some(Ring::of(&info)),
+            Ok(Some(info)) => Some(Ring::new(&info)),
             // A node also hides its ring if it knows no address that is valid for all clients.
             Ok(None) => match Ring::of_status(&connection.status().await?, server) {
                 Some(ring) => Some(ring),
@@ -270,7 +270,7 @@ async fn knows_meta_commands(connection: &mut Connection) -> Result<bool, Error>
 }
 
 impl Ring {
-    fn of(info: &RingDescription) -> Self {
+    fn new(info: &RingDescription) -> Self {
         let nodes = info.config.members.iter().zip(&info.members).map(|(member, health)| {
             let address = health.client.filter(|_| health.state != MemberState::Failed);
             (member.name.to_string(), address.map(|address| address.to_string()))
@@ -289,16 +289,17 @@ impl Ring {
             node: String,
             replicas: usize,
         }
-        let (state, own) = (serde_json::from_str::<ClusterState>(json).ok()?, serde_json::from_str::<Own>(json).ok()?);
+        let (state, responder) =
+            (serde_json::from_str::<ClusterState>(json).ok()?, serde_json::from_str::<Own>(json).ok()?);
         let is_local = server.contains('/')
             || server.starts_with("localhost:")
             || server.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
         let nodes = state.members.into_iter().map(|member| {
             let other = member.client.filter(|_| is_local && member.state != "failed");
-            let address = if member.name == own.node { Some(server.to_owned()) } else { other };
+            let address = if member.name == responder.node { Some(server.to_owned()) } else { other };
             (member.name, address)
         });
-        let ring = Self { id: state.ring_id?, replicas: own.replicas, nodes: nodes.collect() };
+        let ring = Self { id: state.ring_id?, replicas: responder.replicas, nodes: nodes.collect() };
         (!ring.nodes.is_empty()).then_some(ring)
     }
 }

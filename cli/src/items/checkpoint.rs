@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use memring_client::Listed;
 use serde::{Deserialize, Serialize};
 
-use super::key_file::{Key, KeyReader, KeyWriter};
-use super::tally::Tally;
+use super::key_file::{KeyReader, KeyRecord, KeyWriter};
+use super::tally::CopyCounts;
 
 /// The format of the files. Lists with key metadata have format 2, and all others keep 1, which earlier releases read too.
 const FORMAT: u32 = 1;
@@ -21,7 +21,7 @@ const FORMAT_WITH_METADATA: u32 = 2;
 
 /// What is copied, and where to.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Job {
+pub(crate) struct ImportJob {
     pub(crate) from: String,
     pub(crate) to: String,
     pub(crate) prefix: String,
@@ -55,7 +55,7 @@ impl Mark {
 pub(crate) struct Reached {
     format: u32,
     #[serde(flatten)]
-    job: Job,
+    job: ImportJob,
     /// How many lists were copied before the present one.
     pub(crate) lists_done: u32,
     /// One for each place.
@@ -66,7 +66,7 @@ pub(crate) struct Reached {
     /// Those that were copied, and the bytes that they take in the list.
     pub(crate) done: u64,
     done_bytes: u64,
-    pub(crate) tally: Tally,
+    pub(crate) tally: CopyCounts,
     /// Whether every item had a copy on a server that listed it.
     pub(crate) is_whole: bool,
 }
@@ -89,7 +89,7 @@ pub(crate) fn beside(path: &Path, ending: &str) -> PathBuf {
 
 impl Checkpoint {
     /// Where this job was interrupted, or its beginning. The errors are for people.
-    pub(crate) fn open(path: &Path, job: Job) -> Result<Self, String> {
+    pub(crate) fn open(path: &Path, job: ImportJob) -> Result<Self, String> {
         let keys_path = beside(path, ".keys");
         let at = |path: &Path, why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
         let keys = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(&keys_path);
@@ -143,8 +143,8 @@ impl Checkpoint {
     pub(crate) fn finish_list(&mut self, list: KeyWriter, marks: Vec<Mark>) -> Result<(), String> {
         self.reached.format = if list.has_metadata { FORMAT_WITH_METADATA } else { FORMAT };
         let listed = list.finish()?;
-        let found = self.keys.metadata().map_err(|error| format!("{}: {error}", self.keys_path.display()))?;
-        (self.reached.listed, self.reached.list_bytes, self.reached.marks) = (Some(listed), found.len(), marks);
+        let metadata = self.keys.metadata().map_err(|error| format!("{}: {error}", self.keys_path.display()))?;
+        (self.reached.listed, self.reached.list_bytes, self.reached.marks) = (Some(listed), metadata.len(), marks);
         self.save()
     }
 
@@ -169,7 +169,7 @@ impl Checkpoint {
 
 impl Reached {
     /// What the file says, or the beginning of the job if there is none.
-    fn read(path: &Path, job: Job) -> Result<Self, String> {
+    fn read(path: &Path, job: ImportJob) -> Result<Self, String> {
         let text = match fs::read(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Self::beginning(job)),
             read => read.map_err(|error| error.to_string())?,
@@ -183,14 +183,14 @@ impl Reached {
             ));
         }
         if reached.job != job {
-            let Job { from, to, prefix } = &reached.job;
-            let of = format!("it belongs to an import from {from} to {to} with the prefix {prefix:?}");
-            return Err(format!("{of}; finish that one, remove the file, or set another --state"));
+            let ImportJob { from, to, prefix } = &reached.job;
+            let owner = format!("it belongs to an import from {from} to {to} with the prefix {prefix:?}");
+            return Err(format!("{owner}; finish that one, remove the file, or set another --state"));
         }
         Ok(reached)
     }
 
-    fn beginning(job: Job) -> Self {
+    fn beginning(job: ImportJob) -> Self {
         Self {
             format: FORMAT,
             job,
@@ -200,7 +200,7 @@ impl Reached {
             list_bytes: 0,
             done: 0,
             done_bytes: 0,
-            tally: Tally::default(),
+            tally: CopyCounts::default(),
             is_whole: true,
         }
     }
@@ -215,9 +215,9 @@ impl Reached {
     }
 
     /// These keys are copied.
-    pub(crate) fn add(&mut self, keys: &[Key]) {
+    pub(crate) fn add(&mut self, keys: &[KeyRecord]) {
         self.done += keys.len() as u64;
-        self.done_bytes += keys.iter().map(Key::bytes_in_file).sum::<u64>();
+        self.done_bytes += keys.iter().map(KeyRecord::bytes_in_file).sum::<u64>();
     }
 }
 
@@ -226,8 +226,8 @@ mod tests {
     use super::*;
     use crate::items::listing::Entry;
 
-    fn job(from: &str) -> Job {
-        Job { from: from.to_owned(), to: "ring 1".to_owned(), prefix: String::new() }
+    fn job(from: &str) -> ImportJob {
+        ImportJob { from: from.to_owned(), to: "ring 1".to_owned(), prefix: String::new() }
     }
 
     fn listed(key: &'static str) -> Listed {

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use memring_client::{Answer, BinaryPipeline, Connection, Error, Item, Pipeline, needs_binary_protocol};
 
 use super::cache::{Cache, Protocol};
-use super::key_file::Key;
+use super::key_file::KeyRecord;
 use super::retry::{Retry, Trouble, is_temporary_refusal};
-use super::tally::Tally;
+use super::tally::CopyCounts;
 
 /// The longest time to live that the protocol does not take for a date: 30 days.
 const RELATIVE_MAX_S: u64 = 30 * 24 * 60 * 60;
@@ -50,7 +50,7 @@ pub(crate) fn now_ms() -> u64 {
 }
 
 /// What a server has for a key.
-pub(super) enum Found {
+pub(super) enum Lookup {
     Item(Carried),
     Nothing,
     Refused(String),
@@ -69,19 +69,20 @@ pub(crate) struct Peer<'a> {
 }
 
 impl<'a> Peer<'a> {
-    pub(crate) fn of(cache: &'a Cache, origin: usize) -> Self {
+    pub(crate) fn new(cache: &'a Cache, origin: usize) -> Self {
         Self { cache, origin, text: None, binary: None, allows_binary: None, clock_ahead_s: None }
     }
 
     /// The items of these keys, in their order.
-    pub(super) async fn read(&mut self, keys: &[&Key]) -> Result<Vec<Found>, String> {
-        let (long, short): (Vec<&Key>, Vec<&Key>) = keys.iter().partition(|key| needs_binary_protocol(&key.key));
-        let peek = async |connection: &mut Connection, keys: &[&&Key]| {
+    pub(super) async fn read(&mut self, keys: &[&KeyRecord]) -> Result<Vec<Lookup>, String> {
+        let (long, short): (Vec<&KeyRecord>, Vec<&KeyRecord>) =
+            keys.iter().partition(|key| needs_binary_protocol(&key.key));
+        let peek = async |connection: &mut Connection, keys: &[&&KeyRecord]| {
             let mut requests = Pipeline::new();
             keys.iter().try_for_each(|key| requests.peek(&key.key))?;
             connection.run(&requests).await
         };
-        let get = async |connection: &mut Connection, keys: &[&&Key]| {
+        let get = async |connection: &mut Connection, keys: &[&&KeyRecord]| {
             let mut requests = BinaryPipeline::new();
             keys.iter().try_for_each(|key| requests.get(&key.key))?;
             connection.run_binary(&requests).await
@@ -93,19 +94,19 @@ impl<'a> Peer<'a> {
         let mut short = self.run_batch(Protocol::Any, &short, peek).await?.into_iter();
         let answers = keys.iter().filter_map(|key| {
             let answer = if needs_binary_protocol(&key.key) { long.next() } else { short.next() };
-            Some(self.found(key, answer?))
+            Some(self.to_lookup(key, answer?))
         });
         Ok(answers.collect())
     }
 
-    fn found(&self, key: &Key, answer: Answer) -> Found {
-        let carried = |item, expires_ms| Found::Item(Carried { key: key.key.clone(), item, expires_ms });
+    fn to_lookup(&self, key: &KeyRecord, answer: Answer) -> Lookup {
+        let carried = |item, expires_ms| Lookup::Item(Carried { key: key.key.clone(), item, expires_ms });
         match answer {
             Answer::Item(Some(item)) => {
                 let expires_ms = item.ttl.map(|ttl| now_ms() + u64::from(ttl) * 1000);
                 carried(item, expires_ms)
             }
-            Answer::Item(None) => Found::Nothing,
+            Answer::Item(None) => Lookup::Nothing,
             Answer::Values(mut values) => match (values.pop(), key.metadata) {
                 // The listed expiry does not hold for a value that was stored later.
                 (Some(value), Some(listed)) if key.origin != self.origin || value.cas == Some(listed.cas) => {
@@ -113,11 +114,11 @@ impl<'a> Peer<'a> {
                     let expires_ms = listed.expires.map(|at| at.saturating_add_signed(-ahead_s).saturating_mul(1000));
                     carried(Item { bytes: value.bytes, flags: value.flags, ..Item::default() }, expires_ms)
                 }
-                (Some(_), None) => Found::Refused("an earlier release listed the key; import once more".to_owned()),
-                _ => Found::Nothing,
+                (Some(_), None) => Lookup::Refused("an earlier release listed the key; import once more".to_owned()),
+                _ => Lookup::Nothing,
             },
-            Answer::Refused(why) | Answer::Failed(why) => Found::Refused(why),
-            other => Found::Refused(format!("unexpected answer: {other:?}")),
+            Answer::Refused(why) | Answer::Failed(why) => Lookup::Refused(why),
+            other => Lookup::Refused(format!("unexpected answer: {other:?}")),
         }
     }
 
@@ -133,7 +134,7 @@ impl<'a> Peer<'a> {
     }
 
     /// Stores items whose keys have none, and counts what became of them.
-    pub(crate) async fn add(&mut self, items: Vec<Carried>, tally: &mut Tally) -> Result<(), String> {
+    pub(crate) async fn add(&mut self, items: Vec<Carried>, tally: &mut CopyCounts) -> Result<(), String> {
         let (long, short): (Vec<_>, Vec<_>) = items.into_iter().partition(|item| needs_binary_protocol(&item.key));
         // What has expired is stored as such, and so keeps its place among the answers.
         let exptime = |carried: &Carried| carried.exptime(now_ms()).unwrap_or(-1);
@@ -172,14 +173,14 @@ impl<'a> Peer<'a> {
         if requests.is_empty() || protocol == Protocol::Binary && !self.allows_binary().await? {
             return Ok(answers);
         }
-        let (mut open, mut retry): (Vec<usize>, _) = ((0..requests.len()).collect(), Retry::default());
+        let (mut pending, mut retry): (Vec<usize>, _) = ((0..requests.len()).collect(), Retry::default());
         loop {
-            let batch: Vec<&T> = open.iter().map(|at| &requests[*at]).collect();
+            let batch: Vec<&T> = pending.iter().map(|at| &requests[*at]).collect();
             let trouble = match self.send(protocol, async |connection| send(connection, &batch).await).await {
                 Ok(received) => {
-                    open.iter().zip(received).for_each(|(at, answer)| answers[*at] = answer);
-                    open.retain(|at| temporary_failure(&answers[*at]).is_some());
-                    let why = open.first().and_then(|at| temporary_failure(&answers[*at]));
+                    pending.iter().zip(received).for_each(|(at, answer)| answers[*at] = answer);
+                    pending.retain(|at| temporary_failure(&answers[*at]).is_some());
+                    let why = pending.first().and_then(|at| temporary_failure(&answers[*at]));
                     let Some(why) = why else { return Ok(answers) };
                     Trouble::temporary(format!("{}: {why}", self.cache.origin_name(self.origin)))
                 }
@@ -194,13 +195,13 @@ impl<'a> Peer<'a> {
         protocol: Protocol,
         send: impl AsyncFnOnce(&mut Connection) -> Result<Vec<Answer>, Error>,
     ) -> Result<Vec<Answer>, Trouble> {
-        let slot = if protocol == Protocol::Binary { &mut self.binary } else { &mut self.text };
-        let mut connection = match slot.take() {
+        let cached = if protocol == Protocol::Binary { &mut self.binary } else { &mut self.text };
+        let mut connection = match cached.take() {
             Some(connection) => connection,
             None => self.cache.connect(self.origin, protocol).await?,
         };
         let answers = send(&mut connection).await.map_err(|error| self.cache.trouble(self.origin, error))?;
-        *slot = Some(connection);
+        *cached = Some(connection);
         Ok(answers)
     }
 

@@ -35,7 +35,7 @@ const ITEM: u8 = 1;
 const END: u8 = 2;
 
 /// Bytes before a key, with their checksum.
-const HEAD_BYTES: usize = 24;
+const HEADER_BYTES: usize = 24;
 
 const SUM_BYTES: usize = 4;
 
@@ -46,7 +46,7 @@ const KEY_BYTES_MAX: usize = 250;
 const VALUE_BYTES_MAX: u32 = 1 << 30;
 
 /// The head of an item or of the end.
-struct Head {
+struct RecordHeader {
     kind: u8,
     is_binary: bool,
     key_bytes: u16,
@@ -56,9 +56,9 @@ struct Head {
     number: u64,
 }
 
-impl Head {
-    fn encode(&self) -> [u8; HEAD_BYTES] {
-        let mut bytes = [0; HEAD_BYTES];
+impl RecordHeader {
+    fn encode(&self) -> [u8; HEADER_BYTES] {
+        let mut bytes = [0; HEADER_BYTES];
         (bytes[0], bytes[1]) = (self.kind, self.is_binary.into());
         bytes[2..4].copy_from_slice(&self.key_bytes.to_le_bytes());
         bytes[4..8].copy_from_slice(&self.value_bytes.to_le_bytes());
@@ -70,7 +70,7 @@ impl Head {
     }
 
     /// None if it is damaged.
-    fn decode(bytes: &[u8; HEAD_BYTES]) -> Option<Self> {
+    fn decode(bytes: &[u8; HEADER_BYTES]) -> Option<Self> {
         let word = |at: usize| u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
         let head = Self {
             kind: bytes[0],
@@ -106,7 +106,7 @@ impl<W: Write> ItemWriter<W> {
     /// Adds an item.
     pub(crate) fn add(&mut self, carried: &Carried) -> io::Result<()> {
         let Carried { key, item, expires_ms } = carried;
-        let head = Head {
+        let head = RecordHeader {
             kind: ITEM,
             is_binary: item.has_binary_key,
             key_bytes: key.len() as u16,
@@ -127,7 +127,8 @@ impl<W: Write> ItemWriter<W> {
 
     /// Ends it.
     pub(crate) fn finish(mut self) -> io::Result<W> {
-        let end = Head { kind: END, is_binary: false, key_bytes: 0, value_bytes: 0, flags: 0, number: self.count };
+        let end =
+            RecordHeader { kind: END, is_binary: false, key_bytes: 0, value_bytes: 0, flags: 0, number: self.count };
         self.out.write_all(&end.encode())?;
         self.out.flush()?;
         Ok(self.out)
@@ -138,7 +139,7 @@ impl<W: Write> ItemWriter<W> {
 #[derive(Debug)]
 pub(crate) enum Fault {
     /// It is no file of items, for this reason.
-    Stranger(&'static str),
+    WrongFormat(&'static str),
     /// It ends too early.
     Cut,
     /// A checksum or a number is wrong.
@@ -155,7 +156,7 @@ impl From<io::Error> for Fault {
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Stranger(why) => f.write_str(why),
+            Self::WrongFormat(why) => f.write_str(why),
             Self::Cut => f.write_str("the file is cut off"),
             Self::Damaged => f.write_str("the file is damaged"),
             Self::Unreadable(error) => error.fmt(f),
@@ -177,21 +178,21 @@ impl<R: Read> ItemReader<R> {
         input.by_ref().take(BEGINNING.len() as u64).read_to_end(&mut beginning)?;
         let is_cut = BEGINNING.starts_with(&beginning);
         match &beginning[..] {
-            whole if whole == BEGINNING => Ok(Self { input, count: 0 }),
-            b"" => Err(Fault::Stranger("the file is empty")),
+            bytes if bytes == BEGINNING => Ok(Self { input, count: 0 }),
+            b"" => Err(Fault::WrongFormat("the file is empty")),
             _ if is_cut => Err(Fault::Cut),
-            b"memring items 1\r" => Err(Fault::Stranger("its line ends were converted; copy the file as binary")),
-            [0x1f, 0x8b, ..] => Err(Fault::Stranger("the file is compressed; decompress it with gunzip first")),
-            later if later.starts_with(NAME) => Err(Fault::Stranger("a later release of memring wrote this file")),
-            _ => Err(Fault::Stranger("this is not a file that memring export wrote")),
+            b"memring items 1\r" => Err(Fault::WrongFormat("its line ends were converted; copy the file as binary")),
+            [0x1f, 0x8b, ..] => Err(Fault::WrongFormat("the file is compressed; decompress it with gunzip first")),
+            later if later.starts_with(NAME) => Err(Fault::WrongFormat("a later release of memring wrote this file")),
+            _ => Err(Fault::WrongFormat("this is not a file that memring export wrote")),
         }
     }
 
     /// The next item; `None` at the end.
     pub(crate) fn next(&mut self) -> Result<Option<Carried>, Fault> {
-        let mut head = [0; HEAD_BYTES];
+        let mut head = [0; HEADER_BYTES];
         self.input.read_exact(&mut head)?;
-        let head = Head::decode(&head).ok_or(Fault::Damaged)?;
+        let head = RecordHeader::decode(&head).ok_or(Fault::Damaged)?;
         if head.kind == END {
             let trailing = self.input.by_ref().take(1).read_to_end(&mut Vec::new())?;
             return if head.number == self.count && trailing == 0 { Ok(None) } else { Err(Fault::Damaged) };
@@ -261,26 +262,26 @@ mod tests {
 
     #[test]
     fn wherever_it_is_cut_the_items_before_are_whole() {
-        let (whole, items) = (written(), items());
+        let (bytes, items) = (written(), items());
         assert_eq!(read(b"").1.as_deref(), Some("the file is empty"));
-        for end in 1..whole.len() {
-            let (found, why) = read(&whole[..end]);
+        for end in 1..bytes.len() {
+            let (found, why) = read(&bytes[..end]);
             assert_eq!((&found[..], why.as_deref()), (&items[..found.len()], Some("the file is cut off")), "at {end}");
         }
     }
 
     #[test]
     fn no_changed_byte_goes_unnoticed() {
-        let (whole, items) = (written(), items());
-        for at in 0..whole.len() {
+        let (bytes, items) = (written(), items());
+        for at in 0..bytes.len() {
             for change in [1, 0x80, 0xff] {
-                let mut damaged = whole.clone();
+                let mut damaged = bytes.clone();
                 damaged[at] ^= change;
                 let (found, why) = read(&damaged);
                 assert!(why.is_some() && found == items[..found.len()], "byte {at}: {found:?}");
             }
         }
-        assert_eq!(read(&[&whole[..], b"x"].concat()).1.as_deref(), Some("the file is damaged"), "more behind the end");
+        assert_eq!(read(&[&bytes[..], b"x"].concat()).1.as_deref(), Some("the file is damaged"), "more behind the end");
     }
 
     #[test]

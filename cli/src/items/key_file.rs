@@ -17,7 +17,7 @@ use super::copy::now_ms;
 use super::listing::Entry;
 
 /// Bytes before a key.
-const HEAD_BYTES: usize = 7;
+const HEADER_BYTES: usize = 7;
 
 /// Further bytes before a key that needs the binary protocol.
 const METADATA_BYTES: usize = 17;
@@ -33,7 +33,7 @@ const BATCH_BYTES: u64 = 256 * 1024;
 
 /// One of the keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Key {
+pub(crate) struct KeyRecord {
     /// Where its cache keeps it.
     pub(crate) origin: usize,
     pub(crate) key: Bytes,
@@ -50,10 +50,10 @@ pub(crate) struct Metadata {
     pub(crate) expires: Option<u64>,
 }
 
-impl Key {
+impl KeyRecord {
     /// Bytes that it takes here.
     pub(crate) fn bytes_in_file(&self) -> u64 {
-        (HEAD_BYTES + self.metadata.map_or(0, |_| METADATA_BYTES) + self.key.len()) as u64
+        (HEADER_BYTES + self.metadata.map_or(0, |_| METADATA_BYTES) + self.key.len()) as u64
     }
 }
 
@@ -81,7 +81,7 @@ impl KeyWriter {
     /// Adds a key. Uncertain ones come last, so that reading them cannot evict the certain ones before these are copied.
     pub(crate) fn add(&mut self, Entry { origin, listed, is_certain }: &Entry) -> Result<(), String> {
         let length = u8::try_from(listed.key.len()).map_err(|_| "the server lists a key of more than 250 bytes")?;
-        let mut record = Vec::with_capacity(HEAD_BYTES + METADATA_BYTES + listed.key.len());
+        let mut record = Vec::with_capacity(HEADER_BYTES + METADATA_BYTES + listed.key.len());
         record.extend((*origin as u16).to_le_bytes());
         record.extend(u32::try_from(listed.bytes).unwrap_or(u32::MAX).to_le_bytes());
         if needs_binary_protocol(&listed.key) {
@@ -134,19 +134,19 @@ pub(crate) struct KeyReader {
     path: PathBuf,
     file: BufReader<File>,
     /// The first key of the next batch.
-    next: Option<Key>,
+    next: Option<KeyRecord>,
 }
 
 impl KeyReader {
     /// Begins behind so many bytes. The path is only for error messages.
-    pub(crate) fn new(file: &File, path: &Path, behind: u64) -> Result<Self, String> {
-        let file = positioned(file, behind).map_err(|error| format!("{}: {error}", path.display()))?;
+    pub(crate) fn new(file: &File, path: &Path, offset: u64) -> Result<Self, String> {
+        let file = positioned(file, offset).map_err(|error| format!("{}: {error}", path.display()))?;
         Ok(Self { path: path.to_owned(), file: BufReader::with_capacity(BUFFER_BYTES, file), next: None })
     }
 
     /// Keys that are read together, and the bytes of their items: of one place, and not too many. None at the end.
-    pub(crate) fn batch(&mut self) -> Result<Option<(Vec<Key>, u64)>, String> {
-        let (mut keys, mut bytes) = (Vec::<Key>::new(), 0);
+    pub(crate) fn batch(&mut self) -> Result<Option<(Vec<KeyRecord>, u64)>, String> {
+        let (mut keys, mut bytes) = (Vec::<KeyRecord>::new(), 0);
         while let Some(key) = self.next.take().map_or_else(|| self.key(), |key| Ok(Some(key)))? {
             let fits = keys.len() < BATCH_KEYS && bytes + key.bytes <= BATCH_BYTES;
             if keys.first().is_some_and(|first| !fits || first.origin != key.origin) {
@@ -159,9 +159,9 @@ impl KeyReader {
         Ok((!keys.is_empty()).then_some((keys, bytes)))
     }
 
-    fn key(&mut self) -> Result<Option<Key>, String> {
+    fn key(&mut self) -> Result<Option<KeyRecord>, String> {
         let with_path = |error: io::Error| format!("{}: {error}", self.path.display());
-        let mut head = [0; HEAD_BYTES];
+        let mut head = [0; HEADER_BYTES];
         match self.file.read_exact(&mut head) {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(None),
             read => read.map_err(with_path)?,
@@ -178,7 +178,7 @@ impl KeyReader {
         self.file.read_exact(&mut key).map_err(with_path)?;
         let origin = u16::from_le_bytes([head[0], head[1]]).into();
         let bytes = u32::from_le_bytes([head[2], head[3], head[4], head[5]]).into();
-        Ok(Some(Key { origin, key: key.into(), bytes, metadata }))
+        Ok(Some(KeyRecord { origin, key: key.into(), bytes, metadata }))
     }
 }
 
@@ -237,6 +237,6 @@ mod tests {
         let (keys, _) = KeyReader::new(&file, path, 0).expect("a file").batch().expect("read").expect("keys");
         let expected = [Some(Metadata { cas: 7, expires: Some(9) }), None, Some(Metadata { cas: 7, expires: None })];
         assert_eq!(keys.iter().map(|key| key.metadata).collect::<Vec<_>>(), expected);
-        assert_eq!(keys.iter().map(Key::bytes_in_file).sum::<u64>(), file.metadata().expect("a file").len());
+        assert_eq!(keys.iter().map(KeyRecord::bytes_in_file).sum::<u64>(), file.metadata().expect("a file").len());
     }
 }

@@ -64,7 +64,7 @@ impl List {
                 Ok(list) => return Ok(list),
                 Err(error) => match remedy(&error) {
                     Some(why) => return Err(format!("{server}: {why}")),
-                    None => retry.wait(Trouble::of(servers, server, error)).await?,
+                    None => retry.wait(Trouble::classify(servers, server, error)).await?,
                 },
             }
         }
@@ -72,7 +72,7 @@ impl List {
 
     /// Takes the first item and fetches the next one, if there is another.
     async fn take(&mut self, servers: &Servers) -> Result<(Listed, bool), Trouble> {
-        let next = self.dump.next().await.map_err(|error| Trouble::of(servers, &self.server, error))?;
+        let next = self.dump.next().await.map_err(|error| Trouble::classify(servers, &self.server, error))?;
         let has_next = next.is_some();
         Ok((std::mem::replace(&mut self.first, with_partition(next.unwrap_or_default())).1, has_next))
     }
@@ -96,7 +96,7 @@ fn with_partition(listed: Listed) -> (Partition, Listed) {
 }
 
 impl Listing {
-    pub(super) fn of(servers: Servers, groups: VecDeque<Group>, is_whole: bool) -> Self {
+    pub(super) fn new(servers: Servers, groups: VecDeque<Group>, is_whole: bool) -> Self {
         Self { servers, groups, origin: 0, copies: 1, lists: Vec::new(), ready: Vec::new().into_iter(), is_whole }
     }
 

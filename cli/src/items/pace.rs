@@ -21,7 +21,7 @@ pub(crate) struct Pace {
 
 impl Pace {
     /// So many items a second from now on; 0 for as fast as possible.
-    pub(crate) fn of(rate: u32) -> Self {
+    pub(crate) fn new(rate: u32) -> Self {
         Self { rate: (rate > 0).then_some(f64::from(rate)), next: Instant::now() }
     }
 

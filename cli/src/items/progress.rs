@@ -86,16 +86,16 @@ fn bar(done: u64, all: u64) -> String {
     format!("[{}{}] ", "#".repeat(full), "-".repeat(BAR - full))
 }
 
-fn line(done: u64, all: Option<u64>, lately: u64, took: Duration) -> String {
-    let rate = (lately as f64 / took.as_secs_f64().max(0.001)).round() as u64;
+fn line(done: u64, all: Option<u64>, lately: u64, elapsed: Duration) -> String {
+    let rate = (lately as f64 / elapsed.as_secs_f64().max(0.001)).round() as u64;
     let Some(all) = all else { return format!("{done} items, {rate}/s") };
     let percent = done.min(all) * 100 / all.max(1);
-    let left = all.saturating_sub(done).checked_div(rate).map(|left| format!(", {} left", span(left)));
+    let left = all.saturating_sub(done).checked_div(rate).map(|left| format!(", {} left", format_duration(left)));
     format!("{percent} %, {done} of {all} items, {rate}/s{}", left.unwrap_or_default())
 }
 
 /// Seconds as people say them.
-pub(crate) fn span(seconds: u64) -> String {
+pub(crate) fn format_duration(seconds: u64) -> String {
     let (days, hours, minutes) = (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60);
     match (days, hours, minutes) {
         (0, 0, 0) => format!("{seconds} s"),
@@ -116,7 +116,7 @@ mod tests {
         assert_eq!(line(0, Some(9000), 1, second), "0 %, 0 of 9000 items, 1/s, 2 h 30 min left");
         assert_eq!(line(0, Some(0), 0, Duration::ZERO), "0 %, 0 of 0 items, 0/s");
         assert_eq!(line(500, None, 500, second), "500 items, 500/s");
-        assert_eq!([59, 86_399, 90_000].map(span), ["59 s", "23 h 59 min", "1 d 1 h"]);
+        assert_eq!([59, 86_399, 90_000].map(format_duration), ["59 s", "23 h 59 min", "1 d 1 h"]);
         assert_eq!(bar(1, 2), "[############------------] ");
         assert_eq!((bar(0, 0).len(), bar(3, 2).matches('#').count()), (BAR + 3, BAR));
     }

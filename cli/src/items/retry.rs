@@ -34,7 +34,7 @@ impl Trouble {
     }
 
     /// An error of this server.
-    pub(super) fn of(servers: &Servers, server: &str, error: Error) -> Self {
+    pub(super) fn classify(servers: &Servers, server: &str, error: Error) -> Self {
         let retry_for = match &error {
             Error::Refused(why) | Error::Failed(why) if is_crawler_busy(why) => Some(BUSY_MAX),
             // A server at its connection limit answers a binary request in text.

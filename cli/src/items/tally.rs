@@ -11,7 +11,7 @@ const REASONS_MAX: usize = 10;
 
 /// See the top of the file.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Tally {
+pub(crate) struct CopyCounts {
     /// Stored.
     pub(crate) copied: u64,
     /// The key had a value, which was kept.
@@ -25,7 +25,7 @@ pub(crate) struct Tally {
     pub(crate) refused: BTreeMap<String, u64>,
 }
 
-impl Tally {
+impl CopyCounts {
     /// Counts an item that cannot be copied.
     pub(crate) fn refuse(&mut self, why: &str) {
         let why =
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn everything_is_counted_and_reasons_are_few() {
-        let mut tally = Tally { copied: 1, already_there: 2, gone: 3, ..Tally::default() };
+        let mut tally = CopyCounts { copied: 1, already_there: 2, gone: 3, ..CopyCounts::default() };
         (0..20).for_each(|reason| tally.refuse(&format!("no {reason}")));
         tally.refuse("no 1");
         assert_eq!(tally.line(), "1 copied, 2 already there, 3 gone meanwhile, 21 refused");

@@ -23,16 +23,16 @@ enum Check {
     /// The number at its beginning, 0 if there is none.
     Integer {
         least: i64,
-        most: i64,
+        max: i64,
     },
     /// The same, or no value at all.
     MaybeInteger {
         least: i64,
-        most: i64,
+        max: i64,
     },
     /// The decimal at its beginning, above 0.
     Factor {
-        most: f64,
+        max: f64,
     },
     /// A number and nothing else.
     Unsigned,
@@ -42,7 +42,7 @@ enum Check {
     Pem,
     /// A number above 0 and nothing else.
     Kilobytes {
-        most: i64,
+        max: i64,
     },
     /// A decimal and nothing else.
     Decimal,
@@ -58,9 +58,9 @@ use Check::{
     Decimal, Factor, Integer, Kilobytes, Level, MaybeInteger, Nothing, OneOf, Pem, Refused, Storage, Text, Unsigned,
 };
 
-const ANY: Check = Integer { least: i64::MIN, most: i64::MAX };
-const PERCENT: Check = Integer { least: 1, most: 79 };
-const POSITIVE: Check = Factor { most: f64::INFINITY };
+const ANY: Check = Integer { least: i64::MIN, max: i64::MAX };
+const PERCENT: Check = Integer { least: 1, max: 79 };
+const POSITIVE: Check = Factor { max: f64::INFINITY };
 const PROXY: Check = Refused("memring has no proxy, because every node answers for every key");
 
 #[rustfmt::skip]
@@ -69,18 +69,18 @@ const SUBOPTIONS: &[Suboption] = &[
     suboption("idle_timeout", ANY),
     suboption("modern", Nothing), suboption("no_modern", Nothing),
     suboption("track_sizes", Nothing),
-    suboption("hashpower", Integer { least: 12, most: 32 }), suboption("no_hashexpand", Nothing),
+    suboption("hashpower", Integer { least: 12, max: 32 }), suboption("no_hashexpand", Nothing),
     suboption("hash_algorithm", OneOf(&["jenkins", "murmur3", "xxh3"])),
     suboption("slab_reassign", Nothing), suboption("no_slab_reassign", Nothing),
-    suboption("slab_automove", MaybeInteger { least: 0, most: 2 }), suboption("no_slab_automove", Nothing),
-    suboption("slab_automove_ratio", Factor { most: 1.0 }),
-    suboption("slab_automove_window", Integer { least: 3, most: 1800 }),
+    suboption("slab_automove", MaybeInteger { least: 0, max: 2 }), suboption("no_slab_automove", Nothing),
+    suboption("slab_automove_ratio", Factor { max: 1.0 }),
+    suboption("slab_automove_window", Integer { least: 3, max: 1800 }),
     suboption("slab_automove_freeratio", Decimal),
-    suboption("slab_sizes", Text), suboption("slab_chunk_max", Kilobytes { most: 1024 }),
+    suboption("slab_sizes", Text), suboption("slab_chunk_max", Kilobytes { max: 1024 }),
     suboption("no_chunked_items", Nothing),
-    suboption("tail_repair_time", Integer { least: 10, most: i64::MAX }),
+    suboption("tail_repair_time", Integer { least: 10, max: i64::MAX }),
     suboption("lru_crawler", Nothing), suboption("no_lru_crawler", Nothing),
-    suboption("lru_crawler_sleep", Integer { least: 0, most: 1_000_000 }),
+    suboption("lru_crawler_sleep", Integer { least: 0, max: 1_000_000 }),
     suboption("lru_crawler_tocrawl", Unsigned),
     suboption("lru_maintainer", Nothing), suboption("no_lru_maintainer", Nothing),
     suboption("hot_lru_pct", PERCENT), suboption("warm_lru_pct", PERCENT),
@@ -190,19 +190,19 @@ impl Extended {
     pub(super) fn read(&mut self, flag: &str, value: &str) -> Result<(), UsageError> {
         let mut rest = value;
         while !rest.is_empty() {
-            let (part, behind) = rest.split_once(',').unwrap_or((rest, ""));
-            rest = behind;
+            let (part, tail) = rest.split_once(',').unwrap_or((rest, ""));
+            rest = tail;
             let (name, value) = part.split_once('=').map_or((part, None), |(name, value)| (name, Some(value)));
             let known = SUBOPTIONS.iter().find(|suboption| suboption.name == name);
             let known =
                 known.ok_or_else(|| UsageError::unknown(format!("{flag} {part}: illegal suboption {part:?}")))?;
             check(known, value).map_err(|why| UsageError::value(format!("{flag} {part}: {why}")))?;
-            self.note(known.name, value.unwrap_or_default());
+            self.record(known.name, value.unwrap_or_default());
         }
         Ok(())
     }
 
-    fn note(&mut self, name: &'static str, value: &str) {
+    fn record(&mut self, name: &'static str, value: &str) {
         let number = leading_integer(value, 10).number;
         match name {
             "idle_timeout" => self.idle_timeout_s = Some(number),
@@ -263,13 +263,13 @@ fn check(suboption: &Suboption, value: Option<&str>) -> Result<(), String> {
     };
     let integer = leading_integer(value, 10).number;
     let expected = match suboption.check {
-        Integer { least, most } | MaybeInteger { least, most } if !(least..=most).contains(&integer) => match most {
+        Integer { least, max } | MaybeInteger { least, max } if !(least..=max).contains(&integer) => match max {
             i64::MAX => format!("expected a number from {least}"),
-            _ => format!("expected a number from {least} to {most}"),
+            _ => format!("expected a number from {least} to {max}"),
         },
-        Factor { most } if !(f64::MIN_POSITIVE..=most).contains(&leading_decimal(value).number) => match most {
+        Factor { max } if !(f64::MIN_POSITIVE..=max).contains(&leading_decimal(value).number) => match max {
             f64::INFINITY => "expected a number above 0".to_owned(),
-            _ => format!("expected a number above 0 and up to {most}"),
+            _ => format!("expected a number above 0 and up to {max}"),
         },
         Unsigned if unsigned(value).is_none() => "expected a number".to_owned(),
         Level(meanings) if !signed(value).is_some_and(|number| (0..meanings.len() as i64).contains(&number)) => {
@@ -278,10 +278,10 @@ fn check(suboption: &Suboption, value: Option<&str>) -> Result<(), String> {
             format!("expected one of {}", levels.join(", "))
         }
         Pem if signed(value) != Some(1) => "expected 1 (PEM); openssl pkey converts other keys".to_owned(),
-        Kilobytes { most } if !signed(value).is_some_and(|number| (1..=most).contains(&number)) => {
-            format!("expected kilobytes from 1 to {most}")
+        Kilobytes { max } if !signed(value).is_some_and(|number| (1..=max).contains(&number)) => {
+            format!("expected kilobytes from 1 to {max}")
         }
-        Decimal if !leading_decimal(value).whole => "expected a number".to_owned(),
+        Decimal if !leading_decimal(value).is_exact => "expected a number".to_owned(),
         OneOf(names) if !names.contains(&value) => format!("expected one of {}", names.join(", ")),
         Storage if storage_bytes(value).is_none() => {
             format!("expected FILE:SIZE[:BUCKET], such as {name}=/data/file:64m (m, g, t or p)")

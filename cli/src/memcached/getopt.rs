@@ -6,24 +6,24 @@
 use std::collections::VecDeque;
 
 use super::UsageError;
-use super::table::{ROWS, Row, Takes};
+use super::table::{Arity, OptionRow, ROWS};
 
 /// One option as it was found.
 #[derive(Debug)]
-pub(super) struct Found<'a> {
-    pub(super) row: &'static Row,
+pub(super) struct ParsedOption<'a> {
+    pub(super) row: &'static OptionRow,
     /// The flag as it was written, a long one in full.
     pub(super) flag: String,
     /// Its value without the spaces before it: charts write `-m 8192` in one word. Empty if there is none.
     pub(super) value: &'a str,
 }
 
-impl Found<'_> {
+impl ParsedOption<'_> {
     /// Flag and value as in a command line, to name them in an error.
-    pub(super) fn written(&self) -> String {
+    pub(super) fn as_written(&self) -> String {
         match self.row.takes {
-            Takes::Value(_) => format!("{} {}", self.flag, self.value),
-            Takes::Nothing | Takes::Perhaps => self.flag.clone(),
+            Arity::Value(_) => format!("{} {}", self.flag, self.value),
+            Arity::Nothing | Arity::Perhaps => self.flag.clone(),
         }
     }
 }
@@ -40,34 +40,34 @@ impl<'a> Options<'a> {
         Self { words: arguments.iter().map(String::as_str).collect(), cluster: "" }
     }
 
-    fn long(&mut self, word: &'a str) -> Result<Found<'a>, UsageError> {
+    fn long(&mut self, word: &'a str) -> Result<ParsedOption<'a>, UsageError> {
         let (name, value) = word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)));
         let row = long_row(name)?;
         let flag = format!("--{}", row.long);
         let value = match (row.takes, value) {
-            (Takes::Nothing, Some(_)) => return Err(UsageError::unknown(format!("{flag}: takes no value"))),
-            (Takes::Nothing, None) | (Takes::Perhaps, _) => "",
-            (Takes::Value(_), Some(value)) => value,
-            (Takes::Value(name), None) => self.words.pop_front().ok_or_else(|| missing(&flag, name))?,
+            (Arity::Nothing, Some(_)) => return Err(UsageError::unknown(format!("{flag}: takes no value"))),
+            (Arity::Nothing, None) | (Arity::Perhaps, _) => "",
+            (Arity::Value(_), Some(value)) => value,
+            (Arity::Value(name), None) => self.words.pop_front().ok_or_else(|| missing(&flag, name))?,
         };
-        Ok(Found { row, flag, value: trim(value) })
+        Ok(ParsedOption { row, flag, value: trim(value) })
     }
 
-    fn short(&mut self, letter: char) -> Result<Found<'a>, UsageError> {
+    fn short(&mut self, letter: char) -> Result<ParsedOption<'a>, UsageError> {
         let flag = format!("-{letter}");
         let row = ROWS.iter().find(|row| row.letter == letter);
         let row = row.ok_or_else(|| UsageError::unknown(format!("{flag}: no such option (see -h)")))?;
         let value = match row.takes {
-            Takes::Nothing | Takes::Perhaps => "",
-            Takes::Value(_) if !self.cluster.is_empty() => std::mem::take(&mut self.cluster),
-            Takes::Value(name) => self.words.pop_front().ok_or_else(|| missing(&flag, name))?,
+            Arity::Nothing | Arity::Perhaps => "",
+            Arity::Value(_) if !self.cluster.is_empty() => std::mem::take(&mut self.cluster),
+            Arity::Value(name) => self.words.pop_front().ok_or_else(|| missing(&flag, name))?,
         };
-        Ok(Found { row, flag, value: trim(value) })
+        Ok(ParsedOption { row, flag, value: trim(value) })
     }
 }
 
 impl<'a> Iterator for Options<'a> {
-    type Item = Result<Found<'a>, UsageError>;
+    type Item = Result<ParsedOption<'a>, UsageError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
@@ -85,12 +85,12 @@ impl<'a> Iterator for Options<'a> {
     }
 }
 
-fn long_row(name: &str) -> Result<&'static Row, UsageError> {
+fn long_row(name: &str) -> Result<&'static OptionRow, UsageError> {
     let named = || ROWS.iter().filter(|row| !row.long.is_empty());
     if let Some(row) = named().find(|row| row.long == name) {
         return Ok(row);
     }
-    let beginnings: Vec<&Row> = named().filter(|row| row.long.starts_with(name)).collect();
+    let beginnings: Vec<&OptionRow> = named().filter(|row| row.long.starts_with(name)).collect();
     match *beginnings.as_slice() {
         [row] => Ok(row),
         [] => Err(UsageError::unknown(format!("--{name}: no such option (see -h)"))),

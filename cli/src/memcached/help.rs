@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use memring_server::MEMCACHED_VERSION;
 
 use super::extended;
-use super::table::{Fate, ROWS, Row, Takes};
+use super::table::{Arity, Fate, OptionRow, ROWS};
 
 /// Scripts look for memcached's name and a number: the same that the server tells its clients.
 pub(super) fn version() -> String {
@@ -83,11 +83,11 @@ fn section(text: &mut String, title: &str, fate: Option<Fate>, suboptions: &[&st
 const WIDTH: usize = 118;
 
 /// Both ways to write an option, with its value.
-fn flags(row: &Row) -> String {
+fn flags(row: &OptionRow) -> String {
     let (letter, long) = (row.letter, row.long);
     match row.takes {
-        Takes::Value(name) if long.is_empty() => format!("-{letter} {name}"),
-        Takes::Value(name) => format!("-{letter}, --{long}={name}"),
-        Takes::Nothing | Takes::Perhaps => format!("-{letter}, --{long}"),
+        Arity::Value(name) if long.is_empty() => format!("-{letter} {name}"),
+        Arity::Value(name) => format!("-{letter}, --{long}={name}"),
+        Arity::Nothing | Arity::Perhaps => format!("-{letter}, --{long}"),
     }
 }

@@ -81,7 +81,7 @@ fn check_slabs(sizes: &Sizes<'_>) -> Result<(), UsageError> {
 }
 
 /// Sizes of slabs, rising, with dashes between them.
-fn check_slab_sizes(list: &str, least: i64, most: i64) -> Result<(), String> {
+fn check_slab_sizes(list: &str, least: i64, max: i64) -> Result<(), String> {
     const STEP_BYTES_MIN: i64 = 8;
     const SIZES_MAX: usize = 62;
     if list.is_empty() {
@@ -91,8 +91,8 @@ fn check_slab_sizes(list: &str, least: i64, most: i64) -> Result<(), String> {
     let parts = list.split('-').filter(|part| !part.is_empty());
     for (index, part) in parts.enumerate() {
         let size = super::numbers::unsigned(part).and_then(|size| i64::try_from(size).ok());
-        let size = size.filter(|size| (least..=most).contains(size));
-        let size = size.ok_or_else(|| format!("{part:?} is not a size from {least} to {most}"))?;
+        let size = size.filter(|size| (least..=max).contains(size));
+        let size = size.ok_or_else(|| format!("{part:?} is not a size from {least} to {max}"))?;
         if size <= before + STEP_BYTES_MIN {
             return Err(format!("{size}: expected more than {STEP_BYTES_MIN} bytes above the previous size"));
         }

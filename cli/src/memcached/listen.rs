@@ -8,7 +8,7 @@ use super::numbers::signed;
 const TAG_BYTES_MAX: usize = 8;
 
 /// What stands before a listener that has another TLS than the others: none, without clients' certificates, with them.
-pub(super) const TLS_WORDS: [&str; 3] = ["notls:", "btls:", "mtls:"];
+pub(super) const TLS_PREFIXES: [&str; 3] = ["notls:", "btls:", "mtls:"];
 
 /// What stands before a listener that has another protocol than the others.
 const ASCII: &str = "proto[ascii]:";
@@ -43,7 +43,7 @@ pub(super) fn keep_to_ascii(listeners: &mut [String]) -> Result<Option<&'static 
 
 /// One part, as the addresses it stands for: a star is every address of both families.
 fn listener(part: &str) -> Result<Vec<String>, String> {
-    let found = TLS_WORDS.into_iter().find_map(|word| Some((word, part.strip_prefix(word)?)));
+    let found = TLS_PREFIXES.into_iter().find_map(|word| Some((word, part.strip_prefix(word)?)));
     let (tls, part) = found.unwrap_or(("", part));
     let (protocol, part) = split_protocol(part)?;
     let (host, port) = host_and_port(without_tag(part)?)?;

@@ -78,21 +78,21 @@ fn start(program: &str, arguments: Vec<OsString>) -> Result<ExitCode, UsageError
         Invocation::Version => return Ok(say(&help::version())),
         Invocation::Serve(translation) => translation,
     };
-    let Translation { mut meant, warnings, user, pid_file, repeated, daemon, sasl } = translation;
-    if sasl && !meant.iter().any(|meant| meant.option == "auth-file") {
+    let Translation { mut options, warnings, user, pid_file, compat, daemon, sasl } = translation;
+    if sasl && !options.iter().any(|options| options.option == "auth-file") {
         let missing =
             || UsageError::value("-S: set MEMCACHED_SASL_PWDB or -Y to a file of user:password lines".to_owned());
-        meant.push(config::sasl_users().ok_or_else(missing)?);
+        options.push(config::sasl_users().ok_or_else(missing)?);
     }
     let pid_file = pid_file.map(Into::into);
     let name = user.unwrap_or_default();
-    let user = SystemUser::to_become(&name).map_err(|why| UsageError::value(format!("-u {name}: {why}")))?;
-    let config = config::from_memcached(&meant, all_addresses(), pid_file, user, repeated);
+    let user = SystemUser::lookup(&name).map_err(|why| UsageError::value(format!("-u {name}: {why}")))?;
+    let config = config::from_memcached(&options, all_addresses(), pid_file, user, compat);
     let config = config.map_err(|error| UsageError::value(error.to_string()))?;
     if daemon && background::is_daemon_child() {
         background::keep_name();
         let keeps_stderr = config.verbosity > 0;
-        let config = Config { only_warns: !keeps_stderr, ..config };
+        let config = Config { warnings_only: !keeps_stderr, ..config };
         return Ok(serve::node(&config, || background::listens(keeps_stderr)));
     }
     for warning in warnings {

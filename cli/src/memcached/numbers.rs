@@ -12,7 +12,7 @@ pub(super) fn is_space(c: char) -> bool {
 pub(super) struct Read<T> {
     pub(super) number: T,
     /// Whether there was nothing beside it but spaces.
-    pub(super) whole: bool,
+    pub(super) is_exact: bool,
 }
 
 /// The number at the beginning of a text, 0 if there is none; what follows is ignored. Saturates.
@@ -22,33 +22,33 @@ pub(super) fn leading_integer(text: &str, radix: u32) -> Read<i64> {
         let sum = sum.saturating_mul(i64::from(radix));
         sum.saturating_add(i64::from(digit))
     });
-    let whole = !digits.is_empty() && rest.chars().all(is_space);
-    Read { number: if negative { -magnitude } else { magnitude }, whole }
+    let is_exact = !digits.is_empty() && rest.chars().all(is_space);
+    Read { number: if negative { -magnitude } else { magnitude }, is_exact }
 }
 
 /// The decimal at the beginning of a text, 0 if there is none; what follows is ignored.
 pub(super) fn leading_decimal(text: &str) -> Read<f64> {
     let text = text.trim_start_matches(is_space);
     // "1e5" is longer than "1", and "1e" between them is none.
-    let mut ends = (1..=text.len().min(DECIMAL_BYTES_MAX)).rev().filter(|&end| text.is_char_boundary(end));
-    let longest = ends.find_map(|end| Some((end, decimal(&text[..end])?)));
-    let Some((end, number)) = longest else { return Read { number: 0.0, whole: false } };
-    Read { number, whole: text[end..].chars().all(is_space) }
+    let mut lengths = (1..=text.len().min(DECIMAL_BYTES_MAX)).rev().filter(|&end| text.is_char_boundary(end));
+    let longest = lengths.find_map(|end| Some((end, decimal(&text[..end])?)));
+    let Some((end, number)) = longest else { return Read { number: 0.0, is_exact: false } };
+    Read { number, is_exact: text[end..].chars().all(is_space) }
 }
 
 /// A number not below 0 that is followed by the end or a space; none if there is anything else.
 pub(super) fn unsigned(text: &str) -> Option<u64> {
     let (negative, digits, rest) = split_integer(text, 10);
-    let ends = rest.chars().next().is_none_or(is_space);
+    let is_terminated = rest.chars().next().is_none_or(is_space);
     let number: u64 = digits.parse().ok()?;
-    (ends && (!negative || number == 0)).then_some(number)
+    (is_terminated && (!negative || number == 0)).then_some(number)
 }
 
 /// A number that is followed by the end or a space; none if there is anything else.
 pub(super) fn signed(text: &str) -> Option<i64> {
     let (_, digits, rest) = split_integer(text, 10);
-    let ends = rest.chars().next().is_none_or(is_space);
-    (ends && !digits.is_empty()).then(|| leading_integer(text, 10).number)
+    let is_terminated = rest.chars().next().is_none_or(is_space);
+    (is_terminated && !digits.is_empty()).then(|| leading_integer(text, 10).number)
 }
 
 /// Longer ones are no numbers that anyone means.
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn an_integer_is_what_a_text_begins_with() {
-        for (text, radix, number, whole) in [
+        for (text, radix, number, is_exact) in [
             ("8192", 10, 8192, true),
             (" \t8192 ", 10, 8192, true),
             ("10g", 10, 10, false),
@@ -88,13 +88,13 @@ mod tests {
             ("799", 8, 7, false),
             ("5µ", 10, 5, false),
         ] {
-            assert_eq!(leading_integer(text, radix), Read { number, whole }, "{text:?}");
+            assert_eq!(leading_integer(text, radix), Read { number, is_exact }, "{text:?}");
         }
     }
 
     #[test]
     fn a_decimal_is_what_a_text_begins_with() {
-        for (text, number, whole) in [
+        for (text, number, is_exact) in [
             ("1.25", 1.25, true),
             (" .5", 0.5, true),
             ("1.", 1.0, true),
@@ -105,7 +105,7 @@ mod tests {
             ("", 0.0, false),
             ("inf", 0.0, false),
         ] {
-            assert_eq!(leading_decimal(text), Read { number, whole }, "{text:?}");
+            assert_eq!(leading_decimal(text), Read { number, is_exact }, "{text:?}");
         }
     }
 

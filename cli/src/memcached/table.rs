@@ -4,12 +4,12 @@
 
 /// One of memcached's options.
 #[derive(Debug)]
-pub(super) struct Row {
+pub(super) struct OptionRow {
     /// Its short flag, which is also what the code knows it by: every option of memcached's has one.
     pub(super) letter: char,
     /// Its long flag without the dashes; empty if it has none.
     pub(super) long: &'static str,
-    pub(super) takes: Takes,
+    pub(super) takes: Arity,
     pub(super) fate: Fate,
     /// One line of help.
     pub(super) help: &'static str,
@@ -17,7 +17,7 @@ pub(super) struct Row {
 
 /// What follows a flag.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Takes {
+pub(super) enum Arity {
     Nothing,
     /// Nothing after the short flag; the long one may have a value behind `=`, which means nothing.
     Perhaps,
@@ -32,12 +32,12 @@ pub(super) enum Fate {
     Ignored,
 }
 
+use Arity::{Nothing, Perhaps, Value};
 use Fate::{Honoured, Ignored};
-use Takes::{Nothing, Perhaps, Value};
 
 /// All of them, in the order of the help.
 #[rustfmt::skip]
-pub(super) const ROWS: &[Row] = &[
+pub(super) const ROWS: &[OptionRow] = &[
     row('p', "port", Value("NUMBER"), Honoured, "TCP port; -1 for any free port [11211]"),
     row('l', "listen", Value("ADDRESS[:PORT],…"), Honoured, "addresses to listen on; can be repeated [all addresses]"),
     row('s', "unix-socket", Value("FILE"), Honoured, "Unix socket, instead of TCP"),
@@ -77,6 +77,6 @@ pub(super) const ROWS: &[Row] = &[
     row('Z', "enable-ssl", Nothing, Honoured, "speak TLS with -o ssl_chain_cert=FILE,ssl_key=FILE"),
 ];
 
-const fn row(letter: char, long: &'static str, takes: Takes, fate: Fate, help: &'static str) -> Row {
-    Row { letter, long, takes, fate, help }
+const fn row(letter: char, long: &'static str, takes: Arity, fate: Fate, help: &'static str) -> OptionRow {
+    OptionRow { letter, long, takes, fate, help }
 }

@@ -24,7 +24,7 @@ fn serve(line: &str) -> Result<Translation, UsageError> {
 #[track_caller]
 fn check(line: &str, meant: &[(&str, &str)], warnings: &[&str]) {
     let translation = serve(line).unwrap_or_else(|error| panic!("{line}: {error:?}"));
-    let got: Vec<(&str, &str)> = translation.meant.iter().map(|m| (m.option, m.value.as_str())).collect();
+    let got: Vec<(&str, &str)> = translation.options.iter().map(|m| (m.option, m.value.as_str())).collect();
     assert_eq!(got, meant, "{line}");
     assert_eq!(translation.warnings, warnings, "{line}");
 }
@@ -39,8 +39,8 @@ fn every_option_has_a_row_and_every_row_an_option() {
     let mut rows: Vec<String> = table::ROWS
         .iter()
         .map(|row| match row.takes {
-            table::Takes::Value(_) => format!("{}:", row.letter),
-            table::Takes::Nothing | table::Takes::Perhaps => row.letter.to_string(),
+            table::Arity::Value(_) => format!("{}:", row.letter),
+            table::Arity::Nothing | table::Arity::Perhaps => row.letter.to_string(),
         })
         .collect();
     let mut letters: Vec<String> = Vec::new();
@@ -122,7 +122,7 @@ fn each_option_alone() {
         ("-b|99999999999|-B|ascii", false, true, i32::MAX, "ascii"),
     ] {
         let translation = serve(line).expect("legal");
-        assert_eq!((translation.daemon, translation.repeated), (daemon, Repeated { cas_enabled, backlog, protocol }));
+        assert_eq!((translation.daemon, translation.compat), (daemon, Repeated { cas_enabled, backlog, protocol }));
     }
     for (line, expected) in [("-h", "Help"), ("--help|-q", "Help"), ("-V", "Version"), ("-vi", "License")] {
         let got = translate(&words(line)).expect("legal");

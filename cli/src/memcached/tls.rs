@@ -2,7 +2,7 @@
 //!
 //! Without `-Z` memcached reads them and speaks plain text; so does memring, and says so. Must not read the files.
 
-use memring_server::config::Meant;
+use memring_server::config::TranslatedOption;
 
 use super::UsageError;
 use super::numbers::leading_integer;
@@ -38,7 +38,7 @@ impl Tls {
     }
 
     /// What it means, and what the user should know.
-    pub(super) fn options(&self) -> Result<(Vec<Meant>, Vec<String>), UsageError> {
+    pub(super) fn options(&self) -> Result<(Vec<TranslatedOption>, Vec<String>), UsageError> {
         let written = |name: &str, value: &str| format!("-o {name}={value}");
         let Some(enabled) = &self.enabled else {
             let names: Vec<&str> = self.given.iter().map(|(name, _)| *name).collect();
@@ -51,7 +51,7 @@ impl Tls {
         let (mut options, mut warnings) = (Vec::new(), Vec::new());
         for (name, value) in &self.given {
             let number = leading_integer(value, 10).number;
-            let meant = match (*name, number) {
+            let translated = match (*name, number) {
                 ("ssl_verify_mode", 0) => "none",
                 ("ssl_verify_mode", 1) => "request",
                 // The fourth, once, is about connections that negotiate again; TLS 1.3 has none.
@@ -66,7 +66,7 @@ impl Tls {
                 _ => value,
             };
             let option = MEANT.iter().find(|(known, _)| known == name).map_or("", |(_, option)| option);
-            options.push(Meant { option, value: meant.to_owned(), written: written(name, value) });
+            options.push(TranslatedOption { option, value: translated.to_owned(), argument: written(name, value) });
         }
         Ok((options, warnings))
     }

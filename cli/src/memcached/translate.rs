@@ -3,11 +3,11 @@
 //! It accepts and refuses the same values as memcached. Must not touch a file, the environment or a process, so that
 //! tables can test everything here.
 
-use memring_server::config::{self, Meant, Repeated};
+use memring_server::config::{self, Repeated, TranslatedOption};
 
 use super::UsageError;
 use super::extended::Extended;
-use super::getopt::{Found, Options};
+use super::getopt::{Options, ParsedOption};
 use super::limits::{self, Sizes};
 use super::listen;
 use super::numbers::{Read, leading_decimal, leading_integer};
@@ -26,7 +26,7 @@ pub(super) enum Invocation {
 #[derive(Debug, Default)]
 pub(super) struct Translation {
     /// Options of `memring serve`, each once.
-    pub(super) meant: Vec<Meant>,
+    pub(super) options: Vec<TranslatedOption>,
     /// What the user should know, one line each.
     pub(super) warnings: Vec<String>,
     /// `-u`
@@ -34,7 +34,7 @@ pub(super) struct Translation {
     /// `-P`
     pub(super) pid_file: Option<String>,
     /// `-b`, `-B`, `-C`
-    pub(super) repeated: Repeated,
+    pub(super) compat: Repeated,
     /// `-d`
     pub(super) daemon: bool,
     /// `-S`
@@ -48,14 +48,14 @@ const THREADS_USUAL_MAX: i64 = 64;
 const THREADS_MAX: i64 = config::THREADS_MAX as i64;
 
 pub(super) fn translate(arguments: &[String]) -> Result<Invocation, UsageError> {
-    let mut reading = Reading::default();
-    for found in Options::new(arguments) {
-        let found = found?;
-        match found.row.letter {
+    let mut reading = Translator::default();
+    for parsed in Options::new(arguments) {
+        let parsed = parsed?;
+        match parsed.row.letter {
             'h' => return Ok(Invocation::Help),
             'i' => return Ok(Invocation::License),
             'V' => return Ok(Invocation::Version),
-            _ => reading.read(&found)?,
+            _ => reading.read(&parsed)?,
         }
     }
     reading.finish().map(Invocation::Serve)
@@ -63,13 +63,13 @@ pub(super) fn translate(arguments: &[String]) -> Result<Invocation, UsageError> 
 
 /// What was read so far.
 #[derive(Debug)]
-struct Reading {
+struct Translator {
     translation: Translation,
     listeners: Vec<String>,
     /// The last `-l`, as it was written.
     listen: Option<String>,
-    port: Option<Number>,
-    udp_port: Option<Number>,
+    port: Option<NumericOption>,
+    udp_port: Option<NumericOption>,
     memory_mb: i64,
     item_bytes_max: i64,
     item_written: String,
@@ -87,12 +87,12 @@ struct Reading {
 
 /// A number, and how its option was written.
 #[derive(Clone, Debug)]
-struct Number {
+struct NumericOption {
     number: i64,
     written: String,
 }
 
-impl Default for Reading {
+impl Default for Translator {
     fn default() -> Self {
         Self {
             translation: Translation::default(),
@@ -115,106 +115,106 @@ impl Default for Reading {
     }
 }
 
-impl Reading {
-    fn read(&mut self, found: &Found<'_>) -> Result<(), UsageError> {
-        match found.row.fate {
-            Fate::Ignored => return self.read_ignored(found),
+impl Translator {
+    fn read(&mut self, parsed: &ParsedOption<'_>) -> Result<(), UsageError> {
+        match parsed.row.fate {
+            Fate::Ignored => return self.read_ignored(parsed),
             Fate::Honoured => {}
         }
-        match found.row.letter {
-            'p' => self.port = Some(self.numbered(found)),
+        match parsed.row.letter {
+            'p' => self.port = Some(self.numbered(parsed)),
             'l' => {
-                listen::add(&mut self.listeners, found.value).map_err(|why| refused(found, &why))?;
-                self.listen = Some(found.written());
+                listen::add(&mut self.listeners, parsed.value).map_err(|why| refused(parsed, &why))?;
+                self.listen = Some(parsed.as_written());
             }
-            's' => self.mean(found, "socket", found.value.to_owned()),
+            's' => self.mean(parsed, "socket", parsed.value.to_owned()),
             'a' => {
-                let Read { number, whole } = leading_integer(found.value, 8);
-                self.note_partial(found, whole);
-                self.mean(found, "socket-mode", format!("{:o}", number & 0o777));
+                let Read { number, is_exact } = leading_integer(parsed.value, 8);
+                self.note_partial(parsed, is_exact);
+                self.mean(parsed, "socket-mode", format!("{:o}", number & 0o777));
             }
-            'm' => self.read_memory(found)?,
-            'I' => self.read_item_size(found),
+            'm' => self.read_memory(parsed)?,
+            'I' => self.read_item_size(parsed),
             'c' => {
-                let number = self.positive(found)?;
-                self.mean(found, "conn-limit", number.to_string());
+                let number = self.positive(parsed)?;
+                self.mean(parsed, "conn-limit", number.to_string());
             }
-            't' => self.read_threads(found)?,
+            't' => self.read_threads(parsed)?,
             'd' => self.translation.daemon = true,
-            'b' => self.translation.repeated.backlog = self.integer(found).clamp(0, i32::MAX.into()) as i32,
+            'b' => self.translation.compat.backlog = self.integer(parsed).clamp(0, i32::MAX.into()) as i32,
             'v' => self.verbosity = self.verbosity.saturating_add(1),
             'B' => {
-                let protocol = match found.value {
+                let protocol = match parsed.value {
                     "auto" => "auto-negotiate",
                     "ascii" => "ascii",
                     "binary" => "binary",
-                    _ => return Err(refused(found, "expected auto, ascii or binary")),
+                    _ => return Err(refused(parsed, "expected auto, ascii or binary")),
                 };
                 self.protocol = Some(protocol);
             }
             'S' => self.translation.sasl = true,
-            'o' => self.extended.read(&found.flag, found.value)?,
-            'u' => self.translation.user = Some(found.value.to_owned()),
-            'P' => self.translation.pid_file = Some(found.value.to_owned()),
-            'Y' => self.mean(found, "auth-file", found.value.to_owned()),
-            'Z' => self.extended.tls.enabled = Some(found.written()),
-            'M' => self.mean(found, "disable-evictions", "true".to_owned()),
-            'A' => self.mean(found, "enable-shutdown", "true".to_owned()),
-            'F' => self.mean(found, "disable-flush-all", "true".to_owned()),
-            'X' => self.mean(found, "disable-dumping", "true".to_owned()),
-            'W' => self.mean(found, "disable-watch", "true".to_owned()),
+            'o' => self.extended.read(&parsed.flag, parsed.value)?,
+            'u' => self.translation.user = Some(parsed.value.to_owned()),
+            'P' => self.translation.pid_file = Some(parsed.value.to_owned()),
+            'Y' => self.mean(parsed, "auth-file", parsed.value.to_owned()),
+            'Z' => self.extended.tls.enabled = Some(parsed.as_written()),
+            'M' => self.mean(parsed, "disable-evictions", "true".to_owned()),
+            'A' => self.mean(parsed, "enable-shutdown", "true".to_owned()),
+            'F' => self.mean(parsed, "disable-flush-all", "true".to_owned()),
+            'X' => self.mean(parsed, "disable-dumping", "true".to_owned()),
+            'W' => self.mean(parsed, "disable-watch", "true".to_owned()),
             // The table and this match are one list; the rest ends the reading before it comes here.
             letter => unreachable!("-{letter} is honoured"),
         }
         Ok(())
     }
 
-    fn read_memory(&mut self, found: &Found<'_>) -> Result<(), UsageError> {
-        self.memory_mb = self.integer(found);
+    fn read_memory(&mut self, parsed: &ParsedOption<'_>) -> Result<(), UsageError> {
+        self.memory_mb = self.integer(parsed);
         // What memcached makes of a negative number is no limit at all.
         if !(0..=MEMORY_MB_MAX).contains(&self.memory_mb) {
-            return Err(refused(found, &format!("expected megabytes up to {MEMORY_MB_MAX}")));
+            return Err(refused(parsed, &format!("expected megabytes up to {MEMORY_MB_MAX}")));
         }
-        self.mean(found, "memory-limit", self.memory_mb.to_string());
+        self.mean(parsed, "memory-limit", self.memory_mb.to_string());
         Ok(())
     }
 
-    fn read_item_size(&mut self, found: &Found<'_>) {
-        let (digits, unit) = match found.value.bytes().last() {
-            Some(b'k' | b'K') => (&found.value[..found.value.len() - 1], 1024),
-            Some(b'm' | b'M') => (&found.value[..found.value.len() - 1], 1024 * 1024),
-            _ => (found.value, 1),
+    fn read_item_size(&mut self, parsed: &ParsedOption<'_>) {
+        let (digits, unit) = match parsed.value.bytes().last() {
+            Some(b'k' | b'K') => (&parsed.value[..parsed.value.len() - 1], 1024),
+            Some(b'm' | b'M') => (&parsed.value[..parsed.value.len() - 1], 1024 * 1024),
+            _ => (parsed.value, 1),
         };
-        let Read { number, whole } = leading_integer(digits, 10);
-        self.note_partial(found, whole);
+        let Read { number, is_exact } = leading_integer(digits, 10);
+        self.note_partial(parsed, is_exact);
         self.item_bytes_max = number.saturating_mul(unit);
-        self.item_written = found.written();
-        self.mean(found, "max-item-size", self.item_bytes_max.to_string());
+        self.item_written = parsed.as_written();
+        self.mean(parsed, "max-item-size", self.item_bytes_max.to_string());
     }
 
-    fn read_threads(&mut self, found: &Found<'_>) -> Result<(), UsageError> {
-        self.threads = self.positive(found)?;
-        self.mean(found, "threads", self.threads.min(THREADS_MAX).to_string());
+    fn read_threads(&mut self, parsed: &ParsedOption<'_>) -> Result<(), UsageError> {
+        self.threads = self.positive(parsed)?;
+        self.mean(parsed, "threads", self.threads.min(THREADS_MAX).to_string());
         Ok(())
     }
 
     /// Options without an effect are checked all the same: a wrong value is a mistake that the user wants to know of.
-    fn read_ignored(&mut self, found: &Found<'_>) -> Result<(), UsageError> {
-        match found.row.letter {
+    fn read_ignored(&mut self, parsed: &ParsedOption<'_>) -> Result<(), UsageError> {
+        match parsed.row.letter {
             'U' => {
-                self.udp_port = Some(self.numbered(found));
+                self.udp_port = Some(self.numbered(parsed));
                 return Ok(());
             }
-            'C' => self.translation.repeated.cas_enabled = false,
-            'R' => drop(self.positive(found)?),
-            'n' => self.chunk_bytes_min = self.positive(found)?,
-            'N' => self.napi_ids = self.positive(found)?,
-            'f' if leading_decimal(found.value).number <= 1.0 => return Err(refused(found, "expected more than 1")),
-            'D' if found.value.is_empty() => return Err(refused(found, "expected a character")),
+            'C' => self.translation.compat.cas_enabled = false,
+            'R' => drop(self.positive(parsed)?),
+            'n' => self.chunk_bytes_min = self.positive(parsed)?,
+            'N' => self.napi_ids = self.positive(parsed)?,
+            'f' if leading_decimal(parsed.value).number <= 1.0 => return Err(refused(parsed, "expected more than 1")),
+            'D' if parsed.value.is_empty() => return Err(refused(parsed, "expected a character")),
             _ => {}
         }
-        if !self.ignored.contains(&found.flag) {
-            self.ignored.push(found.flag.clone());
+        if !self.ignored.contains(&parsed.flag) {
+            self.ignored.push(parsed.flag.clone());
         }
         Ok(())
     }
@@ -250,49 +250,49 @@ impl Reading {
             }
         }
         let (options, warnings) = self.extended.tls.options()?;
-        options.into_iter().for_each(|meant| self.put(meant.option, meant.value, meant.written));
+        options.into_iter().for_each(|tls| self.put(tls.option, tls.value, tls.argument));
         warnings.into_iter().for_each(|line| self.warn(line));
         self.add_warnings(udp.as_ref());
         Ok(self.translation)
     }
 
     /// Which protocols clients may speak: with logins one only, as in memcached.
-    fn choose_protocol(&mut self, udp: Option<&Number>) -> Result<(), UsageError> {
-        let auth = self.translation.meant.iter().find(|meant| meant.option == "auth-file");
+    fn choose_protocol(&mut self, udp: Option<&NumericOption>) -> Result<(), UsageError> {
+        let auth = self.translation.options.iter().find(|known| known.option == "auth-file");
         let protocol = match (self.protocol, auth, self.translation.sasl) {
             (Some("ascii" | "auto-negotiate"), _, true) => {
                 return Err(UsageError::value("-S: needs -B binary, or no -B".to_owned()));
             }
             (_, _, true) => "binary",
             (Some("auto-negotiate"), Some(auth), _) => {
-                return Err(UsageError::value(format!("{}: not possible with -B auto", auth.written)));
+                return Err(UsageError::value(format!("{}: not possible with -B auto", auth.argument)));
             }
             (Some("binary"), Some(auth), _) => {
-                return Err(UsageError::value(format!("{}: not possible with -B binary; use -S", auth.written)));
+                return Err(UsageError::value(format!("{}: not possible with -B binary; use -S", auth.argument)));
             }
             (_, Some(_), _) => "ascii",
             (protocol, None, _) => protocol.unwrap_or("auto-negotiate"),
         };
         if let (Some(auth), Some(udp)) = (auth, udp) {
-            return Err(UsageError::value(format!("{}: not possible with {}", auth.written, udp.written)));
+            return Err(UsageError::value(format!("{}: not possible with {}", auth.argument, udp.written)));
         }
-        self.translation.repeated.protocol = protocol;
+        self.translation.compat.protocol = protocol;
         Ok(())
     }
 
     /// Where to listen. A Unix socket takes the place of everything else.
-    fn choose_listeners(&mut self, udp: Option<&Number>) -> Result<(), UsageError> {
+    fn choose_listeners(&mut self, udp: Option<&NumericOption>) -> Result<(), UsageError> {
         // Without -p memcached gives its UDP port to TCP too.
         let port = self.port.take().or_else(|| udp.cloned());
-        if let Some(Number { number, written }) = &port
+        if let Some(NumericOption { number, written }) = &port
             && *number > i64::from(u16::MAX)
         {
             return Err(UsageError::value(format!("{written}: {number} is not a port")));
         }
-        if self.translation.meant.iter().any(|meant| meant.option == "socket") {
+        if self.translation.options.iter().any(|known| known.option == "socket") {
             return Ok(());
         }
-        if let Some(Number { number, written }) = port {
+        if let Some(NumericOption { number, written }) = port {
             match number {
                 // memcached would run and wait for nobody.
                 0 => {
@@ -309,11 +309,11 @@ impl Reading {
             if self.listeners.is_empty() {
                 return Err(UsageError::value(format!("{written}: expected ADDRESS[:PORT],…")));
             }
-            let has_tls = |listener: &String| listen::TLS_WORDS.iter().any(|word| listener.starts_with(word));
+            let has_tls = |listener: &String| listen::TLS_PREFIXES.iter().any(|word| listener.starts_with(word));
             if self.extended.tls.enabled.is_none() && self.listeners.iter().any(has_tls) {
                 return Err(UsageError::value(format!("{written}: needs -Z")));
             }
-            if !self.translation.sasl && self.translation.meant.iter().any(|meant| meant.option == "auth-file") {
+            if !self.translation.sasl && self.translation.options.iter().any(|known| known.option == "auth-file") {
                 let warning = listen::keep_to_ascii(&mut self.listeners);
                 if let Some(warning) = warning.map_err(|why| UsageError::value(format!("{written}: {why}")))? {
                     self.warn(format!("{written}: {warning}"));
@@ -324,7 +324,7 @@ impl Reading {
         Ok(())
     }
 
-    fn add_warnings(&mut self, udp: Option<&Number>) {
+    fn add_warnings(&mut self, udp: Option<&NumericOption>) {
         if let Some(udp) = udp {
             self.warn(format!("{}: memring does not support UDP", udp.written));
         }
@@ -353,33 +353,33 @@ impl Reading {
 
     /// Sets an option of `memring serve`; the last one wins.
     fn put(&mut self, option: &'static str, value: String, written: String) {
-        let meant = &mut self.translation.meant;
-        meant.retain(|earlier| earlier.option != option);
-        meant.push(Meant { option, value, written });
+        let options = &mut self.translation.options;
+        options.retain(|earlier| earlier.option != option);
+        options.push(TranslatedOption { option, value, argument: written });
     }
 
-    fn mean(&mut self, found: &Found<'_>, option: &'static str, value: String) {
-        self.put(option, value, found.written());
+    fn mean(&mut self, parsed: &ParsedOption<'_>, option: &'static str, value: String) {
+        self.put(option, value, parsed.as_written());
     }
 
-    fn integer(&mut self, found: &Found<'_>) -> i64 {
-        let Read { number, whole } = leading_integer(found.value, 10);
-        self.note_partial(found, whole);
+    fn integer(&mut self, parsed: &ParsedOption<'_>) -> i64 {
+        let Read { number, is_exact } = leading_integer(parsed.value, 10);
+        self.note_partial(parsed, is_exact);
         number
     }
 
-    fn numbered(&mut self, found: &Found<'_>) -> Number {
-        Number { number: self.integer(found), written: found.written() }
+    fn numbered(&mut self, parsed: &ParsedOption<'_>) -> NumericOption {
+        NumericOption { number: self.integer(parsed), written: parsed.as_written() }
     }
 
-    fn positive(&mut self, found: &Found<'_>) -> Result<i64, UsageError> {
-        let number = self.integer(found);
-        if number > 0 { Ok(number) } else { Err(refused(found, "expected a number above 0")) }
+    fn positive(&mut self, parsed: &ParsedOption<'_>) -> Result<i64, UsageError> {
+        let number = self.integer(parsed);
+        if number > 0 { Ok(number) } else { Err(refused(parsed, "expected a number above 0")) }
     }
 
-    fn note_partial(&mut self, found: &Found<'_>, whole: bool) {
-        let written = found.written();
-        if !whole && !self.partial.contains(&written) {
+    fn note_partial(&mut self, parsed: &ParsedOption<'_>, is_exact: bool) {
+        let written = parsed.as_written();
+        if !is_exact && !self.partial.contains(&written) {
             self.partial.push(written);
         }
     }
@@ -388,6 +388,6 @@ impl Reading {
 /// Megabytes as memcached counts them, in 32 bits.
 const MEMORY_MB_MAX: i64 = i32::MAX as i64;
 
-fn refused(found: &Found<'_>, why: &str) -> UsageError {
-    UsageError::value(format!("{}: {why}", found.written()))
+fn refused(parsed: &ParsedOption<'_>, why: &str) -> UsageError {
+    UsageError::value(format!("{}: {why}", parsed.as_written()))
 }

@@ -36,7 +36,7 @@ struct Share {
     status: &'static str,
     state: String,
     #[serde(skip)]
-    known: MemberState,
+    member_state: MemberState,
     synced: f64,
     client: Option<String>,
     /// Partitions of which it has a copy, and of which it is the first home.
@@ -56,7 +56,7 @@ struct Spread {
 }
 
 impl Evenness {
-    pub(super) fn of(ring: &Ring) -> Self {
+    pub(super) fn new(ring: &Ring) -> Self {
         let config = ring.config();
         let slots = config.members.iter().map(|member| member.slot.index() + 1).max().unwrap_or(0);
         let (mut copies, mut first) = (vec![0; slots], vec![0; slots]);
@@ -79,18 +79,18 @@ impl Evenness {
                 weight: f64::from(member.share.weight) / 100.0,
                 status: status_name(&member.standing),
                 state: health.state.to_string(),
-                known: health.state,
+                member_state: health.state,
                 synced: f64::from(health.synced_permille) / 1000.0,
                 client: health.client.map(|client| client.to_string()),
                 copies,
                 first,
-                of_fair_copies: over(copies, all_copies as f64 * fair),
-                of_fair_first: over(first, all_first as f64 * fair),
+                of_fair_copies: ratio(copies, all_copies as f64 * fair),
+                of_fair_first: ratio(first, all_first as f64 * fair),
             }
         };
         let members: Vec<Share> = ring.members().map(share).collect();
         let spread = |of_fair: fn(&Share) -> f64| {
-            Spread::of(&members.iter().filter(|share| share.status != "joining").map(of_fair).collect::<Vec<_>>())
+            Spread::new(&members.iter().filter(|share| share.status != "joining").map(of_fair).collect::<Vec<_>>())
         };
         Self {
             cluster: config.cluster.clone(),
@@ -125,8 +125,8 @@ impl Evenness {
         if self.is_moving {
             writeln!(out, "the ring is changing: these are the shares before the change")?;
         }
-        let width = |of: fn(&Share) -> &str, least: usize| {
-            members.iter().map(|share| of(share).chars().count()).max().unwrap_or(0).max(least)
+        let width = |field: fn(&Share) -> &str, least: usize| {
+            members.iter().map(|share| field(share).chars().count()).max().unwrap_or(0).max(least)
         };
         let (name, zone) = (width(|share| &share.name, 4), width(|share| &share.zone, 4));
         let head = ["WEIGHT", "STANDING", "STATE", "COPIES", "OF FAIR", "FIRST", "OF FAIR"];
@@ -136,7 +136,7 @@ impl Evenness {
             "NAME", "ZONE", head[0], head[1], head[2], head[3], head[4], head[5], head[6]
         )?;
         for share in members {
-            let state = paint.state(share.known, &format!("{:10}", share.state));
+            let state = paint.state(share.member_state, &format!("{:10}", share.state));
             let of_fair = |of_fair: f64| {
                 let text = format!("{:>5.1} %", of_fair * 100.0);
                 if share.status != "joining" && (of_fair - 1.0).abs() > ODD { paint.yellow(&text) } else { text }
@@ -164,7 +164,7 @@ impl Evenness {
 }
 
 impl Spread {
-    fn of(shares: &[f64]) -> Self {
+    fn new(shares: &[f64]) -> Self {
         if shares.is_empty() {
             return Self::default();
         }
@@ -186,7 +186,7 @@ pub(super) fn status_name(status_name: &MemberStatus) -> &'static str {
     }
 }
 
-fn over(count: usize, fair: f64) -> f64 {
+fn ratio(count: usize, fair: f64) -> f64 {
     if fair > 0.0 { rounded(count as f64 / fair) } else { 0.0 }
 }
 
@@ -212,7 +212,7 @@ mod tests {
                 "n5 - 100 joining alive 0",
             ],
         );
-        let evenness = Evenness::of(&ring);
+        let evenness = Evenness::new(&ring);
         assert_eq!(evenness.members.iter().map(|share| share.copies).sum::<usize>(), 3 * 16_384);
         assert_eq!(evenness.members.iter().map(|share| share.first).sum::<usize>(), 16_384);
         let joiner = &evenness.members[4];
@@ -231,7 +231,7 @@ mod tests {
     #[test]
     fn members_that_all_have_everything_have_fair_copies() {
         let all = ring(3, &["n1 a 100 active alive 1000", "n2 b 100 active alive 1000", "n3 c 100 active failed 0"]);
-        let evenness = Evenness::of(&all);
+        let evenness = Evenness::new(&all);
         assert_eq!(evenness.of_fair_copies, Spread { min: 1.0, max: 1.0, stddev: 0.0 });
         let text = evenness.text(PLAIN);
         let lines: Vec<&str> = text.lines().collect();
@@ -246,7 +246,7 @@ mod tests {
 
     #[test]
     fn a_spread_is_min_max_and_deviation() {
-        assert_eq!(Spread::of(&[0.9, 1.1]), Spread { min: 0.9, max: 1.1, stddev: 0.1 });
-        assert_eq!(Spread::of(&[]), Spread::default());
+        assert_eq!(Spread::new(&[0.9, 1.1]), Spread { min: 0.9, max: 1.1, stddev: 0.1 });
+        assert_eq!(Spread::new(&[]), Spread::default());
     }
 }

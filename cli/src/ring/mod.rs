@@ -42,23 +42,23 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    outcome::of(ring(matches))
+    outcome::block_on(ring(matches))
 }
 
 async fn ring(matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let keys = keys::of(matches)?;
+    let keys = keys::from_args(matches)?;
     let ring_info = servers::first_of(matches, async |connection| connection.ring().await).await?;
     let Some(ring_info) = ring_info else { return Err(Failure::Failed("the node is in no ring yet".to_owned())) };
     let ring = Ring::of(ring_info, None);
-    let as_json = json::is_wanted(matches);
+    let as_json = json::is_enabled(matches);
     let paint = Paint::of_standard_output();
     say(&match keys.first() {
         Some(key) => {
-            let owners = Owners::of(&ring, key);
+            let owners = Owners::new(&ring, key);
             if as_json { owners.json() } else { owners.text(paint) }
         }
         None => {
-            let evenness = Evenness::of(&ring);
+            let evenness = Evenness::new(&ring);
             if as_json { evenness.json() } else { evenness.text(paint) }
         }
     });

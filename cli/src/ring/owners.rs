@@ -28,14 +28,14 @@ struct OwnerRow {
     zone: String,
     state: String,
     #[serde(skip)]
-    known: MemberState,
+    member_state: MemberState,
     synced: f64,
     client: Option<String>,
     why: String,
 }
 
 impl Owners {
-    pub(super) fn of(ring: &Ring, key: &[u8]) -> Self {
+    pub(super) fn new(ring: &Ring, key: &[u8]) -> Self {
         let token = Token::of(key);
         let partition = token.partition();
         let mut replicas: Vec<OwnerRow> = Vec::new();
@@ -70,13 +70,13 @@ impl Owners {
     fn write(&self, paint: Paint, out: &mut String) -> std::fmt::Result {
         let (key, token, partition) = (keys::escaped(&self.key), self.token_shown(), self.token.partition().number());
         writeln!(out, "key {key}: token {token}, partition {partition}\n")?;
-        let width = |of: fn(&OwnerRow) -> &str| {
-            self.replicas.iter().map(|replica| of(replica).chars().count()).max().unwrap_or(0).max(4)
+        let width = |field: fn(&OwnerRow) -> &str| {
+            self.replicas.iter().map(|replica| field(replica).chars().count()).max().unwrap_or(0).max(4)
         };
         let (name, zone) = (width(|replica| &replica.name), width(|replica| &replica.zone));
         writeln!(out, "   {:name$}  {:zone$}  {:10}  {:>6}  WHY", "NAME", "ZONE", "STATE", "SYNCED")?;
         for (rank, replica) in self.replicas.iter().enumerate() {
-            let state = paint.state(replica.known, &format!("{:10}", replica.state));
+            let state = paint.state(replica.member_state, &format!("{:10}", replica.state));
             // Rounded down: 100 % is said only when nothing is missing.
             let synced = format!("{:>4.0} %", (replica.synced * 100.0).floor());
             let synced = if replica.synced < 1.0 { paint.yellow(&synced) } else { synced };
@@ -106,7 +106,7 @@ impl OwnerRow {
             name: member.name.to_string(),
             zone: member.share.zone.clone(),
             state: health.state.to_string(),
-            known: health.state,
+            member_state: health.state,
             synced: f64::from(health.synced_permille) / 1000.0,
             client: health.client.map(|client| client.to_string()),
             why,
@@ -133,7 +133,7 @@ mod tests {
     #[test]
     fn replicas_are_shown_in_order_with_reasons() {
         let ring = ring(3, &["n1 a 100 active alive 1000", "n2 a 100 active alive 1000", "n3 b 100 active failed 333"]);
-        let owners = Owners::of(&ring, b"greeting");
+        let owners = Owners::new(&ring, b"greeting");
         let names: Vec<&str> = owners.replicas.iter().map(|replica| replica.name.as_str()).collect();
         let expected: Vec<String> =
             ring.replicas(Token::of(b"greeting").partition()).map(|member| member.name.to_string()).collect();
@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn a_move_under_way_is_shown() {
         let ring = ring(1, &["n1 - 100 leaving alive 1000", "n2 - 100 active alive 1000"]);
-        let of_n1 = (0..100).map(|key| Owners::of(&ring, format!("k{key}").as_bytes()));
+        let of_n1 = (0..100).map(|key| Owners::new(&ring, format!("k{key}").as_bytes()));
         let owners = of_n1.into_iter().find(|owners| owners.replicas[0].name == "n1").expect("one of a hundred keys");
         assert_eq!(owners.next.as_deref(), Some(&["n2".to_owned()][..]));
         assert!(owners.text(PLAIN).contains("\nafter the current change of the ring: n2\n"), "{}", owners.text(PLAIN));

@@ -10,7 +10,7 @@ use std::time::Duration;
 use memring_client::{Answer, Connection, Error, Limits, Pipeline};
 use tokio::task::JoinSet;
 
-use super::query::{About, Group, Kind, PollQuery, PollResponse, Trouble};
+use super::query::{About, Group, PollErrorKind, PollQuery, PollResponse, Trouble};
 use crate::servers::{self, Servers};
 
 /// Of a node itself. It answers at once, or something is wrong.
@@ -21,12 +21,12 @@ const NODE: Limits =
 const CLUSTER: Limits = Limits { deadline: Duration::from_secs(3), answer_bytes_max: 4 * 1024 * 1024, ..NODE };
 
 /// A question with its answer.
-pub(super) type Answered = (PollQuery, Result<PollResponse, Trouble>);
+pub(super) type Completion = (PollQuery, Result<PollResponse, Trouble>);
 
 /// See the top of the file.
 pub(super) struct Calls {
     servers: Arc<Servers>,
-    running: JoinSet<(Answered, Option<Connection>)>,
+    running: JoinSet<(Completion, Option<Connection>)>,
     /// By address, and by what they are for: the limits differ. With whether they were used since the last round began.
     idle: BTreeMap<(String, bool), (Connection, bool)>,
 }
@@ -55,7 +55,7 @@ impl Calls {
     }
 
     /// The next answer. Waits for ever if nothing was asked.
-    pub(super) async fn next(&mut self) -> Answered {
+    pub(super) async fn next(&mut self) -> Completion {
         loop {
             match self.running.join_next().await {
                 Some(Ok(ended)) => return self.take(ended),
@@ -67,16 +67,16 @@ impl Calls {
     }
 
     /// Another one that is there already.
-    pub(super) fn next_ready(&mut self) -> Option<Answered> {
+    pub(super) fn next_ready(&mut self) -> Option<Completion> {
         let ended = self.running.try_join_next()?.ok()?;
         Some(self.take(ended))
     }
 
-    fn take(&mut self, (answered, connection): (Answered, Option<Connection>)) -> Answered {
+    fn take(&mut self, (completion, connection): (Completion, Option<Connection>)) -> Completion {
         if let Some(connection) = connection.filter(Connection::is_in_step) {
-            self.idle.insert(pool_key(&answered.0), (connection, true));
+            self.idle.insert(pool_key(&completion.0), (connection, true));
         }
-        answered
+        completion
     }
 }
 
@@ -91,7 +91,7 @@ async fn call(
     idle: Option<Connection>,
 ) -> Result<(PollResponse, Connection), Error> {
     if let Some(mut connection) = idle {
-        match answer(&mut connection, query).await {
+        match exchange(&mut connection, query).await {
             Ok(response) => return Ok((response, connection)),
             Err(Error::Closed | Error::Broken(_)) => {}
             Err(error) => return Err(error),
@@ -99,11 +99,11 @@ async fn call(
     }
     let limits = if query.about == About::Cluster { CLUSTER } else { NODE };
     let mut connection = Connection::open_by(&query.address, limits, &servers.access()).await?;
-    let response = answer(&mut connection, query).await?;
+    let response = exchange(&mut connection, query).await?;
     Ok((response, connection))
 }
 
-async fn answer(connection: &mut Connection, query: &PollQuery) -> Result<PollResponse, Error> {
+async fn exchange(connection: &mut Connection, query: &PollQuery) -> Result<PollResponse, Error> {
     let About::Node(_, groups) = &query.about else {
         return match connection.status().await {
             Ok(json) => Ok(PollResponse::Cluster(Some(json))),
@@ -128,10 +128,10 @@ async fn answer(connection: &mut Connection, query: &PollQuery) -> Result<PollRe
 fn trouble(error: Error) -> Trouble {
     let is_late = |error: &std::io::Error| error.kind() == std::io::ErrorKind::TimedOut;
     let kind = match &error {
-        Error::Deadline(_) => Kind::Silent,
-        Error::Connect(error) | Error::Broken(error) if is_late(error) => Kind::Silent,
-        Error::Connect(_) | Error::Broken(_) | Error::Closed => Kind::Gone,
-        _ => Kind::Unwilling,
+        Error::Deadline(_) => PollErrorKind::Silent,
+        Error::Connect(error) | Error::Broken(error) if is_late(error) => PollErrorKind::Silent,
+        Error::Connect(_) | Error::Broken(_) | Error::Closed => PollErrorKind::Gone,
+        _ => PollErrorKind::Unwilling,
     };
     Trouble { kind, why: servers::describe_error(error) }
 }

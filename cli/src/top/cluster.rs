@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::format::plain;
-use super::node::{Node, Row};
+use super::node::{Node, NodeRow};
 use super::query::{About, Group, PollQuery, PollResponse, Trouble};
-use super::sources::Sources;
-use super::view::{Member, View};
+use super::sources::StatusSources;
+use super::view::{MemberView, View};
 
 /// Totals that are remembered: more than a terminal has columns.
 const HISTORY_MAX: usize = 512;
@@ -40,9 +40,9 @@ pub(super) struct Totals {
 }
 
 impl Totals {
-    fn of(rows: &[Row]) -> Self {
-        let count = |stat: fn(&Row) -> Option<u64>| rows.iter().filter_map(stat).fold(0, u64::saturating_add);
-        let speed = |stat: fn(&Row) -> Option<f64>| rows.iter().filter_map(stat).reduce(|sum, next| sum + next);
+    fn of(rows: &[NodeRow]) -> Self {
+        let count = |stat: fn(&NodeRow) -> Option<u64>| rows.iter().filter_map(stat).fold(0, u64::saturating_add);
+        let speed = |stat: fn(&NodeRow) -> Option<f64>| rows.iter().filter_map(stat).reduce(|sum, next| sum + next);
         let (hits, misses) = (speed(|row| row.hits_per_s), speed(|row| row.misses_per_s));
         let gets = hits.unwrap_or_default() + misses.unwrap_or_default();
         Self {
@@ -63,9 +63,9 @@ impl Totals {
 
 /// See the top of the file.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) struct Cluster {
+pub(super) struct ClusterMonitor {
     interval: Duration,
-    sources: Sources,
+    sources: StatusSources,
     /// The last view, and when it came. Without one, servers that know no cluster are nodes of their own.
     view: Option<View>,
     seen_at: Duration,
@@ -82,12 +82,12 @@ pub(super) struct Cluster {
     polls_usage: bool,
 }
 
-impl Cluster {
+impl ClusterMonitor {
     /// Of the servers that the user named, asked so often.
     pub(super) fn new(servers: &[String], interval: Duration) -> Self {
         Self {
             interval,
-            sources: Sources::new(servers),
+            sources: StatusSources::new(servers),
             view: None,
             seen_at: Duration::ZERO,
             nodes: BTreeMap::new(),
@@ -127,9 +127,9 @@ impl Cluster {
     }
 
     /// Asks all nodes who uses them from now on, or no longer.
-    pub(super) fn set_polls_usage(&mut self, is_wanted: bool) {
-        let begins = is_wanted && !self.polls_usage;
-        self.polls_usage = is_wanted;
+    pub(super) fn set_polls_usage(&mut self, enabled: bool) {
+        let begins = enabled && !self.polls_usage;
+        self.polls_usage = enabled;
         self.nodes.values_mut().for_each(|node| node.is_due |= begins);
     }
 
@@ -183,7 +183,7 @@ impl Cluster {
 
     fn on_cluster(&mut self, now: Duration, server: &str, answer: Result<PollResponse, Trouble>) {
         let view = match answer {
-            Ok(PollResponse::Cluster(Some(json))) => View::of(&json),
+            Ok(PollResponse::Cluster(Some(json))) => View::parse(&json),
             Ok(_) if self.view.is_none() => return self.on_servers_alone(now),
             Ok(_) => Err("the server knows no cluster".to_owned()),
             Err(trouble) => Err(trouble.why),
@@ -211,12 +211,15 @@ impl Cluster {
     fn on_servers_alone(&mut self, now: Duration) {
         self.sources.on_answer(std::iter::empty());
         let given = self.sources.given().to_vec();
-        let member =
-            |server: String| Member { name: plain(server.as_bytes()), client: Some(server), ..Member::default() };
+        let member = |server: String| MemberView {
+            name: plain(server.as_bytes()),
+            client: Some(server),
+            ..MemberView::default()
+        };
         self.set_members(given.into_iter().map(member), now);
     }
 
-    fn set_members(&mut self, members: impl Iterator<Item = Member>, now: Duration) {
+    fn set_members(&mut self, members: impl Iterator<Item = MemberView>, now: Duration) {
         let mut before = std::mem::take(&mut self.nodes);
         for member in members {
             let node = before.remove(&member.name);
@@ -235,7 +238,7 @@ impl Cluster {
     }
 
     /// All nodes, in no order that means anything.
-    pub(super) fn rows(&self) -> Vec<Row> {
+    pub(super) fn rows(&self) -> Vec<NodeRow> {
         let seen_at = Some(self.seen_at).filter(|_| self.sources.trouble().is_none());
         self.nodes.values().map(|node| node.row(seen_at)).collect()
     }

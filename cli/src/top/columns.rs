@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use ratatui::text::Span;
 
 use super::format::{bytes, count, micros, natural, percent};
-use super::node::Row;
+use super::node::NodeRow;
 
 /// See the top of the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,7 +58,7 @@ const NAME_CHARS: usize = 16;
 
 impl Column {
     /// Its head.
-    pub(super) fn head(self) -> &'static str {
+    pub(super) fn header(self) -> &'static str {
         match self {
             Self::Name => "NAME",
             Self::State => "STATE",
@@ -91,7 +91,7 @@ impl Column {
     }
 
     /// What it shows of a node; a dash where nobody knows.
-    pub(super) fn cell(self, row: &Row) -> String {
+    pub(super) fn cell(self, row: &NodeRow) -> String {
         let cell = match self {
             Self::Name => Some(row.name.clone()),
             Self::State => Some(row.state.clone()),
@@ -115,9 +115,9 @@ impl Column {
     }
 
     /// The order of two nodes: words from A on, figures from the highest, and what is unknown last in any case.
-    pub(super) fn compare(self, left: &Row, right: &Row, is_reversed: bool) -> Ordering {
-        let text = |of: fn(&Row) -> &str| natural(of(left), of(right));
-        let numeric = |of: fn(&Row) -> Option<f64>| match (of(left), of(right)) {
+    pub(super) fn compare(self, left: &NodeRow, right: &NodeRow, is_reversed: bool) -> Ordering {
+        let text = |field: fn(&NodeRow) -> &str| natural(field(left), field(right));
+        let numeric = |field: fn(&NodeRow) -> Option<f64>| match (field(left), field(right)) {
             (Some(left), Some(right)) => Ok(right.total_cmp(&left)),
             (left, right) => Err(right.is_some().cmp(&left.is_some())),
         };
@@ -143,7 +143,7 @@ impl Column {
     }
 
     /// Whether it says nothing of any node: many clusters have no zones, or no disks.
-    pub(super) fn is_unused(self, rows: &[Row]) -> bool {
+    pub(super) fn is_unused(self, rows: &[NodeRow]) -> bool {
         match self {
             Self::Zone => rows.iter().all(|row| row.zone.is_empty()),
             Self::Disk => rows.iter().all(|row| row.disk_limit_bytes.is_none()),
@@ -168,12 +168,12 @@ pub(super) struct Fit {
 impl Fit {
     /// What fits into so many letters. The column that sorts is always among it. Where there is room, a column keeps its width
     /// while its figures change.
-    pub(super) fn of(rows: &[Row], sorted_by: Option<Column>, available: usize) -> Self {
+    pub(super) fn new(rows: &[NodeRow], sorted_by: Option<Column>, available: usize) -> Self {
         let used = ALL.into_iter().filter(|column| Some(*column) == sorted_by || !column.is_unused(rows));
         let width = |column: Column| {
             let cells = rows.iter().map(|row| Span::raw(column.cell(row)).width()).max().unwrap_or_default();
             // With room for the arrow of the sorted one.
-            cells.max(column.head().len() + usize::from(Some(column) == sorted_by))
+            cells.max(column.header().len() + usize::from(Some(column) == sorted_by))
         };
         let mut columns: Vec<(Column, usize)> = used.map(|column| (column, width(column))).collect();
         let taken = |columns: &[(Column, usize)], gap: usize| {
@@ -202,7 +202,7 @@ impl Fit {
     /// One line: a cell of each column, at its side.
     pub(super) fn line(&self, cell: impl Fn(Column) -> String) -> String {
         let cells = self.columns.iter().map(|&(column, width)| {
-            let cell = cut(cell(column), width);
+            let cell = truncate(cell(column), width);
             let blanks = " ".repeat(width - Span::raw(&cell).width());
             if column.is_text() { cell + &blanks } else { blanks + &cell }
         });
@@ -211,7 +211,7 @@ impl Fit {
 }
 
 /// At most so many letters wide, with a mark if something is missing.
-pub(super) fn cut(text: String, width: usize) -> String {
+pub(super) fn truncate(text: String, width: usize) -> String {
     if Span::raw(&text).width() <= width {
         return text;
     }
@@ -233,8 +233,8 @@ pub(super) fn cut(text: String, width: usize) -> String {
 mod tests {
     use super::*;
 
-    fn row(name: &str, operations: Option<f64>) -> Row {
-        Row { name: name.to_owned(), state: "alive".to_owned(), operations_per_s: operations, ..Row::default() }
+    fn row(name: &str, operations: Option<f64>) -> NodeRow {
+        NodeRow { name: name.to_owned(), state: "alive".to_owned(), operations_per_s: operations, ..NodeRow::default() }
     }
 
     fn sorted(by: Column, is_reversed: bool) -> Vec<String> {
@@ -253,7 +253,7 @@ mod tests {
 
     #[test]
     fn columns_that_do_not_fit_are_dropped_except_the_sort_column() {
-        let rows = [Row {
+        let rows = [NodeRow {
             zone: "eu-1".to_owned(),
             bytes: Some(1_500_000_000),
             limit_bytes: Some(4 << 30),
@@ -266,8 +266,8 @@ mod tests {
             (40, Column::Zone, "NAME STATE ZONE MEMORY OPS/S HIT%"),
             (5, Column::Hits, "NAME STATE HITS/S"),
         ] {
-            let fit = Fit::of(&rows, Some(sorted_by), available);
-            let line = fit.line(|column| column.head().to_owned());
+            let fit = Fit::new(&rows, Some(sorted_by), available);
+            let line = fit.line(|column| column.header().to_owned());
             assert_eq!(line.split_whitespace().collect::<Vec<_>>().join(" "), shown, "{available}");
             assert!(available == 5 || line.len() <= available, "{available}: {line}");
         }
@@ -275,11 +275,11 @@ mod tests {
 
     #[test]
     fn long_and_wide_names_are_cut() {
-        assert_eq!(cut("memring".to_owned(), 7), "memring");
-        assert_eq!(cut("memring-0".to_owned(), 7), "memrin…");
-        assert_eq!(cut("缓存节点".to_owned(), 5), "缓存…");
-        assert_eq!((cut("ab".to_owned(), 1), cut("ab".to_owned(), 0)), ("…".to_owned(), String::new()));
-        let fit = Fit::of(&[row(&"n".repeat(200), None)], Some(Column::Name), 80);
-        assert!(fit.line(|column| column.head().to_owned()).len() <= 80);
+        assert_eq!(truncate("memring".to_owned(), 7), "memring");
+        assert_eq!(truncate("memring-0".to_owned(), 7), "memrin…");
+        assert_eq!(truncate("缓存节点".to_owned(), 5), "缓存…");
+        assert_eq!((truncate("ab".to_owned(), 1), truncate("ab".to_owned(), 0)), ("…".to_owned(), String::new()));
+        let fit = Fit::new(&[row(&"n".repeat(200), None)], Some(Column::Name), 80);
+        assert!(fit.line(|column| column.header().to_owned()).len() <= 80);
     }
 }

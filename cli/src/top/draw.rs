@@ -10,10 +10,10 @@ use ratatui::text::Span;
 use ratatui::widgets::{RenderDirection, Sparkline, Widget};
 
 use super::cluster::Totals;
-use super::columns::{Column, Fit, cut};
+use super::columns::{Column, Fit, truncate};
 use super::format::{bytes, count, percent, spaced_micros};
 use super::model::{Model, PARTS, Page};
-use super::node::{Node, Row};
+use super::node::{Node, NodeRow};
 use super::page::summary;
 use super::usage::ClusterUsage;
 
@@ -76,7 +76,7 @@ impl Paper<'_> {
         usize::from(self.area.height)
     }
 
-    fn take(&mut self) -> Rect {
+    fn next_line(&mut self) -> Rect {
         let line = Rect { height: self.area.height.min(1), ..self.area };
         self.area.y += line.height;
         self.area.height -= line.height;
@@ -84,9 +84,9 @@ impl Paper<'_> {
     }
 
     fn line(&mut self, text: &str, style: Style) {
-        let line = self.take();
+        let line = self.next_line();
         if !line.is_empty() {
-            let text = cut(text.to_owned(), usize::from(line.width));
+            let text = truncate(text.to_owned(), usize::from(line.width));
             self.buffer.set_stringn(line.x, line.y, text, usize::from(line.width), style);
         }
     }
@@ -164,11 +164,11 @@ pub(super) fn overflow(model: &Model, area: Rect) -> usize {
     let [area, _] = halves(area);
     let above = PAGE_HEADS + about(node, &row_of(model, page), area).len();
     let visible = usize::from(area.height).saturating_sub(above);
-    page.part.lines(node).1.len().saturating_sub(visible)
+    page.tab.lines(node).1.len().saturating_sub(visible)
 }
 
 /// What stands above the parts of a page, as far as it leaves room for them.
-fn about(node: &Node, row: &Row, area: Rect) -> Vec<String> {
+fn about(node: &Node, row: &NodeRow, area: Rect) -> Vec<String> {
     let mut about = flowing(&summary(node, row), usize::from(area.width));
     about.truncate(usize::from(area.height).saturating_sub(PAGE_HEADS + PAGE_LINES_MIN));
     about
@@ -208,11 +208,11 @@ fn draw_table(paper: &mut Paper<'_>, model: &Model) {
     if rows.is_empty() {
         return;
     }
-    let fit = Fit::of(&rows, Some(model.sorted_by), paper.width());
+    let fit = Fit::new(&rows, Some(model.sorted_by), paper.width());
     let head = |column: Column| match column == model.sorted_by {
-        true if column.is_text() == model.is_reversed => format!("{}▼", column.head()),
-        true => format!("{}▲", column.head()),
-        false => column.head().to_owned(),
+        true if column.is_text() == model.is_reversed => format!("{}▼", column.header()),
+        true => format!("{}▲", column.header()),
+        false => column.header().to_owned(),
     };
     paper.line(&fit.line(head), BOLD);
     let chosen = model.chosen(&rows);
@@ -312,7 +312,7 @@ fn curve(
 }
 
 fn draw_usage(paper: &mut Paper<'_>, model: &Model) {
-    let usage = ClusterUsage::of(&model.cluster);
+    let usage = ClusterUsage::new(&model.cluster);
     paper.line(&usage.title(), BOLD);
     let style = paper.colour(Color::Yellow);
     usage.notes.iter().take(TROUBLE_LINES_MAX).for_each(|note| paper.line(note, style));
@@ -323,7 +323,7 @@ fn draw_usage(paper: &mut Paper<'_>, model: &Model) {
     }
 }
 
-fn row_of(model: &Model, page: &Page) -> Row {
+fn row_of(model: &Model, page: &Page) -> NodeRow {
     model.cluster.rows().into_iter().find(|row| row.name == page.node).unwrap_or_default()
 }
 
@@ -336,10 +336,10 @@ fn draw_page(paper: &mut Paper<'_>, model: &Model, page: &Page) {
     let state = if row.state == "failed" { " is down".to_owned() } else { format!(": {}", row.state) };
     paper.line(&format!("{}{state}", row.name), BOLD);
     about.iter().for_each(|line| paper.line(line, Style::new()));
-    let open = format!("[{}]", page.part.title());
-    let titles = PARTS.map(|part| if part == page.part { open.clone() } else { part.title().to_owned() }).join(" ");
+    let open = format!("[{}]", page.tab.title());
+    let titles = PARTS.map(|tab| if tab == page.tab { open.clone() } else { tab.title().to_owned() }).join(" ");
     paper.line(if titles.len() <= paper.width() { &titles } else { &open }, BOLD);
-    let (head, lines) = page.part.lines(node);
+    let (head, lines) = page.tab.lines(node);
     paper.line(head, BOLD);
     let above = page.above.min(lines.len().saturating_sub(paper.lines_left()));
     for line in lines.iter().skip(above).take(paper.lines_left()) {

@@ -15,7 +15,7 @@ use super::model::Press;
 use super::screen::abandon;
 
 /// Events that wait. Whoever types faster than a terminal draws waits too.
-const WAITING_MAX: usize = 64;
+const QUEUE_CAPACITY: usize = 64;
 
 /// How long a screen may take to end after a signal. A terminal that takes no more bytes would hold it for ever.
 const LAST_WORDS: Duration = Duration::from_secs(2);
@@ -32,12 +32,12 @@ pub(super) enum Happened {
     /// The process was stopped, and goes on.
     Continued,
     /// It is to end, by this signal.
-    Ended(i32),
+    Terminated(i32),
 }
 
 /// Listens until the process ends. Not to be called where tokio runs: signals have a runtime of their own.
 pub(super) fn listen() -> io::Result<Receiver<Happened>> {
-    let (sender, receiver) = channel(WAITING_MAX);
+    let (sender, receiver) = channel(QUEUE_CAPACITY);
     let keys = sender.clone();
     Builder::new().name("top-keys".to_owned()).spawn(move || read_keys(&keys))?;
     // A thread of its own: the other one may wait for the terminal.
@@ -129,7 +129,7 @@ impl Signals {
             }
         };
         let number = number.as_raw_value();
-        let _ = tokio::time::timeout(LAST_WORDS, happened.send(Happened::Ended(number))).await;
+        let _ = tokio::time::timeout(LAST_WORDS, happened.send(Happened::Terminated(number))).await;
         tokio::time::sleep(LAST_WORDS).await;
         abandon();
         exit(128 + number);

@@ -37,10 +37,10 @@ use memring_server::config;
 use rustix::process::{Signal, kill_current_process_group};
 use tokio::sync::mpsc::Receiver;
 
-use self::calls::{Answered, Calls};
-use self::cluster::Cluster;
+use self::calls::{Calls, Completion};
+use self::cluster::ClusterMonitor;
 use self::events::Happened;
-use self::model::{Model, Wish};
+use self::model::{LoopControl, Model};
 use self::screen::Screen;
 use crate::outcome::{self, Failure};
 use crate::servers::{self, Servers};
@@ -91,23 +91,23 @@ fn interval(text: &str) -> Result<Duration, String> {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    let servers = match Servers::of(matches).and_then(Servers::with_cluster) {
+    let servers = match Servers::from_args(matches).and_then(Servers::with_cluster) {
         Ok(servers) => servers,
         Err(failure) => return outcome::exit_code(Err(failure)),
     };
     let interval = matches.get_one("interval").copied().unwrap_or(*INTERVALS.start());
-    let mut cluster = Cluster::new(servers.all(), interval);
+    let mut cluster = ClusterMonitor::new(servers.all(), interval);
     cluster.set_polls_usage(matches.get_flag("usage"));
-    let as_json = json::is_wanted(matches);
+    let as_json = json::is_enabled(matches);
     if as_json || matches.get_flag("once") || !has_screen() {
-        return outcome::of(async {
+        return outcome::block_on(async {
             let cluster = measured(Calls::new(servers), cluster).await?;
             say(&if as_json { table::json(&cluster) } else { table::text(&cluster) });
             Ok(ExitCode::SUCCESS)
         });
     }
     match events::listen() {
-        Ok(happened) => outcome::of(watch(Calls::new(servers), Model::new(cluster), happened)),
+        Ok(happened) => outcome::block_on(watch(Calls::new(servers), Model::new(cluster), happened)),
         Err(error) => outcome::exit_code(Err(failed(error))),
     }
 }
@@ -122,17 +122,17 @@ fn failed(error: std::io::Error) -> Failure {
 }
 
 /// The cluster, when all that can be known of it is.
-async fn measured(mut calls: Calls, mut cluster: Cluster) -> Result<Cluster, Failure> {
-    let begun = now();
+async fn measured(mut calls: Calls, mut cluster: ClusterMonitor) -> Result<ClusterMonitor, Failure> {
+    let start = now();
     while !cluster.is_measured() {
         if cluster.is_lost() {
             return Err(Failure::Failed(cluster.trouble().unwrap_or_default()));
         }
-        cluster.on_time(begun.elapsed());
+        cluster.on_time(start.elapsed());
         cluster.next_queries().into_iter().for_each(|query| calls.start(query));
         tokio::select! {
-            (query, answer) = calls.next() => cluster.on_answer(begun.elapsed(), &query, answer),
-            () = until(begun, cluster.next_round()) => {}
+            (query, answer) = calls.next() => cluster.on_answer(start.elapsed(), &query, answer),
+            () = sleep_until(start, cluster.next_round()) => {}
         }
     }
     Ok(cluster)
@@ -141,10 +141,10 @@ async fn measured(mut calls: Calls, mut cluster: Cluster) -> Result<Cluster, Fai
 /// Draws what happens until somebody leaves.
 async fn watch(mut calls: Calls, mut model: Model, mut happened: Receiver<Happened>) -> Result<ExitCode, Failure> {
     let unwanted = std::env::var_os("NO_COLOR").is_some_and(|text| !text.is_empty());
-    let begun = now();
+    let start = now();
     let mut screen = Screen::open().map_err(failed)?;
     loop {
-        model.cluster.on_time(begun.elapsed());
+        model.cluster.on_time(start.elapsed());
         model.cluster.next_queries().into_iter().for_each(|query| calls.start(query));
         if screen.draw(|frame| draw::draw(frame, &model, !unwanted)).is_err() {
             // The terminal is gone, and nobody is there to be told.
@@ -153,27 +153,27 @@ async fn watch(mut calls: Calls, mut model: Model, mut happened: Receiver<Happen
         let next = tokio::select! {
             answered = calls.next() => Next::Answered(answered),
             event = happened.recv() => Next::Happened(event),
-            () = until(begun, model.cluster.next_round()) => continue,
+            () = sleep_until(start, model.cluster.next_round()) => continue,
         };
         match next {
             Next::Answered(first) => {
                 // Nodes answer together: they are drawn together.
                 let mut answered = Some(first);
                 while let Some((query, answer)) = answered {
-                    model.cluster.on_answer(begun.elapsed(), &query, answer);
+                    model.cluster.on_answer(start.elapsed(), &query, answer);
                     answered = calls.next_ready();
                 }
             }
             Next::Happened(Some(Happened::Pressed(press))) => {
                 match model.on_press(press, draw::overflow(&model, screen.area())) {
-                    Wish::Stay => {}
-                    Wish::Leave => return Ok(ExitCode::SUCCESS),
-                    Wish::Suspend => suspend(&mut screen).await,
+                    LoopControl::Stay => {}
+                    LoopControl::Leave => return Ok(ExitCode::SUCCESS),
+                    LoopControl::Suspend => suspend(&mut screen).await,
                 }
             }
             Next::Happened(Some(Happened::Resized)) => {}
             Next::Happened(Some(Happened::Continued)) => screen.forget(),
-            Next::Happened(Some(Happened::Ended(signal))) => {
+            Next::Happened(Some(Happened::Terminated(signal))) => {
                 return Ok(ExitCode::from(u8::try_from(128 + signal).unwrap_or(outcome::FAILED)));
             }
             Next::Happened(None) => return Ok(ExitCode::SUCCESS),
@@ -182,7 +182,7 @@ async fn watch(mut calls: Calls, mut model: Model, mut happened: Receiver<Happen
 }
 
 enum Next {
-    Answered(Answered),
+    Answered(Completion),
     Happened(Option<Happened>),
 }
 
@@ -194,8 +194,8 @@ async fn suspend(screen: &mut Screen) {
     }
 }
 
-async fn until(begun: Instant, time: Duration) {
-    tokio::time::sleep_until((begun + time).into()).await;
+async fn sleep_until(start: Instant, time: Duration) {
+    tokio::time::sleep_until((start + time).into()).await;
 }
 
 #[expect(clippy::disallowed_methods, reason = "speeds are counts by the second, and the model is told the time")]

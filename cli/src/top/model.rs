@@ -2,9 +2,9 @@
 //!
 //! It takes the keys pressed. Must not know the keyboard, terminals, nor how a cluster is asked.
 
-use super::cluster::Cluster;
+use super::cluster::ClusterMonitor;
 use super::columns::{self, Column};
-use super::node::Row;
+use super::node::NodeRow;
 
 /// What was pressed, whichever key it is on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,7 +28,7 @@ pub(super) enum Press {
 
 /// What that asks of the process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Wish {
+pub(super) enum LoopControl {
     Stay,
     Leave,
     Suspend,
@@ -49,7 +49,7 @@ pub(super) const PARTS: [Part; 3] = [Part::HotKeys, Part::Slow, Part::Statistics
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Page {
     pub(super) node: String,
-    pub(super) part: Part,
+    pub(super) tab: Part,
     /// Lines above the first that is shown.
     pub(super) above: usize,
 }
@@ -57,7 +57,7 @@ pub(super) struct Page {
 /// See the top of the file.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Model {
-    pub(super) cluster: Cluster,
+    pub(super) cluster: ClusterMonitor,
     pub(super) sorted_by: Column,
     pub(super) is_reversed: bool,
     /// By name: it stays the chosen one wherever it moves.
@@ -68,27 +68,27 @@ pub(super) struct Model {
 
 impl Model {
     /// Of a cluster of which nothing is known yet.
-    pub(super) fn new(cluster: Cluster) -> Self {
+    pub(super) fn new(cluster: ClusterMonitor) -> Self {
         Self { cluster, sorted_by: Column::Name, is_reversed: false, chosen: None, page: None, has_help: false }
     }
 
     /// The table, in its order.
-    pub(super) fn rows(&self) -> Vec<Row> {
+    pub(super) fn rows(&self) -> Vec<NodeRow> {
         let mut rows = self.cluster.rows();
         rows.sort_by(|left, right| self.sorted_by.compare(left, right, self.is_reversed));
         rows
     }
 
     /// Where the chosen node is among these.
-    pub(super) fn chosen(&self, rows: &[Row]) -> usize {
+    pub(super) fn chosen(&self, rows: &[NodeRow]) -> usize {
         rows.iter().position(|row| Some(&row.name) == self.chosen.as_ref()).unwrap_or_default()
     }
 
     /// Does what was pressed. `overflow` is how many lines of an open page do not fit.
-    pub(super) fn on_press(&mut self, press: Press, overflow: usize) -> Wish {
+    pub(super) fn on_press(&mut self, press: Press, overflow: usize) -> LoopControl {
         match press {
-            Press::Leave => return Wish::Leave,
-            Press::Suspend => return Wish::Suspend,
+            Press::Leave => return LoopControl::Leave,
+            Press::Suspend => return LoopControl::Suspend,
             Press::Help => self.has_help = !self.has_help,
             _ if self.has_help => self.has_help = false,
             Press::Usage => self.cluster.set_polls_usage(!self.cluster.polls_usage()),
@@ -98,7 +98,7 @@ impl Model {
                 None => self.on_table(press),
             },
         }
-        Wish::Stay
+        LoopControl::Stay
     }
 
     fn on_table(&mut self, press: Press) {
@@ -122,19 +122,19 @@ impl Model {
             && let Some(node) = self.chosen.clone()
         {
             self.cluster.look_into(Some(&node));
-            self.page = Some(Page { node, part: Part::HotKeys, above: 0 });
+            self.page = Some(Page { node, tab: Part::HotKeys, above: 0 });
         }
     }
 
-    fn sort_beside(&mut self, steps: usize, rows: &[Row]) {
+    fn sort_beside(&mut self, steps: usize, rows: &[NodeRow]) {
         let next = self.sorted_by.beside(steps);
         let column = if next.is_unused(rows) { next.beside(steps) } else { next };
         (self.sorted_by, self.is_reversed) = (column, false);
     }
 
     fn on_page(&mut self, page: Page, press: Press, overflow: usize) -> Option<Page> {
-        let at = PARTS.iter().position(|part| *part == page.part).unwrap_or_default();
-        let switch_tab = |steps: usize| Page { part: PARTS[(at + steps) % PARTS.len()], above: 0, ..page.clone() };
+        let at = PARTS.iter().position(|tab| *tab == page.tab).unwrap_or_default();
+        let switch_tab = |steps: usize| Page { tab: PARTS[(at + steps) % PARTS.len()], above: 0, ..page.clone() };
         match press {
             Press::Back => {
                 self.cluster.look_into(None);

@@ -8,9 +8,9 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::format::plain;
-use super::query::{Group, Kind, Reply, Trouble};
-use super::sample::{Sample, Series, Speed, Stats, parse_stat};
-use super::view::Member;
+use super::query::{Group, PollErrorKind, Reply, Trouble};
+use super::sample::{CounterSample, Series, Speed, Stats, parse_stat};
+use super::view::MemberView;
 
 /// By then all members know that one has failed. If they still see a node alive that does not answer here, the way to it is
 /// what fails.
@@ -18,7 +18,7 @@ const AGREED: Duration = Duration::from_secs(5);
 
 /// What the table shows of a node. Figures that nobody knows are missing.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
-pub(super) struct Row {
+pub(super) struct NodeRow {
     pub(super) name: String,
     pub(super) state: String,
     pub(super) zone: String,
@@ -58,7 +58,7 @@ enum Reach {
 /// See the top of the file.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Node {
-    pub(super) member: Member,
+    pub(super) member: MemberView,
     /// The server that told of the cluster, if this is the node behind it: another way to it.
     pub(super) seed_address: Option<String>,
     /// It is to be asked, as soon as it has answered the last question.
@@ -66,7 +66,7 @@ pub(super) struct Node {
     pub(super) is_pending: bool,
     way: usize,
     reach: Reach,
-    own: Series,
+    direct: Series,
     reported: Series,
     /// Its last answers.
     answers: BTreeMap<Group, Reply>,
@@ -100,9 +100,9 @@ impl Node {
     }
 
     /// Takes what the cluster says.
-    pub(super) fn on_member(&mut self, member: Member, now: Duration) {
+    pub(super) fn on_member(&mut self, member: MemberView, now: Duration) {
         match member.load {
-            Some(load) => self.reported.push(Sample { at: now, load, evictions: None }),
+            Some(load) => self.reported.push(CounterSample { at: now, load, evictions: None }),
             None => self.reported = Series::default(),
         }
         self.member = member;
@@ -117,18 +117,18 @@ impl Node {
         });
         if let Some(other) = other {
             let why = format!("{other} answers there instead");
-            return self.on_trouble(Trouble { kind: Kind::Unwilling, why }, now);
+            return self.on_trouble(Trouble { kind: PollErrorKind::Unwilling, why }, now);
         }
-        let Some(sample) = stats_of(Group::Counts).and_then(|stats| Sample::of(stats, now)) else {
+        let Some(sample) = stats_of(Group::Counts).and_then(|stats| CounterSample::from_stats(stats, now)) else {
             let why = "its statistics are not those of memcached".to_owned();
-            return self.on_trouble(Trouble { kind: Kind::Unwilling, why }, now);
+            return self.on_trouble(Trouble { kind: PollErrorKind::Unwilling, why }, now);
         };
         self.reach = Reach::Answers;
         for (group, stats) in groups {
             if group == Group::Counts {
                 let passed = now.saturating_sub(std::mem::replace(&mut self.counted_at, now));
                 self.earlier = self.answers.remove(&group).and_then(Result::ok).map(|before| (before, passed));
-                self.own.push(sample);
+                self.direct.push(sample);
             }
             self.answers.insert(group, stats);
         }
@@ -146,7 +146,7 @@ impl Node {
         // Another way, where there is one, is tried at once.
         self.is_due |= !self.way.is_multiple_of(self.ways().len().max(1));
         // Whoever answers next may have started anew, and know more.
-        (self.own, self.earlier) = (Series::default(), None);
+        (self.direct, self.earlier) = (Series::default(), None);
         self.answers.clear();
     }
 
@@ -164,9 +164,9 @@ impl Node {
         };
         let is_seen = !reported.is_empty() && seen_at.is_some_and(|seen_at| !is_loss || seen_at >= since + AGREED);
         match kind {
-            Kind::Gone if !is_seen => "failed",
+            PollErrorKind::Gone if !is_seen => "failed",
             _ if reported == "suspect" => reported,
-            Kind::Silent => "silent",
+            PollErrorKind::Silent => "silent",
             _ => "unreachable",
         }
     }
@@ -184,7 +184,7 @@ impl Node {
     pub(super) fn is_measured(&self) -> bool {
         match &self.reach {
             Reach::Unasked => self.address().is_none(),
-            Reach::Answers => self.own.speed.is_some(),
+            Reach::Answers => self.direct.speed.is_some(),
             Reach::Troubled { .. } => !self.is_due && (self.reported.last.is_none() || self.reported.speed.is_some()),
         }
     }
@@ -208,16 +208,16 @@ impl Node {
     }
 
     /// What the table shows.
-    pub(super) fn row(&self, seen_at: Option<Duration>) -> Row {
+    pub(super) fn row(&self, seen_at: Option<Duration>) -> NodeRow {
         let state = self.state(seen_at).to_owned();
         // What a process last said of itself is gone with it.
         let runs = self.reach == Reach::Answers || !matches!(state.as_str(), "failed" | "restarting");
-        let series = if self.own.last.is_some() { self.own } else { self.reported };
+        let series = if self.direct.last.is_some() { self.direct } else { self.reported };
         let load = series.last.filter(|_| runs).map(|sample| sample.load);
         let speed = series.speed.filter(|_| runs);
         let disks = load.filter(|load| load.disk_limit_bytes > 0 || load.disks_failing > 0);
         let latency = self.stats(Group::Latency).filter(|_| runs);
-        Row {
+        NodeRow {
             name: self.member.name.clone(),
             state,
             zone: self.member.zone.clone(),

@@ -9,7 +9,7 @@ use percent_encoding::percent_decode_str;
 use super::columns::Column;
 use super::format::{age, count, micros, plain, spaced_micros};
 use super::model::Part;
-use super::node::{Node, Row};
+use super::node::{Node, NodeRow};
 use super::query::Group;
 use super::sample::{Stats, parse_stat};
 
@@ -53,7 +53,7 @@ pub(super) fn refused(group: Group, words: &str) -> String {
 }
 
 /// What stands above the parts, a piece each.
-pub(super) fn summary(node: &Node, row: &Row) -> Vec<String> {
+pub(super) fn summary(node: &Node, row: &NodeRow) -> Vec<String> {
     let count_of = |name| parse_stat(node.stats(Group::Counts)?, name);
     let cell = |(name, column): (&str, Column)| format!("{name} {}", column.cell(row));
     let time =

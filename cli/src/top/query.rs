@@ -60,13 +60,13 @@ pub(super) enum PollResponse {
 /// Why there is none.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Trouble {
-    pub(super) kind: Kind,
+    pub(super) kind: PollErrorKind,
     pub(super) why: String,
 }
 
 /// What that says of a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Kind {
+pub(super) enum PollErrorKind {
     /// Nobody is there.
     Gone,
     /// It takes too long.

@@ -21,16 +21,16 @@ pub(super) fn parse_stat(stats: &[(String, String)], stat: &str) -> Option<u64> 
 
 /// Counts at one moment.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(super) struct Sample {
+pub(super) struct CounterSample {
     pub(super) at: Duration,
     pub(super) load: Load,
     /// Not in the status of a cluster.
     pub(super) evictions: Option<u64>,
 }
 
-impl Sample {
+impl CounterSample {
     /// What a node says of itself; `None` if that is no memcached's answer.
-    pub(super) fn of(stats: &[(String, String)], at: Duration) -> Option<Self> {
+    pub(super) fn from_stats(stats: &[(String, String)], at: Duration) -> Option<Self> {
         let count = |name| parse_stat(stats, name).unwrap_or_default();
         let load = Load {
             items: parse_stat(stats, "curr_items")?,
@@ -58,7 +58,7 @@ pub(super) struct Speed {
 
 impl Speed {
     /// `None` if counts have shrunk: they began anew.
-    fn between(then: &Sample, now: &Sample) -> Option<Self> {
+    fn between(then: &CounterSample, now: &CounterSample) -> Option<Self> {
         let seconds = now.at.saturating_sub(then.at).as_secs_f64();
         let grown = |now: u64, then: u64| Some(now.checked_sub(then)? as f64 / seconds);
         Some(Self {
@@ -79,13 +79,13 @@ impl Speed {
 /// The last sample of a node, and its speed since the one before.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(super) struct Series {
-    pub(super) last: Option<Sample>,
+    pub(super) last: Option<CounterSample>,
     pub(super) speed: Option<Speed>,
 }
 
 impl Series {
     /// Takes the next sample.
-    pub(super) fn push(&mut self, next: Sample) {
+    pub(super) fn push(&mut self, next: CounterSample) {
         let Some(last) = self.last.replace(next) else { return };
         if next.at.saturating_sub(last.at) < SHORTEST {
             // The speed counts from the earlier one still.
@@ -119,7 +119,9 @@ pub(super) mod tests {
     fn a_speed_counts_from_the_sample_before() {
         let mut series = Series::default();
         let mut push = |ms, gets, hits| {
-            series.push(Sample::of(&stats(gets, hits, gets), Duration::from_millis(ms)).expect("a sample"));
+            series.push(
+                CounterSample::from_stats(&stats(gets, hits, gets), Duration::from_millis(ms)).expect("a sample"),
+            );
             series.speed.map(|speed| (speed.operations, speed.hits, speed.hit_rate(), speed.evictions))
         };
         assert_eq!(push(0, 100, 90), None);
@@ -128,6 +130,6 @@ pub(super) mod tests {
         assert_eq!(push(1500, 200, 180), Some((0.0, 0.0, None, Some(0.0))));
         assert_eq!(push(2500, 10, 10), None, "the node has started anew");
         assert_eq!(push(3500, 20, 20), Some((10.0, 10.0, Some(1.0), Some(10.0))));
-        assert_eq!(Sample::of(&[], Duration::ZERO), None);
+        assert_eq!(CounterSample::from_stats(&[], Duration::ZERO), None);
     }
 }

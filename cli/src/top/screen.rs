@@ -26,11 +26,11 @@ impl Screen {
     pub(super) fn open() -> io::Result<Self> {
         static ONCE: Once = Once::new();
         ONCE.call_once(|| {
-            let before = panic::take_hook();
+            let previous = panic::take_hook();
             // Else the words of a panic end with the screen that they were written to.
             panic::set_hook(Box::new(move |panicked| {
                 restore();
-                before(panicked);
+                previous(panicked);
             }));
         });
         let mut screen = Self { terminal: Terminal::new(CrosstermBackend::new(stdout()))?, is_open: false };

@@ -4,7 +4,7 @@
 
 /// See the top of the file.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) struct Sources {
+pub(super) struct StatusSources {
     given: Vec<String>,
     /// Where the members' clients find them, as far as no user named them.
     learnt: Vec<String>,
@@ -14,7 +14,7 @@ pub(super) struct Sources {
     trouble: Option<String>,
 }
 
-impl Sources {
+impl StatusSources {
     /// Those that the user named, at least one.
     pub(super) fn new(given: &[String]) -> Self {
         let current = given.first().cloned().unwrap_or_default();
@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn the_next_known_server_is_queried() {
-        let mut sources = Sources::new(&["a:1".to_owned(), "b:1".to_owned()]);
+        let mut sources = StatusSources::new(&["a:1".to_owned(), "b:1".to_owned()]);
         assert!(sources.on_trouble("refused") && sources.current() == "b:1");
         assert!(!sources.on_trouble("no answer") && sources.current() == "a:1");
         assert_eq!(sources.trouble(), Some("a:1: refused; b:1: no answer"));

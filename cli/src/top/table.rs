@@ -4,31 +4,31 @@
 
 use serde_json::json;
 
-use super::cluster::Cluster;
+use super::cluster::ClusterMonitor;
 use super::columns::{Column, Fit};
-use super::node::Row;
+use super::node::NodeRow;
 use super::usage::ClusterUsage;
 
-fn rows(cluster: &Cluster) -> Vec<Row> {
+fn rows(cluster: &ClusterMonitor) -> Vec<NodeRow> {
     let mut rows = cluster.rows();
     rows.sort_by(|left, right| Column::Name.compare(left, right, false));
     rows
 }
 
 /// A line for each node, and one for each that could not be asked. Then the usage, if it was asked for.
-pub(super) fn text(cluster: &Cluster) -> String {
+pub(super) fn text(cluster: &ClusterMonitor) -> String {
     let rows = rows(cluster);
     let mut lines = Vec::new();
     if rows.is_empty() {
         lines.push(cluster.trouble().unwrap_or_else(|| "no nodes".to_owned()));
     } else {
-        let fit = Fit::of(&rows, None, usize::MAX);
-        lines.push(fit.line(|column| column.head().to_owned()));
+        let fit = Fit::new(&rows, None, usize::MAX);
+        lines.push(fit.line(|column| column.header().to_owned()));
         lines.extend(rows.iter().map(|row| fit.line(|column| column.cell(row))));
     }
     lines.extend(rows.iter().filter_map(|row| Some(format!("{}: {}", row.name, row.trouble.as_ref()?))));
     if cluster.polls_usage() {
-        let usage = ClusterUsage::of(cluster);
+        let usage = ClusterUsage::new(cluster);
         lines.extend([String::new(), usage.title()]);
         lines.extend(usage.notes.iter().cloned());
         for table in usage.tables(usize::MAX) {
@@ -39,7 +39,7 @@ pub(super) fn text(cluster: &Cluster) -> String {
 }
 
 /// The same with exact figures.
-pub(super) fn json(cluster: &Cluster) -> String {
-    let usage = cluster.polls_usage().then(|| ClusterUsage::of(cluster).report);
+pub(super) fn json(cluster: &ClusterMonitor) -> String {
+    let usage = cluster.polls_usage().then(|| ClusterUsage::new(cluster).report);
     format!("{}\n", json!({ "cluster": cluster.name(), "nodes": rows(cluster), "usage": usage }))
 }

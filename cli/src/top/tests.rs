@@ -6,10 +6,10 @@ use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::layout::Rect;
 
-use super::cluster::Cluster;
+use super::cluster::ClusterMonitor;
 use super::draw::{HELP_KEYS, PAGE_KEYS, TABLE_KEYS, USAGE_KEYS, draw, overflow};
-use super::model::{Model, Press, Wish};
-use super::query::{About, Group, Kind, PollQuery, PollResponse, Reply, Trouble};
+use super::model::{LoopControl, Model, Press};
+use super::query::{About, Group, PollErrorKind, PollQuery, PollResponse, Reply, Trouble};
 use super::sample::tests::stats;
 
 /// A cluster of three as it answers, and the time.
@@ -27,7 +27,7 @@ struct Scenario {
 
 impl Scenario {
     fn new() -> Self {
-        let cluster = Cluster::new(&["n1:1".to_owned()], Duration::from_secs(1));
+        let cluster = ClusterMonitor::new(&["n1:1".to_owned()], Duration::from_secs(1));
         Self {
             model: Model::new(cluster),
             now: Duration::ZERO,
@@ -66,7 +66,7 @@ impl Scenario {
     fn respond(&self, query: &PollQuery) -> Result<PollResponse, Trouble> {
         let number: usize = query.address[1..2].parse().expect("n1:1");
         if !self.alive[number - 1] {
-            return Err(Trouble { kind: Kind::Gone, why: "connection refused".to_owned() });
+            return Err(Trouble { kind: PollErrorKind::Gone, why: "connection refused".to_owned() });
         }
         let About::Node(name, groups) = &query.about else {
             let member = |number: usize| {
@@ -107,7 +107,7 @@ impl Scenario {
         }
     }
 
-    fn press(&mut self, press: Press) -> Wish {
+    fn press(&mut self, press: Press) -> LoopControl {
         let area = Rect::new(0, 0, self.size.0, self.size.1);
         let wish = self.model.on_press(press, overflow(&self.model, area));
         self.answer();
@@ -202,7 +202,7 @@ fn when_nobody_answers_all_are_queried_again_each_round() {
 #[test]
 fn the_page_of_a_node_has_all_that_it_reports() {
     let mut scenario = Scenario::new().after(2);
-    assert_eq!(scenario.press(Press::Enter), Wish::Stay);
+    assert_eq!(scenario.press(Press::Enter), LoopControl::Stay);
     let text = scenario.drawn(80, 24);
     assert!(text.starts_with("n1: alive\nn1:1  zone z  memory 1M/64M  items 12  ops/s "), "{text}");
     assert!(text.contains("[Hot keys] Slow Statistics\nREADS KEY\n  12k foo bar\n"), "{text}");
@@ -291,13 +291,16 @@ fn the_chosen_node_stays_chosen_wherever_it_moves() {
     scenario.press(Press::Move(-1));
     assert_eq!(name(&scenario), "n3");
     // By operations a second: the third is the busiest.
-    (0..5).for_each(|_| assert_eq!(scenario.press(Press::Right), Wish::Stay));
+    (0..5).for_each(|_| assert_eq!(scenario.press(Press::Right), LoopControl::Stay));
     let names: Vec<String> = scenario.model.rows().into_iter().map(|row| row.name).collect();
     assert_eq!((names.join(" ").as_str(), name(&scenario).as_str()), ("n3 n2 n1", "n3"));
     scenario.press(Press::Move(-5));
     scenario.press(Press::Move(50));
     assert_eq!(name(&scenario), "n1");
-    assert_eq!((scenario.press(Press::Suspend), scenario.press(Press::Leave)), (Wish::Suspend, Wish::Leave));
+    assert_eq!(
+        (scenario.press(Press::Suspend), scenario.press(Press::Leave)),
+        (LoopControl::Suspend, LoopControl::Leave)
+    );
 }
 
 #[test]
@@ -315,16 +318,16 @@ fn every_size_can_be_drawn() {
             0 => scenario = scenario.after(2),
             1 => scenario.alive = [false, true, false],
             2 => scenario = scenario.after(1),
-            3 => assert_eq!(scenario.press(Press::Enter), Wish::Stay),
-            4 => assert_eq!(scenario.press(Press::Usage), Wish::Stay),
-            _ => assert_eq!(scenario.press(Press::Help), Wish::Stay),
+            3 => assert_eq!(scenario.press(Press::Enter), LoopControl::Stay),
+            4 => assert_eq!(scenario.press(Press::Usage), LoopControl::Stay),
+            _ => assert_eq!(scenario.press(Press::Help), LoopControl::Stay),
         }
     }
 }
 
 #[test]
 fn servers_without_a_cluster_are_rows_too() {
-    let mut cluster = Cluster::new(&["a:1".to_owned(), "b:1".to_owned()], Duration::from_secs(1));
+    let mut cluster = ClusterMonitor::new(&["a:1".to_owned(), "b:1".to_owned()], Duration::from_secs(1));
     for second in 1..4 {
         let now = Duration::from_secs(second);
         cluster.on_time(now);
@@ -337,7 +340,7 @@ fn servers_without_a_cluster_are_rows_too() {
                 let answer = match &query.about {
                     About::Cluster => Ok(PollResponse::Cluster(None)),
                     About::Node(..) if query.address == "b:1" => {
-                        Err(Trouble { kind: Kind::Unwilling, why: "a login".to_owned() })
+                        Err(Trouble { kind: PollErrorKind::Unwilling, why: "a login".to_owned() })
                     }
                     About::Node(..) => Ok(PollResponse::Node(vec![
                         (Group::Counts, Ok(stats(second * 10, second, 0))),

@@ -2,7 +2,7 @@
 
 use memring_server::{UsageReport, UsageRow};
 
-use super::cluster::Cluster;
+use super::cluster::ClusterMonitor;
 use super::format::{bytes, count, percent, plain};
 use super::page::refused;
 use super::query::Group;
@@ -15,13 +15,13 @@ pub(super) struct ClusterUsage {
 }
 
 /// A table's head and its rows, the busiest first.
-pub(super) struct Table {
+pub(super) struct UsageTable {
     pub(super) head: String,
     pub(super) rows: Vec<String>,
 }
 
 impl ClusterUsage {
-    pub(super) fn of(cluster: &Cluster) -> Self {
+    pub(super) fn new(cluster: &ClusterMonitor) -> Self {
         let (mut reports, mut notes) = (Vec::new(), Vec::new());
         for node in cluster.nodes() {
             let note = match node.answer(Group::Usage) {
@@ -46,13 +46,13 @@ impl ClusterUsage {
     }
 
     /// The tables that have rows, in at most `lines` lines with an empty line before each.
-    pub(super) fn tables(&self, mut lines: usize) -> Vec<Table> {
+    pub(super) fn tables(&self, mut lines: usize) -> Vec<UsageTable> {
         let UsageReport { clients, users, prefixes, .. } = &self.report;
         let kinds = [("CLIENT", clients), ("USER", users), ("PREFIX", prefixes)];
-        let mut tables: Vec<(Table, &[UsageRow])> = Vec::new();
+        let mut tables: Vec<(UsageTable, &[UsageRow])> = Vec::new();
         for (kind, rows) in kinds.into_iter().filter(|(_, rows)| !rows.is_empty()) {
             lines = lines.saturating_sub(2);
-            tables.push((Table { head: format!("OPS/S BYTES/S  HIT% {kind}"), rows: Vec::new() }, rows));
+            tables.push((UsageTable { head: format!("OPS/S BYTES/S  HIT% {kind}"), rows: Vec::new() }, rows));
         }
         // Each table takes a row in turn, so that a short one leaves its lines to the others.
         for rank in 0..tables.iter().map(|(_, rows)| rows.len()).max().unwrap_or(0) {

@@ -18,13 +18,13 @@ pub(super) struct View {
     pub(super) node: String,
     /// Why there is no ring yet.
     pub(super) waiting: Option<String>,
-    pub(super) members: Vec<Member>,
+    pub(super) members: Vec<MemberView>,
 }
 
 /// One node of it.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Member {
+pub(super) struct MemberView {
     pub(super) name: String,
     pub(super) state: String,
     pub(super) zone: String,
@@ -55,7 +55,7 @@ pub(super) struct Load {
 
 impl View {
     /// Reads the JSON. Its text does nothing to a terminal.
-    pub(super) fn of(json: &str) -> Result<Self, String> {
+    pub(super) fn parse(json: &str) -> Result<Self, String> {
         let mut view: Self = serde_json::from_str(json).map_err(|error| format!("cannot parse the answer: {error}"))?;
         view.members.truncate(MEMBERS_MAX);
         let members =
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn a_view_is_read_whatever_else_it_has() {
-        let view = View::of(
+        let view = View::parse(
             r#"{"cluster": "a\u001bb", "node": "n1", "later": 1, "members": [
                 {"name": "n1", "state": "alive", "client": "127.0.0.1:11211", "items": 1, "bytes": 2, "limit_bytes": 3,
                  "get_hits": 4, "get_misses": 5, "operations": 6}, {"name": "n2", "state": "failed", "client": null}]}"#,
@@ -82,6 +82,6 @@ mod tests {
         assert_eq!((view.cluster.as_str(), view.members.len()), ("a\\u{1b}b", 2));
         assert_eq!(view.members[0].load.map(|load| load.operations), Some(6));
         assert_eq!((view.members[1].load, &view.members[1].client), (None, &None));
-        assert!(View::of("<html>").expect_err("no JSON").starts_with("cannot parse the answer: "));
+        assert!(View::parse("<html>").expect_err("no JSON").starts_with("cannot parse the answer: "));
     }
 }

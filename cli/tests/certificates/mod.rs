@@ -18,12 +18,12 @@ pub(crate) struct Authority {
 pub(crate) fn for_days(days: u64) -> Validity {
     #[expect(clippy::disallowed_methods, reason = "certificates are checked against the real time")]
     let now = SystemTime::now();
-    Validity { now, lasts: Duration::from_secs(days * 24 * 60 * 60) }
+    Validity { now, duration: Duration::from_secs(days * 24 * 60 * 60) }
 }
 
 /// What ended long ago.
 pub(crate) fn ended() -> Validity {
-    Validity { now: SystemTime::UNIX_EPOCH + Duration::from_secs(1_500_000_000), lasts: Duration::from_secs(60) }
+    Validity { now: SystemTime::UNIX_EPOCH + Duration::from_secs(1_500_000_000), duration: Duration::from_secs(60) }
 }
 
 impl Authority {

@@ -127,8 +127,8 @@ impl Node {
         let status = lines.iter().find(|line| line.starts_with('{')).expect("JSON");
         let status: serde_json::Value = serde_json::from_str(status).expect("JSON");
         let members = status["members"].as_array().expect("members");
-        let whole = members.iter().filter(|member| member["state"] == "alive" && member["synced"] == 1.0);
-        whole.filter_map(|member| Some(member["name"].as_str()?.to_owned())).collect()
+        let healthy = members.iter().filter(|member| member["state"] == "alive" && member["synced"] == 1.0);
+        healthy.filter_map(|member| Some(member["name"].as_str()?.to_owned())).collect()
     }
 }
 
@@ -139,12 +139,12 @@ fn lines(log: &Path) -> Vec<String> {
 }
 
 /// See the top of the file.
-pub(crate) struct Cluster {
+pub(crate) struct TlsCluster {
     pub(crate) files: Authority,
     pub(crate) nodes: Vec<Node>,
 }
 
-impl Cluster {
+impl TlsCluster {
     /// Three nodes that see each other whole.
     pub(crate) fn start() -> Self {
         Self::start_beside("", serve)

@@ -47,15 +47,17 @@ impl Client {
             };
             let link = view.link(server).expect("a server that may be asked has a link");
             match link.call(request(), call.attempt_deadline(), call.within).await {
-                Ok(answer) => return into_result(answer, read).map_err(|error| self.named(link.address(), error)),
+                Ok(answer) => {
+                    return into_result(answer, read).map_err(|error| self.with_server(link.address(), error));
+                }
                 Err(error) if call.should_retry(shared, &error) => (failure, last_server) = (error, Some(server)),
-                Err(error) => return Err(self.named(link.address(), error)),
+                Err(error) => return Err(self.with_server(link.address(), error)),
             }
         }
     }
 
     /// A server's error, with its name if that is wanted.
-    pub(super) fn named(&self, server: &str, error: Error) -> Error {
+    pub(super) fn with_server(&self, server: &str, error: Error) -> Error {
         if self.call_options.names_servers { error.at(server) } else { error }
     }
 
@@ -79,11 +81,11 @@ impl Client {
     }
 
     /// The limits of a call that begins now.
-    pub(super) fn begin_call(&self, view: &View, purpose: Purpose) -> Call {
+    pub(super) fn begin_call(&self, view: &View, purpose: Purpose) -> CallLimits {
         let may_retry = purpose == Purpose::Read || self.call_options.retries_writes;
         let has_others = view.topology.is_one_cache() && view.topology.servers().len() > 1;
         let within = self.call_options.deadline;
-        Call {
+        CallLimits {
             within,
             deadline: Instant::now() + within,
             attempt: if may_retry && has_others { self.shared.options.attempt } else { within },
@@ -94,7 +96,7 @@ impl Client {
 
 /// A call and its limits.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Call {
+pub(super) struct CallLimits {
     /// Its whole time, and its end.
     pub(super) within: Duration,
     deadline: Instant,
@@ -104,7 +106,7 @@ pub(super) struct Call {
     may_retry: bool,
 }
 
-impl Call {
+impl CallLimits {
     /// The end of the time for the present server.
     pub(super) fn attempt_deadline(&self) -> Instant {
         if self.attempt >= self.within { self.deadline } else { self.deadline.min(Instant::now() + self.attempt) }

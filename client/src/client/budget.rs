@@ -30,7 +30,7 @@ const RETRY_COST: u64 = 100;
 #[derive(Debug)]
 pub(crate) struct Budget {
     config: RetryBudget,
-    left: u64,
+    tokens: u64,
     calls: u64,
     filled_at: Duration,
 }
@@ -38,7 +38,7 @@ pub(crate) struct Budget {
 impl Budget {
     /// A full budget.
     pub(crate) fn new(config: RetryBudget) -> Self {
-        Self { config, left: u64::from(config.saved_max) * RETRY_COST, calls: 0, filled_at: Duration::ZERO }
+        Self { config, tokens: u64::from(config.saved_max) * RETRY_COST, calls: 0, filled_at: Duration::ZERO }
     }
 
     /// Takes one repeat, if there is one. `now` is the time since some fixed moment, and `calls` the number of all
@@ -52,11 +52,11 @@ impl Budget {
         if by_time > 0 {
             self.filled_at = now;
         }
-        let most = u64::from(self.config.saved_max) * RETRY_COST;
-        self.left = self.left.saturating_add(by_calls).saturating_add(by_time).min(most);
-        match self.left.checked_sub(RETRY_COST) {
-            Some(left) => {
-                self.left = left;
+        let capacity = u64::from(self.config.saved_max) * RETRY_COST;
+        self.tokens = self.tokens.saturating_add(by_calls).saturating_add(by_time).min(capacity);
+        match self.tokens.checked_sub(RETRY_COST) {
+            Some(tokens) => {
+                self.tokens = tokens;
                 true
             }
             None => false,

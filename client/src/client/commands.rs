@@ -58,8 +58,8 @@ impl Client {
         };
         Ok(move || match &encoded {
             Some((bytes, expected)) => {
-                let fits = AnswerValidator::ValueOf(Bytes::copy_from_slice(key));
-                LinkRequest::Encoded { bytes: bytes.clone(), expected: *expected, fits }
+                let is_valid = AnswerValidator::ValueOf(Bytes::copy_from_slice(key));
+                LinkRequest::Encoded { bytes: bytes.clone(), expected: *expected, validator: is_valid }
             }
             None => LinkRequest::Read { keys: [Bytes::copy_from_slice(key)].into(), with_cas },
         })
@@ -145,7 +145,7 @@ impl Client {
         flags: u32,
         exptime: i32,
     ) -> Result<CasOutcome, Error> {
-        let fits =
+        let is_valid =
             |answer: &Answer| matches!(answer, Answer::Stored | Answer::NotStored | Answer::Exists | Answer::NotFound);
         let outcome = |answer| match answer {
             Answer::Stored => Some(CasOutcome::Stored),
@@ -153,7 +153,7 @@ impl Client {
             Answer::Exists => Some(CasOutcome::Exists),
             _ => None,
         };
-        self.write(key, |request| request.store(verb, key, value, flags, exptime), fits, outcome).await
+        self.write(key, |request| request.store(verb, key, value, flags, exptime), is_valid, outcome).await
     }
 
     /// Adds to a number, modulo 2^64 (`incr`). Returns the sum, or `None` without an item.
@@ -169,20 +169,20 @@ impl Client {
     }
 
     async fn arithmetic(&self, direction: Direction, key: &[u8], delta: u64) -> Result<Option<u64>, Error> {
-        let fits = |answer: &Answer| matches!(answer, Answer::Number(_) | Answer::NotFound);
+        let is_valid = |answer: &Answer| matches!(answer, Answer::Number(_) | Answer::NotFound);
         let number = |answer| match answer {
             Answer::Number(number) => Some(Some(number)),
             Answer::NotFound => Some(None),
             _ => None,
         };
-        self.write(key, |request| request.arithmetic(direction, key, delta), fits, number).await
+        self.write(key, |request| request.arithmetic(direction, key, delta), is_valid, number).await
     }
 
     /// Gives an item a new exptime. Returns whether there is one.
     pub async fn touch(&self, key: impl AsRef<[u8]>, exptime: i32) -> Result<bool, Error> {
-        let fits = |answer: &Answer| matches!(answer, Answer::Touched | Answer::NotFound);
+        let is_valid = |answer: &Answer| matches!(answer, Answer::Touched | Answer::NotFound);
         let key = key.as_ref();
-        self.write(key, |request| request.touch(key, exptime), fits, |answer| Some(answer == Answer::Touched)).await
+        self.write(key, |request| request.touch(key, exptime), is_valid, |answer| Some(answer == Answer::Touched)).await
     }
 
     /// Lets an item live for so long from now. Returns whether there is one.
@@ -192,16 +192,16 @@ impl Client {
 
     /// Removes an item. Returns whether there was one.
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
-        let fits = |answer: &Answer| matches!(answer, Answer::Deleted | Answer::NotFound);
+        let is_valid = |answer: &Answer| matches!(answer, Answer::Deleted | Answer::NotFound);
         let key = key.as_ref();
-        self.write(key, |request| request.delete(key), fits, |answer| Some(answer == Answer::Deleted)).await
+        self.write(key, |request| request.delete(key), is_valid, |answer| Some(answer == Answer::Deleted)).await
     }
 
     async fn write<T>(
         &self,
         key: &[u8],
         add: impl FnOnce(&mut Pipeline) -> Result<(), Error>,
-        fits: fn(&Answer) -> bool,
+        is_valid: fn(&Answer) -> bool,
         read: impl FnOnce(Answer) -> Option<T>,
     ) -> Result<T, Error> {
         let mut request = Pipeline::new();
@@ -212,7 +212,8 @@ impl Client {
             let bytes_max = self.shared.options.request_bytes_max;
             return Err(Error::RequestTooLarge { bytes: bytes.len(), bytes_max });
         }
-        let request = || LinkRequest::Encoded { bytes: bytes.clone(), expected, fits: AnswerValidator::If(fits) };
+        let request =
+            || LinkRequest::Encoded { bytes: bytes.clone(), expected, validator: AnswerValidator::If(is_valid) };
         self.send(key, Purpose::Write, request, read).await
     }
 
@@ -243,13 +244,14 @@ impl Client {
 
     async fn flush(&self, request: Pipeline) -> Result<(), Error> {
         let (bytes, expected) = request.into_only();
-        let fits = |answer: &Answer| *answer == Answer::Ok;
-        let request = || LinkRequest::Encoded { bytes: bytes.clone(), expected, fits: AnswerValidator::If(fits) };
+        let is_valid = |answer: &Answer| *answer == Answer::Ok;
+        let request =
+            || LinkRequest::Encoded { bytes: bytes.clone(), expected, validator: AnswerValidator::If(is_valid) };
         if self.shared.view.load().topology.is_one_cache() {
             return self.send(b"", Purpose::Write, request, |_| Some(())).await;
         }
         for (server, flushed) in self.broadcast(request, |_| Some(())).await {
-            flushed.map_err(|error| self.named(&server, error))?;
+            flushed.map_err(|error| self.with_server(&server, error))?;
         }
         Ok(())
     }
@@ -264,8 +266,9 @@ impl Client {
         let mut request = Pipeline::new();
         request.stats(arguments)?;
         let (bytes, expected) = request.into_only();
-        let fits = |answer: &Answer| matches!(answer, Answer::Stats(_) | Answer::Reset | Answer::Ok);
-        let request = || LinkRequest::Encoded { bytes: bytes.clone(), expected, fits: AnswerValidator::If(fits) };
+        let is_valid = |answer: &Answer| matches!(answer, Answer::Stats(_) | Answer::Reset | Answer::Ok);
+        let request =
+            || LinkRequest::Encoded { bytes: bytes.clone(), expected, validator: AnswerValidator::If(is_valid) };
         let stats = |answer| match answer {
             Answer::Stats(stats) => Some(stats),
             _ => Some(Vec::new()),
@@ -281,14 +284,14 @@ impl Client {
     ) -> Vec<(String, Result<T, Error>)> {
         let (view, within) = (self.shared.view.load_full(), self.call_options.deadline);
         let deadline = Instant::now() + within;
-        let mut begun = Vec::new();
+        let mut pending = Vec::new();
         for link in view.links() {
-            begun.push((link.address().to_owned(), link.begin(request(), deadline).await));
+            pending.push((link.address().to_owned(), link.begin(request(), deadline).await));
         }
-        let mut answers = Vec::with_capacity(begun.len());
-        for (address, begun) in begun {
-            let answer = match begun {
-                Ok(begun) => begun.answer(deadline, within).await,
+        let mut answers = Vec::with_capacity(pending.len());
+        for (address, pending) in pending {
+            let answer = match pending {
+                Ok(pending) => pending.answer(deadline, within).await,
                 Err(error) => Err(error),
             };
             answers.push((address, answer.and_then(|answer| into_result(answer, &read))));

@@ -152,8 +152,9 @@ impl Client {
         request.set_level(self.call_options.level);
         request.lease(key, ttl_s, renew_s)?;
         let (bytes, expected) = request.into_only();
-        let fits = |answer: &Answer| matches!(answer, Answer::Leased(_));
-        let request = || LinkRequest::Encoded { bytes: bytes.clone(), expected, fits: AnswerValidator::If(fits) };
+        let is_valid = |answer: &Answer| matches!(answer, Answer::Leased(_));
+        let request =
+            || LinkRequest::Encoded { bytes: bytes.clone(), expected, validator: AnswerValidator::If(is_valid) };
         let leased = |answer| match answer {
             Answer::Leased(lease) => Some(lease),
             _ => None,
@@ -166,8 +167,9 @@ impl Client {
         request.set_level(self.call_options.level);
         request.release(key, cas, how)?;
         let (bytes, expected) = request.into_only();
-        let fits = |answer: &Answer| matches!(answer, Answer::Deleted | Answer::NotFound | Answer::Exists);
-        let request = || LinkRequest::Encoded { bytes: bytes.clone(), expected, fits: AnswerValidator::If(fits) };
+        let is_valid = |answer: &Answer| matches!(answer, Answer::Deleted | Answer::NotFound | Answer::Exists);
+        let request =
+            || LinkRequest::Encoded { bytes: bytes.clone(), expected, validator: AnswerValidator::If(is_valid) };
         self.send(key, Purpose::Write, request, |_| Some(())).await
     }
 }

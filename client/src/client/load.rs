@@ -168,7 +168,7 @@ impl Client {
                 }
             }
         };
-        let until = Instant::now() + loading.timeout;
+        let deadline = Instant::now() + loading.timeout;
         let renew_s = (loading.stale > Duration::ZERO).then(|| seconds(loading.stale));
         // Without a lease nothing is stored, because a delete during the load would go unnoticed.
         let mut lease = loop {
@@ -180,11 +180,11 @@ impl Client {
                         return Ok(read);
                     }
                     // One of those who find it removes it, and one of them loads a new one.
-                    if Instant::now() >= until || lease.delete_value().await.is_err() {
+                    if Instant::now() >= deadline || lease.delete_value().await.is_err() {
                         break Some(lease);
                     }
                 }
-                Leased { won: false, value: None, .. } if Instant::now() < until => sleep(POLL_INTERVAL).await,
+                Leased { won: false, value: None, .. } if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
                 _ => break Some(lease),
             }
         };

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use memring_protocol::text::is_sendable_key;
 
 use super::Client;
-use super::attempts::{Call, NO_SERVER, allows_second_round, into_result};
+use super::attempts::{CallLimits, NO_SERVER, allows_second_round, into_result};
 use super::view::View;
 use crate::answer::{Answer, Value};
 use crate::error::Error;
@@ -58,16 +58,16 @@ impl Client {
         let way = |index: usize| {
             (index, Route::of(&view.topology, &shared.options.zone, keys[index].as_ref(), Purpose::Read))
         };
-        let mut left: Group = (0..keys.len()).map(way).collect();
+        let mut remaining: Group = (0..keys.len()).map(way).collect();
         let mut unread = Vec::new();
         let (mut failure, mut last_server) = (Error::NotSent(NO_SERVER), None);
         let mut is_second_round = false;
-        while !left.is_empty() {
-            let (groups, unroutable) = by_server(&view, left);
-            left = Group::new();
+        while !remaining.is_empty() {
+            let (groups, unroutable) = by_server(&view, remaining);
+            remaining = Group::new();
             if !unroutable.is_empty() && !is_second_round && allows_second_round(&failure) {
                 is_second_round = true;
-                left.extend(unroutable.into_iter().map(way));
+                remaining.extend(unroutable.into_iter().map(way));
             } else {
                 unread.extend(unroutable);
             }
@@ -77,7 +77,11 @@ impl Client {
                     Err(error) => {
                         let retries = call.should_retry(shared, &error);
                         (failure, last_server) = (error, Some(server));
-                        if retries { left.extend(group) } else { unread.extend(group.iter().map(|(index, _)| *index)) }
+                        if retries {
+                            remaining.extend(group)
+                        } else {
+                            unread.extend(group.iter().map(|(index, _)| *index))
+                        }
                     }
                 }
             }
@@ -94,13 +98,13 @@ impl Client {
     async fn send_groups<K: AsRef<[u8]>>(
         &self,
         view: &View,
-        call: &Call,
+        call: &CallLimits,
         keys: &[K],
         with_cas: bool,
         groups: Vec<(usize, Group)>,
     ) -> Vec<(usize, Group, Result<Vec<Value>, Error>)> {
-        let until = call.attempt_deadline();
-        let mut begun = Vec::with_capacity(groups.len());
+        let deadline = call.attempt_deadline();
+        let mut pending = Vec::with_capacity(groups.len());
         for (server, group) in groups {
             let link = view.link(server).expect("a server that may be asked has a link");
             // With a level of its own each key needs its own request. They wait for each other only here.
@@ -110,16 +114,16 @@ impl Client {
                 let part: Group = group.by_ref().take(size).collect();
                 let request = self.group_request(keys, with_cas, &part);
                 let started = match request {
-                    Ok(request) => link.begin(request, until).await,
+                    Ok(request) => link.begin(request, deadline).await,
                     Err(error) => Err(error),
                 };
-                begun.push((server, part, started));
+                pending.push((server, part, started));
             }
         }
-        let mut outcomes = Vec::with_capacity(begun.len());
-        for (server, group, started) in begun {
+        let mut outcomes = Vec::with_capacity(pending.len());
+        for (server, group, started) in pending {
             let answer = match started {
-                Ok(started) => started.answer(until, call.within).await,
+                Ok(started) => started.answer(deadline, call.within).await,
                 Err(error) => Err(error),
             };
             outcomes.push((server, group, answer.and_then(|answer| into_result(answer, values_of))));

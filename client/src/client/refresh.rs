@@ -43,7 +43,7 @@ pub(super) async fn find(
     let mut links = Vec::new();
     for seed in seeds {
         let link = Arc::new(Link::new(seed, config, refresh_signal));
-        match discover(&link, &known(seeds, options, None)).await {
+        match discover(&link, &discovery_params(seeds, options, None)).await {
             Ok(topology) => {
                 links.push(link);
                 return Ok(View::of(topology, &links, config, refresh_signal));
@@ -55,7 +55,7 @@ pub(super) async fn find(
     Err(failure)
 }
 
-fn known<'a>(seeds: &'a [String], options: &Options, before: Option<&'a Topology>) -> DiscoveryParams<'a> {
+fn discovery_params<'a>(seeds: &'a [String], options: &Options, before: Option<&'a Topology>) -> DiscoveryParams<'a> {
     DiscoveryParams { seeds, hash: options.hash, before, within: options.attempt.min(options.deadline) }
 }
 
@@ -110,7 +110,7 @@ fn try_servers(shared: &ClientState, now: Instant) {
                 // The link notes the result.
                 let _ = link
                     .call(
-                        LinkRequest::Encoded { bytes, expected, fits: AnswerValidator::If(|_| true) },
+                        LinkRequest::Encoded { bytes, expected, validator: AnswerValidator::If(|_| true) },
                         Instant::now() + within,
                         within,
                     )
@@ -125,26 +125,26 @@ fn try_servers(shared: &ClientState, now: Instant) {
 async fn refresh(shared: &ClientState, round: usize) {
     let view = shared.view.load_full();
     let links: Vec<Arc<Link>> = view.links().cloned().collect();
-    let known = known(&shared.seeds, &shared.options, Some(&view.topology));
+    let params = discovery_params(&shared.seeds, &shared.options, Some(&view.topology));
     for offset in 0..links.len() {
         let link = &links[(round + offset) % links.len()];
         if !link.is_available() {
             continue;
         }
-        if let Ok(topology) = discover(link, &known).await {
-            return take(shared, &view, topology);
+        if let Ok(topology) = discover(link, &params).await {
+            return install(shared, &view, topology);
         }
     }
     for seed in shared.seeds.iter().filter(|seed| !links.iter().any(|link| link.address() == *seed)) {
         let link = Link::new(seed, &shared.link_config, &Arc::new(Notify::new()));
-        if let Ok(topology) = discover(&link, &known).await {
-            return take(shared, &view, topology);
+        if let Ok(topology) = discover(&link, &params).await {
+            return install(shared, &view, topology);
         }
     }
 }
 
 /// Uses a new topology, unless it equals the present one or is an earlier one of the same ring.
-fn take(shared: &ClientState, view: &View, topology: Topology) {
+fn install(shared: &ClientState, view: &View, topology: Topology) {
     if topology == *view.topology || is_outdated(&view.topology, &topology) {
         return;
     }

@@ -104,14 +104,14 @@ impl Value {
 }
 
 fn wrong(key: &[u8], what: &str, error: &serde_json::Error) -> Error {
-    let shown = |text: &str, chars_max| -> String {
+    let escape = |text: &str, chars_max| -> String {
         text.chars()
             .take(chars_max)
             .map(|letter| if letter.is_control() { letter.escape_default().to_string() } else { letter.into() })
             .collect()
     };
-    let why = format!("{what}: {}", shown(&error.to_string(), REASON_CHARS_MAX));
-    Error::Json { key: shown(&String::from_utf8_lossy(key), usize::MAX), why }
+    let why = format!("{what}: {}", escape(&error.to_string(), REASON_CHARS_MAX));
+    Error::Json { key: escape(&String::from_utf8_lossy(key), usize::MAX), why }
 }
 
 impl<T> Clone for Typed<T> {

@@ -111,9 +111,9 @@ impl Line {
         cas: Option<u64>,
         value: &[u8],
     ) -> Result<(), UnexpectedValue> {
-        let behind = self.entries[self.next..].iter().position(|entry| entry.key == key).ok_or(UnexpectedValue)?;
-        let entry = &mut self.entries[self.next + behind];
-        self.next += behind + 1;
+        let skipped = self.entries[self.next..].iter().position(|entry| entry.key == key).ok_or(UnexpectedValue)?;
+        let entry = &mut self.entries[self.next + skipped];
+        self.next += skipped + 1;
         let bytes = Bytes::copy_from_slice(value);
         let (last, others) = entry.waiters.split_last().expect("a key has been asked for by someone");
         for waiter in others {

@@ -58,7 +58,7 @@ pub(super) async fn drive(queue: Arc<Queue>, health: Arc<Health>, config: Driver
                 let mut session = DriverSession::new(stream.into(), &queue, &config);
                 let ended = session.run().await;
                 session.end(&ended);
-                if matches!(ended, Ended::Closed) {
+                if matches!(ended, SessionEnd::Closed) {
                     return;
                 }
                 health.on_lost();
@@ -90,7 +90,7 @@ async fn dial(config: &DriverConfig) -> Result<Stream, Error> {
 }
 
 /// How a connection has ended.
-enum Ended {
+enum SessionEnd {
     /// The queue was closed, and everything is answered.
     Closed,
     /// The server closed it while no answer was due, as servers do with idle connections.
@@ -131,21 +131,21 @@ impl<'a> DriverSession<'a> {
         }
     }
 
-    async fn run(&mut self) -> Ended {
+    async fn run(&mut self) -> SessionEnd {
         loop {
             // Read first: nothing new must begin on a connection that the server has closed.
             match self.read() {
                 Ok(true) => {}
-                Ok(false) if self.flight.is_empty() => return Ended::Idle,
-                Ok(false) => return Ended::Failed(Error::unanswered(&self.received)),
+                Ok(false) if self.flight.is_empty() => return SessionEnd::Idle,
+                Ok(false) => return SessionEnd::Failed(Error::unanswered(&self.received)),
                 Err(error) => return self.failed(error),
             }
-            self.take();
+            self.fill_batch();
             if let Err(error) = self.write() {
                 return self.failed(error);
             }
             if self.flight.is_empty() && self.queue.is_closed() && self.queue.is_empty() {
-                return Ended::Closed;
+                return SessionEnd::Closed;
             }
             if let Err(error) = self.wait().await {
                 return self.failed(error);
@@ -153,8 +153,8 @@ impl<'a> DriverSession<'a> {
         }
     }
 
-    fn failed(&self, error: Error) -> Ended {
-        Ended::Failed(error.of_server(&self.config.address))
+    fn failed(&self, error: Error) -> SessionEnd {
+        SessionEnd::Failed(error.of_server(&self.config.address))
     }
 
     /// Waits until there is work.
@@ -176,7 +176,7 @@ impl<'a> DriverSession<'a> {
         Ok(())
     }
 
-    fn take(&mut self) {
+    fn fill_batch(&mut self) {
         let capacity = BATCH_BYTES.saturating_sub(self.out.len());
         if capacity == 0 {
             return;
@@ -263,10 +263,10 @@ impl<'a> DriverSession<'a> {
     }
 
     /// Tells the callers whose answers were due how the connection has ended.
-    fn end(&mut self, ended: &Ended) {
+    fn end(&mut self, ended: &SessionEnd) {
         let error = match ended {
-            Ended::Failed(error) => error,
-            Ended::Closed | Ended::Idle => &Error::Closed,
+            SessionEnd::Failed(error) => error,
+            SessionEnd::Closed | SessionEnd::Idle => &Error::Closed,
         };
         let count = self.flight.fail(self.written, error);
         self.queue.on_answered(count);

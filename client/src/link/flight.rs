@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use memring_protocol::text::{ReplyLine, encode_get};
 
 use super::coalesce::Line;
-use super::queue::{AnswerValidator, Answered, Job, LinkRequest};
+use super::queue::{AnswerSender, AnswerValidator, Job, LinkRequest};
 use crate::answer::{Answer, PartialAnswer, refusal};
 use crate::error::Error;
 
@@ -23,8 +23,8 @@ struct SentRequest {
 
 #[derive(Debug)]
 enum RequestKind {
-    Line { line: Box<Line>, waiting: Vec<Answered> },
-    Said { partial: PartialAnswer, fits: AnswerValidator, answered: Answered },
+    Line { batch: Box<Line>, waiting: Vec<AnswerSender> },
+    Said { partial: PartialAnswer, validator: AnswerValidator, reply_to: AnswerSender },
 }
 
 impl RequestKind {
@@ -33,11 +33,11 @@ impl RequestKind {
             Self::Line { waiting, .. } => {
                 let count = waiting.len();
                 // A caller that has gone needs no answer.
-                waiting.into_iter().for_each(|answered| drop(answered.send(result())));
+                waiting.into_iter().for_each(|reply_to| drop(reply_to.send(result())));
                 count
             }
-            Self::Said { answered, .. } => {
-                let _ = answered.send(result());
+            Self::Said { reply_to, .. } => {
+                let _ = reply_to.send(result());
                 1
             }
         }
@@ -61,33 +61,36 @@ impl InFlight {
     /// Appends requests as bytes to `out`. Requests that wait at the same time have no order among them, so reads go
     /// last, joined to lines of several keys.
     pub(crate) fn say(&mut self, jobs: impl IntoIterator<Item = Job>, out: &mut BytesMut) {
-        let mut batches: Vec<(Box<Line>, Vec<Answered>)> = Vec::new();
-        for Job { request, answered } in jobs {
+        let mut batches: Vec<(Box<Line>, Vec<AnswerSender>)> = Vec::new();
+        for Job { request, reply_to } in jobs {
             match request {
                 LinkRequest::Read { keys, with_cas } => {
-                    let last = batches.iter_mut().rev().find(|(line, _)| line.with_cas() == with_cas);
-                    match last.filter(|(line, _)| line.has_capacity(with_cas, keys.len())) {
-                        Some((line, waiting)) => {
-                            line.add_reader(keys);
-                            waiting.push(answered);
+                    let last = batches.iter_mut().rev().find(|(batch, _)| batch.with_cas() == with_cas);
+                    match last.filter(|(batch, _)| batch.has_capacity(with_cas, keys.len())) {
+                        Some((batch, waiting)) => {
+                            batch.add_reader(keys);
+                            waiting.push(reply_to);
                         }
                         None => {
-                            let mut line = Box::new(Line::new(with_cas));
-                            line.add_reader(keys);
-                            batches.push((line, vec![answered]));
+                            let mut batch = Box::new(Line::new(with_cas));
+                            batch.add_reader(keys);
+                            batches.push((batch, vec![reply_to]));
                         }
                     }
                 }
-                LinkRequest::Encoded { bytes, expected, fits } => {
+                LinkRequest::Encoded { bytes, expected, validator } => {
                     out.extend_from_slice(&bytes);
-                    self.push(bytes.len(), RequestKind::Said { partial: PartialAnswer::new(expected), fits, answered });
+                    self.push(
+                        bytes.len(),
+                        RequestKind::Said { partial: PartialAnswer::new(expected), validator, reply_to },
+                    );
                 }
             }
         }
-        for (line, waiting) in batches {
+        for (batch, waiting) in batches {
             let before = out.len();
-            encode_get(line.keys(), line.with_cas(), out);
-            self.push(out.len() - before, RequestKind::Line { line, waiting });
+            encode_get(batch.keys(), batch.with_cas(), out);
+            self.push(out.len() - before, RequestKind::Line { batch, waiting });
         }
     }
 
@@ -102,16 +105,16 @@ impl InFlight {
             return Err(Error::OutOfProtocol("more answers than requests".to_owned()));
         };
         let answer = match &mut due.what {
-            RequestKind::Said { partial, fits, .. } => match partial.take(reply)? {
+            RequestKind::Said { partial, validator, .. } => match partial.take(reply)? {
                 None => return Ok(0),
-                Some(answer) if fits.allows(&answer) => answer,
+                Some(answer) if validator.allows(&answer) => answer,
                 Some(answer) => {
                     return Err(Error::OutOfProtocol(format!("{answer:?} does not answer the request")));
                 }
             },
-            RequestKind::Line { line, .. } => match reply {
+            RequestKind::Line { batch, .. } => match reply {
                 ReplyLine::Value { key, flags, cas, value } => {
-                    let due = line.on_value(key, flags, cas, value);
+                    let due = batch.on_value(key, flags, cas, value);
                     due.map_err(|_| Error::OutOfProtocol("a value that was not asked for".to_owned()))?;
                     return Ok(0);
                 }
@@ -128,12 +131,12 @@ impl InFlight {
 
     /// The first line is complete: its readers get their values.
     fn complete_batch(&mut self) -> usize {
-        let Some(SentRequest { what: RequestKind::Line { line, waiting }, .. }) = self.due.pop_front() else {
+        let Some(SentRequest { what: RequestKind::Line { batch, waiting }, .. }) = self.due.pop_front() else {
             unreachable!("a line is due");
         };
         let count = waiting.len();
-        for (answered, values) in waiting.into_iter().zip(line.finish()) {
-            let _ = answered.send(Ok(Answer::Values(values)));
+        for (reply_to, values) in waiting.into_iter().zip(batch.finish()) {
+            let _ = reply_to.send(Ok(Answer::Values(values)));
         }
         count
     }
@@ -169,23 +172,23 @@ mod tests {
     type Waiting = oneshot::Receiver<Result<Answer, Error>>;
 
     fn read(key: &'static str) -> (Job, Waiting) {
-        let (answered, answer) = oneshot::channel();
+        let (reply_to, answer) = oneshot::channel();
         (
             Job {
                 request: LinkRequest::Read { keys: [Bytes::from(key)].into_iter().collect(), with_cas: false },
-                answered,
+                reply_to,
             },
             answer,
         )
     }
 
     fn say(words: &'static str) -> (Job, Waiting) {
-        let (answered, answer) = oneshot::channel();
-        let fits = AnswerValidator::If(|answer| matches!(answer, Answer::Touched | Answer::Number(_)));
+        let (reply_to, answer) = oneshot::channel();
+        let validator = AnswerValidator::If(|answer| matches!(answer, Answer::Touched | Answer::Number(_)));
         (
             Job {
-                request: LinkRequest::Encoded { bytes: Bytes::from(words), expected: AnswerForm::Line, fits },
-                answered,
+                request: LinkRequest::Encoded { bytes: Bytes::from(words), expected: AnswerForm::Line, validator },
+                reply_to,
             },
             answer,
         )
@@ -200,12 +203,12 @@ mod tests {
     }
 
     fn hear(flight: &mut InFlight, mut replies: &[u8]) -> Result<usize, Error> {
-        let mut answered = 0;
+        let mut reply_to = 0;
         while let ReplyStep::Reply { consumed, reply } = parse_reply(replies) {
-            answered += flight.on_reply(reply)?;
+            reply_to += flight.on_reply(reply)?;
             replies = &replies[consumed..];
         }
-        Ok(answered)
+        Ok(reply_to)
     }
 
     fn outcomes(waiting: Vec<Waiting>) -> Vec<String> {

@@ -188,9 +188,9 @@ impl Link {
 
     /// Sends a request once there is room before `deadline`. The caller waits for the answer later.
     pub(crate) async fn begin(&self, request: LinkRequest, deadline: Instant) -> Result<Begun<'_>, Error> {
-        let (answered, answer) = oneshot::channel();
+        let (reply_to, answer) = oneshot::channel();
         let queue = &self.queues[connection_index(self.queues.len())];
-        match timeout_at(deadline, queue.put(Job { request, answered })).await {
+        match timeout_at(deadline, queue.put(Job { request, reply_to })).await {
             Ok(put) => put?,
             Err(_) => return Err(Error::NotSent("there was no room in the whole time of the call")),
         }

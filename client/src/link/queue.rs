@@ -24,7 +24,7 @@ pub(crate) struct QueueLimits {
 }
 
 /// Where an answer goes. The caller may be gone.
-pub(crate) type Answered = oneshot::Sender<Result<Answer, Error>>;
+pub(crate) type AnswerSender = oneshot::Sender<Result<Answer, Error>>;
 
 /// A request.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ pub(crate) enum LinkRequest {
         /// How its answer ends.
         expected: AnswerForm,
         /// The possible answers.
-        fits: AnswerValidator,
+        validator: AnswerValidator,
     },
 }
 
@@ -84,7 +84,7 @@ impl LinkRequest {
 #[derive(Debug)]
 pub(crate) struct Job {
     pub(crate) request: LinkRequest,
-    pub(crate) answered: Answered,
+    pub(crate) reply_to: AnswerSender,
 }
 
 /// The queue.
@@ -160,7 +160,7 @@ impl Queue {
             let Some(job) = state.jobs.pop_front() else { break };
             let bytes = job.request.bytes();
             state.bytes -= bytes;
-            if job.answered.is_closed() {
+            if job.reply_to.is_closed() {
                 left_out = true;
                 continue;
             }
@@ -214,7 +214,7 @@ impl Queue {
         self.not_full.notify_waiters();
         for job in jobs {
             // A caller that has gone needs no answer.
-            let _ = job.answered.send(Err(error()));
+            let _ = job.reply_to.send(Err(error()));
         }
     }
 }
@@ -226,9 +226,9 @@ mod tests {
     const LIMITS: QueueLimits = QueueLimits { requests_max: 3, bytes_max: 100 };
 
     fn job(bytes: usize) -> (Job, oneshot::Receiver<Result<Answer, Error>>) {
-        let (answered, answer) = oneshot::channel();
-        let (bytes, fits) = (Bytes::from(vec![b'x'; bytes]), AnswerValidator::If(|_| true));
-        (Job { request: LinkRequest::Encoded { bytes, expected: AnswerForm::Line, fits }, answered }, answer)
+        let (reply_to, answer) = oneshot::channel();
+        let (bytes, validator) = (Bytes::from(vec![b'x'; bytes]), AnswerValidator::If(|_| true));
+        (Job { request: LinkRequest::Encoded { bytes, expected: AnswerForm::Line, validator }, reply_to }, answer)
     }
 
     fn has_capacity(queue: &Queue, bytes: usize) -> bool {

@@ -35,9 +35,9 @@ impl Socket {
         let interest = |has_more| if has_more { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
         match self {
             Self::Tcp(stream) => stream.ready(interest(has_more)).await.map(drop),
-            Self::Tls(own) => {
-                let has_more = has_more || !own.session.outgoing().is_empty();
-                own.stream.ready(interest(has_more)).await.map(drop)
+            Self::Tls(tls) => {
+                let has_more = has_more || !tls.session.outgoing().is_empty();
+                tls.stream.ready(interest(has_more)).await.map(drop)
             }
             #[cfg(unix)]
             Self::Unix(stream) => stream.ready(interest(has_more)).await.map(drop),
@@ -48,7 +48,7 @@ impl Socket {
     pub(super) fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Tcp(stream) => stream.try_write(bytes),
-            Self::Tls(own) => own.write(bytes),
+            Self::Tls(tls) => tls.write(bytes),
             #[cfg(unix)]
             Self::Unix(stream) => stream.try_write(bytes),
         }
@@ -57,7 +57,7 @@ impl Socket {
     /// Sends what it took and could not send then.
     pub(super) fn try_flush(&mut self) -> io::Result<()> {
         match self {
-            Self::Tls(own) => own.flush(),
+            Self::Tls(tls) => tls.flush(),
             _ => Ok(()),
         }
     }
@@ -66,7 +66,7 @@ impl Socket {
     pub(super) fn try_read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         match self {
             Self::Tcp(stream) => stream.try_read_buf(buffer),
-            Self::Tls(own) => own.read(buffer),
+            Self::Tls(tls) => tls.read(buffer),
             #[cfg(unix)]
             Self::Unix(stream) => stream.try_read_buf(buffer),
         }
@@ -89,11 +89,11 @@ impl From<Stream> for Socket {
 
 impl Sealed {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.session.write_to(bytes, |sealed| self.stream.try_write(sealed))
+        self.session.write_to(bytes, |ciphertext| self.stream.try_write(ciphertext))
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.session.flush_to(|sealed| self.stream.try_write(sealed))
+        self.session.flush_to(|ciphertext| self.stream.try_write(ciphertext))
     }
 
     /// Answers tell their length, so nobody can cut them off unseen.
@@ -101,7 +101,11 @@ impl Sealed {
         let (start, stream) = (buffer.len(), &self.stream);
         buffer.resize(start + PLAIN_BYTES_MAX, 0);
         let spare = &mut buffer[start..];
-        let read = self.session.read_from(spare, |sealed| stream.try_read(sealed), |sealed| stream.try_write(sealed));
+        let read = self.session.read_from(
+            spare,
+            |ciphertext| stream.try_read(ciphertext),
+            |ciphertext| stream.try_write(ciphertext),
+        );
         buffer.truncate(start + read.as_ref().map_or(0, |count| *count));
         read
     }

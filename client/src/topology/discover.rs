@@ -30,48 +30,48 @@ pub(crate) struct DiscoveryParams<'a> {
 }
 
 /// Asks for the ring. Nodes before 0.2 and memcached do not know it: ask them for their list of nodes.
-pub(crate) async fn discover(link: &Link, known: &DiscoveryParams<'_>) -> Result<Topology, Error> {
-    match query(link, known, |request| request.config_get("ring")).await? {
+pub(crate) async fn discover(link: &Link, params: &DiscoveryParams<'_>) -> Result<Topology, Error> {
+    match query(link, params, |request| request.config_get("ring")).await? {
         Answer::Config(text) => match read_ring_text(&text) {
             Ok(Some(description)) => {
-                let before = known.before.and_then(Topology::ring);
+                let before = params.before.and_then(Topology::ring);
                 return Ok(Topology::of_ring(Ring::of(description, before)));
             }
-            Ok(None) => return Ok(Topology::of_any_node(known.seeds)),
+            Ok(None) => return Ok(Topology::of_any_node(params.seeds)),
             // The format of a later release. The server is memring, and any of its nodes answers.
             Err(_) => {}
         },
         // It would refuse any other question too.
         Answer::Refused(words) if words == UNAUTHENTICATED => return Err(Error::Refused(words)),
         Answer::Refused(_) => {
-            if !is_memring(link, known).await? {
-                let list = cluster(link, known).await?;
-                return Ok(Topology::of_memcached(list.as_deref().unwrap_or(known.seeds), known.hash));
+            if !is_memring(link, params).await? {
+                let list = cluster(link, params).await?;
+                return Ok(Topology::of_memcached(list.as_deref().unwrap_or(params.seeds), params.hash));
             }
         }
         other => return Err(unexpected(&other)),
     }
-    let list = cluster(link, known).await?;
-    Ok(Topology::of_any_node(list.as_deref().unwrap_or(known.seeds)))
+    let list = cluster(link, params).await?;
+    Ok(Topology::of_any_node(list.as_deref().unwrap_or(params.seeds)))
 }
 
 /// memring gives memcached's version as its own, but has more statistics.
-async fn is_memring(link: &Link, known: &DiscoveryParams<'_>) -> Result<bool, Error> {
-    let stats = query(link, known, |request| request.stats("").expect("no words are a line")).await?;
+async fn is_memring(link: &Link, params: &DiscoveryParams<'_>) -> Result<bool, Error> {
+    let stats = query(link, params, |request| request.stats("").expect("no words are a line")).await?;
     Ok(matches!(stats, Answer::Stats(stats) if stats.iter().any(|(name, _)| name == MEMRING_ONLY_STAT)))
 }
 
 /// `config get cluster`, which hosted memcached knows too; `None` if the server does not know it or lists nobody.
-async fn cluster(link: &Link, known: &DiscoveryParams<'_>) -> Result<Option<Vec<String>>, Error> {
-    match query(link, known, |request| request.config_get("cluster")).await? {
-        Answer::Config(text) => Ok(Some(listed(&text)).filter(|list| !list.is_empty())),
+async fn cluster(link: &Link, params: &DiscoveryParams<'_>) -> Result<Option<Vec<String>>, Error> {
+    match query(link, params, |request| request.config_get("cluster")).await? {
+        Answer::Config(text) => Ok(Some(parse_node_list(&text)).filter(|list| !list.is_empty())),
         Answer::Refused(_) => Ok(None),
         other => Err(unexpected(&other)),
     }
 }
 
 /// The nodes of `<version>\n<host>|<ip>|<port> …`. Other words are ignored.
-fn listed(text: &[u8]) -> Vec<String> {
+fn parse_node_list(text: &[u8]) -> Vec<String> {
     let text = String::from_utf8_lossy(text);
     let nodes = text.lines().nth(1).unwrap_or_default().split_whitespace();
     let address = |node: &str| {
@@ -83,14 +83,14 @@ fn listed(text: &[u8]) -> Vec<String> {
     nodes.filter_map(address).collect()
 }
 
-async fn query(link: &Link, known: &DiscoveryParams<'_>, add: impl FnOnce(&mut Pipeline)) -> Result<Answer, Error> {
+async fn query(link: &Link, params: &DiscoveryParams<'_>, add: impl FnOnce(&mut Pipeline)) -> Result<Answer, Error> {
     let mut request = Pipeline::new();
     add(&mut request);
     let (bytes, expected) = request.into_only();
     link.call(
-        LinkRequest::Encoded { bytes, expected, fits: AnswerValidator::If(|_| true) },
-        Instant::now() + known.within,
-        known.within,
+        LinkRequest::Encoded { bytes, expected, validator: AnswerValidator::If(|_| true) },
+        Instant::now() + params.within,
+        params.within,
     )
     .await
 }
@@ -117,7 +117,7 @@ mod tests {
             ("3", &[]),
             ("", &[]),
         ] {
-            assert_eq!(listed(text.as_bytes()), addresses, "{text:?}");
+            assert_eq!(parse_node_list(text.as_bytes()), addresses, "{text:?}");
         }
     }
 }

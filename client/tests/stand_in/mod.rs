@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::{Buf, BytesMut};
 use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingId, RingMember, Share};
 use memring_protocol::text::{
-    Command, MemberHealth, MemberState, MetaCode, MetaReplyFields, RingDescription, Step, StoreVerb, TextLimits,
+    Command, MemberHealth, MemberState, MetaCode, MetaReplyFields, ParseStep, RingDescription, StoreVerb, TextLimits,
     meta_line, parse, ring_text,
 };
 use memring_protocol::version::Slot;
@@ -137,12 +137,12 @@ async fn serve(mut stream: impl AsyncRead + AsyncWrite + Unpin, state: Arc<Mutex
         }
         loop {
             let (consumed, is_closed) = match parse(&received, &LIMITS) {
-                Step::Command { consumed, command } => {
+                ParseStep::Command { consumed, command } => {
                     let line = received[..].split(|&byte| byte == b'\r').next().unwrap_or_default();
                     let line = String::from_utf8_lossy(line).into_owned();
                     (consumed, !state.lock().answer(line, &command, &mut out))
                 }
-                Step::Reject { consumed, .. } => {
+                ParseStep::Reject { consumed, .. } => {
                     out.extend_from_slice(b"ERROR\r\n");
                     (consumed, false)
                 }

@@ -94,7 +94,7 @@ pub struct RingSnapshot<'a> {
 
 /// What the partitions and the votes add up to.
 #[derive(Default)]
-struct Totals {
+struct QuorumTotals {
     without_quorum: usize,
     /// Partitions that one more failure can leave without a quorum.
     at_risk: usize,
@@ -105,9 +105,9 @@ struct Totals {
 impl RingSnapshot<'_> {
     /// The cluster's health.
     pub fn availability(&self) -> Availability {
-        let Totals { without_quorum, at_risk, indispensable } = self.totals();
+        let QuorumTotals { without_quorum, at_risk, indispensable } = self.totals();
         let members = &self.config.members;
-        let is_up = |member: &&RingMember| self.of(member.slot).is_up();
+        let is_up = |member: &&RingMember| self.presence_of(member.slot).is_up();
         let has_majority = self.config.voters().filter(is_up).count() >= majority(self.config.voters().count());
         let up = members.iter().filter(is_up).count();
         let away = [
@@ -149,17 +149,17 @@ impl RingSnapshot<'_> {
         }
     }
 
-    fn of(&self, slot: Slot) -> Presence {
+    fn presence_of(&self, slot: Slot) -> Presence {
         self.presence.get(&slot).copied().unwrap_or(Presence::Down)
     }
 
-    fn totals(&self) -> Totals {
-        let mut totals = Totals::default();
+    fn totals(&self) -> QuorumTotals {
+        let mut totals = QuorumTotals::default();
         // If all members are ready, one partition stands for all.
         let all_are_ready = self.presence.values().all(|presence| *presence == Presence::Ready);
         let (partitions, weight) = if all_are_ready { (1, usize::from(PARTITIONS)) } else { (usize::MAX, 1) };
         for replicas in Partition::all().take(partitions).map(self.replicas) {
-            let up = replicas.iter().filter(|slot| self.of(**slot).is_up()).count();
+            let up = replicas.iter().filter(|slot| self.presence_of(**slot).is_up()).count();
             let needed = match self.level.needed(replicas.len()) {
                 1 => 1,
                 needed => needed.max(majority(replicas.len())),
@@ -178,17 +178,19 @@ impl RingSnapshot<'_> {
     }
 
     /// Notes the members of a group without which too few of it would count.
-    fn note_indispensable(&self, group: &[Slot], counts: fn(Presence) -> bool, totals: &mut Totals) {
-        let counting = group.iter().filter(|slot| counts(self.of(**slot))).count();
+    fn note_indispensable(&self, group: &[Slot], counts: fn(Presence) -> bool, totals: &mut QuorumTotals) {
+        let counting = group.iter().filter(|slot| counts(self.presence_of(**slot))).count();
         let needed = needed_to_stop(group.len());
         if counting <= needed {
-            totals.indispensable.extend(group.iter().filter(|slot| counting < needed || counts(self.of(**slot))));
+            totals
+                .indispensable
+                .extend(group.iter().filter(|slot| counting < needed || counts(self.presence_of(**slot))));
         }
     }
 
     /// "n1 and n2 are down", if any members are in that state.
     fn clause(&self, presence: Presence, one: &str, many: &str) -> Option<String> {
-        let members = self.config.members.iter().filter(|member| self.of(member.slot) == presence);
+        let members = self.config.members.iter().filter(|member| self.presence_of(member.slot) == presence);
         let mut names: Vec<String> = members.map(|member| member.name.to_string()).collect();
         if names.len() > NAMES_MAX {
             let more = names.drain(NAMES_MAX - 1..).count();

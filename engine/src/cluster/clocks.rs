@@ -40,7 +40,7 @@ const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The last reading of one node's clocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Reading {
+struct ClockSample {
     base_ms: u64,
     /// The base of its wall clock.
     wall_ms: u64,
@@ -50,7 +50,7 @@ struct Reading {
     at: Mono,
 }
 
-impl Reading {
+impl ClockSample {
     /// Whether the other node's clocks must have changed since the last reading, because delays cannot explain the
     /// difference.
     fn differs_from(&self, before: &Self) -> bool {
@@ -86,7 +86,7 @@ pub enum Start {
 /// The clocks of other nodes.
 #[derive(Clone, Debug, Default)]
 pub struct PeerClocks {
-    readings: BTreeMap<NodeName, Reading>,
+    samples: BTreeMap<NodeName, ClockSample>,
     /// When the first clock of a ring was heard.
     ring_time_seen_at: Option<Mono>,
     /// Since when each node is visible.
@@ -95,14 +95,14 @@ pub struct PeerClocks {
 
 impl PeerClocks {
     /// A node was asked at `sent`, has answered at `now`, and shows this time.
-    pub fn hear(&mut self, name: &NodeName, shows: &Shown, sent: Mono, now: Mono) {
+    pub fn record(&mut self, name: &NodeName, shows: &Shown, sent: Mono, now: Mono) {
         let rtt_ms = now.since(sent).as_millis() as u64;
-        let base = |shown: UnixMillis| (shown.0.saturating_add(rtt_ms / 2)).saturating_sub(now.0 / 1000);
+        let base = |time: UnixMillis| (time.0.saturating_add(rtt_ms / 2)).saturating_sub(now.0 / 1000);
         let Shown { time, wall, is_synchronized } = *shows;
-        let reading = Reading { base_ms: base(time), wall_ms: base(wall), is_synchronized, rtt_ms, at: now };
-        let known = self.readings.get(name).filter(|known| is_fresh(known, now) && !reading.differs_from(known));
+        let reading = ClockSample { base_ms: base(time), wall_ms: base(wall), is_synchronized, rtt_ms, at: now };
+        let known = self.samples.get(name).filter(|known| is_fresh(known, now) && !reading.differs_from(known));
         if known.is_none_or(|known| rtt_ms <= known.rtt_ms) {
-            self.readings.insert(name.clone(), reading);
+            self.samples.insert(name.clone(), reading);
         }
         if is_synchronized {
             self.ring_time_seen_at.get_or_insert(now);
@@ -113,7 +113,7 @@ impl PeerClocks {
     pub fn see<'a>(&mut self, now: Mono, names: impl Iterator<Item = &'a NodeName>) {
         let before = std::mem::take(&mut self.seen_since);
         self.seen_since = names.map(|name| (name.clone(), before.get(name).copied().unwrap_or(now))).collect();
-        self.readings.retain(|name, _| self.seen_since.contains_key(name));
+        self.samples.retain(|name, _| self.seen_since.contains_key(name));
     }
 
     /// Whether the time of a ring has been heard.
@@ -122,7 +122,7 @@ impl PeerClocks {
     }
 
     /// Whether no other clock has been heard recently.
-    pub fn is_silent(&self, now: Mono) -> bool {
+    pub fn has_no_samples(&self, now: Mono) -> bool {
         self.fresh(now).next().is_none()
     }
 
@@ -139,7 +139,7 @@ impl PeerClocks {
             };
         }
         let is_awaited = |(name, since): (&NodeName, &Mono)| {
-            let heard = self.readings.get(name).is_some_and(|reading| is_fresh(reading, now));
+            let heard = self.samples.get(name).is_some_and(|reading| is_fresh(reading, now));
             !heard && now.since(*since) < SAMPLE_TIMEOUT
         };
         if self.seen_since.iter().any(is_awaited) {
@@ -173,18 +173,18 @@ impl PeerClocks {
 
     /// This machine and its monotonic clock were suspended. The clocks of the others have gone on.
     pub fn note_suspended(&mut self, millis: u64) {
-        for reading in self.readings.values_mut() {
+        for reading in self.samples.values_mut() {
             reading.base_ms = reading.base_ms.saturating_add(millis);
             reading.wall_ms = reading.wall_ms.saturating_add(millis);
         }
     }
 
-    fn fresh(&self, now: Mono) -> impl Iterator<Item = &Reading> {
-        self.readings.values().filter(move |reading| is_fresh(reading, now))
+    fn fresh(&self, now: Mono) -> impl Iterator<Item = &ClockSample> {
+        self.samples.values().filter(move |reading| is_fresh(reading, now))
     }
 
     fn describe_skew(&self, now: Mono, own: u64) -> String {
-        let skews = self.readings.iter().filter(|(_, reading)| is_fresh(reading, now));
+        let skews = self.samples.iter().filter(|(_, reading)| is_fresh(reading, now));
         let skews: Vec<String> = skews
             .map(|(name, reading)| {
                 let seconds = (reading.base_ms as f64 - own as f64) / 1000.0;
@@ -199,7 +199,7 @@ impl PeerClocks {
     }
 }
 
-fn is_fresh(reading: &Reading, now: Mono) -> bool {
+fn is_fresh(reading: &ClockSample, now: Mono) -> bool {
     now.since(reading.at) < SAMPLE_TTL
 }
 
@@ -233,7 +233,7 @@ mod tests {
         clocks.see(Mono(0), names.iter());
         for (name, offset) in names.iter().zip(offsets) {
             let shows = UnixMillis((OWN + 1000).saturating_add_signed(*offset));
-            clocks.hear(name, &shown(shows.0, is_synchronized), Mono(1_000_000), Mono(1_000_000));
+            clocks.record(name, &shown(shows.0, is_synchronized), Mono(1_000_000), Mono(1_000_000));
         }
         clocks
     }
@@ -287,7 +287,7 @@ mod tests {
     fn a_node_that_is_seen_is_listened_to_for_a_while() {
         let mut clocks = PeerClocks::default();
         clocks.see(Mono(0), [name(1), name(2)].iter());
-        clocks.hear(&name(1), &shown(OWN + 1000, false), Mono(1_000_000), Mono(1_000_000));
+        clocks.record(&name(1), &shown(OWN + 1000, false), Mono(1_000_000), Mono(1_000_000));
         assert_eq!(clocks.decide_startup(Mono(1_999_999), OWN), Start::Wait);
         assert_eq!(clocks.decide_startup(Mono(2_000_000), OWN), Start::Synchronize(OWN), "n2 may never answer");
         clocks.see(Mono(1_000_000), [name(1)].iter());
@@ -316,14 +316,14 @@ mod tests {
     fn the_quickest_of_several_readings_counts_until_it_is_old() {
         let mut clocks = PeerClocks::default();
         clocks.see(Mono(0), [name(1)].iter());
-        let base = |clocks: &PeerClocks| clocks.readings[&name(1)].base_ms;
-        clocks.hear(&name(1), &shown(OWN + 1000, true), Mono(1_000_000), Mono(1_020_000));
+        let base = |clocks: &PeerClocks| clocks.samples[&name(1)].base_ms;
+        clocks.record(&name(1), &shown(OWN + 1000, true), Mono(1_000_000), Mono(1_020_000));
         assert_eq!(base(&clocks), OWN - 10);
-        clocks.hear(&name(1), &shown(OWN + 1100, true), Mono(1_100_000), Mono(1_500_000));
+        clocks.record(&name(1), &shown(OWN + 1100, true), Mono(1_100_000), Mono(1_500_000));
         assert_eq!(base(&clocks), OWN - 10, "this one was long on its way");
-        clocks.hear(&name(1), &shown(OWN + 1602, true), Mono(1_600_000), Mono(1_604_000));
+        clocks.record(&name(1), &shown(OWN + 1602, true), Mono(1_600_000), Mono(1_604_000));
         assert_eq!(base(&clocks), OWN);
-        clocks.hear(&name(1), &shown(OWN + 71_000, true), Mono(71_000_000), Mono(71_400_000));
+        clocks.record(&name(1), &shown(OWN + 71_000, true), Mono(71_000_000), Mono(71_400_000));
         assert_eq!(base(&clocks), OWN - 200);
     }
 
@@ -331,9 +331,9 @@ mod tests {
     fn a_clock_that_was_set_is_noticed_at_once_though_the_answer_was_slow() {
         let mut clocks = heard(&[0], true);
         let corrected = Shown { wall: UnixMillis(OWN + 2000 - HOUR_MS), ..shown(OWN + 2000, true) };
-        clocks.hear(&name(1), &corrected, Mono(1_900_000), Mono(2_100_000));
-        assert_eq!(clocks.readings[&name(1)].wall_ms, OWN - HOUR_MS);
-        assert_eq!(clocks.readings[&name(1)].base_ms, OWN);
+        clocks.record(&name(1), &corrected, Mono(1_900_000), Mono(2_100_000));
+        assert_eq!(clocks.samples[&name(1)].wall_ms, OWN - HOUR_MS);
+        assert_eq!(clocks.samples[&name(1)].base_ms, OWN);
     }
 
     #[test]

@@ -103,14 +103,14 @@ impl OtherCopies {
     }
 
     /// What to ask now: at most one question at a time for each home.
-    pub fn questions(&mut self, now: Mono, requirements: &[CopyRequirement]) -> Vec<(Slot, Vec<Partition>)> {
+    pub fn next_queries(&mut self, now: Mono, requirements: &[CopyRequirement]) -> Vec<(Slot, Vec<Partition>)> {
         let mut open: BTreeMap<Slot, Vec<Partition>> = BTreeMap::new();
         for requirement in requirements.iter().filter(|requirement| !self.is_met(requirement)) {
             for slot in requirement.others.iter().filter(|slot| !self.holds(**slot, requirement.partition)) {
                 open.entry(*slot).or_default().push(requirement.partition);
             }
         }
-        let mut questions = Vec::new();
+        let mut queries = Vec::new();
         for (slot, partitions) in open {
             let held = self.held.entry(slot).or_default();
             if held.request_at > now {
@@ -124,9 +124,9 @@ impl OtherCopies {
                 continue;
             }
             held.request_at = now.after(REPLY_TIMEOUT);
-            questions.push((slot, batch));
+            queries.push((slot, batch));
         }
-        questions
+        queries
     }
 
     /// A home's answer for each of these partitions.
@@ -172,9 +172,9 @@ mod tests {
         let mut copies = OtherCopies::default();
         copies.set_epoch(Epoch(4));
         let both = vec![partition(1), partition(2)];
-        let queries = copies.questions(Mono(0), &requirements);
+        let queries = copies.next_queries(Mono(0), &requirements);
         assert_eq!(queries.iter().map(|(_, partitions)| partitions).collect::<Vec<_>>(), [&both, &both]);
-        assert_eq!(copies.questions(Mono(0), &requirements), [], "one question at a time");
+        assert_eq!(copies.next_queries(Mono(0), &requirements), [], "one question at a time");
         let [one, two] = [1, 2].map(|number| Slot::new(number).unwrap());
         copies.on_reply(Mono(1), Epoch(4), one, &[(partition(1), true), (partition(2), false)]);
         copies.on_reply(Mono(1), Epoch(3), two, &[(partition(1), true), (partition(2), true)]);
@@ -183,7 +183,7 @@ mod tests {
         assert_eq!(copies.unmet(&requirements), 1);
         let later = Mono(2).after(RETRY_AFTER);
         let queries: Vec<_> =
-            [Mono(2), later].into_iter().flat_map(|now| copies.questions(now, &requirements)).collect();
+            [Mono(2), later].into_iter().flat_map(|now| copies.next_queries(now, &requirements)).collect();
         assert_eq!(queries, [(one, vec![partition(2)])]);
         copies.set_all_complete(one, true);
         assert_eq!(copies.unmet(&requirements), 0);
@@ -199,7 +199,7 @@ mod tests {
         let mut copies = OtherCopies::default();
         let (one, mut queries) = (Slot::new(1).unwrap(), 0);
         for round in 0..3 {
-            for (_, partitions) in copies.questions(Mono(round), &requirements) {
+            for (_, partitions) in copies.next_queries(Mono(round), &requirements) {
                 queries += partitions.len();
                 let answers: Vec<_> = partitions.into_iter().map(|partition| (partition, false)).collect();
                 copies.on_reply(Mono(round), Epoch(0), one, &answers);

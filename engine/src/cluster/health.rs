@@ -43,7 +43,7 @@ pub enum Trust {
 
 /// Since the breaker opened.
 #[derive(Clone, Copy, Debug)]
-struct Open {
+struct OpenBreaker {
     since: Mono,
     is_silent: bool,
     /// The number of pings answered in time in a row, and when the first one was.
@@ -57,7 +57,7 @@ pub struct PeerHealth {
     /// When the oldest ping in flight was sent.
     waiting_since: Option<Mono>,
     last_ping: Option<Mono>,
-    open: Option<Open>,
+    open: Option<OpenBreaker>,
     /// When the breaker last closed.
     closed_at: Option<Mono>,
     relapses: u32,
@@ -76,7 +76,7 @@ impl PeerHealth {
     }
 
     /// Whether it answers, as far as this node knows. An avoided peer must have answered since.
-    pub fn answers(&self) -> bool {
+    pub fn is_responsive(&self) -> bool {
         self.open.is_none_or(|open| open.good > 0)
     }
 
@@ -149,7 +149,7 @@ impl PeerHealth {
         }
         // Only an answer of the peer ends its silence.
         let is_silent = is_silent || self.open.is_some_and(|open| open.is_silent);
-        self.open = Some(Open { since: now, is_silent, good: 0, good_since: now });
+        self.open = Some(OpenBreaker { since: now, is_silent, good: 0, good_since: now });
     }
 
     fn trial(&self) -> Duration {
@@ -200,13 +200,13 @@ mod tests {
             health.on_ping(at(ms));
             assert_eq!(health.evaluate(at(ms), None, at(0)), Trust::Trusted);
         }
-        assert!(health.is_awaited() && health.answers());
+        assert!(health.is_awaited() && health.is_responsive());
         assert_eq!(health.evaluate(at(351), None, at(0)), Trust::Silent);
-        assert!(!health.answers());
+        assert!(!health.is_responsive());
         health.on_ping(at(401));
         health.on_pong(at(402), at(401));
         assert_eq!(health.evaluate(at(402), None, at(0)), Trust::Doubted, "it lives");
-        assert!(!health.is_awaited() && health.answers());
+        assert!(!health.is_awaited() && health.is_responsive());
 
         let mut health = PeerHealth::default();
         health.on_ping(at(5));

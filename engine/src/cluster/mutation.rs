@@ -5,13 +5,13 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use memring_protocol::entry::{AccessInfo, Expiry, Item, Marks};
 use memring_protocol::message::{
-    ArithmeticMutation, ArithmeticResult, GetMutation, Invalidate, ItemResult, Mutation, NewValue, Outcome,
-    RemoveMutation, Step, StoreMode, StoreMutation,
+    ArithmeticMutation, ArithmeticResult, ArithmeticStep, GetMutation, Invalidate, ItemResult, Mutation,
+    MutationOutcome, NewValue, RemoveMutation, StoreMode, StoreMutation,
 };
 
 /// The change of a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Change {
+pub enum KeyChange {
     /// None.
     Keep,
     /// None, but the item counts as read.
@@ -70,52 +70,61 @@ pub fn counts_as_cas(mutation: &Mutation) -> bool {
 }
 
 /// Adds the cas token that a stamped item has got.
-pub fn with_token(outcome: Outcome, token: u64) -> Outcome {
+pub fn with_token(outcome: MutationOutcome, token: u64) -> MutationOutcome {
     match outcome {
-        Outcome::Stored { bytes, .. } => Outcome::Stored { token, bytes },
-        Outcome::Number(counted) => Outcome::Number(ArithmeticResult { token, ..counted }),
-        Outcome::Item(fetched) => Outcome::Item(ItemResult { item: Item { cas: token, ..fetched.item }, ..fetched }),
+        MutationOutcome::Stored { bytes, .. } => MutationOutcome::Stored { token, bytes },
+        MutationOutcome::Number(counted) => MutationOutcome::Number(ArithmeticResult { token, ..counted }),
+        MutationOutcome::Item(fetched) => {
+            MutationOutcome::Item(ItemResult { item: Item { cas: token, ..fetched.item }, ..fetched })
+        }
         other => other,
     }
 }
 
 /// Applies `mutation` to the newest live item. `seen` says how that was read. `value_bytes_max` is the item limit minus
 /// the key.
-pub fn mutate(mutation: &Mutation, held: Option<&Item>, seen: AccessInfo, value_bytes_max: usize) -> (Outcome, Change) {
+pub fn mutate(
+    mutation: &Mutation,
+    held: Option<&Item>,
+    seen: AccessInfo,
+    value_bytes_max: usize,
+) -> (MutationOutcome, KeyChange) {
     match mutation {
         Mutation::Store(new) => store(new, held, value_bytes_max),
         Mutation::Arithmetic(by) => count(by, held),
         Mutation::MetaGet(options) => fetch(options, held, seen),
         Mutation::Touch(expiry) => match held {
-            Some(item) => (Outcome::Touched, update_item(Item { expiry: *expiry, ..item.clone() }, false, true)),
-            None => (Outcome::NotFound, Change::Keep),
+            Some(item) => {
+                (MutationOutcome::Touched, update_item(Item { expiry: *expiry, ..item.clone() }, false, true))
+            }
+            None => (MutationOutcome::NotFound, KeyChange::Keep),
         },
         Mutation::GetAndTouch(expiry) => match held {
             Some(item) => {
                 let touched = Item { expiry: *expiry, ..item.clone() };
-                (shown(touched.clone(), item.expiry, seen), update_item(touched, false, true))
+                (item_outcome(touched.clone(), item.expiry, seen), update_item(touched, false, true))
             }
-            None => (Outcome::Miss, Change::Keep),
+            None => (MutationOutcome::Miss, KeyChange::Keep),
         },
         Mutation::Remove(options) => remove(options, held),
         Mutation::Confirm => match held {
-            Some(item) => (shown(item.clone(), item.expiry, seen), Change::Keep),
-            None => (Outcome::Miss, Change::Keep),
+            Some(item) => (item_outcome(item.clone(), item.expiry, seen), KeyChange::Keep),
+            None => (MutationOutcome::Miss, KeyChange::Keep),
         },
     }
 }
 
-fn shown(item: Item, before: Expiry, seen: AccessInfo) -> Outcome {
-    Outcome::Item(ItemResult { item, access: seen, before, won: false, created: false })
+fn item_outcome(item: Item, before: Expiry, seen: AccessInfo) -> MutationOutcome {
+    MutationOutcome::Item(ItemResult { item, access: seen, old_expiry: before, won: false, created: false })
 }
 
-fn update_item(item: Item, stamped: bool, counts_as_read: bool) -> Change {
-    Change::Put(NewItem { item, stamped, is_update: true, counts_as_read })
+fn update_item(item: Item, stamped: bool, counts_as_read: bool) -> KeyChange {
+    KeyChange::Put(NewItem { item, stamped, is_update: true, counts_as_read })
 }
 
-fn store(new: &StoreMutation, held: Option<&Item>, value_bytes_max: usize) -> (Outcome, Change) {
+fn store(new: &StoreMutation, held: Option<&Item>, value_bytes_max: usize) -> (MutationOutcome, KeyChange) {
     match (new.mode, held, new.compare) {
-        (StoreMode::Add, Some(_), _) => (Outcome::NotStored, Change::Keep),
+        (StoreMode::Add, Some(_), _) => (MutationOutcome::NotStored, KeyChange::Keep),
         (StoreMode::Add, None, _) | (StoreMode::Set, _, None) | (StoreMode::Replace, Some(_), None) => {
             put_new(new, None, value_bytes_max)
         }
@@ -127,23 +136,25 @@ fn store(new: &StoreMutation, held: Option<&Item>, value_bytes_max: usize) -> (O
         {
             put_new(new, Some(item), value_bytes_max)
         }
-        (StoreMode::Set | StoreMode::Replace, Some(_), Some(_)) => (Outcome::Exists, Change::Keep),
-        (StoreMode::Set | StoreMode::Replace, None, Some(_)) => (Outcome::NotFound, Change::Keep),
+        (StoreMode::Set | StoreMode::Replace, Some(_), Some(_)) => (MutationOutcome::Exists, KeyChange::Keep),
+        (StoreMode::Set | StoreMode::Replace, None, Some(_)) => (MutationOutcome::NotFound, KeyChange::Keep),
         (StoreMode::Append | StoreMode::Prepend, Some(item), Some(token)) if token != 0 && token != item.cas => {
-            (Outcome::Exists, Change::Keep)
+            (MutationOutcome::Exists, KeyChange::Keep)
         }
         (StoreMode::Append, Some(item), _) => concatenate(new, item, &item.value, &new.new.value, value_bytes_max),
         (StoreMode::Prepend, Some(item), _) => concatenate(new, item, &new.new.value, &item.value, value_bytes_max),
         (StoreMode::Append | StoreMode::Prepend, None, _) if new.create => put_new(new, None, value_bytes_max),
-        (StoreMode::Replace | StoreMode::Append | StoreMode::Prepend, None, _) => (Outcome::NotStored, Change::Keep),
+        (StoreMode::Replace | StoreMode::Append | StoreMode::Prepend, None, _) => {
+            (MutationOutcome::NotStored, KeyChange::Keep)
+        }
     }
 }
 
 /// Stores the value. If it was fetched for an older state of an item that has been invalidated since, it is stale too.
-fn put_new(new: &StoreMutation, newer: Option<&Item>, value_bytes_max: usize) -> (Outcome, Change) {
+fn put_new(new: &StoreMutation, newer: Option<&Item>, value_bytes_max: usize) -> (MutationOutcome, KeyChange) {
     let NewValue { value, flags, expiry, binary_key } = new.new.clone();
     if value.len() > value_bytes_max {
-        return (Outcome::TooLarge, Change::Keep);
+        return (MutationOutcome::TooLarge, KeyChange::Keep);
     }
     let mut marks = if binary_key { Marks::BINARY_KEY } else { Marks::NONE };
     let mut expiry = expiry;
@@ -158,9 +169,9 @@ fn put_new(new: &StoreMutation, newer: Option<&Item>, value_bytes_max: usize) ->
 }
 
 /// A new item in place of the old one. `token` is its cas token; `None`: the new version's stamp.
-fn put(item: Item, token: Option<u64>) -> (Outcome, Change) {
+fn put(item: Item, token: Option<u64>) -> (MutationOutcome, KeyChange) {
     let bytes = u32::try_from(item.value.len()).unwrap_or(u32::MAX);
-    (Outcome::Stored { token: token.unwrap_or(0), bytes }, Change::Put(replacing(item, token)))
+    (MutationOutcome::Stored { token: token.unwrap_or(0), bytes }, KeyChange::Put(replacing(item, token)))
 }
 
 fn replacing(item: Item, token: Option<u64>) -> NewItem {
@@ -180,9 +191,9 @@ fn concatenate(
     first: &Bytes,
     second: &Bytes,
     value_bytes_max: usize,
-) -> (Outcome, Change) {
+) -> (MutationOutcome, KeyChange) {
     if first.len() + second.len() > value_bytes_max {
-        return (Outcome::NotStored, Change::Keep);
+        return (MutationOutcome::NotStored, KeyChange::Keep);
     }
     let mut value = BytesMut::with_capacity(first.len() + second.len());
     value.put_slice(first);
@@ -193,22 +204,22 @@ fn concatenate(
 /// incr, decr and ma: flags and expiry stay. The text never gets shorter: spaces fill it up (protocol.txt,
 /// "Increment/Decrement"). Marks stay unless the text gets longer, because memcached then makes a new item. A number
 /// that is created is Stored and not counted up or down.
-fn count(by: &ArithmeticMutation, held: Option<&Item>) -> (Outcome, Change) {
+fn count(by: &ArithmeticMutation, held: Option<&Item>) -> (MutationOutcome, KeyChange) {
     let (number, width, item) = match (held, by.create) {
-        (None, None) => return (Outcome::NotFound, Change::Keep),
+        (None, None) => return (MutationOutcome::NotFound, KeyChange::Keep),
         (None, Some((number, expiry))) => {
             return put(Item { value: Bytes::from(number.to_string()), ..empty(expiry) }, by.token);
         }
-        (Some(item), _) if item.value.is_empty() => return (Outcome::NonNumeric, Change::Keep),
+        (Some(item), _) if item.value.is_empty() => return (MutationOutcome::NonNumeric, KeyChange::Keep),
         (Some(item), _) if by.compare.is_some_and(|token| token != 0 && token != item.cas) => {
-            return (Outcome::Exists, Change::Keep);
+            return (MutationOutcome::Exists, KeyChange::Keep);
         }
         (Some(item), _) => {
             let number = if item.value.len() > COUNTER_BYTES_MAX { None } else { parse_counter(&item.value) };
-            let Some(number) = number else { return (Outcome::NonNumeric, Change::Keep) };
+            let Some(number) = number else { return (MutationOutcome::NonNumeric, KeyChange::Keep) };
             let number = match by.step {
-                Step::Up(by) => number.wrapping_add(by),
-                Step::Down(by) => number.saturating_sub(by),
+                ArithmeticStep::Up(by) => number.wrapping_add(by),
+                ArithmeticStep::Down(by) => number.saturating_sub(by),
             };
             let expiry = by.expiry.unwrap_or(item.expiry);
             (number, item.value.len(), Item { expiry, ..item.clone() })
@@ -220,9 +231,9 @@ fn count(by: &ArithmeticMutation, held: Option<&Item>) -> (Outcome, Change) {
     let is_update = value.len() == width;
     let marks = if is_update { item.marks } else { Marks::NONE };
     let before = held.map_or(Expiry::NEVER, |item| item.expiry);
-    let counted = ArithmeticResult { number, token: by.token.unwrap_or(0), before, expiry: item.expiry };
+    let counted = ArithmeticResult { number, token: by.token.unwrap_or(0), old_expiry: before, expiry: item.expiry };
     let put = NewItem { is_update, ..replacing(Item { value, marks, ..item }, by.token) };
-    (Outcome::Number(counted), Change::Put(put))
+    (MutationOutcome::Number(counted), KeyChange::Put(put))
 }
 
 /// Parses a counter: spaces, a plus sign, digits, then the end or a space.
@@ -238,14 +249,14 @@ fn parse_counter(text: &[u8]) -> Option<u64> {
 }
 
 /// mg. The first client wins the lease, and a mark tells all later ones.
-fn fetch(options: &GetMutation, held: Option<&Item>, seen: AccessInfo) -> (Outcome, Change) {
+fn fetch(options: &GetMutation, held: Option<&Item>, seen: AccessInfo) -> (MutationOutcome, KeyChange) {
     let counts_as_read = !options.is_peek;
     let Some(item) = held else {
-        let Some(expiry) = options.create else { return (Outcome::Miss, Change::Keep) };
+        let Some(expiry) = options.create else { return (MutationOutcome::Miss, KeyChange::Keep) };
         let put = replacing(Item { marks: Marks::WON, ..empty(expiry) }, options.token);
         let (item, seen) = (put.item.clone(), AccessInfo::default());
-        let fetched = ItemResult { item, access: seen, before: Expiry::NEVER, won: true, created: true };
-        return (Outcome::Item(fetched), Change::Put(NewItem { counts_as_read, ..put }));
+        let fetched = ItemResult { item, access: seen, old_expiry: Expiry::NEVER, won: true, created: true };
+        return (MutationOutcome::Item(fetched), KeyChange::Put(NewItem { counts_as_read, ..put }));
     };
     let expiry = options.expiry.unwrap_or(item.expiry);
     let compared = if options.recache_after_touch { expiry } else { item.expiry };
@@ -256,22 +267,27 @@ fn fetch(options: &GetMutation, held: Option<&Item>, seen: AccessInfo) -> (Outco
     let next = Item { expiry, marks, ..item.clone() };
     let change = match (expiry == item.expiry && !won, counts_as_read) {
         (false, counts_as_read) => update_item(next.clone(), false, counts_as_read),
-        (true, true) => Change::MarkRead,
-        (true, false) => Change::Keep,
+        (true, true) => KeyChange::MarkRead,
+        (true, false) => KeyChange::Keep,
     };
-    (Outcome::Item(ItemResult { item: next, access: seen, before: item.expiry, won, created: false }), change)
+    (
+        MutationOutcome::Item(ItemResult { item: next, access: seen, old_expiry: item.expiry, won, created: false }),
+        change,
+    )
 }
 
-fn remove(options: &RemoveMutation, held: Option<&Item>) -> (Outcome, Change) {
+fn remove(options: &RemoveMutation, held: Option<&Item>) -> (MutationOutcome, KeyChange) {
     match (held, options.invalidate) {
-        (None, _) => (Outcome::NotFound, Change::Keep),
-        (Some(item), _) if options.compare.is_some_and(|token| token != item.cas) => (Outcome::Exists, Change::Keep),
-        (Some(_), None) => (Outcome::Deleted, Change::Delete),
-        (Some(item), Some(instead)) => (Outcome::Deleted, invalidate(&instead, item)),
+        (None, _) => (MutationOutcome::NotFound, KeyChange::Keep),
+        (Some(item), _) if options.compare.is_some_and(|token| token != item.cas) => {
+            (MutationOutcome::Exists, KeyChange::Keep)
+        }
+        (Some(_), None) => (MutationOutcome::Deleted, KeyChange::Delete),
+        (Some(item), Some(instead)) => (MutationOutcome::Deleted, invalidate(&instead, item)),
     }
 }
 
-fn invalidate(instead: &Invalidate, item: &Item) -> Change {
+fn invalidate(instead: &Invalidate, item: &Item) -> KeyChange {
     let mut next = match instead.empty {
         Some(flags) => Item { flags, cas: item.cas, ..empty(instead.expiry.unwrap_or(Expiry::NEVER)) },
         None => item.clone(),
@@ -284,7 +300,7 @@ fn invalidate(instead: &Invalidate, item: &Item) -> Change {
         next.cas = token;
     }
     let stamped = instead.stale && instead.token.is_none();
-    Change::Put(NewItem { item: next, stamped, is_update: instead.empty.is_none(), counts_as_read: false })
+    KeyChange::Put(NewItem { item: next, stamped, is_update: instead.empty.is_none(), counts_as_read: false })
 }
 
 #[cfg(test)]

@@ -46,7 +46,7 @@ impl<K: Ord + Copy> Default for Pace<K> {
 
 impl<K: Ord + Copy> Pace<K> {
     /// A peer's average time in the window that ends. Call it before [`Pace::judge`].
-    pub fn note(&mut self, peer: K, took: Duration) {
+    pub fn record(&mut self, peer: K, took: Duration) {
         let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX / 2);
         let fresh = PeerLatency { smoothed_us: took_us, is_slow: false, against: 0 };
         let pace = self.peers.entry(peer).or_insert(fresh);
@@ -101,7 +101,7 @@ mod tests {
 
     fn windows(pace: &mut Pace<u8>, times: &[(u8, u64)], count: usize) -> Vec<u8> {
         for _ in 0..count {
-            times.iter().for_each(|(peer, us)| pace.note(*peer, Duration::from_micros(*us)));
+            times.iter().for_each(|(peer, us)| pace.record(*peer, Duration::from_micros(*us)));
             pace.evaluate();
         }
         pace.slow().collect()

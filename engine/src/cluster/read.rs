@@ -235,7 +235,7 @@ impl ReadOp {
     }
 
     /// Stops waiting for an item that may not exist: if any home has answered, the next step is the answer.
-    pub fn settle(&mut self) {
+    pub fn stop_waiting(&mut self) {
         self.needed = self.needed.min(self.answers.max(1));
     }
 
@@ -445,7 +445,7 @@ mod tests {
         }
         let (mut op, _) = read(1);
         answer(&mut op, 0, ReadResult::Absent);
-        op.settle();
+        op.stop_waiting();
         assert_eq!(steps(&mut op), [ReadStep::Answer(None)], "nobody waits for ever for what might be there");
         let mut only = ReadOp::new([slot(0)].into_iter().collect(), 1);
         steps(&mut only);

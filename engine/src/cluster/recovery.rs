@@ -26,7 +26,7 @@ use memring_protocol::version::{EvictionMark, Slot};
 
 use self::partition_map::PartitionMap;
 pub use self::progress::SourceStatus;
-use self::progress::{Given, Progress, Source};
+use self::progress::{Progress, RecoverySource, Transfer};
 use super::saved_copies::SavedCopyQuorum;
 use super::witness::Witnesses;
 use crate::now::Mono;
@@ -87,7 +87,8 @@ impl Recovery {
         let is_stale = before.is_some_and(|progress| progress.is_stale);
         let known =
             |slot: Slot| before.iter().flat_map(|progress| &progress.sources).find(|source| source.slot == slot);
-        let sources = sources.iter().map(|slot| known(*slot).cloned().unwrap_or_else(|| Source::new(*slot))).collect();
+        let sources =
+            sources.iter().map(|slot| known(*slot).cloned().unwrap_or_else(|| RecoverySource::new(*slot))).collect();
         self.is_order_stale |= before.is_none();
         self.attempts += 1;
         let (attempt, claimed_by) = before.map_or((self.attempts, None), |before| (before.attempt, before.claimed_by));
@@ -129,7 +130,7 @@ impl Recovery {
         self.attempts += 1;
         (progress.is_stale, progress.cover, progress.witnesses, progress.attempt) =
             (false, None, witnesses, self.attempts);
-        progress.sources.iter_mut().for_each(|source| *source = Source::new(source.slot));
+        progress.sources.iter_mut().for_each(|source| *source = RecoverySource::new(source.slot));
     }
 
     /// A number that changes when the copy of a pending partition starts again.
@@ -206,7 +207,8 @@ impl Recovery {
             let round = (first..self.order.len()).chain(0..first);
             let missing = round.filter_map(|index| {
                 let partition = self.order[index];
-                let progress = self.pending.get(partition).filter(|of| self.tokens < TOKENS_MAX || of.tokens() > 0)?;
+                let progress =
+                    self.pending.get(partition).filter(|pending| self.tokens < TOKENS_MAX || pending.tokens() > 0)?;
                 let source = progress.sources.iter().find(|source| source.slot == slot)?;
                 let cursor = source.next_cursor()?;
                 let is_claimed = progress.claimed_by.is_some_and(|other| self.is_busy(now, other));
@@ -266,11 +268,11 @@ impl Recovery {
                 }
             }
             match (fetched.state, fetched.cursor) {
-                (Ok(_), None) => source.transfer = Given::Complete,
-                (Ok(_), Some(cursor)) => source.transfer = Given::Upto(cursor),
+                (Ok(_), None) => source.transfer = Transfer::Complete,
+                (Ok(_), Some(cursor)) => source.transfer = Transfer::Upto(cursor),
                 (Err(refusal), _) => {
                     if refusal == Refusal::Recovering {
-                        (source.transfer, source.differing) = (Given::Nothing, None);
+                        (source.transfer, source.differing) = (Transfer::Unavailable, None);
                     }
                     source.request_at = now.after(RETRY_AFTER);
                 }
@@ -310,7 +312,11 @@ impl Recovery {
     }
 
     /// Takes out the partitions whose copies are complete now.
-    pub fn settle(&mut self, single_copies: bool, status: impl Fn(Slot) -> SourceStatus) -> Vec<RecoveredPartition> {
+    pub fn take_recovered(
+        &mut self,
+        single_copies: bool,
+        status: impl Fn(Slot) -> SourceStatus,
+    ) -> Vec<RecoveredPartition> {
         let mut recovered = Vec::new();
         self.pending.retain(|partition, progress| {
             let complete = progress.complete().count();
@@ -390,11 +396,11 @@ mod tests {
         page(&mut recovery, 1, Ok(()), Some(9));
         assert_eq!(recovery.next_fetches(Mono(2), [slot(1), slot(2)]), [(slot(1), vec![(partition(), 9)])]);
         page(&mut recovery, 1, Ok(()), None);
-        assert_eq!(recovery.settle(false, reachable), []);
+        assert_eq!(recovery.take_recovered(false, reachable), []);
         let later = Mono(2).after(SEARCH_AGAIN_AFTER);
         assert_eq!(recovery.next_fetches(later, [slot(1), slot(2)]), [(slot(2), vec![(partition(), 0)])]);
         page(&mut recovery, 2, Ok(()), None);
-        assert_eq!(recovery.settle(false, reachable), [recovered_from(2, false)]);
+        assert_eq!(recovery.take_recovered(false, reachable), [recovered_from(2, false)]);
     }
 
     #[test]
@@ -402,10 +408,10 @@ mod tests {
         for (first, sources) in [(Ok(()), 1), (Err(Refusal::Recovering), 0)] {
             let mut recovery = recovery_of_three();
             page(&mut recovery, 1, first, None);
-            assert_eq!(recovery.settle(false, reachable), []);
+            assert_eq!(recovery.take_recovered(false, reachable), []);
             page(&mut recovery, 2, Err(Refusal::Recovering), None);
             let expected = recovered_from(sources, true);
-            assert_eq!(recovery.settle(false, reachable), [expected]);
+            assert_eq!(recovery.take_recovered(false, reachable), [expected]);
         }
     }
 
@@ -414,13 +420,13 @@ mod tests {
         let mut recovery = Recovery::default();
         recovery.begin(partition(), &[slot(1)], 1, true);
         page(&mut recovery, 1, Err(Refusal::Recovering), None);
-        assert_eq!(recovery.settle(false, reachable), [], "the only home is about to know what it has");
+        assert_eq!(recovery.take_recovered(false, reachable), [], "the only home is about to know what it has");
         assert_eq!(recovery.next_fetches(Mono(2).after(RETRY_AFTER), [slot(1)]).len(), 1, "it is asked again");
         page(&mut recovery, 1, Ok(()), None);
-        assert_eq!(recovery.settle(false, reachable), [recovered_from(1, false)]);
+        assert_eq!(recovery.take_recovered(false, reachable), [recovered_from(1, false)]);
         recovery.begin(partition(), &[slot(1)], 1, true);
         page(&mut recovery, 1, Err(Refusal::Recovering), None);
-        assert_eq!(recovery.settle(false, |_| SourceStatus::Gone).len(), 1, "it is gone for good");
+        assert_eq!(recovery.take_recovered(false, |_| SourceStatus::Gone).len(), 1, "it is gone for good");
     }
 
     #[test]
@@ -438,8 +444,8 @@ mod tests {
     fn a_replica_that_is_away_is_waited_for_until_it_is_gone() {
         let mut recovery = recovery_of_three();
         page(&mut recovery, 1, Ok(()), None);
-        assert_eq!(recovery.settle(false, |_| SourceStatus::Down), []);
-        let recovered = recovery.settle(false, |_| SourceStatus::Gone);
+        assert_eq!(recovery.take_recovered(false, |_| SourceStatus::Down), []);
+        let recovered = recovery.take_recovered(false, |_| SourceStatus::Gone);
         assert_eq!(recovered, [recovered_from(1, true)]);
     }
 
@@ -499,7 +505,7 @@ mod tests {
             recovery.on_page(now, from, &wants.into_iter().map(refuse).collect::<Vec<_>>(), &[]);
             open.extend(recovery.next_fetches(now, [slot(1), slot(2)]));
         }
-        assert_eq!(recovery.settle(false, reachable).len(), 8 * FETCH_PARTITIONS_MAX);
+        assert_eq!(recovery.take_recovered(false, reachable).len(), 8 * FETCH_PARTITIONS_MAX);
     }
 
     #[test]
@@ -507,7 +513,7 @@ mod tests {
         let mut recovery = recovery_of_three();
         page(&mut recovery, 1, Err(Refusal::Recovering), None);
         page(&mut recovery, 2, Err(Refusal::NotReplica), None);
-        assert_eq!(recovery.settle(false, reachable), []);
+        assert_eq!(recovery.take_recovered(false, reachable), []);
         assert_eq!(recovery.next_fetches(Mono(2), [slot(1), slot(2)]), [], "asked again only after a while");
     }
 }

@@ -30,7 +30,7 @@ pub enum SavedCopyError {
     Moved,
     /// A member may have served other data.
     #[error("{0} last ran in another ring")]
-    Stranger(NodeName),
+    ForeignMember(NodeName),
     /// The ring may have gone on without the returning nodes.
     #[error("only {0} of the {1} earlier members are back with saved items")]
     TooFew(usize, usize),
@@ -83,7 +83,7 @@ impl SavedPlacement {
                 LastStop::Member { config, .. } if config.ring_id == saved.ring_id && config.check().is_ok() => {
                     last = if config.epoch > last.epoch { config } else { last };
                 }
-                LastStop::Member { .. } | LastStop::Alone => return Err(SavedCopyError::Stranger(name.clone())),
+                LastStop::Member { .. } | LastStop::Alone => return Err(SavedCopyError::ForeignMember(name.clone())),
             }
         }
         let is_back = |name: &NodeName| matches!(stops.get(name), Some(LastStop::Member { .. }));
@@ -174,7 +174,10 @@ mod tests {
         assert_eq!(objection(stops(&[(1, &old), (2, &old), (3, &old)])), None);
         let (later, other) = (ring(1, 6, &[2, 3, 4, 5]), ring(9, 4, &[3]));
         assert_eq!(objection(stops(&[(1, &old), (2, &old), (3, &later), (4, &later)])), Some(SavedCopyError::Moved));
-        assert_eq!(objection(stops(&[(1, &old), (2, &old), (3, &other)])), Some(SavedCopyError::Stranger(name(3))));
+        assert_eq!(
+            objection(stops(&[(1, &old), (2, &old), (3, &other)])),
+            Some(SavedCopyError::ForeignMember(name(3)))
+        );
         assert_eq!(SavedPlacement::in_same_ring(&old, &later).err(), Some(SavedCopyError::Moved));
     }
 

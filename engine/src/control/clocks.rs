@@ -94,7 +94,7 @@ impl Control {
     fn awaits_ring_clock(&self, now: Now) -> bool {
         self.time.held.as_ref().is_some_and(|(config, since)| {
             config.members.len() > 1
-                && self.time.clocks.is_silent(now.mono)
+                && self.time.clocks.has_no_samples(now.mono)
                 && now.mono.since(*since) < RING_CLOCK_TIMEOUT
         })
     }
@@ -173,7 +173,7 @@ impl Control {
     pub(super) fn record_clock(&mut self, now: Now, sent: Mono, status: &NodeStatus) {
         let wall = status.wall.unwrap_or(status.now);
         let shown = Shown { time: status.now, wall, is_synchronized: status.is_cluster_time };
-        self.time.clocks.hear(&status.name, &shown, sent, now.mono);
+        self.time.clocks.record(&status.name, &shown, sent, now.mono);
     }
 
     /// Notes which other nodes are visible. A new one must be heard before a ring is founded.

@@ -65,7 +65,7 @@ impl Control {
         (departing.requested_at, departing.give_up_at) = (now.mono, Some(now.mono.after(wait)));
         self.keeper.want_replicas(None);
         self.advance_departure(now, effects);
-        self.settle(now, effects);
+        self.finish_input(now, effects);
     }
 
     /// Leaves the ring for good: the others take over this node's share. From then on it forwards clients until it is
@@ -76,7 +76,7 @@ impl Control {
         self.keeper.leave(now.mono, &mut out);
         self.apply_ring(now, out, effects);
         self.advance_departure(now, effects);
-        self.settle(now, effects);
+        self.finish_input(now, effects);
     }
 
     /// Runs at each tick.
@@ -262,7 +262,7 @@ impl Control {
         effects: &mut Vec<Effect>,
     ) {
         let Some(me) = topology.me() else { return };
-        for (slot, partitions) in departing.copies.questions(now.mono, requirements) {
+        for (slot, partitions) in departing.copies.next_queries(now.mono, requirements) {
             let Some(peer) = topology.peer(slot).filter(|_| self.shared.is_usable(topology, slot)) else {
                 departing.copies.on_lost(now.mono, slot);
                 continue;
@@ -285,7 +285,7 @@ impl Control {
     ) {
         let Some((epoch, partitions)) = self.copy_queries.remove(&from) else { return };
         let Some(departing) = &mut self.departing else { return };
-        let Some(AntiEntropyReply { latest, found: AntiEntropyResult::Lists(found) }) = reply else {
+        let Some(AntiEntropyReply { latest, result: AntiEntropyResult::Lists(found) }) = reply else {
             return departing.copies.on_lost(now.mono, from);
         };
         self.shared.clock.observe(latest);

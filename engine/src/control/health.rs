@@ -30,8 +30,8 @@ impl Watch {
     }
 
     /// Whether a peer answers, as far as this node knows.
-    pub(super) fn answers(&self, peer: SocketAddr) -> bool {
-        self.peers.get(&peer).is_none_or(|watched| watched.health.answers())
+    pub(super) fn is_responsive(&self, peer: SocketAddr) -> bool {
+        self.peers.get(&peer).is_none_or(|watched| watched.health.is_responsive())
     }
 
     pub(super) fn answered_at(&self, peer: SocketAddr) -> Option<Mono> {
@@ -105,7 +105,7 @@ impl Control {
             let (count, took_us) = std::mem::take(&mut watched.pongs);
             let pinged = (count > 0).then(|| Duration::from_micros(took_us / count.max(1)));
             if let Some(took) = took.or(pinged) {
-                pace.note(*peer, took);
+                pace.record(*peer, took);
             }
         }
         pace.evaluate();

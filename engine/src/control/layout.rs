@@ -108,12 +108,12 @@ impl Control {
         // If a member leaves and nobody takes its place, its copy may be one of the majority that holds a write, and
         // from then on one copy fewer exists. So the remaining homes compare theirs first. They count meanwhile.
         let shrinks = layout.next_replicas(partition).is_some_and(|next| next.len() < replicas.len());
-        let whole = statuses.is_synced(partition);
-        if shrinks || !whole {
+        let is_complete = statuses.is_synced(partition);
+        if shrinks || !is_complete {
             let me = self.shared.topology().me();
             let sources: Slots = replicas.iter().copied().filter(|slot| Some(*slot) != me).collect();
             // This node's own complete copy counts too. So nobody waits for a leaving member that dies.
-            let needed = (witnesses_needed(replicas.len()) - usize::from(whole)).max(1);
+            let needed = (witnesses_needed(replicas.len()) - usize::from(is_complete)).max(1);
             let is_incoming = !me.is_some_and(|me| replicas.contains(&me));
             self.recovery.begin(partition, &sources, needed, is_incoming);
             // A copy that was complete once is a witness already. It must only make up for a replica that leaves.

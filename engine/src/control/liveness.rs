@@ -10,9 +10,9 @@ use memring_protocol::ring::MemberState;
 use memring_protocol::version::Slot;
 
 use super::machine::Control;
+use crate::cluster::ping_schedule::FAST_PING_EVERY;
 use crate::cluster::recovery::SourceStatus;
 use crate::cluster::ring::VisibleNode;
-use crate::cluster::rounds::FAST_PING_EVERY;
 use crate::now::{Mono, Now};
 use crate::state::PingReport;
 use crate::state::flush_sync::FLUSH_SYNC_TTL;
@@ -81,12 +81,12 @@ impl Control {
 
     pub(super) fn on_pong(&mut self, now: Now, from: SocketAddr, sent: Mono, status: &NodeStatus) {
         self.record_clock(now, sent, status);
-        self.hear(status);
+        self.record_status(status);
         self.record_pong(now, from, sent);
     }
 
     /// Takes in what a peer says of itself, in a ping or in an answer.
-    pub(super) fn hear(&mut self, status: &NodeStatus) {
+    pub(super) fn record_status(&mut self, status: &NodeStatus) {
         if let Some(mut heard) = self.shared.heard.get_mut(status.name.as_str()) {
             (heard.epoch, heard.synced_permille) = (status.epoch, status.synced_permille);
         }
@@ -106,7 +106,7 @@ impl Control {
 
     /// Whether a majority of the ring's members, this node included, is up and answers, as far as this node knows.
     fn sees_majority(&self) -> bool {
-        self.is_majority(|peer| self.watch.answers(peer))
+        self.is_majority(|peer| self.watch.is_responsive(peer))
     }
 
     /// Whether a majority has answered within the last quick round.

@@ -12,7 +12,7 @@ use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Slot, Stamp};
 
 use super::machine::{Comparing, Control};
-use crate::cluster::membership::{Flush, JoinList, RingMerge};
+use crate::cluster::membership::{JoinList, MergeFlush, RingMerge};
 use crate::cluster::recovery::Recovery;
 use crate::cluster::repair::{Agreements, RepairScheduler};
 use crate::effect::Effect;
@@ -80,11 +80,11 @@ impl Control {
 
     fn carry_out_merge(&mut self, now: Now, mut merge: RingMerge, effects: &mut Vec<Effect>) {
         self.note_activity(now);
-        if merge.flush == Flush::IfWritten && self.membership.ring_has_writes() {
-            merge.flush = Flush::Always;
+        if merge.flush == MergeFlush::IfWritten && self.membership.ring_has_writes() {
+            merge.flush = MergeFlush::Always;
         }
         self.drop_ring_state();
-        if merge.flush == Flush::Always {
+        if merge.flush == MergeFlush::Always {
             tracing::warn!(
                 "merging into ring {}: clients have written to both rings, so the cache is emptied",
                 merge.into

@@ -52,7 +52,7 @@ use crate::replica;
 use crate::replica::plausible::{is_plausible_reply, is_plausible_request};
 use crate::report::stats;
 use crate::state::peers::CALL_TIMEOUT;
-use crate::store::{DiskRead, Known, LoadOutcome};
+use crate::store::{DiskRead, KnownEntries, LoadOutcome};
 use crate::trace::{self, Tracer};
 
 impl Control {
@@ -60,7 +60,7 @@ impl Control {
     pub fn join(&mut self, now: Now, addresses: &[SocketAddr], effects: &mut Vec<Effect>) {
         let addresses = addresses.iter().map(|address| (*address, JoinKind::Address)).collect();
         self.set_join(now, &JoinList { addresses, is_complete: true, digest: 0 }, effects);
-        self.settle(now, effects);
+        self.finish_input(now, effects);
     }
 
     /// A gossip packet.
@@ -71,7 +71,7 @@ impl Control {
         let mut out = Vec::new();
         self.membership.on_packet(now.mono, from, packet, &mut out);
         self.apply_membership(out, effects);
-        self.settle(now, effects);
+        self.finish_input(now, effects);
     }
 
     /// A peer's request, from a control link that the peer dialled.
@@ -94,7 +94,7 @@ impl Control {
                 Reply::Control(ControlReply::Refused(Refusal::Busy))
             }
             Request::Control(ControlRequest::Ping(status)) => {
-                self.hear(&status);
+                self.record_status(&status);
                 self.note_pinged(&status);
                 Reply::Control(ControlReply::Pong(self.status(now)))
             }
@@ -107,9 +107,9 @@ impl Control {
             Request::Control(ControlRequest::Stats) => {
                 Reply::Control(ControlReply::Stats(stats::counts(&self.shared, now.cluster)))
             }
-            Request::Fetch(fetch) => return self.send_page(now, (link, id), &fetch, Known::default(), effects),
+            Request::Fetch(fetch) => return self.send_page(now, (link, id), &fetch, KnownEntries::default(), effects),
             Request::Refetch(again) => {
-                let known = Known { versions: &again.known, until: again.until, omits: None };
+                let known = KnownEntries { versions: &again.known, until: again.until, omits: None };
                 return self.send_page(now, (link, id), &again.fetch, known, effects);
             }
             Request::Recovery(request) => match *request {
@@ -125,7 +125,7 @@ impl Control {
             }
         };
         effects.push(Effect::Answer(link, Message::Reply(id, reply)));
-        self.settle(now, effects);
+        self.finish_input(now, effects);
     }
 
     fn send_page(
@@ -133,13 +133,13 @@ impl Control {
         now: Now,
         to: (LinkId, RequestId),
         fetch: &FetchRequest,
-        known: Known<'_>,
+        known: KnownEntries<'_>,
         effects: &mut Vec<Effect>,
     ) {
         let mut page = replica::answer_fetch(&self.shared, &self.shared.topology(), now.cluster, fetch, known);
         self.hold_back_saved(&mut page.0);
         self.pages.send(to, page, effects);
-        self.settle(now, effects);
+        self.finish_input(now, effects);
     }
 
     /// What has come of a read from a disk.
@@ -198,7 +198,7 @@ impl Control {
                 _,
             ) => {}
         }
-        self.settle(now, effects);
+        self.finish_input(now, effects);
     }
 
     /// A part of a large page has come from `from`.
@@ -227,13 +227,13 @@ impl Control {
                 | CallKind::LastStop(_) => {}
             }
         }
-        if self.watch.answers(peer) {
+        if self.watch.is_responsive(peer) {
             let mut out = Vec::new();
             self.membership.on_link_lost(now.mono, peer, &mut out);
             self.apply_membership(out, effects);
         }
         self.record_link_loss(now, peer);
-        self.settle(now, effects);
+        self.finish_input(now, effects);
     }
 
     /// Runs what is due.
@@ -255,7 +255,7 @@ impl Control {
         self.keeper.on_timer(now.mono, &mut out);
         self.apply_ring(now, out, effects);
         self.tick(now, effects);
-        self.settle(now, effects);
+        self.finish_input(now, effects);
     }
 
     /// When [`Control::on_timer`] wants the next call.
@@ -289,7 +289,7 @@ impl Control {
     }
 
     /// Applies a change of members, at the end of every turn.
-    fn settle(&mut self, now: Now, effects: &mut Vec<Effect>) {
+    fn finish_input(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.align_rings(now, effects);
         if std::mem::take(&mut self.members_changed) {
             let visible = self.refresh_members(now);

@@ -54,7 +54,7 @@ impl Control {
         let mut out = Vec::new();
         self.membership.greet_address(address, &mut out);
         self.apply_membership(out, effects);
-        self.settle(now, effects);
+        self.finish_input(now, effects);
     }
 
     /// Runs before any thread uses the new addresses, and before a new process at one of them gets an answer.
@@ -97,7 +97,7 @@ impl Control {
         let (name, there, here) = (&to.name, to.peer, self.shared.settings().peer);
         self.shared.stopping.store(true, Ordering::Relaxed);
         self.shared.set_topology(Topology::default());
-        effects.push(Effect::End(if had_name {
+        effects.push(Effect::Exit(if had_name {
             format!(
                 "while this process at {here} was silent, the one at {there} took over its name {name}: this one stops"
             )

@@ -103,7 +103,7 @@ impl Control {
             return Err(RemovalError::NoQuorum(plan));
         }
         self.apply_ring(now, out, effects);
-        self.settle(now, effects);
+        self.finish_input(now, effects);
         Ok(plan)
     }
 
@@ -119,7 +119,7 @@ impl Control {
             let mut out = Vec::new();
             self.keeper.stay(now.mono, &mut out);
             self.apply_ring(now, out, effects);
-            self.settle(now, effects);
+            self.finish_input(now, effects);
         }
         Ok(())
     }

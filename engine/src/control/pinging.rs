@@ -13,7 +13,7 @@ use memring_protocol::ring::{MemberState, NodeName};
 
 use super::machine::{CallKind, Control, StatusVersion};
 use crate::cluster::health::{PING_EVERY, Trust};
-use crate::cluster::rounds::PingCandidate;
+use crate::cluster::ping_schedule::PingCandidate;
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
 use crate::state::Topology;
@@ -67,11 +67,11 @@ impl Control {
                 last_ping: self.watch.last_ping(peer),
                 is_used: self.shared.peers.used_at(slot).is_some_and(|at| now.mono.since(at) < USED_FOR),
                 is_doubted: self.watch.is_awaited(peer) || self.shared.peers.trust_of(peer) != Trust::Trusted,
-                is_wanted: !self.watch.is_up_to_date(peer, self.status_version.number) || !is_counted(),
+                is_urgent: !self.watch.is_up_to_date(peer, self.status_version.number) || !is_counted(),
             }
         });
         let pinged: Vec<PingCandidate<SocketAddr>> = pinged.collect();
-        let watches = pinged.iter().any(|peer| peer.is_used || peer.is_doubted || peer.is_wanted);
+        let watches = pinged.iter().any(|peer| peer.is_used || peer.is_doubted || peer.is_urgent);
         (self.rounds.due(now.mono, &pinged), watches)
     }
 

@@ -38,7 +38,7 @@ impl Control {
         *budget = (*budget + allowed(elapsed)).min(allowed(FETCH_BURST));
         if *prefer_at <= now.mono {
             *prefer_at = now.mono.after(PREFER_EVERY);
-            self.recovery.set_demand(self.shared.demand.look());
+            self.recovery.set_demand(self.shared.demand.sample());
         }
     }
 
@@ -164,7 +164,7 @@ impl Control {
             if self.returning.has_candidates() {
                 self.recovery.uncovered(single_copies, status).into_iter().for_each(|of| self.give_up_saved(of));
             }
-            let recovered = self.recovery.settle(single_copies, status);
+            let recovered = self.recovery.take_recovered(single_copies, status);
             recovered.iter().for_each(|recovered| self.complete(now, epoch, recovered));
             self.last_statuses = statuses;
             if !recovered.is_empty() {

@@ -10,7 +10,7 @@ use memring_protocol::entry::Body;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::KNOWN_ENTRIES_MAX;
 use memring_protocol::message::{
-    DeltaRequest, FetchRange, FetchReply, FetchRequest, Finding, RecoveryRequest, RefetchRequest, Refusal, Request,
+    DeltaRequest, DeltaResult, FetchRange, FetchReply, FetchRequest, RecoveryRequest, RefetchRequest, Refusal, Request,
     RequestId,
 };
 use memring_protocol::version::{Slot, Version};
@@ -60,16 +60,16 @@ impl Control {
         for ((fetched, finding), listed) in page.partitions.iter().zip(&delta.findings).zip(listed) {
             let partition = fetched.partition;
             match finding {
-                Finding::Rebuilt => self.give_up_saved(partition),
+                DeltaResult::Rebuilt => self.give_up_saved(partition),
                 _ if fetched.state.is_err() => continue,
-                Finding::Differing(buckets) => self.recovery.on_differing(partition, from, *buckets),
-                Finding::Compared { withheld, .. } => {
+                DeltaResult::Differing(buckets) => self.recovery.on_differing(partition, from, *buckets),
+                DeltaResult::Compared { withheld, .. } => {
                     for (token, version) in withheld.iter().map(|(token, version)| (Token(*token), *version)) {
                         self.evict_if_contested(token, version);
                         self.shared.store.evict_if(token, version, &|held| held < version);
                     }
                 }
-                Finding::Refused => {}
+                DeltaResult::Refused => {}
             }
             tokens.extend(delta::tokens_found(finding, listed));
         }

@@ -46,7 +46,7 @@ impl Control {
         for partition in Partition::all() {
             let all = layout.all_replicas(partition);
             let others = all.iter().copied().filter(|slot| me.is_some_and(|me| *slot != me && all.contains(&me)));
-            self.shared.store.set_settled(partition, agreements.share(partition, others));
+            self.shared.store.set_settled(partition, agreements.set_replicas(partition, others));
             let replicas = layout.replicas(partition);
             let Some(me) = me.filter(|me| replicas.contains(me)) else { continue };
             // Of each pair the home with the lower slot asks.
@@ -56,7 +56,7 @@ impl Control {
         }
         drop(agreements);
         self.comparing.queries.retain(|slot, _| shared.contains_key(slot));
-        self.repair.share(now.mono, shared);
+        self.repair.set_shared(now.mono, shared);
     }
 
     /// Asks a home the next question, if it is time.
@@ -77,7 +77,7 @@ impl Control {
             }
             RepairQuery::Lists(wanted) => {
                 let (lists, listed) = lists(&shared, now.cluster, &wanted);
-                pair.listed(now.mono, lists.iter().map(|list| list.entries.len()).sum());
+                pair.throttle(now.mono, lists.iter().map(|list| list.entries.len()).sum());
                 (AntiEntropyQuery::Lists(lists), PendingQuery::Lists(listed))
             }
         };
@@ -97,7 +97,7 @@ impl Control {
         let (Some(pair), Some(pending)) = (self.repair.pair(from), self.comparing.queries.remove(&from)) else {
             return;
         };
-        let Some(AntiEntropyReply { latest, found }) = reply else { return pair.on_refused(now.mono) };
+        let Some(AntiEntropyReply { latest, result: found }) = reply else { return pair.on_refused(now.mono) };
         self.shared.clock.observe(latest);
         pair.on_reply(now.mono, latest);
         let store = &self.shared.store;

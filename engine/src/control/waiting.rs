@@ -14,13 +14,13 @@ impl Control {
         let mut waiting = self.keeper.waiting(now.mono);
         if let (Some(waiting), Some(apart)) = (&mut waiting, self.skew_reason(now)) {
             waiting.reason = "the nodes' clocks differ too much".to_owned();
-            waiting.more = format!(": {apart}");
+            waiting.details = format!(": {apart}");
         }
         if let Some(waiting) = &mut waiting {
             let is_alone = !waiting.knows_ring && waiting.present.len() == 1;
             if let Some(foreign) = self.membership.foreign_nodes().next().filter(|_| is_alone) {
                 waiting.reason = "--join may lead to another cluster".to_owned();
-                waiting.more = format!(
+                waiting.details = format!(
                     ": {} at {} has another --join or another ring than other nodes there; this node joins it in about a minute \
                      at most, unless DNS changes",
                     foreign.name, foreign.peer

@@ -44,8 +44,8 @@ impl DiskWriter {
             tracing::warn!("a segment of {} is damaged; its values are misses", self.file.name());
         }
         // Half of the segment at least is won.
-        let most = if victim.is_sparse { u64::MAX } else { self.tier.config.segment_bytes as u64 / 2 };
-        let mut budget = self.movable_bytes().min(most);
+        let budget_max = if victim.is_sparse { u64::MAX } else { self.tier.config.segment_bytes as u64 / 2 };
+        let mut budget = self.movable_bytes().min(budget_max);
         let mut stubs = footer.stubs;
         // Small values give more hits for the same bytes.
         stubs.sort_by_key(|stub| stub.at.value_len);

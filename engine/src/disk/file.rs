@@ -4,7 +4,7 @@
 
 use std::io;
 
-use crate::passing;
+use crate::buffer_pool;
 use crate::store::{DiskRead, DiskTier, LoadOutcome};
 
 /// A file of a fixed length. What was never written reads as zeros.
@@ -26,7 +26,7 @@ pub trait DiskFile: Send + Sync {
 pub fn read(tier: &DiskTier, file: &dyn DiskFile, read: DiskRead) -> LoadOutcome {
     let addr = read.at.addr;
     let Some(segment) = tier.lock().space.segment(addr.segment()) else { return LoadOutcome::Lost };
-    let Some(mut bytes) = passing::buffer(read.at.len()) else { return LoadOutcome::TimedOut };
+    let Some(mut bytes) = buffer_pool::buffer(read.at.len()) else { return LoadOutcome::TimedOut };
     let offset = tier.config.start_of(segment.slot) + u64::from(addr.offset());
     let outcome = file.read(offset, read.at.len(), &mut bytes).map(|()| read.verify(&bytes));
     let mut state = tier.lock();
@@ -35,7 +35,7 @@ pub fn read(tier: &DiskTier, file: &dyn DiskFile, read: DiskRead) -> LoadOutcome
     let (count, reason) = match outcome {
         Ok(true) => {
             bytes.truncate(read.value_len());
-            return LoadOutcome::Value(passing::share(bytes));
+            return LoadOutcome::Value(buffer_pool::share(bytes));
         }
         // Its slot has another segment by now.
         Ok(false) if state.space.segment(addr.segment()).is_none() => return LoadOutcome::Lost,

@@ -5,10 +5,10 @@
 
 mod cleaner;
 mod file;
-mod head;
+mod header;
 mod restart;
 mod writer;
 
 pub use self::file::{DiskFile, read};
-pub use self::restart::Found;
+pub use self::restart::DiskScan;
 pub use self::writer::DiskWriter;

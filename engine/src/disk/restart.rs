@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use memring_protocol::key::{PARTITIONS, Partition};
 
-use super::head::{self, CleanShutdown};
+use super::header::{self, CleanShutdown};
 use super::writer::DiskWriter;
 use crate::now::Now;
 use crate::store::disk::Stream;
@@ -17,7 +17,7 @@ use crate::store::disk::footer::{END_BYTES, SegmentLabel, decode_label};
 
 /// What a file held at the start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Found {
+pub struct DiskScan {
     /// Values that may be of use.
     pub count: usize,
     /// Whether they count without another home's word.
@@ -34,17 +34,17 @@ pub struct Found {
 impl DiskWriter {
     /// Reads the footers back, before the node has a ring. `goes_on` is told how many steps of how many are done. If it says
     /// no, the answer is `None`, and the file is as good for the next run.
-    pub fn open(&mut self, now: Now, keep_going: impl FnMut(u64, u64) -> bool) -> Option<Found> {
+    pub fn open(&mut self, now: Now, keep_going: impl FnMut(u64, u64) -> bool) -> Option<DiskScan> {
         let (closed, snapshot) = self.read_header(now);
         if !self.begin_run(now) && closed.is_some() {
-            return Some(Found { stays_closed: true, ..Found::default() });
+            return Some(DiskScan { stays_closed: true, ..DiskScan::default() });
         }
-        let found = self.read_footers(now, closed, keep_going);
-        if found.is_none() {
+        let scan = self.read_footers(now, closed, keep_going);
+        if scan.is_none() {
             // If that fails, the next run starts empty.
-            let _ = self.write(0, &[&self.identity.head(closed, snapshot)]);
+            let _ = self.write(0, &[&self.identity.encode_header(closed, snapshot)]);
         }
-        found.map(|found| Found { snapshot, ..found })
+        scan.map(|scan| DiskScan { snapshot, ..scan })
     }
 
     fn read_footers(
@@ -52,9 +52,9 @@ impl DiskWriter {
         now: Now,
         closed: Option<CleanShutdown>,
         mut keep_going: impl FnMut(u64, u64) -> bool,
-    ) -> Option<Found> {
+    ) -> Option<DiskScan> {
         let (store, slots) = (&self.shared.store, self.tier.config.segments);
-        let mut found = Found { is_trusted: closed.is_some(), ..Found::default() };
+        let mut scan = DiskScan { is_trusted: closed.is_some(), ..DiskScan::default() };
         let mut used = Vec::new();
         for slot in 0..slots {
             keep_going(slot.into(), 2 * u64::from(slots)).then_some(())?;
@@ -71,12 +71,12 @@ impl DiskWriter {
             keep_going(u64::from(slots) + done * u64::from(slots) / used.len() as u64, 2 * u64::from(slots))
                 .then_some(())?;
             let mut footer = self.read_footer(slot);
-            found.damaged += u64::from(footer.is_damaged);
+            scan.damaged += u64::from(footer.is_damaged);
             let SegmentLabel { segment, closed_by, promoted: proven } = footer.label;
             footer.stubs.truncate(match closed {
                 Some(closed) if closed.run == closed_by => usize::MAX,
                 Some(_) => 0,
-                None => store.unverified_max(&self.tier) - found.count,
+                None => store.unverified_max(&self.tier) - scan.count,
             });
             let stream = footer.stubs.first().map(|stub| Stream { pool: store.pool_of(&stub.key), promoted: proven });
             let now_s = now.cluster.seconds() as u32;
@@ -84,26 +84,26 @@ impl DiskWriter {
                 self.erase_footer(slot);
                 continue;
             }
-            found.count += footer.stubs.len();
+            scan.count += footer.stubs.len();
             match closed {
                 Some(_) => self.shared.restore_stubs(now.cluster, footer.stubs),
                 None => store.add_unverified(&footer.stubs),
             }
         }
         store.sort_unverified();
-        self.tier.lock().stats.damaged += found.damaged;
+        self.tier.lock().stats.damaged += scan.damaged;
         self.tier.lock().space.use_slots(slots);
-        Some(found)
+        Some(scan)
     }
 
     /// How the last run has ended, if its footers are to be trusted, and which snapshot it has written.
     fn read_header(&self, now: Now) -> (Option<CleanShutdown>, u64) {
-        let Ok(head) = self.read(0, head::BYTES) else { return (None, 0) };
+        let Ok(header) = self.read(0, header::BYTES) else { return (None, 0) };
         let is_old = |closed: CleanShutdown| {
             let age = Duration::from_millis(now.cluster.0.abs_diff(closed.at.0));
-            self.shared.settings().remove_after.is_some_and(|most| age > most)
+            self.shared.settings().remove_after.is_some_and(|age_max| age > age_max)
         };
-        let reason = match self.identity.read(&head) {
+        let reason = match self.identity.read(&header) {
             Ok((Some(closed), _)) if is_old(closed) => "it is older than --remove-after",
             Ok(read) => return read,
             Err(reason) => reason,
@@ -114,7 +114,7 @@ impl DiskWriter {
 
     /// At a planned stop: notes in the file which snapshot this run has written beside it. Any later run erases the note.
     pub fn record_snapshot(&self, snapshot: u64) -> io::Result<()> {
-        self.write(0, &[&self.identity.head(None, snapshot)])
+        self.write(0, &[&self.identity.encode_header(None, snapshot)])
     }
 
     /// At a planned stop, when nothing changes any more: writes the values that are only in memory, for as long as `goes_on`
@@ -138,8 +138,8 @@ impl DiskWriter {
         }
         let (run, ahead) = (self.shared.settings().seed | 1, self.shared.wall_ahead());
         if self.shared.is_only_member() {
-            let closed = CleanShutdown { run, at: ahead.shown(now.cluster), flush: self.shared.flush_state() };
-            self.write(0, &[&self.identity.head(Some(closed), 0)])?;
+            let closed = CleanShutdown { run, at: ahead.to_wall(now.cluster), flush: self.shared.flush_state() };
+            self.write(0, &[&self.identity.encode_header(Some(closed), 0)])?;
         }
         let mut numbers = self.tier.lock().space.numbers();
         let all = numbers.len() as u64;

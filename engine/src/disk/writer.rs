@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::file::DiskFile;
-use super::head::FileIdentity;
+use super::header::FileIdentity;
 use crate::now::{Mono, Now};
 use crate::state::Shared;
 use crate::store::DiskTier;
@@ -62,8 +62,8 @@ impl DiskWriter {
         if self.retry_at.is_some_and(|at| at <= now.mono) {
             self.begin_run(now);
         }
-        let waiting = self.tier.lock().waiting();
-        for stubs in waiting.chunk_by(|one, next| one.at.addr.segment() == next.at.addr.segment()) {
+        let pending = self.tier.lock().pending();
+        for stubs in pending.chunk_by(|one, next| one.at.addr.segment() == next.at.addr.segment()) {
             if let Err(error) = self.write_values(now, stubs) {
                 self.fail(now, &error);
                 stubs.iter().for_each(|stub| self.shared.store.move_value(now.cluster, stub, None));
@@ -75,7 +75,7 @@ impl DiskWriter {
 
     /// Says in the head that the file is in use, for good. False if the disk does not take that.
     pub(super) fn begin_run(&mut self, now: Now) -> bool {
-        match self.write(0, &[&self.identity.head(None, 0)]).and_then(|()| self.file.sync()) {
+        match self.write(0, &[&self.identity.encode_header(None, 0)]).and_then(|()| self.file.sync()) {
             Ok(()) if self.retry_at.take().is_some() => {
                 self.tier.lock().stats.failing = 0;
                 tracing::info!("{} takes values again", self.file.name());

@@ -15,7 +15,7 @@ use memring_protocol::version::{Slot, Version};
 
 use super::admit;
 use crate::cluster::quorum::Slots;
-use crate::cluster::repair::{ListSpec, QueuedEntries, differing};
+use crate::cluster::repair::{ListSpec, QueuedEntries, diff_lists};
 use crate::state::{REPAIR_QUEUE_BYTES_MAX, Shared, Topology};
 use crate::store::VersionPage;
 
@@ -57,7 +57,7 @@ pub(crate) fn answer(
         }
     };
     // Read last: later stamps are above it.
-    AntiEntropyReply { latest: shared.clock.latest(), found }
+    AntiEntropyReply { latest: shared.clock.latest(), result: found }
 }
 
 /// Whether both nodes are homes of the partition, and this one's copy is complete.
@@ -109,10 +109,16 @@ fn compare_list(
     let mine = shared.store.versions(now, partition, list.buckets, Token(list.first), usize::MAX);
     let covered = mine.entries.into_iter().take_while(|(token, _)| token.0 <= list.last);
     let covered: Vec<(u64, Version)> = covered.map(|(token, version)| (token.0, version)).collect();
-    let found = differing(list, &covered, mine.evicted);
-    let QueuedEntries { count: gives, left, whole } =
+    let found = diff_lists(list, &covered, mine.evicted);
+    let QueuedEntries { count: gives, deferred: left, is_complete: whole } =
         owe(shared, topology, sender.slot, partition, &found.gives, list.all);
-    Ok(CopyDifference { missing: found.lacks, to_send: gives, too_recent: found.young, left, whole })
+    Ok(CopyDifference {
+        missing: found.lacks,
+        to_send: gives,
+        too_recent: found.young,
+        deferred: left,
+        is_complete: whole,
+    })
 }
 
 /// A list that was sent.
@@ -156,7 +162,7 @@ pub(crate) fn owe(
     tokens: &[u64],
     all: bool,
 ) -> QueuedEntries {
-    let mut owed = QueuedEntries { count: 0, left: 0, whole: true };
+    let mut owed = QueuedEntries { count: 0, deferred: 0, is_complete: true };
     if tokens.is_empty() {
         return owed;
     }
@@ -171,10 +177,10 @@ pub(crate) fn owe(
         let authors = [Some(version.stamp.slot()), version.ballot.holder()];
         let is_made_here = topology.me().is_some_and(|me| authors.contains(&Some(me)));
         if !all && !is_made_here && others.iter().any(|other| authors.contains(&Some(*other))) {
-            owed.left += 1;
+            owed.deferred += 1;
         } else {
             owed.count += 1;
-            owed.whole &= repairs.keep(target, &key, version);
+            owed.is_complete &= repairs.keep(target, &key, version);
         }
     }
     owed

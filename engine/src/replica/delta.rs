@@ -11,13 +11,13 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::{BUCKETS, FETCH_REPLY_BYTES, FINGERPRINTS_MAX, POPULAR_ITEMS_MAX};
 use memring_protocol::message::{
-    Delta, DeltaQuery, DeltaRequest, FetchReply, FetchedPartition, Finding, HeldEntries, PartitionState, Refusal,
+    Delta, DeltaQuery, DeltaRequest, DeltaResult, FetchReply, FetchedPartition, HeldEntries, PartitionState, Refusal,
 };
 use memring_protocol::version::{EvictionMark, Version};
 
 use super::admit;
 use crate::state::{Shared, Topology};
-use crate::store::{EntryPage, Known, MissingValue, Store, bucket_of, entry_digest};
+use crate::store::{EntryPage, KnownEntries, MissingValue, Store, bucket_of, entry_digest};
 
 /// About how many entries share one digest.
 const ENTRIES_PER_DIGEST: usize = 16;
@@ -88,13 +88,13 @@ pub(crate) fn wants(
 }
 
 /// The tokens that a finding shows its source to hold, beside those of the page. `listed` is what the want stood for.
-pub(crate) fn tokens_found(finding: &Finding, listed: &[Token]) -> Vec<Token> {
+pub(crate) fn tokens_found(finding: &DeltaResult, listed: &[Token]) -> Vec<Token> {
     match finding {
-        Finding::Refused | Finding::Rebuilt => Vec::new(),
-        Finding::Differing(buckets) => {
+        DeltaResult::Refused | DeltaResult::Rebuilt => Vec::new(),
+        DeltaResult::Differing(buckets) => {
             listed.iter().copied().filter(|token| buckets >> bucket_of(*token) & 1 == 0).collect()
         }
-        Finding::Compared { shared, withheld } => {
+        DeltaResult::Compared { shared, withheld } => {
             let is_shared = |index: usize| shared.get(index / 8).is_some_and(|byte| byte >> (index % 8) & 1 == 1);
             let shared = listed.iter().enumerate().filter(|(index, _)| is_shared(*index)).map(|(_, token)| *token);
             shared.chain(withheld.iter().map(|(token, _)| Token(*token))).collect()
@@ -111,20 +111,20 @@ pub(crate) fn answer(
     offer: &dyn Fn(Partition) -> Result<(), Denial>,
 ) -> (FetchReply, Vec<MissingValue>) {
     let store = &shared.store;
-    let (mut answer, mut partitions, mut findings) = (Answer::default(), Vec::new(), Vec::new());
+    let (mut answer, mut partitions, mut findings) = (DeltaReplyBuilder::default(), Vec::new(), Vec::new());
     for (partition, want) in &request.wants {
         let partition = *partition;
         let not_paused = if topology.was_paused() { Err(Refusal::Busy) } else { Ok(()) };
         let admitted = admit(topology, request.epoch, partition).and(not_paused).map_err(Denial::Refused);
         let (state, cursor, finding) = match admitted.and_then(|()| offer(partition)) {
-            Err(Denial::Refused(refusal)) => (Err(refusal), None, Finding::Refused),
-            Err(Denial::Remade) => (Err(Refusal::Busy), None, Finding::Rebuilt),
+            Err(Denial::Refused(refusal)) => (Err(refusal), None, DeltaResult::Refused),
+            Err(Denial::Remade) => (Err(Refusal::Busy), None, DeltaResult::Rebuilt),
             Ok(()) => {
                 // Read before the entries: a later write under this ballot also goes to the replica that asks.
                 let (promised, dropped) = (store.promised(partition), store.dropped(partition));
                 let (cursor, finding) = match want {
                     _ if store.digest(partition) == 0 => {
-                        (None, Finding::Compared { shared: Vec::new(), withheld: Vec::new() })
+                        (None, DeltaResult::Compared { shared: Vec::new(), withheld: Vec::new() })
                     }
                     DeltaQuery::All => answer.add_entries(store, now, partition, &HeldEntries::default()),
                     DeltaQuery::Buckets(theirs) => answer.compare_buckets(store, now, partition, theirs),
@@ -150,21 +150,21 @@ pub(crate) fn answer(
 
 /// A reply that is being put together.
 #[derive(Default)]
-struct Answer {
+struct DeltaReplyBuilder {
     page: EntryPage,
     bytes: usize,
     walked: usize,
     withheld: usize,
 }
 
-impl Answer {
+impl DeltaReplyBuilder {
     fn compare_buckets(
         &mut self,
         store: &Store,
         now: UnixMillis,
         partition: Partition,
         theirs: &[u64],
-    ) -> (Option<u64>, Finding) {
+    ) -> (Option<u64>, DeltaResult) {
         let held = store.versions(now, partition, u64::MAX, Token(0), usize::MAX).entries;
         self.walked += held.len();
         let ours = digests(&held, theirs.len());
@@ -173,7 +173,7 @@ impl Answer {
             ours[run] != theirs[run]
         };
         let buckets = (0..BUCKETS).filter(differs).fold(0, |buckets, bucket| buckets | 1 << bucket);
-        ((buckets != 0).then_some(0), Finding::Differing(buckets))
+        ((buckets != 0).then_some(0), DeltaResult::Differing(buckets))
     }
 
     fn add_entries(
@@ -182,7 +182,7 @@ impl Answer {
         now: UnixMillis,
         partition: Partition,
         held: &HeldEntries,
-    ) -> (Option<u64>, Finding) {
+    ) -> (Option<u64>, DeltaResult) {
         let indexes: BTreeMap<u64, usize> = held.fingerprints.iter().copied().zip(0..).collect();
         let found = RefCell::new((vec![0_u8; held.fingerprints.len().div_ceil(8)], Vec::new(), 0));
         let omits = |token: Token, version: Version| {
@@ -200,7 +200,7 @@ impl Answer {
             withheld.extend(withholds.then_some((token.0, version)));
             withholds
         };
-        let known = Known { versions: &[], until: held.until, omits: Some(&omits) };
+        let known = KnownEntries { versions: &[], until: held.until, omits: Some(&omits) };
         let EntryPage { entries, next, away, popular } =
             store.page_with_disk_reads(now, partition, held.first, FETCH_REPLY_BYTES - self.bytes, known);
         let (shared, withheld, walked) = found.into_inner();
@@ -212,7 +212,7 @@ impl Answer {
         self.page.away.extend(away.into_iter().map(|hole| MissingValue { entry: before + hole.entry, ..hole }));
         self.page.entries.extend(entries);
         self.page.popular.extend(popular);
-        (next, Finding::Compared { shared, withheld })
+        (next, DeltaResult::Compared { shared, withheld })
     }
 }
 

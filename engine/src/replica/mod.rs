@@ -24,7 +24,7 @@ use smallvec::SmallVec;
 
 use self::compare::holds_versions;
 use crate::state::{Shared, Topology};
-use crate::store::{ApplyOutcome, EntryPage, ItemLookup, Known, MissingValue, PREFETCH_KEYS_MAX, Store};
+use crate::store::{ApplyOutcome, EntryPage, ItemLookup, KnownEntries, MissingValue, PREFETCH_KEYS_MAX, Store};
 
 /// A reply to a read ends after this many bytes of values, and the rest is asked for again. One value may exceed it.
 pub(crate) const READ_REPLY_BYTES: usize = FRAME_BYTES_MAX / 4;
@@ -62,11 +62,13 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
             Some(Reply::Compare(same))
         }
         Request::Read(read) => Some(Reply::Read(answer_read(shared, topology, now, &read))),
-        Request::Replicate(replicate) => Some(Reply::Replicate(keep(shared, topology, now, &(&replicate).into()))),
+        Request::Replicate(replicate) => {
+            Some(Reply::Replicate(accept_replicate(shared, topology, now, &(&replicate).into())))
+        }
         Request::Touch(request) => Some(Reply::Replicate(touch(shared, topology, now, &request))),
         // Peers that copy a partition ask the control thread, which waits for disks.
         Request::Fetch(fetch) => {
-            let (page, holes) = answer_fetch(shared, topology, now, &fetch, Known::default());
+            let (page, holes) = answer_fetch(shared, topology, now, &fetch, KnownEntries::default());
             holes.is_empty().then_some(Reply::Fetch(page))
         }
         Request::Popular(items) => {
@@ -101,7 +103,7 @@ pub(crate) fn answer_read(
     now: UnixMillis,
     read: &ReadRequest,
 ) -> Vec<ReadResult> {
-    let options = ReadOptions { epoch: read.epoch, want: read.want, noticed: read.is_access };
+    let options = ReadOptions { epoch: read.epoch, want: read.mode, noticed: read.is_access };
     let mut results = Vec::with_capacity(read.keys.len());
     let mut budget = READ_REPLY_BYTES;
     for together in read.keys.chunks(PREFETCH_KEYS_MAX) {
@@ -174,7 +176,7 @@ pub(crate) fn or_from_disk(result: ReadResult, from_disk: Option<&(Entry, Access
 }
 
 /// Stores an entry from another home, or says why not.
-pub(crate) fn keep(
+pub(crate) fn accept_replicate(
     shared: &Shared,
     topology: &Topology,
     now: UnixMillis,
@@ -271,7 +273,7 @@ pub(crate) fn answer_fetch(
     topology: &Topology,
     now: UnixMillis,
     fetch: &FetchRequest,
-    known: Known<'_>,
+    known: KnownEntries<'_>,
 ) -> (FetchReply, Vec<MissingValue>) {
     let mut holes = Vec::new();
     let (prefixes, flush) = (shared.pending_prefixes(), shared.store.flush());
@@ -300,7 +302,7 @@ fn fetch_partition(
     topology: &Topology,
     now: UnixMillis,
     epoch: Epoch,
-    (want, known): (&FetchRange, Known<'_>),
+    (want, known): (&FetchRange, KnownEntries<'_>),
     budget: usize,
     (reply, holes): (&mut FetchReply, &mut Vec<MissingValue>),
 ) -> FetchedPartition {

@@ -79,7 +79,7 @@ pub(crate) fn is_plausible_stamp(now: UnixMillis, stamp: Stamp) -> bool {
 pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
     let horizon = horizon(now);
     match request {
-        Request::Read(read) => match read.want {
+        Request::Read(read) => match read.mode {
             ReadMode::Lookup(ballot) => horizon.ballot(ballot),
             ReadMode::Value | ReadMode::Digest => true,
         },

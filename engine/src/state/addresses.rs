@@ -146,11 +146,11 @@ impl LinkPermit {
     #[inline]
     pub fn holds(&self) -> bool {
         let changes = self.addresses.changes.load(Ordering::Acquire);
-        self.checked_at.get() == Some(changes) || self.look(changes)
+        self.checked_at.get() == Some(changes) || self.revalidate(changes)
     }
 
     #[cold]
-    fn look(&self, changes: u64) -> bool {
+    fn revalidate(&self, changes: u64) -> bool {
         let holds = self.admission() == Admission::Full;
         self.checked_at.set(holds.then_some(changes));
         holds

@@ -34,14 +34,14 @@ impl PartitionDemand {
     }
 
     /// The count of each partition. Halves all counts.
-    pub(crate) fn look(&self) -> Vec<u32> {
-        let look = |count: &AtomicU32| {
+    pub(crate) fn sample(&self) -> Vec<u32> {
+        let sample = |count: &AtomicU32| {
             let seen = count.load(Ordering::Relaxed);
             // A read counted at this moment can get lost. The count is only a guess.
             count.store(seen / 2, Ordering::Relaxed);
             seen
         };
-        self.counts.iter().map(look).collect()
+        self.counts.iter().map(sample).collect()
     }
 }
 
@@ -53,9 +53,9 @@ mod tests {
     fn what_was_wanted_counts_less_and_less() {
         let (wanted, partition) = (PartitionDemand::new(), Partition::new(7).unwrap());
         wanted.note(partition);
-        assert_eq!(wanted.look()[7], 0, "nobody asks for it");
+        assert_eq!(wanted.sample()[7], 0, "nobody asks for it");
         wanted.set_counting(true);
         (0..4).for_each(|_| wanted.note(partition));
-        assert_eq!([0; 4].map(|_| wanted.look()[7]), [4, 2, 1, 0]);
+        assert_eq!([0; 4].map(|_| wanted.sample()[7]), [4, 2, 1, 0]);
     }
 }

@@ -17,7 +17,7 @@ const PREFIXES_MAX: usize = 4096;
 
 /// What was done to the keys of one prefix.
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct PrefixCounts {
     pub(crate) gets: u64,
     pub(crate) hits: u64,
     pub(crate) sets: u64,
@@ -28,7 +28,7 @@ pub(crate) struct Tally {
 #[derive(Debug, Default)]
 pub(crate) struct DetailStats {
     on: AtomicBool,
-    prefixes: Mutex<BTreeMap<Box<[u8]>, Tally>>,
+    prefixes: Mutex<BTreeMap<Box<[u8]>, PrefixCounts>>,
 }
 
 impl DetailStats {
@@ -75,12 +75,12 @@ impl DetailStats {
     }
 
     /// All prefixes, in their order, each with its counts.
-    pub(crate) fn each(&self, mut show: impl FnMut(&[u8], &Tally)) {
+    pub(crate) fn each(&self, mut show: impl FnMut(&[u8], &PrefixCounts)) {
         self.prefixes.lock().iter().for_each(|(prefix, tally)| show(prefix, tally));
     }
 }
 
-fn count(prefixes: &mut BTreeMap<Box<[u8]>, Tally>, key: &[u8], add: impl FnOnce(&mut Tally)) {
+fn count(prefixes: &mut BTreeMap<Box<[u8]>, PrefixCounts>, key: &[u8], add: impl FnOnce(&mut PrefixCounts)) {
     let Some(end) = key.iter().position(|byte| *byte == DELIMITER) else { return };
     let prefix = &key[..end];
     if let Some(tally) = prefixes.get_mut(prefix) {

@@ -51,7 +51,7 @@ impl FlushSync {
         self.all.store(until.unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
-    pub(crate) fn is(&self, now: Mono, slot: Slot) -> bool {
+    pub(crate) fn is_fresh(&self, now: Mono, slot: Slot) -> bool {
         now.0 <= self.each[slot.index()].load(Ordering::Relaxed)
     }
 }
@@ -67,7 +67,7 @@ impl Shared {
     fn is_majority_flush_synced(&self, now: Mono, topology: &Topology, partition: Partition) -> bool {
         let (Some(layout), me) = (topology.layout(), topology.me()) else { return false };
         let replicas = layout.replicas(partition);
-        let fresh = replicas.iter().filter(|replica| Some(**replica) == me || self.flush_sync.is(now, **replica));
+        let fresh = replicas.iter().filter(|replica| Some(**replica) == me || self.flush_sync.is_fresh(now, **replica));
         fresh.count() >= majority(replicas.len())
     }
 }
@@ -88,11 +88,11 @@ mod tests {
         assert_eq!(all(&touch), 5_000_000);
         // An answer that was overtaken is no news.
         touch.note(slots[0], Mono(1_000_000));
-        assert!(touch.is(Mono(6_000_000), slots[0]) && !touch.is(Mono(6_000_001), slots[0]));
-        assert!(touch.is(Mono(5_000_000), slots[1]) && !touch.is(Mono(5_000_001), slots[1]));
+        assert!(touch.is_fresh(Mono(6_000_000), slots[0]) && !touch.is_fresh(Mono(6_000_001), slots[0]));
+        assert!(touch.is_fresh(Mono(5_000_000), slots[1]) && !touch.is_fresh(Mono(5_000_001), slots[1]));
         touch.update_all(std::iter::empty());
         assert_eq!(all(&touch), u64::MAX, "nobody else");
         touch.forget();
-        assert!(all(&touch) == 0 && !touch.is(Mono(1), slots[0]));
+        assert!(all(&touch) == 0 && !touch.is_fresh(Mono(1), slots[0]));
     }
 }

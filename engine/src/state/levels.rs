@@ -95,8 +95,8 @@ impl Shared {
         let needed = if *mutation == Mutation::Confirm { 1 } else { level.needed(replicas.len()) };
         let can_be_sloppy = self.levels.is_sloppy() && needed > 1 && needed <= replicas.len();
         if can_be_sloppy && is_unordered_at_one(mutation) {
-            let there = replicas.iter().filter(|slot| self.is_usable(topology, **slot)).count();
-            if there < needed.max(majority(replicas.len())) {
+            let usable = replicas.iter().filter(|slot| self.is_usable(topology, **slot)).count();
+            if usable < needed.max(majority(replicas.len())) {
                 return 1;
             }
         }
@@ -172,7 +172,7 @@ mod tests {
                 namespace(b"a:b", None, level("all")),
                 namespace(b"\xff\t", None, None),
             ],
-            ..Settings::alone(NodeName::new("n1").expect("a legal name"))
+            ..Settings::single_node(NodeName::new("n1").expect("a legal name"))
         })
     }
 

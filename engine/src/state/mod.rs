@@ -332,7 +332,7 @@ impl Shared {
     pub(crate) fn agree(&self, partition: Partition, other: Slot, upto: Stamp) {
         // Held until the store has the result: two threads must not report in the wrong order.
         let mut agreements = self.agreements.lock();
-        if let Some(settled) = agreements.note(partition, other, upto) {
+        if let Some(settled) = agreements.set_agreed(partition, other, upto) {
             self.store.set_settled(partition, settled);
         }
     }

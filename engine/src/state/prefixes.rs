@@ -13,7 +13,7 @@ impl Shared {
     /// The table of prefix flushes as versioned bytes, for a file. Its times are the wall clock's, which the next run begins with.
     pub fn export_prefix_flushes(&self) -> Vec<u8> {
         let ahead = self.wall_ahead();
-        self.store.prefixes().table().map_times(|at| ahead.shown(at)).export()
+        self.store.prefixes().table().map_times(|at| ahead.to_wall(at)).export()
     }
 
     /// Merges a table that [`Shared::export_prefix_flushes`] has written.

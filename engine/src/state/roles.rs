@@ -17,7 +17,7 @@ pub(crate) struct Term {
     pub(crate) ballot: Ballot,
     /// Whether this node's copy equalled those of a majority when the term began. If so, no key needs a look at other
     /// homes.
-    pub(crate) whole: bool,
+    pub(crate) digests_match: bool,
 }
 
 /// This node's role in each partition.
@@ -26,7 +26,7 @@ pub(crate) struct PartitionRoles {
     synced: Box<[AtomicBool]>,
     copies: Box<[AtomicU64]>,
     ballots: Box<[AtomicU64]>,
-    whole: Box<[AtomicBool]>,
+    digests_match: Box<[AtomicBool]>,
     taking_over: Box<[AtomicBool]>,
     /// The home that answered the last write of this node's clients, and when: see [`Writer`].
     writer: Box<[AtomicU64]>,
@@ -78,7 +78,7 @@ impl PartitionRoles {
             synced: flags(),
             copies: numbers(),
             ballots: numbers(),
-            whole: flags(),
+            digests_match: flags(),
             taking_over: flags(),
             writer: (0..PARTITIONS).map(|_| AtomicU64::new(NO_WRITER)).collect(),
             changes_begun: (0..PARTITIONS).map(|_| AtomicU32::new(0)).collect(),
@@ -109,14 +109,14 @@ impl PartitionRoles {
     /// The term in which this node leads the partition, if it does.
     pub(crate) fn term(&self, partition: Partition) -> Option<Term> {
         let ballot = Ballot(self.ballots[partition.index()].load(Ordering::Acquire));
-        let whole = self.whole[partition.index()].load(Ordering::Acquire);
-        (ballot != Ballot::NONE).then_some(Term { ballot, whole })
+        let digests_match = self.digests_match[partition.index()].load(Ordering::Acquire);
+        (ballot != Ballot::NONE).then_some(Term { ballot, digests_match })
     }
 
     /// A reader may see the old ballot with the new `whole`. That does no harm: the store has promised the new ballot
     /// by then, and refuses the old one.
     pub(crate) fn set_term(&self, partition: Partition, term: Term) {
-        self.whole[partition.index()].store(term.whole, Ordering::Release);
+        self.digests_match[partition.index()].store(term.digests_match, Ordering::Release);
         self.ballots[partition.index()].store(term.ballot.0, Ordering::Release);
     }
 
@@ -129,7 +129,7 @@ impl PartitionRoles {
     /// This node is no longer a home of the partition, and leads no term of it.
     pub(crate) fn forget(&self, partition: Partition) {
         self.ballots[partition.index()].store(Ballot::NONE.0, Ordering::Release);
-        self.whole[partition.index()].store(false, Ordering::Release);
+        self.digests_match[partition.index()].store(false, Ordering::Release);
         self.writer[partition.index()].store(NO_WRITER, Ordering::Relaxed);
     }
 
@@ -196,7 +196,7 @@ mod tests {
         let (first, later) = (Ballot(1 << 20), Ballot(2 << 20));
         assert!(roles.claim_takeover(partition, Ballot::NONE));
         assert!(!roles.claim_takeover(partition, Ballot::NONE), "another thread is at it");
-        roles.set_term(partition, Term { ballot: first, whole: true });
+        roles.set_term(partition, Term { ballot: first, digests_match: true });
         roles.end_takeover(partition);
         assert!(!roles.claim_takeover(partition, Ballot::NONE), "another thread has done it");
         assert!(roles.claim_takeover(partition, first), "a later term is asked for");

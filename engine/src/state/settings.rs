@@ -148,7 +148,7 @@ pub struct Settings {
     /// The file with the users who may log in; `None`: no login is needed.
     pub auth_file: Option<String>,
     /// What `stats settings` only repeats.
-    pub repeated: Repeated,
+    pub compat: Repeated,
     /// The same about TLS.
     pub tls: TlsSettings,
     /// The address at which peers reach this node.
@@ -180,7 +180,7 @@ impl Settings {
     /// A node that founds a ring of its own with one copy of each item, and lets clients do everything but shut it
     /// down. Tests and benchmarks start from it: 16 MiB of memory, items up to 1 MiB, ports of 127.0.0.1, one worker,
     /// always the same generation and seed.
-    pub fn alone(name: NodeName) -> Self {
+    pub fn single_node(name: NodeName) -> Self {
         Self {
             name,
             cluster: "memring".to_owned(),
@@ -220,7 +220,7 @@ impl Settings {
             socket: None,
             socket_mode: 0o700,
             auth_file: None,
-            repeated: Repeated::default(),
+            compat: Repeated::default(),
             tls: TlsSettings::default(),
             peer: SocketAddr::from(([127, 0, 0, 1], 11212)),
             client_port: 11211,

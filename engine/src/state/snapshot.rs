@@ -63,7 +63,7 @@ pub struct RestoreStats {
     /// Their number.
     pub items: u64,
     /// They have expired or were flushed.
-    pub over: u64,
+    pub expired: u64,
     /// They exceed the present item limit.
     pub too_large: u64,
 }
@@ -94,8 +94,8 @@ impl Shared {
     pub fn flush_state(&self) -> FlushState {
         let (ahead, flush) = (self.wall_ahead(), self.store.flush());
         FlushState {
-            pending: flush.pending.map(|(stamp, at)| (stamp, ahead.shown(at))),
-            paced: flush.paced.map(|paced| PacedFlush { from: ahead.shown(paced.from), ..paced }),
+            pending: flush.pending.map(|(stamp, at)| (stamp, ahead.to_wall(at))),
+            paced: flush.paced.map(|paced| PacedFlush { from: ahead.to_wall(paced.from), ..paced }),
             ..flush
         }
     }
@@ -134,7 +134,7 @@ impl Shared {
         for (key, entry) in &page.entries {
             let reads = AccessState { accessed_s: now.seconds() as u32, ..AccessState::default() };
             // A slice would keep the whole page in memory.
-            restored.count(self.inherit(now, &key.into(), &EntryRef::part(entry), reads));
+            restored.count(self.inherit(now, &key.into(), &EntryRef::borrowed(entry), reads));
         }
         restored
     }
@@ -161,16 +161,16 @@ impl Shared {
 impl RestoreStats {
     fn count(&mut self, applied: ApplyOutcome) {
         self.items += 1;
-        self.over += u64::from(applied == ApplyOutcome::Superseded);
+        self.expired += u64::from(applied == ApplyOutcome::Superseded);
         self.too_large += u64::from(applied == ApplyOutcome::TooLarge);
     }
 }
 
 impl std::ops::AddAssign for RestoreStats {
     fn add_assign(&mut self, other: Self) {
-        let Self { items, over, too_large } = other;
+        let Self { items, expired, too_large } = other;
         self.items += items;
-        self.over += over;
+        self.expired += expired;
         self.too_large += too_large;
     }
 }
@@ -252,7 +252,7 @@ pub(super) fn take<'a>(page: &mut &'a [u8], apart: &'a Bytes) -> Option<(KeyRef<
     let (stamp, cas, expiry) = (Stamp(head.get_u64_le()), head.get_u64_le(), head.get_u64_le());
     let (key, rest) = rest.split_at_checked(usize::from(key_len))?;
     let (value, rest) = if rest.is_empty() && !apart.is_empty() {
-        (ValueRef::Whole(apart), rest)
+        (ValueRef::Shared(apart), rest)
     } else {
         let (value, rest) = rest.split_at_checked(value_len)?;
         (ValueRef::Part(value), rest)

@@ -70,11 +70,11 @@ impl Store {
                 return ApplyOutcome::Fenced(promised);
             }
             // A slice would keep the whole message in memory.
-            let whole = EntryRef::part(entry);
-            let (BodyRef::Item(item), Some(at)) = (whole.body, shard.write_cold(ctx, &key, entry)) else {
-                return shard.apply(ctx, &key, None, &whole, entry.version.stamp);
+            let full = EntryRef::borrowed(entry);
+            let (BodyRef::Item(item), Some(at)) = (full.body, shard.write_cold(ctx, &key, entry)) else {
+                return shard.apply(ctx, &key, None, &full, entry.version.stamp);
             };
-            let stub = EntryRef { body: BodyRef::Item(ItemRef { value: ValueRef::Part(&[]), ..item }), ..whole };
+            let stub = EntryRef { body: BodyRef::Item(ItemRef { value: ValueRef::Part(&[]), ..item }), ..full };
             let applied = shard.apply_on_disk(ctx, &key, &stub, at);
             shard.disks().with(at).lock().space.release(at);
             applied
@@ -173,7 +173,7 @@ impl Shard {
     }
 
     fn load_value(&mut self, ctx: AccessContext, key: &KeyRef<'_>, addr: u32, at: Extent, value: &Bytes) {
-        let item = ItemRef { value: ValueRef::Whole(value), ..item_of(self.record(addr)) };
+        let item = ItemRef { value: ValueRef::Shared(value), ..item_of(self.record(addr)) };
         let entry = EntryRef { version: self.version(addr), body: BodyRef::Item(item) };
         // Whoever wants it would read it again and again.
         if !self.put_on_disk(ctx, key, Some(addr), &entry, at)

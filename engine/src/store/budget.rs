@@ -89,23 +89,23 @@ impl Shard {
     #[cold]
     fn claim_budget(&mut self, needed: usize, need: &SpaceRequest) {
         let needed = needed + STEP_SEGMENTS * self.segments.size();
-        let most = needed.min(self.share + self.large_bytes() + need.large);
-        self.budget += self.shared_pool.take_free(most.saturating_sub(self.budget));
-        if !self.evicts || self.budget >= most {
+        let limit_here = needed.min(self.share + self.large_bytes() + need.large);
+        self.budget += self.shared_pool.take_free(limit_here.saturating_sub(self.budget));
+        if !self.evicts || self.budget >= limit_here {
             return;
         }
-        let alone = self.overhead() + need.extra + need.large + need.len + self.headroom();
+        let minimum = self.overhead() + need.extra + need.large + need.len + self.headroom();
         let limit = self.shared_pool.limit_bytes();
-        let own = if self.share == limit || alone > limit / 2 {
+        let own = if self.share == limit || minimum > limit / 2 {
             self.share
         } else if need.large > 0 && self.shared_pool.flag_shortage() {
             // Before anything here goes for it, all are asked for what they do not use.
-            most
+            limit_here
         } else {
             // A share may have become smaller than a large value, which has its room nevertheless.
-            self.share.max(alone)
+            self.share.max(minimum)
         };
-        let entitled = most.min(own);
+        let entitled = limit_here.min(own);
         if entitled > self.budget {
             self.has_debt |= self.shared_pool.take(entitled - self.budget);
             self.budget = entitled;

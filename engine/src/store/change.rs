@@ -22,7 +22,7 @@ pub enum ApplyOutcome {
 
 /// What a read-modify-write wants done.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Change<'a> {
+pub enum EntryChange<'a> {
     /// Nothing.
     Keep,
     /// Nothing but to take note that the item was read.

@@ -48,17 +48,17 @@ impl Shard {
 
     /// Counts an item that has its place.
     pub(super) fn count_insert(&mut self, addr: u32) {
-        let Some(counted) = self.counted(addr) else { return };
-        self.stats.bytes += counted.bytes;
-        let class = self.classes.of_size(counted.size);
+        let Some(footprint) = self.footprint(addr) else { return };
+        self.stats.bytes += footprint.bytes;
+        let class = self.classes.of_size(footprint.size);
         class.number += 1;
-        class.small += counted.small;
-        class.bytes += counted.bytes;
+        class.small += footprint.small;
+        class.bytes += footprint.bytes;
         class.used = 1;
         if self.namespaces.is_some() {
             let on_disk = self.bytes_on_disk(addr);
             self.update_namespace(addr, |stats| {
-                (stats.items, stats.bytes) = (stats.items + 1, stats.bytes + counted.bytes);
+                (stats.items, stats.bytes) = (stats.items + 1, stats.bytes + footprint.bytes);
                 stats.disk_bytes += on_disk;
             });
         }
@@ -66,16 +66,16 @@ impl Shard {
 
     /// Counts an item out that is held still.
     pub(super) fn count_remove(&mut self, addr: u32) {
-        let Some(counted) = self.counted(addr) else { return };
-        self.stats.bytes -= counted.bytes;
-        let class = self.classes.of_size(counted.size);
+        let Some(footprint) = self.footprint(addr) else { return };
+        self.stats.bytes -= footprint.bytes;
+        let class = self.classes.of_size(footprint.size);
         class.number -= 1;
-        class.small -= counted.small;
-        class.bytes -= counted.bytes;
+        class.small -= footprint.small;
+        class.bytes -= footprint.bytes;
         if self.namespaces.is_some() {
             let on_disk = self.bytes_on_disk(addr);
             self.update_namespace(addr, |stats| {
-                (stats.items, stats.bytes) = (stats.items - 1, stats.bytes - counted.bytes);
+                (stats.items, stats.bytes) = (stats.items - 1, stats.bytes - footprint.bytes);
                 stats.disk_bytes -= on_disk;
             });
         }
@@ -152,16 +152,16 @@ impl Shard {
     }
 
     /// Counts an item that a sweep looks at; `over`, which it returns: and removes.
-    pub(super) fn count_examined(&mut self, addr: u32, over: bool) -> bool {
+    pub(super) fn count_examined(&mut self, addr: u32, is_reclaimed: bool) -> bool {
         if !self.record(addr).is_tombstone() {
             let size = self.item_size(self.record(addr));
             let class = self.classes.of_size(size);
             class.crawler_items_checked += 1;
-            class.crawler_reclaimed += u64::from(over);
+            class.crawler_reclaimed += u64::from(is_reclaimed);
             self.stats.crawler_items_checked += 1;
-            self.stats.crawler_reclaimed += u64::from(over);
+            self.stats.crawler_reclaimed += u64::from(is_reclaimed);
         }
-        over
+        is_reclaimed
     }
 
     /// The counts of each class, with the ages of what is oldest now.
@@ -184,7 +184,7 @@ impl Shard {
 
     /// What is counted of an item; a tombstone is nothing.
     #[inline(always)]
-    pub(super) fn counted(&self, addr: u32) -> Option<ItemFootprint> {
+    pub(super) fn footprint(&self, addr: u32) -> Option<ItemFootprint> {
         let (number, offset) = self.segments.split(addr);
         let segment = self.segments.get(number);
         let record = segment.record(offset);

@@ -52,7 +52,7 @@ enum TailGoal {
 
 /// What one piece of work came to.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum TailStep {
     /// Something was done.
     Done,
     /// The oldest record must stay where it is for now.
@@ -102,8 +102,8 @@ impl Shard {
             } else {
                 self.evict_from_pool(ctx, work, self.victim_pool())
             };
-            if step != Step::Empty {
-                return step == Step::Done;
+            if step != TailStep::Empty {
+                return step == TailStep::Done;
             }
         }
         // An item does not push tombstones out of a store that may refuse: they hold back what was deleted.
@@ -116,25 +116,25 @@ impl Shard {
 
     /// Does one piece of work towards dropping something live of one of several pools.
     #[cold]
-    pub(super) fn evict_from_pool(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> Step {
+    pub(super) fn evict_from_pool(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> TailStep {
         let step = self.take_next(ctx, work, pool);
         self.report_pool_usage(pool);
         step
     }
 
     #[inline(always)] // With one pool, which is every write's way, all of it is known.
-    fn take_next(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> Step {
+    fn take_next(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> TailStep {
         // When all that may be moved was hot, something on probation goes, and nothing hot.
         let is_small = self.evicts_from_small(pool) || work.is_exhausted();
         let first = if is_small { Queue::small(pool) } else { Queue::main(pool) };
         let other = if first == Queue::small(pool) { Queue::main(pool) } else { Queue::small(pool) };
         for queue in [first, other] {
             match self.step(ctx, work, queue, TailGoal::Evict) {
-                Step::Empty => {}
+                TailStep::Empty => {}
                 step => return step,
             }
         }
-        Step::Empty
+        TailStep::Empty
     }
 
     /// Does one piece of work at the tail of the queue that wastes most, or else of the next. False when that is of no use.
@@ -146,37 +146,37 @@ impl Shard {
         let share = |log: &Log, other: &Log| log.garbage() as u64 * (other.live() + other.garbage() + 1) as u64;
         let is_main_first = share(main, small) > share(small, main);
         let queues = if is_main_first { [Queue::MAIN, Queue::SMALL] } else { [Queue::SMALL, Queue::MAIN] };
-        queues.into_iter().any(|queue| self.step(ctx, work, queue, TailGoal::Compact) == Step::Done)
+        queues.into_iter().any(|queue| self.step(ctx, work, queue, TailGoal::Compact) == TailStep::Done)
     }
 
     /// [`Shard::clean`] among many queues: only the most wasteful one is worth it.
     #[cold]
     fn compact_pools(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
         let wasteful = self.item_queues().max_by_key(|queue| self.log(*queue).garbage());
-        wasteful.is_some_and(|queue| self.step(ctx, work, queue, TailGoal::Compact) == Step::Done)
+        wasteful.is_some_and(|queue| self.step(ctx, work, queue, TailGoal::Compact) == TailStep::Done)
     }
 
     /// Which queue of a pool has to give something live: the small one above its share.
     #[inline(always)]
     fn evicts_from_small(&self, pool: usize) -> bool {
         let (small, main) = (self.log(Queue::small(pool)), self.log(Queue::main(pool)));
-        let whole = if self.has_one_pool() { self.share.max(self.budget) } else { small.weight() + main.weight() };
-        small.weight() > whole / SMALL_QUEUE_DIVISOR || main.len() == 0
+        let total = if self.has_one_pool() { self.share.max(self.budget) } else { small.weight() + main.weight() };
+        small.weight() > total / SMALL_QUEUE_DIVISOR || main.len() == 0
     }
 
     pub(super) fn has_much_garbage(&self) -> bool {
         self.logs.sum_of_items(Log::garbage) > self.share / GARBAGE_DIVISOR
     }
 
-    fn step(&mut self, ctx: AccessContext, work: &mut EvictionWork, queue: Queue, goal: TailGoal) -> Step {
+    fn step(&mut self, ctx: AccessContext, work: &mut EvictionWork, queue: Queue, goal: TailGoal) -> TailStep {
         match self.logs[queue].tail(&mut self.segments) {
-            Tail::Empty => Step::Empty,
+            Tail::Empty => TailStep::Empty,
             Tail::Garbage(bytes) => {
                 work.bytes += bytes / GARBAGE_DISCOUNT;
-                Step::Done
+                TailStep::Done
             }
-            Tail::Live(addr) if self.process_oldest(ctx, work, queue, addr, goal) => Step::Done,
-            Tail::Live(_) => Step::Stuck,
+            Tail::Live(addr) if self.process_oldest(ctx, work, queue, addr, goal) => TailStep::Done,
+            Tail::Live(_) => TailStep::Stuck,
         }
     }
 

@@ -52,7 +52,7 @@ pub struct Handover {
     /// Passes begun.
     begun: usize,
     /// Of this pass, each shard's segments that are left, the newest last.
-    left: Vec<Vec<u32>>,
+    remaining: Vec<Vec<u32>>,
     /// The shard whose turn it is: all shards' newest segments come first.
     shard: usize,
 }
@@ -61,14 +61,14 @@ impl Store {
     /// Shows the live items of the next segment, in the order of their queue; the newest segments come first. False when
     /// there are no more.
     pub fn hand_over(&self, now: UnixMillis, handover: &mut Handover, visit: impl FnMut(&HandoverItem<'_>)) -> bool {
-        while handover.left.iter().all(Vec::is_empty) {
+        while handover.remaining.iter().all(Vec::is_empty) {
             let Some((promoted, _)) = PASSES.get(handover.begun) else { return false };
-            handover.left = self.shards.iter().map(|shard| shard.lock().segments_of(*promoted)).collect();
+            handover.remaining = self.shards.iter().map(|shard| shard.lock().segments_of(*promoted)).collect();
             (handover.begun, handover.shard) = (handover.begun + 1, 0);
         }
         let shard = handover.shard;
         handover.shard = (shard + 1) % self.shards.len();
-        if let Some(number) = handover.left[shard].pop() {
+        if let Some(number) = handover.remaining[shard].pop() {
             let (promoted, heat) = PASSES[handover.begun - 1];
             self.shards[shard].lock().visit(self.context(now), number, promoted, heat, visit);
         }
@@ -160,7 +160,7 @@ impl Shard {
             // Whom the ghost queue remembers goes to the main one.
             self.ghost.remember(self.index.hash(key.digest().token()), true);
         }
-        match self.keep(ctx, key, None, entry, false) {
+        match self.put(ctx, key, None, entry, false) {
             Ok(addr) => {
                 let AccessState { fetched, frequency, accessed_s, .. } = access;
                 set_history(self.segments.bytes_mut(addr), AccessHistory { fetched, frequency, accessed_s });

@@ -49,7 +49,7 @@ impl HotKeys {
 
     /// Counts a read of a key.
     #[cold]
-    pub(super) fn note(&mut self, key: &[u8]) {
+    pub(super) fn record(&mut self, key: &[u8]) {
         let hash = hash(key);
         let is_key = |at: &usize| self.counters[*at].hash == hash && self.key(*at) == key;
         if let Some(at) = (0..self.counters.len()).find(is_key) {
@@ -148,7 +148,7 @@ mod tests {
         let (mut hot, mut truth) = (HotKeys::new(), BTreeMap::<String, u64>::new());
         let bytes = hot.bytes();
         for number in skewed(100_000) {
-            hot.note(key(number).as_bytes());
+            hot.record(key(number).as_bytes());
             *truth.entry(key(number)).or_default() += 1;
         }
         assert!(truth.len() > 1_000, "{} keys", truth.len());
@@ -173,7 +173,7 @@ mod tests {
         let mut hot = HotKeys::new();
         let mut truth = BTreeMap::<String, f64>::new();
         for (read, number) in skewed(50_000).enumerate() {
-            hot.note(key(number).as_bytes());
+            hot.record(key(number).as_bytes());
             *truth.entry(key(number)).or_default() += 1.0;
             if read % 10_000 == 9_999 {
                 hot.age();
@@ -193,7 +193,7 @@ mod tests {
     fn what_is_no_longer_read_goes() {
         let mut hot = HotKeys::new();
         for number in 0..HOT_KEYS_MAX as u64 {
-            (0..=number).for_each(|_| hot.note(key(number).as_bytes()));
+            (0..=number).for_each(|_| hot.record(key(number).as_bytes()));
         }
         // 32 is halved five times before it is 1, and dropped then.
         for left in [31, 30, 28, 24, 16, 0] {
@@ -216,7 +216,7 @@ mod tests {
         let long = [b'k'; KEY_BYTES_MAX];
         let keys = [&b"k"[..], b"kk", b"kkkkkkk", b"kkkkkkkk", b"kkkkkkkk\0", &long[..249], &long];
         for (reads, key) in keys.iter().enumerate() {
-            (0..=reads).for_each(|_| hot.note(key));
+            (0..=reads).for_each(|_| hot.record(key));
         }
         let listed: Vec<(Bytes, u64, u64)> = hot.top(keys.len() + 1);
         let expected = keys.iter().enumerate().rev();

@@ -6,7 +6,7 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Key, Partition};
 
 use super::Store;
-use super::listed::{Evictions, ItemMetadata, MissReason};
+use super::metadata::{Evictions, ItemMetadata, MissReason};
 use super::shard::Shard;
 use super::sync::Ordering;
 

@@ -9,7 +9,7 @@ use memring_protocol::entry::ValueRef;
 use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
 
 use super::accounting::allocation;
-use crate::passing::{POOLED_BYTES, exact_copy};
+use crate::buffer_pool::{POOLED_BYTES, exact_copy};
 
 /// From here on a value is taken as it comes: from a client or, in fragments, from another node.
 const OWN_BYTES: usize = UNFRAGMENTED_BYTES_MAX;
@@ -110,7 +110,7 @@ mod tests {
         let numbers: Vec<u32> = [&own, &part, &own]
             .map(|value| {
                 let most = larges.bytes() + larges.cost(value.len());
-                let number = larges.insert(ValueRef::Whole(value));
+                let number = larges.insert(ValueRef::Shared(value));
                 assert!(larges.bytes() <= most);
                 number
             })
@@ -123,7 +123,7 @@ mod tests {
         let full = larges.bytes();
         larges.remove(numbers[0]);
         assert_eq!(full - larges.bytes(), OWN_BYTES + PAGE_BYTES);
-        assert_eq!(larges.insert(ValueRef::Whole(&own)), numbers[0]);
+        assert_eq!(larges.insert(ValueRef::Shared(&own)), numbers[0]);
         numbers.into_iter().for_each(|number| larges.remove(number));
         assert!(larges.bytes() < 1024);
     }

@@ -34,7 +34,7 @@ pub(super) struct RecordLayout {
 impl RecordLayout {
     /// Of an entry whose value goes beside the log if `is_large`.
     pub(super) fn of(key: &KeyRef<'_>, entry: &EntryRef<'_>, term: TermRef, is_large: bool) -> Self {
-        let mut tag = if matches!(term, TermRef::Whole(_)) { HAS_BALLOT } else { 0 };
+        let mut tag = if matches!(term, TermRef::Inline(_)) { HAS_BALLOT } else { 0 };
         let mut value_len = 0;
         match &entry.body {
             BodyRef::Tombstone => tag |= TOMBSTONE,
@@ -78,33 +78,38 @@ impl RecordLayout {
 
     /// Writes the head of a record over the first [`Shape::head_len`] bytes. The entry is the one that the shape was
     /// taken of.
-    pub(super) fn write_head(&self, into: &mut [u8], key: &KeyRef<'_>, entry: &EntryRef<'_>, written: &Written<'_>) {
+    pub(super) fn write_head(&self, into: &mut [u8], key: &KeyRef<'_>, entry: &EntryRef<'_>, fields: &HeadFields<'_>) {
         let into = &mut into[..self.head_len];
         let (fixed, mut rest) = into.split_first_chunk_mut::<FIXED_BYTES>().expect("a head has the fixed fields");
-        let AccessHistory { fetched, frequency, accessed_s } = written.history;
+        let AccessHistory { fetched, frequency, accessed_s } = fields.history;
         let tag = self.tag | if fetched { FETCHED } else { 0 } | u16::from(frequency) << FREQUENCY_SHIFT;
         fixed[..KEY_LEN_AT].copy_from_slice(&tag.to_le_bytes());
         fixed[KEY_LEN_AT] = key.len() as u8;
         fixed[VALUE_LEN_AT..ACCESS_AT].copy_from_slice(&(self.value_len as u16).to_le_bytes());
         fixed[ACCESS_AT..TOKEN_AT].copy_from_slice(&accessed_s.to_le_bytes());
         fixed[TOKEN_AT..TERM_AT].copy_from_slice(&key.digest().token().0.to_le_bytes());
-        let number = if let TermRef::Number(number) = written.term { number } else { 0 };
+        let number = if let TermRef::Number(number) = fields.term { number } else { 0 };
         fixed[TERM_AT..STAMP_AT].copy_from_slice(&number.to_le_bytes());
         fixed[STAMP_AT..].copy_from_slice(&entry.version.stamp.0.to_le_bytes());
         if self.tag & OPTIONAL_BITS != 0 {
-            rest = self.write_optional(rest, entry, written);
+            rest = self.write_optional(rest, entry, fields);
         }
         rest.copy_from_slice(key.as_bytes());
     }
 
     #[cold]
-    fn write_optional<'a>(&self, mut into: &'a mut [u8], entry: &EntryRef<'_>, written: &Written<'_>) -> &'a mut [u8] {
+    fn write_optional<'a>(
+        &self,
+        mut into: &'a mut [u8],
+        entry: &EntryRef<'_>,
+        fields: &HeadFields<'_>,
+    ) -> &'a mut [u8] {
         let mut put = |field: &[u8]| {
             let (at, rest) = std::mem::take(&mut into).split_at_mut(field.len());
             at.copy_from_slice(field);
             into = rest;
         };
-        if let TermRef::Whole(ballot) = written.term {
+        if let TermRef::Inline(ballot) = fields.term {
             put(&ballot.0.to_le_bytes());
         }
         if let BodyRef::Item(item) = &entry.body {
@@ -124,11 +129,11 @@ impl RecordLayout {
                 put(&((self.value_len >> 16) as u16).to_le_bytes());
             }
             if self.tag & HAS_LARGE != 0
-                && let ValueStorage::Large(number) = written.storage
+                && let ValueStorage::Large(number) = fields.storage
             {
                 put(&number.to_le_bytes());
             }
-            if let Some(Extent { addr, value_len }) = written.disk {
+            if let Some(Extent { addr, value_len }) = fields.disk {
                 put(&addr.0.to_le_bytes());
                 put(&value_len.to_le_bytes());
             }
@@ -139,7 +144,7 @@ impl RecordLayout {
 
 /// What a record says beside its entry.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Written<'a> {
+pub(super) struct HeadFields<'a> {
     pub(super) term: TermRef,
     pub(super) storage: ValueStorage,
     /// Only of a shape that is on disk.

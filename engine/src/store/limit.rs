@@ -8,7 +8,7 @@ use memring_protocol::key::Key;
 use super::classes::{CLASSES, ClassStats};
 use super::namespaces::NamespaceStats;
 use super::shard::Shard;
-use super::shares::{OTHERS, Share};
+use super::shares::{DEFAULT_NAMESPACE, Share};
 use super::sync::Ordering;
 use super::{ItemMetadata, MEMORY_LIMIT_MIN_BYTES, Store, StoreStats};
 
@@ -136,13 +136,13 @@ impl Store {
         shares.iter().zip(1..).for_each(|(share, namespace)| all.set(namespace, *share));
         let pools = shares.iter().rposition(|share| *share != Share::NONE).map_or(1, |last| last + 2);
         for shard in &self.shards {
-            shard.lock().part(pools);
+            shard.lock().grow_pools(pools);
         }
     }
 
     /// The place of a key's namespace in [`Store::namespace_stats`].
     pub fn namespace_of(&self, key: &[u8]) -> usize {
-        self.shares.as_ref().map_or(OTHERS, |shares| shares.namespace_of(key))
+        self.shares.as_ref().map_or(DEFAULT_NAMESPACE, |shares| shares.namespace_of(key))
     }
 
     /// What is held of each namespace: first of the keys without one, then in the order of their prefixes.
@@ -154,13 +154,13 @@ impl Store {
                 Some(namespaces) => {
                     sums.iter_mut().zip(&namespaces.stats).for_each(|(sum, stats)| *sum += *stats);
                 }
-                None => sums[OTHERS] += shard.whole(),
+                None => sums[DEFAULT_NAMESPACE] += shard.total_namespace_stats(),
             }
         }
         if self.shares.is_none()
             && let Some(disks) = self.disk_stats()
         {
-            sums[OTHERS].disk_bytes = disks.live_bytes;
+            sums[DEFAULT_NAMESPACE].disk_bytes = disks.live_bytes;
         }
         sums
     }

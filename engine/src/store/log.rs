@@ -238,7 +238,7 @@ impl Log {
                 return Tail::Live(segments.addr(self.oldest, offset));
             }
             self.records -= 1;
-            at = segment.behind(offset);
+            at = segment.next_offset(offset);
         }
         let passed = (segment.used - before) as usize;
         self.written -= passed;
@@ -253,7 +253,7 @@ impl Log {
             while number != NONE {
                 let segment = segments.get(number);
                 if let Some(offset) = segment.record_from(at) {
-                    at = segment.behind(offset);
+                    at = segment.next_offset(offset);
                     return Some(segments.addr(number, offset));
                 }
                 (number, at) = (segment.newer, 0);

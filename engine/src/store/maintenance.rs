@@ -89,7 +89,7 @@ impl Store {
             }
         }
         if self.shared_pool.debt() > 0 {
-            self.settle(ctx, None);
+            self.repay_debt(ctx, None);
         }
         removed
     }

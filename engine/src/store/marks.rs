@@ -51,7 +51,7 @@ impl Shard {
     }
 
     pub(super) fn raise_eviction_mark(&mut self, partition: Partition, mark: EvictionMark) {
-        if let Some(proof) = self.watermarks.of.get_mut(self.index.local(partition)) {
+        if let Some(proof) = self.watermarks.partitions.get_mut(self.index.local(partition)) {
             proof.eviction_mark = proof.eviction_mark.merge(mark);
         }
     }

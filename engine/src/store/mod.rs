@@ -41,10 +41,10 @@ mod inspect;
 mod large;
 mod layout;
 mod limit;
-mod listed;
 mod log;
 mod maintenance;
 mod marks;
+mod metadata;
 mod namespaces;
 mod partitions;
 mod pools;
@@ -74,7 +74,7 @@ mod tests;
 mod tiering;
 mod tombstones;
 mod watermarks;
-mod writing;
+mod write;
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -85,22 +85,22 @@ use memring_protocol::key::{Key, KeyRef};
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::version::{Ballot, Stamp, Version};
 
-pub use self::change::{ApplyOutcome, Change, ItemLookup, UpdateOutcome};
+pub use self::change::{ApplyOutcome, EntryChange, ItemLookup, UpdateOutcome};
 pub use self::classes::{CLASSES, ClassStats, class_bytes, class_of, item_size};
 pub use self::config::{MEMORY_LIMIT_MIN_BYTES, StoreConfig};
 pub use self::current::CurrentEntry;
 pub use self::disk::{DiskConfig, DiskRead, DiskStats, DiskTier, LoadOutcome};
 pub use self::handover::{AccessState, Handover, HandoverItem};
 pub(crate) use self::hash::entry_digest;
-pub use self::listed::{Evictions, ItemMetadata, MissReason};
 pub use self::maintenance::HotKey;
+pub use self::metadata::{Evictions, ItemMetadata, MissReason};
 pub use self::namespaces::NamespaceStats;
 pub(crate) use self::partitions::bucket_of;
 pub use self::partitions::{EntryPage, Heat, VersionPage};
 pub use self::prefetch::PREFETCH_KEYS_MAX;
 pub use self::prefixes::Prefixes;
 pub use self::reading::ItemView;
-pub use self::scan::{Known, MissingValue};
+pub use self::scan::{KnownEntries, MissingValue};
 use self::shard::WriteError;
 pub use self::shards::Store;
 pub use self::shares::Share;
@@ -125,9 +125,9 @@ impl Store {
         now: UnixMillis,
         key: impl Into<KeyRef<'k>>,
         bump: bool,
-        look: impl FnOnce(&ItemView<'_>) -> R,
+        view_item: impl FnOnce(&ItemView<'_>) -> R,
     ) -> Option<R> {
-        match self.look(now, key, bump, |item| Some(look(item))) {
+        match self.lookup(now, key, bump, |item| Some(view_item(item))) {
             ItemLookup::Found(found) => Some(found),
             ItemLookup::Absent | ItemLookup::Declined => None,
         }
@@ -136,12 +136,12 @@ impl Store {
     /// As [`Store::with_item`], but where `look` finds that the item is not for it and returns `None`, it is as if nobody
     /// had asked: nothing is counted or noticed.
     #[inline]
-    pub fn look<'k, R>(
+    pub fn lookup<'k, R>(
         &self,
         now: UnixMillis,
         key: impl Into<KeyRef<'k>>,
         bump: bool,
-        look: impl FnOnce(&ItemView<'_>) -> Option<R>,
+        view_item: impl FnOnce(&ItemView<'_>) -> Option<R>,
     ) -> ItemLookup<R> {
         let (ctx, key) = (self.context(now), key.into());
         let mut shard = self.lock(key.partition());
@@ -153,7 +153,7 @@ impl Store {
             };
         };
         let view = ItemView::new(&shard, addr, now);
-        let (found, size) = (look(&view), view.size());
+        let (found, size) = (view_item(&view), view.size());
         let Some(found) = found else { return ItemLookup::Declined };
         shard.count_hit();
         if bump {
@@ -205,7 +205,7 @@ impl Store {
         now: UnixMillis,
         key: impl Into<KeyRef<'k>>,
         bump: bool,
-        look: impl FnOnce(&ItemView<'_>) -> Option<R>,
+        view_item: impl FnOnce(&ItemView<'_>) -> Option<R>,
     ) -> (Option<Version>, ItemLookup<R>) {
         let (ctx, key) = (self.context(now), key.into());
         let mut shard = self.lock(key.partition());
@@ -216,7 +216,7 @@ impl Store {
             return (version, if is_on_disk_only { ItemLookup::Declined } else { ItemLookup::Absent });
         }
         let view = ItemView::new(&shard, addr, now);
-        let (found, size) = (look(&view), view.size());
+        let (found, size) = (view_item(&view), view.size());
         let Some(found) = found else { return (version, ItemLookup::Declined) };
         if bump {
             shard.bump_item(ctx, addr, size);
@@ -268,7 +268,7 @@ impl Store {
         &self,
         now: UnixMillis,
         key: impl Into<KeyRef<'a>>,
-        decide: impl FnOnce(&CurrentEntry<'_>) -> (Change<'a>, R),
+        decide: impl FnOnce(&CurrentEntry<'_>) -> (EntryChange<'a>, R),
     ) -> (UpdateOutcome, R) {
         let (ctx, key) = (self.context(now), key.into());
         let mut shard = self.lock(key.partition());
@@ -283,30 +283,30 @@ impl Store {
         }
         let borrowed;
         let (entry, amends, bump) = match &change {
-            Change::Keep => return (UpdateOutcome::Kept, result),
-            Change::Bump => {
+            EntryChange::Keep => return (UpdateOutcome::Kept, result),
+            EntryChange::Bump => {
                 if let Some(addr) = addr {
                     shard.bump(ctx, addr);
                 }
                 return (UpdateOutcome::Kept, result);
             }
-            Change::Write(entry) => (entry, false, false),
-            Change::Put(entry) => {
+            EntryChange::Write(entry) => (entry, false, false),
+            EntryChange::Put(entry) => {
                 borrowed = EntryRef::from(entry);
                 (&borrowed, false, false)
             }
-            Change::Amend { entry, bump } => {
+            EntryChange::Amend { entry, bump } => {
                 borrowed = EntryRef::from(entry);
                 (&borrowed, true, *bump)
             }
         };
         assert!(version.is_none_or(|version| entry.version > version), "a new version is above the one it replaces");
-        let kept = shard.keep(ctx, &key, addr.zip(version), entry, amends);
-        if bump && let Ok(addr) = kept {
+        let stored = shard.put(ctx, &key, addr.zip(version), entry, amends);
+        if bump && let Ok(addr) = stored {
             shard.bump(ctx, addr);
         }
         self.unlock(ctx, partition, shard);
-        let updated = match kept {
+        let updated = match stored {
             Ok(_) => UpdateOutcome::Put,
             Err(WriteError::TooLarge) => UpdateOutcome::TooLarge,
             Err(WriteError::OutOfMemory) => UpdateOutcome::OutOfMemory,

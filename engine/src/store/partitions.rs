@@ -11,7 +11,7 @@ use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 
 use super::Store;
 use super::hash::entry_digest;
-use super::scan::{Known, MissingValue, Page};
+use super::scan::{KnownEntries, MissingValue, Page};
 
 impl Store {
     /// Promises a term: lower ballots are refused from now on. Returns a digest of the partition's entries and eviction mark at this
@@ -51,7 +51,7 @@ impl Store {
         limit_bytes: usize,
     ) -> (Vec<(Key, Entry)>, Option<u64>) {
         let EntryPage { mut entries, next, away, .. } =
-            self.page_with_disk_reads(now, partition, cursor, limit_bytes, Known::default());
+            self.page_with_disk_reads(now, partition, cursor, limit_bytes, KnownEntries::default());
         for missing in away.into_iter().rev() {
             entries.remove(missing.entry);
         }
@@ -65,7 +65,7 @@ impl Store {
         partition: Partition,
         cursor: u64,
         limit_bytes: usize,
-        known: Known<'_>,
+        known: KnownEntries<'_>,
     ) -> EntryPage {
         let ctx = self.context(now);
         let page = self.lock(partition).page(ctx, partition, None, cursor, limit_bytes, known);
@@ -132,8 +132,11 @@ impl Store {
         let listed = addrs.map(|addr| (shard.record(addr).token(), shard.version(addr)));
         let mut listed: Vec<_> =
             listed.filter(|(token, _)| *token >= first && buckets >> bucket_of(*token) & 1 != 0).collect();
-        let evicted =
-            if shard.watermarks.of.is_empty() { shard.evicted_upto } else { shard.eviction_mark(partition).stamp };
+        let evicted = if shard.watermarks.partitions.is_empty() {
+            shard.evicted_upto
+        } else {
+            shard.eviction_mark(partition).stamp
+        };
         drop(shard);
         listed.sort_unstable();
         let beyond = listed.get(entries_max).map(|(token, _)| *token);
@@ -170,7 +173,7 @@ impl Store {
         limit_bytes: usize,
     ) -> (Vec<(Key, Entry)>, Option<u64>) {
         let ctx = self.context(now);
-        let page = self.lock(partition).page(ctx, partition, Some(heat), cursor, limit_bytes, Known::default());
+        let page = self.lock(partition).page(ctx, partition, Some(heat), cursor, limit_bytes, KnownEntries::default());
         let EntryPage { entries, next, .. } = with_keys(page);
         (entries, next)
     }

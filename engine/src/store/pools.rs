@@ -6,7 +6,7 @@ use super::log::Log;
 use super::namespaces::{NamespaceStats, ShardNamespaces};
 use super::queue::Queue;
 use super::shard::Shard;
-use super::shares::OTHERS;
+use super::shares::DEFAULT_NAMESPACE;
 
 /// A pool's account is told of so many bytes at once, so that shards seldom write to the same cache line.
 const REPORT_STEP_BYTES: usize = 4 << 10;
@@ -19,18 +19,18 @@ impl Shard {
     }
 
     /// Has so many pools, if there were fewer.
-    pub(super) fn part(&mut self, pools: usize) {
+    pub(super) fn grow_pools(&mut self, pools: usize) {
         let Some(namespaces) = &mut self.namespaces else { return };
         if pools > namespaces.reported.len() {
             self.fixed_bytes -= namespaces.bytes() + self.logs.bytes();
             namespaces.reported.resize(pools, 0);
-            self.logs.part(pools);
+            self.logs.grow_pools(pools);
             self.fixed_bytes += namespaces.bytes() + self.logs.bytes();
         }
     }
 
     /// What is held of all keys, where there are no namespaces. What is on disk, the disks know.
-    pub(super) fn whole(&self) -> NamespaceStats {
+    pub(super) fn total_namespace_stats(&self) -> NamespaceStats {
         let evicted_age_s = self.classes.all().iter().map(|class| class.evicted_time_s).max().unwrap_or_default();
         NamespaceStats {
             items: self.keys() as u64,
@@ -44,7 +44,7 @@ impl Shard {
     /// The pool in which an item of this key belongs.
     #[inline]
     pub(super) fn pool_of(&self, key: &[u8]) -> usize {
-        if self.has_one_pool() { OTHERS } else { self.pool_among_many(key) }
+        if self.has_one_pool() { DEFAULT_NAMESPACE } else { self.pool_among_many(key) }
     }
 
     #[inline]
@@ -54,22 +54,23 @@ impl Shard {
 
     #[cold]
     fn pool_among_many(&self, key: &[u8]) -> usize {
-        let namespace = self.namespaces.as_ref().map_or(OTHERS, |namespaces| namespaces.shares.namespace_of(key));
-        if namespace < self.logs.pools() { namespace } else { OTHERS }
+        let namespace =
+            self.namespaces.as_ref().map_or(DEFAULT_NAMESPACE, |namespaces| namespaces.shares.namespace_of(key));
+        if namespace < self.logs.pools() { namespace } else { DEFAULT_NAMESPACE }
     }
 
     /// The pool that gives way next.
     #[inline]
     pub(super) fn victim_pool(&self) -> usize {
-        if self.has_one_pool() { OTHERS } else { self.victim_among_many() }
+        if self.has_one_pool() { DEFAULT_NAMESPACE } else { self.victim_among_many() }
     }
 
     #[cold]
     fn victim_among_many(&self) -> usize {
-        let Some(namespaces) = &self.namespaces else { return OTHERS };
+        let Some(namespaces) = &self.namespaces else { return DEFAULT_NAMESPACE };
         let has_segments = |pool: &usize| self.pool(*pool).iter().any(|log| log.segments() > 0);
         let pools = (0..namespaces.reported.len()).filter(has_segments);
-        pools.max_by_key(|&pool| namespaces.shares.rank(pool)).unwrap_or(OTHERS)
+        pools.max_by_key(|&pool| namespaces.shares.rank(pool)).unwrap_or(DEFAULT_NAMESPACE)
     }
 
     /// The logs of a pool.
@@ -94,7 +95,7 @@ impl Shard {
         if let Some(namespaces) = &mut self.namespaces
             && weight.abs_diff(namespaces.reported[pool]) >= REPORT_STEP_BYTES
         {
-            namespaces.shares.note(pool, namespaces.reported[pool], weight);
+            namespaces.shares.update_usage(pool, namespaces.reported[pool], weight);
             namespaces.reported[pool] = weight;
         }
     }

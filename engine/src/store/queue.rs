@@ -74,7 +74,7 @@ impl Logs {
     }
 
     /// Has so many pools, if there were fewer.
-    pub(super) fn part(&mut self, pools: usize) {
+    pub(super) fn grow_pools(&mut self, pools: usize) {
         for pool in self.pools()..pools {
             self.more.extend([Queue::small(pool), Queue::main(pool)].map(Log::new));
         }

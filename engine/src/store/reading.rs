@@ -6,11 +6,11 @@ use bytes::{BufMut, Bytes, BytesMut};
 use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, Marks, UnixMillis};
 use memring_protocol::version::{Ballot, Version};
 
-use super::listed::ItemMetadata;
 use super::log::Log;
+use super::metadata::ItemMetadata;
 use super::record::{Record, TermRef};
 use super::shard::Shard;
-use crate::passing;
+use crate::buffer_pool;
 
 impl Shard {
     #[inline(always)]
@@ -23,7 +23,7 @@ impl Shard {
         let record = self.record(addr);
         let ballot: Ballot = match record.term() {
             TermRef::Number(number) => self.terms.ballot(number),
-            TermRef::Whole(ballot) => ballot,
+            TermRef::Inline(ballot) => ballot,
         };
         Version { ballot, stamp: record.stamp() }
     }
@@ -88,7 +88,7 @@ impl Shard {
             return self.larges.get(number).clone();
         }
         let record = self.record(addr);
-        if record.value_len() >= passing::POOLED_BYTES.start {
+        if record.value_len() >= buffer_pool::POOLED_BYTES.start {
             return self.long_value(addr, record);
         }
         let mut value = BytesMut::with_capacity(record.value_len());
@@ -98,9 +98,9 @@ impl Shard {
 
     #[cold]
     fn long_value(&self, addr: u32, record: Record<'_>) -> Bytes {
-        let mut value = passing::buffer(record.value_len()).expect("there is memory for a copy");
+        let mut value = buffer_pool::buffer(record.value_len()).expect("there is memory for a copy");
         self.copy_value(addr, record, &mut value);
-        passing::share(value)
+        buffer_pool::share(value)
     }
 
     #[cold]

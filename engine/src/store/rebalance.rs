@@ -36,14 +36,14 @@ impl Store {
         drop(shard);
         drop(freed);
         if has_debt {
-            self.settle(ctx, Some(self.shard_of(partition)));
+            self.repay_debt(ctx, Some(self.shard_of(partition)));
         }
     }
 
     /// Has shards give back memory until nothing is owed: first what they do not use; then those that hold most give up what
     /// they would drop next, and `taker`, which took it, is the last.
     #[cold]
-    pub(super) fn settle(&self, ctx: AccessContext, debtor: Option<usize>) {
+    pub(super) fn repay_debt(&self, ctx: AccessContext, debtor: Option<usize>) {
         // Two that settle the same debt would have twice as much dropped.
         let _repaying = self.repaying.lock();
         for shard in &self.shards {
@@ -52,15 +52,16 @@ impl Store {
             }
             shard.lock().release_unused();
         }
-        let mut left = true;
-        while self.shared_pool.debt() > 0 && left {
+        let mut can_continue = true;
+        while self.shared_pool.debt() > 0 && can_continue {
             let budget_of =
                 |(at, shard): (usize, &PaddedShard)| (if Some(at) == debtor { 0 } else { shard.lock().budget }, at);
             let mut budgets: Vec<_> = self.shards.iter().enumerate().map(budget_of).collect();
             budgets.sort_unstable_by(|a, b| b.cmp(a));
             let level = level_below(&budgets, self.shared_pool.debt());
             let highest = budgets.iter().take_while(|(budget, _)| *budget > level);
-            left = highest.fold(false, |left, &(_, at)| self.shrink_shard(ctx, at, level) || left);
+            can_continue =
+                highest.fold(false, |can_continue, &(_, at)| self.shrink_shard(ctx, at, level) || can_continue);
         }
         if let Some(debtor) = debtor {
             while self.shrink_shard(ctx, debtor, 0) {}

@@ -82,7 +82,7 @@ pub(super) enum TermRef {
     /// By the number that the shard gave it.
     Number(u16),
     /// As it is: the shard has no number left.
-    Whole(Ballot),
+    Inline(Ballot),
 }
 
 /// How a record was read, to be handed on to the record that takes its place.
@@ -148,7 +148,7 @@ impl<'a> Record<'a> {
         if self.tag() & HAS_BALLOT == 0 {
             TermRef::Number(u16::from_le_bytes([self.fixed[TERM_AT], self.fixed[TERM_AT + 1]]))
         } else {
-            TermRef::Whole(Ballot(self.word(FIXED_BYTES)))
+            TermRef::Inline(Ballot(self.u64_at(FIXED_BYTES)))
         }
     }
 
@@ -180,7 +180,7 @@ impl<'a> Record<'a> {
     #[inline]
     pub(super) fn value_len(self) -> usize {
         let low = usize::from(u16::from_le_bytes([self.fixed[VALUE_LEN_AT], self.fixed[VALUE_LEN_AT + 1]]));
-        if self.tag() & HAS_LONG == 0 { low } else { low | usize::from(self.short(self.offset_of(HAS_LONG))) << 16 }
+        if self.tag() & HAS_LONG == 0 { low } else { low | usize::from(self.u16_at(self.offset_of(HAS_LONG))) << 16 }
     }
 
     /// Its bytes in the log, all told.
@@ -204,14 +204,14 @@ impl<'a> Record<'a> {
     /// The number of its value, if that is beside the log.
     #[inline]
     pub(super) fn large(self) -> Option<u32> {
-        (self.tag() & HAS_LARGE != 0).then(|| self.half(self.offset_of(HAS_LARGE)))
+        (self.tag() & HAS_LARGE != 0).then(|| self.u32_at(self.offset_of(HAS_LARGE)))
     }
 
     /// Where the value is on disk, if it is there.
     pub(super) fn disk(self) -> Option<Extent> {
         (self.tag() & HAS_DISK != 0).then(|| {
             let at = self.offset_of(HAS_DISK);
-            Extent { addr: DiskAddr(self.word(at)), value_len: self.half(at + 8) }
+            Extent { addr: DiskAddr(self.u64_at(at)), value_len: self.u32_at(at + 8) }
         })
     }
 
@@ -240,7 +240,7 @@ impl<'a> Record<'a> {
 
     #[inline]
     pub(super) fn flags(self) -> u32 {
-        if self.tag() & HAS_FLAGS == 0 { 0 } else { self.half(self.offset_of(HAS_FLAGS)) }
+        if self.tag() & HAS_FLAGS == 0 { 0 } else { self.u32_at(self.offset_of(HAS_FLAGS)) }
     }
 
     /// The cas token; `None` for a tombstone.
@@ -249,7 +249,7 @@ impl<'a> Record<'a> {
         match self.tag() {
             tag if tag & TOMBSTONE != 0 => None,
             tag if tag & HAS_CAS == 0 => Some(self.fixed_stamp()),
-            _ => Some(self.word(self.offset_of(HAS_CAS))),
+            _ => Some(self.u64_at(self.offset_of(HAS_CAS))),
         }
     }
 
@@ -333,17 +333,17 @@ impl<'a> Record<'a> {
     }
 
     #[inline]
-    fn word(self, at: usize) -> u64 {
+    fn u64_at(self, at: usize) -> u64 {
         u64::from_le_bytes(self.bytes[at..at + 8].try_into().expect("8 bytes"))
     }
 
     #[inline]
-    fn half(self, at: usize) -> u32 {
+    fn u32_at(self, at: usize) -> u32 {
         u32::from_le_bytes(self.bytes[at..at + 4].try_into().expect("4 bytes"))
     }
 
     #[inline]
-    fn short(self, at: usize) -> u16 {
+    fn u16_at(self, at: usize) -> u16 {
         u16::from_le_bytes(self.bytes[at..at + 2].try_into().expect("2 bytes"))
     }
 }
@@ -402,7 +402,7 @@ mod tests {
     use memring_protocol::key::Key;
     use memring_protocol::version::Version;
 
-    use super::super::layout::{RecordLayout, ValueStorage, Written};
+    use super::super::layout::{HeadFields, RecordLayout, ValueStorage};
     use super::*;
 
     const NOW: UnixMillis = UnixMillis(1_800_000_000_000);
@@ -426,7 +426,7 @@ mod tests {
         ];
         let replicas = [(ValueStorage::Log, None), (ValueStorage::Large(77), Some(77))];
         for (flags, cas, expiry, marks) in cases {
-            for term in [TermRef::Number(513), TermRef::Whole(Ballot(u64::MAX))] {
+            for term in [TermRef::Number(513), TermRef::Inline(Ballot(u64::MAX))] {
                 for (value_len, (replica, large)) in [0, 1, 3000, 70_000].into_iter().zip(replicas.into_iter().cycle())
                 {
                     let entry = entry(flags, cas, expiry, marks, &vec![1; value_len]);
@@ -437,7 +437,7 @@ mod tests {
                         &mut head,
                         &(&key).into(),
                         &(&entry).into(),
-                        &Written { term, storage: replica, disk: None, history },
+                        &HeadFields { term, storage: replica, disk: None, history },
                     );
                     let record = Record::new(&head);
                     assert_eq!((record.flags(), record.cas()), (flags, Some(cas)));
@@ -453,7 +453,7 @@ mod tests {
         }
         let tombstone = Entry { version: Version::default(), body: Body::Tombstone };
         let shape = RecordLayout::of(&(&key).into(), &(&tombstone).into(), TermRef::Number(0), false);
-        let written = Written {
+        let written = HeadFields {
             term: TermRef::Number(0),
             storage: ValueStorage::Log,
             disk: None,
@@ -470,7 +470,7 @@ mod tests {
         let key = Key::copy_from(b"k").expect("a key");
         let entry = entry(1, 2, Expiry::at(3), Marks::WON, b"v");
         let shape = RecordLayout::of(&(&key).into(), &(&entry).into(), TermRef::Number(1), false);
-        let written = Written {
+        let written = HeadFields {
             term: TermRef::Number(1),
             storage: ValueStorage::Log,
             disk: None,

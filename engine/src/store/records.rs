@@ -89,7 +89,7 @@ impl Shard {
     /// a client's falls in with them.
     #[cold]
     fn sample(&mut self, addr: u32) {
-        self.hot.note(self.segments.record(addr).key());
+        self.hot.record(self.segments.record(addr).key());
         if self.reports.is_on() {
             self.report_read(addr);
         }
@@ -121,7 +121,7 @@ impl Shard {
         self.unsettle_if_late(ctx, key, entry);
         // The same cas token: the same value.
         let amends = current.is_some_and(|(addr, _)| same_value(self.record(addr), entry));
-        match self.keep(ctx, key, current, entry, amends) {
+        match self.put(ctx, key, current, entry, amends) {
             Ok(_) => ApplyOutcome::Stored,
             Err(error) => {
                 // What is held is older than a write that others have: absent is right in a cache, stale is not.
@@ -171,12 +171,12 @@ impl Shard {
     pub(super) fn record_eviction(&mut self, ctx: AccessContext, addr: u32, queue: Queue) {
         if ctx.watches_evictions {
             let listing = self.metadata(addr);
-            self.evictions.note(listing);
+            self.evictions.record(listing);
         }
         let record = self.record(addr);
         let (stamp, token) = (record.stamp(), record.token());
         self.evicted_upto = self.evicted_upto.max(stamp);
-        if !self.watermarks.of.is_empty() {
+        if !self.watermarks.partitions.is_empty() {
             self.mark_evicted(addr);
         }
         self.count_eviction(ctx, addr, queue);

@@ -3,7 +3,7 @@
 //! Each write does some of this work ahead of need, in proportion to its bytes, so that [`SLACK_SEGMENTS`] stay free. Cleaning
 //! wins back the first missing segment, and eviction the others. Must not know which record goes: `evict` does.
 
-use super::evict::{EvictionWork, Step};
+use super::evict::{EvictionWork, TailStep};
 use super::queue::Queue;
 use super::shard::{AccessContext, Shard};
 
@@ -168,7 +168,7 @@ impl Shard {
         let (pool, needed) = (need.queue.pool(), need.len + need.large);
         let excess = self.excess_of(pool, needed).min(2 * needed);
         let target = self.pool_weight(pool).saturating_sub(excess);
-        while self.pool_weight(pool) > target && self.evict_from_pool(ctx, work, pool) == Step::Done {}
+        while self.pool_weight(pool) > target && self.evict_from_pool(ctx, work, pool) == TailStep::Done {}
     }
 
     /// What slack and reserve are counted in: a segment, or the largest record there was, which a move may have to copy.

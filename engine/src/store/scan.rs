@@ -9,7 +9,7 @@ use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::version::{Ballot, EvictionMark, Version};
 
 use super::disk::DiskRead;
-use super::listed::ItemMetadata;
+use super::metadata::ItemMetadata;
 use super::partitions::Heat;
 use super::record::Record;
 use super::segments::NONE;
@@ -41,7 +41,7 @@ pub struct MissingValue {
 
 /// The values that the reader of a page has already.
 #[derive(Clone, Copy, Default)]
-pub struct Known<'a> {
+pub struct KnownEntries<'a> {
     /// Token and version of each, in order: these entries come without their values.
     pub versions: &'a [(u64, Version)],
     /// It has not said what it has from this token to the end of its partition: a page ends there.
@@ -59,7 +59,7 @@ impl Shard {
         heat: Option<Heat>,
         cursor: u64,
         limit_bytes: usize,
-        known: Known<'_>,
+        known: KnownEntries<'_>,
     ) -> Page {
         let until = known.until.filter(|until| *until > cursor && Token(*until).partition() == partition);
         self.reclaim_dead_of(ctx, partition);
@@ -132,7 +132,7 @@ impl Shard {
             self.remove(addr);
         }
         self.index.set_promised(partition, Ballot::NONE);
-        if let Some(proof) = self.watermarks.of.get_mut(self.index.local(partition)) {
+        if let Some(proof) = self.watermarks.partitions.get_mut(self.index.local(partition)) {
             proof.eviction_mark = EvictionMark::NONE;
         }
         assert_eq!(self.index.digest(partition), 0, "the digest of nothing is 0");
@@ -163,7 +163,7 @@ impl Shard {
 
     pub(super) fn addrs_in(&self, number: u32) -> Vec<u32> {
         let segment = self.segments.get(number);
-        let offsets = std::iter::successors(segment.record_from(0), |&at| segment.record_from(segment.behind(at)));
+        let offsets = std::iter::successors(segment.record_from(0), |&at| segment.record_from(segment.next_offset(at)));
         offsets.map(|offset| self.segments.addr(number, offset)).collect()
     }
 

@@ -103,7 +103,7 @@ impl Segment {
 
     /// Where the record behind the one that begins at `offset` may begin.
     #[inline]
-    pub(super) fn behind(&self, offset: u32) -> u32 {
+    pub(super) fn next_offset(&self, offset: u32) -> u32 {
         // A record has less than 2^31 bytes.
         self.used.min(offset + self.record(offset).len() as u32)
     }
@@ -153,7 +153,7 @@ impl Segments {
 
     /// Bytes that the next [`Segments::map`] adds to [`Segments::bytes`].
     pub(super) fn cost_of_next(&self) -> usize {
-        let descriptors = if self.vacant.is_empty() { self.more() } else { self.all.len() };
+        let descriptors = if self.vacant.is_empty() { self.next_descriptor_count() } else { self.all.len() };
         self.size() + descriptors_bytes(descriptors) - self.descriptors_bytes
     }
 
@@ -285,13 +285,13 @@ impl Segments {
     }
 
     /// How many are described once it is more.
-    fn more(&self) -> usize {
+    fn next_descriptor_count(&self) -> usize {
         self.all.len() + (self.all.len() / 8).max(DESCRIPTORS_STEP_MIN)
     }
 
     /// Describes more segments, all vacant; false if all places are taken.
     fn grow_descriptors(&mut self) -> bool {
-        let (count, more) = (self.all.len(), self.more());
+        let (count, more) = (self.all.len(), self.next_descriptor_count());
         // The last place is no place.
         if more << self.size_bits >= u32::MAX as usize {
             return false;

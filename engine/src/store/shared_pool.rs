@@ -12,7 +12,7 @@ pub(super) struct SharedPool {
     limit_bytes: AtomicUsize,
     balance: Mutex<Ledger>,
     /// Whether a large value has found too little since all were last asked for what they do not use.
-    short: AtomicBool,
+    has_shortage: AtomicBool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,7 +28,11 @@ struct Ledger {
 impl SharedPool {
     pub(super) fn new(limit_bytes: usize) -> Self {
         let balance = Ledger { free: limit_bytes, debt: 0, excess: 0 };
-        Self { limit_bytes: AtomicUsize::new(limit_bytes), balance: Mutex::new(balance), short: AtomicBool::new(false) }
+        Self {
+            limit_bytes: AtomicUsize::new(limit_bytes),
+            balance: Mutex::new(balance),
+            has_shortage: AtomicBool::new(false),
+        }
     }
 
     pub(super) fn limit_bytes(&self) -> usize {
@@ -52,28 +56,28 @@ impl SharedPool {
     /// Takes so many bytes. Those beyond what there is are owed: true if there are any.
     pub(super) fn take(&self, bytes: usize) -> bool {
         let mut balance = self.balance.lock();
-        let there = bytes.min(balance.free);
-        balance.free -= there;
-        balance.debt += bytes - there;
-        there < bytes
+        let available = bytes.min(balance.free);
+        balance.free -= available;
+        balance.debt += bytes - available;
+        available < bytes
     }
 
     /// Takes so many bytes, or what there is of them, and says how many.
     pub(super) fn take_free(&self, bytes: usize) -> usize {
         let mut balance = self.balance.lock();
-        let there = bytes.min(balance.free);
-        balance.free -= there;
-        there
+        let available = bytes.min(balance.free);
+        balance.free -= available;
+        available
     }
 
     /// Notes that there is too little for a large value; whether that is so for the first time of late.
     pub(super) fn flag_shortage(&self) -> bool {
-        !self.short.swap(true, Ordering::Relaxed)
+        !self.has_shortage.swap(true, Ordering::Relaxed)
     }
 
     /// Whether there was too little for a large value since the last call.
     pub(super) fn take_shortage(&self) -> bool {
-        self.short.load(Ordering::Relaxed) && self.short.swap(false, Ordering::Relaxed)
+        self.has_shortage.load(Ordering::Relaxed) && self.has_shortage.swap(false, Ordering::Relaxed)
     }
 
     pub(super) fn give(&self, bytes: usize) {

@@ -26,7 +26,7 @@ impl Share {
 }
 
 /// The place of the keys that are in no namespace.
-pub(super) const OTHERS: usize = 0;
+pub(super) const DEFAULT_NAMESPACE: usize = 0;
 
 /// See the top of the file.
 pub(super) struct NamespaceShares {
@@ -60,7 +60,10 @@ impl NamespaceShares {
 
     /// The place of a key.
     pub(super) fn namespace_of(&self, key: &[u8]) -> usize {
-        self.prefixes.iter().find(|(prefix, _)| key.starts_with(prefix)).map_or(OTHERS, |(_, namespace)| *namespace)
+        self.prefixes
+            .iter()
+            .find(|(prefix, _)| key.starts_with(prefix))
+            .map_or(DEFAULT_NAMESPACE, |(_, namespace)| *namespace)
     }
 
     pub(super) fn of(&self, namespace: usize) -> Share {
@@ -74,7 +77,7 @@ impl NamespaceShares {
     }
 
     /// What a shard holds in a place is another size now.
-    pub(super) fn note(&self, namespace: usize, from: usize, to: usize) {
+    pub(super) fn update_usage(&self, namespace: usize, from: usize, to: usize) {
         // Modulo 2^64, so a loss is a gain too.
         self.accounts[namespace].used.fetch_add(to.wrapping_sub(from), Ordering::Relaxed);
     }
@@ -112,10 +115,10 @@ mod tests {
         shares.set(1, Share { min: 50, max: usize::MAX });
         shares.set(2, Share { min: 0, max: 20 });
         let order = |used: [usize; 4]| {
-            used.iter().enumerate().for_each(|(namespace, &used)| shares.note(namespace, 0, used));
+            used.iter().enumerate().for_each(|(namespace, &used)| shares.update_usage(namespace, 0, used));
             let mut addrs = [0, 1, 2, 3];
             addrs.sort_by_key(|&namespace| std::cmp::Reverse(shares.rank(namespace)));
-            used.iter().enumerate().for_each(|(namespace, &used)| shares.note(namespace, used, 0));
+            used.iter().enumerate().for_each(|(namespace, &used)| shares.update_usage(namespace, used, 0));
             addrs
         };
         assert_eq!(order([30, 60, 15, 20]), [0, 3, 2, 1]);

@@ -9,7 +9,7 @@ use memring_protocol::key::{KEY_BYTES_MAX, KeyRef};
 use memring_protocol::version::Ballot;
 
 use super::disk::{DiskAddr, DiskTier, Extent, Stream, Stub, WriteReason};
-use super::layout::{RecordLayout, ValueStorage, Written};
+use super::layout::{HeadFields, RecordLayout, ValueStorage};
 use super::log::Tail;
 use super::queue::Queue;
 use super::record::{AccessHistory, FIXED_BYTES, Record, TermRef, second_of};
@@ -36,7 +36,7 @@ impl Shard {
         }
         let Some(at) = self.write_to_disk(ctx, addr) else { return false };
         let version = self.version(addr);
-        let term = self.terms.enter(version.ballot).map_or(TermRef::Whole(version.ballot), TermRef::Number);
+        let term = self.terms.acquire(version.ballot).map_or(TermRef::Inline(version.ballot), TermRef::Number);
         let record = self.segments.record(addr);
         let key = KeyRef::of_token(record.key(), record.token()).expect("the store holds keys only");
         let entry = EntryRef { version, body: BodyRef::Item(item_of(record)) };
@@ -48,7 +48,7 @@ impl Shard {
             &mut head,
             &key,
             &entry,
-            &Written { term, storage: ValueStorage::Log, disk: Some(&at), history },
+            &HeadFields { term, storage: ValueStorage::Log, disk: Some(&at), history },
         );
         let stub = self.replace_by_head(ctx, addr, Queue::STUBS, &head[..layout.head_len]);
         self.track_expiry(stub, second_of(ctx.now));
@@ -66,7 +66,7 @@ impl Shard {
                 return Some(at);
             }
         }
-        let (tier, now_s) = (self.disks().of(record.partition()), second_of(ctx.now));
+        let (tier, now_s) = (self.disks().tier_for(record.partition()), second_of(ctx.now));
         let (value_len, stream) = (self.value_len(record), self.stream_of(addr));
         if !is_worth_writing(tier, value_len, record.expiry(), now_s)
             || !tier.admits(stream, record.key_len(), value_len)
@@ -81,7 +81,8 @@ impl Shard {
     /// the entry is not newer than what is stored.
     pub(super) fn write_cold(&self, ctx: AccessContext, key: &KeyRef<'_>, entry: &Entry) -> Option<Extent> {
         let Body::Item(item) = &entry.body else { return None };
-        let (tier, now_s) = (self.disks.as_ref().filter(|_| self.evicts)?.of(key.partition()), second_of(ctx.now));
+        let (tier, now_s) =
+            (self.disks.as_ref().filter(|_| self.evicts)?.tier_for(key.partition()), second_of(ctx.now));
         let (value_len, stream) = (item.value.len(), Stream { pool: self.pool_of(key.as_bytes()), promoted: false });
         let is_superseded = match self.find(key) {
             Some(addr) => self.version(addr) >= entry.version,

@@ -105,9 +105,9 @@ impl Shard {
     fn may_hold_dead(&self, ctx: AccessContext, number: u32) -> bool {
         let segment = self.segments.get(number);
         let next = segment.expiries.as_ref().and_then(|expiries| expiries.next());
-        let ends = next.is_some_and(|second| second <= second_of(ctx.now));
+        let has_expired = next.is_some_and(|second| second <= second_of(ctx.now));
         // While a paced flush goes on or a prefix is pending, any record up to its stamp.
-        ends || segment.floor < ctx.floors.highest || segment.queue == Queue::TOMBSTONES
+        has_expired || segment.floor < ctx.floors.highest || segment.queue == Queue::TOMBSTONES
     }
 
     fn is_worth_scanning(&self, ctx: AccessContext, number: u32) -> bool {
@@ -146,13 +146,13 @@ impl Shard {
             left = left.saturating_sub(1);
             swept.examined += 1;
             let addr = self.segments.addr(number, at);
-            let (record, behind) = (self.record(addr), self.segments.get(number).behind(at));
-            *offset = behind;
+            let (record, next) = (self.record(addr), self.segments.get(number).next_offset(at));
+            *offset = next;
             if record.is_removed() {
                 continue;
             }
-            let over = ctx.is_dead(record) || (record.is_tombstone() && self.is_obsolete(record, ctx));
-            if self.count_examined(addr, over) {
+            let is_reclaimed = ctx.is_dead(record) || (record.is_tombstone() && self.is_obsolete(record, ctx));
+            if self.count_examined(addr, is_reclaimed) {
                 self.reclaim(ctx, addr);
                 swept.removed += 1;
             }
@@ -167,7 +167,7 @@ impl Shard {
         segment.floor = ctx.floors.everywhere;
         let Some(mut expiries) = segment.expiries.take() else { return };
         expiries.clear(now_s);
-        for (at_s, len) in ends(segment) {
+        for (at_s, len) in expiries_of(segment) {
             expiries.add(at_s, len);
         }
         segment.expiries = Some(expiries);
@@ -175,11 +175,11 @@ impl Shard {
 }
 
 /// When the live records that begin in a segment end, and their bytes.
-fn ends(segment: &Segment) -> impl Iterator<Item = (u32, u32)> {
+fn expiries_of(segment: &Segment) -> impl Iterator<Item = (u32, u32)> {
     let mut at = 0;
     std::iter::from_fn(move || {
         while let Some(offset) = segment.record_from(at) {
-            at = segment.behind(offset);
+            at = segment.next_offset(offset);
             let record = segment.record(offset);
             if let (false, Some(at_s)) = (record.is_removed(), expiry_second(record)) {
                 return Some((at_s, record.len() as u32));

@@ -51,7 +51,7 @@ impl TermTable {
 
     /// Counts one more user of a ballot, and says its number; `None`, and nothing is changed, when it would be one more
     /// than [`TERMS_MAX`].
-    pub(super) fn enter(&mut self, ballot: Ballot) -> Option<u16> {
+    pub(super) fn acquire(&mut self, ballot: Ballot) -> Option<u16> {
         if let Some(term) = self.terms.get_mut(usize::from(self.last))
             && term.ballot == ballot
             && term.references > 0
@@ -157,24 +157,24 @@ mod tests {
     #[test]
     fn a_ballot_has_one_number_while_it_is_used_and_the_number_is_used_again() {
         let mut terms = TermTable::new();
-        let (one, two) = (terms.enter(Ballot(1)).expect("room"), terms.enter(Ballot(2)).expect("room"));
+        let (one, two) = (terms.acquire(Ballot(1)).expect("room"), terms.acquire(Ballot(2)).expect("room"));
         assert_ne!(one, two);
-        assert_eq!((terms.enter(Ballot(1)), terms.enter(Ballot(2))), (Some(one), Some(two)));
+        assert_eq!((terms.acquire(Ballot(1)), terms.acquire(Ballot(2))), (Some(one), Some(two)));
         terms.leave(one);
         assert_eq!(terms.ballot(one), Ballot(1));
         terms.leave(one);
-        assert_eq!(terms.enter(Ballot(3)), Some(one));
+        assert_eq!(terms.acquire(Ballot(3)), Some(one));
         assert_eq!((terms.ballot(one), terms.ballot(two)), (Ballot(3), Ballot(2)));
     }
 
     #[test]
     fn the_ballot_entered_last_is_not_taken_for_used_when_all_have_left() {
         let mut terms = TermTable::new();
-        let number = terms.enter(Ballot(1)).expect("room");
+        let number = terms.acquire(Ballot(1)).expect("room");
         terms.leave(number);
-        let again = terms.enter(Ballot(1)).expect("room");
+        let again = terms.acquire(Ballot(1)).expect("room");
         terms.leave(again);
-        let (two, one) = (terms.enter(Ballot(2)).expect("room"), terms.enter(Ballot(1)).expect("room"));
+        let (two, one) = (terms.acquire(Ballot(2)).expect("room"), terms.acquire(Ballot(1)).expect("room"));
         assert_ne!(one, two);
         assert_eq!((terms.ballot(one), terms.ballot(two)), (Ballot(1), Ballot(2)));
     }
@@ -183,14 +183,14 @@ mod tests {
     fn a_term_too_many_is_refused_until_one_is_left() {
         let mut terms = TermTable::new();
         for round in 0..TERMS_MAX as u64 {
-            assert!(terms.enter(Ballot(round)).is_some());
+            assert!(terms.acquire(Ballot(round)).is_some());
         }
         let bytes = terms.bytes();
-        assert_eq!((terms.enter(Ballot(u64::MAX)), terms.bytes()), (None, bytes));
-        let known = terms.enter(Ballot(7)).expect("it is known");
+        assert_eq!((terms.acquire(Ballot(u64::MAX)), terms.bytes()), (None, bytes));
+        let known = terms.acquire(Ballot(7)).expect("it is known");
         terms.leave(known);
         terms.leave(known);
-        assert_eq!(terms.enter(Ballot(u64::MAX)), Some(known));
+        assert_eq!(terms.acquire(Ballot(u64::MAX)), Some(known));
     }
 
     #[test]
@@ -203,7 +203,7 @@ mod tests {
             let enters = random.random_ratio(if step / 20_000 % 2 == 0 { 2 } else { 1 }, 3);
             if enters {
                 let ballot = step / 50_000 * 3_000 + random.random_range(0..3_000);
-                let number = terms.enter(Ballot(ballot));
+                let number = terms.acquire(Ballot(ballot));
                 references.extend(number.map(|number| (ballot, number)));
             } else if !references.is_empty() {
                 let (_, number) = references.swap_remove(random.random_range(0..references.len()));

@@ -53,7 +53,7 @@ impl Store {
     /// For the next run: gives a disk the values in memory of a partition, if it is one of its own.
     pub(crate) fn write_out(&self, now: UnixMillis, tier: &DiskTier, partition: Partition) {
         let (ctx, shard) = (self.context(now), self.lock(partition));
-        if shard.disks().of(partition).number != tier.number {
+        if shard.disks().tier_for(partition).number != tier.number {
             return;
         }
         for addr in shard.index.members(&shard.segments, partition) {
@@ -142,9 +142,9 @@ impl Store {
     pub(crate) fn add_unverified(&self, stubs: &[Stub]) {
         let Some(disks) = self.disks.get() else { return };
         for Stub { key, version, at, .. } in stubs {
-            let left = UnverifiedValue { token: Token::of(key), version: *version, at: *at };
+            let value = UnverifiedValue { token: Token::of(key), version: *version, at: *at };
             disks.with(*at).lock().space.retain(*at);
-            disks.unverified.lock().add(left);
+            disks.unverified.lock().add(value);
         }
     }
 
@@ -156,19 +156,21 @@ impl Store {
     pub(crate) fn unverified(&self, partition: Partition, first: Token, count: usize) -> Vec<(Token, Version)> {
         let Some(disks) = self.disks.get() else { return Vec::new() };
         let unverified = disks.unverified.lock();
-        let kept =
-            unverified.of(partition, first).iter().filter(|left| disks.with(left.at).lock().space.contains(left.at));
-        kept.take(count).map(|left| (left.token, left.version)).collect()
+        let kept = unverified
+            .starting_at(partition, first)
+            .iter()
+            .filter(|value| disks.with(value.at).lock().space.contains(value.at));
+        kept.take(count).map(|value| (value.token, value.version)).collect()
     }
 
     /// Another home holds this entry, given without its value: so that value of an earlier run counts. False if it has gone.
     pub(crate) fn confirm_unverified(&self, now: UnixMillis, key: &Key, entry: &Entry) -> bool {
         let (Some(disks), token) = (self.disks.get(), key.digest().token()) else { return false };
         let unverified = disks.unverified.lock();
-        let mut of_key = unverified.of(key.partition(), token).iter().take_while(|left| left.token == token);
-        let left =
-            of_key.find(|left| left.version == entry.version && disks.with(left.at).lock().space.contains(left.at));
-        left.inspect(|left| self.restore_stub(now, &key.into(), entry, left.at)).is_some()
+        let mut of_key = unverified.starting_at(key.partition(), token).iter().take_while(|value| value.token == token);
+        let value =
+            of_key.find(|value| value.version == entry.version && disks.with(value.at).lock().space.contains(value.at));
+        value.inspect(|value| self.restore_stub(now, &key.into(), entry, value.at)).is_some()
     }
 
     /// Forgets about so many values of an earlier run, of partitions that are not awaited.
@@ -178,7 +180,7 @@ impl Store {
         while dropped < count
             && let Some(list) = unverified.take(from, &is_awaited)
         {
-            list.iter().for_each(|left| disks.with(left.at).lock().space.release(left.at));
+            list.iter().for_each(|value| disks.with(value.at).lock().space.release(value.at));
             (from, dropped) = (list[0].token.partition(), dropped + list.len());
         }
     }

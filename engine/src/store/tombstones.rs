@@ -4,7 +4,7 @@ use memring_protocol::entry::{BodyRef, EntryRef, Expiry};
 use memring_protocol::key::{KEY_BYTES_MAX, KeyRef, Partition};
 use memring_protocol::version::{Ballot, Stamp};
 
-use super::layout::{RecordLayout, ValueStorage, Written};
+use super::layout::{HeadFields, RecordLayout, ValueStorage};
 use super::log::Tail;
 use super::queue::Queue;
 use super::record::{AccessHistory, FIXED_BYTES, Record, TermRef};
@@ -30,16 +30,16 @@ impl Store {
     pub fn set_settled(&self, partition: Partition, settled: Stamp) {
         let mut shard = self.lock(partition);
         let local = shard.index.local(partition);
-        if shard.watermarks.of.is_empty() {
+        if shard.watermarks.partitions.is_empty() {
             if settled == Stamp::MAX {
                 return;
             }
             shard.begin_replication(self.shards.len());
         }
-        let proof = &mut shard.watermarks.of[local];
-        proof.settled = if settled < proof.late { Stamp::ZERO } else { settled };
-        if proof.dropped <= settled {
-            proof.dropped = Stamp::ZERO;
+        let marks = &mut shard.watermarks.partitions[local];
+        marks.settled = if settled < marks.late { Stamp::ZERO } else { settled };
+        if marks.dropped <= settled {
+            marks.dropped = Stamp::ZERO;
         }
     }
 
@@ -47,10 +47,10 @@ impl Store {
     pub fn reset_settled(&self, partition: Partition, now: Stamp) {
         let mut shard = self.lock(partition);
         let local = shard.index.local(partition);
-        if let Some(proof) = shard.watermarks.of.get_mut(local)
-            && proof.settled != Stamp::MAX
+        if let Some(marks) = shard.watermarks.partitions.get_mut(local)
+            && marks.settled != Stamp::MAX
         {
-            (proof.settled, proof.late) = (Stamp::ZERO, now);
+            (marks.settled, marks.late) = (Stamp::ZERO, now);
         }
     }
 
@@ -72,21 +72,21 @@ impl Shard {
     /// it came here, that says nothing of it: they must agree anew.
     #[inline]
     pub(super) fn unsettle_if_late(&mut self, ctx: AccessContext, key: &KeyRef<'_>, entry: &EntryRef<'_>) {
-        let ends = match &entry.body {
+        let is_temporary = match &entry.body {
             BodyRef::Tombstone => true,
             BodyRef::Item(item) => item.expiry != Expiry::NEVER,
         };
-        if ends && !self.watermarks.of.is_empty() {
+        if is_temporary && !self.watermarks.partitions.is_empty() {
             self.unsettle(ctx, key, entry);
         }
     }
 
     fn unsettle(&mut self, ctx: AccessContext, key: &KeyRef<'_>, entry: &EntryRef<'_>) {
         let local = self.index.local(key.partition());
-        if let Some(proof) = self.watermarks.of.get_mut(local)
-            && entry.version.stamp <= proof.settled
+        if let Some(marks) = self.watermarks.partitions.get_mut(local)
+            && entry.version.stamp <= marks.settled
         {
-            (proof.settled, proof.late) = (Stamp::ZERO, Stamp::end_of(ctx.now.0));
+            (marks.settled, marks.late) = (Stamp::ZERO, Stamp::end_of(ctx.now.0));
         }
     }
 
@@ -148,8 +148,8 @@ impl Shard {
         if !self.is_settled(record) {
             let (local, stamp) = (self.index.local(record.partition()), record.stamp());
             // Not settled: so there is memory for it.
-            let proof = &mut self.watermarks.of[local];
-            proof.dropped = proof.dropped.max(stamp);
+            let marks = &mut self.watermarks.partitions[local];
+            marks.dropped = marks.dropped.max(stamp);
             self.mark_evicted(addr);
         }
         self.stats.tombstones_dropped += 1;
@@ -166,14 +166,19 @@ impl Shard {
             self.drop_tombstone(addr);
             return None;
         }
-        let term = self.terms.enter(version.ballot).map_or(TermRef::Whole(version.ballot), TermRef::Number);
+        let term = self.terms.acquire(version.ballot).map_or(TermRef::Inline(version.ballot), TermRef::Number);
         let record = self.segments.record(addr);
         let key = KeyRef::of_token(record.key(), record.token()).expect("the store holds keys only");
         let entry = EntryRef { version, body: BodyRef::Tombstone };
         let layout = RecordLayout::of(&key, &entry, term, false);
         let mut head = [0; TOMBSTONE_HEAD_BYTES_MAX];
         let history = AccessHistory::beginning(ctx.now);
-        layout.write_head(&mut head, &key, &entry, &Written { term, storage: ValueStorage::Log, disk: None, history });
+        layout.write_head(
+            &mut head,
+            &key,
+            &entry,
+            &HeadFields { term, storage: ValueStorage::Log, disk: None, history },
+        );
         Some(self.replace_by_head(ctx, addr, Queue::TOMBSTONES, &head[..layout.head_len]))
     }
 

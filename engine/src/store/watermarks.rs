@@ -10,7 +10,7 @@ use super::accounting::allocation;
 
 /// What is known of one partition.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Proof {
+pub(super) struct Watermarks {
     /// Every replica has what was written up to here, or something newer.
     pub(super) settled: Stamp,
     /// The highest stamp above that which was forgotten for want of room.
@@ -22,13 +22,13 @@ pub(super) struct Proof {
 }
 
 /// A partition without another replica.
-const ALONE: Proof =
-    Proof { settled: Stamp::MAX, dropped: Stamp::ZERO, late: Stamp::ZERO, eviction_mark: EvictionMark::NONE };
+const ALONE: Watermarks =
+    Watermarks { settled: Stamp::MAX, dropped: Stamp::ZERO, late: Stamp::ZERO, eviction_mark: EvictionMark::NONE };
 
 /// Of the partitions of a shard. Takes no memory until there is another replica.
 #[derive(Debug, Default)]
 pub(super) struct WatermarkTable {
-    pub(super) of: Box<[Proof]>,
+    pub(super) partitions: Box<[Watermarks]>,
     bytes: usize,
 }
 
@@ -38,13 +38,13 @@ impl WatermarkTable {
         self.bytes
     }
 
-    pub(super) fn get(&self, local: usize) -> Proof {
-        self.of.get(local).copied().unwrap_or(ALONE)
+    pub(super) fn get(&self, local: usize) -> Watermarks {
+        self.partitions.get(local).copied().unwrap_or(ALONE)
     }
 
     /// Starts to track so many partitions, each with this eviction mark.
     pub(super) fn allocate(&mut self, partitions: usize, eviction_mark: EvictionMark) {
-        self.of = vec![Proof { eviction_mark, ..ALONE }; partitions].into();
-        self.bytes = allocation(size_of_val(&*self.of));
+        self.partitions = vec![Watermarks { eviction_mark, ..ALONE }; partitions].into();
+        self.bytes = allocation(size_of_val(&*self.partitions));
     }
 }

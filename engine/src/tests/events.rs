@@ -1,6 +1,6 @@
 //! Events of a node alone: which are given, for whom, and that none is where nobody watches.
 
-use memring_protocol::text::{ErrorReply, Response, Step, WatchKinds, parse};
+use memring_protocol::text::{ErrorReply, ParseStep, Response, WatchKinds, parse};
 
 use super::{LIMITS, SingleNode};
 use crate::event::{Event, StoreCommand, StoreStatus};
@@ -50,7 +50,7 @@ fn an_event_names_connection_key_size_and_outcome() {
         connection: 9,
         key: "key".into(),
         status,
-        word,
+        verb: word,
         ttl_s,
         class: crate::store::class_of(crate::store::item_size(3, size)),
         size,
@@ -98,7 +98,7 @@ fn discarded_values_are_reported() {
     let mut alone = watched(&[WatchKinds::MUTATIONS]);
     for (line, word) in [("set big 0 0 20000\r\n", StoreCommand::Set), ("add big 0 0 20000\r\n", StoreCommand::Unknown)]
     {
-        let Step::TooLarge { key, removes, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("not too large") };
+        let ParseStep::TooLarge { key, removes, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("not too large") };
         let (_, events) = alone.submit(|node, now, ticket, effects| {
             node.on_rejected_value(now, ticket, RejectReason::TooLarge, &key, removes, effects);
         });
@@ -106,7 +106,7 @@ fn discarded_values_are_reported() {
             connection: 9,
             key: "big".into(),
             status: StoreStatus::TooLarge,
-            word,
+            verb: word,
             ttl_s: 0,
             class: 0,
             size: 0,
@@ -116,9 +116,11 @@ fn discarded_values_are_reported() {
             node.on_rejected_value(now, ticket, RejectReason::NoMemory, &key, removes, effects);
         });
         assert_eq!(response, Response::Failed(ErrorReply::OutOfMemoryStoring));
-        let Event::Stored { connection, key, word, ttl_s, class, size, .. } = reported else { panic!("it is a store") };
+        let Event::Stored { connection, key, verb: word, ttl_s, class, size, .. } = reported else {
+            panic!("it is a store")
+        };
         let status = StoreStatus::NoMemory;
-        assert_eq!(events, [Event::Stored { connection, key, status, word, ttl_s, class, size }]);
+        assert_eq!(events, [Event::Stored { connection, key, status, verb: word, ttl_s, class, size }]);
     }
 }
 

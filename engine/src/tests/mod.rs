@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::ring::NodeName;
-use memring_protocol::text::{Response, Step, TextLimits, parse};
+use memring_protocol::text::{ParseStep, Response, TextLimits, parse};
 
 use crate::control::Control;
 use crate::effect::{Effect, Ticket};
@@ -45,7 +45,9 @@ impl SingleNode {
 
     /// Runs one command line: its answer, and the events it gave.
     fn request(&mut self, line: &str) -> (Response, Vec<Event>) {
-        let Step::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("not a command: {line:?}") };
+        let ParseStep::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else {
+            panic!("not a command: {line:?}")
+        };
         self.submit(|node, now, ticket, effects| node.on_request(now, ticket, &command, effects))
     }
 
@@ -88,6 +90,6 @@ fn settings() -> Settings {
         item_bytes_max: 10 << 10,
         listen: "127.0.0.1".to_owned(),
         generation: START.0,
-        ..Settings::alone(NodeName::new("n1").expect("a legal name"))
+        ..Settings::single_node(NodeName::new("n1").expect("a legal name"))
     }
 }

@@ -6,7 +6,7 @@ use memring_protocol::level::Level;
 use super::*;
 use crate::report;
 use crate::state::{DrainState, MemoryPortion, Namespace, NamespaceReport};
-use crate::worker::{AnswerStatus, Answered};
+use crate::worker::{AnswerStatus, FastAnswer};
 
 fn with_namespaces(prefixes: &[(&str, Option<Level>)]) -> SingleNode {
     let namespace = |(prefix, level): &(&str, Option<Level>)| Namespace {
@@ -22,9 +22,9 @@ fn with_namespaces(prefixes: &[(&str, Option<Level>)]) -> SingleNode {
 
 impl SingleNode {
     /// Has these commands answered together: how many were, and what is told of them.
-    fn together(&mut self, lines: &[&str]) -> (usize, Vec<Answered>) {
+    fn together(&mut self, lines: &[&str]) -> (usize, Vec<FastAnswer>) {
         let command = |line: &&'static str| match parse(line.as_bytes(), &LIMITS) {
-            Step::Command { command, .. } => command,
+            ParseStep::Command { command, .. } => command,
             _ => panic!("not a command: {line:?}"),
         };
         // Leaked, for commands borrow their lines.
@@ -105,7 +105,7 @@ fn without_namespaces_all_reads_are_of_one() {
 #[test]
 fn fast_path_commands_are_reported_with_their_level() {
     let mut alone = with_namespaces(&[("one:", Some(Level::One))]);
-    let reported = |status, level| Answered { status, level };
+    let reported = |status, level| FastAnswer { status, level };
     let lines = [
         "set a 0 0 1\r\nx\r\n",
         "ms one:a 1\r\nx\r\n",
@@ -154,7 +154,9 @@ fn a_command_has_the_level_that_its_answer_waits_for() {
         ("version\r\n", None),
         ("stats\r\n", None),
     ] {
-        let Step::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("not a command: {line:?}") };
+        let ParseStep::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else {
+            panic!("not a command: {line:?}")
+        };
         assert_eq!(alone.node.level_of(&command), expected, "{line:?}");
     }
 }

@@ -10,7 +10,7 @@ use super::command::Requester;
 use super::read::ReplyShape;
 use super::runtime::ops::OpId;
 use super::runtime::purpose::{Attempt, Purpose};
-use super::write::order::Origin;
+use super::write::order::WriteOrigin;
 use crate::effect::{LinkId, Ticket};
 
 /// Who waits in the end for what a peer is asked.
@@ -37,8 +37,8 @@ impl Node {
             Some(Purpose::Write(attempt)) => self.cause_of_write(*attempt),
             Some(Purpose::Replicate(op) | Purpose::Touch(op) | Purpose::Lookup(op, _)) => {
                 match commands.writes.orders.origin(*op) {
-                    Some(Origin::Remote(link, request)) => Some(Cause::Peer(link, request)),
-                    Some(Origin::Local(attempt)) => self.cause_of_write(attempt),
+                    Some(WriteOrigin::Remote(link, request)) => Some(Cause::Peer(link, request)),
+                    Some(WriteOrigin::Local(attempt)) => self.cause_of_write(attempt),
                     None => None,
                 }
             }
@@ -53,7 +53,7 @@ impl Node {
     }
 
     fn cause_of_write(&self, attempt: Attempt) -> Option<Cause> {
-        let who = &self.dispatcher.commands.writes.writes.get(attempt.write)?.parent.who;
+        let who = &self.dispatcher.commands.writes.writes.get(attempt.write)?.parent.requester;
         match who {
             Requester::Gather(read_id) | Requester::Read(read_id) => self.cause_of_gather(read_id.gather),
             _ => who.ticket().map(Cause::Client),

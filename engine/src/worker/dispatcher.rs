@@ -14,14 +14,14 @@ use memring_protocol::version::Slot;
 use super::command::{Commands, Requester};
 use super::read::READ_TIMEOUT;
 use super::replica_requests;
-use super::runtime::calls::Call;
+use super::runtime::calls::PeerCall;
 use super::runtime::context::Context;
 use super::runtime::loads::Waiter;
 use super::runtime::ops::OpId;
 use super::runtime::purpose::{Attempt, Purpose};
 use super::runtime::timers::Timer;
 use super::write::Target;
-use super::write::order::Origin;
+use super::write::order::WriteOrigin;
 use super::write::replay::Replays;
 use crate::effect::Effect;
 use crate::store::{DiskRead, LoadOutcome};
@@ -41,11 +41,11 @@ impl Machine {
     }
 
     /// Passes results on until nothing is left to do at once.
-    pub(super) fn settle(&mut self, ctx: &mut Context<'_>) {
+    pub(super) fn drain_results(&mut self, ctx: &mut Context<'_>) {
         let Self { commands, replays } = self;
         loop {
             if let Some((write, end)) = commands.writes.ended.pop_front() {
-                match &write.parent.who {
+                match &write.parent.requester {
                     Requester::Replay(missed) => replays.on_confirmed(ctx, missed, end.is_done()),
                     _ => commands.end_write(ctx, write, end),
                 }
@@ -161,7 +161,7 @@ impl Machine {
     }
 
     /// The answer to a call; `None` when it is lost.
-    pub(super) fn on_answer(&mut self, ctx: &mut Context<'_>, call: Call, reply: Option<Reply>) {
+    pub(super) fn on_answer(&mut self, ctx: &mut Context<'_>, call: PeerCall, reply: Option<Reply>) {
         let Self { commands, replays } = self;
         let (reads, writes, from) = (&mut commands.reads, &mut commands.writes, call.slot);
         match (call.purpose, reply) {
@@ -199,7 +199,9 @@ impl Machine {
     pub(super) fn on_progress(&mut self, ctx: &mut Context<'_>, slot: Slot, purpose: Purpose) {
         match purpose {
             Purpose::Read(read_ids) => {
-                read_ids.into_iter().for_each(|read_id| self.commands.reads.moved(ctx, read_id, HEDGE_STALLED_AFTER));
+                read_ids
+                    .into_iter()
+                    .for_each(|read_id| self.commands.reads.on_progress(ctx, read_id, HEDGE_STALLED_AFTER));
             }
             Purpose::Write(attempt) => self.on_write_progress(ctx, attempt, slot),
             Purpose::Replicate(op) | Purpose::Lookup(op, _) => self.on_leader_progress(ctx, op),
@@ -219,23 +221,25 @@ impl Machine {
     }
 
     fn on_write_progress(&mut self, ctx: &mut Context<'_>, attempt: Attempt, from: Slot) {
-        if let Some(parent) = self.commands.writes.moved(ctx, attempt, from)
-            && let Requester::Read(read_id) = parent.who
+        if let Some(parent) = self.commands.writes.on_progress(ctx, attempt, from)
+            && let Requester::Read(read_id) = parent.requester
         {
-            self.commands.reads.moved(ctx, read_id, READ_TIMEOUT);
+            self.commands.reads.on_progress(ctx, read_id, READ_TIMEOUT);
         }
     }
 
     /// The leader tells the coordinator that a large write goes on: the coordinator cannot see it.
     fn on_leader_progress(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        match self.commands.writes.orders.moved(ctx, id) {
-            Some((Origin::Local(attempt), _)) => {
+        match self.commands.writes.orders.on_progress(ctx, id) {
+            Some((WriteOrigin::Local(attempt), _)) => {
                 if let Some(me) = ctx.topology.me() {
                     self.on_write_progress(ctx, attempt, me);
                 }
             }
             // Peers of an earlier release know neither this message nor items of such a size.
-            Some((Origin::Remote(link, request), true)) if ctx.shared.settings().item_bytes_max > FRAME_BYTES_MAX => {
+            Some((WriteOrigin::Remote(link, request), true))
+                if ctx.shared.settings().item_bytes_max > FRAME_BYTES_MAX =>
+            {
                 let working = Message::Reply(request, Reply::Control(ControlReply::Working));
                 ctx.effects.push(Effect::Answer(link, working));
             }

@@ -9,7 +9,7 @@ impl Node {
     /// The level that a command's answer waits for: its own, or that of its first key. `None` if the command has no
     /// level.
     pub fn level_of(&mut self, command: &Command<'_>) -> Option<Level> {
-        let mut view = self.view.take().unwrap_or_else(|| self.shared.follow_topology());
+        let mut view = self.topology.take().unwrap_or_else(|| self.shared.follow_topology());
         let topology = view.load();
         let read = |key: &[u8]| self.shared.read_level(topology, key);
         let write = |key: &[u8]| self.shared.write_level(topology, key);
@@ -28,7 +28,7 @@ impl Node {
             }
             _ => None,
         };
-        self.view = Some(view);
+        self.topology = Some(view);
         level
     }
 }

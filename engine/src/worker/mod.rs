@@ -17,10 +17,10 @@
 //!
 //! Imports go down only. Results go up through `machine`, which hands them to those who wait.
 
-mod alone;
 mod causes;
 mod command;
 mod dispatcher;
+mod fast_path;
 mod level_of;
 mod peers;
 mod read;
@@ -36,15 +36,15 @@ use memring_protocol::key::KeyRef;
 use memring_protocol::limits::READ_KEYS_MAX;
 use memring_protocol::text::{Command, MetaKey, WatchKinds};
 
-pub use self::alone::{AnswerStatus, Answered};
-use self::alone::{FastPath, is_available};
 pub use self::causes::{Cause, Causes};
 pub use self::command::RejectReason;
 use self::dispatcher::Machine;
+pub use self::fast_path::{AnswerStatus, FastAnswer};
+use self::fast_path::{FastPath, is_available};
 use self::runtime::calls::Calls;
 use self::runtime::context::Context;
 use self::runtime::loads::DiskLoads;
-use self::runtime::tally::Tally;
+use self::runtime::tally::CommandCounters;
 use self::runtime::timers::{Timer, Timers};
 use crate::effect::{Effect, Ticket};
 use crate::now::{Mono, Now};
@@ -61,7 +61,7 @@ pub struct Node {
     counters: Arc<Counters>,
     namespace_reads: Arc<NamespaceReads>,
     /// The view between two turns; `None` before the first.
-    view: Option<TopologyCache>,
+    topology: Option<TopologyCache>,
     number: u16,
     timers: Timers,
     calls: Calls,
@@ -79,7 +79,7 @@ impl Node {
         Self {
             counters: shared.counters.of_worker(number),
             namespace_reads: shared.namespace_reads.of_worker(number),
-            view: None,
+            topology: None,
             calls: Calls::new(number, shared.peers.replies_of(number)),
             shared,
             number,
@@ -111,14 +111,23 @@ impl Node {
             self.shared.note_pause();
         }
         let before = effects.len();
-        let Self { shared, counters, namespace_reads, view, number: worker, timers, calls, loads, dispatcher: machine } =
-            self;
+        let Self {
+            shared,
+            counters,
+            namespace_reads,
+            topology: view,
+            number: worker,
+            timers,
+            calls,
+            loads,
+            dispatcher: machine,
+        } = self;
         let topology = view.get_or_insert_with(|| shared.follow_topology()).load();
-        let tally = Tally { shared, counters, namespace_reads };
+        let tally = CommandCounters { shared, counters, namespace_reads };
         let worker = *worker;
         let mut ctx = Context { now, topology, shared, worker, counters, tally, timers, calls, loads, effects, frame };
         step(machine, &mut ctx);
-        machine.settle(&mut ctx);
+        machine.drain_results(&mut ctx);
         ctx.emit_evictions();
         if trace::is_on() {
             self.tracer().effects(&effects[before..]);
@@ -198,13 +207,13 @@ impl Node {
     /// answered as by [`Node::on_request`], because the values here are small. False: nothing was done.
     pub fn on_long_get(&mut self, now: Now, ticket: Ticket, command: &Command<'_>, effects: &mut Vec<Effect>) -> bool {
         let Command::Get { keys, with_cas } = command else { return false };
-        let mut begun = false;
+        let mut started = false;
         if keys.count() <= READ_KEYS_MAX {
             self.run_step(now, effects, |machine, ctx| {
-                begun = machine.commands.reads.start_comparing(ctx, ticket, keys, *with_cas);
+                started = machine.commands.reads.start_comparing(ctx, ticket, keys, *with_cas);
             });
         }
-        begun
+        started
     }
 
     /// Holds back questions to peers until [`Node::release_asks`]. Call that before the thread waits for anything: no
@@ -231,22 +240,22 @@ impl Node {
         &mut self,
         now: Now,
         commands: &[Command<'c>],
-        known: Option<KeyRef<'_>>,
+        hashed_key: Option<KeyRef<'_>>,
         reply_bytes_max: usize,
         out: &mut BytesMut,
-        on_answered: impl FnMut(&Command<'c>, Answered),
+        on_answered: impl FnMut(&Command<'c>, FastAnswer),
     ) -> usize {
-        self.alone(now, reply_bytes_max).map_or(0, |alone| alone.answer_all(commands, known, out, on_answered))
+        self.fast_path(now, reply_bytes_max).map_or(0, |alone| alone.answer_all(commands, hashed_key, out, on_answered))
     }
 
     /// The same for one request of the binary protocol, whose answer is appended to `out`; `None` if it was not begun.
-    pub fn answer_binary(&mut self, now: Now, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<Answered> {
-        self.alone(now, usize::MAX)?.answer_binary(request, out)
+    pub fn answer_binary(&mut self, now: Now, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<FastAnswer> {
+        self.fast_path(now, usize::MAX)?.answer_binary(request, out)
     }
 
     /// What answers from this node's own copies; `None` where every request must take the long way.
     #[inline(always)]
-    fn alone(&mut self, now: Now, reply_bytes_max: usize) -> Option<FastPath<'_>> {
+    fn fast_path(&mut self, now: Now, reply_bytes_max: usize) -> Option<FastPath<'_>> {
         // A trace must show each request.
         if self.shared.watched() != WatchKinds::NONE || self.shared.details.is_on() || trace::is_on() {
             return None;
@@ -254,11 +263,11 @@ impl Node {
         if !self.shared.has_run_recently(now.mono) {
             self.shared.note_pause();
         }
-        let Self { shared, counters, namespace_reads, view, .. } = self;
+        let Self { shared, counters, namespace_reads, topology: view, .. } = self;
         let topology = view.get_or_insert_with(|| shared.follow_topology()).load();
-        let tally = Tally { shared, counters, namespace_reads };
-        let alone = FastPath { topology, shared, tally, now: now.cluster, reply_bytes_max };
-        is_available(shared, topology).then_some(alone)
+        let tally = CommandCounters { shared, counters, namespace_reads };
+        let fast_path = FastPath { topology, shared, tally, now: now.cluster, reply_bytes_max };
+        is_available(shared, topology).then_some(fast_path)
     }
 
     /// Has the processor fetch what is needed to answer these keys soon: all of them are waited for together.
@@ -268,7 +277,7 @@ impl Node {
 
     /// Whether this node answers any commands alone. If not, callers need not try.
     pub fn has_fast_path(&mut self) -> bool {
-        let view = self.view.get_or_insert_with(|| self.shared.follow_topology());
+        let view = self.topology.get_or_insert_with(|| self.shared.follow_topology());
         is_available(&self.shared, view.load())
     }
 
@@ -297,7 +306,7 @@ impl Node {
         out: &mut BytesMut,
     ) -> bool {
         let Self { shared, counters, namespace_reads, .. } = self;
-        let tally = Tally { shared, counters, namespace_reads };
+        let tally = CommandCounters { shared, counters, namespace_reads };
         let alone = FastPath { topology, shared, tally, now: now.cluster, reply_bytes_max: usize::MAX };
         alone.answer_all(std::slice::from_ref(command), None, out, |_, _| {}) == 1
     }
@@ -318,7 +327,7 @@ mod tests {
 
     #[test]
     fn each_step_sees_the_newest_topology_without_counting_references() {
-        let shared = Shared::new(Settings::alone(NodeName::new("n1").expect("a legal name")));
+        let shared = Shared::new(Settings::single_node(NodeName::new("n1").expect("a legal name")));
         let (mut node, now) = (Node::new(Arc::clone(&shared), 0), Now { mono: Mono(0), cluster: UnixMillis(0) });
         let count = || Arc::strong_count(&shared.topology());
         let mut is_newest_and_uncounted = || {

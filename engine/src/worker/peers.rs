@@ -8,9 +8,9 @@ use memring_protocol::message::{
     Acknowledgement, ControlReply, ControlRequest, Message, Refusal, Reply, Request, RequestId,
 };
 
-use super::runtime::calls::Call;
+use super::runtime::calls::PeerCall;
 use super::runtime::purpose::Purpose;
-use super::write::order::Origin;
+use super::write::order::WriteOrigin;
 use super::{Node, replica_requests};
 use crate::effect::{Effect, LinkId};
 use crate::now::Now;
@@ -37,7 +37,7 @@ impl Node {
             return;
         }
         self.run_step(now, effects, |machine, ctx| match request {
-            Request::Write(write) => machine.commands.writes.orders.start(ctx, Origin::Remote(link, id), write),
+            Request::Write(write) => machine.commands.writes.orders.start(ctx, WriteOrigin::Remote(link, id), write),
             Request::Control(ControlRequest::Stats) => {
                 let counts = Reply::Control(ControlReply::Stats(stats::counts(ctx.shared, ctx.cluster())));
                 ctx.effects.push(Effect::Answer(link, Message::Reply(id, counts)));
@@ -72,7 +72,7 @@ impl Node {
     /// A part of a large request has gone to `from`, or a part of a large reply has come from there.
     pub fn on_peer_progress(&mut self, now: Now, from: SocketAddr, id: RequestId, effects: &mut Vec<Effect>) {
         self.run_step(now, effects, |machine, ctx| {
-            if let Some((slot, purpose)) = ctx.calls.moved(ctx.mono(), from, id) {
+            if let Some((slot, purpose)) = ctx.calls.on_progress(ctx.mono(), from, id) {
                 machine.on_progress(ctx, slot, purpose);
             }
         });
@@ -103,7 +103,7 @@ impl Node {
                 }
                 let Some(call) = ctx.calls.answered(ctx.mono(), from, id) else { continue };
                 match (call, plausible::is_plausible_acknowledgement(now.cluster, ack)) {
-                    (Call { purpose: Purpose::Replicate(op), slot, .. }, true) => {
+                    (PeerCall { purpose: Purpose::Replicate(op), slot, .. }, true) => {
                         machine.commands.writes.orders.on_acknowledgement(ctx, op, slot, ack);
                     }
                     (call, plausible) => machine.on_answer(ctx, call, plausible.then_some(Reply::Replicate(ack))),

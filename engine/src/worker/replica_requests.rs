@@ -16,7 +16,7 @@ use crate::effect::{Effect, LinkId};
 use crate::now::Now;
 use crate::replica::compare::holds_versions;
 use crate::replica::plausible::is_plausible_replicate;
-use crate::replica::{self, ON_DISK, READ_REPLY_BYTES, ReadOptions, keep};
+use crate::replica::{self, ON_DISK, READ_REPLY_BYTES, ReadOptions, accept_replicate};
 use crate::trace;
 
 /// Answers a request from what this node holds.
@@ -44,7 +44,7 @@ fn answer_with_disks(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request
         before < READ_REPLY_BYTES
     };
     let missing = request.keys.iter().take_while(fits).count();
-    let how = ReadOptions { epoch: request.epoch, want: request.want, noticed: request.is_access };
+    let how = ReadOptions { epoch: request.epoch, want: request.mode, noticed: request.is_access };
     let read = ctx.loads.peer_reads.last_key_value().map_or(0, |(last, _)| last + 1);
     ctx.loads.peer_reads.insert(read, PeerRead { link, id, options: how, results, missing });
     for (index, key) in request.keys[..missing].iter().enumerate() {
@@ -88,8 +88,8 @@ impl Node {
         }
         let before = effects.len();
         let acknowledgement = if is_plausible_replicate(now.cluster, replicate) {
-            let view = self.view.get_or_insert_with(|| self.shared.follow_topology());
-            keep(&self.shared, view.load(), now.cluster, replicate)
+            let view = self.topology.get_or_insert_with(|| self.shared.follow_topology());
+            accept_replicate(&self.shared, view.load(), now.cluster, replicate)
         } else {
             Acknowledgement::Refused(Refusal::Busy)
         };
@@ -112,7 +112,7 @@ impl Node {
         holdings: impl Iterator<Item = KeyVersion<'k>>,
         effects: &mut Vec<Effect>,
     ) {
-        let view = self.view.get_or_insert_with(|| self.shared.follow_topology());
+        let view = self.topology.get_or_insert_with(|| self.shared.follow_topology());
         let same = holds_versions(&self.shared, view.load(), now.cluster, options, holdings);
         effects.push(Effect::Answer(link, Message::Reply(id, Reply::Compare(same))));
         if trace::is_on() {

@@ -13,7 +13,7 @@ mod writes;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use memring_engine::store::{Change, MissReason, Store, StoreConfig, StoreStats, TOMBSTONE_TTL_MS};
+use memring_engine::store::{EntryChange, MissReason, Store, StoreConfig, StoreStats, TOMBSTONE_TTL_MS};
 use memring_protocol::entry::{Body, UnixMillis};
 use memring_protocol::flush::FlushState;
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot, Stamp};
@@ -331,7 +331,7 @@ impl World {
     }
 
     fn decide(&mut self, key: u16, notice: bool) {
-        let change = if notice { Change::Bump } else { Change::Keep };
+        let change = if notice { EntryChange::Bump } else { EntryChange::Keep };
         self.update(key, move |_, _| change);
         let is_live = self.model.live_item(self.now, key).is_some();
         if notice

@@ -3,7 +3,7 @@
 //! Must not know the order in which calls come.
 
 use bytes::Bytes;
-use memring_engine::store::{ApplyOutcome, Change, MissReason, UpdateOutcome};
+use memring_engine::store::{ApplyOutcome, EntryChange, MissReason, UpdateOutcome};
 use memring_protocol::entry::{Body, Entry, EntryRef, Expiry, Item, Marks, WallOffset};
 use memring_protocol::version::{Slot, Stamp, Version};
 
@@ -65,7 +65,7 @@ impl World {
     }
 
     pub(crate) fn put(&mut self, key: u16, what: What) {
-        self.update(key, |world, version| Change::Put(world.entry(key, version, what)));
+        self.update(key, |world, version| EntryChange::Put(world.entry(key, version, what)));
     }
 
     pub(crate) fn resize(&mut self, key: u16, by: i32) {
@@ -81,7 +81,7 @@ impl World {
         item.expiry = self.expiry(seconds);
         item.marks = Marks::from_bits(marks).expect("two marks");
         let amended = |version| Entry { version, body: Body::Item(item) };
-        self.update(key, move |_, version| Change::Amend { entry: amended(version), bump: noticed });
+        self.update(key, move |_, version| EntryChange::Amend { entry: amended(version), bump: noticed });
     }
 
     fn apply_entry(&mut self, key: u16, fence: Option<u64>, entry: Entry) {
@@ -126,7 +126,7 @@ impl World {
     }
 
     /// One read-modify-write: the map says what it must see, `change` what it does with a version above.
-    pub(crate) fn update(&mut self, key: u16, change: impl FnOnce(&mut Self, Version) -> Change<'static>) {
+    pub(crate) fn update(&mut self, key: u16, change: impl FnOnce(&mut Self, Version) -> EntryChange<'static>) {
         let (now, before) = (self.now, self.before(key));
         let record = self.model.records.get(&key);
         let (version, live) = (record.map(|record| record.entry.version), self.model.live(now, key).cloned());
@@ -137,7 +137,7 @@ impl World {
         let wanted = change.clone();
         // Every other key's value is copied from where it lies.
         let change = match &wanted {
-            Change::Put(entry) if key % 2 == 1 => Change::Write(EntryRef::from(entry)),
+            EntryChange::Put(entry) if key % 2 == 1 => EntryChange::Write(EntryRef::from(entry)),
             _ => change,
         };
         let ((updated, seen), flow) = self.call(Some(key), |store| {
@@ -153,13 +153,13 @@ impl World {
         }
         assert_eq!(seen.3, self.model.promised(partition_of(key)), "promised for key {key}");
         let (entry, amends, noticed) = match wanted {
-            Change::Keep | Change::Bump => {
+            EntryChange::Keep | EntryChange::Bump => {
                 assert_eq!((updated, flow), (UpdateOutcome::Kept, Flow::default()), "keeping key {key}");
                 return;
             }
-            Change::Put(entry) => (entry, false, false),
-            Change::Write(entry) => (entry.to_entry(), false, false),
-            Change::Amend { entry, bump: noticed } => (entry, before == Before::Item, noticed),
+            EntryChange::Put(entry) => (entry, false, false),
+            EntryChange::Write(entry) => (entry.to_entry(), false, false),
+            EntryChange::Amend { entry, bump: noticed } => (entry, before == Before::Item, noticed),
         };
         let end = match updated {
             UpdateOutcome::Put => {

@@ -4,7 +4,7 @@
 
 use bytes::{BufMut, BytesMut};
 
-use super::header::{ANSWER, BINARY_HEADER_BYTES, BINARY_REQUEST};
+use super::header::{BINARY_HEADER_BYTES, BINARY_REQUEST, BINARY_RESPONSE};
 use super::status::Status;
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::text::{Direction, StoreVerb};
@@ -135,7 +135,7 @@ pub enum BinaryResponseStep<'a> {
 impl<'a> BinaryResponse<'a> {
     /// Reads one response from the front of `buffer`.
     pub fn parse(buffer: &'a [u8]) -> BinaryResponseStep<'a> {
-        if buffer.first().is_some_and(|first| *first != ANSWER) {
+        if buffer.first().is_some_and(|first| *first != BINARY_RESPONSE) {
             return BinaryResponseStep::Malformed;
         }
         let Some(header) = buffer.first_chunk::<BINARY_HEADER_BYTES>() else {
@@ -217,7 +217,7 @@ pub enum BinaryAnswer<'a> {
 
 /// Reads one answer from the front of `buffer`, and how many bytes it has; `None` if it is not all there.
 pub fn read_binary_answer(buffer: &[u8]) -> Option<(BinaryAnswer<'_>, usize)> {
-    if buffer.first().is_some_and(|first| *first != ANSWER) {
+    if buffer.first().is_some_and(|first| *first != BINARY_RESPONSE) {
         return Some((BinaryAnswer::Malformed, 0));
     }
     let header = buffer.first_chunk::<BINARY_HEADER_BYTES>()?;
@@ -246,7 +246,7 @@ mod tests {
 
     #[test]
     fn a_response_is_read_from_any_split_and_bad_lengths_are_malformed() {
-        let mut bytes = vec![ANSWER, GET, 0, 1, 4, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 9];
+        let mut bytes = vec![BINARY_RESPONSE, GET, 0, 1, 4, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 9];
         bytes.extend_from_slice(b"\0\0\0\x05kvv");
         for cut in 0..bytes.len() {
             let step = BinaryResponse::parse(&bytes[..cut]);

@@ -21,7 +21,7 @@ use super::status::Status;
 pub const BINARY_REQUEST: u8 = 0x80;
 
 /// What every answer begins with.
-pub(super) const ANSWER: u8 = 0x81;
+pub(super) const BINARY_RESPONSE: u8 = 0x81;
 
 /// See the top of the file.
 pub const BINARY_HEADER_BYTES: usize = 24;
@@ -82,7 +82,7 @@ impl RequestHeader {
 }
 
 /// What an answer's header says.
-pub(super) struct Head {
+pub(super) struct ResponseHeader {
     pub(super) opcode: u8,
     pub(super) opaque: [u8; 4],
     pub(super) status: Status,
@@ -92,12 +92,12 @@ pub(super) struct Head {
     pub(super) cas: u64,
 }
 
-impl Head {
+impl ResponseHeader {
     /// Appends it.
     #[inline]
     pub(super) fn put(&self, out: &mut BytesMut) {
         let mut header = [0; BINARY_HEADER_BYTES];
-        (header[0], header[1], header[4]) = (ANSWER, self.opcode, self.extras_len as u8);
+        (header[0], header[1], header[4]) = (BINARY_RESPONSE, self.opcode, self.extras_len as u8);
         header[2..4].copy_from_slice(&(self.key_len as u16).to_be_bytes());
         header[6..8].copy_from_slice(&(self.status as u16).to_be_bytes());
         let body_len = self.extras_len + self.key_len + self.value_len;

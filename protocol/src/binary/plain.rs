@@ -4,7 +4,7 @@
 
 use bytes::{BufMut, BytesMut};
 
-use super::header::{BINARY_HEADER_BYTES, Head, HeaderStep, RequestHeader};
+use super::header::{BINARY_HEADER_BYTES, HeaderStep, RequestHeader, ResponseHeader};
 use super::request::seconds;
 use super::status::Status;
 use crate::key::KEY_BYTES_MAX;
@@ -22,7 +22,7 @@ const SET: u8 = 0x01;
 pub struct FastGet<'a> {
     /// The key.
     pub key: &'a [u8],
-    number: u8,
+    opcode: u8,
     opaque: [u8; 4],
 }
 
@@ -69,7 +69,7 @@ fn parse_get(buffer: &[u8]) -> Option<FastGet<'_>> {
     let (header, key) = only_body(buffer)?;
     let is_get = matches!(header.opcode, GET | GETQ | GETK | GETKQ);
     let is_whole = header.extras_len == 0 && header.key_len == key.len();
-    (is_get && is_whole).then_some(FastGet { key, number: header.opcode, opaque: header.opaque })
+    (is_get && is_whole).then_some(FastGet { key, opcode: header.opcode, opaque: header.opaque })
 }
 
 #[inline]
@@ -102,24 +102,24 @@ impl FastGet<'_> {
     /// Appends all of a hit's answer but the value.
     #[inline]
     pub fn put_hit(&self, flags: u32, cas: u64, value_len: usize, out: &mut BytesMut) {
-        let key = if matches!(self.number, GETK | GETKQ) { self.key } else { b"" };
-        let (opcode, opaque, status) = (self.number, self.opaque, Status::Success);
+        let key = if matches!(self.opcode, GETK | GETKQ) { self.key } else { b"" };
+        let (opcode, opaque, status) = (self.opcode, self.opaque, Status::Success);
         out.reserve(BINARY_HEADER_BYTES + 4 + key.len() + value_len);
-        Head { opcode, opaque, status, key_len: key.len(), extras_len: 4, value_len, cas }.put(out);
+        ResponseHeader { opcode, opaque, status, key_len: key.len(), extras_len: 4, value_len, cas }.put(out);
         out.put_u32(flags);
         out.put_slice(key);
     }
 
     /// Appends a miss.
     pub fn put_miss(&self, out: &mut BytesMut) {
-        let (key, text) = match self.number {
+        let (key, text) = match self.opcode {
             GETQ | GETKQ => return,
             GETK => (self.key, ""),
             _ => (&b""[..], Status::NotFound.text()),
         };
-        let (opcode, opaque, status) = (self.number, self.opaque, Status::NotFound);
+        let (opcode, opaque, status) = (self.opcode, self.opaque, Status::NotFound);
         let (key_len, value_len) = (key.len(), text.len());
-        Head { opcode, opaque, status, key_len, extras_len: 0, value_len, cas: 0 }.put(out);
+        ResponseHeader { opcode, opaque, status, key_len, extras_len: 0, value_len, cas: 0 }.put(out);
         out.put_slice(key);
         out.put_slice(text.as_bytes());
     }
@@ -129,6 +129,6 @@ impl FastSet<'_> {
     /// Appends the answer: the item has this cas token.
     pub fn put_stored(&self, cas: u64, out: &mut BytesMut) {
         let (opcode, opaque, status) = (SET, self.opaque, Status::Success);
-        Head { opcode, opaque, status, key_len: 0, extras_len: 0, value_len: 0, cas }.put(out);
+        ResponseHeader { opcode, opaque, status, key_len: 0, extras_len: 0, value_len: 0, cas }.put(out);
     }
 }

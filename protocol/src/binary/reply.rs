@@ -4,7 +4,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::header::{Head, HeaderStep, RequestHeader};
+use super::header::{HeaderStep, RequestHeader, ResponseHeader};
 use super::opcode::Opcode;
 use super::status::Status;
 use crate::entry::Item;
@@ -34,9 +34,9 @@ impl BinaryResponder {
         Some(Self { number: header.opcode, opcode, is_quiet, opaque: header.opaque, key })
     }
 
-    fn head(&self, status: Status) -> Head {
+    fn header(&self, status: Status) -> ResponseHeader {
         let (number, opaque) = (self.number, self.opaque);
-        Head { opcode: number, opaque, status, key_len: 0, extras_len: 0, value_len: 0, cas: 0 }
+        ResponseHeader { opcode: number, opaque, status, key_len: 0, extras_len: 0, value_len: 0, cas: 0 }
     }
 
     /// Appends an answer that is a status and its text.
@@ -46,7 +46,7 @@ impl BinaryResponder {
 
     /// Appends an answer that is a status and this text.
     pub fn put_text(&self, status: Status, text: &str, out: &mut BytesMut) {
-        Head { value_len: text.len(), ..self.head(status) }.put(out);
+        ResponseHeader { value_len: text.len(), ..self.header(status) }.put(out);
         out.put_slice(text.as_bytes());
     }
 
@@ -102,7 +102,7 @@ impl BinaryResponder {
 
     fn put_done(&self, cas: u64, out: &mut BytesMut) {
         if !self.is_quiet {
-            Head { cas, ..self.head(Status::Success) }.put(out);
+            ResponseHeader { cas, ..self.header(Status::Success) }.put(out);
         }
     }
 
@@ -111,7 +111,7 @@ impl BinaryResponder {
         } else if self.key.is_empty() {
             self.put_status(Status::NotFound, out);
         } else {
-            Head { key_len: self.key.len(), ..self.head(Status::NotFound) }.put(out);
+            ResponseHeader { key_len: self.key.len(), ..self.header(Status::NotFound) }.put(out);
             out.put_slice(&self.key);
         }
     }
@@ -127,7 +127,7 @@ impl BinaryResponder {
         let key = if matches!(self.opcode, Some(Opcode::GetK | Opcode::GatK)) { key } else { b"" };
         let value = if self.opcode == Some(Opcode::Touch) { &Bytes::new() } else { &item.value };
         let (extras_len, key_len, value_len) = (4, key.len(), value.len());
-        Head { extras_len, key_len, value_len, cas: item.cas, ..self.head(Status::Success) }.put(out);
+        ResponseHeader { extras_len, key_len, value_len, cas: item.cas, ..self.header(Status::Success) }.put(out);
         out.put_u32(item.flags);
         out.put_slice(key);
         if value.len() > copied_bytes_max {
@@ -152,7 +152,7 @@ impl BinaryResponder {
             _ => match value.and_then(|digits| number(digits.trim_ascii_end())) {
                 Some(_) if self.is_quiet => {}
                 Some(number) => {
-                    Head { value_len: 8, cas, ..self.head(Status::Success) }.put(out);
+                    ResponseHeader { value_len: 8, cas, ..self.header(Status::Success) }.put(out);
                     out.put_u64(number);
                 }
                 None => self.put_done(cas, out),
@@ -164,13 +164,13 @@ impl BinaryResponder {
     fn put_config(&self, text: &[u8], out: &mut BytesMut) {
         let body = memchr::memchr(b'\n', text).map_or(text, |line_end| &text[line_end + 1..]);
         let value = body.strip_suffix(b"\r\nEND\r\n").unwrap_or(body);
-        Head { extras_len: 4, value_len: value.len(), ..self.head(Status::Success) }.put(out);
+        ResponseHeader { extras_len: 4, value_len: value.len(), ..self.header(Status::Success) }.put(out);
         out.put_u32(0);
         out.put_slice(value);
     }
 
     fn put_stat(&self, name: &[u8], value: &[u8], out: &mut BytesMut) {
-        Head { key_len: name.len(), value_len: value.len(), ..self.head(Status::Success) }.put(out);
+        ResponseHeader { key_len: name.len(), value_len: value.len(), ..self.header(Status::Success) }.put(out);
         out.put_slice(name);
         out.put_slice(value);
     }

@@ -90,7 +90,7 @@ pub fn parse<'a>(buffer: &'a [u8], limits: &TextLimits, words: &'a mut MetaFlagB
         };
         let extras = &front[BINARY_HEADER_BYTES..before_value - header.key_len];
         let request = store_request(&header, extras, key, words);
-        let mode = if header.cas == 0 || joins(mode) { mode } else { StoreMode::Set };
+        let mode = if header.cas == 0 || is_concatenation(mode) { mode } else { StoreMode::Set };
         return BinaryStep::Command { consumed, command: Command::MetaSet { request, mode, value } };
     }
     let extras = &front[BINARY_HEADER_BYTES..before_value - header.key_len];
@@ -155,7 +155,7 @@ fn store_mode(opcode: Opcode) -> Option<StoreMode> {
     })
 }
 
-fn joins(mode: StoreMode) -> bool {
+fn is_concatenation(mode: StoreMode) -> bool {
     matches!(mode, StoreMode::Append | StoreMode::Prepend)
 }
 

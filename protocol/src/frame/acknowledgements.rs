@@ -31,29 +31,29 @@ const INDEX_BITS: u32 = 20;
 const LONG_FORM: u8 = 0xff;
 
 /// Bytes of the longest word: the marker, the id, and a refusal's kind, reason and number.
-const WORD_BYTES_MAX: usize = 1 + 8 + 1 + 1 + 8;
+const RECORD_BYTES_MAX: usize = 1 + 8 + 1 + 1 + 8;
 
-const _: () = assert!(WORD_BYTES_MAX <= ACKNOWLEDGEMENTS_BYTES_MAX);
+const _: () = assert!(RECORD_BYTES_MAX <= ACKNOWLEDGEMENTS_BYTES_MAX);
 
 /// What is to be acknowledged in one frame: at most [`ACKNOWLEDGEMENTS_BYTES_MAX`] bytes of words.
 #[derive(Debug, Default)]
 pub struct AckBatch {
     /// The frame so far, its length still to come; nothing if there are no words.
     frame: BytesMut,
-    before: u64,
+    previous: u64,
 }
 
 impl AckBatch {
     /// Adds a word. A batch that is full is appended to `out` first.
     pub fn push(&mut self, id: RequestId, acknowledgement: Acknowledgement, out: &mut BytesMut) {
-        if self.frame.len() + WORD_BYTES_MAX > HEADER_BYTES + ACKNOWLEDGEMENTS_BYTES_MAX {
-            self.end(out);
+        if self.frame.len() + RECORD_BYTES_MAX > HEADER_BYTES + ACKNOWLEDGEMENTS_BYTES_MAX {
+            self.flush(out);
         }
         if self.frame.is_empty() {
             put_header(WIRE_VERSION, 0, ACKNOWLEDGEMENTS_KIND, id, &mut self.frame);
-            self.before = id.0;
+            self.previous = id.0;
         }
-        match (acknowledgement, IdDelta::between(self.before, id.0)) {
+        match (acknowledgement, IdDelta::between(self.previous, id.0)) {
             (Acknowledgement::Held { synced: true }, Some(IdDelta { count, index })) => {
                 self.frame.put_u8(count);
                 self.frame.put_i8(index);
@@ -64,11 +64,11 @@ impl AckBatch {
                 replicate::put_acknowledgement(acknowledgement, &mut Writer::new(&mut self.frame));
             }
         }
-        self.before = id.0;
+        self.previous = id.0;
     }
 
     /// Appends the frame, if there are words, and begins anew.
-    pub fn end(&mut self, out: &mut BytesMut) {
+    pub fn flush(&mut self, out: &mut BytesMut) {
         if self.frame.is_empty() {
             return;
         }
@@ -93,17 +93,17 @@ struct IdDelta {
 
 impl IdDelta {
     /// `None` if it is too far.
-    fn between(before: u64, id: u64) -> Option<Self> {
+    fn between(previous: u64, id: u64) -> Option<Self> {
         let count =
-            (id >> INDEX_BITS).checked_sub(before >> INDEX_BITS).filter(|count| *count < u64::from(LONG_FORM))?;
-        let index = i8::try_from(index_of(id) - index_of(before)).ok()?;
+            (id >> INDEX_BITS).checked_sub(previous >> INDEX_BITS).filter(|count| *count < u64::from(LONG_FORM))?;
+        let index = i8::try_from(index_of(id) - index_of(previous)).ok()?;
         Some(Self { count: count as u8, index })
     }
 
     /// `None` if there is no such id.
-    fn from(self, before: u64) -> Option<u64> {
-        let count = (before >> INDEX_BITS) + u64::from(self.count);
-        let index = u64::try_from(index_of(before) + i64::from(self.index)).ok()?;
+    fn add_to(self, previous: u64) -> Option<u64> {
+        let count = (previous >> INDEX_BITS) + u64::from(self.count);
+        let index = u64::try_from(index_of(previous) + i64::from(self.index)).ok()?;
         (count >> (u64::BITS - INDEX_BITS) == 0 && index >> INDEX_BITS == 0).then_some(count << INDEX_BITS | index)
     }
 }
@@ -115,14 +115,14 @@ fn index_of(id: u64) -> i64 {
 /// The words of one frame, in the order that they were put. All of them have been read once: none can be wrong.
 #[derive(Clone, Debug)]
 pub struct Acknowledgements<'a> {
-    before: u64,
+    previous: u64,
     words: &'a [u8],
 }
 
 impl<'a> Acknowledgements<'a> {
     /// The words of a frame with this id.
     pub(super) fn of(id: RequestId, body: &'a [u8]) -> Result<Self, FrameError> {
-        let words = Self { before: id.0, words: body };
+        let words = Self { previous: id.0, words: body };
         if body.is_empty() {
             return Err(FrameError::Count { what: "acknowledgements", count: 0, max: ACKNOWLEDGEMENTS_BYTES_MAX });
         }
@@ -132,19 +132,19 @@ impl<'a> Acknowledgements<'a> {
     }
 
     fn read_record(&mut self) -> Result<Option<(RequestId, Acknowledgement)>, FrameError> {
-        let Some((&word, rest)) = self.words.split_first() else { return Ok(None) };
-        let (id, acknowledgement, rest) = if word == LONG_FORM {
+        let Some((&marker, rest)) = self.words.split_first() else { return Ok(None) };
+        let (id, acknowledgement, rest) = if marker == LONG_FORM {
             let mut reader = Reader::new(rest);
             let (id, acknowledgement) = (reader.u64()?, replicate::take_acknowledgement(&mut reader)?);
             (id, acknowledgement, *reader.rest())
         } else {
             let (&index, rest) = rest.split_first().ok_or(FrameError::Short)?;
-            let delta = IdDelta { count: word, index: index as i8 };
-            let id = delta.from(self.before);
-            let id = id.ok_or(FrameError::Value { what: "distance of a request", value: u64::from(word) })?;
+            let delta = IdDelta { count: marker, index: index as i8 };
+            let id = delta.add_to(self.previous);
+            let id = id.ok_or(FrameError::Value { what: "distance of a request", value: u64::from(marker) })?;
             (id, Acknowledgement::Held { synced: true }, rest)
         };
-        (self.before, self.words) = (id, rest);
+        (self.previous, self.words) = (id, rest);
         Ok(Some((RequestId(id), acknowledgement)))
     }
 }

@@ -11,7 +11,7 @@ use crate::message::{AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, Ant
 
 pub(super) fn put_request(request: &AntiEntropyRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     check_request(&request.what)?;
-    Ok(codec::encode(request, writer.behind())?)
+    Ok(codec::encode(request, writer.buffer())?)
 }
 
 pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<AntiEntropyRequest, FrameError> {
@@ -21,13 +21,13 @@ pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<AntiEntropyRequest
 }
 
 pub(super) fn put_reply(reply: &AntiEntropyReply, writer: &mut Writer<'_>) -> Result<(), FrameError> {
-    check_reply(&reply.found)?;
-    Ok(codec::encode(reply, writer.behind())?)
+    check_reply(&reply.result)?;
+    Ok(codec::encode(reply, writer.buffer())?)
 }
 
 pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<AntiEntropyReply, FrameError> {
     let reply: AntiEntropyReply = codec::decode(reader.rest())?;
-    check_reply(&reply.found)?;
+    check_reply(&reply.result)?;
     Ok(reply)
 }
 
@@ -44,8 +44,8 @@ fn check_request(what: &AntiEntropyQuery) -> Result<(), FrameError> {
     }
 }
 
-fn check_reply(found: &AntiEntropyResult) -> Result<(), FrameError> {
-    match found {
+fn check_reply(result: &AntiEntropyResult) -> Result<(), FrameError> {
+    match result {
         AntiEntropyResult::Digests(digests) => check_count("digests", digests.len(), DIGEST_PARTITIONS_MAX),
         AntiEntropyResult::Buckets(buckets) => {
             check_count("buckets", buckets.len(), BUCKET_PARTITIONS_MAX)?;

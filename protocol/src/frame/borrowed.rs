@@ -5,7 +5,7 @@
 //! frames, and those that are not whole, are [`Streams`](super::Streams)'. Must not know what is replicated.
 
 use super::acknowledgements::Acknowledgements;
-use super::header::{ACKNOWLEDGEMENTS_KIND, FrameHeader, HEADER_BYTES, KIND_OFFSET, Kind};
+use super::header::{ACKNOWLEDGEMENTS_KIND, FrameHeader, FrameKind, HEADER_BYTES, KIND_OFFSET};
 use super::reader::Reader;
 use super::{CompareRequestRef, FrameError, compare, replicate};
 use crate::limits::{ACKNOWLEDGEMENTS_BYTES_MAX, FRAME_BYTES_MAX};
@@ -22,9 +22,9 @@ pub enum BorrowedMessage<'a> {
     Acknowledgements(Acknowledgements<'a>),
 }
 
-const REPLICATE_KIND: u8 = Kind::Replicate as u8;
-const REPLICATE_MS_KIND: u8 = Kind::ReplicateMs as u8;
-const COMPARE_KIND: u8 = Kind::CompareRequest as u8;
+const REPLICATE_KIND: u8 = FrameKind::Replicate as u8;
+const REPLICATE_MS_KIND: u8 = FrameKind::ReplicateMs as u8;
+const COMPARE_KIND: u8 = FrameKind::CompareRequest as u8;
 
 /// Reads the frame at the front of `buffer`, and says how long it is, if it is whole and of a kind that is read in place.
 /// After an error the link is over.

@@ -64,12 +64,12 @@ impl<'a> CompareRequestRef<'a> {
 pub(super) fn put_request(request: &CompareRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     check_key_count(request.versions.len())?;
     writer.u64(request.epoch.0);
-    writer.truth(request.is_access);
+    writer.bool(request.is_access);
     writer.u16(request.versions.len() as u16);
     for (key, version) in request.versions.iter() {
         writer.key(key)?;
         writer.u64(key.digest().token().0);
-        writer.truth(version.is_some());
+        writer.bool(version.is_some());
         if let Some(version) = version {
             writer.version(version);
         }
@@ -78,7 +78,7 @@ pub(super) fn put_request(request: &CompareRequest, writer: &mut Writer<'_>) -> 
 }
 
 pub(super) fn take_borrowed<'a>(reader: &mut Reader<'a>) -> Result<CompareRequestRef<'a>, FrameError> {
-    let (epoch, is_access) = (Epoch(reader.u64()?), reader.truth()?);
+    let (epoch, is_access) = (Epoch(reader.u64()?), reader.bool()?);
     let count = usize::from(reader.u16()?);
     check_key_count(count)?;
     reader.check_count(count, ROW_BYTES_MIN)?;
@@ -93,7 +93,7 @@ fn take_row<'a>(reader: &mut Reader<'a>) -> Result<KeyVersion<'a>, FrameError> {
     let length = usize::from(reader.u8()?);
     let bytes = reader.bytes(length)?;
     let key = KeyRef::of_token(bytes, Token(reader.u64()?))?;
-    let version = if reader.truth()? { Some(reader.version()?) } else { None };
+    let version = if reader.bool()? { Some(reader.version()?) } else { None };
     Ok((key, version))
 }
 

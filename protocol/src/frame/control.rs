@@ -27,7 +27,7 @@ const PACKED_BYTES_MAX: usize = CONTROL_BYTES_MAX / 4 * 3;
 
 pub(super) fn put_request(request: &ControlRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     check_request(request)?;
-    Ok(codec::encode(request, writer.behind())?)
+    Ok(codec::encode(request, writer.buffer())?)
 }
 
 pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<ControlRequest, FrameError> {
@@ -40,9 +40,9 @@ pub(super) fn put_reply(reply: &ControlReply, writer: &mut Writer<'_>) -> Result
     check_reply(reply)?;
     match reply {
         ControlReply::Stats(counts) if counts.len() > STATS_ENTRIES_MAX => {
-            codec::encode(&ControlReply::Stats(pack(counts)), writer.behind())?;
+            codec::encode(&ControlReply::Stats(pack(counts)), writer.buffer())?;
         }
-        _ => codec::encode(reply, writer.behind())?,
+        _ => codec::encode(reply, writer.buffer())?,
     }
     if let (ControlReply::Pong(status), true) = (reply, writer.has_millis()) {
         writer.u64(status.wall.map_or(0, |wall| wall.0));

@@ -24,7 +24,7 @@ pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<Key, FrameError> {
 
 #[cold]
 pub(super) fn put_reply(report: &KeyReport, writer: &mut Writer<'_>) -> Result<(), FrameError> {
-    Ok(codec::encode(report, writer.behind())?)
+    Ok(codec::encode(report, writer.buffer())?)
 }
 
 #[cold]

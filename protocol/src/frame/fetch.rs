@@ -29,7 +29,7 @@ pub fn fetched_entry_len(key: &Key, entry: &Entry) -> usize {
 
 pub(super) fn put_request(request: &FetchRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     check_count("partitions of a fetch", request.wants.len(), FETCH_PARTITIONS_MAX)?;
-    Ok(codec::encode(request, writer.behind())?)
+    Ok(codec::encode(request, writer.buffer())?)
 }
 
 pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<FetchRequest, FrameError> {
@@ -40,7 +40,7 @@ pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<FetchRequest, Fram
 
 pub(super) fn put_reply(reply: &FetchReply, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     check_count("fetched partitions", reply.partitions.len(), FETCH_PARTITIONS_MAX)?;
-    codec::encode(&(&reply.partitions, &reply.flush), writer.behind())?;
+    codec::encode(&(&reply.partitions, &reply.flush), writer.buffer())?;
     // The frame's limit is below 2^32 bytes, and so is any count that passes it.
     writer.u32(u32::try_from(reply.entries.len()).unwrap_or(u32::MAX));
     for (key, entry) in &reply.entries {
@@ -55,7 +55,7 @@ pub(super) fn put_reply(reply: &FetchReply, writer: &mut Writer<'_>) -> Result<(
         popularity::put_items(&reply.popular, writer)?;
     }
     if has_trailer {
-        codec::encode(&(reply.prefixes.as_deref(), &reply.delta), writer.behind())?;
+        codec::encode(&(reply.prefixes.as_deref(), &reply.delta), writer.buffer())?;
     }
     Ok(())
 }

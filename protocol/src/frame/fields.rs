@@ -68,7 +68,7 @@ pub(super) struct Writer<'a> {
     /// Large values that are not copied, and where in `out` they belong; `None` where the body must be one piece.
     external: Option<&'a mut Vec<ExternalValue>>,
     external_bytes: usize,
-    ends: ExpiryFormat,
+    expiry_format: ExpiryFormat,
     /// Whether an end was told later than it is.
     is_rounded: bool,
 }
@@ -84,7 +84,7 @@ impl<'a> Writer<'a> {
     /// Writes a body that begins at the end of `out`.
     pub(super) fn new(out: &'a mut BytesMut) -> Self {
         let start = out.len();
-        Self { out, start, external: None, external_bytes: 0, ends: ExpiryFormat::Seconds, is_rounded: false }
+        Self { out, start, external: None, external_bytes: 0, expiry_format: ExpiryFormat::Seconds, is_rounded: false }
     }
 
     /// The same, with values above [`WHOLE_BYTES_MAX`] put into `apart` instead.
@@ -93,18 +93,18 @@ impl<'a> Writer<'a> {
     }
 
     /// Tells the ends of items in this way.
-    pub(super) fn with_expiry_format(self, ends: ExpiryFormat) -> Self {
-        Self { ends, ..self }
+    pub(super) fn with_expiry_format(self, expiry_format: ExpiryFormat) -> Self {
+        Self { expiry_format, ..self }
     }
 
     /// Whether moments are told in milliseconds.
     pub(super) fn has_millis(&self) -> bool {
-        self.ends == ExpiryFormat::Milliseconds
+        self.expiry_format == ExpiryFormat::Milliseconds
     }
 
     /// Whether all was told as well as it must be.
     pub(super) fn finish(self) -> Result<(), FrameError> {
-        if self.is_rounded && self.ends == ExpiryFormat::WholeSecondsOnly {
+        if self.is_rounded && self.expiry_format == ExpiryFormat::WholeSecondsOnly {
             return Err(FrameError::Fraction(self.out.len() - self.start));
         }
         Ok(())
@@ -126,8 +126,8 @@ impl<'a> Writer<'a> {
         self.out.put_u64_le(number);
     }
 
-    pub(super) fn truth(&mut self, truth: bool) {
-        self.out.put_u8(u8::from(truth));
+    pub(super) fn bool(&mut self, value: bool) {
+        self.out.put_u8(u8::from(value));
     }
 
     pub(super) fn key<'k>(&mut self, key: impl Into<KeyRef<'k>>) -> Result<(), FrameError> {
@@ -198,13 +198,13 @@ impl<'a> Writer<'a> {
     }
 
     pub(super) fn access_info(&mut self, access_info: AccessInfo) {
-        self.truth(access_info.fetched);
+        self.bool(access_info.fetched);
         self.u32(access_info.idle_s);
     }
 
     /// An option: a byte 0 or 1, then what it holds.
     pub(super) fn option<T>(&mut self, option: Option<T>, put: impl FnOnce(&mut Self, T)) {
-        self.truth(option.is_some());
+        self.bool(option.is_some());
         if let Some(value) = option {
             put(self, value);
         }
@@ -240,14 +240,14 @@ impl<'a> Writer<'a> {
     }
 
     /// What `codec` writes behind the fields so far.
-    pub(super) fn behind(&mut self) -> &mut BytesMut {
+    pub(super) fn buffer(&mut self) -> &mut BytesMut {
         self.out
     }
 }
 
 /// The error of a choice that does not exist.
-pub(super) fn invalid_value(what: &'static str, choice: u8) -> FrameError {
-    FrameError::Value { what, value: u64::from(choice) }
+pub(super) fn invalid_value(what: &'static str, tag: u8) -> FrameError {
+    FrameError::Value { what, value: u64::from(tag) }
 }
 
 /// The error of a list that is too long, or empty where it may not be.

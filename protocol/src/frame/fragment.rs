@@ -18,7 +18,7 @@ use smallvec::SmallVec;
 
 use super::fields::{ExternalValue, invalid_value};
 use super::header::{
-    FrameHeader, HEADER_BYTES, Kind, REPLY_CREDIT_KIND, REPLY_FRAGMENT_KIND, REQUEST_CREDIT_KIND,
+    FrameHeader, FrameKind, HEADER_BYTES, REPLY_CREDIT_KIND, REPLY_FRAGMENT_KIND, REQUEST_CREDIT_KIND,
     REQUEST_FRAGMENT_KIND, put_header,
 };
 use super::reader::Reader;
@@ -52,7 +52,7 @@ pub enum Leave {
 /// A message on its way in fragments. Its large values are held, not copied.
 #[derive(Debug)]
 pub struct FragmentedMessage {
-    kind: Kind,
+    kind: FrameKind,
     id: RequestId,
     pieces: VecDeque<Bytes>,
     body_len: usize,
@@ -62,7 +62,7 @@ pub struct FragmentedMessage {
 impl FragmentedMessage {
     /// `written` is the body without the values that are kept apart, whose places count from `start` bytes before it.
     pub(super) fn new(
-        kind: Kind,
+        kind: FrameKind,
         id: RequestId,
         mut written: Bytes,
         external: Vec<ExternalValue>,
@@ -134,8 +134,10 @@ impl FragmentedMessage {
         Message::Reply(
             self.id,
             match self.kind {
-                Kind::WriteRequest | Kind::WriteRequestMs => Reply::Write(WriteReply::Refused(Refusal::Busy)),
-                Kind::Replicate | Kind::ReplicateMs => Reply::Replicate(Acknowledgement::Refused(Refusal::Busy)),
+                FrameKind::WriteRequest | FrameKind::WriteRequestMs => Reply::Write(WriteReply::Refused(Refusal::Busy)),
+                FrameKind::Replicate | FrameKind::ReplicateMs => {
+                    Reply::Replicate(Acknowledgement::Refused(Refusal::Busy))
+                }
                 _ => Reply::Control(ControlReply::Refused(Refusal::Busy)),
             },
         )
@@ -181,7 +183,7 @@ pub(super) fn take_credit(body: &[u8]) -> Result<Leave, FrameError> {
 
 /// A fragment that came.
 pub(super) struct Part<'a> {
-    pub(super) kind: Kind,
+    pub(super) kind: FrameKind,
     pub(super) body_len: usize,
     pub(super) at: usize,
     pub(super) bytes: &'a [u8],
@@ -191,7 +193,7 @@ pub(super) fn take_fragment<'a>(header: &FrameHeader, body: &'a [u8]) -> Result<
     let mut reader = Reader::new(body);
     let (kind, body_len, at) = (reader.u8()?, reader.u32()? as usize, reader.u32()? as usize);
     let is_reply = header.kind == REPLY_FRAGMENT_KIND;
-    let kind = Kind::from_number(kind).filter(|kind| kind.is_reply() == is_reply).ok_or(FrameError::Kind(kind))?;
+    let kind = FrameKind::from_number(kind).filter(|kind| kind.is_reply() == is_reply).ok_or(FrameError::Kind(kind))?;
     let bytes = std::mem::take(reader.rest());
     if bytes.is_empty() {
         return Err(FrameError::Fragment("is empty"));

@@ -42,7 +42,7 @@ const IGNORABLE_FLAGS: u16 = 0x00ff;
 
 /// What a body is. The numbers are the wire's: never reuse one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Kind {
+pub(super) enum FrameKind {
     ReadRequest = 0x01,
     WriteRequest = 0x02,
     Replicate = 0x03,
@@ -77,7 +77,7 @@ pub(super) enum Kind {
     ControlReplyMs = 0xc5,
 }
 
-impl Kind {
+impl FrameKind {
     const ALL: [Self; 30] = [
         Self::ReadRequest,
         Self::WriteRequest,
@@ -216,9 +216,9 @@ impl FrameHeader {
         Ok(())
     }
 
-    pub(super) fn known_kind(&self) -> Result<Kind, FrameError> {
+    pub(super) fn known_kind(&self) -> Result<FrameKind, FrameError> {
         let kind = self.kind;
-        match Kind::from_number(kind) {
+        match FrameKind::from_number(kind) {
             Some(known) => Ok(known),
             None if kind == PREAMBLE_KIND || kind & REPLY_BIT != 0 => Err(FrameError::Kind(kind)),
             None => Err(FrameError::UnknownRequest { id: self.id, kind }),
@@ -226,7 +226,7 @@ impl FrameHeader {
     }
 
     /// Appends a header whose length [`OpenFrame::end`] fills in.
-    pub(super) fn begin(kind: Kind, id: RequestId, out: &mut BytesMut) -> OpenFrame {
+    pub(super) fn begin(kind: FrameKind, id: RequestId, out: &mut BytesMut) -> OpenFrame {
         let start = out.len();
         put_header(WIRE_VERSION, 0, kind as u8, id, out);
         OpenFrame { start }
@@ -265,7 +265,7 @@ mod tests {
 
     #[test]
     fn kinds_know_their_side() {
-        for kind in Kind::ALL {
+        for kind in FrameKind::ALL {
             let name = format!("{kind:?}");
             let is_reply = name.ends_with("Reply") || name == "Acknowledgement";
             assert_eq!(kind as u8 & REPLY_BIT != 0, is_reply, "{name}");

@@ -68,7 +68,7 @@ mod write;
 use bytes::{Buf, BytesMut};
 
 use self::fields::Writer;
-use self::header::{FrameHeader, Kind};
+use self::header::{FrameHeader, FrameKind};
 use self::reader::Reader;
 use crate::codec::CodecError;
 use crate::key::KeyLengthError;
@@ -171,11 +171,15 @@ pub fn encode(message: &Message, out: &mut BytesMut) -> Result<(), FrameError> {
 }
 
 /// As [`encode`], for a peer that understands `ends`.
-pub fn encode_unfragmented(message: &Message, ends: ExpiryFormat, out: &mut BytesMut) -> Result<(), FrameError> {
+pub fn encode_unfragmented(
+    message: &Message,
+    expiry_format: ExpiryFormat,
+    out: &mut BytesMut,
+) -> Result<(), FrameError> {
     let (kind, id) = kind_and_id(message);
     let start = out.len();
-    let frame = FrameHeader::begin(kind_for(kind, ends), id, out);
-    let mut writer = Writer::new(out).with_expiry_format(ends);
+    let frame = FrameHeader::begin(kind_for(kind, expiry_format), id, out);
+    let mut writer = Writer::new(out).with_expiry_format(expiry_format);
     let body = put_body(message, &mut writer).and_then(|()| writer.finish());
     let ended = body.and_then(|()| frame.end(out));
     if ended.is_err() {
@@ -188,10 +192,12 @@ pub fn encode_unfragmented(message: &Message, ends: ExpiryFormat, out: &mut Byte
 pub fn encode_replicate(
     id: RequestId,
     replicate: &ReplicateRef<'_>,
-    ends: ExpiryFormat,
+    expiry_format: ExpiryFormat,
     out: &mut BytesMut,
 ) -> Result<Option<FragmentedMessage>, FrameError> {
-    encode_or_fragment_body(Kind::Replicate, id, ends, out, |writer| replicate::put_request(replicate, writer))
+    encode_or_fragment_body(FrameKind::Replicate, id, expiry_format, out, |writer| {
+        replicate::put_request(replicate, writer)
+    })
 }
 
 /// Appends one whole frame if the body is at most [`WHOLE_BYTES_MAX`]; otherwise leaves `out` as it was and returns the
@@ -199,28 +205,28 @@ pub fn encode_replicate(
 /// was too.
 pub fn encode_or_fragment(
     message: &Message,
-    ends: ExpiryFormat,
+    expiry_format: ExpiryFormat,
     out: &mut BytesMut,
 ) -> Result<Option<FragmentedMessage>, FrameError> {
     let (kind, id) = kind_and_id(message);
-    encode_or_fragment_body(kind, id, ends, out, |writer| put_body(message, writer))
+    encode_or_fragment_body(kind, id, expiry_format, out, |writer| put_body(message, writer))
 }
 
-fn kind_for(kind: Kind, ends: ExpiryFormat) -> Kind {
-    if ends == ExpiryFormat::Milliseconds { kind.with_millis() } else { kind }
+fn kind_for(kind: FrameKind, expiry_format: ExpiryFormat) -> FrameKind {
+    if expiry_format == ExpiryFormat::Milliseconds { kind.with_millis() } else { kind }
 }
 
 fn encode_or_fragment_body(
-    kind: Kind,
+    kind: FrameKind,
     id: RequestId,
-    ends: ExpiryFormat,
+    expiry_format: ExpiryFormat,
     out: &mut BytesMut,
     put: impl FnOnce(&mut Writer<'_>) -> Result<(), FrameError>,
 ) -> Result<Option<FragmentedMessage>, FrameError> {
-    let (kind, start) = (kind_for(kind, ends), out.len());
+    let (kind, start) = (kind_for(kind, expiry_format), out.len());
     let frame = FrameHeader::begin(kind, id, out);
     let mut external = Vec::new();
-    let mut writer = Writer::with_external_values(out, &mut external).with_expiry_format(ends);
+    let mut writer = Writer::with_external_values(out, &mut external).with_expiry_format(expiry_format);
     let body = put(&mut writer).and_then(|()| writer.finish());
     if body.is_ok() && external.is_empty() && out.len() - start - HEADER_BYTES <= UNFRAGMENTED_BYTES_MAX {
         return frame.end(out).map(|()| None);
@@ -257,10 +263,10 @@ pub fn decode(buffer: &mut BytesMut) -> Result<Option<Message>, FrameError> {
     message.map(Some)
 }
 
-fn kind_and_id(message: &Message) -> (Kind, RequestId) {
+fn kind_and_id(message: &Message) -> (FrameKind, RequestId) {
     match message {
-        Message::Request(id, request) => (Kind::of_request(request), *id),
-        Message::Reply(id, reply) => (Kind::of_reply(reply), *id),
+        Message::Request(id, request) => (FrameKind::of_request(request), *id),
+        Message::Reply(id, reply) => (FrameKind::of_reply(reply), *id),
     }
 }
 
@@ -284,7 +290,7 @@ fn put_body(message: &Message, writer: &mut Writer<'_>) -> Result<(), FrameError
         Message::Reply(_, reply) => match reply {
             Reply::Read(results) => read::put_reply(results, writer),
             Reply::Compare(same) => {
-                writer.truth(*same);
+                writer.bool(*same);
                 Ok(())
             }
             Reply::Write(reply) => write::put_reply(reply, writer),
@@ -301,33 +307,33 @@ fn put_body(message: &Message, writer: &mut Writer<'_>) -> Result<(), FrameError
     }
 }
 
-fn take_body(kind: Kind, id: RequestId, reader: &mut Reader<'_>) -> Result<Message, FrameError> {
+fn take_body(kind: FrameKind, id: RequestId, reader: &mut Reader<'_>) -> Result<Message, FrameError> {
     let request = |request| Message::Request(id, request);
     let reply = |reply| Message::Reply(id, reply);
     Ok(match kind {
-        Kind::ReadRequest => request(Request::Read(read::take_request(reader)?)),
-        Kind::CompareRequest => request(Request::Compare(compare::take_borrowed(reader)?.to_request())),
-        Kind::WriteRequest | Kind::WriteRequestMs => request(Request::Write(write::take_request(reader)?)),
-        Kind::Replicate | Kind::ReplicateMs => request(Request::Replicate(replicate::take_request(reader)?)),
-        Kind::FetchRequest => request(Request::Fetch(fetch::take_request(reader)?)),
-        Kind::RefetchRequest => request(Request::Refetch(valueless::take_refetch(reader)?)),
-        Kind::RecoveryRequest => request(Request::Recovery(recovery::take_request(reader)?)),
-        Kind::TouchRequest => request(Request::Touch(valueless::take_touch(reader)?)),
-        Kind::PopularRequest => request(Request::Popular(popularity::take_items(reader)?)),
-        Kind::PrefixRequest => request(Request::Prefixes(prefixes::take_request(reader)?)),
-        Kind::ExplainRequest => request(Request::Explain(explain::take_request(reader)?)),
-        Kind::ControlRequest | Kind::CancelVoteRequest | Kind::WantsReplicasRequest => {
+        FrameKind::ReadRequest => request(Request::Read(read::take_request(reader)?)),
+        FrameKind::CompareRequest => request(Request::Compare(compare::take_borrowed(reader)?.to_request())),
+        FrameKind::WriteRequest | FrameKind::WriteRequestMs => request(Request::Write(write::take_request(reader)?)),
+        FrameKind::Replicate | FrameKind::ReplicateMs => request(Request::Replicate(replicate::take_request(reader)?)),
+        FrameKind::FetchRequest => request(Request::Fetch(fetch::take_request(reader)?)),
+        FrameKind::RefetchRequest => request(Request::Refetch(valueless::take_refetch(reader)?)),
+        FrameKind::RecoveryRequest => request(Request::Recovery(recovery::take_request(reader)?)),
+        FrameKind::TouchRequest => request(Request::Touch(valueless::take_touch(reader)?)),
+        FrameKind::PopularRequest => request(Request::Popular(popularity::take_items(reader)?)),
+        FrameKind::PrefixRequest => request(Request::Prefixes(prefixes::take_request(reader)?)),
+        FrameKind::ExplainRequest => request(Request::Explain(explain::take_request(reader)?)),
+        FrameKind::ControlRequest | FrameKind::CancelVoteRequest | FrameKind::WantsReplicasRequest => {
             request(Request::Control(control::take_request(reader)?))
         }
-        Kind::AntiEntropyRequest => request(Request::AntiEntropy(anti_entropy::take_request(reader)?)),
-        Kind::ReadReply | Kind::ReadReplyMs => reply(Reply::Read(read::take_reply(reader)?)),
-        Kind::CompareReply => reply(Reply::Compare(reader.truth()?)),
-        Kind::WriteReply | Kind::WriteReplyMs => reply(Reply::Write(write::take_reply(reader)?)),
-        Kind::Acknowledgement => reply(Reply::Replicate(replicate::take_acknowledgement(reader)?)),
-        Kind::FetchReply | Kind::FetchReplyMs => reply(Reply::Fetch(fetch::take_reply(reader)?)),
-        Kind::ControlReply | Kind::ControlReplyMs => reply(Reply::Control(control::take_reply(reader)?)),
-        Kind::PrefixReply => reply(Reply::Prefixes(prefixes::take_reply(reader)?)),
-        Kind::AntiEntropyReply => reply(Reply::AntiEntropy(anti_entropy::take_reply(reader)?)),
-        Kind::ExplainReply => reply(Reply::Explain(explain::take_reply(reader)?)),
+        FrameKind::AntiEntropyRequest => request(Request::AntiEntropy(anti_entropy::take_request(reader)?)),
+        FrameKind::ReadReply | FrameKind::ReadReplyMs => reply(Reply::Read(read::take_reply(reader)?)),
+        FrameKind::CompareReply => reply(Reply::Compare(reader.bool()?)),
+        FrameKind::WriteReply | FrameKind::WriteReplyMs => reply(Reply::Write(write::take_reply(reader)?)),
+        FrameKind::Acknowledgement => reply(Reply::Replicate(replicate::take_acknowledgement(reader)?)),
+        FrameKind::FetchReply | FrameKind::FetchReplyMs => reply(Reply::Fetch(fetch::take_reply(reader)?)),
+        FrameKind::ControlReply | FrameKind::ControlReplyMs => reply(Reply::Control(control::take_reply(reader)?)),
+        FrameKind::PrefixReply => reply(Reply::Prefixes(prefixes::take_reply(reader)?)),
+        FrameKind::AntiEntropyReply => reply(Reply::AntiEntropy(anti_entropy::take_reply(reader)?)),
+        FrameKind::ExplainReply => reply(Reply::Explain(explain::take_reply(reader)?)),
     })
 }

@@ -9,7 +9,7 @@ use crate::version::SLOTS_MAX;
 
 #[cold]
 pub(super) fn put_request(request: &PrefixRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
-    Ok(codec::encode(request, writer.behind())?)
+    Ok(codec::encode(request, writer.buffer())?)
 }
 
 #[cold]
@@ -20,7 +20,7 @@ pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<Box<PrefixRequest>
 #[cold]
 pub(super) fn put_reply(reply: &PrefixReply, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     check_count("members", reply.support.len(), SLOTS_MAX.into())?;
-    Ok(codec::encode(reply, writer.behind())?)
+    Ok(codec::encode(reply, writer.buffer())?)
 }
 
 #[cold]

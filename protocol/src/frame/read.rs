@@ -33,7 +33,7 @@ const _: () = assert!(READ_KEYS_MAX <= u16::MAX as usize);
 pub(super) fn put_request(request: &ReadRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     check_key_count(request.keys.len())?;
     writer.u64(request.epoch.0);
-    match request.want {
+    match request.mode {
         ReadMode::Value => writer.u8(VALUE),
         ReadMode::Digest => writer.u8(DIGEST),
         ReadMode::Lookup(ballot) => {
@@ -41,7 +41,7 @@ pub(super) fn put_request(request: &ReadRequest, writer: &mut Writer<'_>) -> Res
             writer.u64(ballot.0);
         }
     }
-    writer.truth(request.is_access);
+    writer.bool(request.is_access);
     writer.u16(request.keys.len() as u16);
     for key in &request.keys {
         writer.key(key)?;
@@ -51,17 +51,17 @@ pub(super) fn put_request(request: &ReadRequest, writer: &mut Writer<'_>) -> Res
 
 pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<ReadRequest, FrameError> {
     let epoch = Epoch(reader.u64()?);
-    let want = match reader.u8()? {
+    let mode = match reader.u8()? {
         VALUE => ReadMode::Value,
         DIGEST => ReadMode::Digest,
         LOOKUP => ReadMode::Lookup(Ballot(reader.u64()?)),
         other => return Err(invalid_value("want", other)),
     };
-    let is_access = reader.truth()?;
+    let is_access = reader.bool()?;
     let count = usize::from(reader.u16()?);
     check_key_count(count)?;
     let keys = reader.keys(count)?;
-    Ok(ReadRequest { epoch, want, is_access, keys })
+    Ok(ReadRequest { epoch, mode, is_access, keys })
 }
 
 pub(super) fn put_reply(results: &[ReadResult], writer: &mut Writer<'_>) -> Result<(), FrameError> {
@@ -131,7 +131,7 @@ mod tests {
         let words: [&[u8]; 3] = [b"a", &[b'k'; 250], b"two words"];
         for count in 1..=words.len() {
             let keys: Vec<Key> = words[..count].iter().map(|word| Key::copy_from(word).unwrap()).collect();
-            let request = ReadRequest { epoch: Epoch(7), want: ReadMode::Digest, is_access: true, keys };
+            let request = ReadRequest { epoch: Epoch(7), mode: ReadMode::Digest, is_access: true, keys };
             let mut body = BytesMut::new();
             put_request(&request, &mut Writer::new(&mut body)).unwrap();
             assert_eq!(take_request(&mut Reader::new(&body)), Ok(request));

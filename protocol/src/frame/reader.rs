@@ -18,19 +18,19 @@ use crate::version::{Ballot, Slot, Stamp, Version};
 pub(super) struct Reader<'a> {
     rest: &'a [u8],
     /// The body, if it is an allocation of its own that a value may be a part of.
-    own: Option<&'a Bytes>,
+    shared: Option<&'a Bytes>,
     /// Whether the ends of items are told in milliseconds.
     has_millis: bool,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(body: &'a [u8]) -> Self {
-        Self { rest: body, own: None, has_millis: false }
+        Self { rest: body, shared: None, has_millis: false }
     }
 
     /// Reads a body whose allocation is given away with the value that is most of it.
     pub(super) fn from_shared(body: &'a Bytes) -> Self {
-        Self { rest: body, own: Some(body), has_millis: false }
+        Self { rest: body, shared: Some(body), has_millis: false }
     }
 
     /// Reads a body that tells the ends of items in milliseconds, or not.
@@ -76,7 +76,7 @@ impl<'a> Reader<'a> {
         self.chunk().map(u64::from_le_bytes)
     }
 
-    pub(super) fn truth(&mut self) -> Result<bool, FrameError> {
+    pub(super) fn bool(&mut self) -> Result<bool, FrameError> {
         match self.u8()? {
             0 => Ok(false),
             1 => Ok(true),
@@ -130,7 +130,7 @@ impl<'a> Reader<'a> {
 
     pub(super) fn value(&mut self) -> Result<Bytes, FrameError> {
         let bytes = self.value_ref()?;
-        Ok(self.kept(bytes))
+        Ok(self.to_bytes(bytes))
     }
 
     fn value_ref(&mut self) -> Result<&'a [u8], FrameError> {
@@ -139,10 +139,10 @@ impl<'a> Reader<'a> {
     }
 
     /// A part of the body, to be kept.
-    fn kept(&self, bytes: &[u8]) -> Bytes {
-        match self.own {
+    fn to_bytes(&self, bytes: &[u8]) -> Bytes {
+        match self.shared {
             // A smaller part would pin more than itself for as long as it is stored.
-            Some(own) if bytes.len() > own.len() / 2 => own.slice_ref(bytes),
+            Some(shared) if bytes.len() > shared.len() / 2 => shared.slice_ref(bytes),
             _ => Bytes::copy_from_slice(bytes),
         }
     }
@@ -173,7 +173,7 @@ impl<'a> Reader<'a> {
 
     fn to_item(&self, item: &ItemRef<'_>) -> Item {
         let ItemRef { value, flags, cas, expiry, marks } = item;
-        Item { value: self.kept(value), flags: *flags, cas: *cas, expiry: *expiry, marks: *marks }
+        Item { value: self.to_bytes(value), flags: *flags, cas: *cas, expiry: *expiry, marks: *marks }
     }
 
     fn marks(&mut self) -> Result<Marks, FrameError> {
@@ -182,14 +182,14 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn access_info(&mut self) -> Result<AccessInfo, FrameError> {
-        Ok(AccessInfo { fetched: self.truth()?, idle_s: self.u32()? })
+        Ok(AccessInfo { fetched: self.bool()?, idle_s: self.u32()? })
     }
 
     pub(super) fn option<T>(
         &mut self,
         take: impl FnOnce(&mut Self) -> Result<T, FrameError>,
     ) -> Result<Option<T>, FrameError> {
-        if self.truth()? { take(self).map(Some) } else { Ok(None) }
+        if self.bool()? { take(self).map(Some) } else { Ok(None) }
     }
 
     pub(super) fn entry(&mut self) -> Result<Entry, FrameError> {

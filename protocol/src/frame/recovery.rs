@@ -10,7 +10,7 @@ use crate::message::{DeltaQuery, RecoveryRequest};
 #[cold]
 pub(super) fn put_request(request: &RecoveryRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     check(request)?;
-    Ok(codec::encode(request, writer.behind())?)
+    Ok(codec::encode(request, writer.buffer())?)
 }
 
 #[cold]
@@ -24,8 +24,8 @@ fn check(request: &RecoveryRequest) -> Result<(), FrameError> {
     let RecoveryRequest::Delta(delta) = request else { return Ok(()) };
     check_count("partitions of a fetch", delta.wants.len(), FETCH_PARTITIONS_MAX)?;
     let mut count = 0;
-    for (_, want) in &delta.wants {
-        count += match want {
+    for (_, query) in &delta.wants {
+        count += match query {
             DeltaQuery::Buckets(digests) if digests.len().is_power_of_two() && digests.len() <= BUCKETS => {
                 digests.len()
             }

@@ -24,12 +24,12 @@ const REFUSED: u8 = 3;
 
 pub(super) fn put_request(request: &ReplicateRef<'_>, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     writer.u64(request.epoch.0);
-    writer.truth(request.fence.is_some());
+    writer.bool(request.fence.is_some());
     if let Some(fence) = request.fence {
         writer.u64(fence.0);
     }
     writer.key(request.key)?;
-    writer.truth(request.entry.is_some());
+    writer.bool(request.entry.is_some());
     if let Some(entry) = &request.entry {
         writer.entry(*entry)?;
     }
@@ -71,9 +71,9 @@ pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<Replicate, FrameEr
 /// The request, its key and value where they lie.
 pub(super) fn take_borrowed<'a>(reader: &mut Reader<'a>) -> Result<ReplicateRef<'a>, FrameError> {
     let epoch = Epoch(reader.u64()?);
-    let fence = if reader.truth()? { Some(Ballot(reader.u64()?)) } else { None };
+    let fence = if reader.bool()? { Some(Ballot(reader.u64()?)) } else { None };
     let key = reader.key_ref()?;
-    let entry = if reader.truth()? { Some(reader.entry_ref()?) } else { None };
+    let entry = if reader.bool()? { Some(reader.entry_ref()?) } else { None };
     let resend = if reader.rest().is_empty() { None } else { Some(take_resend(reader)?) };
     Ok(ReplicateRef { epoch, fence, key, entry, resend })
 }
@@ -82,7 +82,7 @@ pub(super) fn put_acknowledgement(acknowledgement: Acknowledgement, writer: &mut
     match acknowledgement {
         Acknowledgement::Held { synced } => {
             writer.u8(HELD);
-            writer.truth(synced);
+            writer.bool(synced);
         }
         Acknowledgement::Fenced(ballot) => {
             writer.u8(FENCED);
@@ -97,7 +97,7 @@ pub(super) fn put_acknowledgement(acknowledgement: Acknowledgement, writer: &mut
 
 pub(super) fn take_acknowledgement(reader: &mut Reader<'_>) -> Result<Acknowledgement, FrameError> {
     Ok(match reader.u8()? {
-        HELD => Acknowledgement::Held { synced: reader.truth()? },
+        HELD => Acknowledgement::Held { synced: reader.bool()? },
         FENCED => Acknowledgement::Fenced(Ballot(reader.u64()?)),
         REFUSED => Acknowledgement::Refused(reader.refusal()?),
         other => return Err(invalid_value("acknowledgement", other)),

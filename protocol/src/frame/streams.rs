@@ -12,7 +12,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use super::context::{CONTEXT_BYTES_MAX, TraceContext, take_context};
 use super::fragment::{Leave, Part, take_credit, take_fragment};
 use super::header::{
-    ACKNOWLEDGEMENTS_KIND, CONTEXT_KIND, FrameHeader, HEADER_BYTES, KIND_OFFSET, Kind, REPLY_CREDIT_KIND,
+    ACKNOWLEDGEMENTS_KIND, CONTEXT_KIND, FrameHeader, FrameKind, HEADER_BYTES, KIND_OFFSET, REPLY_CREDIT_KIND,
     REPLY_FRAGMENT_KIND, REQUEST_CREDIT_KIND, REQUEST_FRAGMENT_KIND,
 };
 use super::{FrameError, Reader, decode, take_body};
@@ -42,7 +42,7 @@ pub struct FrameDecoder {
 
 #[derive(Debug)]
 struct Stream {
-    kind: Kind,
+    kind: FrameKind,
     body_len: usize,
     may_go_on: bool,
     body: Vec<u8>,
@@ -51,7 +51,7 @@ struct Stream {
 impl FrameDecoder {
     /// Takes one frame from the front of `buffer`; `None` if it is not all there yet. Errors are as in [`decode`]. Frames
     /// that only [`read_in_place`](super::read_in_place) takes, it must have been given first.
-    pub fn take(&mut self, buffer: &mut BytesMut) -> Result<Option<DecodedFrame>, FrameError> {
+    pub fn decode(&mut self, buffer: &mut BytesMut) -> Result<Option<DecodedFrame>, FrameError> {
         match buffer.get(KIND_OFFSET) {
             Some(&(REQUEST_FRAGMENT_KIND | REPLY_FRAGMENT_KIND | REQUEST_CREDIT_KIND | REPLY_CREDIT_KIND)) => {}
             // It is not whole, or it would have been read.
@@ -62,13 +62,13 @@ impl FrameDecoder {
         let Some(header) = FrameHeader::peek(buffer, FRAGMENT_FRAME_BYTES_MAX - HEADER_BYTES)? else { return Ok(None) };
         header.check_version_and_flags()?;
         let Some(body) = buffer.get(HEADER_BYTES..HEADER_BYTES + header.body_len) else { return Ok(None) };
-        let taken = if matches!(header.kind, REQUEST_FRAGMENT_KIND | REPLY_FRAGMENT_KIND) {
+        let decoded = if matches!(header.kind, REQUEST_FRAGMENT_KIND | REPLY_FRAGMENT_KIND) {
             self.add_fragment(header.id, &take_fragment(&header, body)?)?
         } else {
             DecodedFrame::Leave(header.id, take_credit(body)?)
         };
         buffer.advance(HEADER_BYTES + header.body_len);
-        Ok(Some(taken))
+        Ok(Some(decoded))
     }
 
     /// Makes room for a message that has begun. False if there is no such memory: it is dropped then, as if declined.
@@ -100,42 +100,42 @@ impl FrameDecoder {
         self.open.values().map(|partial| partial.body.len()).sum()
     }
 
-    fn add_fragment(&mut self, id: RequestId, part: &Part<'_>) -> Result<DecodedFrame, FrameError> {
-        if part.body_len > MESSAGE_BYTES_MAX {
-            return Err(FrameError::TooLong(part.body_len));
+    fn add_fragment(&mut self, id: RequestId, fragment: &Part<'_>) -> Result<DecodedFrame, FrameError> {
+        if fragment.body_len > MESSAGE_BYTES_MAX {
+            return Err(FrameError::TooLong(fragment.body_len));
         }
-        let Some(partial) = self.open.get_mut(&id) else { return self.begin(id, part) };
-        if (part.kind, part.body_len) != (partial.kind, partial.body_len) {
+        let Some(partial) = self.open.get_mut(&id) else { return self.begin(id, fragment) };
+        if (fragment.kind, fragment.body_len) != (partial.kind, partial.body_len) {
             return Err(FrameError::Fragment("is of another message than those before it"));
         }
-        if part.at != partial.body.len() {
+        if fragment.at != partial.body.len() {
             return Err(FrameError::Fragment("is out of its place"));
         }
         if !partial.may_go_on {
             return Err(FrameError::Fragment("came without leave"));
         }
-        if part.bytes.len() > partial.body_len - partial.body.len() {
+        if fragment.bytes.len() > partial.body_len - partial.body.len() {
             return Err(FrameError::Fragment("goes past its message's end"));
         }
-        partial.body.extend_from_slice(part.bytes);
+        partial.body.extend_from_slice(fragment.bytes);
         if partial.body.len() < partial.body_len {
             return Ok(DecodedFrame::Part(id));
         }
-        let whole = self.open.remove(&id).map(|partial| partial.body).unwrap_or_default();
-        decode_message(part.kind, id, &Bytes::from(whole)).map(DecodedFrame::Message)
+        let complete = self.open.remove(&id).map(|partial| partial.body).unwrap_or_default();
+        decode_message(fragment.kind, id, &Bytes::from(complete)).map(DecodedFrame::Message)
     }
 
-    fn begin(&mut self, id: RequestId, part: &Part<'_>) -> Result<DecodedFrame, FrameError> {
-        if part.at != 0 {
+    fn begin(&mut self, id: RequestId, fragment: &Part<'_>) -> Result<DecodedFrame, FrameError> {
+        if fragment.at != 0 {
             return Err(FrameError::Fragment("has no beginning"));
         }
-        if part.bytes.len() >= part.body_len || part.bytes.len() > FIRST_FRAGMENT_BYTES_MAX {
+        if fragment.bytes.len() >= fragment.body_len || fragment.bytes.len() > FIRST_FRAGMENT_BYTES_MAX {
             return Err(FrameError::Fragment("begins with too much"));
         }
         if self.open.len() >= STREAMS_MAX {
             return Err(FrameError::Fragment("begins one message too many"));
         }
-        let (kind, body_len, body) = (part.kind, part.body_len, part.bytes.to_vec());
+        let (kind, body_len, body) = (fragment.kind, fragment.body_len, fragment.bytes.to_vec());
         self.open.insert(id, Stream { kind, body_len, may_go_on: false, body });
         Ok(DecodedFrame::Begun(id, body_len))
     }
@@ -150,7 +150,7 @@ fn decode_context(buffer: &mut BytesMut) -> Result<Option<DecodedFrame>, FrameEr
     Ok(Some(DecodedFrame::Context(header.id, context)))
 }
 
-fn decode_message(kind: Kind, id: RequestId, body: &Bytes) -> Result<Message, FrameError> {
+fn decode_message(kind: FrameKind, id: RequestId, body: &Bytes) -> Result<Message, FrameError> {
     let mut reader = Reader::from_shared(body).with_millis(kind.has_millis());
     let message = take_body(kind, id, &mut reader)?;
     reader.finish()?;

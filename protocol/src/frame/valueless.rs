@@ -18,7 +18,7 @@ use crate::message::{RefetchRequest, TouchRequest};
 #[cold]
 pub(super) fn put_refetch(request: &RefetchRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     check_refetch(request)?;
-    Ok(codec::encode(request, writer.behind())?)
+    Ok(codec::encode(request, writer.buffer())?)
 }
 
 #[cold]
@@ -37,7 +37,7 @@ fn check_refetch(request: &RefetchRequest) -> Result<(), FrameError> {
 pub(super) fn put_touch(request: &TouchRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     let TouchRequest { epoch, key, from, to, expiry } = request;
     writer.key(key)?;
-    Ok(codec::encode(&(epoch, from, to, expiry.unix_millis()), writer.behind())?)
+    Ok(codec::encode(&(epoch, from, to, expiry.unix_millis()), writer.buffer())?)
 }
 
 #[cold]

@@ -22,8 +22,8 @@ use super::fields::{Writer, invalid_value};
 use super::reader::Reader;
 use crate::entry::ValueRef;
 use crate::message::{
-    ArithmeticMutation, ArithmeticResult, GetMutation, Invalidate, ItemResult, Mutation, NewValue, Outcome,
-    RemoveMutation, Step, StoreMode, StoreMutation, WriteReply, WriteRequest,
+    ArithmeticMutation, ArithmeticResult, ArithmeticStep, GetMutation, Invalidate, ItemResult, Mutation,
+    MutationOutcome, NewValue, RemoveMutation, StoreMode, StoreMutation, WriteReply, WriteRequest,
 };
 use crate::ring::Epoch;
 use crate::version::Ballot;
@@ -146,13 +146,13 @@ fn put_store(store: &StoreMutation, writer: &mut Writer<'_>) -> Result<(), Frame
         StoreMode::Prepend => PREPEND,
     });
     writer.option(store.compare, Writer::u64);
-    writer.truth(store.accept_older);
+    writer.bool(store.accept_older);
     writer.option(store.token, Writer::u64);
-    writer.truth(store.create);
+    writer.bool(store.create);
     writer.u32(store.new.flags);
     writer.expiry(store.new.expiry);
-    writer.truth(store.new.binary_key);
-    writer.value(ValueRef::Whole(&store.new.value))
+    writer.bool(store.new.binary_key);
+    writer.value(ValueRef::Shared(&store.new.value))
 }
 
 fn take_store(reader: &mut Reader<'_>) -> Result<StoreMutation, FrameError> {
@@ -165,18 +165,18 @@ fn take_store(reader: &mut Reader<'_>) -> Result<StoreMutation, FrameError> {
         other => return Err(invalid_value("way to store", other)),
     };
     let compare = reader.option(Reader::u64)?;
-    let accept_older = reader.truth()?;
+    let accept_older = reader.bool()?;
     let token = reader.option(Reader::u64)?;
-    let create = reader.truth()?;
-    let (flags, expiry, binary_key) = (reader.u32()?, reader.expiry()?, reader.truth()?);
+    let create = reader.bool()?;
+    let (flags, expiry, binary_key) = (reader.u32()?, reader.expiry()?, reader.bool()?);
     let new = NewValue { value: reader.value()?, flags, expiry, binary_key };
     Ok(StoreMutation { mode, new, compare, accept_older, token, create })
 }
 
 fn put_arithmetic(arithmetic: &ArithmeticMutation, writer: &mut Writer<'_>) {
     let (direction, by) = match arithmetic.step {
-        Step::Up(by) => (UP, by),
-        Step::Down(by) => (DOWN, by),
+        ArithmeticStep::Up(by) => (UP, by),
+        ArithmeticStep::Down(by) => (DOWN, by),
     };
     writer.u8(direction);
     writer.u64(by);
@@ -191,8 +191,8 @@ fn put_arithmetic(arithmetic: &ArithmeticMutation, writer: &mut Writer<'_>) {
 
 fn take_arithmetic(reader: &mut Reader<'_>) -> Result<ArithmeticMutation, FrameError> {
     let step = match (reader.u8()?, reader.u64()?) {
-        (UP, by) => Step::Up(by),
-        (DOWN, by) => Step::Down(by),
+        (UP, by) => ArithmeticStep::Up(by),
+        (DOWN, by) => ArithmeticStep::Down(by),
         (other, _) => return Err(invalid_value("step", other)),
     };
     let compare = reader.option(Reader::u64)?;
@@ -205,27 +205,27 @@ fn take_arithmetic(reader: &mut Reader<'_>) -> Result<ArithmeticMutation, FrameE
 fn put_meta_get(get: &GetMutation, writer: &mut Writer<'_>) {
     writer.option(get.expiry, Writer::expiry);
     writer.option(get.recache, Writer::expiry);
-    writer.truth(get.recache_after_touch);
+    writer.bool(get.recache_after_touch);
     writer.option(get.create, Writer::expiry);
     writer.option(get.token, Writer::u64);
-    writer.truth(get.is_peek);
+    writer.bool(get.is_peek);
 }
 
 fn take_meta_get(reader: &mut Reader<'_>) -> Result<GetMutation, FrameError> {
     Ok(GetMutation {
         expiry: reader.option(Reader::expiry)?,
         recache: reader.option(Reader::expiry)?,
-        recache_after_touch: reader.truth()?,
+        recache_after_touch: reader.bool()?,
         create: reader.option(Reader::expiry)?,
         token: reader.option(Reader::u64)?,
-        is_peek: reader.truth()?,
+        is_peek: reader.bool()?,
     })
 }
 
 fn put_remove(remove: &RemoveMutation, writer: &mut Writer<'_>) {
     writer.option(remove.compare, Writer::u64);
     writer.option(remove.invalidate, |writer, invalidate| {
-        writer.truth(invalidate.stale);
+        writer.bool(invalidate.stale);
         writer.option(invalidate.empty, Writer::u32);
         writer.option(invalidate.expiry, Writer::expiry);
         writer.option(invalidate.token, Writer::u64);
@@ -236,7 +236,7 @@ fn take_remove(reader: &mut Reader<'_>) -> Result<RemoveMutation, FrameError> {
     let compare = reader.option(Reader::u64)?;
     let invalidate = reader.option(|reader| {
         Ok(Invalidate {
-            stale: reader.truth()?,
+            stale: reader.bool()?,
             empty: reader.option(Reader::u32)?,
             expiry: reader.option(Reader::expiry)?,
             token: reader.option(Reader::u64)?,
@@ -283,66 +283,66 @@ pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<WriteReply, FrameErr
     })
 }
 
-fn put_outcome(outcome: &Outcome, writer: &mut Writer<'_>) -> Result<(), FrameError> {
+fn put_outcome(outcome: &MutationOutcome, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     match outcome {
-        Outcome::Stored { token, bytes } => {
+        MutationOutcome::Stored { token, bytes } => {
             writer.u8(STORED);
             writer.u64(*token);
             writer.u32(*bytes);
         }
-        Outcome::NotStored => writer.u8(NOT_STORED),
-        Outcome::Exists => writer.u8(EXISTS),
-        Outcome::NotFound => writer.u8(NOT_FOUND),
-        Outcome::Deleted => writer.u8(DELETED),
-        Outcome::Touched => writer.u8(TOUCHED),
-        Outcome::Number(counted) => {
+        MutationOutcome::NotStored => writer.u8(NOT_STORED),
+        MutationOutcome::Exists => writer.u8(EXISTS),
+        MutationOutcome::NotFound => writer.u8(NOT_FOUND),
+        MutationOutcome::Deleted => writer.u8(DELETED),
+        MutationOutcome::Touched => writer.u8(TOUCHED),
+        MutationOutcome::Number(result) => {
             writer.u8(NUMBER);
-            writer.u64(counted.number);
-            writer.u64(counted.token);
-            writer.expiry(counted.before);
-            writer.expiry(counted.expiry);
+            writer.u64(result.number);
+            writer.u64(result.token);
+            writer.expiry(result.old_expiry);
+            writer.expiry(result.expiry);
         }
-        Outcome::Item(result) => {
+        MutationOutcome::Item(result) => {
             writer.u8(FOUND_ITEM);
             writer.item(&(&result.item).into())?;
             writer.access_info(result.access);
-            writer.expiry(result.before);
-            writer.truth(result.won);
-            writer.truth(result.created);
+            writer.expiry(result.old_expiry);
+            writer.bool(result.won);
+            writer.bool(result.created);
         }
-        Outcome::Miss => writer.u8(MISS),
-        Outcome::NonNumeric => writer.u8(NON_NUMERIC),
-        Outcome::TooLarge => writer.u8(TOO_LARGE),
-        Outcome::OutOfMemory => writer.u8(OUT_OF_MEMORY),
+        MutationOutcome::Miss => writer.u8(MISS),
+        MutationOutcome::NonNumeric => writer.u8(NON_NUMERIC),
+        MutationOutcome::TooLarge => writer.u8(TOO_LARGE),
+        MutationOutcome::OutOfMemory => writer.u8(OUT_OF_MEMORY),
     }
     Ok(())
 }
 
-fn take_outcome(reader: &mut Reader<'_>) -> Result<Outcome, FrameError> {
+fn take_outcome(reader: &mut Reader<'_>) -> Result<MutationOutcome, FrameError> {
     Ok(match reader.u8()? {
-        STORED => Outcome::Stored { token: reader.u64()?, bytes: reader.u32()? },
-        NOT_STORED => Outcome::NotStored,
-        EXISTS => Outcome::Exists,
-        NOT_FOUND => Outcome::NotFound,
-        DELETED => Outcome::Deleted,
-        TOUCHED => Outcome::Touched,
-        NUMBER => Outcome::Number(ArithmeticResult {
+        STORED => MutationOutcome::Stored { token: reader.u64()?, bytes: reader.u32()? },
+        NOT_STORED => MutationOutcome::NotStored,
+        EXISTS => MutationOutcome::Exists,
+        NOT_FOUND => MutationOutcome::NotFound,
+        DELETED => MutationOutcome::Deleted,
+        TOUCHED => MutationOutcome::Touched,
+        NUMBER => MutationOutcome::Number(ArithmeticResult {
             number: reader.u64()?,
             token: reader.u64()?,
-            before: reader.expiry()?,
+            old_expiry: reader.expiry()?,
             expiry: reader.expiry()?,
         }),
-        FOUND_ITEM => Outcome::Item(ItemResult {
+        FOUND_ITEM => MutationOutcome::Item(ItemResult {
             item: reader.item()?,
             access: reader.access_info()?,
-            before: reader.expiry()?,
-            won: reader.truth()?,
-            created: reader.truth()?,
+            old_expiry: reader.expiry()?,
+            won: reader.bool()?,
+            created: reader.bool()?,
         }),
-        MISS => Outcome::Miss,
-        NON_NUMERIC => Outcome::NonNumeric,
-        TOO_LARGE => Outcome::TooLarge,
-        OUT_OF_MEMORY => Outcome::OutOfMemory,
+        MISS => MutationOutcome::Miss,
+        NON_NUMERIC => MutationOutcome::NonNumeric,
+        TOO_LARGE => MutationOutcome::TooLarge,
+        OUT_OF_MEMORY => MutationOutcome::OutOfMemory,
         other => return Err(invalid_value("outcome", other)),
     })
 }

@@ -8,7 +8,7 @@
 
 use bytes::{Buf, BufMut};
 
-use super::rings::{Origin, RingTag};
+use super::rings::{PacketOrigin, RingTag};
 use super::{Packet, decode_exact};
 use crate::codec::{CodecError, encode_limited};
 use crate::key::Token;
@@ -130,18 +130,18 @@ impl Envelope {
     }
 
     /// What the envelope of a packet that opens says about its sender.
-    pub fn origin(bytes: &[u8]) -> Origin {
+    pub fn origin(bytes: &[u8]) -> PacketOrigin {
         let is_tagged = bytes.get(2).is_some_and(|kind| kind & TAGGED != 0);
         match bytes.get(ENVELOPE_BYTES..ENVELOPE_BYTES + TAG_BYTES).filter(|_| is_tagged) {
             Some(mut tag) => {
                 let (flags, ring) = (tag.get_u8(), RingId(tag.get_u64()));
-                Origin::Tagged(RingTag {
+                PacketOrigin::Tagged(RingTag {
                     ring: (flags & HAS_RING != 0).then_some(ring),
                     has_writes: flags & HAS_WRITES != 0,
                 })
             }
-            None if PacketFlags::of(bytes).has(PacketFlags::FALLBACK) => Origin::Fallback,
-            None => Origin::EarlierRelease,
+            None if PacketFlags::of(bytes).has(PacketFlags::FALLBACK) => PacketOrigin::Fallback,
+            None => PacketOrigin::EarlierRelease,
         }
     }
 

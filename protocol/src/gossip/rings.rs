@@ -20,7 +20,7 @@ pub struct RingTag {
 
 /// What the envelope of a packet says about its sender.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Origin {
+pub enum PacketOrigin {
     /// The packet has a tag.
     Tagged(RingTag),
     /// The sender knows tags, and has left this one out for a receiver of an earlier release.

@@ -78,7 +78,7 @@ pub struct AntiEntropyReply {
     /// See [`SurveyRequest::latest`].
     pub latest: Stamp,
     /// What was found, in the order asked.
-    pub found: AntiEntropyResult,
+    pub result: AntiEntropyResult,
 }
 
 /// The answers to the kinds of [`Survey`].
@@ -113,7 +113,7 @@ pub struct CopyDifference {
     /// How many differed but are too young to be judged.
     pub too_recent: u32,
     /// How many the answering home leaves to the home that has made them.
-    pub left: u32,
+    pub deferred: u32,
     /// Whether all that the answering home has to send found room.
-    pub whole: bool,
+    pub is_complete: bool,
 }

@@ -23,12 +23,12 @@ pub use self::compare::{CompareRequest, KeyVersion, KeyVersions};
 pub use self::eviction::Resend;
 pub use self::fetch::{FetchRange, FetchReply, FetchRequest, FetchedPartition, PartitionState};
 pub use self::mutation::{
-    ArithmeticMutation, ArithmeticResult, GetMutation, Invalidate, ItemResult, Mutation, NewValue, Outcome,
-    RemoveMutation, Step, StoreMode, StoreMutation,
+    ArithmeticMutation, ArithmeticResult, ArithmeticStep, GetMutation, Invalidate, ItemResult, Mutation,
+    MutationOutcome, NewValue, RemoveMutation, StoreMode, StoreMutation,
 };
 pub use self::prefixes::{PrefixReply, PrefixRequest};
 pub use self::recovery::{
-    Delta, DeltaQuery, DeltaRequest, Finding, HeldEntries, LastStop, Provenance, RecoveryRequest,
+    Delta, DeltaQuery, DeltaRequest, DeltaResult, HeldEntries, LastStop, Provenance, RecoveryRequest,
 };
 pub use self::valueless::{RefetchRequest, TouchRequest};
 
@@ -126,7 +126,7 @@ pub struct ReadRequest {
     /// The sender's ring config.
     pub epoch: Epoch,
     /// How much of each.
-    pub want: ReadMode,
+    pub mode: ReadMode,
     /// Whether a client reads: the copies take note of it, for eviction and for what meta commands tell.
     pub is_access: bool,
     /// 1 to [`crate::limits::READ_KEYS_MAX`] keys.
@@ -197,7 +197,7 @@ pub struct WriteRequest {
 #[derive(Clone, PartialEq, Debug)]
 pub enum WriteReply {
     /// Ordered, and held by as many homes as asked.
-    Done(Outcome),
+    Done(MutationOutcome),
     /// Nothing was done: ask this home, which holds the ballot.
     Redirect(Slot),
     /// Ordered in a term that ended before enough homes held it: ask this home, which holds the ballot, to do it again. It

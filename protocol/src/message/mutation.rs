@@ -85,7 +85,7 @@ pub struct NewValue {
 
 /// How a decimal number changes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Step {
+pub enum ArithmeticStep {
     /// Up, modulo 2^64.
     Up(u64),
     /// Down, stopping at 0.
@@ -96,7 +96,7 @@ pub enum Step {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ArithmeticMutation {
     /// By how much.
-    pub step: Step,
+    pub step: ArithmeticStep,
     /// Only if the item has this cas token.
     pub compare: Option<u64>,
     /// The new cas token; the new version's stamp if `None`.
@@ -109,7 +109,7 @@ pub struct ArithmeticMutation {
 
 impl ArithmeticMutation {
     /// incr or decr.
-    pub fn plain(step: Step) -> Self {
+    pub fn plain(step: ArithmeticStep) -> Self {
         Self { step, compare: None, token: None, expiry: None, create: None }
     }
 }
@@ -156,7 +156,7 @@ pub struct Invalidate {
 
 /// What a mutation did: the leader's verdict, in memcached's words.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Outcome {
+pub enum MutationOutcome {
     /// STORED.
     Stored {
         /// The cas token it has now.
@@ -196,7 +196,7 @@ pub struct ArithmeticResult {
     /// The item's cas token.
     pub token: u64,
     /// When the item ended before.
-    pub before: Expiry,
+    pub old_expiry: Expiry,
     /// When it ends now.
     pub expiry: Expiry,
 }
@@ -209,7 +209,7 @@ pub struct ItemResult {
     /// How the leader's copy had been read before.
     pub access: AccessInfo,
     /// When it ended before.
-    pub before: Expiry,
+    pub old_expiry: Expiry,
     /// Whether this client is the one to fetch the value anew.
     pub won: bool,
     /// Whether there was none before.

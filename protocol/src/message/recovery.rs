@@ -70,14 +70,14 @@ pub struct HeldEntries {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Delta {
     /// One for each partition of the page.
-    pub findings: Vec<Finding>,
+    pub findings: Vec<DeltaResult>,
     /// Whether the answering node is, or was, configured to acknowledge writes that only one replica holds.
     pub acknowledges_single_copies: bool,
 }
 
 /// The result of one [`DeltaWant`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Finding {
+pub enum DeltaResult {
     /// The partition was refused.
     Refused,
     /// This copy was made anew after the sender's was saved. It may lack the tombstones that the saved copy needs.

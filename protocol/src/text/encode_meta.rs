@@ -135,14 +135,14 @@ fn end_line(level: Option<Level>, out: &mut BytesMut) {
 mod tests {
     use super::*;
     use crate::message::StoreMode;
-    use crate::text::{Command, Step, TextLimits, parse};
+    use crate::text::{Command, ParseStep, TextLimits, parse};
 
     const LIMITS: TextLimits = TextLimits { item_bytes_max: 1 << 20, get_line_bytes_max: 1 << 20 };
 
     /// What the server's own grammar makes of the bytes.
     fn read(bytes: &BytesMut) -> Command<'_> {
         match parse(bytes, &LIMITS) {
-            Step::Command { consumed, command } if consumed == bytes.len() => command,
+            ParseStep::Command { consumed, command } if consumed == bytes.len() => command,
             other => panic!("{}: {other:?}", bytes.escape_ascii()),
         }
     }

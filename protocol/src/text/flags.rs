@@ -69,8 +69,8 @@ pub(super) fn read<'a>(key: &'a [u8], line: &'a [u8], words_before: usize) -> Re
     }
     let mut words = words_before;
     let mut rest = line;
-    while let [first, behind @ ..] = rest {
-        rest = behind;
+    while let [first, tail @ ..] = rest {
+        rest = tail;
         if *first == b' ' {
             continue;
         }
@@ -78,12 +78,12 @@ pub(super) fn read<'a>(key: &'a [u8], line: &'a [u8], words_before: usize) -> Re
         let letter = bit(*first);
         let is_new_and_known = KNOWN & letter & !sent != 0;
         sent |= letter;
-        let argument_len = behind.iter().position(|&byte| byte == b' ').unwrap_or(behind.len());
-        let (argument, behind) = behind.split_at(argument_len);
+        let argument_len = tail.iter().position(|&byte| byte == b' ').unwrap_or(tail.len());
+        let (argument, tail) = tail.split_at(argument_len);
         if !is_new_and_known || (NUMBERED & letter != 0 && !is_number(*first, argument)) {
             return Err(diagnose(key, line, words_before));
         }
-        rest = behind;
+        rest = tail;
     }
     let key_as_sent = if sent & bit(b'b') != 0 { MetaKey::base64(key) } else { Some(MetaKey::plain(key)) };
     match key_as_sent {

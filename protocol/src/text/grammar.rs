@@ -16,7 +16,7 @@ use crate::message::StoreMode;
 /// What a line says.
 pub(super) enum ParsedLine<'a> {
     /// A command that is complete with its line.
-    Whole(Command<'a>),
+    Complete(Command<'a>),
     /// A storage command; its data block follows the line.
     Block(StoreLine<'a>),
     /// A malformed command.
@@ -67,7 +67,7 @@ pub(super) fn parse_line(line: &[u8]) -> ParsedLine<'_> {
     if let [b'm', letter] = name {
         return meta_command(*letter, arguments).unwrap_or_else(|| unknown(line));
     }
-    let whole = match name {
+    let result = match name {
         names::GET => get(arguments, false),
         names::GETS => get(arguments, true),
         names::GAT => get_and_touch(arguments, false),
@@ -102,7 +102,7 @@ pub(super) fn parse_line(line: &[u8]) -> ParsedLine<'_> {
         },
         _ => return unknown(line),
     };
-    to_parsed_line(whole, false)
+    to_parsed_line(result, false)
 }
 
 /// Reads the arguments of a command that takes noreply, which also silences its errors.
@@ -124,7 +124,7 @@ fn with_two_arguments<'a>(
 
 fn to_parsed_line(outcome: Fallible<Command<'_>>, quiet: bool) -> ParsedLine<'_> {
     match outcome {
-        Ok(command) => ParsedLine::Whole(command),
+        Ok(command) => ParsedLine::Complete(command),
         Err(error) => ParsedLine::Fault(Fault { error, swallow: 0, quiet }),
     }
 }
@@ -205,7 +205,7 @@ fn store(verb: StoreVerb, rest: &[u8]) -> ParsedLine<'_> {
 
 /// A command of two letters, the first of which is `m`; `None` if there is no such one.
 fn meta_command(letter: u8, arguments: Tokens<'_>) -> Option<ParsedLine<'_>> {
-    let whole = match letter {
+    let result = match letter {
         b'g' => meta_get(arguments),
         b's' => return Some(meta_set(arguments)),
         b'd' => meta_delete(arguments),
@@ -214,7 +214,7 @@ fn meta_command(letter: u8, arguments: Tokens<'_>) -> Option<ParsedLine<'_>> {
         b'n' => Ok(Command::MetaNoop),
         _ => return None,
     };
-    Some(to_parsed_line(whole, false))
+    Some(to_parsed_line(result, false))
 }
 
 /// `ms <key> <bytes> <flags>*`

@@ -144,7 +144,7 @@ impl<'a> MetaRequest<'a> {
     }
 
     /// The same of another key.
-    pub(super) fn of_key(&self, key: MetaKey<'a>) -> Self {
+    pub(super) fn with_key(&self, key: MetaKey<'a>) -> Self {
         Self { key, ..*self }
     }
 

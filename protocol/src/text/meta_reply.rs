@@ -123,8 +123,8 @@ fn encode<'a>(
 pub fn miss_line(hit: &[u8]) -> MetaLine {
     let mut line = MetaLine::from_slice(MetaCode::Miss.word());
     let hit = hit.strip_suffix(names::CRLF).unwrap_or(hit);
-    let repeated = |word: &&[u8]| *word == b"b" || matches!(word.first(), Some(b'O' | b'k'));
-    for word in hit.split(|&byte| byte == b' ').filter(repeated) {
+    let is_echoed = |word: &&[u8]| *word == b"b" || matches!(word.first(), Some(b'O' | b'k'));
+    for word in hit.split(|&byte| byte == b' ').filter(is_echoed) {
         line.push(b' ');
         line.extend_from_slice(word);
     }

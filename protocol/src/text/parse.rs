@@ -38,7 +38,7 @@ pub struct TextLimits {
 
 /// What the front of the buffer holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Step<'a> {
+pub enum ParseStep<'a> {
     /// Need more bytes.
     Incomplete {
         /// At least this many bytes in the buffer, counted from its front: a hint for its growth. More than there are
@@ -86,7 +86,7 @@ pub enum Step<'a> {
 /// Costs one pass over the line, however long the data block. When a line arrives in pieces each call scans it again:
 /// at most 2 KiB for most commands, but up to [`TextLimits::get_line_bytes_max`] for a get, where a [`LineScanner`]
 /// avoids it.
-pub fn parse<'a>(buffer: &'a [u8], limits: &TextLimits) -> Step<'a> {
+pub fn parse<'a>(buffer: &'a [u8], limits: &TextLimits) -> ParseStep<'a> {
     LineScanner::default().parse(buffer, limits)
 }
 
@@ -118,7 +118,7 @@ pub fn awaited_block(buffer: &[u8]) -> Option<AwaitedBlock<'_>> {
             let (key, removes, quiet) = what.refusal_info();
             Some(AwaitedBlock { consumed, swallow: value_len + names::CRLF.len(), value_len, key, removes, quiet })
         }
-        ParsedLine::Whole(_) | ParsedLine::Fault(_) | ParsedLine::Http => None,
+        ParsedLine::Complete(_) | ParsedLine::Fault(_) | ParsedLine::Http => None,
     }
 }
 
@@ -135,31 +135,31 @@ pub struct LineScanner {
 
 impl LineScanner {
     /// Reads one command from the front of `buffer`, as [`parse`] does.
-    pub fn parse<'a>(&mut self, buffer: &'a [u8], limits: &TextLimits) -> Step<'a> {
+    pub fn parse<'a>(&mut self, buffer: &'a [u8], limits: &TextLimits) -> ParseStep<'a> {
         if let Some((b"get ", rest)) = buffer.split_first_chunk() {
             if let Some((key, len)) = plain::get(rest) {
                 self.scanned = 0;
                 let command = Command::Get { keys: Keys::one(key), with_cas: false };
-                return Step::Command { consumed: b"get ".len() + len, command };
+                return ParseStep::Command { consumed: b"get ".len() + len, command };
             }
         } else if let Some((b"set ", rest)) = buffer.split_first_chunk() {
             if let Some(plain) = plain::set(rest, limits.item_bytes_max) {
                 self.scanned = 0;
                 let ParsedSet { key, flags, exptime, value, quiet, len } = plain;
                 let command = Command::Store { verb: StoreVerb::Set, key, flags, exptime, value, quiet };
-                return Step::Command { consumed: b"set ".len() + len, command };
+                return ParseStep::Command { consumed: b"set ".len() + len, command };
             }
         } else if let Some((b"ms ", rest)) = buffer.split_first_chunk() {
             if let Some((request, value, len)) = plain::meta_set(rest, limits.item_bytes_max) {
                 self.scanned = 0;
                 let command = Command::MetaSet { request, mode: StoreMode::Set, value };
-                return Step::Command { consumed: b"ms ".len() + len, command };
+                return ParseStep::Command { consumed: b"ms ".len() + len, command };
             }
         } else if let Some((b"mg ", rest)) = buffer.split_first_chunk()
             && let Some((request, len)) = plain::meta_get(rest)
         {
             self.scanned = 0;
-            return Step::Command { consumed: b"mg ".len() + len, command: Command::MetaGet(request) };
+            return ParseStep::Command { consumed: b"mg ".len() + len, command: Command::MetaGet(request) };
         }
         self.parse_general(buffer, limits)
     }
@@ -167,13 +167,13 @@ impl LineScanner {
     /// [`LineScanner::parse`] without a shortcut for what is sent most. Kept apart from it, so that the short way stays
     /// short.
     #[inline(never)]
-    pub(super) fn parse_general<'a>(&mut self, buffer: &'a [u8], limits: &TextLimits) -> Step<'a> {
+    pub(super) fn parse_general<'a>(&mut self, buffer: &'a [u8], limits: &TextLimits) -> ParseStep<'a> {
         let scanned = std::mem::take(&mut self.scanned).min(buffer.len());
         match memchr::memchr(b'\n', &buffer[scanned..]) {
             Some(at) => finished(buffer, scanned + at + 1, limits),
             None => {
                 let step = unfinished(buffer, limits);
-                if matches!(step, Step::Incomplete { .. }) {
+                if matches!(step, ParseStep::Incomplete { .. }) {
                     self.scanned = buffer.len();
                 }
                 step
@@ -183,52 +183,52 @@ impl LineScanner {
 }
 
 /// The buffer holds no line end.
-fn unfinished<'a>(buffer: &[u8], limits: &TextLimits) -> Step<'a> {
+fn unfinished<'a>(buffer: &[u8], limits: &TextLimits) -> ParseStep<'a> {
     // Decided by length first: nobody looks at the words of a short line.
     if buffer.len() > UNFINISHED_LINE_BYTES_MAX && (!may_be_long(buffer) || buffer.len() > limits.get_line_bytes_max) {
-        return Step::Close;
+        return ParseStep::Close;
     }
-    Step::Incomplete { needed: buffer.len() + 1 }
+    ParseStep::Incomplete { needed: buffer.len() + 1 }
 }
 
 /// The buffer's first line is `buffer[..line_end]`, its LF included.
-fn finished<'a>(buffer: &'a [u8], line_end: usize, limits: &TextLimits) -> Step<'a> {
+fn finished<'a>(buffer: &'a [u8], line_end: usize, limits: &TextLimits) -> ParseStep<'a> {
     if line_end < LINE_BYTES_MIN {
-        return Step::Reject { consumed: line_end, swallow: 0, error: ErrorReply::BadLineFormat, quiet: false };
+        return ParseStep::Reject { consumed: line_end, swallow: 0, error: ErrorReply::BadLineFormat, quiet: false };
     }
     if line_end > LINE_BYTES_MAX && (!may_be_long(buffer) || line_end > limits.get_line_bytes_max) {
-        return Step::Close;
+        return ParseStep::Close;
     }
     let line = &buffer[..line_end - 1];
     match grammar::parse_line(line.strip_suffix(b"\r").unwrap_or(line)) {
-        ParsedLine::Whole(command) => Step::Command { consumed: line_end, command },
+        ParsedLine::Complete(command) => ParseStep::Command { consumed: line_end, command },
         ParsedLine::Block(line) => block(buffer, line_end, line, limits),
         ParsedLine::Fault(fault) => {
-            Step::Reject { consumed: line_end, swallow: fault.swallow, error: fault.error, quiet: fault.quiet }
+            ParseStep::Reject { consumed: line_end, swallow: fault.swallow, error: fault.error, quiet: fault.quiet }
         }
-        ParsedLine::Http => Step::Close,
+        ParsedLine::Http => ParseStep::Close,
     }
 }
 
 /// The data block after a storage line. Only its length says where it ends, and its end must be CR LF.
-fn block<'a>(buffer: &'a [u8], line_end: usize, line: StoreLine<'a>, limits: &TextLimits) -> Step<'a> {
+fn block<'a>(buffer: &'a [u8], line_end: usize, line: StoreLine<'a>, limits: &TextLimits) -> ParseStep<'a> {
     let StoreLine { what, value_len } = line;
     let (key, removes, quiet) = what.refusal_info();
     let swallow = value_len + names::CRLF.len();
     if key.sent_len() + value_len > limits.item_bytes_max {
-        return Step::TooLarge { consumed: line_end, swallow, key, removes, quiet };
+        return ParseStep::TooLarge { consumed: line_end, swallow, key, removes, quiet };
     }
     if let StoreArgs::Meta { request, .. } = &what
         && let Err(error) = request.check_opaque()
     {
-        return Step::Reject { consumed: line_end, swallow, error, quiet };
+        return ParseStep::Reject { consumed: line_end, swallow, error, quiet };
     }
     let consumed = line_end + swallow;
     let Some(block) = buffer.get(line_end..consumed) else {
-        return Step::Incomplete { needed: consumed };
+        return ParseStep::Incomplete { needed: consumed };
     };
     let Some(value) = block.strip_suffix(names::CRLF) else {
-        return Step::Reject { consumed, swallow: 0, error: ErrorReply::BadDataChunk, quiet };
+        return ParseStep::Reject { consumed, swallow: 0, error: ErrorReply::BadDataChunk, quiet };
     };
     let command = match what {
         StoreArgs::Classic { verb, key, flags, exptime, quiet } => {
@@ -236,7 +236,7 @@ fn block<'a>(buffer: &'a [u8], line_end: usize, line: StoreLine<'a>, limits: &Te
         }
         StoreArgs::Meta { request, mode } => Command::MetaSet { request, mode, value },
     };
-    Step::Command { consumed, command }
+    ParseStep::Command { consumed, command }
 }
 
 /// Whether this is a get or gets, the only lines that may be long.

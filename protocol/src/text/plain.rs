@@ -9,8 +9,8 @@ use crate::key::KEY_BYTES_MAX;
 /// Reads what follows `get `: the key and how many bytes it has with the line end.
 #[inline]
 pub(super) fn get(rest: &[u8]) -> Option<(&[u8], usize)> {
-    let (key, behind) = split_key(rest)?;
-    match behind {
+    let (key, tail) = split_key(rest)?;
+    match tail {
         [b'\r', b'\n', ..] => Some((key, key.len() + 2)),
         [b'\n', ..] => Some((key, key.len() + 1)),
         _ => None,
@@ -21,13 +21,13 @@ pub(super) fn get(rest: &[u8]) -> Option<(&[u8], usize)> {
 #[inline]
 pub(super) fn meta_get(rest: &[u8]) -> Option<(MetaRequest<'_>, usize)> {
     let (key, flags) = split_key(rest)?;
-    let (request, behind) = split_flags(key, flags)?;
-    let line_end = match behind {
+    let (request, tail) = split_flags(key, flags)?;
+    let line_end = match tail {
         [b'\r', b'\n', ..] => 2,
         [b'\n', ..] => 1,
         _ => return None,
     };
-    Some((request, rest.len() - behind.len() + line_end))
+    Some((request, rest.len() - tail.len() + line_end))
 }
 
 /// A set as [`set`] reads it.
@@ -45,38 +45,38 @@ pub(super) struct ParsedSet<'a> {
 /// Reads what follows `set `, if its whole data block is there and the item is within the limit.
 #[inline]
 pub(super) fn set(rest: &[u8], item_bytes_max: usize) -> Option<ParsedSet<'_>> {
-    let (key, behind) = split_key(rest)?;
-    let (flags, behind) = split_number(behind)?;
-    let (exptime, behind) = split_number(behind)?;
-    let (value_len, behind) = split_number(behind)?;
-    let (quiet, behind) = behind.strip_prefix(b" noreply").map_or((false, behind), |behind| (true, behind));
-    let (value, behind) = split_block(behind.strip_prefix(b"\r\n")?, key, value_len, item_bytes_max)?;
-    Some(ParsedSet { key, flags, exptime: i64::from(exptime), value, quiet, len: rest.len() - behind.len() })
+    let (key, tail) = split_key(rest)?;
+    let (flags, tail) = split_number(tail)?;
+    let (exptime, tail) = split_number(tail)?;
+    let (value_len, tail) = split_number(tail)?;
+    let (quiet, tail) = tail.strip_prefix(b" noreply").map_or((false, tail), |tail| (true, tail));
+    let (value, tail) = split_block(tail.strip_prefix(b"\r\n")?, key, value_len, item_bytes_max)?;
+    Some(ParsedSet { key, flags, exptime: i64::from(exptime), value, quiet, len: rest.len() - tail.len() })
 }
 
 /// Reads what follows `ms `, under the same conditions: the request, its value and how many bytes it all has.
 #[inline]
 pub(super) fn meta_set(rest: &[u8], item_bytes_max: usize) -> Option<(MetaRequest<'_>, &[u8], usize)> {
-    let (key, behind) = split_key(rest)?;
-    let (value_len, flags) = split_number(behind)?;
-    let (request, behind) = split_flags(key, flags)?;
-    let (value, behind) = split_block(behind.strip_prefix(b"\r\n")?, key, value_len, item_bytes_max)?;
-    Some((request, value, rest.len() - behind.len()))
+    let (key, tail) = split_key(rest)?;
+    let (value_len, flags) = split_number(tail)?;
+    let (request, tail) = split_flags(key, flags)?;
+    let (value, tail) = split_block(tail.strip_prefix(b"\r\n")?, key, value_len, item_bytes_max)?;
+    Some((request, value, rest.len() - tail.len()))
 }
 
 /// Splits behind flags without arguments: the request that they make with a key.
 #[inline]
 fn split_flags<'a>(key: &'a [u8], flags: &'a [u8]) -> Option<(MetaRequest<'a>, &'a [u8])> {
     let mut request = MetaRequest::plain(key);
-    let mut behind = flags;
+    let mut tail = flags;
     // A letter that is followed by another is one with an argument: the next turn finds no space.
-    while let [b' ', letter, more @ ..] = behind {
+    while let [b' ', letter, more @ ..] = tail {
         if !request.add_flag(*letter) {
             return None;
         }
-        behind = more;
+        tail = more;
     }
-    Some((request.with_line(&flags[..flags.len() - behind.len()]), behind))
+    Some((request.with_line(&flags[..flags.len() - tail.len()]), tail))
 }
 
 /// Splits behind a space and a number of few digits.
@@ -108,8 +108,8 @@ fn split_block<'a>(rest: &'a [u8], key: &[u8], len: u32, item_bytes_max: usize) 
     if key.len() + len > item_bytes_max {
         return None;
     }
-    let (value, behind) = rest.split_at_checked(len)?;
-    Some((value, behind.strip_prefix(b"\r\n")?))
+    let (value, tail) = rest.split_at_checked(len)?;
+    Some((value, tail.strip_prefix(b"\r\n")?))
 }
 
 /// The key of the first command, if it is a plain get or set: for whoever wants to look for it before the command is read.

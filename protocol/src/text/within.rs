@@ -12,11 +12,11 @@ use super::keys::{Keys, tokens};
 use super::meta::MetaKey;
 use super::meta_reply::MetaLine;
 use super::names;
-use super::parse::Step;
+use super::parse::ParseStep;
 use super::response::Response;
 use crate::key::KEY_BYTES_MAX;
 
-impl<'a> Step<'a> {
+impl<'a> ParseStep<'a> {
     /// The same as if the client had written `prefix` before each key. The keys are put into `longer`, which is empty. One that
     /// gets too long is told as every such one.
     #[must_use]
@@ -66,7 +66,9 @@ impl<'a> Command<'a> {
             Self::MetaGet(request)
             | Self::MetaSet { request, .. }
             | Self::MetaDelete(request)
-            | Self::MetaArithmetic { request, .. } => *request = request.of_key(request.key().within(prefix, longer)?),
+            | Self::MetaArithmetic { request, .. } => {
+                *request = request.with_key(request.key().within(prefix, longer)?)
+            }
             Self::MetaDebug { key } | Self::Explain { key } => *key = key.within(prefix, longer)?,
             Self::FlushAll { .. }
             | Self::FlushOver { .. }
@@ -199,9 +201,9 @@ fn key_without(key: &[u8], in_base64: bool, prefix: &[u8]) -> Vec<u8> {
         Some(len) => &decoded[..len],
         None => key,
     };
-    let mut shown = Vec::new();
-    put_key_as_sent(stored.strip_prefix(prefix).unwrap_or(stored), in_base64, &mut shown);
-    shown
+    let mut encoded = Vec::new();
+    put_key_as_sent(stored.strip_prefix(prefix).unwrap_or(stored), in_base64, &mut encoded);
+    encoded
 }
 
 #[cfg(test)]
@@ -235,16 +237,18 @@ mod tests {
             ("version\r\n", "version\r\n"),
         ] {
             let mut longer = Vec::new();
-            let Step::Command { command, .. } = parse(sent.as_bytes(), &LIMITS).within(b"p:", &mut longer) else {
+            let ParseStep::Command { command, .. } = parse(sent.as_bytes(), &LIMITS).within(b"p:", &mut longer) else {
                 panic!("{sent:?}")
             };
-            let Step::Command { command: expected, .. } = parse(meant.as_bytes(), &LIMITS) else { panic!("{meant:?}") };
+            let ParseStep::Command { command: expected, .. } = parse(meant.as_bytes(), &LIMITS) else {
+                panic!("{meant:?}")
+            };
             // How the flags stand in the line is the client's.
             assert_eq!(format!("{command:?}"), format!("{expected:?}"), "{sent:?}");
         }
         let mut longer = Vec::new();
         let large = parse(b"set a 0 0 2000\r\n", &LIMITS).within(b"p:", &mut longer);
-        assert!(matches!(large, Step::TooLarge { key, .. } if key.plain_bytes() == Some(b"p:a")));
+        assert!(matches!(large, ParseStep::TooLarge { key, .. } if key.plain_bytes() == Some(b"p:a")));
     }
 
     #[test]
@@ -262,7 +266,7 @@ mod tests {
                 let (sent, mut longer) = (format!("{start}{key}{end}"), Vec::new());
                 let step = parse(sent.as_bytes(), &LIMITS).within(b"p:", &mut longer);
                 let refused = matches!(
-                    step, Step::Reject { error: ErrorReply::BadLineFormat, quiet: is_quiet, .. } if is_quiet == quiet
+                    step, ParseStep::Reject { error: ErrorReply::BadLineFormat, quiet: is_quiet, .. } if is_quiet == quiet
                 );
                 assert_eq!(refused, is_refused, "{sent:?}");
             }

@@ -11,11 +11,11 @@ use memring_protocol::frame::{ExpiryFormat, HEADER_BYTES, encode_unfragmented};
 use memring_protocol::key::{KEY_BYTES_MAX, Key, PARTITIONS, Partition, Token};
 use memring_protocol::message::{
     Acknowledgement, AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, ArithmeticMutation,
-    ArithmeticResult, CompareRequest, ControlReply, ControlRequest, CopyDifference, CopyDigest, FetchRange, FetchReply,
-    FetchRequest, FetchedPartition, GetMutation, Invalidate, ItemResult, KeyVersions, List, Message, Mutation,
-    NewValue, NodeStatus, Outcome, PartitionState, PrefixReply, PrefixRequest, PromiseReply, ReadMode, ReadRequest,
-    ReadResult, RefetchRequest, Refusal, RemoveMutation, Replicate, Reply, Request, RequestId, Resend, Step, StoreMode,
-    StoreMutation, TouchRequest, Watermark, WriteReply, WriteRequest,
+    ArithmeticResult, ArithmeticStep, CompareRequest, ControlReply, ControlRequest, CopyDifference, CopyDigest,
+    FetchRange, FetchReply, FetchRequest, FetchedPartition, GetMutation, Invalidate, ItemResult, KeyVersions, List,
+    Message, Mutation, MutationOutcome, NewValue, NodeStatus, PartitionState, PrefixReply, PrefixRequest, PromiseReply,
+    ReadMode, ReadRequest, ReadResult, RefetchRequest, Refusal, RemoveMutation, Replicate, Reply, Request, RequestId,
+    Resend, StoreMode, StoreMutation, TouchRequest, Watermark, WriteReply, WriteRequest,
 };
 use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::prefix_flush::PrefixTable;
@@ -107,7 +107,7 @@ fn read_request() -> BoxedStrategy<ReadRequest> {
         any::<u64>().prop_map(|ballot| ReadMode::Lookup(Ballot(ballot)))
     ];
     (epoch(), want, any::<bool>(), vec(key(), 1..LIST_MAX))
-        .prop_map(|(epoch, want, noticed, keys)| ReadRequest { epoch, want, is_access: noticed, keys })
+        .prop_map(|(epoch, want, noticed, keys)| ReadRequest { epoch, mode: want, is_access: noticed, keys })
         .boxed()
 }
 
@@ -188,7 +188,7 @@ fn store() -> BoxedStrategy<StoreMutation> {
 }
 
 fn count() -> impl Strategy<Value = ArithmeticMutation> {
-    let step = prop_oneof![any::<u64>().prop_map(Step::Up), any::<u64>().prop_map(Step::Down)];
+    let step = prop_oneof![any::<u64>().prop_map(ArithmeticStep::Up), any::<u64>().prop_map(ArithmeticStep::Down)];
     (step, token(), token(), option::of(expiry()), option::of((any::<u64>(), expiry())))
         .prop_map(|(step, compare, token, expiry, create)| ArithmeticMutation { step, compare, token, expiry, create })
 }
@@ -229,33 +229,39 @@ fn write_reply() -> BoxedStrategy<WriteReply> {
     .boxed()
 }
 
-fn outcome() -> BoxedStrategy<Outcome> {
+fn outcome() -> BoxedStrategy<MutationOutcome> {
     prop_oneof![
-        any::<(u64, u32)>().prop_map(|(token, bytes)| Outcome::Stored { token, bytes }),
-        Just(Outcome::NotStored),
-        Just(Outcome::Exists),
-        Just(Outcome::NotFound),
-        Just(Outcome::Deleted),
-        Just(Outcome::Touched),
-        counted().prop_map(Outcome::Number),
-        fetched().prop_map(Outcome::Item),
-        Just(Outcome::Miss),
-        Just(Outcome::NonNumeric),
-        Just(Outcome::TooLarge),
-        Just(Outcome::OutOfMemory),
+        any::<(u64, u32)>().prop_map(|(token, bytes)| MutationOutcome::Stored { token, bytes }),
+        Just(MutationOutcome::NotStored),
+        Just(MutationOutcome::Exists),
+        Just(MutationOutcome::NotFound),
+        Just(MutationOutcome::Deleted),
+        Just(MutationOutcome::Touched),
+        counted().prop_map(MutationOutcome::Number),
+        fetched().prop_map(MutationOutcome::Item),
+        Just(MutationOutcome::Miss),
+        Just(MutationOutcome::NonNumeric),
+        Just(MutationOutcome::TooLarge),
+        Just(MutationOutcome::OutOfMemory),
     ]
     .boxed()
 }
 
 fn counted() -> BoxedStrategy<ArithmeticResult> {
     (any::<u64>(), any::<u64>(), expiry(), expiry())
-        .prop_map(|(number, token, before, expiry)| ArithmeticResult { number, token, before, expiry })
+        .prop_map(|(number, token, before, expiry)| ArithmeticResult { number, token, old_expiry: before, expiry })
         .boxed()
 }
 
 fn fetched() -> BoxedStrategy<ItemResult> {
     (item(), seen(), expiry(), any::<[bool; 2]>())
-        .prop_map(|(item, seen, before, [won, created])| ItemResult { item, access: seen, before, won, created })
+        .prop_map(|(item, seen, before, [won, created])| ItemResult {
+            item,
+            access: seen,
+            old_expiry: before,
+            won,
+            created,
+        })
         .boxed()
 }
 
@@ -361,8 +367,8 @@ fn anti_entropy_reply() -> BoxedStrategy<AntiEntropyReply> {
             missing: lacks,
             to_send: gives,
             too_recent: young,
-            left,
-            whole,
+            deferred: left,
+            is_complete: whole,
         },
     );
     let difference = prop_oneof![difference.prop_map(Ok), refusal().prop_map(Err)];
@@ -372,7 +378,7 @@ fn anti_entropy_reply() -> BoxedStrategy<AntiEntropyReply> {
         vec(difference, 0..LIST_MAX).prop_map(AntiEntropyResult::Lists),
         Just(AntiEntropyResult::Accepted),
     ];
-    (stamp(), found).prop_map(|(latest, found)| AntiEntropyReply { latest, found }).boxed()
+    (stamp(), found).prop_map(|(latest, found)| AntiEntropyReply { latest, result: found }).boxed()
 }
 
 fn control_request() -> BoxedStrategy<ControlRequest> {

@@ -7,8 +7,8 @@ use std::fmt::Write;
 
 use memring_protocol::key::KEY_BYTES_MAX;
 use memring_protocol::text::{
-    Command, Crawler, Direction, ErrorReply, LineScanner, MetaCode, MetaKey, MetaReplyFields, MetaRequest,
-    ShutdownMode, Step, StoreVerb, TextLimits, WatchKinds, meta_line, parse,
+    Command, Crawler, Direction, ErrorReply, LineScanner, MetaCode, MetaKey, MetaReplyFields, MetaRequest, ParseStep,
+    ShutdownMode, StoreVerb, TextLimits, WatchKinds, meta_line, parse,
 };
 
 /// The bytes received so far, and what they said.
@@ -64,18 +64,20 @@ impl Feed {
         assert_eq!(step, parse(front, &self.limits), "the scanner changes the cost, never the answer");
         write_step(&step, &mut self.seen);
         let (consumed, swallow) = match step {
-            Step::Incomplete { needed } => {
+            ParseStep::Incomplete { needed } => {
                 assert!(needed > front.len(), "{needed} is no more than the {} there are", front.len());
                 let bound = front.len() + self.limits.item_bytes_max + 2;
                 assert!(needed <= bound, "{needed} bytes are too much to ask for");
                 return 0;
             }
-            Step::Command { consumed, command } => {
+            ParseStep::Command { consumed, command } => {
                 check_keys(&command);
                 (consumed, 0)
             }
-            Step::Reject { consumed, swallow, .. } | Step::TooLarge { consumed, swallow, .. } => (consumed, swallow),
-            Step::Close => {
+            ParseStep::Reject { consumed, swallow, .. } | ParseStep::TooLarge { consumed, swallow, .. } => {
+                (consumed, swallow)
+            }
+            ParseStep::Close => {
                 self.closed = true;
                 return 0;
             }
@@ -128,16 +130,16 @@ fn verb_name(verb: StoreVerb) -> &'static str {
 }
 
 /// A step as a line of text; nothing for Incomplete.
-fn write_step(step: &Step<'_>, out: &mut String) {
+fn write_step(step: &ParseStep<'_>, out: &mut String) {
     let result = match step {
-        Step::Incomplete { .. } => return,
-        Step::Command { command, .. } => write_command(command, out),
-        Step::Reject { error, quiet, .. } => writeln!(out, "{}{}", error.as_str(), silence(*quiet)),
-        Step::TooLarge { key, removes, quiet, .. } => {
+        ParseStep::Incomplete { .. } => return,
+        ParseStep::Command { command, .. } => write_command(command, out),
+        ParseStep::Reject { error, quiet, .. } => writeln!(out, "{}{}", error.as_str(), silence(*quiet)),
+        ParseStep::TooLarge { key, removes, quiet, .. } => {
             let fate = if *removes { "removed" } else { "kept" };
             writeln!(out, "too large: {key:?} {fate}{}", silence(*quiet))
         }
-        Step::Close => writeln!(out, "close"),
+        ParseStep::Close => writeln!(out, "close"),
     };
     result.expect("a String takes all");
 }

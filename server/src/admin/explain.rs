@@ -66,7 +66,7 @@ fn permitted_key(
     headers: &HeaderMap,
 ) -> Result<Key, (StatusCode, String)> {
     if !admin.may_see_keys(visitor, headers) {
-        return Err((StatusCode::FORBIDDEN, format!("{}\n", admin.key_to_keys())));
+        return Err((StatusCode::FORBIDDEN, format!("{}\n", admin.key_access_error())));
     }
     let query = query.unwrap_or_default();
     let encoded = query.split('&').find_map(|pair| pair.strip_prefix("key=")).unwrap_or_default();

@@ -11,53 +11,53 @@ use memring_engine::report::{ClusterView, MemberRow, cluster_view, stat_lines};
 
 use super::{Admin, others};
 use crate::doctor::recent::SAMPLE_PERIOD;
-use crate::doctor::{self, Finding, Member, Report, SETTINGS, STATS, Status, Visit};
+use crate::doctor::{self, DoctorFinding, NodeReport, NodeResult, ReportedMember, RingStatus, SETTINGS, STATS};
 
-pub(super) async fn report(State(admin): State<Arc<Admin>>) -> Json<Report> {
+pub(super) async fn report(State(admin): State<Arc<Admin>>) -> Json<NodeReport> {
     Json(own_report(&admin, &cluster_view(&admin.shared)))
 }
 
-pub(super) async fn findings(State(admin): State<Arc<Admin>>) -> Json<Vec<Finding>> {
+pub(super) async fn findings(State(admin): State<Arc<Admin>>) -> Json<Vec<DoctorFinding>> {
     let cluster = cluster_view(&admin.shared);
-    let own = Visit { server: admin.shared.settings().peer.to_string(), report: Ok(own_report(&admin, &cluster)) };
+    let own = NodeResult { server: admin.shared.settings().peer.to_string(), report: Ok(own_report(&admin, &cluster)) };
     let answers = others::query_all(&admin, &cluster, |member| fetch_report(&admin, member)).await;
     // A closed admin port is no fault, and a member that is down shows in the reports of the others.
     let answered = answers.into_iter().filter(|(_, report)| report.is_ok());
-    let others = answered.map(|(member, report)| Visit { server: member.admin.clone(), report });
+    let others = answered.map(|(member, report)| NodeResult { server: member.admin.clone(), report });
     Json(doctor::findings(&std::iter::once(own).chain(others).collect::<Vec<_>>()))
 }
 
 /// Samples the counters of refusals and disk errors, for ever.
-pub(super) async fn keep_sampling(admin: Arc<Admin>) {
+pub(super) async fn sample_counters(admin: Arc<Admin>) {
     loop {
         tokio::time::sleep(SAMPLE_PERIOD).await;
         admin.metrics.context.recent.sample(&stat_lines(&admin.shared, admin.clock.now().cluster, ""));
     }
 }
 
-async fn fetch_report(admin: &Admin, member: &MemberRow) -> Result<Report, String> {
+async fn fetch_report(admin: &Admin, member: &MemberRow) -> Result<NodeReport, String> {
     let json = match others::get(admin, member, "/api/report", None).await {
         // An earlier release reports only its view of the ring.
         Err(error) if error == others::UNKNOWN_PATH => others::get(admin, member, "/api/cluster", None).await?,
         json => json?,
     };
-    let report: Report = serde_json::from_value(json).map_err(|error| error.to_string())?;
-    Ok(Report { received_at_s: unix_s(admin), ..report })
+    let report: NodeReport = serde_json::from_value(json).map_err(|error| error.to_string())?;
+    Ok(NodeReport { received_at_s: unix_s(admin), ..report })
 }
 
 /// Anybody may read the admin port, so the report has only the lines that the rules need.
-fn own_report(admin: &Admin, cluster: &ClusterView) -> Report {
+fn own_report(admin: &Admin, cluster: &ClusterView) -> NodeReport {
     let (shared, context, now) = (&admin.shared, &admin.metrics.context, admin.clock.now().cluster);
     context.resources.publish_stats(shared);
     let stats = stat_lines(shared, now, "");
-    let member = |row: &MemberRow| Member {
+    let member = |row: &MemberRow| ReportedMember {
         name: row.name.clone(),
         state: row.state.to_owned(),
         client: row.client.clone(),
         peer: row.peer.clone(),
         admin: row.admin.clone(),
     };
-    let status = Status {
+    let status = RingStatus {
         node: cluster.node.clone(),
         ring_id: cluster.ring_id.clone(),
         waiting: admin.findings.waiting(shared),
@@ -70,7 +70,7 @@ fn own_report(admin: &Admin, cluster: &ClusterView) -> Report {
             let lines = lines.into_iter().map(|(name, value)| (name.into_owned(), value));
             lines.filter(|(name, _)| names.contains(&name.as_str())).collect()
         });
-    Report { status, stats, settings, received_at_s: unix_s(admin), unreachable: Vec::new() }
+    NodeReport { status, stats, settings, received_at_s: unix_s(admin), unreachable: Vec::new() }
 }
 
 fn unix_s(admin: &Admin) -> u64 {

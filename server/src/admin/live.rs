@@ -17,23 +17,23 @@ use serde::{Deserialize, Serialize};
 
 use super::{Admin, others};
 use crate::admin_door::Visitor;
-use crate::inspect::{Change, HOT_KEYS_MAX, MemberSample, SAMPLE_INTERVAL, Step};
+use crate::inspect::{HOT_KEYS_MAX, HistoryInterval, MemberChange, MemberSample, SAMPLE_INTERVAL};
 use crate::log;
 use crate::readable::readable;
 use crate::stopwatch::BOUNDS_US;
 
 /// What is wanted.
 #[derive(Clone, Copy, Deserialize)]
-pub(super) struct Wish {
+pub(super) struct NodeQuery {
     /// Steps that have ended after this time, in milliseconds since 1970.
     #[serde(default)]
     pub(super) since: u64,
     /// Whether keys may be told, if whoever asks may see them: a node asks for somebody else.
-    #[serde(default = "yes")]
+    #[serde(default = "default_true")]
     pub(super) keys: bool,
 }
 
-fn yes() -> bool {
+fn default_true() -> bool {
     true
 }
 
@@ -64,12 +64,12 @@ struct NodeView {
     namespaces: Vec<NamespaceView>,
     /// The upper bounds of `waits` in `steps`, but for the last one.
     bounds_us: [u64; BOUNDS_US.len()],
-    steps: Vec<Step>,
+    steps: Vec<HistoryInterval>,
     /// When members started and changed their state, as this node saw it.
-    changes: Vec<Change>,
+    changes: Vec<MemberChange>,
     /// What only some may see.
     #[serde(flatten)]
-    secrets: Option<Secrets>,
+    sensitive: Option<SensitiveView>,
 }
 
 #[derive(Serialize)]
@@ -87,20 +87,20 @@ struct NamespaceView {
 }
 
 #[derive(Serialize)]
-struct Secrets {
-    hot: Vec<HotView>,
-    slow: Vec<SlowView>,
+struct SensitiveView {
+    hot: Vec<HotKeyView>,
+    slow: Vec<SlowRequestView>,
     log: Vec<String>,
 }
 
 #[derive(Serialize)]
-struct HotView {
+struct HotKeyView {
     key: String,
     reads: u64,
 }
 
 #[derive(Serialize)]
-struct SlowView {
+struct SlowRequestView {
     at_ms: u64,
     us: u64,
     command: &'static str,
@@ -125,25 +125,25 @@ struct LiveView {
 pub(super) async fn node(
     State(admin): State<Arc<Admin>>,
     ConnectInfo(visitor): ConnectInfo<Visitor>,
-    Query(query): Query<Wish>,
+    Query(query): Query<NodeQuery>,
     headers: HeaderMap,
 ) -> Response {
     let keys = query.keys && admin.may_see_keys(visitor, &headers);
-    Json(view(&admin, Wish { keys, ..query })).into_response()
+    Json(node_view(&admin, NodeQuery { keys, ..query })).into_response()
 }
 
 pub(super) async fn live(
     State(admin): State<Arc<Admin>>,
     ConnectInfo(visitor): ConnectInfo<Visitor>,
-    Query(query): Query<Wish>,
+    Query(query): Query<NodeQuery>,
     headers: HeaderMap,
 ) -> Response {
     let links_profile = admin.profiler.is_some() && admin.may_see_keys(visitor.clone(), &HeaderMap::new());
     let shows_keys = query.keys && admin.may_see_keys(visitor, &headers);
-    let query = Wish { keys: shows_keys, ..query };
+    let query = NodeQuery { keys: shows_keys, ..query };
     let cluster = ClusterView { waiting: admin.findings.waiting(&admin.shared), ..cluster_view(&admin.shared) };
     let (mut nodes, silent) = others::node_views(&admin, &cluster, query, &headers).await;
-    match serde_json::to_value(view(&admin, query)) {
+    match serde_json::to_value(node_view(&admin, query)) {
         Ok(own) => nodes.insert(0, own),
         Err(_) => return StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
@@ -163,7 +163,7 @@ pub(super) async fn sample_members(admin: Arc<Admin>) {
     }
 }
 
-fn view(admin: &Admin, query: Wish) -> NodeView {
+fn node_view(admin: &Admin, query: NodeQuery) -> NodeView {
     let (shared, context, now) = (&admin.shared, &admin.metrics.context, admin.clock.now());
     context.resources.publish_stats(shared);
     let stats = report::node_stats(shared, now.cluster);
@@ -178,9 +178,9 @@ fn view(admin: &Admin, query: Wish) -> NodeView {
         evictions: namespace.held.evictions,
         evicted_age_s: namespace.held.evicted_age_s,
     });
-    let secrets = || Secrets {
-        hot: report::hot_keys(shared, HOT_KEYS_MAX).iter().map(HotView::of).collect(),
-        slow: context.slow.list().iter().map(SlowView::of).collect(),
+    let sensitive = || SensitiveView {
+        hot: report::hot_keys(shared, HOT_KEYS_MAX).iter().map(HotKeyView::new).collect(),
+        slow: context.slow.list().iter().map(SlowRequestView::new).collect(),
         log: log::recent(),
     };
     NodeView {
@@ -190,7 +190,7 @@ fn view(admin: &Admin, query: Wish) -> NodeView {
         uptime_s: stats.process.uptime_s,
         is_ready: stats.is_ready,
         drain: stats.drain.clone(),
-        read_back_percent: admin.reading_back.percent(),
+        read_back_percent: admin.restore_progress.percent(),
         items: stats.store.curr_items,
         memory_bytes: stats.store.used_bytes,
         memory_limit_bytes: stats.store.limit_maxbytes,
@@ -204,18 +204,18 @@ fn view(admin: &Admin, query: Wish) -> NodeView {
         bounds_us: BOUNDS_US,
         steps: context.history.since(query.since),
         changes: context.history.changes(),
-        secrets: query.keys.then(secrets),
+        sensitive: query.keys.then(sensitive),
     }
 }
 
-impl HotView {
-    fn of(hot: &memring_engine::store::HotKey) -> Self {
+impl HotKeyView {
+    fn new(hot: &memring_engine::store::HotKey) -> Self {
         Self { key: readable(&hot.key), reads: hot.reads }
     }
 }
 
-impl SlowView {
-    fn of(slow: &crate::inspect::SlowRequest) -> Self {
+impl SlowRequestView {
+    fn new(slow: &crate::inspect::SlowRequest) -> Self {
         let crate::inspect::SlowRequest { at_ms, us, command, outcome, key } = slow;
         Self { at_ms: *at_ms, us: *us, command, outcome, key: readable(key) }
     }

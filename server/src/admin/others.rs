@@ -20,16 +20,16 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
 use super::Admin;
-use super::live::Wish;
+use super::live::NodeQuery;
 
 /// How long a node may take.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The longest answer: some hundred kilobytes with the longest keys.
-const ANSWER_BYTES_MAX: usize = 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 
 /// So many visitors have all nodes asked at a time; the next ones wait.
-const ROUNDS_MAX: usize = 4;
+const FAN_OUTS_MAX: usize = 4;
 
 /// The error of a node that does not have the path.
 pub(super) const UNKNOWN_PATH: &str = "its release cannot tell";
@@ -38,10 +38,10 @@ pub(super) const UNKNOWN_PATH: &str = "its release cannot tell";
 pub(super) async fn node_views(
     admin: &Admin,
     cluster: &ClusterView,
-    query: Wish,
+    query: NodeQuery,
     headers: &HeaderMap,
 ) -> (Vec<Value>, Vec<(String, String)>) {
-    let Wish { since, keys } = query;
+    let NodeQuery { since, keys } = query;
     let path = format!("/api/node?since={since}&keys={keys}");
     let token = headers.get(header::AUTHORIZATION).filter(|_| keys);
     let (mut views, mut silent) = (Vec::new(), Vec::new());
@@ -73,7 +73,7 @@ pub(super) async fn query_all<'a, T, F: Future<Output = Result<T, String>>>(
     query: impl Fn(&'a MemberRow) -> F,
 ) -> Vec<(&'a MemberRow, Result<T, String>)> {
     // Nobody closes it.
-    let _round = admin.rounds.acquire().await;
+    let _permit = admin.fan_outs.acquire().await;
     let others: Vec<&MemberRow> = cluster.members.iter().filter(|member| member.name != cluster.node).collect();
     let mut requests = Vec::new();
     for member in &others {
@@ -85,8 +85,8 @@ pub(super) async fn query_all<'a, T, F: Future<Output = Result<T, String>>>(
 }
 
 /// Limits how often others are asked.
-pub(crate) fn rounds() -> Semaphore {
-    Semaphore::new(ROUNDS_MAX)
+pub(crate) fn fan_out_limit() -> Semaphore {
+    Semaphore::new(FAN_OUTS_MAX)
 }
 
 /// The JSON at a path of a member's admin port.
@@ -126,7 +126,7 @@ async fn exchange(
     let answer = async {
         let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
         let status = response.status();
-        let body = axum::body::to_bytes(Body::new(response.into_body()), ANSWER_BYTES_MAX).await;
+        let body = axum::body::to_bytes(Body::new(response.into_body()), RESPONSE_BYTES_MAX).await;
         match (status, body) {
             (StatusCode::OK, Ok(body)) => serde_json::from_slice(&body).map_err(|error| error.to_string()),
             (StatusCode::NOT_FOUND, _) => Err(UNKNOWN_PATH.to_owned()),

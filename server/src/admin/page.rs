@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
 /// Nothing but this node's own files and answers. Even if a key got into the page as markup, no script of it would run.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";
@@ -39,17 +39,17 @@ pub(super) async fn index() -> Response {
 /// A route for each file.
 pub(super) fn files<S: Clone + Send + Sync + 'static>() -> Router<S> {
     let mut routes = Router::new();
-    for (path, kind, text) in FILES {
-        routes = routes.route(path, get(move || async move { document(kind, text) }));
+    for (path, content_type, text) in FILES {
+        routes = routes.route(path, get(move || async move { document(content_type, text) }));
     }
     routes
 }
 
 /// Anything that a browser shows, under the same policy.
-pub(super) fn document(kind: &'static str, text: impl IntoResponse) -> Response {
+pub(super) fn document(content_type: &'static str, text: impl IntoResponse) -> Response {
     let headers = [
-        (header::CONTENT_TYPE, kind),
-        (header::CONTENT_SECURITY_POLICY, POLICY),
+        (header::CONTENT_TYPE, content_type),
+        (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (header::REFERRER_POLICY, "no-referrer"),
         // An upgraded node shows its own page at once.

@@ -20,31 +20,31 @@ const FLAME_GRAPH_SECONDS: u32 = 10;
 const PPROF_SECONDS: u32 = 30;
 
 #[derive(Deserialize)]
-pub(super) struct Wish {
+pub(super) struct ProfileQuery {
     seconds: Option<String>,
 }
 
 pub(super) async fn flame_graph(
     State(admin): State<Arc<Admin>>,
     ConnectInfo(visitor): ConnectInfo<Visitor>,
-    Query(query): Query<Wish>,
+    Query(query): Query<ProfileQuery>,
     headers: HeaderMap,
 ) -> Response {
     let node = admin.shared.settings().name.to_string();
     let draw = move |profile: &Profile| flame::draw(profile, &node);
-    match take(&admin, visitor, &headers, &query, FLAME_GRAPH_SECONDS, draw).await {
-        Ok(picture) => page::document("image/svg+xml", picture),
+    match record(&admin, visitor, &headers, &query, FLAME_GRAPH_SECONDS, draw).await {
+        Ok(svg) => page::document("image/svg+xml", svg),
         Err(refusal) => refusal.into_response(),
     }
 }
 
-pub(super) async fn for_programs(
+pub(super) async fn pprof_profile(
     State(admin): State<Arc<Admin>>,
     ConnectInfo(visitor): ConnectInfo<Visitor>,
-    Query(query): Query<Wish>,
+    Query(query): Query<ProfileQuery>,
     headers: HeaderMap,
 ) -> Response {
-    match take(&admin, visitor, &headers, &query, PPROF_SECONDS, pprof::encode).await {
+    match record(&admin, visitor, &headers, &query, PPROF_SECONDS, pprof::encode).await {
         Ok(profile) => {
             let name = "attachment; filename=\"profile.pb.gz\"";
             let headers = [(header::CONTENT_TYPE, "application/octet-stream"), (header::CONTENT_DISPOSITION, name)];
@@ -54,22 +54,22 @@ pub(super) async fn for_programs(
     }
 }
 
-async fn take<T: Send + 'static>(
+async fn record<T: Send + 'static>(
     admin: &Admin,
     visitor: Visitor,
     headers: &HeaderMap,
-    query: &Wish,
-    usual_seconds: u32,
-    make: impl FnOnce(&Profile) -> T + Send + 'static,
+    query: &ProfileQuery,
+    default_seconds: u32,
+    render: impl FnOnce(&Profile) -> T + Send + 'static,
 ) -> Result<T, (StatusCode, String)> {
     let refuse = |status: StatusCode, why: &str| Err((status, format!("{why}\n")));
     let Some(profiler) = &admin.profiler else {
         return refuse(StatusCode::NOT_FOUND, "profiles are off: start the node with --profiling");
     };
     if !admin.may_see_keys(visitor.clone(), headers) {
-        return refuse(StatusCode::FORBIDDEN, admin.key_to_keys());
+        return refuse(StatusCode::FORBIDDEN, admin.key_access_error());
     }
-    let seconds = query.seconds.as_ref().map_or(Ok(usual_seconds), |text| text.parse());
+    let seconds = query.seconds.as_ref().map_or(Ok(default_seconds), |text| text.parse());
     let Some(seconds) = seconds.ok().filter(|seconds| SECONDS.contains(seconds)) else {
         let why = format!("seconds: expected a whole number from {} to {}", SECONDS.start(), SECONDS.end());
         return refuse(StatusCode::BAD_REQUEST, &why);
@@ -77,5 +77,5 @@ async fn take<T: Send + 'static>(
     let Some(permit) = profiler.try_acquire() else {
         return refuse(StatusCode::CONFLICT, "another profile is being taken: try again when it has ended");
     };
-    visitor.wait_for(permit.take(seconds, make)).await.or_else(|why| refuse(StatusCode::NOT_IMPLEMENTED, &why))
+    visitor.wait_for(permit.record(seconds, render)).await.or_else(|why| refuse(StatusCode::NOT_IMPLEMENTED, &why))
 }

@@ -31,7 +31,7 @@ pub(super) struct RemoveQuery {
 }
 
 #[derive(Serialize)]
-struct RemoveAnswer {
+struct RemoveResponse {
     #[serde(flatten)]
     plan: Option<RemovalPlan>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -73,7 +73,7 @@ pub(super) async fn remove(
     method: Method,
     Query(RemoveQuery { name, force }): Query<RemoveQuery>,
 ) -> Response {
-    let answer = |status, plan, error| (status, Json(RemoveAnswer { plan, error })).into_response();
+    let answer = |status, plan, error| (status, Json(RemoveResponse { plan, error })).into_response();
     let names = match name.split(',').map(NodeName::new).collect::<Result<Vec<_>, _>>() {
         Ok(names) => names,
         Err(error) => return answer(StatusCode::BAD_REQUEST, None, Some(error.to_string())),

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::Admin;
 
 #[derive(Serialize)]
-struct Answer<'a> {
+struct SafeToStopResponse<'a> {
     node: &'a str,
     safe: bool,
     /// Why it is not.
@@ -24,5 +24,5 @@ pub(super) async fn safe_to_stop(State(admin): State<Arc<Admin>>) -> Response {
     let safe = admin.shared.topology().me().is_none() || availability.safe_to_stop.contains(name);
     let reason = availability.stop_blocker.as_deref().filter(|_| !safe);
     let status = if safe { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    (status, Json(Answer { node: name.as_str(), safe, reason })).into_response()
+    (status, Json(SafeToStopResponse { node: name.as_str(), safe, reason })).into_response()
 }

@@ -51,7 +51,7 @@ pub(super) async fn node(
 
 fn own_report(admin: &Admin, visitor: Visitor, headers: &HeaderMap) -> Result<UsageReport, (StatusCode, String)> {
     if !admin.may_see_keys(visitor, headers) {
-        return Err((StatusCode::FORBIDDEN, format!("{}\n", admin.key_to_keys())));
+        return Err((StatusCode::FORBIDDEN, format!("{}\n", admin.key_access_error())));
     }
     Ok(admin.metrics.context.usage.report(admin.clock.mono()))
 }

@@ -38,7 +38,7 @@ pub struct Accounts {
 
 /// How a client shows that it knows a password.
 #[derive(Clone, Copy)]
-pub(crate) enum Proof<'a> {
+pub(crate) enum Credential<'a> {
     /// The password itself.
     Password(&'a [u8]),
     /// The HMAC-MD5 of a challenge, with the password as its key (RFC 2195).
@@ -120,8 +120,8 @@ impl Accounts {
             }
             let colon = line.iter().position(|&byte| byte == b':').filter(|_| !line.contains(&0));
             let Some(colon) = colon else { return Err(format!("line {number}: expected user:password")) };
-            let (user, behind) = (&line[..colon], &line[colon + 1..]);
-            let (password, rights) = split_rights(behind).unwrap_or((behind, Rights::default()));
+            let (user, rest_of_line) = (&line[..colon], &line[colon + 1..]);
+            let (password, rights) = split_rights(rest_of_line).unwrap_or((rest_of_line, Rights::default()));
             if user.len() + 1 + password.len() > LOGIN_BYTES_MAX {
                 return Err(format!("line {number}: longer than {LOGIN_BYTES_MAX} bytes"));
             }
@@ -145,14 +145,19 @@ impl Accounts {
 
     /// What this user may do with this password; `None` if there is no such account.
     pub fn find(&self, user: &[u8], password: &[u8]) -> Option<&Rights> {
-        self.authenticate(user, None, Proof::Password(password)).map(|(_, rights)| rights)
+        self.authenticate(user, None, Credential::Password(password)).map(|(_, rights)| rights)
     }
 
     /// The user's name as the file has it, and its rights; `None` if the login fails. With a `realm`, `user` and
     /// `user@realm` are the same name, as in Cyrus SASL.
-    pub(crate) fn authenticate(&self, user: &[u8], realm: Option<&str>, proof: Proof<'_>) -> Option<(&[u8], &Rights)> {
-        let exact = self.account(user, proof);
-        let aliased = realm.and_then(|realm| alias(user, realm)).and_then(|alias| self.account(&alias, proof));
+    pub(crate) fn authenticate(
+        &self,
+        user: &[u8],
+        realm: Option<&str>,
+        credential: Credential<'_>,
+    ) -> Option<(&[u8], &Rights)> {
+        let exact = self.account(user, credential);
+        let aliased = realm.and_then(|realm| alias(user, realm)).and_then(|alias| self.account(&alias, credential));
         exact.or(aliased).map(|account| (account.user.bytes(), &account.rights))
     }
 
@@ -186,23 +191,24 @@ impl Accounts {
     }
 
     /// How long this takes says neither which byte was wrong nor whether there is such a user.
-    fn account(&self, user: &[u8], proof: Proof<'_>) -> Option<&Account> {
-        match proof {
-            Proof::Password(password) => {
+    fn account(&self, user: &[u8], credential: Credential<'_>) -> Option<&Account> {
+        match credential {
+            Credential::Password(password) => {
                 // One more than the place of the first that fits, found without a branch.
                 let found = self.all.iter().enumerate().fold(0, |found, (index, account)| {
-                    let fits = usize::from(black_box(account.user.is(user) & account.password.is(password)));
-                    found + (index + 1) * (fits & usize::from(found == 0))
+                    let is_match =
+                        usize::from(black_box(account.user.equals(user) & account.password.equals(password)));
+                    found + (index + 1) * (is_match & usize::from(found == 0))
                 });
                 self.all.get(found.checked_sub(1)?)
             }
-            Proof::CramMd5 { challenge, digest } => {
+            Credential::CramMd5 { challenge, digest } => {
                 let signs = |password: &[u8]| {
                     let mac = Hmac::<Md5>::new_from_slice(password);
                     mac.is_ok_and(|mac| mac.chain_update(challenge).verify_slice(&digest).is_ok())
                 };
                 // An HMAC for every account would hold the worker up. An unknown user costs one, as a known one does.
-                let named: Vec<&Account> = self.all.iter().filter(|account| account.user.is(user)).collect();
+                let named: Vec<&Account> = self.all.iter().filter(|account| account.user.equals(user)).collect();
                 if named.is_empty() {
                     black_box(signs(b""));
                 }
@@ -229,13 +235,13 @@ fn alias(user: &[u8], realm: &str) -> Option<Vec<u8>> {
 
 /// Splits the password from the fields behind it; `None` if it has none. Whatever is not exactly such fields belongs to the
 /// password, which may have colons.
-fn split_rights(behind: &[u8]) -> Option<(&[u8], Rights)> {
-    occurrences(behind, ROLE).find_map(|index| {
-        let fields = &behind[index + ROLE.len()..];
+fn split_rights(rest_of_line: &[u8]) -> Option<(&[u8], Rights)> {
+    occurrences(rest_of_line, ROLE).find_map(|index| {
+        let fields = &rest_of_line[index + ROLE.len()..];
         let (role, rest) = ROLES.iter().find_map(|(name, role)| Some((*role, fields.strip_prefix(*name)?)))?;
         let prefix =
             if rest.is_empty() { rest } else { rest.strip_prefix(PREFIX).filter(|prefix| is_prefix(prefix))? };
-        Some((&behind[..index], Rights { role, prefix: prefix.to_vec() }))
+        Some((&rest_of_line[..index], Rights { role, prefix: prefix.to_vec() }))
     })
 }
 
@@ -259,7 +265,7 @@ impl Secret {
         &self.padded[..self.len]
     }
 
-    fn is(&self, other: &[u8]) -> bool {
+    fn equals(&self, other: &[u8]) -> bool {
         let differing = self.padded.iter().zip(other).fold(0, |bits, (own, other)| bits | (own ^ other));
         (black_box(differing) == 0) & (self.len == other.len())
     }
@@ -400,7 +406,7 @@ mod tests {
             ("d", Some("d")),
             ("d@host", Some("d@host")),
         ] {
-            let found = |password| accounts.authenticate(user.as_bytes(), Some("host"), Proof::Password(password));
+            let found = |password| accounts.authenticate(user.as_bytes(), Some("host"), Credential::Password(password));
             assert_eq!(found(b"p").map(|(name, _)| name), account.map(str::as_bytes), "{user}");
             assert_eq!(found(b"q"), None, "{user}");
         }
@@ -411,8 +417,9 @@ mod tests {
     fn the_example_of_rfc_2195_logs_in() {
         let accounts = Accounts::parse(b"tim:other\ntim:tanstaaftanstaaf\ntom:other\n").expect("legal");
         let digest = 0xb913a602c7eda7a495b4e6e7334d3890_u128.to_be_bytes();
-        let logs_in =
-            |user: &[u8], challenge| accounts.authenticate(user, None, Proof::CramMd5 { challenge, digest }).is_some();
+        let logs_in = |user: &[u8], challenge| {
+            accounts.authenticate(user, None, Credential::CramMd5 { challenge, digest }).is_some()
+        };
         let challenge = &b"<1896.697170952@postoffice.reston.mci.net>"[..];
         assert!(logs_in(b"tim", challenge));
         assert!(!logs_in(b"tom", challenge) && !logs_in(b"nobody", challenge) && !logs_in(b"tim", b"<another>"));

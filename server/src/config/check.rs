@@ -5,21 +5,21 @@
 use memring_protocol::level::Level;
 use memring_tls::Verify;
 
-use super::layers::Givens;
-use super::{Config, ConfigError, Limit, ListenAddress, ListenTls, Whose, namespaces};
+use super::layers::ProvidedValues;
+use super::{Config, ConfigError, LimitScope, ListenAddress, ListenTls, RateLimit, namespaces};
 
-pub(super) fn check(config: &Config, givens: &Givens) -> Result<(), ConfigError> {
-    check_values(config, givens)?;
+pub(super) fn check(config: &Config, provided: &ProvidedValues) -> Result<(), ConfigError> {
+    check_values(config, provided)?;
     check_security(config)
 }
 
 /// The checks that read no certificates or keys.
-pub(super) fn check_values(config: &Config, givens: &Givens) -> Result<(), ConfigError> {
-    check_item_size(config, givens)?;
-    check_ports(config, givens)?;
+pub(super) fn check_values(config: &Config, provided: &ProvidedValues) -> Result<(), ConfigError> {
+    check_item_size(config, provided)?;
+    check_ports(config, provided)?;
     check_prefixes(config)?;
     check_limits(config)?;
-    check_levels(config, givens)?;
+    check_levels(config, provided)?;
     namespaces::check(&config.namespaces, config.memory_limit_bytes, !config.disable_evictions).map_err(ConfigError)
 }
 
@@ -45,25 +45,25 @@ fn check_security(config: &Config) -> Result<(), ConfigError> {
     security.check(&config.cluster_name).map_err(ConfigError)
 }
 
-fn check_item_size(config: &Config, givens: &Givens) -> Result<(), ConfigError> {
+fn check_item_size(config: &Config, provided: &ProvidedValues) -> Result<(), ConfigError> {
     if config.item_bytes_max <= config.memory_limit_bytes / 2 {
         return Ok(());
     }
-    let limit = shown(givens, "memory-limit", config.memory_limit_bytes / (1024 * 1024), "m");
-    let item = shown(givens, "max-item-size", config.item_bytes_max, "");
+    let limit = describe(provided, "memory-limit", config.memory_limit_bytes / (1024 * 1024), "m");
+    let item = describe(provided, "max-item-size", config.item_bytes_max, "");
     let (limit, item) = (with_unit(limit, "megabytes"), with_unit(item, "bytes"));
     Err(ConfigError(format!("{item}: more than half of {limit}")))
 }
 
-fn check_ports(config: &Config, givens: &Givens) -> Result<(), ConfigError> {
+fn check_ports(config: &Config, provided: &ProvidedValues) -> Result<(), ConfigError> {
     let port = if config.tcp_for_clients { config.port } else { 0 };
     let ports = [("port", port), ("peer-port", config.peer_port), ("admin-port", config.admin_port)];
     for (index, &(name, port)) in ports.iter().enumerate() {
         for &(earlier_name, earlier) in &ports[..index] {
             if port != 0 && port == earlier {
-                let (this, that) = (shown(givens, name, port, ""), shown(givens, earlier_name, earlier, ""));
+                let (this, that) = (describe(provided, name, port, ""), describe(provided, earlier_name, earlier, ""));
                 // Blame the one that was given: the other may be a default that nobody has heard of.
-                let (blamed, other) = if givens.contains_key(name) { (this, that) } else { (that, this) };
+                let (blamed, other) = if provided.contains_key(name) { (this, that) } else { (that, this) };
                 return Err(ConfigError(format!("{blamed}: the same as {other}")));
             }
         }
@@ -75,9 +75,9 @@ fn check_ports(config: &Config, givens: &Givens) -> Result<(), ConfigError> {
 fn check_prefixes(config: &Config) -> Result<(), ConfigError> {
     for (index, address) in config.listen.iter().enumerate() {
         let port = |address: &ListenAddress| address.port.unwrap_or(config.port);
-        let rival = |other: &&ListenAddress| port(other) == port(address) && other.prefix != address.prefix;
+        let conflicts = |other: &&ListenAddress| port(other) == port(address) && other.prefix != address.prefix;
         if port(address) != 0
-            && let Some(other) = config.listen[..index].iter().find(rival)
+            && let Some(other) = config.listen[..index].iter().find(conflicts)
         {
             return Err(ConfigError(format!("--listen {other},{address}: one port cannot have two key prefixes")));
         }
@@ -86,22 +86,22 @@ fn check_prefixes(config: &Config) -> Result<(), ConfigError> {
 }
 
 fn check_limits(config: &Config) -> Result<(), ConfigError> {
-    let needs_users = |limit: &&Limit| limit.users != Whose::All;
+    let needs_users = |limit: &&RateLimit| limit.users != LimitScope::All;
     match config.limits.iter().find(needs_users).filter(|_| config.auth_file.is_none()) {
         Some(limit) => Err(ConfigError(format!("limit {limit}: there are no users without --auth-file"))),
         None => Ok(()),
     }
 }
 
-fn check_levels(config: &Config, givens: &Givens) -> Result<(), ConfigError> {
-    let replicas = || shown(givens, "replicas", config.replicas, "");
+fn check_levels(config: &Config, provided: &ProvidedValues) -> Result<(), ConfigError> {
+    let replicas = || describe(provided, "replicas", config.replicas, "");
     let too_many = |level: Option<Level>| match level {
         Some(Level::Count(count)) => count.get() > config.replicas,
         _ => false,
     };
     for (name, level) in [("read", config.read), ("write", config.write)] {
         if let Some(level) = level.filter(|&level| too_many(Some(level))) {
-            return Err(ConfigError(format!("{}: more than {}", shown(givens, name, level, ""), replicas())));
+            return Err(ConfigError(format!("{}: more than {}", describe(provided, name, level, ""), replicas())));
         }
     }
     for namespace in &config.namespaces {
@@ -116,13 +116,13 @@ fn check_levels(config: &Config, givens: &Givens) -> Result<(), ConfigError> {
 }
 
 /// A bare number with what it counts.
-fn with_unit(shown: String, unit: &str) -> String {
-    if shown.ends_with(|letter: char| letter.is_ascii_digit()) { format!("{shown} {unit}") } else { shown }
+fn with_unit(text: String, unit: &str) -> String {
+    if text.ends_with(|letter: char| letter.is_ascii_digit()) { format!("{text} {unit}") } else { text }
 }
 
 /// How an option is named in an error: as it was given, or as a flag with its default.
-fn shown(givens: &Givens, name: &str, value: impl std::fmt::Display, unit: &str) -> String {
-    match givens.get(name) {
+fn describe(provided: &ProvidedValues, name: &str, value: impl std::fmt::Display, unit: &str) -> String {
+    match provided.get(name) {
         Some(given) => given.to_string(),
         None => format!("--{name} {value}{unit}"),
     }

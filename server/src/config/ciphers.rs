@@ -13,7 +13,7 @@ struct Suite {
 }
 
 /// The words that select every suite. `PROFILE=SYSTEM` is Red Hat's.
-const EVERY: [&str; 10] =
+const SELECT_ALL: [&str; 10] =
     ["ALL", "DEFAULT", "HIGH", "TLSv1.2", "ECDH", "ECDHE", "EECDH", "kECDHE", "kEECDH", "PROFILE=SYSTEM"];
 
 /// `RSA` is not among these: it means key exchange by RSA.
@@ -77,8 +77,9 @@ impl Suite {
 
     /// Words that are joined by `+` must all apply.
     fn matches(&self, words: &str) -> bool {
-        let applies =
-            |word| word == self.name || EVERY.contains(&word) || self.groups.iter().any(|group| group.contains(&word));
+        let applies = |word| {
+            word == self.name || SELECT_ALL.contains(&word) || self.groups.iter().any(|group| group.contains(&word))
+        };
         words.split('+').all(applies)
     }
 }

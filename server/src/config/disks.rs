@@ -16,21 +16,21 @@ const DISKS_MAX: usize = 16;
 
 /// One file for values that memory has no room for.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct DiskFile {
+pub struct DiskSpec {
     /// Its path.
     pub path: PathBuf,
     /// How large it may become.
     pub bytes: u64,
 }
 
-impl fmt::Display for DiskFile {
+impl fmt::Display for DiskSpec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}m", self.path.display(), self.bytes >> 20)
     }
 }
 
-pub(super) fn disks(text: &str) -> Result<Vec<DiskFile>, String> {
-    let files: Vec<DiskFile> =
+pub(super) fn disks(text: &str) -> Result<Vec<DiskSpec>, String> {
+    let files: Vec<DiskSpec> =
         text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(disk).collect::<Result<_, _>>()?;
     if files.len() > DISKS_MAX {
         return Err(format!("{} files exceed the limit of {DISKS_MAX}", files.len()));
@@ -43,7 +43,7 @@ pub(super) fn disks(text: &str) -> Result<Vec<DiskFile>, String> {
     Ok(files)
 }
 
-fn disk(text: &str) -> Result<DiskFile, String> {
+fn disk(text: &str) -> Result<DiskSpec, String> {
     let expected = || format!("expected FILE:SIZE, such as /data/cache:100g, not {text:?}");
     let (path, size) = text.rsplit_once(':').ok_or_else(expected)?;
     // Disks are large: memcached has t too.
@@ -58,7 +58,7 @@ fn disk(text: &str) -> Result<DiskFile, String> {
     if !DISK_BYTES.contains(&bytes) {
         return Err(format!("a file has {}m to {}t, not {size}", DISK_BYTES.start() >> 20, DISK_BYTES.end() >> 40));
     }
-    Ok(DiskFile { path: path.into(), bytes })
+    Ok(DiskSpec { path: path.into(), bytes })
 }
 
 #[cfg(test)]
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn files_have_sizes() {
-        let file = |path: &str, bytes| DiskFile { path: path.into(), bytes };
+        let file = |path: &str, bytes| DiskSpec { path: path.into(), bytes };
         for (text, files) in [
             ("/data/file:9G", vec![file("/data/file", 9 << 30)]),
             ("a:64, /b:c:2t,", vec![file("a", 64 << 20), file("/b:c", 2 << 40)]),

@@ -8,13 +8,13 @@ use std::fmt;
 use clap::ArgMatches;
 use memring_engine::state::Namespace;
 
-use super::layers::{Givens, Source, given_by};
-use super::options::{CHOICES, Choice, Takes};
-use super::{ConfigError, Limit};
+use super::layers::{ProvidedValues, ValueSourceKind, load};
+use super::options::{Arity, OPTIONS, OptionSpec};
+use super::{ConfigError, RateLimit};
 
 /// Where a value came from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Origin {
+pub enum ValueOrigin {
     /// A flag.
     Flag,
     /// A variable of the environment.
@@ -25,7 +25,7 @@ pub enum Origin {
     Default,
 }
 
-impl Origin {
+impl ValueOrigin {
     /// The word for it.
     pub fn name(self) -> &'static str {
         match self {
@@ -39,13 +39,13 @@ impl Origin {
 
 /// Options, namespaces and limits as they would hold.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Effective {
+pub struct EffectiveConfig {
     /// In the order of the table of options.
     pub options: Vec<EffectiveOption>,
     /// Levels and shares by key prefix.
     pub namespaces: Vec<Namespace>,
     /// Rate limits.
-    pub limits: Vec<Limit>,
+    pub limits: Vec<RateLimit>,
 }
 
 /// One option as it would hold.
@@ -58,47 +58,47 @@ pub struct EffectiveOption {
     /// What that is, in words.
     pub derived: Option<&'static str>,
     /// Where the value came from.
-    pub origin: Origin,
+    pub origin: ValueOrigin,
 }
 
 /// Reads flags, environment and file as for a start. Changes nothing.
-pub fn effective(matches: &ArgMatches) -> Result<Effective, ConfigError> {
-    let (config, givens) = given_by(matches)?;
-    Ok(Effective { options: options(&givens), namespaces: config.namespaces, limits: config.limits })
+pub fn effective(matches: &ArgMatches) -> Result<EffectiveConfig, ConfigError> {
+    let (config, provided) = load(matches)?;
+    Ok(EffectiveConfig { options: options(&provided), namespaces: config.namespaces, limits: config.limits })
 }
 
-fn options(givens: &Givens) -> Vec<EffectiveOption> {
+fn options(provided: &ProvidedValues) -> Vec<EffectiveOption> {
     // What the help is silent about is told only if somebody has used it.
-    let shown = CHOICES.iter().filter(|choice| !choice.help.is_empty() || givens.contains_key(choice.name));
-    shown.map(|choice| option(choice, givens)).collect()
+    let listed = OPTIONS.iter().filter(|spec| !spec.help.is_empty() || provided.contains_key(spec.name));
+    listed.map(|spec| option(spec, provided)).collect()
 }
 
-fn option(choice: &Choice, givens: &Givens) -> EffectiveOption {
-    let name = choice.name;
-    if let Some(given) = givens.get(name) {
+fn option(spec: &OptionSpec, provided: &ProvidedValues) -> EffectiveOption {
+    let name = spec.name;
+    if let Some(given) = provided.get(name) {
         let origin = match given.source {
-            Source::Flag | Source::Memcached(_) => Origin::Flag,
-            Source::Environment => Origin::Environment,
-            Source::File(_) => Origin::File,
+            ValueSourceKind::Flag | ValueSourceKind::Memcached(_) => ValueOrigin::Flag,
+            ValueSourceKind::Environment => ValueOrigin::Environment,
+            ValueSourceKind::ConfigFile(_) => ValueOrigin::File,
         };
         return EffectiveOption { name, value: Some(given.text.clone()), derived: None, origin };
     }
-    let (value, derived) = match (choice.takes, choice.default) {
-        (Takes::Nothing, _) => (Some("false"), None),
-        (Takes::Count, _) => (Some("0"), None),
+    let (value, derived) = match (spec.takes, spec.default) {
+        (Arity::Switch, _) => (Some("false"), None),
+        (Arity::Count, _) => (Some("0"), None),
         (_, "") => (None, None),
         (_, words) if words.contains(' ') => (None, Some(words)),
         (_, text) => (Some(text), None),
     };
-    EffectiveOption { name, value: value.map(str::to_owned), derived, origin: Origin::Default }
+    EffectiveOption { name, value: value.map(str::to_owned), derived, origin: ValueOrigin::Default }
 }
 
-impl fmt::Display for Effective {
+impl fmt::Display for EffectiveConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for EffectiveOption { name, value, derived, origin } in &self.options {
             match (value, derived) {
                 // What nobody has asked for is not asked for in a file that this is kept as: a port beside a socket, say.
-                (Some(value), _) if *origin == Origin::Default => {
+                (Some(value), _) if *origin == ValueOrigin::Default => {
                     writeln!(f, "# {name} = {}", toml::Value::String(value.clone()))?;
                 }
                 (Some(value), _) => {
@@ -127,10 +127,10 @@ impl fmt::Display for Effective {
     }
 }
 
-fn write_limit(f: &mut fmt::Formatter<'_>, limit: &Limit) -> fmt::Result {
+fn write_limit(f: &mut fmt::Formatter<'_>, limit: &RateLimit) -> fmt::Result {
     writeln!(f, "\n[[limit]]")?;
     let prefix = Some(String::from_utf8_lossy(&limit.prefix).into_owned()).filter(|prefix| !prefix.is_empty());
-    for (name, text) in [("user", limit.users.shown()), ("address", limit.addresses.shown()), ("prefix", prefix)] {
+    for (name, text) in [("user", limit.users.to_toml()), ("address", limit.addresses.to_toml()), ("prefix", prefix)] {
         if let Some(text) = text {
             writeln!(f, "{name} = {}", toml::Value::String(text))?;
         }
@@ -150,7 +150,7 @@ mod tests {
     use super::*;
     use crate::config::command;
 
-    fn read(words: &[&str]) -> Result<Effective, String> {
+    fn read(words: &[&str]) -> Result<EffectiveConfig, String> {
         let words = std::iter::once("serve").chain(words.iter().copied());
         let matches = command(Command::new("serve")).try_get_matches_from(words).expect("legal flags");
         effective(&matches).map_err(|error| error.to_string())
@@ -169,19 +169,19 @@ mod tests {
         let flags = ["--config", path, "-m", "1g", "--join", "a,b:7", "--sloppy", "--socket", socket];
         let first = read(&flags).expect("legal");
         let of = |name| first.options.iter().find(|option| option.name == name).expect(name).clone();
-        assert_eq!((of("memory-limit").value.as_deref(), of("memory-limit").origin), (Some("1g"), Origin::Flag));
-        assert_eq!((of("zone").value.as_deref(), of("zone").origin), (Some("a"), Origin::File));
-        assert_eq!((of("port").value.as_deref(), of("port").origin), (Some("11211"), Origin::Default));
+        assert_eq!((of("memory-limit").value.as_deref(), of("memory-limit").origin), (Some("1g"), ValueOrigin::Flag));
+        assert_eq!((of("zone").value.as_deref(), of("zone").origin), (Some("a"), ValueOrigin::File));
+        assert_eq!((of("port").value.as_deref(), of("port").origin), (Some("11211"), ValueOrigin::Default));
         assert_eq!((of("threads").value, of("threads").derived), (None, Some("one per core")));
         assert_eq!(of("sloppy").value.as_deref(), Some("true"));
-        let shown = first.to_string();
-        assert!(!shown.contains("until-stdin-closes"), "hidden, and not given: {shown}");
+        let listed = first.to_string();
+        assert!(!listed.contains("until-stdin-closes"), "hidden, and not given: {listed}");
 
-        std::fs::write(path, &shown).expect("written");
+        std::fs::write(path, &listed).expect("written");
         let again = read(&["--config", path]).expect("legal");
-        let values = |effective: &Effective| -> Vec<_> {
-            let shown = effective.options.iter();
-            shown.map(|option| (option.name, option.value.clone(), option.origin == Origin::Default)).collect()
+        let values = |effective: &EffectiveConfig| -> Vec<_> {
+            let listed = effective.options.iter();
+            listed.map(|option| (option.name, option.value.clone(), option.origin == ValueOrigin::Default)).collect()
         };
         assert_eq!(values(&again), values(&first));
         assert_eq!(again.namespaces, first.namespaces);

@@ -36,12 +36,12 @@ pub(super) fn grouped() -> impl Iterator<Item = (&'static str, &'static str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::options::CHOICES;
+    use crate::config::options::OPTIONS;
 
     #[test]
     fn each_option_of_the_help_has_one_heading() {
         let mut listed: Vec<&str> = grouped().map(|(_, option)| option).collect();
-        let visible = CHOICES.iter().filter(|choice| !choice.help.is_empty());
+        let visible = OPTIONS.iter().filter(|choice| !choice.help.is_empty());
         let mut visible: Vec<&str> = visible.map(|choice| choice.name).collect();
         listed.sort_unstable();
         visible.sort_unstable();

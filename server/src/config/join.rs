@@ -22,7 +22,7 @@ pub struct JoinTarget {
 
 /// What others are told instead of the address and ports that a node listens on.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Advertised {
+pub struct AdvertisedAddresses {
     /// `--advertise`.
     pub peer: Option<JoinTarget>,
     /// `--advertise-client-port`.

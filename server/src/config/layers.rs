@@ -9,9 +9,9 @@ use std::path::Path;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
-use super::nearest::nearest;
-use super::options::{CHOICES, Choice, Takes};
-use super::{Config, ConfigError, Otlp, Sources, check, headings, limits, namespaces};
+use super::options::{Arity, OPTIONS, OptionSpec};
+use super::suggestion::nearest;
+use super::{Config, ConfigError, ConfigSources, Otlp, check, headings, limits, namespaces};
 
 /// The largest config file: far above any real one, far below what would hurt.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -20,7 +20,7 @@ const CONFIG: &str = "config";
 
 /// Adds the options to a command.
 pub fn command(command: Command) -> Command {
-    let mut options: Vec<Arg> = CHOICES.iter().map(argument).collect();
+    let mut options: Vec<Arg> = OPTIONS.iter().map(argument).collect();
     // The help lists headings and options in the order in which they are added.
     options.sort_by_cached_key(|option| headings::grouped().position(|(_, name)| option.get_id() == name));
     command.args(options).arg(
@@ -31,37 +31,37 @@ pub fn command(command: Command) -> Command {
     )
 }
 
-fn argument(choice: &Choice) -> Arg {
-    let mut argument = Arg::new(choice.name).long(choice.name).hide(choice.help.is_empty());
-    if let Some(short) = choice.short {
+fn argument(spec: &OptionSpec) -> Arg {
+    let mut argument = Arg::new(spec.name).long(spec.name).hide(spec.help.is_empty());
+    if let Some(short) = spec.short {
         argument = argument.short(short);
     }
-    let help = match choice.default {
-        "" => choice.help.to_owned(),
-        default => format!("{} [{default}]", choice.help),
+    let help = match spec.default {
+        "" => spec.help.to_owned(),
+        default => format!("{} [{default}]", spec.help),
     };
-    let heading = headings::grouped().find(|(_, name)| *name == choice.name).map(|(heading, _)| heading);
+    let heading = headings::grouped().find(|(_, name)| *name == spec.name).map(|(heading, _)| heading);
     argument = argument.help(help).help_heading(heading);
-    match choice.takes {
-        Takes::Value(name) => argument.value_name(name).allow_hyphen_values(true),
-        Takes::Values(name) => argument.value_name(name).allow_hyphen_values(true).action(ArgAction::Append),
-        Takes::Nothing => argument.action(ArgAction::SetTrue),
-        Takes::Count => argument.action(ArgAction::Count),
+    match spec.takes {
+        Arity::Value(name) => argument.value_name(name).allow_hyphen_values(true),
+        Arity::Values(name) => argument.value_name(name).allow_hyphen_values(true).action(ArgAction::Append),
+        Arity::Switch => argument.action(ArgAction::SetTrue),
+        Arity::Count => argument.action(ArgAction::Count),
     }
 }
 
 /// The config that arguments, this process's environment and the file say.
 pub fn from_arguments(matches: &ArgMatches) -> Result<Config, ConfigError> {
-    given_by(matches).map(|(config, _)| config)
+    load(matches).map(|(config, _)| config)
 }
 
 /// The same, with what was given where.
-pub(super) fn given_by(matches: &ArgMatches) -> Result<(Config, Givens), ConfigError> {
-    let flags = |choice: &Choice| {
-        let text = flag_text(choice, matches)?;
-        Some(Given { source: Source::Flag, name: choice.name, text })
+pub(super) fn load(matches: &ArgMatches) -> Result<(Config, ProvidedValues), ConfigError> {
+    let flags = |spec: &OptionSpec| {
+        let text = flag_text(spec, matches)?;
+        Some(ProvidedValue { source: ValueSourceKind::Flag, name: spec.name, text })
     };
-    let file = File::open(matches.get_one::<String>(CONFIG).cloned())?;
+    let file = ConfigFile::open(matches.get_one::<String>(CONFIG).cloned())?;
     merge(Config::default(), &flags, &process_environment, file.as_ref(), &[])
 }
 
@@ -72,16 +72,16 @@ pub(super) fn process_environment(variable: &str) -> Option<String> {
 }
 
 /// The flags that were given, as `--name` and value: to hand them on to another `memring serve`.
-pub fn given_flags(matches: &ArgMatches) -> Vec<(&'static str, Vec<String>)> {
-    let given = CHOICES.iter().filter_map(|choice| {
-        let text = flag_text(choice, matches)?;
-        let flag = format!("--{}", choice.name);
+pub fn forwarded_flags(matches: &ArgMatches) -> Vec<(&'static str, Vec<String>)> {
+    let given = OPTIONS.iter().filter_map(|spec| {
+        let text = flag_text(spec, matches)?;
+        let flag = format!("--{}", spec.name);
         Some((
-            choice.name,
-            match choice.takes {
-                Takes::Value(_) | Takes::Values(_) => vec![flag, text],
-                Takes::Nothing => vec![flag],
-                Takes::Count => vec![flag; text.parse().unwrap_or(1)],
+            spec.name,
+            match spec.takes {
+                Arity::Value(_) | Arity::Values(_) => vec![flag, text],
+                Arity::Switch => vec![flag],
+                Arity::Count => vec![flag; text.parse().unwrap_or(1)],
             },
         ))
     });
@@ -93,28 +93,28 @@ pub fn config_file_argument(matches: &ArgMatches) -> Option<&str> {
     matches.get_one::<String>(CONFIG).map(String::as_str)
 }
 
-fn flag_text(choice: &Choice, matches: &ArgMatches) -> Option<String> {
-    if matches.value_source(choice.name) != Some(ValueSource::CommandLine) {
+fn flag_text(spec: &OptionSpec, matches: &ArgMatches) -> Option<String> {
+    if matches.value_source(spec.name) != Some(ValueSource::CommandLine) {
         return None;
     }
-    match choice.takes {
-        Takes::Value(_) => matches.get_one::<String>(choice.name).cloned(),
-        Takes::Values(_) => {
-            let values: Vec<&str> = matches.get_many::<String>(choice.name)?.map(String::as_str).collect();
+    match spec.takes {
+        Arity::Value(_) => matches.get_one::<String>(spec.name).cloned(),
+        Arity::Values(_) => {
+            let values: Vec<&str> = matches.get_many::<String>(spec.name)?.map(String::as_str).collect();
             Some(values.join(","))
         }
-        Takes::Nothing => Some("true".to_owned()),
-        Takes::Count => Some(matches.get_count(choice.name).to_string()),
+        Arity::Switch => Some("true".to_owned()),
+        Arity::Count => Some(matches.get_count(spec.name).to_string()),
     }
 }
 
 /// A config file as read.
-pub(super) struct File {
+pub(super) struct ConfigFile {
     pub path: String,
     pub text: String,
 }
 
-impl File {
+impl ConfigFile {
     /// The one that a flag, or else the environment, names.
     pub(super) fn open(path: Option<String>) -> Result<Option<Self>, ConfigError> {
         path.or_else(|| process_environment("MEMRING_CONFIG")).map(Self::read).transpose()
@@ -139,80 +139,80 @@ fn read_file(path: &str) -> Result<String, ConfigError> {
 
 /// Where a value came from, with the value: how an error names it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Given {
-    pub source: Source,
+pub(super) struct ProvidedValue {
+    pub source: ValueSourceKind,
     pub name: &'static str,
     pub text: String,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Source {
+pub(super) enum ValueSourceKind {
     Flag,
     /// An argument of memcached's, as it was written.
     Memcached(String),
     Environment,
-    File(String),
+    ConfigFile(String),
 }
 
-impl fmt::Display for Given {
+impl fmt::Display for ProvidedValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.source {
-            Source::Flag => write!(f, "--{} {}", self.name, self.text),
-            Source::Memcached(written) => f.write_str(written),
-            Source::Environment => write!(f, "{}={}", variable(self.name), self.text),
-            Source::File(path) => write!(f, "{path}: {} = {}", self.name, self.text),
+            ValueSourceKind::Flag => write!(f, "--{} {}", self.name, self.text),
+            ValueSourceKind::Memcached(written) => f.write_str(written),
+            ValueSourceKind::Environment => write!(f, "{}={}", variable(self.name), self.text),
+            ValueSourceKind::ConfigFile(path) => write!(f, "{path}: {} = {}", self.name, self.text),
         }
     }
 }
 
 /// What was given, by option.
-pub(super) type Givens = BTreeMap<&'static str, Given>;
+pub(super) type ProvidedValues = BTreeMap<&'static str, ProvidedValue>;
 
 /// Sets the options in `config`. The first source that gives a value wins; `defaults`, as option and value, take the
 /// place of the table's own.
 pub(super) fn merge(
     mut config: Config,
-    flags: &dyn Fn(&Choice) -> Option<Given>,
+    flags: &dyn Fn(&OptionSpec) -> Option<ProvidedValue>,
     environment: &dyn Fn(&str) -> Option<String>,
-    file: Option<&File>,
+    file: Option<&ConfigFile>,
     defaults: &[(&str, &str)],
-) -> Result<(Config, Givens), ConfigError> {
+) -> Result<(Config, ProvidedValues), ConfigError> {
     let mut table = match file {
         Some(file) => parse_file(file)?,
         None => toml::Table::new(),
     };
     config.file = file.map(|file| file.path.clone());
-    let whole_file = table.clone();
+    let full_table = table.clone();
     if let Some(file) = file {
         take_tables(&mut config, file, &mut table)?;
     }
-    let mut givens = Givens::new();
-    for choice in CHOICES {
-        let in_file = table.remove(choice.name);
-        let Some(given) = find_value(choice, flags, environment, file, in_file)? else {
-            if let Some((name, value)) = defaults.iter().find(|(name, _)| *name == choice.name) {
-                (choice.set)(&mut config, value).map_err(|why| ConfigError(format!("--{name} {value}: {why}")))?;
+    let mut provided = ProvidedValues::new();
+    for spec in OPTIONS {
+        let in_file = table.remove(spec.name);
+        let Some(given) = find_value(spec, flags, environment, file, in_file)? else {
+            if let Some((name, value)) = defaults.iter().find(|(name, _)| *name == spec.name) {
+                (spec.set)(&mut config, value).map_err(|why| ConfigError(format!("--{name} {value}: {why}")))?;
             }
             continue;
         };
-        (choice.set)(&mut config, &given.text).map_err(|why| ConfigError(format!("{given}: {why}")))?;
-        givens.insert(choice.name, given);
+        (spec.set)(&mut config, &given.text).map_err(|why| ConfigError(format!("{given}: {why}")))?;
+        provided.insert(spec.name, given);
     }
     if let Some(file) = file {
         refuse_unknown_keys(file, &table)?;
     }
     // As in memcached a Unix socket takes the place of the ports, unless they are asked for too.
-    let tcp_is_wanted = config.port != 0 && (givens.contains_key("port") || givens.contains_key("listen"));
-    config.tcp_for_clients = config.socket.is_none() || tcp_is_wanted;
+    let is_tcp_requested = config.port != 0 && (provided.contains_key("port") || provided.contains_key("listen"));
+    config.tcp_for_clients = config.socket.is_none() || is_tcp_requested;
     config.otlp = Otlp::read(config.traces_to.as_ref(), environment);
-    check::check(&config, &givens)?;
+    check::check(&config, &provided)?;
     let defaults = defaults.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-    config.sources = Sources { givens: givens.clone(), file: whole_file, defaults };
-    Ok((config, givens))
+    config.sources = ConfigSources { provided: provided.clone(), file: full_table, defaults };
+    Ok((config, provided))
 }
 
 /// Moves the `[[namespace]]` and `[[limit]]` tables of a file into the configuration.
-pub(super) fn take_tables(config: &mut Config, file: &File, table: &mut toml::Table) -> Result<(), ConfigError> {
+pub(super) fn take_tables(config: &mut Config, file: &ConfigFile, table: &mut toml::Table) -> Result<(), ConfigError> {
     let in_file = |why: String| ConfigError(format!("{}: {why}", file.path));
     config.namespaces = table.remove("namespace").map_or(Ok(Vec::new()), namespaces::namespaces).map_err(in_file)?;
     config.limits = table.remove("limit").map_or(Ok(Vec::new()), limits::limits).map_err(in_file)?;
@@ -220,35 +220,39 @@ pub(super) fn take_tables(config: &mut Config, file: &File, table: &mut toml::Ta
 }
 
 /// `rest` is what is left of a file after all known keys were taken.
-pub(super) fn refuse_unknown_keys(file: &File, rest: &toml::Table) -> Result<(), ConfigError> {
+pub(super) fn refuse_unknown_keys(file: &ConfigFile, rest: &toml::Table) -> Result<(), ConfigError> {
     let Some(unknown) = rest.keys().next() else { return Ok(()) };
-    let near = nearest(unknown, CHOICES.iter().map(|choice| choice.name));
+    let near = nearest(unknown, OPTIONS.iter().map(|spec| spec.name));
     let near = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
     Err(ConfigError(format!("{}: unknown key {unknown}{near}", file.path)))
 }
 
 fn find_value(
-    choice: &Choice,
-    flags: &dyn Fn(&Choice) -> Option<Given>,
+    spec: &OptionSpec,
+    flags: &dyn Fn(&OptionSpec) -> Option<ProvidedValue>,
     environment: &dyn Fn(&str) -> Option<String>,
-    file: Option<&File>,
+    file: Option<&ConfigFile>,
     in_file: Option<toml::Value>,
-) -> Result<Option<Given>, ConfigError> {
-    let name = choice.name;
-    if let Some(given) = flags(choice) {
+) -> Result<Option<ProvidedValue>, ConfigError> {
+    let name = spec.name;
+    if let Some(given) = flags(spec) {
         return Ok(Some(given));
     }
     if let Some(text) = environment(&variable(name)).filter(|text| !is_service_link(text)) {
-        return Ok(Some(Given { source: Source::Environment, name, text }));
+        return Ok(Some(ProvidedValue { source: ValueSourceKind::Environment, name, text }));
     }
     let (Some(file), Some(value)) = (file, in_file) else { return Ok(None) };
     value_in_file(file, name, &value).map(Some)
 }
 
-pub(super) fn value_in_file(file: &File, name: &'static str, value: &toml::Value) -> Result<Given, ConfigError> {
-    let text =
-        text_of(value).ok_or_else(|| ConfigError(format!("{}: {name} = {value}: expected one value", file.path)))?;
-    Ok(Given { source: Source::File(file.path.clone()), name, text })
+pub(super) fn value_in_file(
+    file: &ConfigFile,
+    name: &'static str,
+    value: &toml::Value,
+) -> Result<ProvidedValue, ConfigError> {
+    let text = flag_syntax(value)
+        .ok_or_else(|| ConfigError(format!("{}: {name} = {value}: expected one value", file.path)))?;
+    Ok(ProvidedValue { source: ValueSourceKind::ConfigFile(file.path.clone()), name, text })
 }
 
 /// The variable of an option.
@@ -261,7 +265,7 @@ pub(super) fn is_service_link(text: &str) -> bool {
     ["tcp://", "udp://", "sctp://"].iter().any(|protocol| text.starts_with(protocol))
 }
 
-pub(super) fn parse_file(file: &File) -> Result<toml::Table, ConfigError> {
+pub(super) fn parse_file(file: &ConfigFile) -> Result<toml::Table, ConfigError> {
     file.text.parse::<toml::Table>().map_err(|error| {
         let before = error.span().map_or(0, |span| span.start).min(file.text.len());
         let line = file.text.as_bytes()[..before].iter().filter(|&&byte| byte == b'\n').count() + 1;
@@ -270,13 +274,15 @@ pub(super) fn parse_file(file: &File) -> Result<toml::Table, ConfigError> {
 }
 
 /// A value of the file as its flag would be written; a list as its items with commas.
-pub(super) fn text_of(value: &toml::Value) -> Option<String> {
+pub(super) fn flag_syntax(value: &toml::Value) -> Option<String> {
     match value {
         toml::Value::String(text) => Some(text.clone()),
         toml::Value::Integer(number) => Some(number.to_string()),
         toml::Value::Float(number) => Some(number.to_string()),
-        toml::Value::Boolean(truth) => Some(truth.to_string()),
-        toml::Value::Array(items) => items.iter().map(text_of).collect::<Option<Vec<_>>>().map(|texts| texts.join(",")),
+        toml::Value::Boolean(value) => Some(value.to_string()),
+        toml::Value::Array(items) => {
+            items.iter().map(flag_syntax).collect::<Option<Vec<_>>>().map(|texts| texts.join(","))
+        }
         toml::Value::Datetime(_) | toml::Value::Table(_) => None,
     }
 }

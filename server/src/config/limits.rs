@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use memring_protocol::key::KEY_BYTES_MAX;
 
-use super::layers::text_of;
+use super::layers::flag_syntax;
 use super::units::bytes;
 
 /// The most rules: a limited client's requests are compared with all of them.
@@ -18,11 +18,11 @@ const EACH: &str = "*";
 
 /// One rule: what these clients may do with these keys in a second.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Limit {
+pub struct RateLimit {
     /// Which users.
-    pub users: Whose<String>,
+    pub users: LimitScope<String>,
     /// Which clients' addresses.
-    pub addresses: Whose<Network>,
+    pub addresses: LimitScope<Network>,
     /// What the keys begin with; empty for all.
     pub prefix: Vec<u8>,
     /// Keys read or written a second.
@@ -33,7 +33,7 @@ pub struct Limit {
 
 /// Who shares a limit.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Whose<T> {
+pub enum LimitScope<T> {
     /// All together.
     All,
     /// Each by itself.
@@ -51,13 +51,13 @@ pub struct Network {
 
 impl Network {
     /// Whether an address is one of them.
-    pub fn has(&self, address: IpAddr) -> bool {
-        let differing = match (self.address, address) {
+    pub fn contains(&self, address: IpAddr) -> bool {
+        let common_bits = match (self.address, address) {
             (IpAddr::V4(own), IpAddr::V4(other)) => (own.to_bits() ^ other.to_bits()).leading_zeros(),
             (IpAddr::V6(own), IpAddr::V6(other)) => (own.to_bits() ^ other.to_bits()).leading_zeros(),
             _ => return false,
         };
-        differing >= self.bits
+        common_bits >= self.bits
     }
 
     fn read(text: &str) -> Option<Self> {
@@ -76,11 +76,11 @@ impl fmt::Display for Network {
 }
 
 /// What the rule is for, as metrics and errors name it.
-impl fmt::Display for Limit {
+impl fmt::Display for RateLimit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut words = Vec::new();
-        words.extend(self.users.shown().map(|user| format!("user={user}")));
-        words.extend(self.addresses.shown().map(|address| format!("address={address}")));
+        words.extend(self.users.to_toml().map(|user| format!("user={user}")));
+        words.extend(self.addresses.to_toml().map(|address| format!("address={address}")));
         if !self.prefix.is_empty() {
             words.push(format!("prefix={}", self.prefix.escape_ascii()));
         }
@@ -91,9 +91,9 @@ impl fmt::Display for Limit {
     }
 }
 
-impl<T: ToString> Whose<T> {
+impl<T: ToString> LimitScope<T> {
     /// As the file says it; `None` if it need not.
-    pub fn shown(&self) -> Option<String> {
+    pub fn to_toml(&self) -> Option<String> {
         match self {
             Self::All => None,
             Self::Each => Some(EACH.to_owned()),
@@ -111,12 +111,12 @@ impl<T: ToString> Whose<T> {
 }
 
 /// Reads all tables.
-pub(super) fn limits(value: toml::Value) -> Result<Vec<Limit>, String> {
+pub(super) fn limits(value: toml::Value) -> Result<Vec<RateLimit>, String> {
     let toml::Value::Array(tables) = value else { return Err("write limits as [[limit]]".to_owned()) };
     if tables.len() > LIMITS_MAX {
         return Err(format!("{} limits exceed the maximum of {LIMITS_MAX}", tables.len()));
     }
-    let mut limits: Vec<Limit> = Vec::new();
+    let mut limits: Vec<RateLimit> = Vec::new();
     for table in tables {
         let limit = limit(table)?;
         // Metrics tell them apart by this.
@@ -128,19 +128,22 @@ pub(super) fn limits(value: toml::Value) -> Result<Vec<Limit>, String> {
     Ok(limits)
 }
 
-fn limit(value: toml::Value) -> Result<Limit, String> {
+fn limit(value: toml::Value) -> Result<RateLimit, String> {
     let toml::Value::Table(mut table) = value else { return Err("write limits as [[limit]]".to_owned()) };
     let mut take = |name: &str| match table.remove(name) {
         None => Ok(None),
-        Some(value) => text_of(&value).map(Some).ok_or_else(|| format!("limit: {name} = {value}: expected one value")),
+        Some(value) => {
+            flag_syntax(&value).map(Some).ok_or_else(|| format!("limit: {name} = {value}: expected one value"))
+        }
     };
     let (user, address, prefix) = (take("user")?, take("address")?, take("prefix")?);
-    let (operations, bytes_a_second) = (take("operations")?, take("bytes")?);
+    let (operations, bytes_per_second) = (take("operations")?, take("bytes")?);
     let wrong = |name: &str, text: &Option<String>, expected: &str| {
         format!("limit: {name} = {:?}: expected {expected}", text.as_deref().unwrap_or_default())
     };
-    let users = Whose::read(user.clone(), |name| (!name.is_empty() && !name.contains([' ', ':'])).then(|| name.into()));
-    let addresses = Whose::read(address.clone(), Network::read);
+    let users =
+        LimitScope::read(user.clone(), |name| (!name.is_empty() && !name.contains([' ', ':'])).then(|| name.into()));
+    let addresses = LimitScope::read(address.clone(), Network::read);
     let is_prefix = |prefix: &String| (1..=KEY_BYTES_MAX).contains(&prefix.len()) && !prefix.contains(' ');
     if prefix.as_ref().is_some_and(|prefix| !is_prefix(prefix)) {
         return Err(wrong("prefix", &prefix, "a key prefix of 1 to 250 bytes without spaces"));
@@ -151,13 +154,13 @@ fn limit(value: toml::Value) -> Result<Limit, String> {
     };
     let number = |text: &str| text.parse().ok();
     let size = |text: &str| bytes(text, 1).ok();
-    let limit = Limit {
+    let limit = RateLimit {
         users: users.ok_or_else(|| wrong("user", &user, "the name of a user, or * for each"))?,
         addresses: addresses
             .ok_or_else(|| wrong("address", &address, "an address, a network such as 10.0.0.0/8, or *"))?,
         prefix: prefix.unwrap_or_default().into_bytes(),
         operations: rate("operations", operations, number, "a whole number above 0")?,
-        bytes: rate("bytes", bytes_a_second, size, "a size such as 512k, 64m or 2g")?,
+        bytes: rate("bytes", bytes_per_second, size, "a size such as 512k, 64m or 2g")?,
     };
     match table.keys().next() {
         Some(unknown) => Err(format!("limit {limit}: unknown key {unknown}")),
@@ -172,7 +175,7 @@ fn limit(value: toml::Value) -> Result<Limit, String> {
 mod tests {
     use super::*;
 
-    fn read(text: &str) -> Result<Vec<Limit>, String> {
+    fn read(text: &str) -> Result<Vec<RateLimit>, String> {
         let mut table = text.parse::<toml::Table>().expect("TOML");
         limits(table.remove("limit").expect("limits"))
     }
@@ -182,8 +185,8 @@ mod tests {
         let text = "[[limit]]\nuser = 'web'\nprefix = 'a:'\noperations = 500\n[[limit]]\naddress = '*'\nbytes = '10m'\n\
                     [[limit]]\naddress = '10.0.0.0/8'\nuser = '*'\noperations = '7'\nbytes = 9\n[[limit]]\nbytes = 1";
         let limits = read(text).expect("legal");
-        let shown: Vec<String> = limits.iter().map(ToString::to_string).collect();
-        assert_eq!(shown, ["user=web prefix=a:", "address=*", "user=* address=10.0.0.0/8", "all"]);
+        let to_toml: Vec<String> = limits.iter().map(ToString::to_string).collect();
+        assert_eq!(to_toml, ["user=web prefix=a:", "address=*", "user=* address=10.0.0.0/8", "all"]);
         let rates: Vec<_> = limits.iter().map(|limit| (limit.operations, limit.bytes)).collect();
         assert_eq!(rates, [(Some(500), None), (None, Some(10 << 20)), (Some(7), Some(9)), (None, Some(1))]);
     }
@@ -220,7 +223,7 @@ mod tests {
 
     #[test]
     fn a_network_has_the_addresses_that_begin_like_it() {
-        for (network, address, has) in [
+        for (network, address, contains) in [
             ("10.0.0.0/8", "10.255.0.1", true),
             ("10.0.0.0/8", "11.0.0.0", false),
             ("10.1.2.3", "10.1.2.3", true),
@@ -232,7 +235,7 @@ mod tests {
             ("::1", "::1", true),
         ] {
             let network = Network::read(network).expect("a network");
-            assert_eq!(network.has(address.parse().expect("an address")), has, "{network} {address}");
+            assert_eq!(network.contains(address.parse().expect("an address")), contains, "{network} {address}");
         }
     }
 }

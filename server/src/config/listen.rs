@@ -28,9 +28,9 @@ pub struct ListenAddress {
 pub enum ListenTls {
     /// What all have.
     #[default]
-    AsOthers,
+    Inherit,
     /// None of it.
-    Without,
+    Disabled,
     /// TLS, and clients are not asked for a certificate.
     Basic,
     /// TLS, and clients need a certificate.
@@ -38,11 +38,11 @@ pub enum ListenTls {
 }
 
 /// memcached's words for it, before an address.
-const TLS_WORDS: [(&str, ListenTls); 3] =
-    [("notls:", ListenTls::Without), ("btls:", ListenTls::Basic), ("mtls:", ListenTls::Mutual)];
+const TLS_TAGS: [(&str, ListenTls); 3] =
+    [("notls:", ListenTls::Disabled), ("btls:", ListenTls::Basic), ("mtls:", ListenTls::Mutual)];
 
 /// memcached's words for a listener's protocol, behind those for its TLS.
-const PROTOCOL_WORDS: [(&str, &str); 3] =
+const PROTOCOL_TAGS: [(&str, &str); 3] =
     [("proto[ascii]:", "ascii"), ("proto[binary]:", "binary"), ("proto[negotiating]:", "auto-negotiate")];
 
 /// The most places: each is a socket, and there are no hosts with more addresses than this to tell apart.
@@ -53,11 +53,11 @@ const PREFIX_BYTES_MAX: usize = 100;
 
 impl fmt::Display for ListenAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some((word, _)) = TLS_WORDS.iter().find(|(_, tls)| *tls == self.tls) {
-            f.write_str(word)?;
+        if let Some((tag, _)) = TLS_TAGS.iter().find(|(_, tls)| *tls == self.tls) {
+            f.write_str(tag)?;
         }
-        if let Some((word, _)) = PROTOCOL_WORDS.iter().find(|(_, protocol)| Some(*protocol) == self.protocol) {
-            f.write_str(word)?;
+        if let Some((tag, _)) = PROTOCOL_TAGS.iter().find(|(_, protocol)| Some(*protocol) == self.protocol) {
+            f.write_str(tag)?;
         }
         match self.port {
             Some(port) if self.host.contains(':') => write!(f, "[{}]:{port}", self.host)?,
@@ -81,9 +81,9 @@ pub(super) fn addresses(text: &str) -> Result<Vec<ListenAddress>, String> {
 
 fn address(text: &str) -> Result<ListenAddress, String> {
     let expected = || format!("expected ADDRESS[:PORT[/PREFIX]], not {text:?}");
-    let found = TLS_WORDS.iter().find_map(|&(word, tls)| Some((text.strip_prefix(word)?, tls)));
-    let (address, tls) = found.unwrap_or((text, ListenTls::AsOthers));
-    let found = PROTOCOL_WORDS.iter().find_map(|&(word, protocol)| Some((address.strip_prefix(word)?, Some(protocol))));
+    let found = TLS_TAGS.iter().find_map(|&(tag, tls)| Some((text.strip_prefix(tag)?, tls)));
+    let (address, tls) = found.unwrap_or((text, ListenTls::Inherit));
+    let found = PROTOCOL_TAGS.iter().find_map(|&(tag, protocol)| Some((address.strip_prefix(tag)?, Some(protocol))));
     let (address, protocol) = found.unwrap_or((address, None));
     // No host has a slash, and a prefix may have any sign behind it.
     let (text, prefix) = address.split_once('/').map_or((address, None), |(text, prefix)| (text, Some(prefix)));

@@ -6,25 +6,27 @@
 
 use std::path::PathBuf;
 
-use super::layers::{File, Given, Source, is_service_link, merge, parse_file, process_environment, text_of};
-use super::options::{CHOICES, Choice};
+use super::layers::{
+    ConfigFile, ProvidedValue, ValueSourceKind, flag_syntax, is_service_link, merge, parse_file, process_environment,
+};
+use super::options::{OPTIONS, OptionSpec};
 use super::{Config, ConfigError, Repeated, SystemUser, join};
 
 /// One option of `memring serve` as memcached's arguments mean it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Meant {
+pub struct TranslatedOption {
     /// Its name: the flag without dashes.
     pub option: &'static str,
     /// Its value.
     pub value: String,
     /// memcached's argument: how an error names it.
-    pub written: String,
+    pub argument: String,
 }
 
 /// The file of those who may log in by SASL, where memcached has it.
-pub fn sasl_users() -> Option<Meant> {
+pub fn sasl_users() -> Option<TranslatedOption> {
     let value = process_environment(SASL_USERS).filter(|file| !file.is_empty())?;
-    Some(Meant { option: "auth-file", written: format!("{SASL_USERS}={value}"), value })
+    Some(TranslatedOption { option: "auth-file", argument: format!("{SASL_USERS}={value}"), value })
 }
 
 /// memcached's own variable.
@@ -36,43 +38,46 @@ const DEFAULTS: [(&str, &str); 4] =
 
 /// What holds for a node that joins nobody: several on one host must not collide, as memcached's do not, and nothing but
 /// the client port is open to others.
-const DEFAULTS_ALONE: [(&str, &str); 4] =
+const STANDALONE_DEFAULTS: [(&str, &str); 4] =
     [("replicas", "1"), ("peer-listen", "127.0.0.1"), ("peer-port", "0"), ("admin-port", "0")];
 
 /// The config that memcached's arguments, this process's environment and the file that it names say. `all_addresses`
 /// is what `listen` is by default.
 pub fn from_memcached(
-    meant: &[Meant],
+    translated: &[TranslatedOption],
     all_addresses: &str,
     pid_file: Option<PathBuf>,
     user: Option<SystemUser>,
-    repeated: Repeated,
+    compat: Repeated,
 ) -> Result<Config, ConfigError> {
-    let file = File::open(None)?;
-    let config = over_defaults(meant, all_addresses, user, &process_environment, file.as_ref())?;
+    let file = ConfigFile::open(None)?;
+    let config = merge_with_defaults(translated, all_addresses, user, &process_environment, file.as_ref())?;
     // Earlier releases took the file's name, and made none.
-    Ok(Config { pid_file, repeated, disks_may_fail: true, ..config })
+    Ok(Config { pid_file, compat, disks_may_fail: true, ..config })
 }
 
-fn over_defaults(
-    meant: &[Meant],
+fn merge_with_defaults(
+    translated: &[TranslatedOption],
     all_addresses: &str,
     user: Option<SystemUser>,
     environment: &dyn Fn(&str) -> Option<String>,
-    file: Option<&File>,
+    file: Option<&ConfigFile>,
 ) -> Result<Config, ConfigError> {
     // Leaving one out in silence could leave the context open that it was to close.
-    if let Some(Meant { option, written, .. }) = meant.iter().find(|meant| !is_option(meant.option)) {
-        return Err(ConfigError(format!("{written}: there is no --{option}")));
+    if let Some(TranslatedOption { option, argument, .. }) =
+        translated.iter().find(|translated| !is_option(translated.option))
+    {
+        return Err(ConfigError(format!("{argument}: there is no --{option}")));
     }
-    let flags = |choice: &Choice| {
-        let Meant { value, written, .. } = meant.iter().find(|meant| meant.option == choice.name)?.clone();
-        Some(Given { source: Source::Memcached(written), name: choice.name, text: value })
+    let flags = |spec: &OptionSpec| {
+        let TranslatedOption { value, argument, .. } =
+            translated.iter().find(|translated| translated.option == spec.name)?.clone();
+        Some(ProvidedValue { source: ValueSourceKind::Memcached(argument), name: spec.name, text: value })
     };
     let mut defaults = vec![("listen", all_addresses)];
     defaults.extend(DEFAULTS);
-    if !joins(environment, file)? {
-        defaults.extend(DEFAULTS_ALONE);
+    if !has_join_targets(environment, file)? {
+        defaults.extend(STANDALONE_DEFAULTS);
     }
     let security = super::SecurityOptions { tls_ca_is_optional: true, ..Default::default() };
     merge(Config { user, security, ..Config::default() }, &flags, environment, file, &defaults)
@@ -80,13 +85,16 @@ fn over_defaults(
 }
 
 fn is_option(name: &str) -> bool {
-    CHOICES.iter().any(|choice| choice.name == name)
+    OPTIONS.iter().any(|spec| spec.name == name)
 }
 
 /// Whether the environment, or else the file, names nodes to join: memcached's arguments cannot.
-fn joins(environment: &dyn Fn(&str) -> Option<String>, file: Option<&File>) -> Result<bool, ConfigError> {
+fn has_join_targets(
+    environment: &dyn Fn(&str) -> Option<String>,
+    file: Option<&ConfigFile>,
+) -> Result<bool, ConfigError> {
     let in_file = match file {
-        Some(file) => parse_file(file)?.get("join").and_then(text_of),
+        Some(file) => parse_file(file)?.get("join").and_then(flag_syntax),
         None => None,
     };
     let text = environment("MEMRING_JOIN").filter(|text| !is_service_link(text)).or(in_file).unwrap_or_default();
@@ -98,15 +106,24 @@ fn joins(environment: &dyn Fn(&str) -> Option<String>, file: Option<&File>) -> R
 mod tests {
     use super::*;
 
-    fn check(meant: &[(&'static str, &str, &str)], variables: &[(&str, &str)], file: &str) -> Result<Config, String> {
-        let meant: Vec<Meant> = meant
+    fn check(
+        translated: &[(&'static str, &str, &str)],
+        variables: &[(&str, &str)],
+        file: &str,
+    ) -> Result<Config, String> {
+        let translated: Vec<TranslatedOption> = translated
             .iter()
-            .map(|&(option, value, written)| Meant { option, value: value.to_owned(), written: written.to_owned() })
+            .map(|&(option, value, argument)| TranslatedOption {
+                option,
+                value: value.to_owned(),
+                argument: argument.to_owned(),
+            })
             .collect();
         let environment =
             |variable: &str| variables.iter().find(|(known, _)| *known == variable).map(|(_, text)| (*text).to_owned());
-        let file = File { path: "memring.toml".to_owned(), text: file.to_owned() };
-        over_defaults(&meant, "0.0.0.0,::", None, &environment, Some(&file)).map_err(|error| error.to_string())
+        let file = ConfigFile { path: "memring.toml".to_owned(), text: file.to_owned() };
+        merge_with_defaults(&translated, "0.0.0.0,::", None, &environment, Some(&file))
+            .map_err(|error| error.to_string())
     }
 
     #[test]
@@ -117,7 +134,7 @@ mod tests {
         assert_eq!((config.peer_port, config.admin_port, config.peer_host()), (0, 0, "127.0.0.1"));
         let listen: Vec<String> = config.listen.iter().map(ToString::to_string).collect();
         assert_eq!(listen, ["0.0.0.0", "::"]);
-        for (name, _) in DEFAULTS.iter().chain(&DEFAULTS_ALONE) {
+        for (name, _) in DEFAULTS.iter().chain(&STANDALONE_DEFAULTS) {
             assert!(is_option(name), "{name}");
         }
     }
@@ -152,14 +169,14 @@ mod tests {
         let argument: &[_] = &[("memory-limit", "1", "-m 1")];
         let variable: &[_] = &[("MEMRING_MEMORY_LIMIT", "2")];
         let small = "max-item-size = 1024\n";
-        for (meant, variables, file, megabytes) in [
+        for (translated, variables, file, megabytes) in [
             (argument, variable, "memory-limit = 3", 1),
             (&[][..], variable, "memory-limit = 3", 2),
             (&[][..], &[][..], "memory-limit = 3", 3),
             (&[][..], &[][..], "", 64),
         ] {
-            let config = check(meant, variables, &[small, file].concat()).expect("legal");
-            assert_eq!(config.memory_limit_bytes, megabytes << 20, "{meant:?} {variables:?} {file}");
+            let config = check(translated, variables, &[small, file].concat()).expect("legal");
+            assert_eq!(config.memory_limit_bytes, megabytes << 20, "{translated:?} {variables:?} {file}");
         }
         let joined = check(&[], &[("MEMRING_JOIN", "a"), ("MEMRING_PEER_PORT", "7"), ("MEMRING_NAME", "n")], "");
         let joined = joined.expect("legal");
@@ -168,7 +185,7 @@ mod tests {
 
     #[test]
     fn an_error_names_the_argument_as_it_was_written() {
-        for (meant, variables, error) in [
+        for (translated, variables, error) in [
             (
                 &[("conn-limit", "2000000", "-c 2000000")][..],
                 &[][..],
@@ -183,7 +200,7 @@ mod tests {
             (&[("no-such", "true", "-q")][..], &[][..], "-q: there is no --no-such"),
             (&[][..], &[("MEMRING_WRITE", "2")][..], "MEMRING_WRITE=2: more than --replicas 1"),
         ] {
-            assert_eq!(check(meant, variables, "").map(|_| ()), Err(error.to_owned()));
+            assert_eq!(check(translated, variables, "").map(|_| ()), Err(error.to_owned()));
         }
     }
 }

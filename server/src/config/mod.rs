@@ -25,13 +25,13 @@ mod limits;
 mod listen;
 mod memcached;
 mod namespaces;
-mod nearest;
 mod options;
 mod otlp;
 mod receiver;
 mod reread;
 mod security;
 mod settings;
+mod suggestion;
 mod units;
 mod user;
 mod variables;
@@ -45,21 +45,21 @@ use memring_protocol::level::Level;
 use memring_protocol::ring::NodeName;
 use memring_tls::Verify;
 
-pub(crate) use self::accounts::Proof;
+pub(crate) use self::accounts::Credential;
 pub use self::accounts::{Accounts, Rights, Role};
-pub use self::disks::{DISK_BYTES, DiskFile};
-pub use self::effective::{Effective, EffectiveOption, Origin, effective};
-pub use self::join::{Advertised, JoinTarget};
-pub use self::layers::{command, config_file_argument, from_arguments, given_flags};
-pub use self::limits::{Limit, Network, Whose};
+pub use self::disks::{DISK_BYTES, DiskSpec};
+pub use self::effective::{EffectiveConfig, EffectiveOption, ValueOrigin, effective};
+pub use self::join::{AdvertisedAddresses, JoinTarget};
+pub use self::layers::{command, config_file_argument, forwarded_flags, from_arguments};
+pub use self::limits::{LimitScope, Network, RateLimit};
 pub use self::listen::{ListenAddress, ListenTls};
-pub use self::memcached::{Meant, from_memcached, sasl_users};
+pub use self::memcached::{TranslatedOption, from_memcached, sasl_users};
 pub(crate) use self::namespaces::check as check_shares;
 pub use self::options::THREADS_MAX;
 pub use self::otlp::{Otlp, TraceExport};
 pub use self::receiver::TraceReceiver;
-pub use self::reread::Sources;
-pub(crate) use self::reread::{Change, Reread, reread};
+pub use self::reread::ConfigSources;
+pub(crate) use self::reread::{Reread, SettingChange, reread};
 pub use self::security::SecurityOptions;
 pub use self::settings::BoundAddresses;
 pub use self::units::{bytes, duration};
@@ -122,7 +122,7 @@ pub struct Config {
     /// For HTTP.
     pub admin_port: u16,
     /// Where the other nodes reach it.
-    pub advertise: Advertised,
+    pub advertise: AdvertisedAddresses,
     /// Whom to join.
     pub join: Vec<JoinTarget>,
     /// How many joiners must see each other before one founds a ring.
@@ -156,7 +156,7 @@ pub struct Config {
     /// Bytes a second that each home is given of what it has missed.
     pub hint_rate_bytes: u64,
     /// Files for values that memory has no room for.
-    pub disks: Vec<DiskFile>,
+    pub disks: Vec<DiskSpec>,
     /// Whether to go on without such a file that cannot be used.
     pub disks_may_fail: bool,
     /// The smallest value that goes there.
@@ -170,11 +170,11 @@ pub struct Config {
     /// The file that some of it came from.
     pub file: Option<String>,
     /// Where each value came from, for a reload.
-    pub sources: Sources,
+    pub sources: ConfigSources,
     /// Levels and shares of the memory by key prefix.
     pub namespaces: Vec<Namespace>,
     /// Rate limits.
-    pub limits: Vec<Limit>,
+    pub limits: Vec<RateLimit>,
     /// Whether to measure how long clients wait.
     pub metrics: bool,
     /// `--traces-to`.
@@ -186,17 +186,17 @@ pub struct Config {
     /// Whether profiles of the processor can be taken.
     pub profiling: bool,
     /// How to wait for clients.
-    pub io: Io,
+    pub io: IoBackend,
     /// How much to log.
     pub verbosity: u8,
     /// Whether only warnings and errors are logged: nobody reads the log.
-    pub only_warns: bool,
+    pub warnings_only: bool,
     /// How to log.
     pub log_format: LogFormat,
     /// Whether to stop when stdin ends: so that the nodes of `memring cluster` never outlive it.
     pub until_stdin_closes: bool,
     /// What of memcached's arguments is repeated to those who ask; its backlog holds.
-    pub repeated: Repeated,
+    pub compat: Repeated,
     /// Where the process id is kept while the node serves.
     pub pid_file: Option<PathBuf>,
     /// Whom the process changes to, once it has read its certificates.
@@ -214,7 +214,7 @@ pub struct AuthFile {
 
 /// How a worker waits for its clients, and receives and sends for them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Io {
+pub enum IoBackend {
     /// By io_uring if the system allows it, else by epoll.
     Auto,
     /// By epoll.
@@ -239,7 +239,7 @@ pub struct ConfigError(pub String);
 
 fn loopback() -> ListenAddress {
     let host = "127.0.0.1".to_owned();
-    ListenAddress { host, port: None, tls: ListenTls::AsOthers, protocol: None, prefix: String::new() }
+    ListenAddress { host, port: None, tls: ListenTls::Inherit, protocol: None, prefix: String::new() }
 }
 
 impl Default for Config {
@@ -271,7 +271,7 @@ impl Default for Config {
             peer_listen: None,
             peer_port: DEFAULT_PEER_PORT,
             admin_port: 11_213,
-            advertise: Advertised::default(),
+            advertise: AdvertisedAddresses::default(),
             join: Vec::new(),
             expect: None,
             nodes_total: None,
@@ -295,7 +295,7 @@ impl Default for Config {
             rejoin_empty: false,
             cluster_name: "memring".to_owned(),
             file: None,
-            sources: Sources::default(),
+            sources: ConfigSources::default(),
             namespaces: Vec::new(),
             limits: Vec::new(),
             metrics: true,
@@ -304,11 +304,11 @@ impl Default for Config {
             traces_ratio: 0.001,
             profiling: false,
             verbosity: 0,
-            only_warns: false,
-            io: Io::Auto,
+            warnings_only: false,
+            io: IoBackend::Auto,
             log_format: LogFormat::Text,
             until_stdin_closes: false,
-            repeated: Repeated::default(),
+            compat: Repeated::default(),
             pid_file: None,
             user: None,
         }
@@ -339,8 +339,8 @@ impl Config {
     pub(crate) fn refuses_all_clients(&self, tls: ListenTls) -> bool {
         let needs_certificate = match tls {
             ListenTls::Mutual => true,
-            ListenTls::AsOthers => self.security.tls_verify == Verify::Require,
-            ListenTls::Without | ListenTls::Basic => false,
+            ListenTls::Inherit => self.security.tls_verify == Verify::Require,
+            ListenTls::Disabled | ListenTls::Basic => false,
         };
         needs_certificate && self.security.tls_ca.is_none()
     }

@@ -6,7 +6,7 @@ use memring_engine::state::{MemoryPortion, Namespace};
 use memring_protocol::key::KEY_BYTES_MAX;
 use memring_protocol::level::Level;
 
-use super::layers::text_of;
+use super::layers::flag_syntax;
 use super::units::bytes;
 
 /// The most namespaces: each request's key is compared with them.
@@ -25,7 +25,7 @@ fn namespace(value: toml::Value) -> Result<Namespace, String> {
     let mut take = |name: &str| match table.remove(name) {
         None => Ok(None),
         Some(value) => {
-            text_of(&value).map(Some).ok_or_else(|| format!("namespace: {name} = {value}: expected one value"))
+            flag_syntax(&value).map(Some).ok_or_else(|| format!("namespace: {name} = {value}: expected one value"))
         }
     };
     let prefix = take("prefix")?.ok_or("namespace: the prefix is missing")?;

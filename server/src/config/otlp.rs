@@ -100,8 +100,8 @@ fn export(
     let headers = find("HEADERS").map(|found| headers(&found.value).map_err(|why| found.error(&why))).transpose()?;
     let path = |suffix| find(suffix).map(|found| PathBuf::from(found.value));
     // A key may be in the file of its certificate.
-    let own = path("CLIENT_CERTIFICATE").map(|cert| (cert.clone(), path("CLIENT_KEY").unwrap_or(cert)));
-    let tls = ClientFiles { ca: path("CERTIFICATE"), own };
+    let identity = path("CLIENT_CERTIFICATE").map(|cert| (cert.clone(), path("CLIENT_KEY").unwrap_or(cert)));
+    let tls = ClientFiles { ca: path("CERTIFICATE"), own: identity };
     let timeout = find("TIMEOUT").map_or(DEFAULT_TIMEOUT, |found| match found.value.parse() {
         Ok(0) => TIMEOUT_MAX,
         Ok(milliseconds) => Duration::from_millis(milliseconds).min(TIMEOUT_MAX),
@@ -124,8 +124,8 @@ fn export(
 fn receiver(environment: Environment<'_>) -> Result<Option<TraceReceiver>, String> {
     let lowercase = |name| environment(name).unwrap_or_default().to_ascii_lowercase();
     let exporters = lowercase("OTEL_TRACES_EXPORTER");
-    let is_wanted = exporters.is_empty() || exporters.split(',').any(|exporter| exporter.trim() == "otlp");
-    let is_on = is_wanted && lowercase("OTEL_SDK_DISABLED") != "true";
+    let is_selected = exporters.is_empty() || exporters.split(',').any(|exporter| exporter.trim() == "otlp");
+    let is_on = is_selected && lowercase("OTEL_SDK_DISABLED") != "true";
     let Some(found) = Variable::find(environment, "ENDPOINT").filter(|_| is_on) else { return Ok(None) };
     if let Some(protocol) = Variable::find(environment, "PROTOCOL")
         && !protocol.value.eq_ignore_ascii_case("http/protobuf")

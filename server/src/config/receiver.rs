@@ -51,8 +51,8 @@ impl fmt::Display for TraceReceiver {
 
 /// The value of `--traces-to`.
 pub(super) fn receiver(text: &str) -> Result<TraceReceiver, String> {
-    let whole = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
-    let mut receiver = parse(&whole, OTLP_PORT)?;
+    let url = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
+    let mut receiver = parse(&url, OTLP_PORT)?;
     if receiver.path == "/" {
         DEFAULT_PATH.clone_into(&mut receiver.path);
     }

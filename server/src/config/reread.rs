@@ -3,8 +3,11 @@
 //! Unchanged options are not validated again: some name files that only root could read before the node changed its user.
 //! Must not know how a change is applied.
 
-use super::layers::{File, Given, Givens, Source, parse_file, refuse_unknown_keys, take_tables, value_in_file};
-use super::options::{CHOICES, Choice, Takes};
+use super::layers::{
+    ConfigFile, ProvidedValue, ProvidedValues, ValueSourceKind, parse_file, refuse_unknown_keys, take_tables,
+    value_in_file,
+};
+use super::options::{Arity, OPTIONS, OptionSpec};
 use super::{Config, ConfigError, check};
 
 /// The options that a running node can change.
@@ -12,8 +15,8 @@ const LIVE_OPTIONS: [&str; 5] = ["memory-limit", "read", "write", "unmet", "slop
 
 /// Where the values of a configuration came from.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Sources {
-    pub(super) givens: Givens,
+pub struct ConfigSources {
+    pub(super) provided: ProvidedValues,
     /// The whole file, with the values that flags and variables override.
     pub(super) file: toml::Table,
     /// Defaults that replace those of the table of options.
@@ -28,12 +31,12 @@ pub(crate) struct Reread {
     /// Whether the memory limit is only a default.
     pub(crate) is_memory_limit_default: bool,
     /// Changes that cannot have an effect on this process, each with the reason.
-    pub(crate) ignored: Vec<(Change, String)>,
+    pub(crate) ignored: Vec<(SettingChange, String)>,
 }
 
 /// A setting with its old and new value, as the log shows them.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Change {
+pub(crate) struct SettingChange {
     pub(crate) name: String,
     pub(crate) from: String,
     pub(crate) to: String,
@@ -45,24 +48,26 @@ pub(crate) fn reread(started: &Config, path: &str) -> Result<Reread, ConfigError
     if std::fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
         return Err(ConfigError(format!("--config {path}: not a regular file")));
     }
-    compare(started, &File::read(path.to_owned())?)
+    compare(started, &ConfigFile::read(path.to_owned())?)
 }
 
-fn compare(started: &Config, file: &File) -> Result<Reread, ConfigError> {
+fn compare(started: &Config, file: &ConfigFile) -> Result<Reread, ConfigError> {
     let sources = &started.sources;
     let mut table = parse_file(file)?;
     let mut config = Config { read: None, write: None, ..started.clone() };
     take_tables(&mut config, file, &mut table)?;
-    let (mut givens, mut ignored) = (Givens::new(), Vec::new());
-    for choice in CHOICES {
-        let name = choice.name;
+    let (mut provided, mut ignored) = (ProvidedValues::new(), Vec::new());
+    for spec in OPTIONS {
+        let name = spec.name;
         let old = sources.file.get(name).and_then(|value| value_in_file(file, name, value).ok());
         let new = table.remove(name).map(|value| value_in_file(file, name, &value)).transpose()?;
-        let overriding = sources.givens.get(name).filter(|given| !matches!(given.source, Source::File(_)));
-        let default = sources.default_of(choice);
-        let text = |given: &Option<Given>| given.as_ref().map(|given| given.text.clone());
-        let shown = |given: &Option<Given>| text(given).or(default.map(str::to_owned)).unwrap_or("(default)".into());
-        let change = Change { name: name.to_owned(), from: shown(&old), to: shown(&new) };
+        let overriding =
+            sources.provided.get(name).filter(|given| !matches!(given.source, ValueSourceKind::ConfigFile(_)));
+        let default = sources.default_of(spec);
+        let text = |given: &Option<ProvidedValue>| given.as_ref().map(|given| given.text.clone());
+        let display =
+            |given: &Option<ProvidedValue>| text(given).or(default.map(str::to_owned)).unwrap_or("(default)".into());
+        let change = SettingChange { name: name.to_owned(), from: display(&old), to: display(&new) };
         let is_edited = text(&old) != text(&new);
         if let (Some(overriding), Some(new)) = (overriding, &new)
             && is_edited
@@ -72,41 +77,46 @@ fn compare(started: &Config, file: &File) -> Result<Reread, ConfigError> {
         }
         let given = overriding.cloned().or(new);
         if LIVE_OPTIONS.contains(&name) {
-            set(&mut config, choice, given.as_ref(), default)?;
+            set(&mut config, spec, given.as_ref(), default)?;
         } else if is_edited && overriding.is_none() {
             let before = config.clone();
-            set(&mut config, choice, given.as_ref(), default)?;
+            set(&mut config, spec, given.as_ref(), default)?;
             // Another spelling of the same value is no change.
             if config != before || (given.is_none() && default.is_none()) {
                 ignored.push((change, "it needs a restart".to_owned()));
             }
         }
-        givens.extend(given.map(|given| (name, given)));
+        provided.extend(given.map(|given| (name, given)));
     }
     refuse_unknown_keys(file, &table)?;
-    check::check_values(&config, &givens)?;
-    Ok(Reread { config, is_memory_limit_default: !givens.contains_key("memory-limit"), ignored })
+    check::check_values(&config, &provided)?;
+    Ok(Reread { config, is_memory_limit_default: !provided.contains_key("memory-limit"), ignored })
 }
 
-fn set(config: &mut Config, choice: &Choice, given: Option<&Given>, default: Option<&str>) -> Result<(), ConfigError> {
+fn set(
+    config: &mut Config,
+    spec: &OptionSpec,
+    given: Option<&ProvidedValue>,
+    default: Option<&str>,
+) -> Result<(), ConfigError> {
     match (given, default) {
-        (Some(given), _) => (choice.set)(config, &given.text).map_err(|why| ConfigError(format!("{given}: {why}"))),
+        (Some(given), _) => (spec.set)(config, &given.text).map_err(|why| ConfigError(format!("{given}: {why}"))),
         (None, Some(text)) => {
-            (choice.set)(config, text).map_err(|why| ConfigError(format!("--{} {text}: {why}", choice.name)))
+            (spec.set)(config, text).map_err(|why| ConfigError(format!("--{} {text}: {why}", spec.name)))
         }
         (None, None) => Ok(()),
     }
 }
 
-impl Sources {
+impl ConfigSources {
     /// `None` if the option has no default, or one that depends on other things.
-    fn default_of(&self, choice: &Choice) -> Option<&str> {
-        let replaced = self.defaults.iter().find(|(name, _)| name == choice.name);
-        replaced.map(|(_, value)| value.as_str()).or(match choice.takes {
-            Takes::Nothing => Some("false"),
-            Takes::Count => Some("0"),
-            Takes::Value(_) | Takes::Values(_) => {
-                Some(choice.default).filter(|text| !text.is_empty() && !text.contains(' '))
+    fn default_of(&self, spec: &OptionSpec) -> Option<&str> {
+        let replaced = self.defaults.iter().find(|(name, _)| name == spec.name);
+        replaced.map(|(_, value)| value.as_str()).or(match spec.takes {
+            Arity::Switch => Some("false"),
+            Arity::Count => Some("0"),
+            Arity::Value(_) | Arity::Values(_) => {
+                Some(spec.default).filter(|text| !text.is_empty() && !text.contains(' '))
             }
         })
     }
@@ -119,7 +129,7 @@ mod tests {
 
     /// Starts with one file and these variables, and reads another file.
     fn edit(variables: &[(&str, &str)], old: &str, new: &str) -> Result<Reread, ConfigError> {
-        let file = |text: &str| File { path: "m.toml".to_owned(), text: text.to_owned() };
+        let file = |text: &str| ConfigFile { path: "m.toml".to_owned(), text: text.to_owned() };
         let environment = |name: &str| variables.iter().find(|(key, _)| *key == name).map(|(_, text)| (*text).into());
         let merged = merge(Config::default(), &|_| None, &environment, Some(&file(old)), &[("threads", "4")]);
         compare(&merged.expect("a valid file").0, &file(new))
@@ -127,7 +137,7 @@ mod tests {
 
     fn ignored(variables: &[(&str, &str)], old: &str, new: &str) -> Vec<String> {
         let ignored = edit(variables, old, new).expect("a valid file").ignored.into_iter();
-        ignored.map(|(Change { name, from, to }, reason)| format!("{name} {from} {to}: {reason}")).collect()
+        ignored.map(|(SettingChange { name, from, to }, reason)| format!("{name} {from} {to}: {reason}")).collect()
     }
 
     #[test]

@@ -5,7 +5,9 @@
 use std::path::{Path, PathBuf};
 
 use memring_engine::state::TlsSettings;
-use memring_tls::{Keyring, MinVersion, PeerConfigs, PeerNames, ServerFiles, TlsError, Verify, server_config, text_of};
+use memring_tls::{
+    Keyring, MinVersion, PeerConfigs, PeerNames, ServerFiles, TlsError, Verify, read_text, server_config,
+};
 
 /// What `--tls-…`, `--peer-…`, `--gossip-keys` and `--admin-token-file` say.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -120,30 +122,30 @@ impl SecurityOptions {
         if let Some((.., why)) = missing.into_iter().find(|&(is_given, is_missing, _)| is_given && is_missing) {
             return Err(why.to_owned());
         }
-        let named = |error: TlsError| self.named(&error);
+        let describe = |error: TlsError| self.describe(&error);
         if let Some(files) = self.clients() {
-            server_config(&files, self.tls_verify, self.tls_min_version).map_err(named)?;
+            server_config(&files, self.tls_verify, self.tls_min_version).map_err(describe)?;
         }
         if let Some(path) = &self.gossip_keys {
-            Keyring::read(path).map_err(named)?;
+            Keyring::read(path).map_err(describe)?;
             PeerNames::new(cluster).map_err(|error| format!("--cluster-name {cluster}: {error}"))?;
         }
-        self.token().map(drop).map_err(named)
+        self.token().map(drop).map_err(describe)
     }
 
     /// Reads what a node of this name talks to others with.
     pub fn read_peers(&self, cluster: &str, node: &str) -> Result<Option<(PeerConfigs, Keyring)>, String> {
         let (Some([cert, key, ca]), Some(keys)) = (self.peers(), &self.gossip_keys) else { return Ok(None) };
-        let names = PeerNames::new(cluster).map_err(|error| self.named(&error))?;
-        let configs = PeerConfigs::read(cert, key, ca, names, node).map_err(|error| self.named(&error))?;
-        Ok(Some((configs, Keyring::read(keys).map_err(|error| self.named(&error))?)))
+        let names = PeerNames::new(cluster).map_err(|error| self.describe(&error))?;
+        let configs = PeerConfigs::read(cert, key, ca, names, node).map_err(|error| self.describe(&error))?;
+        Ok(Some((configs, Keyring::read(keys).map_err(|error| self.describe(&error))?)))
     }
 
     /// Reads the token of the admin port: the first line of its file.
     pub fn token(&self) -> Result<Option<String>, TlsError> {
         let Some(path) = &self.admin_token_file else { return Ok(None) };
         let wrong = |why: &str| TlsError::File { path: path.clone(), why: why.to_owned() };
-        let text = String::from_utf8(text_of(path)?).map_err(|_| wrong("not text"))?;
+        let text = String::from_utf8(read_text(path)?).map_err(|_| wrong("not text"))?;
         let token = text.trim();
         if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(wrong("expected one line of visible ASCII characters without spaces"));
@@ -155,7 +157,7 @@ impl SecurityOptions {
     }
 
     /// An error about a file with the option that names it.
-    pub fn named(&self, error: &TlsError) -> String {
+    pub fn describe(&self, error: &TlsError) -> String {
         match error {
             TlsError::File { path, .. } => match self.files().find(|(_, file)| file == path) {
                 Some((option, _)) => format!("--{option} {error}"),

@@ -41,19 +41,19 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 /// A weight, in hundredths: a decimal from 0.01 to 100.
 pub(super) fn weight(text: &str) -> Result<u32, String> {
     let expected = || "expected a weight from 0.01 to 100, such as 1 or 0.5".to_owned();
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
+    let (integer, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let all_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-    if !all_digits(whole) || !all_digits(fraction) || fraction.len() > 2 {
+    if !all_digits(integer) || !all_digits(fraction) || fraction.len() > 2 {
         return Err(expected());
     }
     let hundredths = if fraction.len() == 1 { 10 } else { 1 };
     let fraction = fraction.parse::<u32>().map_err(|_| expected())? * hundredths;
-    let weight = whole.parse::<u32>().ok().and_then(|whole| whole.checked_mul(100)?.checked_add(fraction));
+    let weight = integer.parse::<u32>().ok().and_then(|integer| integer.checked_mul(100)?.checked_add(fraction));
     weight.filter(|weight| (1..=10_000).contains(weight)).ok_or_else(expected)
 }
 
 /// A truth, for the environment and the file; a flag is true by being there.
-pub(super) fn truth(text: &str) -> Result<bool, String> {
+pub(super) fn boolean(text: &str) -> Result<bool, String> {
     match text {
         "true" | "1" | "yes" | "on" => Ok(true),
         "false" | "0" | "no" | "off" | "" => Ok(false),

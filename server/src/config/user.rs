@@ -16,7 +16,7 @@ pub struct SystemUser {
 impl SystemUser {
     /// The user of this name or number. `None` unless the process is root: memcached then ignores `-u`, and charts rely on
     /// that.
-    pub fn to_become(name: &str) -> Result<Option<Self>, String> {
+    pub fn lookup(name: &str) -> Result<Option<Self>, String> {
         if name.is_empty() || !(unistd::getuid().is_root() || unistd::geteuid().is_root()) {
             return Ok(None);
         }
@@ -36,7 +36,7 @@ impl SystemUser {
     }
 
     /// Changes all threads to this user for good, without supplementary groups.
-    pub(crate) fn assume(&self) -> Result<(), String> {
+    pub(crate) fn drop_privileges(&self) -> Result<(), String> {
         if self.is_root() {
             return Ok(());
         }
@@ -58,18 +58,18 @@ impl SystemUser {
 
     /// Looks at files as this user, and changes back. A root without `CAP_DAC_OVERRIDE`, as in Debian's unit of memcached,
     /// cannot open the user's files.
-    pub(super) fn impersonate<T>(&self, look: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+    pub(super) fn impersonate<T>(&self, action: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
         if self.is_root() {
-            return look();
+            return action();
         }
         let failed = |error: Errno| format!("cannot act as the user {}: {error}", self.name);
         let (uids, gids) = (unistd::getresuid().map_err(failed)?, unistd::getresgid().map_err(failed)?);
         unistd::setresgid(self.gid, self.gid, gids.saved).map_err(failed)?;
         let changed = unistd::setresuid(self.uid, self.uid, Uid::from_raw(0));
-        let outcome = changed.map_err(failed).and_then(|()| look());
+        let result = changed.map_err(failed).and_then(|()| action());
         unistd::setresuid(uids.real, uids.effective, uids.saved).map_err(failed)?;
         unistd::setresgid(gids.real, gids.effective, gids.saved).map_err(failed)?;
-        outcome
+        result
     }
 
     fn is_root(&self) -> bool {

@@ -3,14 +3,14 @@
 //! Must not know what the others mean.
 
 use super::layers::{is_service_link, variable};
-use super::nearest::nearest;
-use super::options::CHOICES;
+use super::options::OPTIONS;
+use super::suggestion::nearest;
 
 /// What all of ours begin with.
 const PREFIX: &str = "MEMRING_";
 
 /// What is no option of `serve`: those of other commands, and one that a process in the background is told.
-const OTHERS: [&str; 11] = [
+const NON_OPTIONS: [&str; 11] = [
     "CONFIG",
     "STATEFULSET",
     "SERVER",
@@ -37,12 +37,13 @@ pub fn unknown_variables() -> Vec<String> {
 }
 
 fn unknown(variables: impl Iterator<Item = (String, String)>) -> Vec<String> {
-    let known: Vec<String> = CHOICES.iter().map(|choice| variable(choice.name)).collect();
+    let known: Vec<String> = OPTIONS.iter().map(|spec| variable(spec.name)).collect();
     let is_known = |name: &str| {
-        known.iter().any(|known| known == name) || name.strip_prefix(PREFIX).is_some_and(|rest| OTHERS.contains(&rest))
+        known.iter().any(|known| known == name)
+            || name.strip_prefix(PREFIX).is_some_and(|rest| NON_OPTIONS.contains(&rest))
     };
     let mut names: Vec<String> = variables
-        .filter(|(name, value)| name.starts_with(PREFIX) && !is_known(name) && !is_of_service(name, value))
+        .filter(|(name, value)| name.starts_with(PREFIX) && !is_known(name) && !is_service_variable(name, value))
         .map(|(name, _)| name)
         .collect();
     names.sort_unstable();
@@ -57,7 +58,7 @@ fn unknown(variables: impl Iterator<Item = (String, String)>) -> Vec<String> {
 }
 
 /// What Kubernetes tells every container of a service whose name begins with memring.
-fn is_of_service(name: &str, value: &str) -> bool {
+fn is_service_variable(name: &str, value: &str) -> bool {
     let is_of_port = |rest: &str| {
         let rest = rest.trim_start_matches(|letter: char| letter.is_ascii_digit());
         ["_TCP", "_UDP", "_SCTP"].iter().any(|protocol| rest.starts_with(protocol))

@@ -43,14 +43,18 @@ impl Ahead {
     }
 
     /// The token of a key. With it the next few are looked for, by `look`, unless they have been.
-    pub(super) fn token(&self, PrefetchIndex(index): PrefetchIndex, look: impl FnOnce(&[KeyRef<'_>])) -> Option<Token> {
+    pub(super) fn token(
+        &self,
+        PrefetchIndex(index): PrefetchIndex,
+        prefetch: impl FnOnce(&[KeyRef<'_>]),
+    ) -> Option<Token> {
         let Keys { bytes, ends, tokens } = &mut *self.0.borrow_mut();
         if index >= tokens.len() {
             let start = |index: usize| if index == 0 { 0 } else { ends[index - 1] };
             let next =
                 (tokens.len()..ends.len()).take(PREFETCH_KEYS_MAX).map(|index| &bytes[start(index)..ends[index]]);
             let next: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = KeyRef::each_of(next);
-            look(&next);
+            prefetch(&next);
             tokens.extend(next.iter().map(|key| key.digest().token()));
         }
         tokens.get(index).copied()

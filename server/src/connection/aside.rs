@@ -11,15 +11,15 @@ use crate::client_socket::KeyPrefix;
 
 /// See the top of the file.
 #[derive(Debug)]
-pub(super) struct Aside {
+pub(super) struct ReplyFilter {
     /// Where bytes are limited.
     meter: Option<Meter>,
     port_prefix: Option<KeyPrefix>,
 }
 
-impl Aside {
+impl ReplyFilter {
     /// `None` if there is nothing to do.
-    pub(super) fn of(meter: Option<Meter>, port_prefix: Option<KeyPrefix>) -> Option<Box<Self>> {
+    pub(super) fn new(meter: Option<Meter>, port_prefix: Option<KeyPrefix>) -> Option<Box<Self>> {
         let is_needed = meter.is_some() || port_prefix.is_some();
         is_needed.then(|| Box::new(Self { meter, port_prefix }))
     }
@@ -44,7 +44,7 @@ impl Aside {
     }
 
     /// The reply as the client is to see it, if that is another.
-    pub(super) fn cut(&self, response: &Response) -> Option<Response> {
+    pub(super) fn strip_prefix(&self, response: &Response) -> Option<Response> {
         response.without_prefix(self.port_prefix.as_ref()?)
     }
 }

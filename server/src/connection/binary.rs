@@ -5,7 +5,7 @@
 use memring_engine::now::Now;
 use memring_engine::worker::RejectReason;
 use memring_protocol::binary::{BinaryResponder, BinaryStep, MetaFlagBuffer, Opcode, parse};
-use memring_protocol::text::{Command, Response, Step};
+use memring_protocol::text::{Command, ParseStep, Response};
 
 use super::demand::Demand;
 use super::due::Part;
@@ -41,7 +41,7 @@ impl Connection {
                 self.start_request(now, &command, consumed).map(|()| (consumed, 0))
             }
             BinaryStep::TooLarge { consumed, swallow, key, removes } => {
-                let step = Step::TooLarge { consumed, swallow, key, removes, quiet: false };
+                let step = ParseStep::TooLarge { consumed, swallow, key, removes, quiet: false };
                 self.start_judged(now, step).map(|()| (consumed, swallow))
             }
             BinaryStep::Refused { consumed, swallow, error, closes } => {
@@ -79,25 +79,25 @@ impl Connection {
 
     fn start_request(&mut self, now: Now, command: &Command<'_>, bytes: usize) -> Result<(), Stall> {
         if self.guard.is_some() {
-            return self.start_judged(now, Step::Command { consumed: bytes, command: command.clone() });
+            return self.start_judged(now, ParseStep::Command { consumed: bytes, command: command.clone() });
         }
         self.start_allowed(now, command)
     }
 
     /// Starts a request, unless the client may not ask this, or not now.
     #[inline(never)]
-    fn start_judged(&mut self, now: Now, step: Step<'_>) -> Result<(), Stall> {
+    fn start_judged(&mut self, now: Now, step: ParseStep<'_>) -> Result<(), Stall> {
         let mut longer = Vec::new();
         match self.whole_keys(step, &mut longer) {
-            Step::Command { consumed, command } if !self.denied(now, &Demand::of(&command), consumed) => {
+            ParseStep::Command { consumed, command } if !self.denied(now, &Demand::of(&command), consumed) => {
                 self.start_allowed(now, &command)
             }
-            Step::TooLarge { consumed, swallow, key, removes, .. }
+            ParseStep::TooLarge { consumed, swallow, key, removes, .. }
                 if !self.denied(now, &Demand::store(key), consumed + swallow) =>
             {
                 self.start(now, Part::Whole, &WorkerRequest::Unkept { why: RejectReason::TooLarge, key: &key, removes })
             }
-            Step::Reject { error, .. } => {
+            ParseStep::Reject { error, .. } => {
                 self.mailbox.replies.borrow_mut().reject(error);
                 Ok(())
             }
@@ -125,11 +125,11 @@ impl Connection {
     }
 
     /// The request with a large value that has come, in the terms of the text protocol.
-    pub(super) fn whole_request<'a>(&self, frame: &'a [u8], words: &'a mut MetaFlagBuffer) -> Step<'a> {
+    pub(super) fn whole_request<'a>(&self, frame: &'a [u8], words: &'a mut MetaFlagBuffer) -> ParseStep<'a> {
         self.mailbox.replies.borrow_mut().set_next_request(BinaryResponder::of(frame));
         match parse(frame, &self.thread.handler.limits, words) {
-            BinaryStep::Command { consumed, command } => Step::Command { consumed, command },
-            _ => Step::Close,
+            BinaryStep::Command { consumed, command } => ParseStep::Command { consumed, command },
+            _ => ParseStep::Close,
         }
     }
 }

@@ -28,7 +28,7 @@ impl Connection {
         }
         let from = self.entry().from();
         tracing::debug!(connection = self.id, %from, %error, "connection broken");
-        Next::End
+        Next::Done
     }
 
     pub(super) fn close(&mut self, now: Now) -> io::Result<Next> {
@@ -48,6 +48,6 @@ impl Connection {
         }
         self.socket.end_writing()?;
         self.socket.drain(DRAIN_BYTES_MAX);
-        Ok(Next::End)
+        Ok(Next::Done)
     }
 }

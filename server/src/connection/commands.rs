@@ -10,7 +10,7 @@ use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::Now;
 use memring_engine::store::PREFETCH_KEYS_MAX;
 use memring_engine::worker::{Node, RejectReason};
-use memring_protocol::text::{Command, Keys, MetaKey, Step, parse};
+use memring_protocol::text::{Command, Keys, MetaKey, ParseStep, parse};
 use smallvec::SmallVec;
 
 use super::demand::Demand;
@@ -21,7 +21,7 @@ use super::large_block::is_awaited;
 use super::long_get::{LongGet, SLICE_KEYS_MAX};
 use super::pipeline::Footprint;
 use super::{Connection, Mode, Stall, footprint};
-use crate::stopwatch::{CommandLabel, Outcome};
+use crate::stopwatch::{CommandLabel, CommandOutcome};
 
 /// Commands that are read ahead.
 type Ahead<T> = SmallVec<[T; PREFETCH_KEYS_MAX]>;
@@ -96,7 +96,7 @@ impl Connection {
         let (mut commands, mut ends) = (Ahead::<Command<'_>>::new(), Ahead::<usize>::new());
         let mut end = 0;
         while commands.len() < commands.inline_size()
-            && let Step::Command { consumed, command } = parse(&bytes[end..], &self.thread.handler.limits)
+            && let ParseStep::Command { consumed, command } = parse(&bytes[end..], &self.thread.handler.limits)
         {
             end += consumed;
             commands.push(command);
@@ -132,7 +132,7 @@ impl Connection {
             self.check_access(now, guard, &mut step);
         }
         let done = match step {
-            Step::Incomplete { needed } => {
+            ParseStep::Incomplete { needed } => {
                 self.needed = needed;
                 match is_awaited(needed, bytes.len()) {
                     true => self.expect_block(now, input),
@@ -140,12 +140,14 @@ impl Connection {
                     false => Err(Stall::Input),
                 }
             }
-            Step::Command { consumed, command: Command::Quit } => {
+            ParseStep::Command { consumed, command: Command::Quit } => {
                 self.ending = true;
                 Ok((consumed, 0))
             }
             // The command itself is one word before its keys.
-            Step::Command { consumed, command: ref command @ Command::Get { ref keys, .. } } if self.is_long(keys) => {
+            ParseStep::Command { consumed, command: ref command @ Command::Get { ref keys, .. } }
+                if self.is_long(keys) =>
+            {
                 match self.start_whole(now, command, keys.count()) {
                     Ok(None) => Ok((consumed, 0)),
                     Ok(Some(at_once)) => {
@@ -156,25 +158,25 @@ impl Connection {
                 }
             }
             // The command and its exptime.
-            Step::Command { consumed, command: Command::GetAndTouch { ref keys, .. } } if self.is_long(keys) => {
+            ParseStep::Command { consumed, command: Command::GetAndTouch { ref keys, .. } } if self.is_long(keys) => {
                 let at_once = self.thread.handler.get_keys_max;
                 self.long_get = Some(Box::new(LongGet::new(&input.split(consumed), 2, at_once)));
                 return self.note_command(now, false);
             }
-            Step::Command { consumed, command } => {
+            ParseStep::Command { consumed, command } => {
                 ends_batch = command == Command::MetaNoop;
                 self.start_command(now, &command).map(|()| (consumed, 0))
             }
-            Step::TooLarge { consumed, swallow, key, removes, quiet } => {
+            ParseStep::TooLarge { consumed, swallow, key, removes, quiet } => {
                 let part = if quiet { Part::Quiet } else { Part::Whole };
                 self.start(now, part, &WorkerRequest::Unkept { why: RejectReason::TooLarge, key: &key, removes })
                     .map(|()| (consumed, swallow))
             }
-            Step::Reject { consumed, swallow, error, quiet } => {
+            ParseStep::Reject { consumed, swallow, error, quiet } => {
                 self.reject(now, error, quiet);
                 Ok((consumed, swallow))
             }
-            Step::Close => {
+            ParseStep::Close => {
                 self.hang_up(is_http(bytes));
                 Err(Stall::Input)
             }
@@ -255,7 +257,7 @@ impl Connection {
         let clients = &self.thread.handler;
         loop {
             let (batch, mut longer) = (long_get.next_batch(), Vec::new());
-            let Step::Command { command, .. } = self.whole_keys(batch.step(&clients.limits), &mut longer) else {
+            let ParseStep::Command { command, .. } = self.whole_keys(batch.step(&clients.limits), &mut longer) else {
                 // Not to be reached: the keys were part of a good line.
                 self.ending = true;
                 return Ok(Part::Last);
@@ -343,37 +345,37 @@ impl Connection {
         drop(replies);
         let clients = &self.thread.handler;
         let timed = command.filter(|_| clients.stopwatch.is_on());
-        let (begun, label) = (Cell::new(false), Cell::new(None));
+        let (started, label) = (Cell::new(false), Cell::new(None));
         self.thread.call_at(
             now,
             |node, now, fx| {
                 label.set(timed.and_then(|command| self.timed(command, node)));
                 let is_observed = self.observe_start(now, ticket, command, node);
-                begun.set(submit(ticket, node, now, fx));
-                if is_observed && !begun.get() {
+                started.set(submit(ticket, node, now, fx));
+                if is_observed && !started.get() {
                     self.stop_observing(ticket);
                 }
             },
             |effects| {
-                if !begun.get() {
+                if !started.get() {
                     return;
                 }
                 let mut replies = self.mailbox.replies.borrow_mut();
                 let answers_this = |effect: &Effect| matches!(effect, Effect::Respond(to, _) if *to == ticket);
                 if known.is_none() && effects.first().is_some_and(answers_this) {
                     if let Effect::Respond(_, response) = effects.remove(0) {
-                        clients.stopwatch.answered(label.get(), Outcome::of(&response), now.mono, now.mono);
+                        clients.stopwatch.answered(label.get(), CommandOutcome::of(&response), now.mono, now.mono);
                         replies.pass(part, &response);
                     }
                 } else {
                     clients.traffic.count_begun();
-                    let due = PendingReply { part, label: label.get(), begun: now.mono };
+                    let due = PendingReply { part, label: label.get(), started: now.mono };
                     replies.start(due, known.unwrap_or_else(footprint));
-                    clients.suspects.begun(now.mono, ticket, || Demand::of(timed?).first_key());
+                    clients.suspects.on_start(now.mono, ticket, || Demand::of(timed?).first_key());
                 }
             },
         );
-        Ok(begun.get())
+        Ok(started.get())
     }
 
     /// A command as the histograms tell it.

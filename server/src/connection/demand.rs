@@ -118,7 +118,7 @@ fn access_of_stats(arguments: &[u8]) -> Access {
 
 #[cfg(test)]
 mod tests {
-    use memring_protocol::text::{Step, TextLimits, parse};
+    use memring_protocol::text::{ParseStep, TextLimits, parse};
 
     use super::*;
 
@@ -199,7 +199,7 @@ mod tests {
         ] {
             for line in lines {
                 let bytes = format!("{line}\r\n");
-                let Step::Command { command, .. } = parse(bytes.as_bytes(), &LIMITS) else { panic!("{line}") };
+                let ParseStep::Command { command, .. } = parse(bytes.as_bytes(), &LIMITS) else { panic!("{line}") };
                 let demand = Demand::of(&command);
                 assert_eq!(demand.access, access, "{line}");
                 let has_keys = matches!(access, Access::Read | Access::Write);

@@ -32,7 +32,7 @@ pub(super) struct PendingReply {
     /// What is timed, if it is.
     pub(super) label: Option<CommandLabel>,
     /// The turn in which it was begun.
-    pub(super) begun: Mono,
+    pub(super) started: Mono,
 }
 
 /// Requests of the binary protocol: an answer repeats parts of its own.
@@ -46,7 +46,7 @@ pub(super) struct Requests {
 
 impl Requests {
     /// The next one is begun.
-    pub(super) fn note(&mut self) {
+    pub(super) fn start_next(&mut self) {
         self.due.extend(self.next.take());
     }
 

@@ -78,7 +78,7 @@ impl Connection {
         }
         let ended = next.is_none();
         if ended {
-            page.extend_from_slice(dump.form.end());
+            page.extend_from_slice(dump.form.terminator());
         }
         dump.cursor = next.unwrap_or_default();
         replies.pass(Part::Whole, &Response::Text(page.into()));
@@ -117,7 +117,7 @@ impl Form {
         }
     }
 
-    fn end(self) -> &'static [u8] {
+    fn terminator(self) -> &'static [u8] {
         match self {
             Self::Metadump => b"END\r\n",
             Self::Mgdump => b"EN\r\n",

@@ -15,7 +15,7 @@ use super::dumping::Form;
 use super::guard::Guard;
 use super::input::Input;
 use super::{Connection, Mode, Stall, WorkerRequest};
-use crate::config::{Proof, Rights};
+use crate::config::{Credential, Rights};
 use crate::context::{Auth, ServerContext};
 use crate::inspect::lines;
 use crate::logins::LOGIN_WAIT;
@@ -40,12 +40,12 @@ pub(super) fn part_of(command: &Command<'_>) -> Part {
 impl Connection {
     /// Looks which protocol the client speaks. Who speaks none of those that are allowed would wait for ever for an answer that it
     /// understands: it is closed, and the log says what helps.
-    pub(super) fn open(&mut self, input: &mut Input) -> Option<Stall> {
+    pub(super) fn detect_protocol(&mut self, input: &mut Input) -> Option<Stall> {
         let Some(first) = input.bytes().first().copied() else { return Some(Stall::Input) };
-        let own = self.admission.protocol;
+        let listener_protocol = self.admission.protocol;
         let allowed = self.allowed_protocol();
         let from = self.entry().from();
-        let refuse = |spoken| match own {
+        let refuse = |spoken| match listener_protocol {
             Some(_) => tracing::warn!(
                 "closed {from}: it speaks memcached's {spoken} protocol, which proto[{allowed}] of this listener refuses. Use \
                  another port, or set the client to the other protocol"
@@ -86,7 +86,7 @@ impl Connection {
     }
 
     fn allowed_protocol(&self) -> &'static str {
-        self.admission.protocol.unwrap_or(self.thread.handler.context.shared.settings().repeated.protocol)
+        self.admission.protocol.unwrap_or(self.thread.handler.context.shared.settings().compat.protocol)
     }
 
     /// Closes a client that speaks something else.
@@ -103,19 +103,19 @@ impl Connection {
     /// Starts a command: here if it is about connections, else at the node.
     pub(super) fn start_command(&mut self, now: Now, command: &Command<'_>) -> Result<(), Stall> {
         match command {
-            Command::Stats { arguments } if is_stats_conns(arguments) => self.answer_here(|own| own.connections(now)),
+            Command::Stats { arguments } if is_stats_conns(arguments) => self.answer_here(|this| this.connections(now)),
             Command::Stats { arguments: b"tls" } => self.answer_here(Self::tls_stats),
             Command::Stats { arguments: b"hotkeys" } => {
-                self.answer_here(|own| own.stats_reply(|context| lines::hot_keys(&context.shared)))
+                self.answer_here(|this| this.stats_reply(|context| lines::hot_keys(&context.shared)))
             }
             Command::Stats { arguments: b"slow" } => {
-                self.answer_here(|own| own.stats_reply(|context| lines::slow_requests(&context.slow)))
+                self.answer_here(|this| this.stats_reply(|context| lines::slow_requests(&context.slow)))
             }
             Command::Stats { arguments: b"latency" } => {
-                self.answer_here(|own| own.stats_reply(|context| lines::latency(&context.history)))
+                self.answer_here(|this| this.stats_reply(|context| lines::latency(&context.history)))
             }
             Command::Stats { arguments: b"usage" } => {
-                self.answer_here(|own| own.stats_reply(|context| lines::usage(&context.usage, now.mono)))
+                self.answer_here(|this| this.stats_reply(|context| lines::usage(&context.usage, now.mono)))
             }
             Command::RefreshCerts => self.answer_here(Self::refresh_certificates),
             Command::Shutdown { mode, quiet } => self.shut_down(*mode, *quiet),
@@ -142,7 +142,7 @@ impl Connection {
             LoginStep::Attempt { consumed, user, password } => {
                 // One of memring's own commands on a binary-only listener names its user as for SASL.
                 let realm = super::sasl::REALM.as_deref().filter(|_| self.allowed_protocol() == "binary");
-                match self.log_in(now, user, realm, Proof::Password(password)) {
+                match self.log_in(now, user, realm, Credential::Password(password)) {
                     true => Ok((consumed, Response::Stored)),
                     false => Ok((consumed, Response::Failed(ErrorReply::AuthenticationFailure))),
                 }
@@ -181,7 +181,7 @@ impl Connection {
     }
 
     /// Checks a login and gives the client the user's rights. Returns whether it has succeeded.
-    pub(super) fn log_in(&mut self, now: Now, user: &[u8], realm: Option<&str>, proof: Proof<'_>) -> bool {
+    pub(super) fn log_in(&mut self, now: Now, user: &[u8], realm: Option<&str>, proof: Credential<'_>) -> bool {
         let context = &self.thread.handler.context;
         let connections = &context.resources.connections;
         connections.logins.increment();
@@ -190,7 +190,7 @@ impl Connection {
         let Some((name, rights)) = found else {
             connections.failed_logins.increment();
             let from = self.entry().from();
-            if context.failures.note(now.mono, from.address()) {
+            if context.failures.record_failure(now.mono, from.address()) {
                 tracing::warn!("many failed logins from {from}: its next ones wait {} ms", LOGIN_WAIT.as_millis());
             }
             return false;
@@ -204,9 +204,9 @@ impl Connection {
     /// From now on the client may do what these rights allow, and the limits that it is under.
     pub(super) fn take_rights(&mut self, user: Option<&[u8]>, rights: Rights) {
         let now = self.thread.reactor.now().mono;
-        let shares = self.thread.handler.context.resources.rates.shares(now, user, self.entry().from().address());
+        let shares = self.thread.handler.context.resources.rates.limits_for(now, user, self.entry().from().address());
         self.user = user.map(Into::into);
-        self.guard = Guard::of(rights, shares, self.admission.prefix.clone());
+        self.guard = Guard::new(rights, shares, self.admission.prefix.clone());
         self.filter_replies();
     }
 

@@ -7,7 +7,7 @@
 use std::cell::Cell;
 
 use memring_engine::now::{Mono, Now};
-use memring_protocol::text::{AwaitedBlock, Command, ErrorReply, MetaKey, Step};
+use memring_protocol::text::{AwaitedBlock, Command, ErrorReply, MetaKey, ParseStep};
 
 use super::Connection;
 use super::demand::{Access, Demand};
@@ -21,7 +21,7 @@ use crate::rates::Share;
 pub(super) struct Guard {
     rights: Rights,
     /// The rate limits that the client is under.
-    shares: Vec<Share>,
+    limits: Vec<Share>,
     /// What goes before each key that the client names.
     port_prefix: Option<KeyPrefix>,
     /// The number of the last request that was let in: it is looked at again if it had to wait.
@@ -30,9 +30,9 @@ pub(super) struct Guard {
 
 impl Guard {
     /// For a client with these rights and limits, at a port with this prefix; `None` if there is nothing to look at.
-    pub(super) fn of(rights: Rights, shares: Vec<Share>, port_prefix: Option<KeyPrefix>) -> Option<Box<Self>> {
-        let is_free = rights == Rights::default() && shares.is_empty() && port_prefix.is_none();
-        (!is_free).then(|| Box::new(Self { rights, shares, port_prefix, let_in: Cell::new(None) }))
+    pub(super) fn new(rights: Rights, limits: Vec<Share>, port_prefix: Option<KeyPrefix>) -> Option<Box<Self>> {
+        let is_free = rights == Rights::default() && limits.is_empty() && port_prefix.is_none();
+        (!is_free).then(|| Box::new(Self { rights, limits, port_prefix, let_in: Cell::new(None) }))
     }
 
     /// What goes before each key that the client names. All that is looked at here has it already.
@@ -54,7 +54,7 @@ impl Guard {
 
     /// Whether bytes are limited, and so replies are to be counted.
     pub(super) fn counts_bytes(&self) -> bool {
-        self.shares.iter().any(|share| share.purse_of_bytes().is_some())
+        self.limits.iter().any(|limit| limit.purse_of_bytes().is_some())
     }
 
     /// Why the user may not do this, if so.
@@ -88,12 +88,12 @@ impl Guard {
     fn charge(&self, now: Mono, demand: &Demand<'_>, bytes: usize) -> Option<Payers> {
         let priority = if demand.access == Access::Read { Priority::First } else { Priority::Second };
         let limited =
-            || self.shares.iter().map(|share| (share, demand.keys_with(share.prefix()))).filter(|(_, keys)| *keys > 0);
-        if !limited().all(|(share, _)| share.admits(now, priority)) {
+            || self.limits.iter().map(|limit| (limit, demand.keys_with(limit.prefix()))).filter(|(_, keys)| *keys > 0);
+        if !limited().all(|(limit, _)| limit.admits(now, priority)) {
             return None;
         }
-        limited().for_each(|(share, keys)| share.count_keys(now, keys));
-        let payers: Payers = limited().filter_map(|(share, _)| share.purse_of_bytes().cloned()).collect();
+        limited().for_each(|(limit, keys)| limit.count_keys(now, keys));
+        let payers: Payers = limited().filter_map(|(limit, _)| limit.purse_of_bytes().cloned()).collect();
         payers.iter().for_each(|purse| purse.count_bytes(now, bytes));
         Some(payers)
     }
@@ -116,21 +116,26 @@ impl Connection {
 
     /// Turns the command at the front into a malformed one if the client may not send it, or not now.
     #[inline(never)]
-    pub(super) fn check_access(&self, now: Now, guard: &Guard, step: &mut Step<'_>) {
+    pub(super) fn check_access(&self, now: Now, guard: &Guard, step: &mut ParseStep<'_>) {
         let refused = match step {
-            Step::Command { consumed, command } => {
+            ParseStep::Command { consumed, command } => {
                 let refusal = self.refusal(now.mono, guard, &Demand::of(command), *consumed);
-                refusal.map(|error| Step::Reject { consumed: *consumed, swallow: 0, error, quiet: command.is_quiet() })
+                refusal.map(|error| ParseStep::Reject {
+                    consumed: *consumed,
+                    swallow: 0,
+                    error,
+                    quiet: command.is_quiet(),
+                })
             }
-            Step::TooLarge { consumed, swallow, key, quiet, .. } => {
+            ParseStep::TooLarge { consumed, swallow, key, quiet, .. } => {
                 let refusal = self.refusal(now.mono, guard, &Demand::store(*key), *consumed + *swallow);
-                refusal.map(|error| Step::Reject { consumed: *consumed, swallow: *swallow, error, quiet: *quiet })
+                refusal.map(|error| ParseStep::Reject { consumed: *consumed, swallow: *swallow, error, quiet: *quiet })
             }
             _ => None,
         };
         if let Some(refused) = refused {
             *step = refused;
-        } else if let Step::Command { command: Command::MetaGet(request), .. } = step
+        } else if let ParseStep::Command { command: Command::MetaGet(request), .. } = step
             && guard.rights.role == Role::ReadOnly
         {
             *request = request.only_reading();
@@ -159,12 +164,12 @@ impl Connection {
     }
 
     /// The same of a step's keys. The `flush_all` of a client with a prefix becomes a flush of that prefix.
-    pub(super) fn whole_keys<'a>(&self, step: Step<'a>, longer: &'a mut Vec<u8>) -> Step<'a> {
+    pub(super) fn whole_keys<'a>(&self, step: ParseStep<'a>, longer: &'a mut Vec<u8>) -> ParseStep<'a> {
         let Some(guard) = &self.guard else { return step };
-        if let Step::Command { consumed, command: Command::FlushAll { exptime, quiet } } = step
+        if let ParseStep::Command { consumed, command: Command::FlushAll { exptime, quiet } } = step
             && let Some(scope) = guard.flush_scope()
         {
-            return Step::flush_prefix(consumed, exptime, quiet, scope, longer);
+            return ParseStep::flush_prefix(consumed, exptime, quiet, scope, longer);
         }
         match guard.port_prefix() {
             Some(prefix) => step.within(prefix, longer),
@@ -175,8 +180,8 @@ impl Connection {
     /// Why a request of so many bytes is not let in, if so.
     pub(super) fn refusal(&self, now: Mono, guard: &Guard, demand: &Demand<'_>, bytes: usize) -> Option<ErrorReply> {
         let mut replies = self.mailbox.replies.borrow_mut();
-        let number = replies.next_sequence();
-        if guard.let_in.get() == Some(number) {
+        let sequence = replies.next_sequence();
+        if guard.let_in.get() == Some(sequence) {
             return None;
         }
         let (refusal, payers) = match guard.denial(demand) {
@@ -193,7 +198,7 @@ impl Connection {
             },
         };
         replies.charge(now, payers);
-        guard.let_in.set(refusal.is_none().then_some(number));
+        guard.let_in.set(refusal.is_none().then_some(sequence));
         refusal
     }
 }

@@ -7,8 +7,8 @@
 use std::io;
 
 use bytes::Bytes;
+use memring_engine::buffer_pool;
 use memring_engine::now::Mono;
-use memring_engine::passing;
 
 use super::received::Received;
 use super::spare::{Buffer, SpareBuffers};
@@ -42,9 +42,9 @@ struct Block {
     /// Their bytes; no more are ever put there than it has room for.
     coming: Vec<u8>,
     /// The same, when they are all there.
-    whole: Option<Bytes>,
+    complete: Option<Bytes>,
     needed: usize,
-    begun: Mono,
+    started: Mono,
     permit: Receiving,
 }
 
@@ -112,17 +112,17 @@ impl Input {
         spare: &SpareBuffers<Received>,
     ) -> bool {
         debug_assert!(self.swallow == 0 && self.block.is_none() && self.received.len() < needed);
-        let Some(mut coming) = passing::buffer(needed) else { return false };
+        let Some(mut coming) = buffer_pool::buffer(needed) else { return false };
         coming.extend_from_slice(self.received.bytes());
         self.received.clear();
         self.rest(spare);
-        self.block = Some(Box::new(Block { coming, whole: None, needed, begun: now, permit }));
+        self.block = Some(Box::new(Block { coming, complete: None, needed, started: now, permit }));
         true
     }
 
     /// Since when a large data block comes that is not whole yet, and its bytes.
     pub(super) fn block_begun(&self) -> Option<(Mono, usize)> {
-        self.block.as_ref().filter(|block| block.whole.is_none()).map(|block| (block.begun, block.needed))
+        self.block.as_ref().filter(|block| block.complete.is_none()).map(|block| (block.started, block.needed))
     }
 
     /// Whether the command at the front has a large data block.
@@ -132,15 +132,15 @@ impl Input {
 
     /// Takes that command out, if it is whole.
     pub(super) fn take_block(&mut self) -> Option<(Bytes, Receiving)> {
-        let is_whole = |block: &mut Box<Block>| block.whole.is_some() || block.coming.len() == block.needed;
-        let Block { coming, whole, permit, .. } = *self.block.take_if(is_whole)?;
-        Some((whole.unwrap_or_else(|| passing::share(coming)), permit))
+        let is_whole = |block: &mut Box<Block>| block.complete.is_some() || block.coming.len() == block.needed;
+        let Block { coming, complete, permit, .. } = *self.block.take_if(is_whole)?;
+        Some((complete.unwrap_or_else(|| buffer_pool::share(coming)), permit))
     }
 
     /// Puts it back: its turn has not come.
     pub(super) fn put_back(&mut self, frame: Bytes, permit: Receiving) {
         let needed = frame.len();
-        let block = Block { coming: Vec::new(), whole: Some(frame), needed, begun: Mono(0), permit };
+        let block = Block { coming: Vec::new(), complete: Some(frame), needed, started: Mono(0), permit };
         self.block = Some(Box::new(block));
     }
 
@@ -206,11 +206,11 @@ mod tests {
             assert!(input.take_block().is_none());
             input.read(&mut socket, frame.len(), &spare).expect("read");
         }
-        let (whole, permit) = input.take_block().expect("it is whole");
-        assert!(whole == frame && whole.as_ptr() == at && large.received_bytes() == 99_991);
-        input.put_back(whole, permit);
-        let (whole, permit) = input.take_block().expect("it is whole still");
-        assert!(whole == frame && whole.as_ptr() == at && !input.has_block());
+        let (complete, permit) = input.take_block().expect("it is whole");
+        assert!(complete == frame && complete.as_ptr() == at && large.received_bytes() == 99_991);
+        input.put_back(complete, permit);
+        let (complete, permit) = input.take_block().expect("it is whole still");
+        assert!(complete == frame && complete.as_ptr() == at && !input.has_block());
         drop(permit);
         assert_eq!(large.received_bytes(), 0);
         // What comes behind it is not part of it.

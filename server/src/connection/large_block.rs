@@ -8,7 +8,7 @@
 use memring_engine::now::Now;
 use memring_engine::worker::RejectReason;
 use memring_protocol::binary::{MetaFlagBuffer, awaited_value};
-use memring_protocol::text::{ErrorReply, Step, awaited_block, parse};
+use memring_protocol::text::{ErrorReply, ParseStep, awaited_block, parse};
 
 use super::due::Part;
 use super::front::part_of;
@@ -19,8 +19,8 @@ use crate::large::LARGE_VALUE_BYTES;
 
 /// Whether a command of so many bytes, of which so many are there, waits for a large data block. No line is so long, but
 /// for a get's, which never tells how much of it is to come.
-pub(super) fn is_awaited(needed: usize, there: usize) -> bool {
-    needed > LARGE_VALUE_BYTES && needed > there + 1
+pub(super) fn is_awaited(needed: usize, received: usize) -> bool {
+    needed > LARGE_VALUE_BYTES && needed > received + 1
 }
 
 impl Connection {
@@ -75,7 +75,7 @@ impl Connection {
             false => parse(&frame, &self.thread.handler.limits),
         };
         match self.whole_keys(step, &mut longer) {
-            Step::Command { command, .. } => {
+            ParseStep::Command { command, .. } => {
                 let sequence = self.mailbox.replies.borrow().next_sequence();
                 let request = WorkerRequest::Large { command: &command, frame: &frame };
                 if let Err(stall) = self.start(now, part_of(&command), &request) {
@@ -85,7 +85,7 @@ impl Connection {
                 // What is answered is the store's, and counts there.
                 self.mailbox.replies.borrow_mut().hold_permit(sequence, permit);
             }
-            Step::Reject { error, quiet, .. } => self.reject(now, error, quiet),
+            ParseStep::Reject { error, quiet, .. } => self.reject(now, error, quiet),
             // Not to be reached: the line has been read before.
             _ => {
                 self.ending = true;

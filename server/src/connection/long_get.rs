@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf, Bytes};
-use memring_protocol::text::{Step, TextLimits, parse};
+use memring_protocol::text::{ParseStep, TextLimits, parse};
 
 use super::due::Part;
 
@@ -88,7 +88,7 @@ impl GetBatch {
     }
 
     /// The batch as a command.
-    pub(super) fn step(&self, limits: &TextLimits) -> Step<'_> {
+    pub(super) fn step(&self, limits: &TextLimits) -> ParseStep<'_> {
         parse(&self.line, limits)
     }
 }
@@ -121,7 +121,7 @@ mod tests {
             let mut long = LongGet::new(&Bytes::from_static(line.as_bytes()), words_before, keys_max);
             for (number, expected) in batches.iter().enumerate() {
                 let batch = long.next_batch();
-                let Step::Command { command, .. } = batch.step(&LIMITS) else { panic!("{line:?}") };
+                let ParseStep::Command { command, .. } = batch.step(&LIMITS) else { panic!("{line:?}") };
                 let (name, keys) = match command {
                     Command::Get { keys, with_cas } => (if with_cas { "gets" } else { "get" }, keys),
                     Command::GetAndTouch { keys, with_cas, .. } => (if with_cas { "gats" } else { "gat" }, keys),

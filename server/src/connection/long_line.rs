@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use memring_engine::now::Now;
-use memring_protocol::text::{ErrorReply, LineScanner, Step, parse};
+use memring_protocol::text::{ErrorReply, LineScanner, ParseStep, parse};
 
 use super::input::Input;
 use super::long_get::LongGet;
@@ -99,10 +99,10 @@ impl Connection {
             self.check_access(now, guard, &mut step);
         }
         match step {
-            Step::Command { .. } => {
+            ParseStep::Command { .. } => {
                 line.pieces.push_back(command.slice(line.name.len()..line.name.len() + words.len()))
             }
-            Step::Reject { error, .. } => line.refused = Some(error),
+            ParseStep::Reject { error, .. } => line.refused = Some(error),
             _ => line.refused = Some(ErrorReply::BadLineFormat),
         }
     }

@@ -54,17 +54,17 @@ impl Meter {
 mod tests {
     use super::*;
     use crate::budget::Priority;
-    use crate::config::{Limit, Whose};
+    use crate::config::{LimitScope, RateLimit};
     use crate::rates::Rates;
 
     #[test]
     fn each_reply_is_paid_by_those_that_its_request_is_for() {
         let limit = |prefix: &str| {
-            let (users, addresses, prefix) = (Whose::All, Whose::All, prefix.as_bytes().to_vec());
-            Limit { users, addresses, prefix, operations: None, bytes: Some(1000) }
+            let (users, addresses, prefix) = (LimitScope::All, LimitScope::All, prefix.as_bytes().to_vec());
+            RateLimit { users, addresses, prefix, operations: None, bytes: Some(1000) }
         };
         let now = Mono(5);
-        let shares = Rates::new(&[limit("a"), limit("b")]).shares(now, None, None);
+        let shares = Rates::new(&[limit("a"), limit("b")]).limits_for(now, None, None);
         let payers = |index: usize| shares[index].purse_of_bytes().cloned().into_iter().collect::<Payers>();
         let mut meter = Meter::new(7);
         meter.charge(now, 7, payers(0));

@@ -18,6 +18,7 @@ mod commands;
 mod demand;
 mod due;
 mod dumping;
+mod fast_path;
 mod footprint;
 mod front;
 mod guard;
@@ -27,14 +28,13 @@ mod long_get;
 mod long_line;
 mod meter;
 mod observing;
+mod output;
 mod pipeline;
 mod queueing;
 mod received;
 mod records;
 mod replies;
 mod sasl;
-mod sending;
-mod short;
 mod sizes;
 mod spare;
 mod table;
@@ -119,7 +119,7 @@ struct Connection {
     /// When the client last sent a command, or data of one.
     heard: Mono,
     /// When it last took bytes that were waiting for it, if some are.
-    taken: Option<Mono>,
+    last_write: Option<Mono>,
     /// What waits for it, as a part of what waits for all clients.
     unsent_share: BacklogShare,
     /// What the process is told once the connection is closed.
@@ -175,8 +175,8 @@ enum Stall {
 }
 
 /// Serves a client until either side ends it.
-pub(crate) fn enter(thread: &Rc<WorkerLoop>, stream: Stream, session: Option<Session>, admission: Admission) {
-    let entered = thread.reactor.enter(stream, |socket, waker| {
+pub(crate) fn serve(thread: &Rc<WorkerLoop>, stream: Stream, session: Option<Session>, admission: Admission) {
+    let entered = thread.reactor.register(stream, |socket, waker| {
         let socket = match session {
             Some(session) => socket.secured(session, thread.reactor.scratch()),
             None => socket,
@@ -195,9 +195,9 @@ pub(crate) fn enter(thread: &Rc<WorkerLoop>, stream: Stream, session: Option<Ses
 impl Task for Client {
     fn run(&mut self, now: Now, ready: Readiness) -> Next {
         let Self { input, connection } = self;
-        connection.socket.note(ready);
+        connection.socket.add_readiness(ready);
         let next = connection.poll(now, input).unwrap_or_else(|error| connection.break_off(&error));
-        if next == Next::End {
+        if next == Next::Done {
             connection.leave();
         }
         next
@@ -212,7 +212,7 @@ impl Connection {
         Self {
             socket,
             id,
-            mailbox: clients.enter(id, waker),
+            mailbox: clients.register(id, waker),
             scanner: LineScanner::default(),
             needed: 1,
             long_get: None,
@@ -227,7 +227,7 @@ impl Connection {
             login_at: None,
             sasl: None,
             heard: thread.reactor.now().mono,
-            taken: None,
+            last_write: None,
             unsent_share: BacklogShare::none(&clients.context.resources.backlog),
             shutdown: None,
             takes_input: true,
@@ -260,7 +260,7 @@ impl Connection {
             if ahead.is_none() {
                 self.read(input)?;
             }
-            if was_resting && !self.socket.has_opened() && !self.mailbox.has_notice() {
+            if was_resting && !self.socket.has_decrypted() && !self.mailbox.has_notice() {
                 if ahead.is_none() && self.looks_ahead(input) {
                     return Ok(Next::Together);
                 }
@@ -286,7 +286,7 @@ impl Connection {
             }
         }
         let unsent = self.flush(now)?;
-        self.settle(now, stall, unsent, input)
+        self.next_wakeup(now, stall, unsent, input)
     }
 
     fn read(&mut self, input: &mut Input) -> io::Result<()> {
@@ -295,20 +295,20 @@ impl Connection {
                 self.thread.handler.traffic.count_read(count);
                 self.hear_data(input);
             }
-            Arrived::Nothing => {}
-            Arrived::End => self.ending = true,
+            Arrived::WouldBlock => {}
+            Arrived::Eof => self.ending = true,
         }
         Ok(())
     }
 
     /// What the connection waits for after a turn, if it does.
-    fn settle(&mut self, now: Now, stall: Stall, unsent: usize, input: &mut Input) -> io::Result<Next> {
+    fn next_wakeup(&mut self, now: Now, stall: Stall, unsent: usize, input: &mut Input) -> io::Result<Next> {
         self.takes_input = false;
         if let Mode::Watching(kinds) = self.mode
             && unsent == 0
         {
             self.mailbox.replies.borrow_mut().rest();
-            return self.watch(now, kinds);
+            return self.subscribe(now, kinds);
         }
         if self.ending && unsent == 0 && self.long_get.is_none() && self.mailbox.replies.borrow().is_idle() {
             return self.close(now);
@@ -317,12 +317,12 @@ impl Connection {
             || stall == Stall::Yield && unsent < DUMP_AHEAD_BYTES
             || stall == Stall::Output && !self.mailbox.replies.borrow().is_full();
         if continues {
-            return Ok(Next::Again);
+            return Ok(Next::Yield);
         }
         self.takes_input = stall == Stall::Input && !self.ending;
         if self.takes_input && self.socket.is_readable() {
             // One client with much to say must not starve this thread's others.
-            return Ok(Next::Again);
+            return Ok(Next::Yield);
         }
         input.rest(&self.thread.handler.spare);
         self.mailbox.replies.borrow_mut().rest();
@@ -357,7 +357,7 @@ impl Connection {
                     Mode::Binary if self.logged_in => self.advance_commands(now, input),
                     Mode::Binary => self.advance_sasl(now, input),
                     Mode::LongLine(_) => self.advance_long_line(now, input),
-                    Mode::Opening => self.open(input),
+                    Mode::Opening => self.detect_protocol(input),
                     Mode::Watching(_) => Some(Stall::InFlight),
                     Mode::Dumping(_) => Some(self.advance_dump(now)),
                 },

@@ -5,14 +5,14 @@
 use bytes::BytesMut;
 use memring_engine::effect::Ticket;
 use memring_engine::now::Now;
-use memring_engine::worker::{AnswerStatus, Answered, Node};
+use memring_engine::worker::{AnswerStatus, FastAnswer, Node};
 use memring_protocol::binary::FastRequest;
 use memring_protocol::key::{KeyRef, Token};
 use memring_protocol::text::Command;
 
 use super::Connection;
 use super::demand::Demand;
-use crate::usage::Sample;
+use crate::usage::UsageSample;
 
 impl Connection {
     /// Lets the node answer commands from its own store, times them, and returns how many it has answered.
@@ -67,7 +67,7 @@ impl Connection {
         now: Now,
         request: &FastRequest<'_>,
         out: &mut BytesMut,
-    ) -> Option<Answered> {
+    ) -> Option<FastAnswer> {
         if self.thread.sampler.observes(1) {
             return self.answer_binary_observed(now, request, out);
         }
@@ -76,7 +76,7 @@ impl Connection {
 
     #[cold]
     #[inline(never)]
-    fn answer_binary_observed(&self, now: Now, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<Answered> {
+    fn answer_binary_observed(&self, now: Now, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<FastAnswer> {
         let command = request.command();
         if self.thread.tracer.as_ref().is_some_and(|tracer| tracer.picks_one_of(std::slice::from_ref(&command))) {
             return None;
@@ -90,7 +90,7 @@ impl Connection {
         Some(answered)
     }
 
-    fn count_answered(&self, now: Now, command: &Command<'_>, count_hits: impl FnOnce(&mut Sample)) {
+    fn count_answered(&self, now: Now, command: &Command<'_>, count_hits: impl FnOnce(&mut UsageSample)) {
         if let Some(tracer) = &self.thread.tracer {
             tracer.pass(1);
         }
@@ -140,8 +140,8 @@ impl Connection {
     }
 
     /// Counts one request, and returns its sample if it is due.
-    fn next_sample(&self, now: Now, command: Option<&Command<'_>>) -> Option<Sample> {
+    fn next_sample(&self, now: Now, command: Option<&Command<'_>>) -> Option<UsageSample> {
         let weight = self.thread.sampler.next_weight(now.mono)?;
-        Sample::of(command?, weight, self.entry().from(), self.user.as_ref())
+        UsageSample::of(command?, weight, self.entry().from(), self.user.as_ref())
     }
 }

@@ -19,7 +19,7 @@ const BUDGET_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A place in the queue for room; given up when dropped.
 pub(super) struct Queueing {
-    until: Mono,
+    deadline: Mono,
     permit: Pin<Box<dyn Future<Output = Option<Receiving>>>>,
     /// Has the connection look again.
     waker: Waker,
@@ -39,20 +39,20 @@ impl Queueing {
     /// Queues for room for so many bytes. The mailbox's waker is called when it is found.
     pub(super) fn begin(now: Mono, large: &Arc<LargeValues>, bytes: usize, mailbox: &Mailbox) -> Self {
         let permit = Box::pin(Arc::clone(large).reserve_receive(bytes));
-        Self { until: now.after(BUDGET_TIMEOUT), permit, waker: mailbox.waker.remote() }
+        Self { deadline: now.after(BUDGET_TIMEOUT), permit, waker: mailbox.waker.remote() }
     }
 
     /// How it stands now. Asked once, it takes its place.
     pub(super) fn poll(&mut self, now: Mono) -> Reservation {
         match self.permit.as_mut().poll(&mut Context::from_waker(&self.waker)) {
             Poll::Ready(Some(permit)) => Reservation::Come(permit),
-            Poll::Pending if now < self.until => Reservation::ToCome,
+            Poll::Pending if now < self.deadline => Reservation::ToCome,
             Poll::Pending | Poll::Ready(None) => Reservation::Never,
         }
     }
 
     /// When it has waited for long enough.
-    pub(super) fn until(&self) -> Mono {
-        self.until
+    pub(super) fn deadline(&self) -> Mono {
+        self.deadline
     }
 }

@@ -14,7 +14,7 @@ use memring_engine::now::Mono;
 use memring_protocol::binary::BinaryResponder as Request;
 use memring_protocol::text::{ErrorReply, Response};
 
-use super::aside::Aside;
+use super::aside::ReplyFilter;
 use super::due::{Part, PendingReply, Requests};
 use super::meter::{Meter, Payers};
 use super::pipeline::{Footprint, Pipeline};
@@ -53,7 +53,7 @@ pub(super) struct Replies {
     skipping: bool,
     /// Whether requests may be answered straight into the output: neither is a part skipped, nor does a key get shorter.
     is_straight: bool,
-    aside: Option<Box<Aside>>,
+    aside: Option<Box<ReplyFilter>>,
     /// What is asked by the binary protocol, if the client speaks that.
     binary: Option<Box<Requests>>,
     /// Only with TLS.
@@ -99,7 +99,7 @@ impl Replies {
 
     /// Counts the bytes of all replies from now on, if those are limited, and cuts this prefix from their keys.
     pub(super) fn treat(&mut self, are_limited: bool, port_prefix: Option<KeyPrefix>) {
-        self.aside = Aside::of(are_limited.then(|| Meter::new(self.pipeline.next_reply())), port_prefix);
+        self.aside = ReplyFilter::new(are_limited.then(|| Meter::new(self.pipeline.next_reply())), port_prefix);
         self.skip(self.skipping);
     }
 
@@ -189,14 +189,14 @@ impl Replies {
 
     /// Encodes the reply to a request that was answered at once while nothing was in flight.
     pub(super) fn pass(&mut self, part: Part, response: &Response) {
-        self.binary.iter_mut().for_each(|requests| requests.note());
+        self.binary.iter_mut().for_each(|requests| requests.start_next());
         self.pipeline.pass();
         self.encode(part, response);
     }
 
     /// Notes a request whose answer will come.
     pub(super) fn start(&mut self, due: PendingReply, footprint: Footprint) {
-        self.binary.iter_mut().for_each(|requests| requests.note());
+        self.binary.iter_mut().for_each(|requests| requests.start_next());
         self.pipeline.start(due, footprint);
     }
 
@@ -207,9 +207,9 @@ impl Replies {
 
     /// Puts an answer of ours in its place.
     pub(super) fn push_ready(&mut self, response: Response) {
-        self.binary.iter_mut().for_each(|requests| requests.note());
+        self.binary.iter_mut().for_each(|requests| requests.start_next());
         let bytes = response_bytes(&response);
-        let due = PendingReply { part: Part::Whole, label: None, begun: Mono(0) };
+        let due = PendingReply { part: Part::Whole, label: None, started: Mono(0) };
         self.pipeline.push_answered(due, response, bytes);
         self.encode_ready();
     }
@@ -255,8 +255,8 @@ impl Replies {
     #[inline(never)]
     fn encode_aside(&mut self, part: Part, response: &Response) {
         let before = self.unsent();
-        let cut = self.aside.as_ref().and_then(|aside| aside.cut(response));
-        self.encode_part(part, cut.as_ref().unwrap_or(response));
+        let stripped = self.aside.as_ref().and_then(|aside| aside.strip_prefix(response));
+        self.encode_part(part, stripped.as_ref().unwrap_or(response));
         let bytes = self.unsent() - before;
         if let Some(aside) = &mut self.aside {
             aside.count(bytes);
@@ -360,7 +360,7 @@ mod tests {
     }
 
     fn due(part: Part) -> PendingReply {
-        PendingReply { part, label: None, begun: Mono(0) }
+        PendingReply { part, label: None, started: Mono(0) }
     }
 
     fn replies(permit: usize) -> Replies {

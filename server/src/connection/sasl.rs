@@ -14,7 +14,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 use super::input::Input;
 use super::{Connection, Stall};
-use crate::config::Proof;
+use crate::config::Credential;
 use crate::process;
 
 /// The realm of users who name none. memcached takes the host name for it.
@@ -100,9 +100,9 @@ impl Connection {
 
     fn finish_sasl(&mut self, now: Now, exchange: &Exchange, message: &[u8]) -> Reply {
         let attempt = match exchange {
-            Exchange::Plain => parse_plain(message).map(|(user, password)| (user, Proof::Password(password))),
+            Exchange::Plain => parse_plain(message).map(|(user, password)| (user, Credential::Password(password))),
             Exchange::CramMd5 { challenge } => parse_cram_md5(message)
-                .map(|(user, digest)| (user, Proof::CramMd5 { challenge: challenge.as_bytes(), digest })),
+                .map(|(user, digest)| (user, Credential::CramMd5 { challenge: challenge.as_bytes(), digest })),
         };
         let Some((user, proof)) = attempt else { return self.refuse_sasl() };
         match self.log_in(now, user, REALM.as_deref(), proof) {

@@ -22,9 +22,9 @@ use super::spare::SpareBuffers;
 use crate::context::ServerContext;
 use crate::event_loop::EffectHandler;
 use crate::gauges::Traffic;
-use crate::inspect::Suspects;
+use crate::inspect::SlowRequestTracker;
 use crate::reactor::LocalWaker;
-use crate::stopwatch::{Outcome, Stopwatch};
+use crate::stopwatch::{CommandOutcome, Stopwatch};
 
 /// The longest get line, as the design says: 18,000 keys are seen in the wild and take 187 KB.
 pub(super) const GET_LINE_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -79,7 +79,7 @@ pub(crate) struct Clients {
     pub(super) traffic: Arc<Traffic>,
     pub(super) stopwatch: Stopwatch,
     /// Requests that may become slow.
-    pub(super) suspects: Suspects,
+    pub(super) suspects: SlowRequestTracker,
     pub(super) context: Arc<ServerContext>,
     /// The generation of the rate limits that the connections were last told about.
     limits_generation: Cell<u64>,
@@ -104,7 +104,7 @@ impl Clients {
             spare_output: Rc::new(SpareBuffers::new(SPARE_OUTPUT_BYTES_MAX)),
             traffic,
             stopwatch,
-            suspects: Suspects::new(Arc::clone(&context.slow)),
+            suspects: SlowRequestTracker::new(Arc::clone(&context.slow)),
             limits_generation: Cell::new(context.resources.rates.generation()),
             context,
             worker,
@@ -132,7 +132,7 @@ impl Clients {
     }
 
     /// Makes the mailbox of the connection of this number.
-    pub(super) fn enter(&self, id: u64, waker: Rc<LocalWaker>) -> Rc<Mailbox> {
+    pub(super) fn register(&self, id: u64, waker: Rc<LocalWaker>) -> Rc<Mailbox> {
         let mailbox = Rc::new(Mailbox {
             replies: RefCell::new(Replies::new(
                 Arc::clone(&self.context.resources.large),
@@ -159,13 +159,13 @@ impl EffectHandler for Clients {
             Effect::Respond(ticket, response) => {
                 let shelves = self.shelves.borrow();
                 let Some(mailbox) = shelves.get(&ticket.connection) else { return };
-                let outcome = Outcome::of(&response);
+                let outcome = CommandOutcome::of(&response);
                 let due = mailbox.replies.borrow_mut().answer(ticket.sequence, response);
                 if let Some(due) = due {
                     self.traffic.count_ended(1);
-                    self.stopwatch.answered(due.label, outcome, due.begun, now.mono);
+                    self.stopwatch.answered(due.label, outcome, due.started, now.mono);
                     if let Some(label) = due.label {
-                        self.suspects.answered(ticket, due.begun, now, || [label.command(), outcome.name()]);
+                        self.suspects.on_response(ticket, due.started, now, || [label.command(), outcome.name()]);
                     }
                     mailbox.waker.wake();
                 } else {

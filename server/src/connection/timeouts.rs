@@ -65,7 +65,7 @@ impl Connection {
             idle.map(|duration| (self.heard.after(duration), Timeout::Idle)),
             block.map(|duration| (self.heard.after(duration), Timeout::Block)),
             slow_block.map(|at| (at, Timeout::SlowBlock)),
-            self.queueing.as_ref().map(|queueing| (queueing.until(), Timeout::BlockBudget)),
+            self.queueing.as_ref().map(|queueing| (queueing.deadline(), Timeout::BlockBudget)),
             if may_read { self.request_is_due(now).map(|at| (at, Timeout::Request)) } else { None },
             self.login_at.map(|at| (at, Timeout::Login)),
             reading.map(|at| (at, Timeout::Reading)),
@@ -109,8 +109,10 @@ impl Connection {
     /// Whether what waits for the client takes room that others may need.
     fn is_in_the_way(&self, now: Now) -> bool {
         let resources = &self.thread.handler.context.resources;
-        let stands_still = |taken: Mono| now.mono.since(taken) >= STALL_TIMEOUT;
+        let stands_still = |last_write: Mono| now.mono.since(last_write) >= STALL_TIMEOUT;
         let holds_budget = || self.mailbox.replies.borrow().sends_pinned() && resources.large.is_send_budget_low();
-        resources.backlog.is_over() || self.crowds_requests() || self.taken.is_some_and(stands_still) && holds_budget()
+        resources.backlog.is_over()
+            || self.crowds_requests()
+            || self.last_write.is_some_and(stands_still) && holds_budget()
     }
 }

@@ -45,17 +45,17 @@ impl Connection {
     pub(super) fn request_is_due(&self, now: Now) -> Option<Mono> {
         let unfinished = self.unfinished.as_ref()?;
         let at = self.thread.handler.context.request_timeout.map(|timeout| unfinished.began.after(timeout));
-        let look = unfinished.holds_much().then(|| now.mono.after(LOOK_EVERY));
-        at.into_iter().chain(look).min()
+        let poll = unfinished.holds_much().then(|| now.mono.after(LOOK_EVERY));
+        at.into_iter().chain(poll).min()
     }
 
     /// Whether it does.
     pub(super) fn is_overdue(&self, now: Now) -> bool {
         let context = &self.thread.handler.context;
         self.unfinished.as_ref().is_some_and(|unfinished| {
-            let taken = now.mono.since(unfinished.began);
-            context.request_timeout.is_some_and(|timeout| taken >= timeout)
-                || taken >= OVERLOAD_TIMEOUT && unfinished.holds_much() && context.resources.inbox.is_over()
+            let elapsed = now.mono.since(unfinished.began);
+            context.request_timeout.is_some_and(|timeout| elapsed >= timeout)
+                || elapsed >= OVERLOAD_TIMEOUT && unfinished.holds_much() && context.resources.inbox.is_over()
         })
     }
 

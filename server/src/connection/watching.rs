@@ -12,7 +12,7 @@ use memring_protocol::text::{ErrorReply, WatchKinds};
 use super::{Connection, Mode, Stall};
 use crate::reactor::{Arrived, Next};
 use crate::registry::State;
-use crate::watch::Watching;
+use crate::watch::WatchHandle;
 
 /// How often it is looked whether a client that has ended its side is still there to listen.
 const LISTENS_POLL: Duration = Duration::from_secs(1);
@@ -25,7 +25,7 @@ const SLICE_WRITES_MAX: usize = 16;
 
 /// What a connection that watches has.
 pub(super) struct Listener {
-    watching: Watching,
+    watching: WatchHandle,
     /// Lines that the socket has not taken yet.
     lines: BytesMut,
     /// For a client that has ended its side: when it is looked at again.
@@ -50,11 +50,11 @@ impl Connection {
     }
 
     /// Begins to watch, unless there are too many watchers: then the client is told, and may say something else.
-    pub(super) fn watch(&mut self, now: Now, kinds: WatchKinds) -> io::Result<Next> {
-        let Some(watching) = self.thread.handler.context.watchers.enter(kinds, self.mailbox.waker.remote()) else {
+    pub(super) fn subscribe(&mut self, now: Now, kinds: WatchKinds) -> io::Result<Next> {
+        let Some(watching) = self.thread.handler.context.watchers.register(kinds, self.mailbox.waker.remote()) else {
             self.mode = Mode::Commands;
             self.mailbox.replies.borrow_mut().reject(ErrorReply::TooManyWatchers);
-            return Ok(Next::Again);
+            return Ok(Next::Yield);
         };
         self.entry().is_now(State::Watch);
         self.listener = Some(Box::new(Listener { watching, lines: BytesMut::new(), silent_until: None }));
@@ -64,12 +64,12 @@ impl Connection {
     /// Watches until the client goes or the node stops: one that only ends its side, as `printf 'watch\n' | nc` does, still
     /// listens.
     pub(super) fn listen(&mut self, now: Now) -> io::Result<Next> {
-        let Some(mut listener) = self.listener.take() else { return Ok(Next::End) };
+        let Some(mut listener) = self.listener.take() else { return Ok(Next::Done) };
         let has_more = self.send_lines(&mut listener)?;
         let is_over = match listener.silent_until {
             None => {
                 if self.socket.is_readable() && !self.ignore_input()? {
-                    listener.watching.fall_silent();
+                    listener.watching.mark_half_closed();
                     listener.silent_until = Some(now.mono.after(LISTENS_POLL));
                 }
                 false
@@ -88,7 +88,7 @@ impl Connection {
         let (deadline, speaks) = (listener.silent_until, listener.silent_until.is_none());
         self.listener = Some(listener);
         let has_more = has_more || speaks && self.socket.is_readable();
-        Ok(if has_more { Next::Again } else { Next::Wait(deadline) })
+        Ok(if has_more { Next::Yield } else { Next::Wait(deadline) })
     }
 
     /// Sends as much as the socket takes now, and one turn may; whether there is more for the next one.
@@ -109,8 +109,8 @@ impl Connection {
     fn ignore_input(&mut self) -> io::Result<bool> {
         match self.socket.read(&mut [0; IGNORED_BYTES])? {
             Arrived::Bytes(count) => self.thread.handler.traffic.count_read(count),
-            Arrived::Nothing => {}
-            Arrived::End => return Ok(false),
+            Arrived::WouldBlock => {}
+            Arrived::Eof => return Ok(false),
         }
         Ok(true)
     }

@@ -15,14 +15,14 @@ mod rules;
 pub use memring_engine::cluster::membership::OtherRing;
 use serde::Serialize;
 
-pub use self::remedy::{Remedy, listed};
-pub use self::report::{Member, Report, Status, Visit};
+pub use self::remedy::{Remedy, join_names};
+pub use self::report::{NodeReport, NodeResult, ReportedMember, RingStatus};
 pub(crate) use self::report::{SETTINGS, STATS};
 pub use self::rules::findings;
 
 /// One problem. `memring doctor --json` and `/api/findings` are an array of these.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
-pub struct Finding {
+pub struct DoctorFinding {
     /// The name of the node, its address if the name is unknown, `the ring` or `the cluster`.
     pub node: String,
     /// A sentence that names its subject, such as "n3 is down".

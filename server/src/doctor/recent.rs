@@ -28,24 +28,24 @@ const COUNTERS: [&str; 8] = [
     "extstore_objects_written",
 ];
 
-type Totals = [u64; COUNTERS.len()];
+type CounterTotals = [u64; COUNTERS.len()];
 
 /// The lines of `stats`.
-type Lines = [(Cow<'static, str>, String)];
+type NamedStats = [(Cow<'static, str>, String)];
 
 /// Samples of the totals, oldest first.
 #[derive(Debug)]
-pub(crate) struct RecentCounts(Mutex<VecDeque<Totals>>);
+pub(crate) struct RecentCounts(Mutex<VecDeque<CounterTotals>>);
 
 impl Default for RecentCounts {
     fn default() -> Self {
-        Self(Mutex::new(VecDeque::from([Totals::default()])))
+        Self(Mutex::new(VecDeque::from([CounterTotals::default()])))
     }
 }
 
 impl RecentCounts {
     /// Records the current totals, and forgets those from before the window.
-    pub(crate) fn sample(&self, stats: &Lines) {
+    pub(crate) fn sample(&self, stats: &NamedStats) {
         let (totals, mut samples) = (totals(stats), self.0.lock());
         forget_reset(&mut samples, &totals);
         if samples.len() == SAMPLES_MAX {
@@ -55,7 +55,7 @@ impl RecentCounts {
     }
 
     /// The counters that have grown within the window, and by how much.
-    pub(crate) fn growth(&self, stats: &Lines) -> BTreeMap<String, u64> {
+    pub(crate) fn growth(&self, stats: &NamedStats) -> BTreeMap<String, u64> {
         let (totals, mut samples) = (totals(stats), self.0.lock());
         forget_reset(&mut samples, &totals);
         let oldest = samples.front().copied().unwrap_or_default();
@@ -65,7 +65,7 @@ impl RecentCounts {
 }
 
 /// After `stats reset` the counters start at zero, and so must the samples.
-fn forget_reset(samples: &mut VecDeque<Totals>, totals: &Totals) {
+fn forget_reset(samples: &mut VecDeque<CounterTotals>, totals: &CounterTotals) {
     for (index, total) in totals.iter().enumerate() {
         if samples.back().is_some_and(|last| last[index] > *total) {
             samples.iter_mut().for_each(|sample| sample[index] = 0);
@@ -73,7 +73,7 @@ fn forget_reset(samples: &mut VecDeque<Totals>, totals: &Totals) {
     }
 }
 
-fn totals(stats: &Lines) -> Totals {
+fn totals(stats: &NamedStats) -> CounterTotals {
     let value = |counter: &str| stats.iter().find(|(name, _)| name == counter)?.1.parse().ok();
     COUNTERS.map(|name| value(name).unwrap_or(0))
 }

@@ -51,14 +51,18 @@ impl fmt::Display for Remedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::RestartOrRemove(name) => {
-                return write!(f, "Start {name} again. If it is gone for good, run `memring remove {}`.", word(name));
+                return write!(
+                    f,
+                    "Start {name} again. If it is gone for good, run `memring remove {}`.",
+                    shell_quote(name)
+                );
             }
             Self::RestartOrForce(names) => {
-                let words: Vec<String> = names.iter().map(|name| word(name)).collect();
+                let words: Vec<String> = names.iter().map(|name| shell_quote(name)).collect();
                 return write!(
                     f,
                     "Start {} again. If that is impossible, run `memring remove --force {}`, which can lose items.",
-                    listed(names),
+                    join_names(names),
                     words.join(" "),
                 );
             }
@@ -95,7 +99,7 @@ impl Serialize for Remedy {
 }
 
 /// "n1", "n1 and n2", "n1, n2 and n3".
-pub fn listed(names: &[impl AsRef<str>]) -> String {
+pub fn join_names(names: &[impl AsRef<str>]) -> String {
     let names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
     match names.split_last() {
         Some((last, others)) if !others.is_empty() => format!("{} and {last}", others.join(", ")),
@@ -104,7 +108,7 @@ pub fn listed(names: &[impl AsRef<str>]) -> String {
 }
 
 /// A name as one word for a shell: operators paste these commands, and a name may contain any visible character.
-fn word(name: &str) -> String {
+fn shell_quote(name: &str) -> String {
     let is_plain = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.:".contains(letter));
     if is_plain { name.to_owned() } else { format!("'{}'", name.replace('\'', r"'\''")) }
 }

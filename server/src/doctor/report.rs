@@ -17,20 +17,20 @@ pub(crate) const SETTINGS: [&str; 7] =
 
 /// The result of asking one node.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Visit {
+pub struct NodeResult {
     /// The address that was asked.
     pub server: String,
     /// The answer, or why there is none.
-    pub report: Result<Report, String>,
+    pub report: Result<NodeReport, String>,
 }
 
 /// The answer of a node, and the JSON of `/api/report`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Report {
+pub struct NodeReport {
     /// Its view of the ring.
     #[serde(flatten)]
-    pub status: Status,
+    pub status: RingStatus,
     /// Lines of `stats`.
     pub stats: BTreeMap<String, String>,
     /// Lines of `stats settings`.
@@ -46,7 +46,7 @@ pub struct Report {
 /// The part of `config get status` or `/api/cluster` that the rules read.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Status {
+pub struct RingStatus {
     /// The name of the node that answers.
     pub node: String,
     /// Empty without a ring.
@@ -56,7 +56,7 @@ pub struct Status {
     /// The other rings that its `--join` leads to.
     pub other_rings: Vec<OtherRing>,
     /// The members of its ring.
-    pub members: Vec<Member>,
+    pub members: Vec<ReportedMember>,
     /// How much some counters of `stats` have grown in the last minutes. Earlier releases report only totals.
     pub recent: Option<BTreeMap<String, u64>>,
 }
@@ -64,7 +64,7 @@ pub struct Status {
 /// A member of a ring, as one node sees it.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Member {
+pub struct ReportedMember {
     /// Its name.
     pub name: String,
     /// alive, suspect, failed, joining, leaving or restarting.
@@ -77,14 +77,14 @@ pub struct Member {
     pub admin: String,
 }
 
-impl Member {
+impl ReportedMember {
     /// Whether it has crashed, is cut off, or has stopped as planned. It stays a suspect if nobody is left to confirm that.
     pub fn is_down(&self) -> bool {
         matches!(self.state.as_str(), "failed" | "suspect" | "restarting")
     }
 }
 
-impl Report {
+impl NodeReport {
     /// A figure of `stats`; 0 if the node has none of this name.
     pub(super) fn stat(&self, name: &str) -> u64 {
         number(&self.stats, name)

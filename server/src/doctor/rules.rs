@@ -8,13 +8,13 @@ use std::net::SocketAddr;
 use memring_engine::cluster::membership::OtherRing;
 use memring_protocol::level::majority;
 
-use super::Finding;
+use super::DoctorFinding;
 use super::recent::WINDOW_MINUTES;
-use super::remedy::{Remedy, listed};
-use super::report::{Member, Report, Visit};
+use super::remedy::{Remedy, join_names};
+use super::report::{NodeReport, NodeResult, ReportedMember};
 
 /// Clocks that differ by less disturb nobody.
-const CLOCK_SECONDS_MAX: u64 = 2;
+const CLOCK_SKEW_MAX_S: u64 = 2;
 
 /// The share of the connection limit that is reported before connections are refused.
 const CONNECTIONS_PERCENT_MAX: u64 = 90;
@@ -26,57 +26,57 @@ const RING: &str = "the ring";
 const CLUSTER: &str = "the cluster";
 
 /// A node that has answered, with the address that was asked.
-type Answer<'a> = (&'a str, &'a Report);
+type Responder<'a> = (&'a str, &'a NodeReport);
 
 /// All findings, each once. A lost quorum comes first.
-pub fn findings(visits: &[Visit]) -> Vec<Finding> {
-    let answers: Vec<Answer<'_>> =
-        visits.iter().filter_map(|visit| Some((visit.server.as_str(), visit.report.as_ref().ok()?))).collect();
-    let mut found: Vec<Finding> = visits.iter().filter_map(no_answer).collect();
-    for (_, report) in &answers {
-        found.extend(membership(report, &answers));
+pub fn findings(results: &[NodeResult]) -> Vec<DoctorFinding> {
+    let nodes: Vec<Responder<'_>> =
+        results.iter().filter_map(|visit| Some((visit.server.as_str(), visit.report.as_ref().ok()?))).collect();
+    let mut found: Vec<DoctorFinding> = results.iter().filter_map(no_answer).collect();
+    for (_, report) in &nodes {
+        found.extend(membership(report, &nodes));
         found.extend(report.status.other_rings.iter().map(|ring| split(&report.status.node, ring)));
         found.extend(clock(report));
         found.extend(refusals(report));
         found.extend(disks(report));
     }
-    found.extend(same_names(&answers));
-    found.extend(rings(&answers));
-    found.extend(releases(&answers));
-    found.extend(options(&answers));
-    found.extend(loopback(&answers));
+    found.extend(same_names(&nodes));
+    found.extend(rings(&nodes));
+    found.extend(releases(&nodes));
+    found.extend(options(&nodes));
+    found.extend(loopback(&nodes));
     found.sort_by_cached_key(|found| (!matches!(found.remedy, Remedy::RestartOrForce(_)), found.clone()));
     found.dedup();
     found
 }
 
-fn finding(node: &str, finding: String, remedy: Remedy) -> Finding {
-    Finding { node: node.to_owned(), finding, remedy }
+fn finding(node: &str, finding: String, remedy: Remedy) -> DoctorFinding {
+    DoctorFinding { node: node.to_owned(), finding, remedy }
 }
 
 /// "1 value", "2 values".
-fn counted(count: u64, noun: &str) -> String {
+fn pluralize(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// The time that [`Report::recent`] covers.
-fn period(report: &Report) -> String {
+fn period(report: &NodeReport) -> String {
     match report.status.recent {
         Some(_) => format!("in the last {WINDOW_MINUTES} minutes"),
         None => "since its start".to_owned(),
     }
 }
 
-fn no_answer(Visit { server, report }: &Visit) -> Option<Finding> {
+fn no_answer(NodeResult { server, report }: &NodeResult) -> Option<DoctorFinding> {
     let error = report.as_ref().err()?;
     Some(finding(server, format!("{server} does not answer: {error}"), Remedy::StartNode))
 }
 
 /// The members that one node misses.
-fn membership(report: &Report, answers: &[Answer<'_>]) -> Vec<Finding> {
+fn membership(report: &NodeReport, nodes: &[Responder<'_>]) -> Vec<DoctorFinding> {
     let (node, members) = (&report.status.node, &report.status.members);
-    let runs = |member: &Member| answers.iter().any(|(_, other)| other.status.node == member.name);
-    let down: Vec<&Member> = members.iter().filter(|member| member.is_down() && !runs(member)).collect();
+    let is_running = |member: &ReportedMember| nodes.iter().any(|(_, other)| other.status.node == member.name);
+    let down: Vec<&ReportedMember> = members.iter().filter(|member| member.is_down() && !is_running(member)).collect();
     // A joining member has no vote.
     let voters = members.iter().filter(|member| member.state != "joining").count();
     let mut found = Vec::new();
@@ -84,22 +84,23 @@ fn membership(report: &Report, answers: &[Answer<'_>]) -> Vec<Finding> {
         let names: Vec<String> = down.iter().map(|member| member.name.clone()).collect();
         let text = format!(
             "the ring has lost its quorum: {} {} down, and it needs {} of its {voters} members",
-            listed(&names),
+            join_names(&names),
             if names.len() == 1 { "is" } else { "are" },
             majority(voters),
         );
         found.push(finding(RING, text, Remedy::RestartOrForce(names)));
     } else {
         // With a majority up, the others count as failed if they stay away.
-        for Member { name, .. } in down.into_iter().filter(|member| member.state == "failed") {
+        for ReportedMember { name, .. } in down.into_iter().filter(|member| member.state == "failed") {
             found.push(finding(name, format!("{name} is down"), Remedy::RestartOrRemove(name.clone())));
         }
         if let Some(waiting) = &report.status.waiting {
             found.push(finding(node, format!("{node} has no ring: {waiting}"), Remedy::CorrectJoin));
         }
     }
-    let is_missed = |member: &&Member| matches!(member.state.as_str(), "failed" | "suspect") && runs(member);
-    for Member { name, .. } in members.iter().filter(is_missed) {
+    let is_unreachable =
+        |member: &&ReportedMember| matches!(member.state.as_str(), "failed" | "suspect") && is_running(member);
+    for ReportedMember { name, .. } in members.iter().filter(is_unreachable) {
         found.push(finding(name, format!("{name} is running, but {node} cannot reach it"), Remedy::OpenPeerPort));
     }
     for (name, peer) in &report.unreachable {
@@ -108,51 +109,51 @@ fn membership(report: &Report, answers: &[Answer<'_>]) -> Vec<Finding> {
     }
     let (nodes, copies) = (members.len() as u64, report.setting("replicas"));
     if nodes > 0 && nodes < copies {
-        let text = format!("the ring has {} for {copies} copies", counted(nodes, "node"));
+        let text = format!("the ring has {} for {copies} copies", pluralize(nodes, "node"));
         found.push(finding(RING, text, Remedy::AddNodes));
     }
     found
 }
 
-fn split(node: &str, ring: &OtherRing) -> Finding {
+fn split(node: &str, ring: &OtherRing) -> DoctorFinding {
     let OtherRing { ring_id, node: member, peer, .. } = ring;
     let outlook = if ring.mutual { "; the rings merge by themselves after a minute" } else { "" };
     let text = format!("the --join of {node} leads to another ring, {ring_id}, through {member} at {peer}{outlook}");
     finding(node, text, Remedy::JoinOneRing)
 }
 
-fn clock(report: &Report) -> Option<Finding> {
+fn clock(report: &NodeReport) -> Option<DoctorFinding> {
     let (node, time) = (&report.status.node, report.stat("time"));
     let offset_ms = report.stats.get("clock_offset_ms").and_then(|value| value.parse::<i64>().ok()).unwrap_or(0);
     let difference = report.received_at_s.abs_diff(time.saturating_add_signed(-(offset_ms / 1000)));
-    (time > 0 && difference > CLOCK_SECONDS_MAX).then(|| {
+    (time > 0 && difference > CLOCK_SKEW_MAX_S).then(|| {
         finding(node, format!("the clock of {node} and the one here differ by {difference} s"), Remedy::SetClocks)
     })
 }
 
-fn refusals(report: &Report) -> Vec<Finding> {
+fn refusals(report: &NodeReport) -> Vec<DoctorFinding> {
     let (node, period) = (&report.status.node, period(report));
     let mut found = Vec::new();
     let (open, limit) = (report.stat("curr_connections"), report.stat("max_connections"));
     if let refused @ 1.. = report.recent("rejected_connections") {
-        let text = format!("{node} has refused {} {period}; its limit is {limit}", counted(refused, "connection"));
+        let text = format!("{node} has refused {} {period}; its limit is {limit}", pluralize(refused, "connection"));
         found.push(finding(node, text, Remedy::RaiseConnLimit));
     } else if limit > 0 && open.saturating_mul(100) >= limit.saturating_mul(CONNECTIONS_PERCENT_MAX) {
         found.push(finding(node, format!("{node} uses {open} of its {limit} connections"), Remedy::RaiseConnLimit));
     }
     if let refused @ 1.. = report.recent("store_too_large") {
-        let (values, limit) = (counted(refused, "value"), report.setting("item_size_max"));
+        let (values, limit) = (pluralize(refused, "value"), report.setting("item_size_max"));
         let text = format!("{node} has refused {values} above {limit} bytes {period}");
         found.push(finding(node, text, Remedy::RaiseItemSize));
     }
     if let refused @ 1.. = report.recent("store_no_memory") {
-        let text = format!("{node} had no memory for {} {period}", counted(refused, "value"));
+        let text = format!("{node} had no memory for {} {period}", pluralize(refused, "value"));
         found.push(finding(node, text, Remedy::RaiseMemory));
     }
     found
 }
 
-fn disks(report: &Report) -> Vec<Finding> {
+fn disks(report: &NodeReport) -> Vec<DoctorFinding> {
     let (node, period) = (&report.status.node, period(report));
     let mut found = Vec::new();
     if report.stat("disks_full") > 0 {
@@ -163,20 +164,20 @@ fn disks(report: &Report) -> Vec<Finding> {
     }
     let (reads, failed) = (report.recent("extstore_objects_read"), report.recent("miss_from_extstore"));
     if failed > reads / DISK_OPERATIONS_PER_ERROR {
-        let text = format!("a disk of {node} has failed {} {period}", counted(failed, "read"));
+        let text = format!("a disk of {node} has failed {} {period}", pluralize(failed, "read"));
         found.push(finding(node, text, Remedy::ReplaceDisk));
     }
     let late = report.recent("disk_refused_writes").saturating_add(report.recent("get_aborted_extstore"));
     if late > report.recent("extstore_objects_written").saturating_add(reads) / DISK_OPERATIONS_PER_ERROR {
-        let text = format!("a disk of {node} was too slow for {} {period}", counted(late, "operation"));
+        let text = format!("a disk of {node} was too slow for {} {period}", pluralize(late, "operation"));
         found.push(finding(node, text, Remedy::UseFasterDisk));
     }
     found
 }
 
-fn same_names(answers: &[Answer<'_>]) -> Vec<Finding> {
+fn same_names(nodes: &[Responder<'_>]) -> Vec<DoctorFinding> {
     let mut processes: BTreeMap<&str, BTreeMap<(u64, u64), &str>> = BTreeMap::new();
-    for (server, report) in answers {
+    for (server, report) in nodes {
         // One process can be asked at several addresses.
         let process = (report.stat("pid"), report.setting("peer_port"));
         processes.entry(&report.status.node).or_default().insert(process, server);
@@ -190,34 +191,37 @@ fn same_names(answers: &[Answer<'_>]) -> Vec<Finding> {
 }
 
 /// Each value that nodes report, with the first node that has it.
-fn distinct<'a>(answers: &[Answer<'a>], value: impl Fn(&'a Report) -> Option<&'a str>) -> BTreeMap<&'a str, &'a str> {
-    let values = answers.iter().rev().filter_map(|(_, report)| Some((value(report)?, report.status.node.as_str())));
+fn distinct<'a>(
+    nodes: &[Responder<'a>],
+    value: impl Fn(&'a NodeReport) -> Option<&'a str>,
+) -> BTreeMap<&'a str, &'a str> {
+    let values = nodes.iter().rev().filter_map(|(_, report)| Some((value(report)?, report.status.node.as_str())));
     values.collect()
 }
 
-fn rings(answers: &[Answer<'_>]) -> Option<Finding> {
-    let rings = distinct(answers, |report| Some(report.status.ring_id.as_str()).filter(|id| !id.is_empty()));
+fn rings(nodes: &[Responder<'_>]) -> Option<DoctorFinding> {
+    let rings = distinct(nodes, |report| Some(report.status.ring_id.as_str()).filter(|id| !id.is_empty()));
     let mut nodes: Vec<&str> = rings.into_values().collect();
     nodes.sort_unstable();
     (nodes.len() > 1).then(|| {
-        let text = format!("there are several rings: {} are in different ones", listed(&nodes));
+        let text = format!("there are several rings: {} are in different ones", join_names(&nodes));
         finding(CLUSTER, text, Remedy::JoinOneRing)
     })
 }
 
-fn difference(what: &str, values: &BTreeMap<&str, &str>, remedy: Remedy) -> Option<Finding> {
-    let shown: Vec<String> = values.iter().map(|(value, node)| format!("{value} on {node}")).collect();
-    (shown.len() > 1).then(|| finding(CLUSTER, format!("nodes have different {what}: {}", shown.join(", ")), remedy))
+fn difference(what: &str, values: &BTreeMap<&str, &str>, remedy: Remedy) -> Option<DoctorFinding> {
+    let parts: Vec<String> = values.iter().map(|(value, node)| format!("{value} on {node}")).collect();
+    (parts.len() > 1).then(|| finding(CLUSTER, format!("nodes have different {what}: {}", parts.join(", ")), remedy))
 }
 
-fn releases(answers: &[Answer<'_>]) -> Option<Finding> {
+fn releases(nodes: &[Responder<'_>]) -> Option<DoctorFinding> {
     let releases =
-        distinct(answers, |report| Some(report.settings.get("node_version").map_or("an earlier one", String::as_str)));
+        distinct(nodes, |report| Some(report.settings.get("node_version").map_or("an earlier one", String::as_str)));
     difference("releases", &releases, Remedy::FinishUpgrade)
 }
 
 /// Options that should be the same on all nodes.
-fn options(answers: &[Answer<'_>]) -> Vec<Finding> {
+fn options(nodes: &[Responder<'_>]) -> Vec<DoctorFinding> {
     let options = [
         ("item_size_max", "limits for values", "--max-item-size"),
         ("maxbytes", "memory limits", "--memory-limit"),
@@ -225,22 +229,24 @@ fn options(answers: &[Answer<'_>]) -> Vec<Finding> {
         ("write_level", "write levels", "--write"),
     ];
     let compare = |(setting, what, option): (&str, &str, &'static str)| {
-        let values = distinct(answers, |report| report.settings.get(setting).map(String::as_str));
+        let values = distinct(nodes, |report| report.settings.get(setting).map(String::as_str));
         difference(what, &values, Remedy::AlignOption(option))
     };
     options.into_iter().filter_map(compare).collect()
 }
 
 /// Members that advertise a loopback address although other hosts are involved.
-fn loopback(answers: &[Answer<'_>]) -> Vec<Finding> {
+fn loopback(nodes: &[Responder<'_>]) -> Vec<DoctorFinding> {
     let is_loopback = |address: &str| Some(address.parse::<SocketAddr>().ok()?.ip().is_loopback());
     let mut found = Vec::new();
-    for (server, Report { status, .. }) in answers {
+    for (server, NodeReport { status, .. }) in nodes {
         let is_local = is_loopback(server).unwrap_or(server.starts_with("localhost") || server.starts_with('/'));
         if is_local && status.members.iter().all(|member| is_loopback(&member.peer) != Some(false)) {
             continue;
         }
-        for Member { name, .. } in status.members.iter().filter(|member| is_loopback(&member.peer) == Some(true)) {
+        for ReportedMember { name, .. } in
+            status.members.iter().filter(|member| is_loopback(&member.peer) == Some(true))
+        {
             let text = format!("{name} advertises a loopback address to other hosts");
             found.push(finding(name, text, Remedy::SetPeerListen));
         }
@@ -251,21 +257,21 @@ fn loopback(answers: &[Answer<'_>]) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::Status;
+    use crate::doctor::RingStatus;
 
-    fn member(number: u8, state: &str) -> Member {
+    fn member(number: u8, state: &str) -> ReportedMember {
         let (name, peer) = (format!("n{number}"), format!("10.0.0.{number}:11212"));
-        Member { name, state: state.to_owned(), peer, ..Member::default() }
+        ReportedMember { name, state: state.to_owned(), peer, ..ReportedMember::default() }
     }
 
-    fn healthy() -> Vec<Visit> {
+    fn healthy() -> Vec<NodeResult> {
         let map = |pairs: &[(&str, &str)]| {
             pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
         };
         let visit = |number: u8| {
             let recent = [("extstore_objects_written", 500), ("disk_refused_writes", 5)];
-            let report = Report {
-                status: Status {
+            let report = NodeReport {
+                status: RingStatus {
                     node: format!("n{number}"),
                     ring_id: "1".to_owned(),
                     waiting: None,
@@ -291,7 +297,7 @@ mod tests {
                 received_at_s: 1001,
                 unreachable: Vec::new(),
             };
-            Visit { server: format!("10.0.0.{number}:11211"), report: Ok(report) }
+            NodeResult { server: format!("10.0.0.{number}:11211"), report: Ok(report) }
         };
         [1, 2, 3].map(visit).to_vec()
     }
@@ -300,18 +306,18 @@ mod tests {
         map.insert(name.to_owned(), value.to_owned());
     }
 
-    fn count(report: &mut Report, name: &str, count: u64) {
+    fn count(report: &mut NodeReport, name: &str, count: u64) {
         report.status.recent.get_or_insert_default().insert(name.to_owned(), count);
     }
 
     /// The findings after a change to the report of the second of three healthy nodes.
-    fn found_after(change: impl FnOnce(&mut Report)) -> Vec<(String, String)> {
-        let mut visits = healthy();
-        visits[1].report.as_mut().map(change).expect("it has answered");
-        findings(&visits).into_iter().map(|found| (found.node, found.finding)).collect()
+    fn found_after(change: impl FnOnce(&mut NodeReport)) -> Vec<(String, String)> {
+        let mut results = healthy();
+        results[1].report.as_mut().map(change).expect("it has answered");
+        findings(&results).into_iter().map(|found| (found.node, found.finding)).collect()
     }
 
-    type Mistake = fn(&mut Report);
+    type Mistake = fn(&mut NodeReport);
 
     fn assert_found(rows: &[(&str, &str, Mistake)]) {
         for (node, text, mistake) in rows {
@@ -343,9 +349,9 @@ mod tests {
             }),
             ("n2", "n2 has no ring: it waits", |report| report.status.waiting = Some("it waits".to_owned())),
         ]);
-        let mut visits = healthy();
-        visits[0].report = Err("connection refused".to_owned());
-        assert_eq!(findings(&visits)[0].finding, "10.0.0.1:11211 does not answer: connection refused");
+        let mut results = healthy();
+        results[0].report = Err("connection refused".to_owned());
+        assert_eq!(findings(&results)[0].finding, "10.0.0.1:11211 does not answer: connection refused");
     }
 
     #[test]
@@ -391,11 +397,11 @@ mod tests {
     #[test]
     fn a_quorum_is_lost_when_half_of_the_voters_are_down() {
         let remedies = |states: &[&str]| {
-            let mut visits = healthy();
-            visits.truncate(1);
+            let mut results = healthy();
+            results.truncate(1);
             let members = (1..).zip(states).map(|(number, state)| member(number, state)).collect();
-            visits[0].report.as_mut().expect("it has answered").status.members = members;
-            findings(&visits).into_iter().map(|found| found.remedy).collect::<Vec<_>>()
+            results[0].report.as_mut().expect("it has answered").status.members = members;
+            findings(&results).into_iter().map(|found| found.remedy).collect::<Vec<_>>()
         };
         let force = |names: &[&str]| [Remedy::RestartOrForce(names.iter().map(|name| (*name).to_owned()).collect())];
         assert_eq!(remedies(&["alive", "failed", "restarting"]), force(&["n2", "n3"]));

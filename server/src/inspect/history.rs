@@ -9,25 +9,25 @@ use memring_protocol::entry::UnixMillis;
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use super::timeline::{Change, MemberSample, Timeline};
+use super::timeline::{MemberChange, MemberSample, Timeline};
 use crate::stopwatch::BOUNDS_US;
 
 /// How long a step is.
-pub(crate) const STEP: Duration = Duration::from_secs(5);
+pub(crate) const HISTORY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Steps that are kept: half an hour, in less than 100 KB.
-const STEPS_MAX: usize = 360;
+const INTERVALS_MAX: usize = 360;
 
 /// Steps that tell how it is now.
-const STEPS_NOW: usize = 2;
+const CURRENT_INTERVALS: usize = 2;
 
 /// Counts by how long clients have waited; the last one has no bound.
-pub(crate) type Waits = [u64; BOUNDS_US.len() + 1];
+pub(crate) type LatencyBuckets = [u64; BOUNDS_US.len() + 1];
 
 /// What has been counted since the start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Totals {
-    pub(crate) waits: Waits,
+pub(crate) struct HistoryTotals {
+    pub(crate) waits: LatencyBuckets,
     pub(crate) hits: u64,
     pub(crate) misses: u64,
     pub(crate) evictions: u64,
@@ -35,53 +35,53 @@ pub(crate) struct Totals {
 
 /// The store's memory at the end of a step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
-pub(crate) struct Memory {
+pub(crate) struct MemoryUse {
     pub(crate) memory_bytes: u64,
     pub(crate) memory_limit_bytes: u64,
 }
 
 /// What was counted in one step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-pub(crate) struct Step {
+pub(crate) struct HistoryInterval {
     /// Its end, in milliseconds since 1970.
     pub(crate) at_ms: u64,
     /// Commands for keys, by how long clients have waited.
-    pub(crate) waits: Waits,
+    pub(crate) waits: LatencyBuckets,
     pub(crate) hits: u64,
     pub(crate) misses: u64,
     pub(crate) evictions: u64,
     #[serde(flatten)]
-    pub(crate) memory: Memory,
+    pub(crate) memory: MemoryUse,
 }
 
 /// The latest steps of this node, and the latest changes of the members.
 #[derive(Debug, Default)]
-pub(crate) struct History(Mutex<Kept>);
+pub(crate) struct History(Mutex<HistoryState>);
 
 #[derive(Debug, Default)]
-struct Kept {
-    last: Totals,
-    steps: VecDeque<Step>,
+struct HistoryState {
+    last: HistoryTotals,
+    intervals: VecDeque<HistoryInterval>,
     timeline: Timeline,
 }
 
 impl History {
     /// A step ends. Totals that were reset count from zero.
-    pub(crate) fn end_step(&self, now: UnixMillis, totals: Totals, memory: Memory) {
-        let Kept { last, steps, .. } = &mut *self.0.lock();
+    pub(crate) fn end_interval(&self, now: UnixMillis, totals: HistoryTotals, memory: MemoryUse) {
+        let HistoryState { last, intervals, .. } = &mut *self.0.lock();
         let before = std::mem::replace(last, totals);
-        let more = |now: u64, before: u64| now.checked_sub(before).unwrap_or(now);
+        let delta = |now: u64, before: u64| now.checked_sub(before).unwrap_or(now);
         let mut waits = totals.waits;
-        waits.iter_mut().zip(before.waits).for_each(|(now, before)| *now = more(*now, before));
-        if steps.len() == STEPS_MAX {
-            steps.pop_front();
+        waits.iter_mut().zip(before.waits).for_each(|(now, before)| *now = delta(*now, before));
+        if intervals.len() == INTERVALS_MAX {
+            intervals.pop_front();
         }
-        steps.push_back(Step {
+        intervals.push_back(HistoryInterval {
             at_ms: now.0,
             waits,
-            hits: more(totals.hits, before.hits),
-            misses: more(totals.misses, before.misses),
-            evictions: more(totals.evictions, before.evictions),
+            hits: delta(totals.hits, before.hits),
+            misses: delta(totals.misses, before.misses),
+            evictions: delta(totals.evictions, before.evictions),
             memory,
         });
     }
@@ -92,29 +92,29 @@ impl History {
     }
 
     /// When members started and changed their state.
-    pub(crate) fn changes(&self) -> Vec<Change> {
+    pub(crate) fn changes(&self) -> Vec<MemberChange> {
         self.0.lock().timeline.changes()
     }
 
     /// The steps that have ended after this time.
-    pub(crate) fn since(&self, at_ms: u64) -> Vec<Step> {
-        self.0.lock().steps.iter().filter(|step| step.at_ms > at_ms).copied().collect()
+    pub(crate) fn since(&self, at_ms: u64) -> Vec<HistoryInterval> {
+        self.0.lock().intervals.iter().filter(|interval| interval.at_ms > at_ms).copied().collect()
     }
 
     /// How long clients wait now: this share of them at most so many microseconds. `None` if nobody asks.
-    pub(crate) fn percentile_us(&self, share: f64) -> Option<u64> {
-        let mut waits = Waits::default();
-        for step in self.0.lock().steps.iter().rev().take(STEPS_NOW) {
-            waits.iter_mut().zip(step.waits).for_each(|(sum, count)| *sum += count);
+    pub(crate) fn percentile_us(&self, quantile: f64) -> Option<u64> {
+        let mut waits = LatencyBuckets::default();
+        for interval in self.0.lock().intervals.iter().rev().take(CURRENT_INTERVALS) {
+            waits.iter_mut().zip(interval.waits).for_each(|(sum, count)| *sum += count);
         }
-        percentile_us(&waits, share)
+        percentile_us(&waits, quantile)
     }
 }
 
 /// Within a bucket, times are taken to lie evenly.
-fn percentile_us(waits: &Waits, share: f64) -> Option<u64> {
+fn percentile_us(waits: &LatencyBuckets, quantile: f64) -> Option<u64> {
     let total: u64 = waits.iter().sum();
-    let rank = ((total as f64 * share).ceil() as u64).max(1);
+    let rank = ((total as f64 * quantile).ceil() as u64).max(1);
     let mut before = 0;
     for (bucket, &count) in waits.iter().enumerate() {
         if count > 0 && before + count >= rank {
@@ -131,8 +131,8 @@ fn percentile_us(waits: &Waits, share: f64) -> Option<u64> {
 mod tests {
     use super::*;
 
-    fn waits(of: &[(usize, u64)]) -> Waits {
-        let mut waits = Waits::default();
+    fn waits(of: &[(usize, u64)]) -> LatencyBuckets {
+        let mut waits = LatencyBuckets::default();
         of.iter().for_each(|&(bucket, count)| waits[bucket] = count);
         waits
     }
@@ -140,25 +140,26 @@ mod tests {
     #[test]
     fn a_step_has_what_was_counted_in_it() {
         let history = History::default();
-        let totals = |hits, first| Totals { waits: waits(&[(0, first)]), hits, ..Totals::default() };
+        let totals = |hits, first| HistoryTotals { waits: waits(&[(0, first)]), hits, ..HistoryTotals::default() };
         for (at, sample) in [(5, totals(100, 7)), (10, totals(130, 9)), (15, totals(20, 2)), (20, totals(20, 2))] {
-            history.end_step(UnixMillis(at), sample, Memory::default());
+            history.end_interval(UnixMillis(at), sample, MemoryUse::default());
         }
-        let steps = history.since(0);
-        let sample: Vec<_> = steps.iter().map(|step| (step.at_ms, step.hits, step.waits[0])).collect();
+        let intervals = history.since(0);
+        let sample: Vec<_> =
+            intervals.iter().map(|interval| (interval.at_ms, interval.hits, interval.waits[0])).collect();
         assert_eq!(sample, [(5, 100, 7), (10, 30, 2), (15, 20, 2), (20, 0, 0)]);
-        for at in 0..2 * STEPS_MAX as u64 {
-            history.end_step(UnixMillis(100 + at), totals(0, 0), Memory::default());
+        for at in 0..2 * INTERVALS_MAX as u64 {
+            history.end_interval(UnixMillis(100 + at), totals(0, 0), MemoryUse::default());
         }
-        assert_eq!(history.since(0).len(), STEPS_MAX);
+        assert_eq!(history.since(0).len(), INTERVALS_MAX);
     }
 
     #[test]
     fn percentiles_lie_within_their_bucket() {
-        assert_eq!(percentile_us(&Waits::default(), 0.5), None);
+        assert_eq!(percentile_us(&LatencyBuckets::default(), 0.5), None);
         let even = waits(&[(0, 50), (1, 40), (3, 10)]);
-        for (share, us) in [(0.0, 1), (0.25, 25), (0.5, 50), (0.9, 100), (0.99, 475), (1.0, 500)] {
-            assert_eq!(percentile_us(&even, share), Some(us), "{share}");
+        for (quantile, us) in [(0.0, 1), (0.25, 25), (0.5, 50), (0.9, 100), (0.99, 475), (1.0, 500)] {
+            assert_eq!(percentile_us(&even, quantile), Some(us), "{quantile}");
         }
         let endless = waits(&[(BOUNDS_US.len(), 1)]);
         assert_eq!(percentile_us(&endless, 0.5), BOUNDS_US.last().copied());

@@ -10,21 +10,21 @@ use memring_engine::state::Shared;
 use memring_protocol::text::put_uri_encoded;
 
 use super::{History, SlowRequests};
-use crate::usage::Usage;
+use crate::usage::UsageWindow;
 
 /// Hot keys that are told.
 pub(crate) const HOT_KEYS_MAX: usize = 32;
 
-type Lines = Vec<(Cow<'static, str>, String)>;
+type StatsReply = Vec<(Cow<'static, str>, String)>;
 
 /// The keys that are read most, the hottest first.
-pub(crate) fn hot_keys(shared: &Shared) -> Lines {
+pub(crate) fn hot_keys(shared: &Shared) -> StatsReply {
     let hot = report::hot_keys(shared, HOT_KEYS_MAX).into_iter();
     numbered(hot.map(|hot| format!("reads={} key={}", hot.reads, encoded(&hot.key))))
 }
 
 /// The latest slow requests, the last one first.
-pub(crate) fn slow_requests(slow: &SlowRequests) -> Lines {
+pub(crate) fn slow_requests(slow: &SlowRequests) -> StatsReply {
     numbered(slow.list().into_iter().map(|slow| {
         let (seconds, rest) = (slow.at_ms / 1000, slow.at_ms % 1000);
         let key = encoded(&slow.key);
@@ -33,18 +33,18 @@ pub(crate) fn slow_requests(slow: &SlowRequests) -> Lines {
 }
 
 /// How long clients have waited in the last seconds. Nothing if nobody has asked for anything.
-pub(crate) fn latency(history: &History) -> Lines {
-    let shares = [("p50_us", 0.5), ("p99_us", 0.99), ("p999_us", 0.999)];
-    let line = |(name, share)| Some((Cow::Borrowed(name), history.percentile_us(share)?.to_string()));
-    shares.into_iter().filter_map(line).collect()
+pub(crate) fn latency(history: &History) -> StatsReply {
+    let quantiles = [("p50_us", 0.5), ("p99_us", 0.99), ("p999_us", 0.999)];
+    let line = |(name, quantile)| Some((Cow::Borrowed(name), history.percentile_us(quantile)?.to_string()));
+    quantiles.into_iter().filter_map(line).collect()
 }
 
 /// The busiest client addresses, users and key prefixes of this node.
-pub(crate) fn usage(usage: &Usage, now: Mono) -> Lines {
+pub(crate) fn usage(usage: &UsageWindow, now: Mono) -> StatsReply {
     usage.report(now).to_stats().into_iter().map(|(name, value)| (Cow::Owned(name), value)).collect()
 }
 
-fn numbered(values: impl Iterator<Item = String>) -> Lines {
+fn numbered(values: impl Iterator<Item = String>) -> StatsReply {
     values.enumerate().map(|(at, value)| (Cow::Owned((at + 1).to_string()), value)).collect()
 }
 

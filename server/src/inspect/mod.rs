@@ -8,7 +8,7 @@ pub(crate) mod lines;
 mod slow;
 mod timeline;
 
-pub(crate) use self::history::{History, Memory, STEP, Step, Totals};
+pub(crate) use self::history::{HISTORY_INTERVAL, History, HistoryInterval, HistoryTotals, MemoryUse};
 pub(crate) use self::lines::HOT_KEYS_MAX;
-pub(crate) use self::slow::{SlowRequest, SlowRequests, Suspects};
-pub(crate) use self::timeline::{Change, MemberSample, SAMPLE_INTERVAL};
+pub(crate) use self::slow::{SlowRequest, SlowRequestTracker, SlowRequests};
+pub(crate) use self::timeline::{MemberChange, MemberSample, SAMPLE_INTERVAL};

@@ -14,13 +14,13 @@ use memring_engine::now::{Mono, Now};
 use parking_lot::Mutex;
 
 /// What takes so long is slow.
-pub(crate) const SLOW: Duration = Duration::from_millis(10);
+pub(crate) const SLOW_THRESHOLD: Duration = Duration::from_millis(10);
 
 /// Slow requests that are kept.
-const KEPT_MAX: usize = 128;
+const LOG_ENTRIES_MAX: usize = 128;
 
 /// Requests that a worker remembers at a time. More are under way where a node hangs, and these tell enough.
-const SUSPECTS_MAX: usize = 64;
+const TRACKED_MAX: usize = 64;
 
 /// One of them.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -40,9 +40,9 @@ pub(crate) struct SlowRequests(Mutex<VecDeque<SlowRequest>>);
 
 impl SlowRequests {
     fn add(&self, request: SlowRequest) {
-        let mut kept = self.0.lock();
-        kept.truncate(KEPT_MAX - 1);
-        kept.push_front(request);
+        let mut entries = self.0.lock();
+        entries.truncate(LOG_ENTRIES_MAX - 1);
+        entries.push_front(request);
     }
 
     /// The latest first.
@@ -52,26 +52,26 @@ impl SlowRequests {
 }
 
 /// A worker's requests that may become slow.
-pub(crate) struct Suspects {
-    found: Arc<SlowRequests>,
+pub(crate) struct SlowRequestTracker {
+    log: Arc<SlowRequests>,
     /// The turn of which one is remembered.
     sampled_at: Cell<Mono>,
     count: Cell<usize>,
     waiting: RefCell<Vec<(Ticket, Bytes)>>,
 }
 
-impl Suspects {
-    pub(crate) fn new(found: Arc<SlowRequests>) -> Self {
-        Self { found, sampled_at: Cell::new(Mono(u64::MAX)), count: Cell::new(0), waiting: RefCell::default() }
+impl SlowRequestTracker {
+    pub(crate) fn new(log: Arc<SlowRequests>) -> Self {
+        Self { log, sampled_at: Cell::new(Mono(u64::MAX)), count: Cell::new(0), waiting: RefCell::default() }
     }
 
     /// A request is begun, and not answered yet.
-    pub(crate) fn begun(&self, now: Mono, ticket: Ticket, key: impl FnOnce() -> Option<Bytes>) {
+    pub(crate) fn on_start(&self, now: Mono, ticket: Ticket, key: impl FnOnce() -> Option<Bytes>) {
         if self.sampled_at.replace(now) == now {
             return;
         }
         let mut waiting = self.waiting.borrow_mut();
-        if waiting.len() < SUSPECTS_MAX
+        if waiting.len() < TRACKED_MAX
             && let Some(key) = key()
         {
             waiting.push((ticket, key));
@@ -80,7 +80,13 @@ impl Suspects {
     }
 
     /// It is answered.
-    pub(crate) fn answered(&self, ticket: Ticket, begun: Mono, now: Now, names: impl FnOnce() -> [&'static str; 2]) {
+    pub(crate) fn on_response(
+        &self,
+        ticket: Ticket,
+        started: Mono,
+        now: Now,
+        names: impl FnOnce() -> [&'static str; 2],
+    ) {
         if self.count.get() == 0 {
             return;
         }
@@ -88,10 +94,10 @@ impl Suspects {
         let Some(at) = waiting.iter().position(|(known, _)| *known == ticket) else { return };
         let (_, key) = waiting.swap_remove(at);
         self.count.set(waiting.len());
-        let taken = now.mono.since(begun);
-        if taken >= SLOW {
-            let ([command, outcome], us) = (names(), taken.as_micros() as u64);
-            self.found.add(SlowRequest { at_ms: now.cluster.0, us, command, outcome, key });
+        let latency = now.mono.since(started);
+        if latency >= SLOW_THRESHOLD {
+            let ([command, outcome], us) = (names(), latency.as_micros() as u64);
+            self.log.add(SlowRequest { at_ms: now.cluster.0, us, command, outcome, key });
         }
     }
 
@@ -117,28 +123,28 @@ mod tests {
 
     #[test]
     fn the_slow_ones_of_each_iteration_are_kept() {
-        let found = Arc::new(SlowRequests::default());
-        let suspects = Suspects::new(Arc::clone(&found));
+        let log = Arc::new(SlowRequests::default());
+        let suspects = SlowRequestTracker::new(Arc::clone(&log));
         let ticket = |connection, sequence| Ticket { connection, sequence };
-        let begin = |at: u64, ticket, key| suspects.begun(Mono(at), ticket, || Some(Bytes::from_static(key)));
+        let begin = |at: u64, ticket, key| suspects.on_start(Mono(at), ticket, || Some(Bytes::from_static(key)));
         begin(0, ticket(1, 1), b"a");
-        suspects.begun(Mono(0), ticket(1, 2), || panic!("one of a turn is enough"));
+        suspects.on_start(Mono(0), ticket(1, 2), || panic!("one of a turn is enough"));
         begin(5, ticket(2, 1), b"b");
         begin(6, ticket(3, 1), b"c");
         suspects.forget(3);
-        suspects.answered(ticket(1, 2), Mono(0), at(50_000), || panic!("it is not known"));
-        suspects.answered(ticket(1, 1), Mono(0), at(9_999), || panic!("it was not slow"));
-        suspects.answered(ticket(2, 1), Mono(5), at(20_005), || ["get", "hit"]);
+        suspects.on_response(ticket(1, 2), Mono(0), at(50_000), || panic!("it is not known"));
+        suspects.on_response(ticket(1, 1), Mono(0), at(9_999), || panic!("it was not slow"));
+        suspects.on_response(ticket(2, 1), Mono(5), at(20_005), || ["get", "hit"]);
         let slow =
             SlowRequest { at_ms: 1020, us: 20_000, command: "get", outcome: "hit", key: Bytes::from_static(b"b") };
-        assert_eq!((found.list(), suspects.count.get()), (vec![slow], 0));
+        assert_eq!((log.list(), suspects.count.get()), (vec![slow], 0));
         for number in 0..300 {
             begin(100 + number, ticket(4, number), b"d");
         }
-        assert_eq!(suspects.count.get(), SUSPECTS_MAX);
+        assert_eq!(suspects.count.get(), TRACKED_MAX);
         for number in 0..300 {
-            suspects.answered(ticket(4, number), Mono(0), at(100_000), || ["set", "hit"]);
+            suspects.on_response(ticket(4, number), Mono(0), at(100_000), || ["set", "hit"]);
         }
-        assert_eq!(found.list().len(), SUSPECTS_MAX + 1);
+        assert_eq!(log.list().len(), TRACKED_MAX + 1);
     }
 }

@@ -28,7 +28,7 @@ pub(crate) struct MemberSample<'a> {
 
 /// A member started, or entered a state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub(crate) struct Change {
+pub(crate) struct MemberChange {
     /// In milliseconds since 1970.
     at_ms: u64,
     node: String,
@@ -41,7 +41,7 @@ pub(crate) struct Change {
 pub(super) struct Timeline {
     /// The state and start time of each member.
     members: BTreeMap<String, (&'static str, u64)>,
-    changes: VecDeque<Change>,
+    changes: VecDeque<MemberChange>,
 }
 
 impl Timeline {
@@ -66,7 +66,7 @@ impl Timeline {
     }
 
     /// In the order in which they were seen.
-    pub(super) fn changes(&self) -> Vec<Change> {
+    pub(super) fn changes(&self) -> Vec<MemberChange> {
         self.changes.iter().cloned().collect()
     }
 
@@ -74,7 +74,7 @@ impl Timeline {
         if self.changes.len() == CHANGES_MAX {
             self.changes.pop_front();
         }
-        self.changes.push_back(Change { at_ms, node: node.to_owned(), state });
+        self.changes.push_back(MemberChange { at_ms, node: node.to_owned(), state });
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) struct Arrivals {
     budget: Arc<LinkBudget>,
     outbox: Rc<Outbox>,
     of_replies: bool,
-    taken: BTreeMap<RequestId, OwnedSemaphorePermit>,
+    permits: BTreeMap<RequestId, OwnedSemaphorePermit>,
     /// Messages that wait for room, in the order in which they began.
     waiting: Vec<(RequestId, PermitFuture)>,
 }
@@ -47,14 +47,14 @@ impl Arrivals {
             budget: Arc::clone(budget),
             outbox: Rc::clone(outbox),
             of_replies,
-            taken: BTreeMap::new(),
+            permits: BTreeMap::new(),
             waiting: Vec::new(),
         }
     }
 
     /// Takes one frame from the front of `input`.
     pub(super) fn take(&mut self, input: &mut BytesMut) -> Result<Option<DecodedFrame>, FrameError> {
-        self.streams.take(input)
+        self.streams.decode(input)
     }
 
     /// A message of so many bytes has begun: it goes on when there is room.
@@ -68,7 +68,7 @@ impl Arrivals {
             return self.go_on(id, permit);
         }
         let budget = Arc::clone(&self.budget);
-        self.waiting.push((id, Box::pin(async move { budget.take(bytes).await })));
+        self.waiting.push((id, Box::pin(async move { budget.acquire(bytes).await })));
         // The next turn takes its place in the queue.
         self.outbox.wake();
         Fate::Comes
@@ -94,8 +94,8 @@ impl Arrivals {
 
     /// A message was handed over: its room is the store's business from here on.
     pub(super) fn release(&mut self, id: RequestId) {
-        if !self.taken.is_empty() {
-            self.taken.remove(&id);
+        if !self.permits.is_empty() {
+            self.permits.remove(&id);
         }
     }
 
@@ -110,7 +110,7 @@ impl Arrivals {
             self.decline(id);
             return Fate::Refused;
         }
-        self.taken.insert(id, permit);
+        self.permits.insert(id, permit);
         self.outbox.push_leave(id, self.of_replies, Leave::Granted);
         Fate::Comes
     }

@@ -83,7 +83,7 @@ impl LinkBudget {
     }
 
     /// Room for a message that comes in; first come, first served. `None` never comes: nobody closes it.
-    pub(super) async fn take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+    pub(super) async fn acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.incoming).acquire_many_owned(units(bytes)).await.ok()
     }
 

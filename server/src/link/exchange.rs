@@ -51,7 +51,7 @@ pub(super) enum LinkEnd {
     #[error("closed by the peer")]
     Peer,
     #[error("it is not who it says it is: {0}")]
-    Stranger(io::Error),
+    Unauthenticated(io::Error),
     #[error("{0}")]
     Frame(#[from] FrameError),
     #[error("unexpected message for this side")]
@@ -70,7 +70,7 @@ impl LinkEnd {
         match self {
             Self::Frame(_) | Self::WrongSide | Self::Stalled => tracing::warn!(%peer, end = %self, "{what} link down"),
             // Strangers are told of once, where they are refused.
-            Self::Socket(_) | Self::Peer | Self::Replaced | Self::GivenUp | Self::Stranger(_) => {
+            Self::Socket(_) | Self::Peer | Self::Replaced | Self::GivenUp | Self::Unauthenticated(_) => {
                 tracing::debug!(%peer, end = %self, "{what} link down")
             }
         }
@@ -110,21 +110,21 @@ pub(super) struct Exchange {
     /// Requests that are here, and wait until earlier replies are sent.
     parked: VecDeque<Message>,
     /// The peer has not said its first word.
-    is_silent: bool,
-    begun: Mono,
+    is_negotiating: bool,
+    started: Mono,
     /// When the peer last sent some of a large message, or owed none.
-    moved: Mono,
+    last_fragment: Mono,
     /// Frames of long messages that had begun when that last changed, and when; `None` if none was waiting.
     sent: Option<(u64, Mono)>,
 }
 
 /// Takes what a link hands over.
 pub(super) trait Receiver {
-    fn take(&mut self, incoming: Incoming<'_>) -> Result<(), LinkEnd>;
+    fn deliver(&mut self, incoming: Incoming<'_>) -> Result<(), LinkEnd>;
 }
 
 impl<F: FnMut(Incoming<'_>) -> Result<(), LinkEnd>> Receiver for F {
-    fn take(&mut self, incoming: Incoming<'_>) -> Result<(), LinkEnd> {
+    fn deliver(&mut self, incoming: Incoming<'_>) -> Result<(), LinkEnd> {
         self(incoming)
     }
 }
@@ -147,9 +147,9 @@ impl Exchange {
             input,
             arrivals: Arrivals::new(budget, outbox, side == Side::Dialled),
             parked: VecDeque::new(),
-            is_silent: side == Side::Dialled,
-            begun: now.mono,
-            moved: now.mono,
+            is_negotiating: side == Side::Dialled,
+            started: now.mono,
+            last_fragment: now.mono,
             sent: None,
         }
     }
@@ -162,14 +162,14 @@ impl Exchange {
         links: &Links,
         to: &mut impl Receiver,
     ) -> Result<Next, LinkEnd> {
-        self.socket.note(ready);
+        self.socket.add_readiness(ready);
         self.outbox.await_flush();
         for id in self.arrivals.admit() {
             self.refuse_arrival(id, to)?;
         }
         if self.socket.is_readable()
             && !self.is_full()
-            && links.read(&mut self.socket, &mut self.input)? == Arrived::End
+            && links.read(&mut self.socket, &mut self.input)? == Arrived::Eof
         {
             return Err(LinkEnd::Peer);
         }
@@ -185,12 +185,12 @@ impl Exchange {
         // What the socket has taken at once leaves whole frames to decode, or more to read or send.
         let continues = !is_full && (was_full || self.socket.is_readable())
             || self.outbox.has_sendable() && self.socket.is_writable();
-        Ok(if continues { Next::Again } else { Next::Wait(self.next_look().map(|wait| now.mono.after(wait))) })
+        Ok(if continues { Next::Yield } else { Next::Wait(self.next_look().map(|wait| now.mono.after(wait))) })
     }
 
     /// Hands over whole messages; true if it stopped because too much is unsent.
     fn decode(&mut self, now: Now, links: &Links, to: &mut impl Receiver) -> Result<bool, LinkEnd> {
-        if self.is_silent && !self.hear_first_word(links)? {
+        if self.is_negotiating && !self.hear_first_word(links)? {
             return Ok(false);
         }
         loop {
@@ -199,14 +199,14 @@ impl Exchange {
             }
             // Large replies that are not sent yet do not hold up what is answered in a word.
             if let Some((read, frame_len)) = decode_borrowed(&self.input)? {
-                to.take(Incoming::InPlace(read))?;
+                to.deliver(Incoming::InPlace(read))?;
                 self.input.advance(frame_len);
                 continue;
             }
             match self.arrivals.take(&mut self.input) {
                 Ok(Some(DecodedFrame::Message(message))) => self.hand_over(message, to)?,
                 Ok(Some(DecodedFrame::Begun(id, bytes))) => {
-                    self.moved = now.mono;
+                    self.last_fragment = now.mono;
                     if self.arrivals.begin(id, bytes) == Fate::Refused {
                         self.refuse_arrival(id, to)?;
                     } else {
@@ -214,19 +214,19 @@ impl Exchange {
                     }
                 }
                 Ok(Some(DecodedFrame::Part(id))) => {
-                    self.moved = now.mono;
+                    self.last_fragment = now.mono;
                     self.report_progress(id, to)?;
                 }
                 Ok(Some(DecodedFrame::Leave(id, leave))) => {
                     if let Some(refused) = self.outbox.hear_leave(id, leave)
                         && self.side == Side::Dialled
                     {
-                        to.take(Incoming::Message(refused))?;
+                        to.deliver(Incoming::Message(refused))?;
                     }
                 }
-                Ok(Some(DecodedFrame::Context(id, context))) => to.take(Incoming::Context(id, context))?,
+                Ok(Some(DecodedFrame::Context(id, context))) => to.deliver(Incoming::Context(id, context))?,
                 Ok(None) => break,
-                Err(FrameError::UnknownRequest { id, .. }) => to.take(Incoming::Refusable(id))?,
+                Err(FrameError::UnknownRequest { id, .. }) => to.deliver(Incoming::Refusable(id))?,
                 Err(error) => return Err(error.into()),
             }
         }
@@ -245,12 +245,15 @@ impl Exchange {
             Some(true) => match decode_preamble(&mut self.input)? {
                 None => return Ok(false),
                 Some(preamble) => {
-                    links.security.check_peer(self.socket.session(), &preamble.sender).map_err(LinkEnd::Stranger)?;
+                    links
+                        .security
+                        .check_peer(self.socket.session(), &preamble.sender)
+                        .map_err(LinkEnd::Unauthenticated)?;
                     preamble.features
                 }
             },
         };
-        self.is_silent = false;
+        self.is_negotiating = false;
         self.outbox.hear_features(features);
         Ok(true)
     }
@@ -264,10 +267,10 @@ impl Exchange {
                 return Ok(());
             }
             self.arrivals.release(id);
-            return to.take(Incoming::Refusable(id));
+            return to.deliver(Incoming::Refusable(id));
         }
         self.arrivals.release(id);
-        to.take(Incoming::Message(message))
+        to.deliver(Incoming::Message(message))
     }
 
     fn unpark(&mut self, to: &mut impl Receiver) -> Result<(), LinkEnd> {
@@ -275,7 +278,7 @@ impl Exchange {
             let Some(message) = self.parked.pop_front() else { break };
             let (Message::Request(id, _) | Message::Reply(id, _)) = &message;
             self.arrivals.release(*id);
-            to.take(Incoming::Message(message))?;
+            to.deliver(Incoming::Message(message))?;
         }
         Ok(())
     }
@@ -287,13 +290,13 @@ impl Exchange {
             Side::Serving => Ok(()),
             Side::Dialled => {
                 let refused = Reply::Control(ControlReply::Refused(Refusal::Busy));
-                to.take(Incoming::Message(Message::Reply(id, refused)))
+                to.deliver(Incoming::Message(Message::Reply(id, refused)))
             }
         }
     }
 
     fn report_progress(&self, id: RequestId, to: &mut impl Receiver) -> Result<(), LinkEnd> {
-        if self.side == Side::Dialled { to.take(Incoming::Moved(id)) } else { Ok(()) }
+        if self.side == Side::Dialled { to.deliver(Incoming::Moved(id)) } else { Ok(()) }
     }
 
     /// Tells what was sent of requests, and which are not sent at all.
@@ -302,7 +305,7 @@ impl Exchange {
             self.report_progress(id, to)?;
         }
         for refused in self.outbox.take_refused() {
-            to.take(Incoming::Message(refused))?;
+            to.deliver(Incoming::Message(refused))?;
         }
         Ok(())
     }
@@ -321,10 +324,10 @@ impl Exchange {
         if self.sent.is_some_and(|(_, since)| now.since(since) >= SEND_CREDIT_TIMEOUT) {
             return Err(LinkEnd::Stalled);
         }
-        if waits_for_speech && now.since(self.begun) >= NEGOTIATION_TIMEOUT {
+        if waits_for_speech && now.since(self.started) >= NEGOTIATION_TIMEOUT {
             self.outbox.hear_features(0);
         }
-        if self.arrivals.is_promised_more() && now.since(self.moved) >= STALL_MAX {
+        if self.arrivals.is_promised_more() && now.since(self.last_fragment) >= STALL_MAX {
             return Err(LinkEnd::Stalled);
         }
         Ok(())

@@ -49,7 +49,7 @@ pub(crate) fn serve<M: Machine, S: EffectHandler>(
     input: BytesMut,
     permit: OwnedSemaphorePermit,
 ) {
-    let entered = thread.reactor.enter(Stream::Tcp(stream), |socket, waker| {
+    let entered = thread.reactor.register(Stream::Tcp(stream), |socket, waker| {
         let socket = match session {
             Some(session) => socket.secured(session, thread.reactor.scratch()),
             None => socket,
@@ -61,7 +61,7 @@ pub(crate) fn serve<M: Machine, S: EffectHandler>(
         let first = if features & FRAGMENTS != 0 { &links.preamble[..] } else { &[] };
         let outbox = Rc::new(Outbox::for_replies(first, features, &links.budget, waker));
         let exchange = Exchange::new(socket, &outbox, &links.budget, Side::Serving, thread.reactor.now(), input);
-        let link = links.enter(&outbox);
+        let link = links.add_incoming(&outbox);
         Box::new(IncomingLink { thread: Rc::clone(thread), link, pass, outbox, exchange, _permit: permit })
     });
     if let Err(error) = entered {
@@ -76,10 +76,10 @@ impl<M: Machine, S: EffectHandler> Task for IncomingLink<M, S> {
             let incoming = if pass.holds() { incoming } else { restricted(pass, incoming)? };
             deliver(thread, *link, outbox, now, incoming)
         };
-        exchange.poll(now, ready, &thread.links, &mut deliver).unwrap_or_else(|end| {
-            end.log(link.0, "incoming");
+        exchange.poll(now, ready, &thread.links, &mut deliver).unwrap_or_else(|error| {
+            error.log(link.0, "incoming");
             thread.links.leave(*link);
-            Next::End
+            Next::Done
         })
     }
 }

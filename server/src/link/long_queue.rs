@@ -31,16 +31,16 @@ pub(super) struct LongQueue {
     of_replies: bool,
     /// The frame that is being sent.
     frame: VecDeque<Bytes>,
-    begun: VecDeque<Begun>,
+    started: VecDeque<Begun>,
     waiting: VecDeque<FragmentedMessage>,
     /// Messages to be sent as one frame.
-    whole: VecDeque<FragmentedMessage>,
+    unfragmented: VecDeque<FragmentedMessage>,
     /// Bytes of messages that are not in a frame yet.
     bytes: usize,
     /// How many frames have begun.
     frames: u64,
     refused: Vec<Message>,
-    moved: Vec<RequestId>,
+    progressed: Vec<RequestId>,
 }
 
 impl LongQueue {
@@ -59,13 +59,13 @@ impl LongQueue {
             budget: Arc::clone(budget),
             of_replies,
             frame: VecDeque::new(),
-            begun: VecDeque::new(),
+            started: VecDeque::new(),
             waiting: VecDeque::new(),
-            whole: VecDeque::new(),
+            unfragmented: VecDeque::new(),
             bytes: 0,
             frames: 0,
             refused: Vec::new(),
-            moved: Vec::new(),
+            progressed: Vec::new(),
         }
     }
 
@@ -95,18 +95,18 @@ impl LongQueue {
 
     /// The peer does not know fragments: what fits goes as one frame.
     pub(super) fn send_whole(&mut self) {
-        self.whole.append(&mut self.waiting);
+        self.unfragmented.append(&mut self.waiting);
     }
 
     /// See `Outbox::hear_leave`. A leave for a message that is not there says nothing.
     pub(super) fn hear_leave(&mut self, id: RequestId, leave: Leave) -> Option<Message> {
-        let at = self.begun.iter().position(|begun| begun.message.id() == id && !begun.may_go_on)?;
+        let at = self.started.iter().position(|started| started.message.id() == id && !started.may_go_on)?;
         if leave == Leave::Granted {
-            self.begun[at].may_go_on = true;
+            self.started[at].may_go_on = true;
             return None;
         }
-        let Begun { message, .. } = self.begun.remove(at)?;
-        self.end(message.unsent_bytes());
+        let Begun { message, .. } = self.started.remove(at)?;
+        self.release(message.unsent_bytes());
         tracing::warn!(bytes = message.body_len(), "a peer refused a message of this size; is its -I smaller?");
         Some(message.refusal())
     }
@@ -116,7 +116,7 @@ impl LongQueue {
     }
 
     pub(super) fn take_moved(&mut self) -> Vec<RequestId> {
-        std::mem::take(&mut self.moved)
+        std::mem::take(&mut self.progressed)
     }
 
     pub(super) fn is_inside_frame(&self) -> bool {
@@ -125,18 +125,18 @@ impl LongQueue {
 
     pub(super) fn has_sendable(&self, in_fragments: bool) -> bool {
         self.is_inside_frame()
-            || !self.whole.is_empty()
-            || self.begun.iter().any(|begun| begun.may_go_on)
+            || !self.unfragmented.is_empty()
+            || self.started.iter().any(|started| started.may_go_on)
             || (in_fragments && self.may_begin())
     }
 
     fn may_begin(&self) -> bool {
-        !self.waiting.is_empty() && self.begun.len() < STREAMS_MAX
+        !self.waiting.is_empty() && self.started.len() < STREAMS_MAX
     }
 
     /// Begins the next frame, if anything may be sent.
     pub(super) fn begin_frame(&mut self, in_fragments: bool) -> bool {
-        if let Some(message) = self.whole.pop_front() {
+        if let Some(message) = self.unfragmented.pop_front() {
             self.begin_whole(message);
             return true;
         }
@@ -144,24 +144,24 @@ impl LongQueue {
         let next = if in_fragments && self.may_begin() {
             self.waiting.pop_front().map(|message| Begun { message, may_go_on: false })
         } else {
-            let at = self.begun.iter().position(|begun| begun.may_go_on);
-            at.and_then(|at| self.begun.remove(at))
+            let at = self.started.iter().position(|started| started.may_go_on);
+            at.and_then(|at| self.started.remove(at))
         };
-        let Some(mut begun) = next else { return false };
-        let before = begun.message.unsent_bytes();
-        self.frame.extend(begun.message.next_fragment());
-        self.end(before - begun.message.unsent_bytes());
+        let Some(mut started) = next else { return false };
+        let before = started.message.unsent_bytes();
+        self.frame.extend(started.message.next_fragment());
+        self.release(before - started.message.unsent_bytes());
         if !self.of_replies {
-            self.moved.push(begun.message.id());
+            self.progressed.push(started.message.id());
         }
-        if begun.message.unsent_bytes() > 0 {
-            self.begun.push_back(begun);
+        if started.message.unsent_bytes() > 0 {
+            self.started.push_back(started);
         }
         true
     }
 
     fn begin_whole(&mut self, message: FragmentedMessage) {
-        self.end(message.unsent_bytes());
+        self.release(message.unsent_bytes());
         let refused = message.refusal();
         match message.into_frame() {
             Ok(frame) => self.frame.extend(frame),
@@ -206,7 +206,7 @@ impl LongQueue {
         }
     }
 
-    fn end(&mut self, bytes: usize) {
+    fn release(&mut self, bytes: usize) {
         self.frames += 1;
         self.bytes -= bytes;
         if self.of_replies {
@@ -217,6 +217,6 @@ impl LongQueue {
 
 impl Drop for LongQueue {
     fn drop(&mut self) {
-        self.end(self.bytes);
+        self.release(self.bytes);
     }
 }

@@ -178,7 +178,7 @@ impl Links {
         *self.queues.lock() = outgoing.iter().map(|(peer, outbox)| (*peer, outbox.queued_bytes())).collect();
     }
 
-    fn enter(&self, outbox: &Rc<Outbox>) -> LinkId {
+    fn add_incoming(&self, outbox: &Rc<Outbox>) -> LinkId {
         let link = LinkId(self.next_link.replace(self.next_link.get() + 1));
         self.incoming.borrow_mut().insert(link, Rc::clone(outbox));
         link
@@ -215,7 +215,7 @@ impl Links {
 
     /// A part of a time, as long as chance has it.
     fn part_of(&self, time: Duration) -> Duration {
-        let chance = self.chance.number() % 1024;
+        let chance = self.chance.next_u64() % 1024;
         time * chance as u32 / 1024
     }
 }

@@ -57,7 +57,7 @@ impl Speech {
     }
 
     /// How it is told when items end.
-    fn ends(self) -> ExpiryFormat {
+    fn expiry_format(self) -> ExpiryFormat {
         match self {
             Self::Unknown => ExpiryFormat::WholeSecondsOnly,
             Self::Known(features) if features & MILLISECONDS != 0 => ExpiryFormat::Milliseconds,
@@ -118,9 +118,9 @@ impl Outbox {
         let (speech, unsent) = (self.speech.get(), &mut *self.unsent.borrow_mut());
         let start = unsent.len();
         let encoded = if speech == Speech::Unknown || speech.has_fragments() {
-            frame::encode_or_fragment(message, speech.ends(), unsent)
+            frame::encode_or_fragment(message, speech.expiry_format(), unsent)
         } else {
-            frame::encode_unfragmented(message, speech.ends(), unsent).map(|()| None)
+            frame::encode_unfragmented(message, speech.expiry_format(), unsent).map(|()| None)
         };
         self.queued(unsent, start, encoded, || message.clone());
     }
@@ -136,7 +136,7 @@ impl Outbox {
         }
         let unsent = &mut *self.unsent.borrow_mut();
         let start = unsent.len();
-        let encoded = frame::encode_replicate(id, replicate, speech.ends(), unsent);
+        let encoded = frame::encode_replicate(id, replicate, speech.expiry_format(), unsent);
         self.queued(unsent, start, encoded, message);
     }
 
@@ -291,7 +291,7 @@ impl Outbox {
         self.will_flush.set(false);
         let mut unsent = self.unsent.borrow_mut();
         if let Some(batch) = &self.acknowledgements {
-            batch.borrow_mut().end(&mut unsent);
+            batch.borrow_mut().flush(&mut unsent);
         }
         let mut long = self.long.borrow_mut();
         let mut remaining = FLUSH_BYTES_MAX;

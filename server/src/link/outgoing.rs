@@ -82,7 +82,7 @@ enum State {
 fn dial<M: Machine, S: EffectHandler>(thread: &Rc<EventLoop<M, S>>, peer: SocketAddr) -> io::Result<Rc<Outbox>> {
     let (links, mut dialled) = (&thread.links, None);
     let session = links.security.dial(peer).transpose().map_err(io::Error::other)?;
-    thread.reactor.enter(Stream::Tcp(TcpStream::connect(peer)?.into()), |socket, waker| {
+    thread.reactor.register(Stream::Tcp(TcpStream::connect(peer)?.into()), |socket, waker| {
         let rings_left = links.addresses.rings_left();
         let preamble = with_ring(&links.preamble, links.addresses.own_ring());
         let outbox = Rc::new(Outbox::for_requests(&preamble, &links.budget, waker));
@@ -99,9 +99,9 @@ fn dial<M: Machine, S: EffectHandler>(thread: &Rc<EventLoop<M, S>>, peer: Socket
 
 impl<M: Machine, S: EffectHandler> Task for OutgoingLink<M, S> {
     fn run(&mut self, now: Now, ready: Readiness) -> Next {
-        self.poll(now, ready).unwrap_or_else(|end| {
+        self.poll(now, ready).unwrap_or_else(|error| {
             let links = &self.thread.links;
-            if let LinkEnd::Stranger(why) | LinkEnd::Socket(why) = &end
+            if let LinkEnd::Unauthenticated(why) | LinkEnd::Socket(why) = &error
                 && matches!(why.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData)
             {
                 links.security.refuse_peer(self.peer, why);
@@ -110,10 +110,10 @@ impl<M: Machine, S: EffectHandler> Task for OutgoingLink<M, S> {
                 State::Dialling { .. } => links.dial_failed(self.peer, now.mono),
                 State::Up { since, .. } => links.link_ended(self.peer, since, now.mono),
             }
-            end.log(self.peer, "outgoing");
+            error.log(self.peer, "outgoing");
             links.forget(self.peer);
             self.thread.peer_lost(self.peer);
-            Next::End
+            Next::Done
         })
     }
 }
@@ -126,7 +126,7 @@ impl<M: Machine, S: EffectHandler> OutgoingLink<M, S> {
         }
         if let State::Dialling { socket, until } = state {
             let Some(mut dialled) = socket.take() else { return Err(LinkEnd::GivenUp) };
-            dialled.note(ready);
+            dialled.add_readiness(ready);
             if !dialled.is_connected()? {
                 if now.mono >= *until {
                     return Err(LinkEnd::Socket(io::ErrorKind::TimedOut.into()));
@@ -141,14 +141,14 @@ impl<M: Machine, S: EffectHandler> OutgoingLink<M, S> {
                 }
                 let continues = dialled.is_readable();
                 *socket = Some(dialled);
-                return Ok(if continues { Next::Again } else { Next::Wait(Some(deadline)) });
+                return Ok(if continues { Next::Yield } else { Next::Wait(Some(deadline)) });
             }
             tracing::debug!(%peer, "link up");
             tune(&dialled);
             let exchange = Exchange::new(dialled, outbox, &thread.links.budget, Side::Dialled, now, BytesMut::new());
             *state = State::Up { since: now.mono, exchange: Box::new(exchange) };
         }
-        let State::Up { exchange, .. } = state else { return Ok(Next::Again) };
+        let State::Up { exchange, .. } = state else { return Ok(Next::Yield) };
         let mut deliver = |incoming: Incoming<'_>| deliver(thread, *peer, now, incoming);
         exchange.poll(now, ready, &thread.links, &mut deliver)
     }
@@ -162,8 +162,8 @@ fn deliver<M: Machine, S: EffectHandler>(
 ) -> Result<(), LinkEnd> {
     match incoming {
         Incoming::InPlace(BorrowedMessage::Acknowledgements(acks)) => {
-            let hear = |machine: &mut M, now, fx: &mut _| machine.on_peer_acknowledgements(now, peer, acks, fx);
-            thread.call_at(now, hear, |_effects| {});
+            let on_acks = |machine: &mut M, now, fx: &mut _| machine.on_peer_acknowledgements(now, peer, acks, fx);
+            thread.call_at(now, on_acks, |_effects| {});
             Ok(())
         }
         Incoming::Message(Message::Reply(id, reply)) => {

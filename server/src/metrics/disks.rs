@@ -2,20 +2,20 @@
 //!
 //! Must not know how values get there.
 
-use Kind::{Counter, Gauge};
+use MetricKind::{Counter, Gauge};
 use memring_engine::store::DiskStats;
 
-use super::families::{Families, Kind};
-use super::own::{label, whole};
+use super::families::{Families, MetricKind};
+use super::own::{integer, label};
 
 /// Tells all of them.
 pub(super) fn collect(disks: Option<DiskStats>, families: &mut Families) {
     let Some(disks) = disks else { return };
-    families.add_one(("memring_disk_limit_bytes", Gauge, "Size of the disk files."), whole(disks.capacity_bytes));
-    families.add_one(("memring_disk_items", Gauge, "Items whose values are only on disk."), whole(disks.items));
-    families.add_one(("memring_disks_failing", Gauge, "Disk files that take no writes."), whole(disks.failing));
+    families.add_one(("memring_disk_limit_bytes", Gauge, "Size of the disk files."), integer(disks.capacity_bytes));
+    families.add_one(("memring_disk_items", Gauge, "Items whose values are only on disk."), integer(disks.items));
+    families.add_one(("memring_disks_failing", Gauge, "Disk files that take no writes."), integer(disks.failing));
     let mut add = |family, name, series: &[(&'static str, u64)]| {
-        families.add(family, series.iter().map(|(value, count)| (label(name, *value), whole(*count))));
+        families.add(family, series.iter().map(|(value, count)| (label(name, *value), integer(*count))));
     };
     add(
         ("memring_disk_bytes", Gauge, "Bytes of segments in use, of live values in them, and on the way there."),

@@ -6,18 +6,18 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::families::{Families, Kind, Labels, Value};
+use super::families::{Families, Labels, MetricKind, MetricValue};
 
-type Lines = Vec<(Cow<'static, str>, String)>;
+type StatLines = Vec<(Cow<'static, str>, String)>;
 
 /// A statistic, the metric that tells it, its kind, and a sentence for people.
-type Row = (&'static str, &'static str, Kind, &'static str);
+type ExporterMetric = (&'static str, &'static str, MetricKind, &'static str);
 
-use Kind::{BareCounter, Counter, Gauge};
+use MetricKind::{BareCounter, Counter, Gauge};
 
 /// Of plain `stats`.
 #[rustfmt::skip]
-const GENERAL: &[Row] = &[
+const GENERAL: &[ExporterMetric] = &[
     ("uptime", "memcached_uptime_seconds", BareCounter, "Seconds since the node started."),
     ("time", "memcached_time_seconds", Gauge, "Cluster time, in Unix seconds."),
     ("rusage_user", "memcached_process_user_cpu_seconds_total", Counter, "CPU time in user mode."),
@@ -49,7 +49,7 @@ const GENERAL: &[Row] = &[
 
 /// The same, with disks for values.
 #[rustfmt::skip]
-const EXTSTORE: &[Row] = &[
+const EXTSTORE: &[ExporterMetric] = &[
     ("extstore_compact_lost", "memcached_extstore_compact_lost_total", Counter, "Always 0."),
     ("extstore_compact_rescues", "memcached_extstore_compact_rescued_total", Counter, "Values moved to a new segment."),
     ("extstore_compact_skipped", "memcached_extstore_compact_skipped_total", Counter, "Always 0."),
@@ -72,11 +72,11 @@ const EXTSTORE: &[Row] = &[
 ];
 
 /// Of `stats settings`.
-const SETTINGS: &[Row] = &[("maxconns", "memcached_max_connections", Gauge, "Limit of client connections.")];
+const SETTINGS: &[ExporterMetric] = &[("maxconns", "memcached_max_connections", Gauge, "Limit of client connections.")];
 
 /// The same, while there are sweeps.
 #[rustfmt::skip]
-const CRAWLER: &[Row] = &[
+const CRAWLER: &[ExporterMetric] = &[
     ("lru_crawler", "memcached_lru_crawler_enabled", Gauge, "1 if sweeps for expired items are enabled."),
     ("lru_crawler_sleep", "memcached_lru_crawler_sleep", Gauge, "Always 0."),
     ("lru_crawler_tocrawl", "memcached_lru_crawler_to_crawl", Gauge, "Always 0."),
@@ -89,7 +89,7 @@ const CRAWLER: &[Row] = &[
 
 /// Of `stats slabs`, by size class.
 #[rustfmt::skip]
-const SLABS: &[Row] = &[
+const SLABS: &[ExporterMetric] = &[
     ("chunk_size", "memcached_slab_chunk_size_bytes", Gauge, "Largest item size of the class."),
     ("chunks_per_page", "memcached_slab_chunks_per_page", Gauge, "Items of the largest size that fit into 1 MiB."),
     ("total_pages", "memcached_slab_current_pages", Gauge, "MiB of items, rounded up."),
@@ -101,7 +101,7 @@ const SLABS: &[Row] = &[
 
 /// Of `stats items`, by size class.
 #[rustfmt::skip]
-const ITEMS: &[Row] = &[
+const ITEMS: &[ExporterMetric] = &[
     ("number", "memcached_slab_current_items", Gauge, "Items held."),
     ("age", "memcached_slab_items_age_seconds", Gauge, "Time since the oldest item was read."),
     ("evicted", "memcached_slab_items_evicted_total", Counter, "Live items evicted."),
@@ -158,14 +158,14 @@ const SLAB_COMMANDS: &[(&str, &str, &str)] = &[
 ];
 
 /// Statistics by name.
-type Stats = BTreeMap<String, Value>;
+type StatValues = BTreeMap<String, MetricValue>;
 
 /// Tells all of it, from what `stats` with these arguments answers.
-pub(super) fn collect(stats: impl Fn(&str) -> Lines, families: &mut Families) {
+pub(super) fn collect(stats: impl Fn(&str) -> StatLines, families: &mut Families) {
     let lines = stats("");
     let version = lines.iter().find(|(name, _)| name == "version").map(|(_, version)| version.clone());
-    families.add_one(("memcached_up", Gauge, "Always 1."), Value::Whole(1));
-    let version = version.map(|version| (vec![("version", Cow::Owned(version))], Value::Whole(1)));
+    families.add_one(("memcached_up", Gauge, "Always 1."), MetricValue::Integer(1));
+    let version = version.map(|version| (vec![("version", Cow::Owned(version))], MetricValue::Integer(1)));
     families.add(("memcached_version", Gauge, "Always 1. The label is the compatible memcached release."), version);
     let general = parse_stats(lines);
     add_rows(GENERAL, &general, families);
@@ -174,7 +174,7 @@ pub(super) fn collect(stats: impl Fn(&str) -> Lines, families: &mut Families) {
     families.add(("memcached_commands_total", Counter, "Client commands, by result."), commands);
     let settings = parse_stats(stats("settings"));
     add_rows(SETTINGS, &settings, families);
-    if settings.get("lru_crawler") == Some(&Value::Whole(1)) {
+    if settings.get("lru_crawler") == Some(&MetricValue::Integer(1)) {
         add_rows(CRAWLER, &settings, families);
     }
     let (items, mut slabs) = (by_class(stats("items"), Some("items")), by_class(stats("slabs"), None));
@@ -187,22 +187,22 @@ pub(super) fn collect(stats: impl Fn(&str) -> Lines, families: &mut Families) {
 }
 
 /// What is a number, yes or no.
-fn parse_stats(lines: Lines) -> Stats {
+fn parse_stats(lines: StatLines) -> StatValues {
     lines.into_iter().filter_map(|(name, value)| Some((name.into_owned(), parse_value(&value)?))).collect()
 }
 
-fn parse_value(text: &str) -> Option<Value> {
+fn parse_value(text: &str) -> Option<MetricValue> {
     match text {
-        "yes" => return Some(Value::Whole(1)),
-        "no" => return Some(Value::Whole(0)),
+        "yes" => return Some(MetricValue::Integer(1)),
+        "no" => return Some(MetricValue::Integer(0)),
         _ => {}
     }
-    text.parse().map(Value::Whole).or_else(|_| text.parse().map(Value::Number)).ok()
+    text.parse().map(MetricValue::Integer).or_else(|_| text.parse().map(MetricValue::Float)).ok()
 }
 
 /// Statistics of `[prefix:]class:name`, by class; under no class those that have none.
-fn by_class(lines: Lines, prefix: Option<&str>) -> BTreeMap<String, Stats> {
-    let mut classes = BTreeMap::<String, Stats>::new();
+fn by_class(lines: StatLines, prefix: Option<&str>) -> BTreeMap<String, StatValues> {
+    let mut classes = BTreeMap::<String, StatValues>::new();
     for (name, value) in lines {
         let name = prefix.and_then(|prefix| name.strip_prefix(prefix)?.strip_prefix(':')).unwrap_or(&name);
         let (class, name) = name.split_once(':').unwrap_or(("", name));
@@ -213,7 +213,7 @@ fn by_class(lines: Lines, prefix: Option<&str>) -> BTreeMap<String, Stats> {
     classes
 }
 
-fn add_rows(rows: &[Row], stats: &Stats, families: &mut Families) {
+fn add_rows(rows: &[ExporterMetric], stats: &StatValues, families: &mut Families) {
     for &(stat, name, kind, help) in rows {
         if let Some(value) = stats.get(stat) {
             families.add_one((name, kind, help), value.clone());
@@ -221,14 +221,14 @@ fn add_rows(rows: &[Row], stats: &Stats, families: &mut Families) {
     }
 }
 
-fn add_classes(rows: &[Row], classes: &BTreeMap<String, Stats>, families: &mut Families) {
+fn add_classes(rows: &[ExporterMetric], classes: &BTreeMap<String, StatValues>, families: &mut Families) {
     for &(stat, name, kind, help) in rows {
-        let of_class = |(class, stats): (&String, &Stats)| Some((slab(class), stats.get(stat)?.clone()));
+        let of_class = |(class, stats): (&String, &StatValues)| Some((slab(class), stats.get(stat)?.clone()));
         families.add((name, kind, help), classes.iter().filter_map(of_class));
     }
 }
 
-fn add_class_hits(items: &BTreeMap<String, Stats>, slabs: &BTreeMap<String, Stats>, families: &mut Families) {
+fn add_class_hits(items: &BTreeMap<String, StatValues>, slabs: &BTreeMap<String, StatValues>, families: &mut Families) {
     let mut hits = Vec::new();
     for (class, stats) in items {
         for (stat, queue) in QUEUE_HITS {
@@ -239,9 +239,10 @@ fn add_class_hits(items: &BTreeMap<String, Stats>, slabs: &BTreeMap<String, Stat
         }
     }
     families.add(("memcached_slab_lru_hits_total", Counter, "Hits, by queue."), hits);
-    let of_class =
-        |(class, stats): (&String, &Stats)| commands_of(stats, SLAB_COMMANDS, &["cas_hits", "cas_badval"], Some(class));
-    let commands: Vec<(Labels, Value)> = slabs.iter().flat_map(of_class).collect();
+    let of_class = |(class, stats): (&String, &StatValues)| {
+        commands_of(stats, SLAB_COMMANDS, &["cas_hits", "cas_badval"], Some(class))
+    };
+    let commands: Vec<(Labels, MetricValue)> = slabs.iter().flat_map(of_class).collect();
     families.add(("memcached_slab_commands_total", Counter, "Client commands, by result."), commands);
 }
 
@@ -251,13 +252,13 @@ fn slab(class: &str) -> Labels {
 
 /// Commands by outcome; sets are those that are no cas.
 fn commands_of(
-    stats: &Stats,
+    stats: &StatValues,
     commands: &[(&'static str, &'static str, &str)],
     cas: &[&str],
     class: Option<&String>,
-) -> Vec<(Labels, Value)> {
-    let whole = |name: &str| match stats.get(name) {
-        Some(Value::Whole(count)) => *count,
+) -> Vec<(Labels, MetricValue)> {
+    let count_of = |name: &str| match stats.get(name) {
+        Some(MetricValue::Integer(count)) => *count,
         _ => 0,
     };
     let labels = |command: &'static str, status: &'static str| {
@@ -265,7 +266,8 @@ fn commands_of(
         labels.extend([("command", Cow::Borrowed(command)), ("status", Cow::Borrowed(status))]);
         labels
     };
-    let sets = whole("cmd_set").saturating_sub(cas.iter().map(|name| whole(name)).sum());
-    let series = commands.iter().map(|&(command, status, stat)| (labels(command, status), Value::Whole(whole(stat))));
-    series.chain([(labels("set", "hit"), Value::Whole(sets))]).collect()
+    let sets = count_of("cmd_set").saturating_sub(cas.iter().map(|name| count_of(name)).sum());
+    let series =
+        commands.iter().map(|&(command, status, stat)| (labels(command, status), MetricValue::Integer(count_of(stat))));
+    series.chain([(labels("set", "hit"), MetricValue::Integer(sets))]).collect()
 }

@@ -17,7 +17,7 @@ use crate::spans::Exemplar;
 
 /// What a family is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Kind {
+pub(super) enum MetricKind {
     /// Only ever rises; its name ends in `_total`.
     Counter,
     /// The same, under a name of memcached_exporter's that OpenMetrics does not let counters have: there its type is left
@@ -29,9 +29,9 @@ pub(super) enum Kind {
 
 /// The value of one series.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) enum Value {
-    Whole(u64),
-    Number(f64),
+pub(super) enum MetricValue {
+    Integer(u64),
+    Float(f64),
     Histogram {
         /// Of all that was measured.
         sum: f64,
@@ -49,8 +49,8 @@ pub(super) type Labels = Vec<(&'static str, Cow<'static, str>)>;
 struct Family {
     name: &'static str,
     help: &'static str,
-    kind: Kind,
-    series: Vec<(Labels, Value)>,
+    kind: MetricKind,
+    series: Vec<(Labels, MetricValue)>,
 }
 
 /// All families, in the order they were added.
@@ -63,10 +63,10 @@ impl Families {
     /// A family; nothing if it has no series.
     pub(super) fn add(
         &mut self,
-        (name, kind, help): (&'static str, Kind, &'static str),
-        series: impl IntoIterator<Item = (Labels, Value)>,
+        (name, kind, help): (&'static str, MetricKind, &'static str),
+        series: impl IntoIterator<Item = (Labels, MetricValue)>,
     ) {
-        debug_assert_eq!(kind == Kind::Counter, name.ends_with("_total"), "{name}");
+        debug_assert_eq!(kind == MetricKind::Counter, name.ends_with("_total"), "{name}");
         let series: Vec<_> = series.into_iter().collect();
         if !series.is_empty() {
             self.all.push(Family { name, help, kind, series });
@@ -74,7 +74,7 @@ impl Families {
     }
 
     /// One that has a single series.
-    pub(super) fn add_one(&mut self, family: (&'static str, Kind, &'static str), value: Value) {
+    pub(super) fn add_one(&mut self, family: (&'static str, MetricKind, &'static str), value: MetricValue) {
         self.add(family, [(Labels::new(), value)]);
     }
 
@@ -89,7 +89,7 @@ impl Families {
     fn exemplars(&self) -> Vec<Option<Exemplar>> {
         let series = self.all.iter().flat_map(|family| &family.series);
         let of_buckets = series.filter_map(|(_, value)| match value {
-            Value::Histogram { buckets, exemplars, .. } => {
+            MetricValue::Histogram { buckets, exemplars, .. } => {
                 Some((0..buckets.len()).map(|bucket| exemplars.get(bucket).copied().flatten()))
             }
             _ => None,
@@ -107,11 +107,11 @@ impl Families {
 
     /// The text format 0.0.4 of Prometheus, which differs in what it calls counters, and in having no end.
     pub(super) fn text(self) -> Result<String, fmt::Error> {
-        let kinds: Vec<(&str, Kind)> = self.all.iter().map(|family| (family.name, family.kind)).collect();
+        let kinds: Vec<(&str, MetricKind)> = self.all.iter().map(|family| (family.name, family.kind)).collect();
         let open_metrics = self.encoded()?;
         let mut written = String::with_capacity(open_metrics.len());
         let mut kinds = kinds.into_iter();
-        let mut current = ("", Kind::Gauge);
+        let mut current = ("", MetricKind::Gauge);
         for line in open_metrics.lines() {
             if let Some(rest) = line.strip_prefix("# HELP ") {
                 current = kinds.next().ok_or(fmt::Error)?;
@@ -143,7 +143,7 @@ fn with_exemplars(written: &str, exemplars: Vec<Option<Exemplar>>) -> String {
     output
 }
 
-impl Kind {
+impl MetricKind {
     fn in_text(self) -> &'static str {
         match self {
             Self::Counter | Self::BareCounter => "counter",
@@ -166,7 +166,7 @@ impl Collector for Families {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         for family in &self.all {
             let name = match family.kind {
-                Kind::Counter => family.name.trim_end_matches("_total"),
+                MetricKind::Counter => family.name.trim_end_matches("_total"),
                 _ => family.name,
             };
             let mut metric = encoder.encode_descriptor(name, family.help, None, family.kind.in_open_metrics())?;
@@ -174,7 +174,7 @@ impl Collector for Families {
                 if labels.is_empty() {
                     write(&mut metric, family.kind, value)?;
                 } else {
-                    let labels = Pairs(labels);
+                    let labels = LabelPairs(labels);
                     write(&mut metric.encode_family(&labels)?, family.kind, value)?;
                 }
             }
@@ -183,23 +183,25 @@ impl Collector for Families {
     }
 }
 
-fn write(metric: &mut MetricEncoder<'_>, kind: Kind, value: &Value) -> Result<(), fmt::Error> {
+fn write(metric: &mut MetricEncoder<'_>, kind: MetricKind, value: &MetricValue) -> Result<(), fmt::Error> {
     match (kind, value) {
-        (Kind::Counter, Value::Whole(count)) => metric.encode_counter::<NoLabelSet, u64, u64>(count, None),
-        (Kind::Counter, Value::Number(count)) => metric.encode_counter::<NoLabelSet, f64, u64>(count, None),
-        (Kind::Histogram, Value::Histogram { sum, buckets, .. }) => {
+        (MetricKind::Counter, MetricValue::Integer(count)) => {
+            metric.encode_counter::<NoLabelSet, u64, u64>(count, None)
+        }
+        (MetricKind::Counter, MetricValue::Float(count)) => metric.encode_counter::<NoLabelSet, f64, u64>(count, None),
+        (MetricKind::Histogram, MetricValue::Histogram { sum, buckets, .. }) => {
             let count = buckets.iter().map(|(_, count)| count).sum();
             metric.encode_histogram::<NoLabelSet>(*sum, count, buckets, None)
         }
-        (_, Value::Whole(number)) => metric.encode_gauge(number),
-        (_, Value::Number(number)) => metric.encode_gauge(number),
-        (_, Value::Histogram { .. }) => Err(fmt::Error),
+        (_, MetricValue::Integer(number)) => metric.encode_gauge(number),
+        (_, MetricValue::Float(number)) => metric.encode_gauge(number),
+        (_, MetricValue::Histogram { .. }) => Err(fmt::Error),
     }
 }
 
-struct Pairs<'a>(&'a Labels);
+struct LabelPairs<'a>(&'a Labels);
 
-impl EncodeLabelSet for Pairs<'_> {
+impl EncodeLabelSet for LabelPairs<'_> {
     fn encode(&self, encoder: &mut LabelSetEncoder<'_>) -> Result<(), fmt::Error> {
         for (name, value) in self.0 {
             (*name, value.as_ref()).encode(encoder.encode_label())?;
@@ -216,16 +218,16 @@ mod tests {
         let mut families = Families::default();
         let label = |value: &'static str| vec![("of", Cow::Borrowed(value))];
         families.add(
-            ("a_total", Kind::Counter, "Counted."),
-            [(label("x"), Value::Whole(7)), (label("a\"b\\c\nd"), Value::Number(0.5))],
+            ("a_total", MetricKind::Counter, "Counted."),
+            [(label("x"), MetricValue::Integer(7)), (label("a\"b\\c\nd"), MetricValue::Float(0.5))],
         );
-        families.add_one(("b_seconds", Kind::BareCounter, "Bare."), Value::Whole(3));
-        families.add_one(("c", Kind::Gauge, "Now."), Value::Number(-1.5));
+        families.add_one(("b_seconds", MetricKind::BareCounter, "Bare."), MetricValue::Integer(3));
+        families.add_one(("c", MetricKind::Gauge, "Now."), MetricValue::Float(-1.5));
         let buckets = vec![(0.00005, 2), (0.1, 1), (f64::INFINITY, 4)];
         let exemplars = vec![None, Some(Exemplar { trace: [0x1f; 16], us: 70_000, at_us: 1_750_000_000_250_000 })];
         families.add(
-            ("d_seconds", Kind::Histogram, "Long."),
-            [(label("x"), Value::Histogram { sum: 1.25, buckets, exemplars })],
+            ("d_seconds", MetricKind::Histogram, "Long."),
+            [(label("x"), MetricValue::Histogram { sum: 1.25, buckets, exemplars })],
         );
         families
     }

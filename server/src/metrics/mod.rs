@@ -28,7 +28,7 @@ use memring_engine::report::{self, NodeStats};
 
 use self::families::Families;
 use crate::context::ServerContext;
-use crate::inspect::{Memory, Totals};
+use crate::inspect::{HistoryTotals, MemoryUse};
 use crate::spans::{BucketKey, Exemplar};
 use crate::stopwatch::{Latencies, Summed};
 use crate::{cgroup, log, process};
@@ -59,18 +59,18 @@ struct ScrapeValues {
     limited: Vec<(String, u64, u64)>,
     resident_bytes: u64,
     /// Of the control group; 0 without one.
-    group_limit_bytes: u64,
-    log_lines_left_out: u64,
+    cgroup_limit_bytes: u64,
+    log_lines_suppressed: u64,
     exemplars: BTreeMap<BucketKey, Exemplar>,
     /// Sent and dropped.
     spans: (u64, u64),
     /// Connections by text and by binary protocol.
-    spoke: (u64, u64),
+    protocols: (u64, u64),
 }
 
 impl Metrics {
     /// Answers a scrape in the format that it asks for.
-    pub(crate) fn answer(&self, now: Now, headers: &HeaderMap) -> Response {
+    pub(crate) fn respond(&self, now: Now, headers: &HeaderMap) -> Response {
         let families = self.gather(now);
         let accepted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
         let wants_open_metrics =
@@ -88,15 +88,15 @@ impl Metrics {
     }
 
     /// A step of the history ends now.
-    pub(crate) fn end_step(&self, now: Now) {
-        let mut totals = Totals::default();
+    pub(crate) fn end_interval(&self, now: Now) {
+        let mut totals = HistoryTotals::default();
         for sum in Latencies::sums(&self.latencies) {
             totals.waits.iter_mut().zip(sum.counts).for_each(|(total, count)| *total += count);
         }
         let (hits, misses, store) = report::reads_and_store_stats(&self.context.shared);
         (totals.hits, totals.misses, totals.evictions) = (hits, misses, store.evictions);
-        let memory = Memory { memory_bytes: store.used_bytes, memory_limit_bytes: store.limit_maxbytes };
-        self.context.history.end_step(now.cluster, totals, memory);
+        let memory = MemoryUse { memory_bytes: store.used_bytes, memory_limit_bytes: store.limit_maxbytes };
+        self.context.history.end_interval(now.cluster, totals, memory);
     }
 
     fn gather(&self, now: Now) -> Families {
@@ -111,10 +111,10 @@ impl Metrics {
             unfinished_requests_bytes_max: self.context.resources.inbox.limit_bytes() as u64,
             limited: self.context.resources.rates.refused().collect(),
             resident_bytes: process::resident_bytes(),
-            group_limit_bytes: cgroup::limit_bytes().unwrap_or(0),
-            log_lines_left_out: log::left_out(),
+            cgroup_limit_bytes: cgroup::limit_bytes().unwrap_or(0),
+            log_lines_suppressed: log::left_out(),
             exemplars: self.context.exemplars.all(),
-            spoke: (
+            protocols: (
                 self.context.resources.connections.spoke_text.value(),
                 self.context.resources.connections.spoke_binary.value(),
             ),

@@ -4,12 +4,12 @@
 
 use std::borrow::Cow;
 
-use Kind::{Counter, Gauge};
+use MetricKind::{Counter, Gauge};
 use memring_engine::state::NamespaceReport;
 use memring_engine::store::Share;
 
-use super::families::{Families, Kind};
-use super::own::{label, whole};
+use super::families::{Families, MetricKind};
+use super::own::{integer, label};
 
 /// What keys of no namespace are told as. The label is no `namespace`, for Kubernetes gives each target one of that name.
 const NO_NAMESPACE: &str = "default";
@@ -21,12 +21,12 @@ pub(super) fn collect(namespaces: &[NamespaceReport], families: &mut Families) {
         [("hit", namespace.hits), ("miss", namespace.misses)].map(|(outcome, count)| {
             let mut labels = label("prefix", name.clone());
             labels.push(("outcome", Cow::Borrowed(outcome)));
-            (labels, whole(count))
+            (labels, integer(count))
         })
     });
     families.add(("memring_namespace_gets_total", Counter, "Keys read, by configured key prefix."), gets);
     let of = |value: fn(&NamespaceReport) -> u64| {
-        namespaces.iter().map(move |namespace| (label("prefix", prefix(namespace)), whole(value(namespace))))
+        namespaces.iter().map(move |namespace| (label("prefix", prefix(namespace)), integer(value(namespace))))
     };
     families.add(
         ("memring_namespace_bytes", Gauge, "Bytes of the items held, by configured key prefix."),
@@ -58,7 +58,7 @@ pub(super) fn collect(namespaces: &[NamespaceReport], families: &mut Families) {
         given.map(|(bound, bytes, _)| {
             let mut labels = label("prefix", prefix(namespace));
             labels.push(("bound", Cow::Borrowed(bound)));
-            (labels, whole(bytes as u64))
+            (labels, integer(bytes as u64))
         })
     });
     families.add(

@@ -6,12 +6,12 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use Kind::{Counter, Gauge, Histogram};
+use MetricKind::{Counter, Gauge, Histogram};
 use memring_engine::report::{NodeStats, PeerStats};
 use memring_engine::state::Settings;
 
 use super::ScrapeValues;
-use super::families::{Families, Kind, Labels, Value};
+use super::families::{Families, Labels, MetricKind, MetricValue};
 use super::{disks, namespaces};
 use crate::spans::{BucketKey, Exemplar};
 use crate::stopwatch::{BOUNDS_US, Summed};
@@ -34,33 +34,38 @@ pub(super) fn label(name: &'static str, value: impl Into<Cow<'static, str>>) -> 
     vec![(name, value.into())]
 }
 
-pub(super) fn whole(number: impl TryInto<u64>) -> Value {
-    Value::Whole(number.try_into().unwrap_or(u64::MAX))
+pub(super) fn integer(number: impl TryInto<u64>) -> MetricValue {
+    MetricValue::Integer(number.try_into().unwrap_or(u64::MAX))
 }
 
-fn seconds(us: u64) -> Value {
-    Value::Number(us as f64 / 1e6)
+fn seconds(us: u64) -> MetricValue {
+    MetricValue::Float(us as f64 / 1e6)
 }
 
 /// A series for each of `all`: 1 for the one that is.
-fn one_of<'a>(name: &'static str, all: &'a [&'static str], is: &'a str) -> impl Iterator<Item = (Labels, Value)> + 'a {
-    all.iter().map(move |state| (label(name, *state), whole(u64::from(*state == is))))
+fn one_of<'a>(
+    name: &'static str,
+    all: &'a [&'static str],
+    current: &'a str,
+) -> impl Iterator<Item = (Labels, MetricValue)> + 'a {
+    all.iter().map(move |state| (label(name, *state), integer(u64::from(*state == current))))
 }
 
 fn collect_node(scrape: &ScrapeValues, settings: &Settings, families: &mut Families) {
     let stats = &scrape.stats;
     let version = label("version", env!("CARGO_PKG_VERSION"));
-    families.add(("memring_build_info", Gauge, "Always 1. The label is the release."), [(version, whole(1u64))]);
-    let mut who = label("name", settings.name.to_string());
-    who.extend([("zone", Cow::Owned(settings.zone.clone())), ("cluster_name", Cow::Owned(settings.cluster.clone()))]);
-    families.add(("memring_node_info", Gauge, "Always 1. The labels identify the node."), [(who, whole(1u64))]);
+    families.add(("memring_build_info", Gauge, "Always 1. The label is the release."), [(version, integer(1u64))]);
+    let mut identity = label("name", settings.name.to_string());
+    identity
+        .extend([("zone", Cow::Owned(settings.zone.clone())), ("cluster_name", Cow::Owned(settings.cluster.clone()))]);
+    families.add(("memring_node_info", Gauge, "Always 1. The labels identify the node."), [(identity, integer(1u64))]);
     families.add_one(
         ("memring_ready", Gauge, "1 if the node is in a ring and is not stopping."),
-        whole(u64::from(stats.is_ready)),
+        integer(u64::from(stats.is_ready)),
     );
     families.add_one(
         ("memring_clock_offset_seconds", Gauge, "Cluster time minus the node's own clock."),
-        Value::Number(stats.clock_offset_ms as f64 / 1e3),
+        MetricValue::Float(stats.clock_offset_ms as f64 / 1e3),
     );
     families.add_one(
         (
@@ -68,11 +73,11 @@ fn collect_node(scrape: &ScrapeValues, settings: &Settings, families: &mut Famil
             Counter,
             "Log lines suppressed because one place in the code logged too many.",
         ),
-        whole(scrape.log_lines_left_out),
+        integer(scrape.log_lines_suppressed),
     );
     families.add_one(
         ("process_resident_memory_bytes", Gauge, "Resident memory of the process."),
-        whole(scrape.resident_bytes),
+        integer(scrape.resident_bytes),
     );
     families.add_one(
         (
@@ -80,7 +85,7 @@ fn collect_node(scrape: &ScrapeValues, settings: &Settings, families: &mut Famil
             Gauge,
             "Memory limit of the process's control group. 0 means no limit.",
         ),
-        whole(scrape.group_limit_bytes),
+        integer(scrape.cgroup_limit_bytes),
     );
 }
 
@@ -92,16 +97,16 @@ fn collect_requests(scrape: &ScrapeValues, families: &mut Families) {
     let spans = [("sent", scrape.spans.0), ("dropped", scrape.spans.1)];
     families.add(
         ("memring_trace_spans_total", Counter, "Parts of traces, by whether the receiver has taken them."),
-        spans.map(|(outcome, count)| (label("outcome", outcome), whole(count))),
+        spans.map(|(outcome, count)| (label("outcome", outcome), integer(count))),
     );
     families.add_one(
         ("memring_requests_in_flight", Gauge, "Client requests that wait for other nodes."),
-        whole(scrape.in_flight),
+        integer(scrape.in_flight),
     );
     namespaces::collect(&scrape.stats.namespaces, families);
 }
 
-fn histogram(sum: &Summed, exemplars: &BTreeMap<BucketKey, Exemplar>) -> (Labels, Value) {
+fn histogram(sum: &Summed, exemplars: &BTreeMap<BucketKey, Exemplar>) -> (Labels, MetricValue) {
     let labels = vec![
         ("command", Cow::Borrowed(sum.command)),
         ("level", Cow::Borrowed(sum.level)),
@@ -111,7 +116,7 @@ fn histogram(sum: &Summed, exemplars: &BTreeMap<BucketKey, Exemplar>) -> (Labels
     let buckets: Vec<_> = bounds.zip(sum.counts).collect();
     let exemplar = |bucket| exemplars.get(&(sum.command, sum.level, sum.outcome, bucket)).copied();
     let exemplars = if exemplars.is_empty() { Vec::new() } else { (0..buckets.len()).map(exemplar).collect() };
-    (labels, Value::Histogram { sum: sum.sum_us as f64 / 1e6, buckets, exemplars })
+    (labels, MetricValue::Histogram { sum: sum.sum_us as f64 / 1e6, buckets, exemplars })
 }
 
 fn collect_counters(stats: &NodeStats, families: &mut Families) {
@@ -128,7 +133,7 @@ fn collect_counters(stats: &NodeStats, families: &mut Families) {
         ("stats", &counters.hops_stats),
         ("replay", &counters.hops_replay),
     ];
-    let hops = hops.map(|(kind, count)| (label("kind", kind), whole(count.value())));
+    let hops = hops.map(|(kind, count)| (label("kind", kind), integer(count.value())));
     families.add(("memring_hops_total", Counter, "Requests to other nodes, by purpose."), hops);
     for (name, count, help) in [
         ("memring_reads_unmet_total", &counters.reads_unmet, "Reads that too few copies answered."),
@@ -167,55 +172,57 @@ fn collect_counters(stats: &NodeStats, families: &mut Families) {
         ("memring_repair_sent_bytes_total", &counters.repair_bytes, "Bytes of keys and values sent as repairs."),
         ("memring_hints_replayed_total", &counters.hints_replayed, "Hints delivered."),
     ] {
-        families.add_one((name, Counter, help), whole(count.value()));
+        families.add_one((name, Counter, help), integer(count.value()));
     }
     families.add_one(
         ("memring_repairs_queued", Gauge, "Entries that wait to be sent to replicas that lack them."),
-        whole(stats.repairs.0),
+        integer(stats.repairs.0),
     );
     families.add_one(
         ("memring_repairs_pending", Gauge, "Partitions that differ or may differ between replicas."),
-        whole(stats.repairs_pending),
+        integer(stats.repairs_pending),
     );
 }
 
 fn collect_hints(stats: &NodeStats, families: &mut Families) {
     let hints = &stats.hints;
-    let by_tier =
-        |(memory, disk): (u64, u64)| [(label("place", "memory"), whole(memory)), (label("place", "disk"), whole(disk))];
+    let by_tier = |(memory, disk): (u64, u64)| {
+        [(label("place", "memory"), integer(memory)), (label("place", "disk"), integer(disk))]
+    };
     families.add(("memring_hints", Gauge, "Hints kept for other replicas."), by_tier(hints.count));
     families.add(("memring_hint_bytes", Gauge, "Bytes of hints."), by_tier(hints.bytes));
     families.add(("memring_hint_limit_bytes", Gauge, "Limit for the bytes of hints."), by_tier(hints.limit_bytes));
     families.add_one(
         ("memring_hint_oldest_age_seconds", Gauge, "Age of the oldest write that waits for a member. 0 means none."),
-        Value::Number(hints.oldest_age_ms as f64 / 1e3),
+        MetricValue::Float(hints.oldest_age_ms as f64 / 1e3),
     );
     families.add_one(
         ("memring_hints_dropped_total", Counter, "Hints lost because there was no room or the disk failed."),
-        whole(hints.dropped),
+        integer(hints.dropped),
     );
     families.add_one(
         ("memring_hint_segments_bad_total", Counter, "Hint files with unexpected content."),
-        whole(hints.bad_segments),
+        integer(hints.bad_segments),
     );
 }
 
 fn collect_ring(stats: &NodeStats, families: &mut Families) {
-    families.add_one(("memring_ring_epoch", Gauge, "Ring config version. 0 means no ring."), whole(stats.epoch));
+    families.add_one(("memring_ring_epoch", Gauge, "Ring config version. 0 means no ring."), integer(stats.epoch));
     families.add_one(
         ("memring_other_rings", Gauge, "Other rings that --join leads to. Above 0, the cluster is split."),
-        whole(stats.other_rings),
+        integer(stats.other_rings),
     );
     families.add_one(
         ("memring_foreign_packets_total", Counter, "Gossip packets of other rings that were ignored."),
-        whole(stats.counters.foreign_packets.value()),
+        integer(stats.counters.foreign_packets.value()),
     );
-    families.add_one(("memring_replicas", Gauge, "Copies of each item. 0 means no ring."), whole(stats.replica_count));
-    let members = stats.members.iter().map(|(state, count)| (label("state", *state), whole(*count)));
+    families
+        .add_one(("memring_replicas", Gauge, "Copies of each item. 0 means no ring."), integer(stats.replica_count));
+    let members = stats.members.iter().map(|(state, count)| (label("state", *state), integer(*count)));
     families.add(("memring_members", Gauge, "Ring members, as this node sees them."), members);
     families.add_one(
         ("memring_majority_lost", Gauge, "1 while this node sees no majority of the ring's members."),
-        whole(u8::from(stats.is_in_minority)),
+        integer(u8::from(stats.is_in_minority)),
     );
     families.add_one(
         (
@@ -223,42 +230,43 @@ fn collect_ring(stats: &NodeStats, families: &mut Families) {
             Gauge,
             "Partitions with too few replicas up for this node's write level.",
         ),
-        whole(stats.partitions_without_quorum),
+        integer(stats.partitions_without_quorum),
     );
     let (synced, recovering) = stats.partitions;
-    let partitions = [(label("state", "synced"), whole(synced)), (label("state", "recovering"), whole(recovering))];
+    let partitions = [(label("state", "synced"), integer(synced)), (label("state", "recovering"), integer(recovering))];
     families.add(("memring_partitions", Gauge, "Partitions that this node holds a copy of."), partitions);
-    families.add_one(("memring_partitions_led", Gauge, "Partitions led by this node."), whole(stats.partitions_led));
+    families.add_one(("memring_partitions_led", Gauge, "Partitions led by this node."), integer(stats.partitions_led));
     let drain = stats.drain.state.as_str();
     let states = one_of("state", &["none", "draining", "drained"], drain);
     families.add(("memring_drain_state", Gauge, "1 for the node's current drain state."), states);
     families.add_one(
         ("memring_drain_partitions", Gauge, "Partitions that a drain hands over in total."),
-        whole(stats.drain.partitions_total),
+        integer(stats.drain.partitions_total),
     );
     families.add_one(
         ("memring_drain_partitions_left", Gauge, "Partitions that a drain still has to hand over."),
-        whole(stats.drain.partitions_left),
+        integer(stats.drain.partitions_left),
     );
 }
 
 fn collect_store(stats: &NodeStats, families: &mut Families) {
     let store = &stats.store;
     let main = store.evictions.saturating_sub(store.evictions_small);
-    let evictions = [(label("queue", "small"), whole(store.evictions_small)), (label("queue", "main"), whole(main))];
+    let evictions =
+        [(label("queue", "small"), integer(store.evictions_small)), (label("queue", "main"), integer(main))];
     families.add(("memring_evictions_total", Counter, "Live items evicted."), evictions);
     families.add_one(
         ("memring_tombstones", Gauge, "Tombstones held: records of deleted or expired items."),
-        whole(store.tombstones),
+        integer(store.tombstones),
     );
     families.add_one(
         ("memring_tombstones_dropped_total", Counter, "Tombstones dropped early for lack of room."),
-        whole(store.tombstones_dropped),
+        integer(store.tombstones_dropped),
     );
-    families.add_one(("memring_store_index_bytes", Gauge, "Memory of the store's index."), whole(store.index_bytes));
+    families.add_one(("memring_store_index_bytes", Gauge, "Memory of the store's index."), integer(store.index_bytes));
     families.add_one(
         ("memring_store_dead_bytes", Gauge, "Memory of replaced or removed items that is not free yet."),
-        whole(store.dead_bytes),
+        integer(store.dead_bytes),
     );
 }
 
@@ -277,7 +285,7 @@ fn collect_memory(scrape: &ScrapeValues, families: &mut Families) {
     ];
     families.add(
         ("memring_memory_bytes", Gauge, "Accounted memory, by use."),
-        parts.map(|(part, bytes)| (label("part", part), whole(bytes))),
+        parts.map(|(part, bytes)| (label("part", part), integer(bytes))),
     );
     let limits = [
         ("store", store.limit_maxbytes),
@@ -288,17 +296,18 @@ fn collect_memory(scrape: &ScrapeValues, families: &mut Families) {
     ];
     families.add(
         ("memring_memory_limit_bytes", Gauge, "Memory limits, by use."),
-        limits.map(|(part, bytes)| (label("part", part), whole(bytes))),
+        limits.map(|(part, bytes)| (label("part", part), integer(bytes))),
     );
 }
 
 fn collect_peers(scrape: &ScrapeValues, families: &mut Families) {
     let peers = &scrape.stats.peers;
-    let each =
-        |value: fn(&PeerStats) -> Value| peers.iter().map(move |peer| (label("peer", peer.name.clone()), value(peer)));
+    let each = |value: fn(&PeerStats) -> MetricValue| {
+        peers.iter().map(move |peer| (label("peer", peer.name.clone()), value(peer)))
+    };
     let queued = peers.iter().map(|peer| {
         let bytes = peer.address.and_then(|address| scrape.queued.get(&address)).copied().unwrap_or(0);
-        (label("peer", peer.name.clone()), whole(bytes))
+        (label("peer", peer.name.clone()), integer(bytes))
     });
     families.add(("memring_peer_queue_bytes", Gauge, "Bytes that wait to be sent to a peer."), queued);
     let breakers = peers.iter().flat_map(|peer| {
@@ -311,29 +320,30 @@ fn collect_peers(scrape: &ScrapeValues, families: &mut Families) {
     families.add(("memring_peer_breaker_state", Gauge, "1 for the current state of the peer's breaker."), breakers);
     families.add(
         ("memring_peer_slow", Gauge, "1 if a peer answers much later than the others."),
-        each(|peer| whole(u64::from(peer.is_slow))),
+        each(|peer| integer(u64::from(peer.is_slow))),
     );
-    families.add(("memring_peer_replies_total", Counter, "Timed replies of a peer."), each(|peer| whole(peer.replies)));
+    families
+        .add(("memring_peer_replies_total", Counter, "Timed replies of a peer."), each(|peer| integer(peer.replies)));
     families.add(
         ("memring_peer_reply_seconds_total", Counter, "Total time of a peer's timed replies."),
         each(|peer| seconds(peer.replies_took_us)),
     );
     families.add_one(
         ("memring_peer_breaker_trips_total", Counter, "Times that this node began to avoid a peer."),
-        whole(scrape.stats.breaker_trips),
+        integer(scrape.stats.breaker_trips),
     );
     families.add_one(
         ("memring_links_given_up_total", Counter, "Links to peers closed because too much data waited."),
-        whole(scrape.stats.process.links_given_up),
+        integer(scrape.stats.process.links_given_up),
     );
 }
 
 fn collect_clients(scrape: &ScrapeValues, families: &mut Families) {
     let process = &scrape.stats.process;
-    let spoke = [("ascii", scrape.spoke.0), ("binary", scrape.spoke.1)];
+    let protocols = [("ascii", scrape.protocols.0), ("binary", scrape.protocols.1)];
     families.add(
         ("memring_connections_opened_total", Counter, "Client connections that have sent something, by protocol."),
-        spoke.map(|(protocol, count)| (label("protocol", protocol), whole(count))),
+        protocols.map(|(protocol, count)| (label("protocol", protocol), integer(count))),
     );
     let closed = [
         ("idle", process.idle_kicks),
@@ -342,7 +352,7 @@ fn collect_clients(scrape: &ScrapeValues, families: &mut Families) {
     ];
     families.add(
         ("memring_connections_closed_total", Counter, "Client connections closed by the node."),
-        closed.map(|(reason, count)| (label("reason", reason), whole(count))),
+        closed.map(|(reason, count)| (label("reason", reason), integer(count))),
     );
     let rejected = [
         ("all", process.rejected_connections.saturating_sub(process.rejected_by_address)),
@@ -350,27 +360,27 @@ fn collect_clients(scrape: &ScrapeValues, families: &mut Families) {
     ];
     families.add(
         ("memring_connections_rejected_total", Counter, "Client connections refused at a limit."),
-        rejected.map(|(limit, count)| (label("limit", limit), whole(count))),
+        rejected.map(|(limit, count)| (label("limit", limit), integer(count))),
     );
     let (tried, failed) = (process.auth_cmds, process.auth_errors);
     let logins = [("ok", tried.saturating_sub(failed)), ("failed", failed)];
     families.add(
         ("memring_logins_total", Counter, "Client logins."),
-        logins.map(|(outcome, count)| (label("outcome", outcome), whole(count))),
+        logins.map(|(outcome, count)| (label("outcome", outcome), integer(count))),
     );
     families.add_one(
         ("memring_logins_delayed_total", Counter, "Logins that waited, after many failed ones from the same address."),
-        whole(process.logins_delayed),
+        integer(process.logins_delayed),
     );
     families.add_one(
         ("memring_commands_denied_total", Counter, "Commands refused because of the user's role or key prefix."),
-        whole(process.commands_denied),
+        integer(process.commands_denied),
     );
     let limited = scrape.limited.iter().flat_map(|(limit, reads, writes)| {
         [("read", reads), ("write", writes)].map(|(kind, count)| {
             let mut labels = label("limit", limit.clone());
             labels.extend(label("kind", kind));
-            (labels, whole(*count))
+            (labels, integer(*count))
         })
     });
     families.add(("memring_requests_limited_total", Counter, "Requests refused at a rate limit."), limited);
@@ -380,6 +390,6 @@ fn collect_clients(scrape: &ScrapeValues, families: &mut Families) {
             Counter,
             "Large values reported as misses because the send limit was reached.",
         ),
-        whole(process.large_reads_missed),
+        integer(process.large_reads_missed),
     );
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::Profile;
 
 /// Boxes below this share of all samples are left out: they would be thinner than a point.
-const PARTS_MIN: u64 = 1500;
+const RESOLUTION: u64 = 1500;
 
 /// In points.
 const ROW_HEIGHT: usize = 18;
@@ -21,7 +21,7 @@ const COLOURS: [&str; 3] = ["#f4a259", "#f7dc8b", "#b9cde3"];
 
 /// A function where it was called.
 #[derive(Default)]
-struct Call {
+struct CallNode {
     /// In it and in what it called.
     samples: u64,
     calls: BTreeMap<Arc<str>, Self>,
@@ -29,7 +29,7 @@ struct Call {
 
 /// Draws it for people.
 pub(crate) fn draw(profile: &Profile, node: &str) -> String {
-    let mut root = Call::default();
+    let mut root = CallNode::default();
     for stack in &profile.stacks {
         root.samples += stack.samples;
         let mut call = &mut root;
@@ -38,10 +38,10 @@ pub(crate) fn draw(profile: &Profile, node: &str) -> String {
             call.samples += stack.samples;
         }
     }
-    let mut picture = Picture { boxes: String::new(), all: root.samples, rows: 0 };
-    picture.draw_calls(&root, 0, 0);
-    let height = HEAD_HEIGHT + (picture.rows + 1) * ROW_HEIGHT;
-    let (seconds, samples) = (profile.took.as_secs_f64(), root.samples);
+    let mut graph = FlameGraph { boxes: String::new(), total_samples: root.samples, rows: 0 };
+    graph.draw_calls(&root, 0, 0);
+    let height = HEAD_HEIGHT + (graph.rows + 1) * ROW_HEIGHT;
+    let (seconds, samples) = (profile.duration.as_secs_f64(), root.samples);
     let [ours, rust, others] = COLOURS;
     format!(
         r##"<?xml version="1.0" encoding="UTF-8"?>
@@ -54,22 +54,22 @@ pub(crate) fn draw(profile: &Profile, node: &str) -> String {
 {boxes}</svg>
 "##,
         node = Escaped(node),
-        boxes = picture.boxes,
+        boxes = graph.boxes,
     )
 }
 
-struct Picture {
+struct FlameGraph {
     boxes: String,
     /// Samples of the whole profile.
-    all: u64,
+    total_samples: u64,
     rows: usize,
 }
 
-impl Picture {
+impl FlameGraph {
     /// Draws what was called, from left to right: `before` is the number of samples to the left.
-    fn draw_calls(&mut self, caller: &Call, row: usize, mut before: u64) {
+    fn draw_calls(&mut self, caller: &CallNode, row: usize, mut before: u64) {
         for (name, call) in &caller.calls {
-            if call.samples * PARTS_MIN >= self.all {
+            if call.samples * RESOLUTION >= self.total_samples {
                 self.rows = self.rows.max(row + 1);
                 self.draw_box(name, call, row, before);
                 self.draw_calls(call, row + 1, before);
@@ -79,9 +79,9 @@ impl Picture {
     }
 
     /// An `svg` inside of another cuts off text that is too long for it.
-    fn draw_box(&mut self, name: &str, call: &Call, row: usize, before: u64) {
-        let share = |samples: u64| 100.0 * samples as f64 / self.all as f64;
-        let alone = call.samples - call.calls.values().map(|call| call.samples).sum::<u64>();
+    fn draw_box(&mut self, name: &str, call: &CallNode, row: usize, before: u64) {
+        let share = |samples: u64| 100.0 * samples as f64 / self.total_samples as f64;
+        let self_samples = call.samples - call.calls.values().map(|call| call.samples).sum::<u64>();
         // The first row has the kinds of threads.
         let is_ours = row == 0 || name.contains("memring");
         let colour = COLOURS[if is_ours { 0 } else { 2 - usize::from(name.contains("::")) }];
@@ -94,7 +94,7 @@ impl Picture {
             share(call.samples),
             Escaped(name),
             share(call.samples),
-            share(alone),
+            share(self_samples),
             Escaped(&short(name)),
         );
         debug_assert!(drawn.is_ok(), "a string takes all");
@@ -107,10 +107,10 @@ fn short(name: &str) -> String {
     let mut short = String::with_capacity(name.len());
     let mut rest = name;
     while !rest.is_empty() {
-        let (path, behind) = rest.split_at(rest.find(|letter| !is_path(letter)).unwrap_or(rest.len()));
+        let (path, tail) = rest.split_at(rest.find(|letter| !is_path(letter)).unwrap_or(rest.len()));
         let last_two = path.rmatch_indices("::").nth(1).map_or(0, |(at, separator)| at + separator.len());
         short.push_str(&path[last_two..]);
-        let (others, next) = behind.split_at(behind.find(is_path).unwrap_or(behind.len()));
+        let (others, next) = tail.split_at(tail.find(is_path).unwrap_or(tail.len()));
         short.push_str(others);
         rest = next;
     }
@@ -145,7 +145,7 @@ mod tests {
             samples: *samples,
         });
         let [took, period] = [2000, 10].map(Duration::from_millis);
-        Profile { began: Duration::ZERO, took, period, stacks: stacks.collect() }
+        Profile { started_at: Duration::ZERO, duration: took, period, stacks: stacks.collect() }
     }
 
     #[test]

@@ -31,8 +31,8 @@ pub(crate) const SECONDS: RangeInclusive<u32> = 1..=60;
 /// What the threads ran.
 pub(crate) struct Profile {
     /// Since 1970.
-    began: Duration,
-    took: Duration,
+    started_at: Duration,
+    duration: Duration,
     /// Processor time for each sample.
     period: Duration,
     stacks: Vec<Stack>,
@@ -66,15 +66,16 @@ impl Profiler {
 
 impl ProfilePermit {
     /// Samples for so long and makes something of it, on a thread of its own. Dropped before, it ends at once.
-    pub(crate) async fn take<T: Send + 'static>(
+    pub(crate) async fn record<T: Send + 'static>(
         self,
         seconds: u32,
-        make: impl FnOnce(&Profile) -> T + Send + 'static,
+        render: impl FnOnce(&Profile) -> T + Send + 'static,
     ) -> Result<T, String> {
-        let (_waits, left) = std::sync::mpsc::channel();
+        let (_cancel_on_drop, cancelled) = std::sync::mpsc::channel();
         let (sender, receiver) = oneshot::channel();
         let work = move || {
-            let rendered = sampling::sample(Duration::from_secs(seconds.into()), &left).map(|profile| make(&profile));
+            let rendered =
+                sampling::sample(Duration::from_secs(seconds.into()), &cancelled).map(|profile| render(&profile));
             // Whoever is told may ask for the next one.
             drop(self);
             let _ = sender.send(rendered);

@@ -13,30 +13,31 @@ const MAPPING: u64 = 1;
 
 /// Writes it for programs.
 pub(crate) fn encode(profile: &Profile) -> Vec<u8> {
-    let mut strings = Strings::default();
-    let mut written = Message::default();
+    let mut strings = StringTable::default();
+    let mut written = ProtoMessage::default();
     // The first string is the empty one.
     strings.index("");
     for (kind, unit) in [("samples", "count"), ("cpu", "nanoseconds")] {
         written.message(1, &value_type(strings.index(kind), strings.index(unit)));
     }
-    let mut functions = Strings::default();
+    let mut functions = StringTable::default();
     let period_ns = profile.period.as_nanos() as u64;
     for stack in &profile.stacks {
         // The innermost comes first. Numbers of functions begin with one.
         let calls = stack.functions.iter().rev().map(|name| 1 + functions.index(name));
-        let mut sample = Message::default();
+        let mut sample = ProtoMessage::default();
         sample.numbers(1, calls);
         sample.numbers(2, [stack.samples, stack.samples * period_ns]);
         written.message(2, &sample);
     }
-    let mut mapping = Message::default();
+    let mut mapping = ProtoMessage::default();
     mapping.number(1, MAPPING);
     mapping.number(5, strings.index("memring"));
     mapping.number(7, 1);
     written.message(3, &mapping);
     for (name, index) in functions.0 {
-        let (mut line, mut location, mut function) = (Message::default(), Message::default(), Message::default());
+        let (mut line, mut location, mut function) =
+            (ProtoMessage::default(), ProtoMessage::default(), ProtoMessage::default());
         let (number, name) = (1 + index, strings.index(&name));
         line.number(1, number);
         location.number(1, number);
@@ -48,8 +49,8 @@ pub(crate) fn encode(profile: &Profile) -> Vec<u8> {
         function.number(3, name);
         written.message(5, &function);
     }
-    written.number(9, profile.began.as_nanos() as u64);
-    written.number(10, profile.took.as_nanos() as u64);
+    written.number(9, profile.started_at.as_nanos() as u64);
+    written.number(10, profile.duration.as_nanos() as u64);
     written.message(11, &value_type(strings.index("cpu"), strings.index("nanoseconds")));
     written.number(12, period_ns);
     let mut in_order: Vec<_> = strings.0.into_iter().collect();
@@ -58,8 +59,8 @@ pub(crate) fn encode(profile: &Profile) -> Vec<u8> {
     gzip(&written.0)
 }
 
-fn value_type(kind: u64, unit: u64) -> Message {
-    let mut written = Message::default();
+fn value_type(kind: u64, unit: u64) -> ProtoMessage {
+    let mut written = ProtoMessage::default();
     written.number(1, kind);
     written.number(2, unit);
     written
@@ -67,9 +68,9 @@ fn value_type(kind: u64, unit: u64) -> Message {
 
 /// Texts that are named by their numbers, from 0.
 #[derive(Default)]
-struct Strings(BTreeMap<String, u64>);
+struct StringTable(BTreeMap<String, u64>);
 
-impl Strings {
+impl StringTable {
     fn index(&mut self, text: &str) -> u64 {
         let next = self.0.len() as u64;
         self.0.get(text).copied().unwrap_or_else(|| *self.0.entry(text.to_owned()).or_insert(next))
@@ -78,9 +79,9 @@ impl Strings {
 
 /// A message of protocol buffers.
 #[derive(Default)]
-struct Message(Vec<u8>);
+struct ProtoMessage(Vec<u8>);
 
-impl Message {
+impl ProtoMessage {
     /// Seven bits a byte, the lowest first.
     fn varint(&mut self, mut value: u64) {
         while value >= 0x80 {
@@ -142,8 +143,8 @@ mod tests {
         let stack =
             |names: &[&str], samples| Stack { functions: names.iter().map(|name| (*name).into()).collect(), samples };
         let written = encode(&Profile {
-            began: Duration::from_secs(1_700_000_000),
-            took: Duration::from_secs(10),
+            started_at: Duration::from_secs(1_700_000_000),
+            duration: Duration::from_secs(10),
             period: Duration::from_millis(10),
             stacks: vec![stack(&["worker", "run"], 300), stack(&["worker", "run", "read"], 2)],
         });

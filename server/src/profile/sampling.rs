@@ -27,73 +27,75 @@ const HERTZ_MAX: u32 = 99;
 const SAMPLES_MAX: u32 = 16_384;
 
 /// Where files are in memory.
-const MEMORY_FOLDER: &str = "/dev/shm";
+const MEMORY_DIR: &str = "/dev/shm";
 
 /// What libgcc looks functions up with if it needs no lock for that (glibc 2.35 and GCC 12, and later).
-const WITHOUT_LOCKS: &[u8] = b"_dl_find_object";
+const LOCK_FREE_SYMBOL: &[u8] = b"_dl_find_object";
 
 /// What the standard library runs a thread's work in: what is around it is the same for all.
-const WORK_BEGINS: &str = "__rust_begin_short_backtrace";
+const THREAD_ENTRY: &str = "__rust_begin_short_backtrace";
 
 /// Samples until the time is over, or nobody waits for them any more.
-pub(super) fn sample(time: Duration, left: &Receiver<Infallible>) -> Result<Profile, String> {
+pub(super) fn sample(time: Duration, cancelled: &Receiver<Infallible>) -> Result<Profile, String> {
     // Of the process, as the handler is.
-    static FOLDER: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    let folder =
-        FOLDER.get_or_init(|| refuse_locks().and_then(|()| choose_folder())).as_ref().map_err(String::clone)?;
-    let _overflow = Overflow::new(folder).map_err(|error| format!("cannot make {}: {error}", folder.display()))?;
+    static OVERFLOW_DIR: OnceLock<Result<PathBuf, String>> = OnceLock::new();
+    let folder = OVERFLOW_DIR
+        .get_or_init(|| check_lock_free_unwinder().and_then(|()| choose_overflow_dir()))
+        .as_ref()
+        .map_err(String::clone)?;
+    let _overflow = OverflowDir::new(folder).map_err(|error| format!("cannot make {}: {error}", folder.display()))?;
     let processor_seconds = (time.as_secs() as u32).saturating_mul(threads::cores().into()).max(1);
     let hertz = (SAMPLES_MAX / processor_seconds).clamp(1, HERTZ_MAX);
     let failed = |error: rpprof::Error| format!("cannot take samples: {error}");
     // It opens its file when a profile ends, for the next one. The one of the last time has gone with the folder.
     drop(ProfilerGuard::new(1).map_err(failed)?);
     let guard = ProfilerGuard::new(hertz as i32).map_err(failed)?;
-    if left.recv_timeout(time) != Err(RecvTimeoutError::Timeout) {
+    if cancelled.recv_timeout(time) != Err(RecvTimeoutError::Timeout) {
         return Err("nobody waits for the profile".to_owned());
     }
     let report = guard.report().build_unresolved().map_err(failed)?;
     // The timer ends before names are looked up, which takes a while.
     drop(guard);
     Ok(Profile {
-        began: report.timing.start_time.duration_since(UNIX_EPOCH).unwrap_or_default(),
-        took: report.timing.duration,
+        started_at: report.timing.start_time.duration_since(UNIX_EPOCH).unwrap_or_default(),
+        duration: report.timing.duration,
         period: Duration::from_secs(1) / hertz,
         stacks: stacks(&report),
     })
 }
 
 /// A folder for what the handler has no room for, while a profile is taken.
-struct Overflow<'a>(&'a Path);
+struct OverflowDir<'a>(&'a Path);
 
-impl<'a> Overflow<'a> {
+impl<'a> OverflowDir<'a> {
     fn new(folder: &'a Path) -> io::Result<Self> {
         fs::create_dir(folder).map(|()| Self(folder))
     }
 }
 
-impl Drop for Overflow<'_> {
+impl Drop for OverflowDir<'_> {
     fn drop(&mut self) {
         // Nobody needs it, should it stay.
         let _ = fs::remove_dir_all(self.0);
     }
 }
 
-fn refuse_locks() -> Result<(), String> {
+fn check_lock_free_unwinder() -> Result<(), String> {
     let maps =
         fs::read_to_string("/proc/self/maps").map_err(|error| format!("cannot read /proc/self/maps: {error}"))?;
     let paths = maps.lines().filter_map(|line| line.find('/').map(|at| &line[at..]));
     let library = paths.into_iter().find(|path| path.contains("/libgcc_s."));
     let is_safe = library
         .and_then(|path| fs::read(path).ok())
-        .is_some_and(|library| memmem::find(&library, WITHOUT_LOCKS).is_some());
+        .is_some_and(|library| memmem::find(&library, LOCK_FREE_SYMBOL).is_some());
     is_safe.then_some(()).ok_or_else(|| "profiles need glibc 2.35 and libgcc 12, or later".to_owned())
 }
 
 /// Tells the handler where its folder will be.
-fn choose_folder() -> Result<PathBuf, String> {
+fn choose_overflow_dir() -> Result<PathBuf, String> {
     let make = |parent: &Path| tempfile::Builder::new().prefix("memring-profile-").tempdir_in(parent);
-    let made = make(Path::new(MEMORY_FOLDER)).or_else(|_| make(&std::env::temp_dir()));
-    let folder = made.map_err(|error| format!("cannot make a folder in {MEMORY_FOLDER}: {error}"))?;
+    let made = make(Path::new(MEMORY_DIR)).or_else(|_| make(&std::env::temp_dir()));
+    let folder = made.map_err(|error| format!("cannot make a folder in {MEMORY_DIR}: {error}"))?;
     let other = |before: PathBuf| format!("files already go to {}", before.display());
     tempfile::env::override_temp_dir(folder.path()).map_err(other)?;
     Ok(folder.path().to_owned())
@@ -106,11 +108,11 @@ fn stacks(report: &UnresolvedReport) -> Vec<Stack> {
         (kind_of_thread(&sample.thread_name[..sample.thread_name_length]), calls.collect::<Vec<_>>(), count as u64)
     });
     let sampled: Vec<_> = sampled.collect();
-    let names = names::of_functions(&sampled.iter().flat_map(|(_, calls, _)| calls).copied().collect());
+    let names = names::resolve(&sampled.iter().flat_map(|(_, calls, _)| calls).copied().collect());
     let named = sampled.into_iter().map(|(thread, calls, samples)| {
         let mut functions = vec![thread];
         for name in calls.iter().rev().filter_map(|call| names.get(call)) {
-            if name.contains(WORK_BEGINS) {
+            if name.contains(THREAD_ENTRY) {
                 functions.truncate(1);
             } else {
                 functions.push(Arc::clone(name));

@@ -7,9 +7,9 @@
 //! threads. Must not know what tasks do.
 
 mod registration;
-mod sealed;
 mod socket;
 mod tasks;
+mod tls;
 mod waking;
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -25,9 +25,9 @@ use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 
 use self::registration::Registration;
-use self::sealed::Scratch;
 pub(crate) use self::socket::{Arrived, Readiness, Socket, Stream};
 use self::tasks::Tasks;
+use self::tls::Scratch;
 use self::waking::Woken;
 pub(crate) use self::waking::{LocalWaker, Remote};
 use crate::clock::Clock;
@@ -56,11 +56,11 @@ pub(crate) enum Next {
     /// When its socket is ready or it is woken, and at this time at the latest.
     Wait(Option<Mono>),
     /// Once others have had their turn.
-    Again,
+    Yield,
     /// At the end of this turn, with all others that say so.
     Together,
     /// Never: it is over.
-    End,
+    Done,
 }
 
 /// What a reactor waits with. It is made before the thread, so that others can wake that.
@@ -149,7 +149,7 @@ impl Reactor {
     }
 
     /// Has a task run whenever this socket is ready, and once at the beginning. The task has the socket [begin](Socket::begin).
-    pub(crate) fn enter(
+    pub(crate) fn register(
         &self,
         stream: Stream,
         task: impl FnOnce(Socket, Rc<LocalWaker>) -> Box<dyn Task>,
@@ -157,7 +157,7 @@ impl Reactor {
         let waker = self.tasks.borrow_mut().reserve(|index| LocalWaker::new(index, &self.woken, &self.remote));
         let index = waker.index();
         let socket = if let Some(ring) = self.ring.get() {
-            Socket::registered(Registration::take(ring, index, &stream), stream)
+            Socket::registered(Registration::new(ring, index, &stream), stream)
         } else {
             let interests = Interest::READABLE | Interest::WRITABLE;
             let source = &mut SourceFd(&stream.as_fd().as_raw_fd());
@@ -291,7 +291,7 @@ impl Reactor {
             Next::Wait(deadline) => {
                 tasks.put_back(index, task, deadline);
             }
-            Next::Again => tasks.put_back(index, task, None).wake(),
+            Next::Yield => tasks.put_back(index, task, None).wake(),
             Next::Together => {
                 tasks.put_back(index, task, None);
                 drop(tasks);
@@ -300,7 +300,7 @@ impl Reactor {
                     self.run_together();
                 }
             }
-            Next::End => {
+            Next::Done => {
                 tasks.free(index);
                 drop(tasks);
                 drop(task);

@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::io;
 use std::rc::Rc;
 
-use memring_uring::{Ring, Written};
+use memring_uring::{Ring, WriteResult};
 
 use super::Stream;
 
@@ -17,8 +17,8 @@ pub(super) struct Registration {
 }
 
 impl Registration {
-    pub(super) fn take(ring: &Rc<RefCell<Ring>>, index: usize, stream: &Stream) -> Self {
-        ring.borrow_mut().enter(index, stream);
+    pub(super) fn new(ring: &Rc<RefCell<Ring>>, index: usize, stream: &Stream) -> Self {
+        ring.borrow_mut().register(index, stream);
         Self { ring: Rc::clone(ring), index }
     }
 
@@ -35,11 +35,11 @@ impl Registration {
     }
 
     /// Moves what is here of a large value; `None` if the ring still receives, so that nobody else may.
-    pub(super) fn take_rest(&self, buffer: &mut Vec<u8>, most: usize) -> Option<usize> {
-        self.ring.borrow_mut().take_rest(self.index, buffer, most)
+    pub(super) fn take_rest(&self, buffer: &mut Vec<u8>, max: usize) -> Option<usize> {
+        self.ring.borrow_mut().take_rest(self.index, buffer, max)
     }
 
-    pub(super) fn write(&self, bytes: &[u8]) -> Written {
+    pub(super) fn write(&self, bytes: &[u8]) -> WriteResult {
         self.ring.borrow_mut().write(self.index, bytes)
     }
 

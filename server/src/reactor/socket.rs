@@ -10,12 +10,12 @@ use std::os::unix::net::UnixStream;
 use std::rc::Rc;
 
 use memring_tls::Session;
-use memring_uring::Written;
+use memring_uring::WriteResult;
 use mio::event::Event;
 use socket2::SockRef;
 
 use super::registration::Registration;
-use super::sealed::{Scratch, Sealed};
+use super::tls::{Scratch, Sealed};
 
 /// What a socket is ready for, as far as is known.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,7 +26,7 @@ impl Readiness {
     pub(super) const READ: Self = Self(1);
     pub(super) const WRITE: Self = Self(2);
     /// The other side sends no more: stays until that was read.
-    const END: Self = Self(4);
+    const READ_CLOSED: Self = Self(4);
     /// The other side takes no more.
     const GONE: Self = Self(8);
     /// TLS has opened more than was read.
@@ -37,7 +37,7 @@ impl Readiness {
         Self(
             flag(event.is_readable() || event.is_error(), Self::READ)
                 | flag(event.is_writable() || event.is_error(), Self::WRITE)
-                | flag(event.is_read_closed(), Self::END)
+                | flag(event.is_read_closed(), Self::READ_CLOSED)
                 | flag(event.is_write_closed(), Self::GONE),
         )
     }
@@ -60,9 +60,9 @@ impl Readiness {
 pub(crate) enum Arrived {
     Bytes(usize),
     /// Nothing is there now.
-    Nothing,
+    WouldBlock,
     /// The other side will send no more.
-    End,
+    Eof,
 }
 
 /// A connection of either kind, which does not block. Not mio's types: through those, a large value's memory is cleared before each
@@ -91,13 +91,13 @@ pub(crate) struct Socket {
     stream: Stream,
     ready: Readiness,
     /// If it is secure: taken out while the plain socket below works for it.
-    pub(super) sealed: Option<Box<Sealed>>,
+    pub(super) tls: Option<Box<Sealed>>,
 }
 
 impl Socket {
     /// One that is ready for anything, as far as is known.
     pub(crate) fn new(stream: Stream) -> Self {
-        Self { registration: None, stream, ready: Readiness::WRITE, sealed: None }
+        Self { registration: None, stream, ready: Readiness::WRITE, tls: None }
     }
 
     /// One that a ring works for.
@@ -107,29 +107,29 @@ impl Socket {
 
     /// The same with TLS over it.
     pub(crate) fn secured(mut self, session: Session, scratch: &Rc<Scratch>) -> Self {
-        if session.has_opened() {
+        if session.has_plaintext() {
             // Its first words came with the end of its handshake.
             self.ready = self.ready.with(Readiness::OPENED);
         }
-        self.sealed = Some(Box::new(Sealed::new(session, scratch)));
+        self.tls = Some(Box::new(Sealed::new(session, scratch)));
         self
     }
 
     /// What TLS knows of the other side, if it is there.
     pub(crate) fn session(&self) -> Option<&Session> {
-        self.sealed.as_ref().map(|sealed| sealed.session())
+        self.tls.as_ref().map(|tls| tls.session())
     }
 
     #[cold]
     #[inline(never)]
     fn read_by_tls(&mut self, buffer: &mut [u8]) -> io::Result<Arrived> {
-        self.by_tls(|sealed, socket| sealed.read(socket, buffer))
+        self.by_tls(|tls, socket| tls.read(socket, buffer))
     }
 
     #[cold]
     #[inline(never)]
     fn write_by_tls(&mut self, bytes: &[u8]) -> io::Result<Option<usize>> {
-        self.by_tls(|sealed, socket| sealed.write(socket, bytes))
+        self.by_tls(|tls, socket| tls.write(socket, bytes))
     }
 
     /// Sends what TLS has left; whoever reads or writes next hears of an error.
@@ -141,20 +141,19 @@ impl Socket {
 
     /// Lets TLS work on the plain socket.
     fn by_tls<T>(&mut self, work: impl FnOnce(&mut Sealed, &mut Self) -> io::Result<T>) -> io::Result<T> {
-        let Some(mut sealed) = self.sealed.take() else { return Err(ErrorKind::NotConnected.into()) };
-        let done = work(&mut sealed, self);
-        let has_more = sealed.session().has_opened();
+        let Some(mut tls) = self.tls.take() else { return Err(ErrorKind::NotConnected.into()) };
+        let done = work(&mut tls, self);
+        let has_more = tls.session().has_plaintext();
         self.ready = if has_more { self.ready.with(Readiness::OPENED) } else { self.ready.without(Readiness::OPENED) };
-        self.sealed = Some(sealed);
+        self.tls = Some(tls);
         done
     }
 
     /// Whether bytes can be exchanged: the handshake of TLS, if there is one, is over. If not, the socket becomes readable when
     /// it goes on.
     pub(crate) fn is_established(&mut self) -> io::Result<bool> {
-        if self.sealed.is_some()
-            && self.by_tls(|sealed, socket| sealed.flush(socket).and_then(|_| sealed.read(socket, &mut [])))?
-                == Arrived::End
+        if self.tls.is_some()
+            && self.by_tls(|tls, socket| tls.flush(socket).and_then(|_| tls.read(socket, &mut [])))? == Arrived::Eof
         {
             return Err(ErrorKind::UnexpectedEof.into());
         }
@@ -162,24 +161,24 @@ impl Socket {
     }
 
     /// The system has told this.
-    pub(crate) fn note(&mut self, ready: Readiness) {
+    pub(crate) fn add_readiness(&mut self, ready: Readiness) {
         self.ready = self.ready.with(ready);
-        if self.sealed.is_some() {
+        if self.tls.is_some() {
             self.flush_tls();
         }
     }
 
     /// Whether a read may bring something.
     pub(crate) fn is_readable(&self) -> bool {
-        self.ready.has(Readiness::READ.with(Readiness::END).with(Readiness::OPENED))
+        self.ready.has(Readiness::READ.with(Readiness::READ_CLOSED).with(Readiness::OPENED))
     }
 
     pub(crate) fn is_secure(&self) -> bool {
-        self.sealed.is_some()
+        self.tls.is_some()
     }
 
     /// Whether TLS has decrypted more than was read.
-    pub(crate) fn has_opened(&self) -> bool {
+    pub(crate) fn has_decrypted(&self) -> bool {
         self.ready.has(Readiness::OPENED)
     }
 
@@ -197,7 +196,7 @@ impl Socket {
     #[inline(always)]
     pub(crate) fn read(&mut self, buffer: &mut [u8]) -> io::Result<Arrived> {
         debug_assert!(!buffer.is_empty());
-        if self.sealed.is_some() {
+        if self.tls.is_some() {
             return self.read_by_tls(buffer);
         }
         if let Some(registration) = &self.registration {
@@ -206,7 +205,7 @@ impl Socket {
                 self.ready = self.ready.without(Readiness::READ);
             }
             return Ok(
-                read.map_or(Arrived::Nothing, |count| if count > 0 { Arrived::Bytes(count) } else { Arrived::End })
+                read.map_or(Arrived::WouldBlock, |count| if count > 0 { Arrived::Bytes(count) } else { Arrived::Eof })
             );
         }
         let read = match &mut self.stream {
@@ -214,7 +213,7 @@ impl Socket {
             Stream::Unix(stream) => stream.read(buffer),
         };
         match read {
-            Ok(0) => Ok(Arrived::End),
+            Ok(0) => Ok(Arrived::Eof),
             Ok(count) => {
                 if count < buffer.len() {
                     // It is empty now: saves the call that would only say so.
@@ -227,12 +226,12 @@ impl Socket {
     }
 
     /// Reads at most so much, behind what is in `buffer`, which has room for it.
-    pub(crate) fn read_behind(&mut self, buffer: &mut Vec<u8>, most: usize) -> io::Result<Arrived> {
-        if self.sealed.is_some() {
-            return self.by_tls(|sealed, socket| sealed.read_behind(socket, buffer, most));
+    pub(crate) fn read_behind(&mut self, buffer: &mut Vec<u8>, max: usize) -> io::Result<Arrived> {
+        if self.tls.is_some() {
+            return self.by_tls(|tls, socket| tls.read_behind(socket, buffer, max));
         }
         if let Some(registration) = &self.registration {
-            match registration.take_rest(buffer, most) {
+            match registration.take_rest(buffer, max) {
                 Some(0) => {}
                 Some(count) => return Ok(Arrived::Bytes(count)),
                 None => return self.nothing_read(ErrorKind::WouldBlock.into()),
@@ -240,8 +239,8 @@ impl Socket {
         }
         let before = buffer.len();
         let read = match &mut self.stream {
-            Stream::Tcp(stream) => stream.take(most as u64).read_to_end(buffer),
-            Stream::Unix(stream) => stream.take(most as u64).read_to_end(buffer),
+            Stream::Tcp(stream) => stream.take(max as u64).read_to_end(buffer),
+            Stream::Unix(stream) => stream.take(max as u64).read_to_end(buffer),
         };
         let count = buffer.len() - before;
         match read {
@@ -251,11 +250,11 @@ impl Socket {
                 }
                 match self.nothing_read(error)? {
                     // What was read before the error is there.
-                    Arrived::Nothing if count > 0 => Ok(Arrived::Bytes(count)),
+                    Arrived::WouldBlock if count > 0 => Ok(Arrived::Bytes(count)),
                     nothing => Ok(nothing),
                 }
             }
-            Ok(_) if count == 0 => Ok(Arrived::End),
+            Ok(_) if count == 0 => Ok(Arrived::Eof),
             Ok(_) => Ok(Arrived::Bytes(count)),
         }
     }
@@ -263,10 +262,10 @@ impl Socket {
     fn nothing_read(&mut self, error: io::Error) -> io::Result<Arrived> {
         match error.kind() {
             ErrorKind::WouldBlock => {
-                self.ready = self.ready.without(Readiness::READ.with(Readiness::END));
-                Ok(Arrived::Nothing)
+                self.ready = self.ready.without(Readiness::READ.with(Readiness::READ_CLOSED));
+                Ok(Arrived::WouldBlock)
             }
-            ErrorKind::Interrupted => Ok(Arrived::Nothing),
+            ErrorKind::Interrupted => Ok(Arrived::WouldBlock),
             _ => Err(error),
         }
     }
@@ -274,26 +273,26 @@ impl Socket {
     /// Writes once; `None` if the socket takes nothing now.
     #[inline(always)]
     pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<Option<usize>> {
-        if self.sealed.is_some() {
+        if self.tls.is_some() {
             return self.write_by_tls(bytes);
         }
         match self.registration.as_ref().map(|registration| registration.write(bytes)) {
-            Some(Written::Queued) => return Ok(Some(bytes.len())),
-            Some(Written::Later) => return Ok(self.not_written()),
-            Some(Written::Declined) | None => {}
+            Some(WriteResult::Queued) => return Ok(Some(bytes.len())),
+            Some(WriteResult::Later) => return Ok(self.not_written()),
+            Some(WriteResult::Declined) | None => {}
         }
-        self.written(|stream| stream.write(bytes))
+        self.write_with(|stream| stream.write(bytes))
     }
 
     /// The same of several pieces.
     pub(crate) fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<Option<usize>> {
-        if self.sealed.is_some() {
+        if self.tls.is_some() {
             return self.write_records(parts, std::iter::empty());
         }
         if !self.is_flushed() {
             return Ok(self.not_written());
         }
-        self.written(|stream| match stream {
+        self.write_with(|stream| match stream {
             Stream::Tcp(stream) => stream.write_vectored(parts),
             Stream::Unix(stream) => stream.write_vectored(parts),
         })
@@ -305,10 +304,10 @@ impl Socket {
         parts: &[IoSlice<'_>],
         cuts: impl Iterator<Item = usize>,
     ) -> io::Result<Option<usize>> {
-        self.by_tls(|sealed, socket| sealed.write_records(socket, parts, cuts))
+        self.by_tls(|tls, socket| tls.write_records(socket, parts, cuts))
     }
 
-    fn written(&mut self, mut write: impl FnMut(&mut Stream) -> io::Result<usize>) -> io::Result<Option<usize>> {
+    fn write_with(&mut self, mut write: impl FnMut(&mut Stream) -> io::Result<usize>) -> io::Result<Option<usize>> {
         loop {
             match write(&mut self.stream) {
                 Ok(count) => return Ok(Some(count)),
@@ -334,8 +333,8 @@ impl Socket {
     }
 
     /// Drops what has come, up to so many bytes, on a connection that nobody reads any more.
-    pub(crate) fn drain(&mut self, most: usize) {
-        let mut dropped = vec![0; most];
+    pub(crate) fn drain(&mut self, max: usize) {
+        let mut dropped = vec![0; max];
         // Whatever a ring still receives is dropped too.
         let _ = match &mut self.stream {
             Stream::Tcp(stream) => stream.read(&mut dropped),
@@ -345,7 +344,7 @@ impl Socket {
 
     /// The last bytes were written: TLS says so too, before the socket [ends](Self::end_writing).
     pub(crate) fn conclude(&mut self) -> io::Result<()> {
-        if self.sealed.is_some() { self.by_tls(Sealed::end) } else { Ok(()) }
+        if self.tls.is_some() { self.by_tls(Sealed::close) } else { Ok(()) }
     }
 
     /// Tells the other side that no more will be sent.

@@ -19,17 +19,17 @@ struct Reader {
 
 impl Task for Reader {
     fn run(&mut self, now: Now, ready: Readiness) -> Next {
-        self.socket.note(ready);
+        self.socket.add_readiness(ready);
         if self.deadline.take_if(|deadline| *deadline <= now.mono).is_some() {
             self.notes.borrow_mut().push("late".to_owned());
         }
         while self.socket.is_readable() {
             match self.socket.read(&mut [0; 4]).expect("read") {
                 Arrived::Bytes(count) => self.notes.borrow_mut().push(format!("{count} bytes")),
-                Arrived::Nothing => {}
-                Arrived::End => {
+                Arrived::WouldBlock => {}
+                Arrived::Eof => {
                     self.notes.borrow_mut().push("end".to_owned());
-                    return Next::End;
+                    return Next::Done;
                 }
             }
         }
@@ -46,7 +46,7 @@ fn reader(reactor: &Reactor, notes: &Notes, deadline: Option<Mono>) -> (Rc<Local
     let (ours, theirs) = UnixStream::pair().expect("two sockets");
     ours.set_nonblocking(true).expect("a socket that does not wait");
     let (notes, mut waker) = (Rc::clone(notes), None);
-    let entered = reactor.enter(Stream::Unix(ours), |socket, its_waker| {
+    let entered = reactor.register(Stream::Unix(ours), |socket, its_waker| {
         waker = Some(its_waker);
         Box::new(Reader { socket, notes, deadline })
     });
@@ -104,7 +104,7 @@ fn a_task_is_woken_from_its_thread_and_from_others() {
     let (far, remote) = (waker.remote(), Arc::clone(reactor.remote()));
     let other = std::thread::Builder::new().spawn(move || {
         far.wake();
-        remote.call();
+        remote.notify();
     });
     other.expect("a thread").join().expect("it ends");
     run_once(&reactor);

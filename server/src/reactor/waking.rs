@@ -99,7 +99,7 @@ impl Remote {
     }
 
     /// Has the thread look at what it is told from outside.
-    pub(crate) fn call(&self) {
+    pub(crate) fn notify(&self) {
         self.is_called.store(true, Ordering::Release);
         self.interrupt();
     }

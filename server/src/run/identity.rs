@@ -25,7 +25,7 @@ impl Identity {
         let identity = Self::read(config)?;
         if let Some(user) = &config.user {
             process::allow_connections(config.conn_limit);
-            user.assume()?;
+            user.drop_privileges()?;
         }
         Ok(identity)
     }

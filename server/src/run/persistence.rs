@@ -10,7 +10,7 @@ use crate::config::Config;
 use crate::control::ControlLoop;
 use crate::data_dir::DataDir;
 use crate::signals::Signals;
-use crate::snapshot::{Kept, Location};
+use crate::snapshot::{SnapshotContent, SnapshotFile};
 
 impl Process {
     /// For the next start, if there is a folder or a disk. Without `control`, a member of a larger ring writes no snapshot.
@@ -22,16 +22,16 @@ impl Process {
         until: Mono,
         signals: &mut Signals,
     ) {
-        let mut kept = Kept::Nothing;
-        if let Some(location) = dir.map(Location::in_data_dir).or_else(|| self.beside_disk(config)) {
+        let mut kept = SnapshotContent::Nothing;
+        if let Some(location) = dir.map(SnapshotFile::in_data_dir).or_else(|| self.beside_disk(config)) {
             let mut saved = None;
             if let Some(control) = control {
                 control.call(|control, now, _| saved = control.seal(now));
             }
-            kept = location.keep(&self.shared, saved, until, self.waiting(signals)).await;
+            kept = location.save(&self.shared, saved, until, self.job_runner(signals)).await;
         }
         if let Some(disks) = &self.context.disks {
-            disks.keep(until, kept, self.waiting(signals)).await;
+            disks.save(until, kept, self.job_runner(signals)).await;
         }
     }
 
@@ -44,24 +44,24 @@ impl Process {
     ) -> Result<bool, String> {
         // Disks come first: the snapshot names values on them, and a stop after it is read would lose it.
         if let Some(disks) = &self.context.disks
-            && !disks.take_back(&self.reading_back, self.waiting(signals)).await?
+            && !disks.restore(&self.restore_progress, self.job_runner(signals)).await?
         {
             return Ok(false);
         }
         let mut location = self.beside_disk(config);
         if let Some(dir) = dir {
-            location.replace(Location::in_data_dir(dir)).inspect(Location::retire);
+            location.replace(SnapshotFile::in_data_dir(dir)).inspect(SnapshotFile::discard);
         }
         let Some(location) = location else { return Ok(true) };
-        let taken = location.take_back(&self.shared, &self.reading_back, self.waiting(signals)).await;
-        taken.map_err(|error| format!("cannot start a thread: {error}"))
+        let restored = location.restore(&self.shared, &self.restore_progress, self.job_runner(signals)).await;
+        restored.map_err(|error| format!("cannot start a thread: {error}"))
     }
 
-    fn beside_disk(&self, config: &Config) -> Option<Location> {
-        Location::beside_disk(&config.disks.first()?.path, self.context.disks.as_ref()?.last_snapshot())
+    fn beside_disk(&self, config: &Config) -> Option<SnapshotFile> {
+        SnapshotFile::beside_disk(&config.disks.first()?.path, self.context.disks.as_ref()?.last_snapshot())
     }
 
-    fn waiting<'a>(&'a self, signals: &'a mut Signals) -> Waiting<'a> {
+    fn job_runner<'a>(&'a self, signals: &'a mut Signals) -> Waiting<'a> {
         Waiting { clock: self.clock, heartbeats: &self.heartbeats, signals }
     }
 }

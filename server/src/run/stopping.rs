@@ -72,7 +72,7 @@ impl Process {
     }
 
     /// Ends the workers, and waits for them unless they hang. False if one does.
-    pub(super) async fn end(&self, handles: Vec<JoinHandle<io::Result<()>>>) -> bool {
+    pub(super) async fn join_workers(&self, handles: Vec<JoinHandle<io::Result<()>>>) -> bool {
         self.enter_phase(Phase::Ended);
         let ended = async {
             while !handles.iter().all(JoinHandle::is_finished) {

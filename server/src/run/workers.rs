@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use super::Process;
 use crate::acceptor::WorkerHandle;
 use crate::clock::Clock;
-use crate::config::Io;
+use crate::config::IoBackend;
 use crate::control::{ControlLoop, Outside};
 use crate::event_loop::{EventLoop, Wiring};
 use crate::link::handshake::preamble;
@@ -29,8 +29,8 @@ use crate::{admin, threads};
 pub(super) type Workers = (Vec<WorkerHandle>, Vec<JoinHandle<io::Result<()>>>);
 
 /// Whether workers are to use io_uring: a container may be forbidden to.
-pub(super) fn may_use_ring(io: Io, clock: Clock) -> Result<bool, String> {
-    if io == Io::Epoll {
+pub(super) fn may_use_ring(io: IoBackend, clock: Clock) -> Result<bool, String> {
+    if io == IoBackend::Epoll {
         return Ok(false);
     }
     let probe = Poller::new().map(|poller| Reactor::new(poller, clock));
@@ -43,7 +43,9 @@ pub(super) fn may_use_ring(io: Io, clock: Clock) -> Result<bool, String> {
             }
             Ok(true)
         }
-        Err(error) if io == Io::Uring => Err(format!("--io uring: cannot use io_uring: {error}; {}", remedy(&error))),
+        Err(error) if io == IoBackend::Uring => {
+            Err(format!("--io uring: cannot use io_uring: {error}; {}", remedy(&error)))
+        }
         Err(error) => {
             tracing::info!("waiting for clients by epoll: cannot use io_uring: {error}");
             Ok(false)
@@ -65,11 +67,11 @@ fn remedy(error: &io::Error) -> &'static str {
 }
 
 /// Waits until each worker has tried to set up its ring. A limit can allow some rings and refuse the rest.
-fn check_rings(io: Io, setups: &Receiver<io::Result<()>>) -> Result<(), String> {
+fn check_rings(io: IoBackend, setups: &Receiver<io::Result<()>>) -> Result<(), String> {
     let errors: Vec<io::Error> = setups.iter().filter_map(Result::err).collect();
     let Some(error) = errors.first() else { return Ok(()) };
     let cause = format!("{} of the workers cannot use io_uring: {error}; {}", errors.len(), remedy(error));
-    if io == Io::Uring {
+    if io == IoBackend::Uring {
         return Err(format!("--io uring: {cause}"));
     }
     tracing::warn!("waiting for some clients by epoll: {cause}");
@@ -77,7 +79,7 @@ fn check_rings(io: Io, setups: &Receiver<io::Result<()>>) -> Result<(), String> 
 }
 
 /// Starts all of them.
-pub(super) fn start_workers(process: &Process, io: Io, traces: Option<&Traces>) -> Result<Workers, String> {
+pub(super) fn start_workers(process: &Process, io: IoBackend, traces: Option<&Traces>) -> Result<Workers, String> {
     let by_ring = may_use_ring(io, process.clock)?;
     let (ring_setup, ring_setups) = sync_channel(process.shared.settings().workers.into());
     let failed = |error: io::Error| format!("cannot start a worker: {error}");
@@ -90,7 +92,7 @@ pub(super) fn start_workers(process: &Process, io: Io, traces: Option<&Traces>) 
         process.remotes.borrow_mut().push(Arc::clone(&remote));
         if let Some(disks) = &process.context.disks {
             let remote = Arc::clone(&remote);
-            disks.connect(index, Box::new(move || remote.call()));
+            disks.register(index, Box::new(move || remote.notify()));
         }
         let worker = Worker {
             number,

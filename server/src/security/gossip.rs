@@ -7,14 +7,14 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use memring_tls::{GossipSeal, Keyring, Opened, Refusal, unpredictable};
+use memring_tls::{GossipSeal, Keyring, OpenError, OpenedPacket, random_bytes};
 
 use super::Security;
 use crate::clock::Clock;
 use crate::gossip_socket::GossipSocket;
 
 /// The socket of gossip with its seal.
-pub(crate) struct Gossip {
+pub(crate) struct SecureGossipSocket {
     socket: GossipSocket,
     security: Arc<Security>,
     clock: Clock,
@@ -22,10 +22,10 @@ pub(crate) struct Gossip {
     seal: RefCell<Option<(Arc<Keyring>, GossipSeal)>>,
 }
 
-impl Gossip {
+impl SecureGossipSocket {
     pub(crate) fn new(socket: GossipSocket, security: Arc<Security>, clock: Clock, cluster: &str) -> io::Result<Self> {
         let seal = match &security.current().keys {
-            Some(keys) => Some((Arc::clone(keys), GossipSeal::new(cluster, Keyring::clone(keys), unpredictable()?))),
+            Some(keys) => Some((Arc::clone(keys), GossipSeal::new(cluster, Keyring::clone(keys), random_bytes()?))),
             None => None,
         };
         Ok(Self { socket, security, clock, seal: RefCell::new(seal) })
@@ -49,30 +49,30 @@ impl Gossip {
             let sealed = &packet[..length];
             let plain_peers = self.security.plain_peers();
             if let Some(peers) = plain_peers.filter(|_| !GossipSeal::is_sealed(sealed)) {
-                peers.hear(from, false);
+                peers.record(from, false);
                 return Ok((length, from));
             }
             let now_s = self.clock.mono().0 / 1_000_000;
             let opened = self.with_seal(|seal| seal.open(now_s, from, sealed));
             if let (Some(peers), Some(Ok(_))) = (plain_peers, &opened) {
-                peers.hear(from, true);
+                peers.record(from, true);
             }
             match opened {
                 None => return Ok((length, from)),
-                Some(Ok(Opened::Gossip(Some(opened)))) => {
+                Some(Ok(OpenedPacket::Gossip(Some(opened)))) => {
                     packet[..opened.len()].copy_from_slice(&opened);
                     return Ok((opened.len(), from));
                 }
-                Some(Ok(Opened::Gossip(None))) => {}
+                Some(Ok(OpenedPacket::Gossip(None))) => {}
                 // Gossip expects losses.
-                Some(Ok(Opened::Reply(reply))) => drop(self.socket.try_send_to(&reply, from)),
+                Some(Ok(OpenedPacket::Reply(reply))) => drop(self.socket.try_send_to(&reply, from)),
                 Some(Err(refusal)) => self.refuse(from, refusal),
             }
             tokio::task::consume_budget().await;
         }
     }
 
-    fn refuse(&self, from: SocketAddr, refusal: Refusal) {
+    fn refuse(&self, from: SocketAddr, refusal: OpenError) {
         self.security.refuse_peer(from, &format_args!("its packet does not count: {refusal}"));
     }
 

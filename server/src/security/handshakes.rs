@@ -33,19 +33,19 @@ const NICE: i32 = 5;
 /// A connection whose handshake is over, between runtimes.
 pub(crate) type Secured = (net::TcpStream, Session);
 
-struct Job {
+struct HandshakeJob {
     stream: net::TcpStream,
     session: Session,
     done: oneshot::Sender<io::Result<Secured>>,
 }
 
 /// See the top of the file. The thread ends with it.
-pub(crate) struct Handshakes {
-    jobs: Option<mpsc::Sender<Job>>,
+pub(crate) struct HandshakeThread {
+    jobs: Option<mpsc::Sender<HandshakeJob>>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Handshakes {
+impl HandshakeThread {
     pub(crate) fn start() -> io::Result<Self> {
         let (jobs, waiting) = mpsc::channel(QUEUE_MAX);
         let runtime = threads::runtime;
@@ -57,15 +57,17 @@ impl Handshakes {
     }
 
     /// Shakes hands on a connection.
-    pub(crate) async fn shake(&self, stream: net::TcpStream, session: Session) -> io::Result<Secured> {
-        let (done, outcome) = oneshot::channel();
+    pub(crate) async fn handshake(&self, stream: net::TcpStream, session: Session) -> io::Result<Secured> {
+        let (done, result) = oneshot::channel();
         let Some(jobs) = &self.jobs else { return Err(io::ErrorKind::BrokenPipe.into()) };
-        jobs.send(Job { stream, session, done }).await.map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
-        outcome.await.unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into()))
+        jobs.send(HandshakeJob { stream, session, done })
+            .await
+            .map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
+        result.await.unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into()))
     }
 }
 
-impl Drop for Handshakes {
+impl Drop for HandshakeThread {
     fn drop(&mut self) {
         self.jobs = None;
         if let Some(Err(_panicked)) = self.thread.take().map(JoinHandle::join) {
@@ -74,21 +76,21 @@ impl Drop for Handshakes {
     }
 }
 
-async fn work(mut waiting: mpsc::Receiver<Job>) {
+async fn work(mut waiting: mpsc::Receiver<HandshakeJob>) {
     // Where it may not, it works all the same.
     let _ = rustix::process::nice(NICE);
-    let queue = Rc::new(Queue::default());
-    while let Some(Job { stream, session, done }) = waiting.recv().await {
+    let queue = Rc::new(ActiveHandshakes::default());
+    while let Some(HandshakeJob { stream, session, done }) = waiting.recv().await {
         let queue = Rc::clone(&queue);
         tokio::task::spawn_local(async move {
-            let outcome = queue.bound(shake(stream, session)).await;
+            let result = queue.run_bounded(handshake(stream, session)).await;
             // Whoever wanted it may be gone.
-            let _ = done.send(outcome);
+            let _ = done.send(result);
         });
     }
 }
 
-async fn shake(stream: net::TcpStream, session: Session) -> io::Result<Secured> {
+async fn handshake(stream: net::TcpStream, session: Session) -> io::Result<Secured> {
     let stream = SecureStream::establish(TcpStream::from_std(stream)?, session).await?;
     let (stream, session) = stream.into_parts();
     Ok((stream.into_std()?, session))
@@ -96,30 +98,30 @@ async fn shake(stream: net::TcpStream, session: Session) -> io::Result<Secured> 
 
 /// Those under way, the oldest first.
 #[derive(Default)]
-struct Queue {
-    underway: RefCell<VecDeque<(u64, Rc<Notify>)>>,
+struct ActiveHandshakes {
+    active: RefCell<VecDeque<(u64, Rc<Notify>)>>,
     next: Cell<u64>,
 }
 
-impl Queue {
-    async fn bound(&self, shaking: impl Future<Output = io::Result<Secured>>) -> io::Result<Secured> {
+impl ActiveHandshakes {
+    async fn run_bounded(&self, handshake: impl Future<Output = io::Result<Secured>>) -> io::Result<Secured> {
         let number = self.next.replace(self.next.get() + 1);
-        let gives_way = Rc::new(Notify::new());
-        self.underway.borrow_mut().push_back((number, Rc::clone(&gives_way)));
-        if self.underway.borrow().len() > HANDSHAKES_MAX
-            && let Some((_, oldest)) = self.underway.borrow_mut().pop_front()
+        let aborted = Rc::new(Notify::new());
+        self.active.borrow_mut().push_back((number, Rc::clone(&aborted)));
+        if self.active.borrow().len() > HANDSHAKES_MAX
+            && let Some((_, oldest)) = self.active.borrow_mut().pop_front()
         {
             oldest.notify_one();
         }
-        let outcome = tokio::select! {
-            outcome = shaking => outcome,
-            () = gives_way.notified() => Err(io::Error::other("gave way to newer TLS handshakes")),
+        let result = tokio::select! {
+            result = handshake => result,
+            () = aborted.notified() => Err(io::Error::other("gave way to newer TLS handshakes")),
             () = tokio::time::sleep(HANDSHAKE_TIMEOUT) => Err(io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake took too long")),
         };
-        let mut underway = self.underway.borrow_mut();
-        if let Ok(index) = underway.binary_search_by_key(&number, |(number, _)| *number) {
-            underway.remove(index);
+        let mut active = self.active.borrow_mut();
+        if let Ok(index) = active.binary_search_by_key(&number, |(number, _)| *number) {
+            active.remove(index);
         }
-        outcome
+        result
     }
 }

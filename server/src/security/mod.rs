@@ -51,7 +51,7 @@ pub(crate) struct Security {
     cluster: String,
     node: String,
     clock: Clock,
-    current: Mutex<Arc<Current>>,
+    current: Mutex<Arc<LoadedCredentials>>,
     plain_peers: Option<PlainPeers>,
     warned: Mutex<BTreeMap<String, Mono>>,
     /// Clients and peers whose handshakes are over.
@@ -65,7 +65,7 @@ pub(crate) struct Security {
 }
 
 /// What the files said when they were read.
-pub(crate) struct Current {
+pub(crate) struct LoadedCredentials {
     /// As `--tls-verify` says, without clients' certificates, and with them.
     clients: Option<[Arc<ServerConfig>; 3]>,
     admin: Option<Arc<ServerConfig>>,
@@ -75,14 +75,14 @@ pub(crate) struct Current {
     pub(crate) keys: Option<Arc<Keyring>>,
     token: Option<String>,
     /// In seconds since 1970.
-    certificate_ends: Option<u64>,
+    certificate_expiry: Option<u64>,
     read: Mono,
 }
 
 impl Security {
     pub(crate) fn new(config: &Config, node: &NodeName, clock: Clock) -> Result<Self, String> {
         let (options, cluster, node) = (config.security.clone(), config.cluster_name.clone(), node.to_string());
-        let current = Current::read(&options, &cluster, &node, clock.mono())?;
+        let current = LoadedCredentials::read(&options, &cluster, &node, clock.mono())?;
         // There is nothing better to fall back on, and memcached starts with such files too.
         current.warn(&options);
         let current = Mutex::new(Arc::new(current));
@@ -103,7 +103,7 @@ impl Security {
     }
 
     /// Whether anything here has TLS.
-    pub(crate) fn is_on(&self) -> bool {
+    pub(crate) fn is_enabled(&self) -> bool {
         self.options.clients().is_some() || self.options.peers().is_some()
     }
 
@@ -111,7 +111,7 @@ impl Security {
         &self.options
     }
 
-    pub(crate) fn current(&self) -> Arc<Current> {
+    pub(crate) fn current(&self) -> Arc<LoadedCredentials> {
         Arc::clone(&self.current.lock())
     }
 
@@ -124,7 +124,7 @@ impl Security {
     }
 
     fn replace_current(&self) -> Result<(), String> {
-        let read = Current::read(&self.options, &self.cluster, &self.node, self.clock.mono())?;
+        let read = LoadedCredentials::read(&self.options, &self.cluster, &self.node, self.clock.mono())?;
         // A fault that the previous certificate has too must not hold back a new gossip key or token.
         let known: Vec<String> = self.current().refusals(&self.options).collect();
         if let Some(why) = read.refusals(&self.options).find(|why| !known.contains(why)) {
@@ -138,16 +138,16 @@ impl Security {
 
     /// Reloads files that have changed, for ever.
     pub(crate) async fn watch_files(&self) {
-        let look = || -> Vec<Option<(u64, i64, i64, u64)>> {
+        let file_states = || -> Vec<Option<(u64, i64, i64, u64)>> {
             // By what a link leads to: Kubernetes replaces the link.
             let state =
                 |path| fs::metadata(path).ok().map(|file| (file.ino(), file.mtime(), file.mtime_nsec(), file.len()));
             self.options.files().map(|(_, path)| state(path)).collect()
         };
-        let (mut read, mut seen, mut failure) = (look(), look(), None);
+        let (mut read, mut seen, mut failure) = (file_states(), file_states(), None);
         while !read.is_empty() {
             tokio::time::sleep(LOOK_EVERY).await;
-            let now = look();
+            let now = file_states();
             if now == seen && now != read {
                 // Refused files are tried again: a certificate may be valid in a moment, or a file may become readable.
                 match self.replace_current() {
@@ -166,8 +166,8 @@ impl Security {
     pub(crate) fn client_session(&self, listener: ListenTls) -> Option<Result<Session, TlsError>> {
         let [as_set, basic, mutual] = self.current().clients.clone()?;
         let config = match listener {
-            ListenTls::AsOthers => as_set,
-            ListenTls::Without => return None,
+            ListenTls::Inherit => as_set,
+            ListenTls::Disabled => return None,
             ListenTls::Basic => basic,
             ListenTls::Mutual => mutual,
         };
@@ -211,21 +211,21 @@ impl Security {
     }
 
     /// Whether a token was given that must be shown, or certificates can be.
-    pub(crate) fn guards_admin(&self) -> bool {
+    pub(crate) fn has_admin_auth(&self) -> bool {
         self.options.admin_token_file.is_some() || self.options.tls_ca.is_some() && self.options.tls_cert.is_some()
     }
 
     /// Whether this is the token of the admin port.
-    pub(crate) fn is_token(&self, shown: &[u8]) -> bool {
-        self.current().token.as_ref().is_some_and(|token| is_equal(token.as_bytes(), shown))
+    pub(crate) fn is_token(&self, presented: &[u8]) -> bool {
+        self.current().token.as_ref().is_some_and(|token| constant_time_eq(token.as_bytes(), presented))
     }
 
     /// `stats tls`: names and values.
     pub(crate) fn lines(&self) -> Vec<(&'static str, String)> {
         let current = self.current();
-        let ends = current.certificate_ends.map(|ends| ("cert_expires", ends.to_string()));
+        let expiry = current.certificate_expiry.map(|expiry| ("cert_expires", expiry.to_string()));
         let keys = current.keys.as_ref().map(|keys| ("gossip_keys", keys.names().join(",")));
-        let mut lines: Vec<_> = ends.into_iter().chain(keys).collect();
+        let mut lines: Vec<_> = expiry.into_iter().chain(keys).collect();
         lines.extend([
             ("seconds_since_read", self.seconds_since_read().to_string()),
             ("handshakes", self.handshakes.value().to_string()),
@@ -242,8 +242,8 @@ impl Security {
     }
 
     /// When the certificate that ends first does, in seconds since 1970.
-    pub(crate) fn certificate_ends(&self) -> Option<u64> {
-        self.current().certificate_ends
+    pub(crate) fn certificate_expiry(&self) -> Option<u64> {
+        self.current().certificate_expiry
     }
 
     /// A peer was refused: logged once, however often it comes again.
@@ -277,36 +277,36 @@ impl Security {
     }
 }
 
-impl Current {
+impl LoadedCredentials {
     fn read(options: &SecurityOptions, cluster: &str, node: &str, now: Mono) -> Result<Self, String> {
-        let named = |error: TlsError| options.named(&error);
+        let describe = |error: TlsError| options.describe(&error);
         let (mut clients, mut admin) = (None, None);
-        let credentials = options.clients().as_ref().map(ServerCredentials::read).transpose().map_err(named)?;
+        let credentials = options.clients().as_ref().map(ServerCredentials::read).transpose().map_err(describe)?;
         if let Some(credentials) = &credentials {
             let (min, suites) = (options.tls_min_version, options.tls_ciphers.as_deref());
-            let read = |verify| credentials.config(verify, min, suites).map_err(named);
+            let read = |verify| credentials.config(verify, min, suites).map_err(describe);
             clients = Some([read(options.tls_verify)?, read(Verify::None)?, read(Verify::Require)?]);
             admin = Some(read(Verify::Request)?);
         }
         let (peers, keys) = options.read_peers(cluster, node)?.unzip();
         let certificates = [options.tls_cert.as_deref(), options.peers().map(|[cert, ..]| cert)];
-        let ends = certificates.into_iter().flatten().filter_map(memring_tls::certificate_ends);
-        let certificate_ends = ends.min();
-        let token = options.token().map_err(named)?;
-        Ok(Self { clients, admin, credentials, peers, keys: keys.map(Arc::new), token, certificate_ends, read: now })
+        let expiry = certificates.into_iter().flatten().filter_map(memring_tls::certificate_expiry);
+        let certificate_expiry = expiry.min();
+        let token = options.token().map_err(describe)?;
+        Ok(Self { clients, admin, credentials, peers, keys: keys.map(Arc::new), token, certificate_expiry, read: now })
     }
 
     /// Why others would refuse the certificates now.
     fn refusals(&self, options: &SecurityOptions) -> impl Iterator<Item = String> {
         let by_peers = self.peers.as_ref().and_then(PeerConfigs::refusal);
         let by_clients = self.credentials.as_ref().and_then(ServerCredentials::refusal);
-        by_peers.into_iter().chain(by_clients).map(|error| options.named(&error))
+        by_peers.into_iter().chain(by_clients).map(|error| options.describe(&error))
     }
 
     /// Logs what is wrong with files that are used all the same.
     fn warn(&self, options: &SecurityOptions) {
         let unusable = self.credentials.as_ref().and_then(ServerCredentials::unusable_ca);
-        for why in self.refusals(options).chain(unusable.map(|error| options.named(&error))) {
+        for why in self.refusals(options).chain(unusable.map(|error| options.describe(&error))) {
             tracing::warn!("{why}");
         }
     }
@@ -317,10 +317,10 @@ fn warn_of_reload(why: &str) {
 }
 
 /// Compares without telling by the time how much of it was right.
-fn is_equal(secret: &[u8], shown: &[u8]) -> bool {
+fn constant_time_eq(secret: &[u8], presented: &[u8]) -> bool {
     let different = secret
         .iter()
         .enumerate()
-        .fold(0, |different, (index, byte)| different | (byte ^ shown.get(index).copied().unwrap_or(!byte)));
-    std::hint::black_box(different) == 0 && secret.len() == shown.len()
+        .fold(0, |different, (index, byte)| different | (byte ^ presented.get(index).copied().unwrap_or(!byte)));
+    std::hint::black_box(different) == 0 && secret.len() == presented.len()
 }

@@ -22,12 +22,12 @@ impl PlainPeers {
     }
 
     /// A node was heard, with or without a seal.
-    pub(crate) fn hear(&self, peer: SocketAddr, seals: bool) {
+    pub(crate) fn record(&self, peer: SocketAddr, is_sealed: bool) {
         let mut peers = self.0.lock();
         if peers.len() >= PEERS_MAX && !peers.contains_key(&peer) {
             peers.clear();
         }
-        peers.insert(peer, seals);
+        peers.insert(peer, is_sealed);
     }
 }
 
@@ -39,9 +39,9 @@ mod tests {
     fn a_node_is_plain_until_it_seals_and_again_when_it_does_not() {
         let (peers, at) = (PlainPeers::default(), SocketAddr::from(([127, 0, 0, 1], 1)));
         assert!(peers.is_plain(at));
-        peers.hear(at, true);
+        peers.record(at, true);
         assert!(!peers.is_plain(at));
-        peers.hear(at, false);
+        peers.record(at, false);
         assert!(peers.is_plain(at));
     }
 }

@@ -24,7 +24,7 @@
 //!
 //! All numbers are little-endian. Must not know what a page says.
 
-mod head;
+mod header;
 mod read;
 mod write;
 
@@ -38,7 +38,7 @@ use memring_engine::now::Mono;
 use memring_engine::state::Shared;
 use memring_engine::state::saved::SavedCopies;
 
-use self::read::{Found, Reading};
+use self::read::{OpenedSnapshot, SnapshotReader};
 use crate::attending::{Attempt, Progress, Waiting};
 use crate::data_dir::DataDir;
 use crate::threads;
@@ -53,13 +53,13 @@ const READERS_MAX: u16 = 8;
 const MEMBER_SAVE_MIN: Duration = Duration::from_secs(10);
 
 /// Where a node's snapshot is.
-pub(crate) struct Location {
+pub(crate) struct SnapshotFile {
     path: PathBuf,
-    kind: Kind,
+    location: SnapshotLocation,
 }
 
 #[derive(Clone, Copy)]
-enum Kind {
+enum SnapshotLocation {
     /// In the data directory, which an earlier process may have used.
     InDataDir { was_used: bool },
     /// Beside the first file of values, which names the snapshot of its last run. Releases that do not know this place leave
@@ -69,7 +69,7 @@ enum Kind {
 
 /// What a stop has saved.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Kept {
+pub(crate) enum SnapshotContent {
     Nothing,
     /// The items of a ring's only member.
     Items,
@@ -77,77 +77,80 @@ pub(crate) enum Kept {
     Copies(u64),
 }
 
-impl Location {
+impl SnapshotFile {
     pub(crate) fn in_data_dir(dir: &DataDir) -> Self {
-        Self { path: dir.path().join(NAME), kind: Kind::InDataDir { was_used: !dir.is_new() } }
+        Self { path: dir.path().join(NAME), location: SnapshotLocation::InDataDir { was_used: !dir.is_new() } }
     }
 
     /// For a node without a data directory. `None` if the disk is no regular file.
     pub(crate) fn beside_disk(disk: &Path, id: u64) -> Option<Self> {
-        disk.is_file().then(|| Self { path: with_suffix(disk, ".snapshot"), kind: Kind::BesideDisk { id } })
+        disk.is_file()
+            .then(|| Self { path: with_suffix(disk, ".snapshot"), location: SnapshotLocation::BesideDisk { id } })
     }
 
     /// Saves the node's items, until a moment at most, or the next reason to stop. `saved` is from a member of a larger ring.
-    pub(crate) async fn keep(
+    pub(crate) async fn save(
         &self,
         shared: &Arc<Shared>,
         saved: Option<SavedCopies>,
-        until: Mono,
+        deadline: Mono,
         mut waiting: Waiting<'_>,
-    ) -> Kept {
+    ) -> SnapshotContent {
         let (path, shared) = (self.path.clone(), Arc::clone(shared));
         if let Some(saved) = saved {
-            let (until, id) = (until.max(waiting.clock.mono().after(MEMBER_SAVE_MIN)), Arc::new(OnceLock::new()));
+            let (deadline, id) = (deadline.max(waiting.clock.mono().after(MEMBER_SAVE_MIN)), Arc::new(OnceLock::new()));
             let written = Arc::clone(&id);
             let work = move |attempt: &Attempt| {
-                written.get_or_init(|| write::write_copies(&path, &shared, saved, attempt, until));
+                written.get_or_init(|| write::write_copies(&path, &shared, saved, attempt, deadline));
             };
             waiting.save(work).await;
-            return id.get().copied().flatten().map_or(Kept::Nothing, Kept::Copies);
+            return id.get().copied().flatten().map_or(SnapshotContent::Nothing, SnapshotContent::Copies);
         }
-        if !shared.is_only_member() || matches!(self.kind, Kind::BesideDisk { .. }) {
-            return Kept::Nothing;
+        if !shared.is_only_member() || matches!(self.location, SnapshotLocation::BesideDisk { .. }) {
+            return SnapshotContent::Nothing;
         }
-        waiting.save(move |attempt| write::write_items(&path, &shared, attempt, until)).await;
-        Kept::Items
+        waiting.save(move |attempt| write::write_items(&path, &shared, attempt, deadline)).await;
+        SnapshotContent::Items
     }
 
     /// Takes back what the last run has kept, if it may, and removes the file. False if the node is to stop instead.
-    pub(crate) async fn take_back(
+    pub(crate) async fn restore(
         &self,
         shared: &Arc<Shared>,
         progress: &Progress,
         mut waiting: Waiting<'_>,
     ) -> io::Result<bool> {
-        let (path, kind, shared) = (self.path.clone(), self.kind, Arc::clone(shared));
+        let (path, location, shared) = (self.path.clone(), self.location, Arc::clone(shared));
         let work = move |attempt: &Attempt| {
             let settings = shared.settings();
-            let id = if let Kind::BesideDisk { id } = kind { Some(id) } else { None };
-            match Reading::open(&path, id, &shared, attempt) {
-                Found::Readable(reading) => {
+            let id = if let SnapshotLocation::BesideDisk { id } = location { Some(id) } else { None };
+            match SnapshotReader::open(&path, id, &shared, attempt) {
+                OpenedSnapshot::Readable(reading) => {
                     threads::together("snapshot", settings.workers.min(READERS_MAX), || reading.work());
-                    reading.end();
+                    reading.finish();
                 }
-                Found::Nothing if matches!(kind, Kind::InDataDir { was_used: true }) && !settings.joining => {
+                OpenedSnapshot::Missing
+                    if matches!(location, SnapshotLocation::InDataDir { was_used: true }) && !settings.joining =>
+                {
                     let folder = path.parent().unwrap_or(&path).display();
                     tracing::info!("{folder} has no saved items; a node saves them at a planned stop (SIGTERM)");
                 }
-                Found::Nothing | Found::Useless => {}
+                OpenedSnapshot::Missing | OpenedSnapshot::Rejected => {}
             }
         };
-        let outcome = waiting.restore(progress, work).await;
-        if matches!(outcome, Ok(true)) {
+        let result = waiting.restore(progress, work).await;
+        if matches!(result, Ok(true)) {
             // Here, where signals are seen: a stop before this line leaves the file, a later one finds a node to be kept anew.
-            self.retire();
+            self.discard();
         }
-        outcome
+        result
     }
 
     /// Puts the snapshot out of the way at once, and removes it later: of a large file that takes its time.
-    pub(crate) fn retire(&self) {
+    pub(crate) fn discard(&self) {
         // The first releases gave this name to a snapshot that they were writing: of no use either.
-        let (path, retired) = (&self.path, with_suffix(&self.path, ".tmp"));
-        if std::fs::rename(path, &retired).is_ok() {
+        let (path, discarded) = (&self.path, with_suffix(&self.path, ".tmp"));
+        if std::fs::rename(path, &discarded).is_ok() {
             // A power failure must not bring it back.
             let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
             if let Err(error) = File::open(folder).and_then(|folder| folder.sync_all()) {
@@ -156,7 +159,7 @@ impl Location {
         } else if path.exists() {
             read::remove(path, File::options().write(true).open(path).ok().as_ref());
         }
-        let remove = move || drop(std::fs::remove_file(retired));
+        let remove = move || drop(std::fs::remove_file(discarded));
         if let Err(error) = threads::spawn("snapshot".to_owned(), remove) {
             tracing::warn!("{} stays until the next start: {error}", path.display());
         }

@@ -22,76 +22,77 @@ use memring_protocol::message::{FetchReply, Message, Reply};
 use parking_lot::Mutex;
 
 use super::Attempt;
-use super::head::{self, Aside, Head, READINGS_AT};
+use super::header::{self, ATTEMPTS_OFFSET, SnapshotHeader, SnapshotRejection};
 
 /// Bytes before each page: its length and its checksum.
-const FIELDS_BYTES: u64 = 8;
+const PAGE_PREFIX_BYTES: u64 = 8;
 
 /// The length of no page: what comes is the count of items.
-const END: u32 = 0;
+const END_MARKER: u32 = 0;
 
 /// Pages that come to more than this part of the memory limit are not read: what they hold takes about as much there.
-const FITS: (u64, u64) = (5, 4);
+const READ_LIMIT_RATIO: (u64, u64) = (5, 4);
 
 /// Where a page lies, without its fields.
 #[derive(Clone, Copy, Debug)]
 struct PageExtent {
-    from: u64,
+    offset: u64,
     length: u32,
-    sum: u32,
+    checksum: u32,
 }
 
 impl PageExtent {
     /// The page whose fields are at `at`, if it ends where the file does.
-    fn ending_file(file: &File, at: u64, file_bytes: u64) -> io::Result<Option<Self>> {
-        if at + FIELDS_BYTES >= file_bytes {
+    fn read_if_last(file: &File, at: u64, file_bytes: u64) -> io::Result<Option<Self>> {
+        if at + PAGE_PREFIX_BYTES >= file_bytes {
             return Ok(None);
         }
         let page = Self::at(file, at)?;
-        Ok(Some(page)
-            .filter(|page| page.from + u64::from(page.length) == file_bytes && page.length as usize <= PAGE_BYTES_MAX))
+        Ok(Some(page).filter(|page| {
+            page.offset + u64::from(page.length) == file_bytes && page.length as usize <= PAGE_BYTES_MAX
+        }))
     }
 
     fn at(file: &File, at: u64) -> io::Result<Self> {
-        let mut fields = [0; FIELDS_BYTES as usize];
+        let mut fields = [0; PAGE_PREFIX_BYTES as usize];
         file.read_exact_at(&mut fields, at)?;
         let number = |from: usize| u32::from_le_bytes(std::array::from_fn(|byte| fields[from + byte]));
-        Ok(Self { from: at + FIELDS_BYTES, length: number(0), sum: number(4) })
+        Ok(Self { offset: at + PAGE_PREFIX_BYTES, length: number(0), checksum: number(4) })
     }
 }
 
 /// What is known of the file's pages before any is read.
 #[derive(Debug, Default)]
-struct Contents {
+struct PageIndex {
     pages: Vec<PageExtent>,
     /// How many items there are, if the file is whole.
     items: Option<u64>,
     /// The table of prefix flushes, if one was delayed.
     prefix_flushes: Option<PageExtent>,
     /// Why the file is not whole.
-    short: Option<&'static str>,
+    truncation: Option<&'static str>,
 }
 
 /// What has come of the pages that were read.
 #[derive(Debug, Default)]
-struct Tally {
+struct RestoreTally {
     restored: RestoreStats,
     /// Pages that were lost, and why the first one was.
     lost: Option<(usize, String)>,
 }
 
 /// A snapshot that is being read, by as many threads as call [`Reading::work`].
-pub(super) struct Reading<'a> {
+pub(super) struct SnapshotReader<'a> {
     path: PathBuf,
     file: File,
-    head: Head,
-    contents: Contents,
+    head: SnapshotHeader,
+    index: PageIndex,
     /// Set if the file is that of a member of a larger ring.
     loading: Option<SectionLoader<'a>>,
     /// Pages in the order in which they are read.
     order: Vec<PageExtent>,
     next: AtomicUsize,
-    tally: Mutex<Tally>,
+    tally: Mutex<RestoreTally>,
     /// Held by the thread that reads a value of its own: with one for each thread, there could be little room for them.
     large: Mutex<()>,
     now: UnixMillis,
@@ -100,31 +101,31 @@ pub(super) struct Reading<'a> {
 }
 
 /// What is found under a name.
-pub(super) enum Found<'a> {
-    Nothing,
+pub(super) enum OpenedSnapshot<'a> {
+    Missing,
     /// Left aside, and gone.
-    Useless,
-    Readable(Box<Reading<'a>>),
+    Rejected,
+    Readable(Box<SnapshotReader<'a>>),
 }
 
-impl<'a> Reading<'a> {
+impl<'a> SnapshotReader<'a> {
     /// Looks for a snapshot that may be read, with this id if one is given. What may not is removed, or a later start would find it.
-    pub(super) fn open(path: &Path, id: Option<u64>, shared: &'a Shared, attempt: &'a Attempt) -> Found<'a> {
+    pub(super) fn open(path: &Path, id: Option<u64>, shared: &'a Shared, attempt: &'a Attempt) -> OpenedSnapshot<'a> {
         let file = match OpenOptions::new().read(true).write(true).open(path) {
             Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Found::Nothing,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return OpenedSnapshot::Missing,
             Err(error) => {
                 tracing::error!("ignoring and deleting {}: {error}", path.display());
                 remove(path, None);
-                return Found::Useless;
+                return OpenedSnapshot::Rejected;
             }
         };
         match Self::begin(path, &file, id, shared, attempt) {
-            Ok((head, contents, loading, order)) => Found::Readable(Box::new(Self {
+            Ok((head, index, loading, order)) => OpenedSnapshot::Readable(Box::new(Self {
                 path: path.to_owned(),
                 file,
                 head,
-                contents,
+                index,
                 loading,
                 order,
                 next: AtomicUsize::new(0),
@@ -137,7 +138,7 @@ impl<'a> Reading<'a> {
             Err(why) => {
                 tracing::warn!("ignoring and deleting {}: {why}", path.display());
                 remove(path, Some(&file));
-                Found::Useless
+                OpenedSnapshot::Rejected
             }
         }
     }
@@ -148,43 +149,43 @@ impl<'a> Reading<'a> {
         id: Option<u64>,
         shared: &'a Shared,
         attempt: &Attempt,
-    ) -> Result<(Head, Contents, Option<SectionLoader<'a>>, Vec<PageExtent>), String> {
+    ) -> Result<(SnapshotHeader, PageIndex, Option<SectionLoader<'a>>, Vec<PageExtent>), String> {
         let to_text = |error: io::Error| error.to_string();
         let length = file.metadata().map_err(to_text)?.len();
-        let mut first = vec![0; length.min(head::BYTES as u64) as usize];
+        let mut first = vec![0; length.min(header::BYTES as u64) as usize];
         file.read_exact_at(&mut first, 0).map_err(to_text)?;
         let settings = shared.settings();
-        let check = |head: Head| head.check(settings, attempt.clock.now().cluster).map(|()| head);
-        let head = Head::parse(&first).and_then(check).map_err(|why: Aside| why.to_string())?;
+        let check = |head: SnapshotHeader| head.check(settings, attempt.clock.now().cluster).map(|()| head);
+        let head = SnapshotHeader::parse(&first).and_then(check).map_err(|why: SnapshotRejection| why.to_string())?;
         if id.is_some_and(|id| id != head.id()) {
-            return Err(Aside::Used.to_string());
+            return Err(SnapshotRejection::AlreadyUsed.to_string());
         }
-        file.write_all_at(&(head.readings + 1).to_le_bytes(), READINGS_AT).map_err(to_text)?;
-        let contents = Contents::of(file, length, &head).map_err(to_text)?;
+        file.write_all_at(&(head.attempts + 1).to_le_bytes(), ATTEMPTS_OFFSET).map_err(to_text)?;
+        let index = PageIndex::scan(file, length, &head).map_err(to_text)?;
         let (loading, mut order) = if head.is_of_member() {
-            if let Some(why) = contents.short {
+            if let Some(why) = index.truncation {
                 return Err(why.to_owned());
             }
-            let (first, others) = contents.pages.split_first().ok_or("it is empty")?;
-            let loading = SectionLoader::new(shared, &read_whole(file, first)?).map_err(|why| why.to_string())?;
+            let (first, others) = index.pages.split_first().ok_or("it is empty")?;
+            let loading = SectionLoader::new(shared, &read_page(file, first)?).map_err(|why| why.to_string())?;
             (Some(loading), others.to_vec())
         } else {
-            if let Some(table) = &contents.prefix_flushes {
+            if let Some(table) = &index.prefix_flushes {
                 if settings.joining {
-                    return Err(Aside::Flush.to_string());
+                    return Err(SnapshotRejection::PendingFlush.to_string());
                 }
-                shared.import_prefix_flushes(&read_whole(file, table)?).map_err(|why| why.to_string())?;
+                shared.import_prefix_flushes(&read_page(file, table)?).map_err(|why| why.to_string())?;
             }
             if !settings.joining {
                 shared.restore_flush(head.flush);
             }
-            (None, contents.fitting(settings.memory_limit_bytes))
+            (None, index.fitting(settings.memory_limit_bytes))
         };
         if settings.evict {
             order.reverse();
         }
         tracing::info!("restoring items from {} ({length} bytes)", path.display());
-        Ok((head, contents, loading, order))
+        Ok((head, index, loading, order))
     }
 
     /// Reads one page after the other, until there are no more.
@@ -192,9 +193,9 @@ impl<'a> Reading<'a> {
         while !self.attempt.is_called_off() {
             let position = self.next.fetch_add(1, Ordering::Relaxed);
             let Some(page) = self.order.get(position) else { return };
-            let outcome = self.read(page);
+            let result = self.read(page);
             let mut tally = self.tally.lock();
-            match outcome {
+            match result {
                 Ok(restored) => tally.restored += restored,
                 Err(why) => tally.lost.get_or_insert((0, why)).0 += 1,
             }
@@ -207,9 +208,9 @@ impl<'a> Reading<'a> {
         if self.head.version > 1 && page.length as usize > PAGE_BYTES_MAX {
             return self.read_large(page);
         }
-        let mut bytes = read_whole(&self.file, page)?;
+        let mut bytes = read_page(&self.file, page)?;
         if self.head.version == 1 {
-            return Ok(self.shared.restore_entries(self.now, &first_version(&mut bytes)?));
+            return Ok(self.shared.restore_entries(self.now, &decode_v1_page(&mut bytes)?));
         }
         self.restore(&bytes, &Bytes::new())
     }
@@ -232,93 +233,96 @@ impl<'a> Reading<'a> {
                 None => Ok(RestoreStats { items: 1, too_large: 1, ..RestoreStats::default() }),
             };
         }
-        let _alone = self.large.lock();
+        let _guard = self.large.lock();
         let mut head = [0; BEFORE_ITEM_BYTES + ITEM_HEAD_BYTES_MAX];
-        self.file.read_exact_at(&mut head, page.from).map_err(to_text)?;
+        self.file.read_exact_at(&mut head, page.offset).map_err(to_text)?;
         let head = &head[..before + ITEM_HEAD_BYTES_MAX.min(item_head_len(&head[before..]))];
         let mut value = vec![0; page.length as usize - head.len()];
-        self.file.read_exact_at(&mut value, page.from + head.len() as u64).map_err(to_text)?;
-        let mut sum = crc32fast::Hasher::new();
-        sum.update(head);
-        sum.update(&value);
-        check_sum(sum.finalize(), page)?;
+        self.file.read_exact_at(&mut value, page.offset + head.len() as u64).map_err(to_text)?;
+        let mut checksum = crc32fast::Hasher::new();
+        checksum.update(head);
+        checksum.update(&value);
+        verify_checksum(checksum.finalize(), page)?;
         self.restore(head, &value.into())
     }
 
     /// After all threads have ended: says what came of it.
-    pub(super) fn end(self) {
+    pub(super) fn finish(self) {
         if self.attempt.is_called_off() {
             tracing::info!("keeping {} for the next start", self.path.display());
             // That it was begun was nobody's fault.
-            let _ = self.file.write_all_at(&self.head.readings.to_le_bytes(), READINGS_AT);
+            let _ = self.file.write_all_at(&self.head.attempts.to_le_bytes(), ATTEMPTS_OFFSET);
             return;
         }
-        let Tally { restored, lost } = self.tally.into_inner();
-        let (back, took) = (self.shared.items_held(), self.attempt.took().as_millis());
+        let RestoreTally { restored, lost } = self.tally.into_inner();
+        let (item_count, took) = (self.shared.items_held(), self.attempt.elapsed().as_millis());
         if let Some(loading) = self.loading {
-            let (path, back) = (self.path.display(), self.shared.keys_held());
+            let (path, item_count) = (self.path.display(), self.shared.keys_held());
             return match (loading.finish(lost.is_none()), lost) {
                 (Ok(()), _) => tracing::info!(
-                    "restored {back} items in {took} ms; they count once they are compared with the other nodes"
+                    "restored {item_count} items in {took} ms; they count once they are compared with the other nodes"
                 ),
                 (Err(_), Some((_, why))) => tracing::warn!("ignoring and deleting {path}: {why}"),
                 (Err(why), None) => tracing::warn!("ignoring and deleting {path}: {why}"),
             };
         }
-        let mut whys = Vec::new();
+        let mut reasons = Vec::new();
         if let Some((pages, why)) = &lost {
-            whys.push(format!("{pages} of {} parts are damaged ({why})", self.contents.pages.len()));
+            reasons.push(format!("{pages} of {} parts are damaged ({why})", self.index.pages.len()));
         }
-        whys.extend(self.contents.short.map(str::to_owned));
+        reasons.extend(self.index.truncation.map(str::to_owned));
         if restored.too_large > 0 {
-            whys.push(format!("{} are larger than --max-item-size", restored.too_large));
+            reasons.push(format!("{} are larger than --max-item-size", restored.too_large));
         }
-        if self.order.len() < self.contents.pages.len() || back + restored.over + restored.too_large < restored.items {
-            whys.push("--memory-limit has no room for more; the most-read items are kept".to_owned());
+        if self.order.len() < self.index.pages.len()
+            || item_count + restored.expired + restored.too_large < restored.items
+        {
+            reasons.push("--memory-limit has no room for more; the most-read items are kept".to_owned());
         }
-        let over = if restored.over > 0 { format!(", {} expired meanwhile", restored.over) } else { String::new() };
-        if whys.is_empty() {
-            return tracing::info!("restored {back} items in {took} ms{over}");
+        let expired =
+            if restored.expired > 0 { format!(", {} expired meanwhile", restored.expired) } else { String::new() };
+        if reasons.is_empty() {
+            return tracing::info!("restored {item_count} items in {took} ms{expired}");
         }
-        let of = self.contents.items.or(self.head.items).map_or_else(String::new, |items| format!(" of {items}"));
-        tracing::warn!("restored {back}{of} items in {took} ms{over}: {}", whys.join("; "));
+        let of = self.index.items.or(self.head.items).map_or_else(String::new, |items| format!(" of {items}"));
+        tracing::warn!("restored {item_count}{of} items in {took} ms{expired}: {}", reasons.join("; "));
     }
 }
 
-impl Contents {
+impl PageIndex {
     /// Goes from page to page.
-    fn of(file: &File, length: u64, head: &Head) -> io::Result<Self> {
-        let (mut contents, mut at) = (Self::default(), head.len());
-        while at + FIELDS_BYTES <= length {
+    fn scan(file: &File, length: u64, head: &SnapshotHeader) -> io::Result<Self> {
+        let (mut index, mut at) = (Self::default(), head.len());
+        while at + PAGE_PREFIX_BYTES <= length {
             let page = PageExtent::at(file, at)?;
-            if page.length == END && head.version > 1 {
+            if page.length == END_MARKER && head.version > 1 {
                 let mut count = [0; 8];
-                contents.prefix_flushes = PageExtent::ending_file(file, page.from + 8, length)?;
-                if page.from + 8 == length || contents.prefix_flushes.is_some() {
-                    file.read_exact_at(&mut count, page.from)?;
+                index.prefix_flushes = PageExtent::read_if_last(file, page.offset + 8, length)?;
+                if page.offset + 8 == length || index.prefix_flushes.is_some() {
+                    file.read_exact_at(&mut count, page.offset)?;
                 }
-                contents.items = Some(u64::from_le_bytes(count)).filter(|_| crc32fast::hash(&count) == page.sum);
+                index.items = Some(u64::from_le_bytes(count)).filter(|_| crc32fast::hash(&count) == page.checksum);
                 break;
             }
-            at = page.from + u64::from(page.length);
-            let most = if head.version == 1 {
+            at = page.offset + u64::from(page.length);
+            let length_max = if head.version == 1 {
                 HEADER_BYTES + FRAME_BYTES_MAX
             } else {
                 ITEM_BYTES_MAX + BEFORE_ITEM_BYTES + ITEM_HEAD_BYTES_MAX
             };
-            if at > length || page.length as usize > most {
+            if at > length || page.length as usize > length_max {
                 break;
             }
-            contents.pages.push(page);
+            index.pages.push(page);
         }
-        let is_whole = if head.version == 1 { at == length } else { contents.items.is_some() };
-        contents.short = (!is_whole).then_some("the file ends too early, as after an interrupted stop");
-        Ok(contents)
+        let is_whole = if head.version == 1 { at == length } else { index.items.is_some() };
+        index.truncation = (!is_whole).then_some("the file ends too early, as after an interrupted stop");
+        Ok(index)
     }
 
     /// The first pages, as many as a memory of this size may hold.
     fn fitting(&self, memory_limit_bytes: usize) -> Vec<PageExtent> {
-        let budget = (memory_limit_bytes as u64).saturating_mul(FITS.0) / FITS.1;
+        let budget = (memory_limit_bytes as u64).saturating_mul(READ_LIMIT_RATIO.0) / READ_LIMIT_RATIO.1;
         let mut bytes = 0;
         let fits = |page: &&PageExtent| {
             bytes += u64::from(page.length);
@@ -328,15 +332,15 @@ impl Contents {
     }
 }
 
-fn read_whole(file: &File, page: &PageExtent) -> Result<BytesMut, String> {
+fn read_page(file: &File, page: &PageExtent) -> Result<BytesMut, String> {
     let mut bytes = BytesMut::zeroed(page.length as usize);
-    file.read_exact_at(&mut bytes, page.from).map_err(|error| error.to_string())?;
-    check_sum(crc32fast::hash(&bytes), page)?;
+    file.read_exact_at(&mut bytes, page.offset).map_err(|error| error.to_string())?;
+    verify_checksum(crc32fast::hash(&bytes), page)?;
     Ok(bytes)
 }
 
 /// A page of version 1: the reply to a fetch, as it goes between nodes.
-fn first_version(frame: &mut BytesMut) -> Result<FetchReply, String> {
+fn decode_v1_page(frame: &mut BytesMut) -> Result<FetchReply, String> {
     match frame::decode(frame) {
         Ok(Some(Message::Reply(_, Reply::Fetch(page)))) if frame.is_empty() => Ok(page),
         Ok(_) => Err("unexpected data".to_owned()),
@@ -344,8 +348,8 @@ fn first_version(frame: &mut BytesMut) -> Result<FetchReply, String> {
     }
 }
 
-fn check_sum(sum: u32, page: &PageExtent) -> Result<(), String> {
-    if sum == page.sum { Ok(()) } else { Err("wrong checksum".to_owned()) }
+fn verify_checksum(checksum: u32, page: &PageExtent) -> Result<(), String> {
+    if checksum == page.checksum { Ok(()) } else { Err("wrong checksum".to_owned()) }
 }
 
 /// Removes a snapshot, or at least what is in it: after a crash it would be older than what was served.

@@ -14,23 +14,24 @@ use memring_engine::state::saved::{SavedCopies, SectionWriter};
 use memring_engine::state::snapshot::{SnapshotCursor, SnapshotPage};
 
 use super::Attempt;
-use super::head::{self, Head};
+use super::header::{self, SnapshotHeader};
 
 /// What a snapshot came to.
-struct Written {
+struct WriteSummary {
     items: u64,
     bytes: u64,
     /// Why that is not all.
-    cut: Option<String>,
+    truncation: Option<String>,
 }
 
 /// Writes the items of a ring's only member, until the attempt is called off or its time is over.
-pub(super) fn write_items(path: &Path, shared: &Shared, attempt: &Attempt, until: Mono) {
+pub(super) fn write_items(path: &Path, shared: &Shared, attempt: &Attempt, deadline: Mono) {
     let (now, held) = (attempt.clock.now().cluster, shared.items_held());
-    let head = Head::new(&shared.settings().cluster, shared.wall_ahead().shown(now), held, shared.flush_state());
+    let header =
+        SnapshotHeader::new(&shared.settings().cluster, shared.wall_ahead().to_wall(now), held, shared.flush_state());
     let mut snapshot = SnapshotCursor::default();
     let mut pages = std::iter::from_fn(|| shared.next_snapshot_page(now, &mut snapshot));
-    let written = write_file(path, head, &mut pages, attempt, until);
+    let written = write_file(path, header, &mut pages, attempt, deadline);
     if shared.pending_prefixes().is_some_and(|table| table.next_due().is_some())
         && let Err(error) = append_prefix_flushes(path, shared, &written)
     {
@@ -39,8 +40,8 @@ pub(super) fn write_items(path: &Path, shared: &Shared, attempt: &Attempt, until
         return;
     }
     match written {
-        Ok(Written { items, bytes, cut: None }) => log_saved(path, items, bytes, attempt),
-        Ok(Written { items, cut: Some(why), .. }) => {
+        Ok(WriteSummary { items, bytes, truncation: None }) => log_saved(path, items, bytes, attempt),
+        Ok(WriteSummary { items, truncation: Some(why), .. }) => {
             let path = path.display();
             tracing::error!("saved only the {items} most-read of {held} items to {path}: {why}");
         }
@@ -49,8 +50,8 @@ pub(super) fn write_items(path: &Path, shared: &Shared, attempt: &Attempt, until
 }
 
 /// A flush that has happened needs no record, because its items are not written. A delayed one must still happen after the restart.
-fn append_prefix_flushes(path: &Path, shared: &Shared, written: &io::Result<Written>) -> io::Result<()> {
-    if !matches!(written, Ok(Written { cut: None, .. })) {
+fn append_prefix_flushes(path: &Path, shared: &Shared, written: &io::Result<WriteSummary>) -> io::Result<()> {
+    if !matches!(written, Ok(WriteSummary { truncation: None, .. })) {
         return Err(io::Error::other("the file is incomplete"));
     }
     let table = SnapshotPage { bytes: shared.export_prefix_flushes()[..].into(), ..SnapshotPage::default() };
@@ -64,16 +65,16 @@ pub(super) fn write_copies(
     shared: &Shared,
     saved: SavedCopies,
     attempt: &Attempt,
-    until: Mono,
+    deadline: Mono,
 ) -> Option<u64> {
-    let written_at = shared.wall_ahead().shown(attempt.clock.now().cluster);
-    let head = Head::of_member(&shared.settings().cluster, written_at, shared.keys_held());
-    let why = match write_file(path, head, &mut SectionWriter::new(shared, saved), attempt, until) {
-        Ok(Written { items, bytes, cut: None }) => {
+    let written_at = shared.wall_ahead().to_wall(attempt.clock.now().cluster);
+    let header = SnapshotHeader::of_member(&shared.settings().cluster, written_at, shared.keys_held());
+    let why = match write_file(path, header, &mut SectionWriter::new(shared, saved), attempt, deadline) {
+        Ok(WriteSummary { items, bytes, truncation: None }) => {
             log_saved(path, items, bytes, attempt);
-            return Some(head.id());
+            return Some(header.id());
         }
-        Ok(Written { cut: Some(why), .. }) => why,
+        Ok(WriteSummary { truncation: Some(why), .. }) => why,
         Err(error) => error.to_string(),
     };
     tracing::error!("cannot save the items to {}: {why}; the next start fetches them from other nodes", path.display());
@@ -83,46 +84,46 @@ pub(super) fn write_copies(
 }
 
 fn log_saved(path: &Path, items: u64, bytes: u64, attempt: &Attempt) {
-    tracing::info!("saved {items} items to {} ({bytes} bytes, {} ms)", path.display(), attempt.took().as_millis());
+    tracing::info!("saved {items} items to {} ({bytes} bytes, {} ms)", path.display(), attempt.elapsed().as_millis());
 }
 
 /// An error is one before the first item.
 fn write_file(
     path: &Path,
-    head: Head,
+    header: SnapshotHeader,
     pages: &mut dyn Iterator<Item = SnapshotPage>,
     attempt: &Attempt,
-    until: Mono,
-) -> io::Result<Written> {
+    deadline: Mono,
+) -> io::Result<WriteSummary> {
     // Like the file of values, it holds what clients have stored.
     let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-    file.write_all(&head.to_bytes())?;
-    let mut written = Written { items: 0, bytes: head::BYTES as u64, cut: None };
+    file.write_all(&header.to_bytes())?;
+    let mut written = WriteSummary { items: 0, bytes: header::BYTES as u64, truncation: None };
     for page in pages {
-        let outcome = if attempt.is_called_off() {
+        let result = if attempt.is_called_off() {
             Err("the node has to stop at once".to_owned())
-        } else if attempt.clock.mono() > until {
+        } else if attempt.clock.mono() > deadline {
             Err("the time of --stop-wait is over".to_owned())
         } else {
             write_page(&mut file, &page).map_err(|error| error.to_string())
         };
-        match outcome {
+        match result {
             Ok(bytes) => {
                 written.items += page.items;
                 written.bytes += bytes;
-                attempt.set_progress(written.items, head.items.unwrap_or(0));
+                attempt.set_progress(written.items, header.items.unwrap_or(0));
             }
             Err(why) => {
                 // Without a half page at its end it is as good as a whole one of fewer items.
                 file.set_len(written.bytes)?;
-                return Ok(Written { cut: Some(why), ..written });
+                return Ok(WriteSummary { truncation: Some(why), ..written });
             }
         }
     }
     let count = written.items.to_le_bytes();
     let end = [&[0; 4][..], &crc32fast::hash(&count).to_le_bytes(), &count].concat();
-    let cut = file.write_all(&end).err().map(|error| error.to_string());
-    Ok(Written { bytes: written.bytes + end.len() as u64, cut, ..written })
+    let truncation = file.write_all(&end).err().map(|error| error.to_string());
+    Ok(WriteSummary { bytes: written.bytes + end.len() as u64, truncation, ..written })
 }
 
 fn write_page(file: &mut File, page: &SnapshotPage) -> io::Result<u64> {

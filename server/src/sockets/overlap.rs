@@ -58,7 +58,7 @@ mod tests {
     /// The sockets for a list of addresses, where `!` marks those without TLS.
     fn sockets(list: &str) -> Result<String, String> {
         let secure = Config::default().listen.remove(0);
-        let plain = ListenAddress { tls: ListenTls::Without, ..secure.clone() };
+        let plain = ListenAddress { tls: ListenTls::Disabled, ..secure.clone() };
         let wanted = |text: &str| ResolvedListen {
             address: text.trim_start_matches('!').parse().expect("an address"),
             entry: if text.starts_with('!') { &plain } else { &secure },

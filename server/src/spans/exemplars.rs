@@ -23,7 +23,7 @@ pub(crate) struct Exemplar {
 pub(crate) struct Exemplars(Mutex<BTreeMap<BucketKey, Exemplar>>);
 
 impl Exemplars {
-    pub(super) fn note(&self, bucket: BucketKey, exemplar: Exemplar) {
+    pub(super) fn record(&self, bucket: BucketKey, exemplar: Exemplar) {
         self.0.lock().insert(bucket, exemplar);
     }
 

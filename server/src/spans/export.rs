@@ -13,9 +13,9 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::messages::{ServiceIdentity, encode};
-use super::outcome::Outcome;
+use super::outcome::ExportOutcome;
 use super::span::Span;
-use super::transport::Transport;
+use super::transport::OtlpTransport;
 use crate::chance::Chance;
 use crate::clock::Clock;
 use crate::config::TraceExport;
@@ -23,7 +23,7 @@ use crate::gauges::SharedCounter;
 use crate::gzip::gzip;
 
 /// Spans that wait to be sent: about 2 MiB.
-const WAITING_MAX: usize = 16 * 1024;
+const QUEUE_MAX: usize = 16 * 1024;
 
 /// So many spans are sent without waiting for more.
 const BATCH_MIN: usize = 512;
@@ -41,7 +41,7 @@ const ATTEMPTS_MAX: u32 = 5;
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 
 /// A problem with the same status is logged again after so long.
-const WARN_EVERY: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Where OTLP is spoken over gRPC.
 const GRPC_PORT: u16 = 4317;
@@ -55,33 +55,33 @@ pub(crate) struct SpanCounts {
 
 /// Where threads put what they have done.
 #[derive(Clone)]
-pub(crate) struct Outlet {
+pub(crate) struct SpanSink {
     spans: Sender<Span>,
     counts: Arc<SpanCounts>,
 }
 
-impl Outlet {
+impl SpanSink {
     /// An outlet, and where its spans come out.
     pub(super) fn new(counts: &Arc<SpanCounts>) -> (Self, Receiver<Span>) {
-        let (spans, waiting) = mpsc::channel(WAITING_MAX);
-        (Self { spans, counts: Arc::clone(counts) }, waiting)
+        let (spans, queue) = mpsc::channel(QUEUE_MAX);
+        (Self { spans, counts: Arc::clone(counts) }, queue)
     }
 
     pub(super) fn put(&self, span: Span) {
         if self.spans.try_send(span).is_err() {
-            self.dropped();
+            self.count_dropped();
         }
     }
 
     /// There was no room for one.
-    pub(super) fn dropped(&self) {
+    pub(super) fn count_dropped(&self) {
         self.counts.dropped.increment();
     }
 }
 
 /// The task that sends spans.
-pub(super) struct Exporter {
-    transport: Transport,
+pub(super) struct SpanExporter {
+    transport: OtlpTransport,
     service: ServiceIdentity,
     counts: Arc<SpanCounts>,
     clock: Clock,
@@ -92,7 +92,7 @@ pub(super) struct Exporter {
     warned: Option<(Option<StatusCode>, Mono)>,
 }
 
-impl Exporter {
+impl SpanExporter {
     pub(super) fn new(
         export: TraceExport,
         service: ServiceIdentity,
@@ -101,19 +101,19 @@ impl Exporter {
         stopping: watch::Receiver<bool>,
     ) -> Self {
         let chance = Chance::new(clock.unix_us());
-        Self { transport: Transport::new(export), service, counts, clock, chance, stopping, warned: None }
+        Self { transport: OtlpTransport::new(export), service, counts, clock, chance, stopping, warned: None }
     }
 
     /// Sends spans until the node stops, and then those that wait, unless the receiver fails.
-    pub(super) async fn run(mut self, mut waiting: Receiver<Span>) {
+    pub(super) async fn run(mut self, mut queue: Receiver<Span>) {
         let mut batch = Vec::new();
         loop {
             tokio::select! {
-                () = gather(&mut waiting, &mut batch) => {}
-                _ = self.stopping.wait_for(|stopping| *stopping) => waiting.close(),
+                () = gather(&mut queue, &mut batch) => {}
+                _ = self.stopping.wait_for(|stopping| *stopping) => queue.close(),
             }
             while batch.len() < BATCH_MAX
-                && let Ok(span) = waiting.try_recv()
+                && let Ok(span) = queue.try_recv()
             {
                 batch.push(span);
             }
@@ -130,7 +130,7 @@ impl Exporter {
         let body = Bytes::from(if self.transport.export().gzip { gzip(&body) } else { body });
         for attempt in 1..=ATTEMPTS_MAX {
             let response = self.transport.post(&body).await;
-            let outcome = Outcome::of(&response, spans, UNIX_EPOCH + Duration::from_micros(self.clock.unix_us()));
+            let outcome = ExportOutcome::of(&response, spans, UNIX_EPOCH + Duration::from_micros(self.clock.unix_us()));
             self.warn(&outcome);
             if !outcome.is_retryable || attempt == ATTEMPTS_MAX {
                 self.counts.sent.add(outcome.accepted);
@@ -152,7 +152,7 @@ impl Exporter {
         if *self.stopping.borrow() {
             return false;
         }
-        let backoff = (FIRST_BACKOFF * (1 << (attempt - 1))).mul_f64(0.5 + self.chance.share());
+        let backoff = (FIRST_BACKOFF * (1 << (attempt - 1))).mul_f64(0.5 + self.chance.next_fraction());
         // A receiver that asks for no wait at all must not be asked in a loop.
         let wait = retry_after.map_or(backoff, |requested| requested.max(FIRST_BACKOFF));
         tokio::select! {
@@ -161,9 +161,9 @@ impl Exporter {
         }
     }
 
-    fn warn(&mut self, outcome: &Outcome) {
+    fn warn(&mut self, outcome: &ExportOutcome) {
         let (Some(problem), now) = (&outcome.problem, self.clock.mono()) else { return };
-        if self.warned.is_some_and(|(status, at)| status == outcome.status && now.since(at) < WARN_EVERY) {
+        if self.warned.is_some_and(|(status, at)| status == outcome.status && now.since(at) < WARNING_INTERVAL) {
             return;
         }
         self.warned = Some((outcome.status, now));
@@ -178,9 +178,9 @@ impl Exporter {
 }
 
 /// Waits for a span, and then until there are enough or the first has waited long enough.
-async fn gather(waiting: &mut Receiver<Span>, batch: &mut Vec<Span>) {
-    waiting.recv_many(batch, BATCH_MAX).await;
-    let enough = async { while batch.len() < BATCH_MIN && waiting.recv_many(batch, BATCH_MIN).await > 0 {} };
+async fn gather(queue: &mut Receiver<Span>, batch: &mut Vec<Span>) {
+    queue.recv_many(batch, BATCH_MAX).await;
+    let enough = async { while batch.len() < BATCH_MIN && queue.recv_many(batch, BATCH_MIN).await > 0 {} };
     // Fewer spans are sent all the same.
     let _ = tokio::time::timeout(BATCH_DELAY, enough).await;
 }

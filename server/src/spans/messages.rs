@@ -4,7 +4,7 @@
 
 use prost::Message;
 
-use super::span::{Answered, Side, Span};
+use super::span::{RequestSummary, Span, SpanRole};
 
 /// Who tells it.
 #[derive(Clone, Debug)]
@@ -69,7 +69,7 @@ struct SpanMessage {
     #[prost(message, repeated, tag = "9")]
     attributes: Vec<KeyValue>,
     #[prost(message, optional, tag = "15")]
-    status: Option<Status>,
+    status: Option<SpanStatus>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
@@ -81,7 +81,7 @@ enum SpanKind {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Status {
+struct SpanStatus {
     #[prost(enumeration = "StatusCode", tag = "3")]
     code: i32,
 }
@@ -164,18 +164,18 @@ pub(super) fn encode(service: &ServiceIdentity, spans: &[Span]) -> Vec<u8> {
 }
 
 fn message(span: &Span) -> SpanMessage {
-    let (kind, attributes, has_failed) = match &span.side {
-        Side::Client(answered) => {
-            (SpanKind::Server, request_attributes(answered), ["error", "unmet"].contains(&answered.outcome))
+    let (kind, attributes, has_failed) = match &span.role {
+        SpanRole::Coordinator(summary) => {
+            (SpanKind::Server, request_attributes(summary), ["error", "unmet"].contains(&summary.outcome))
         }
-        Side::PeerCall(peer) => {
+        SpanRole::PeerCall(peer) => {
             let port = KeyValue {
                 key: "server.port".to_owned(),
                 value: Some(AnyValue { value: Some(Scalar::Number(peer.port().into())) }),
             };
             (SpanKind::Client, vec![text("server.address", &peer.ip().to_string()), port], false)
         }
-        Side::Answering => (SpanKind::Server, Vec::new(), false),
+        SpanRole::PeerHandler => (SpanKind::Server, Vec::new(), false),
     };
     SpanMessage {
         trace_id: span.context.trace.to_vec(),
@@ -186,13 +186,13 @@ fn message(span: &Span) -> SpanMessage {
         start_time_unix_nano: span.begun_us * 1000,
         end_time_unix_nano: span.ended_us * 1000,
         attributes,
-        status: has_failed.then(|| Status { code: StatusCode::Error.into() }),
+        status: has_failed.then(|| SpanStatus { code: StatusCode::Error.into() }),
     }
 }
 
-fn request_attributes(answered: &Answered) -> Vec<KeyValue> {
-    let token = answered.token.map(|token| text("memring.key.token", &format!("#{token:016x}")));
-    let attributes = [text("memring.level", answered.level), text("memring.outcome", answered.outcome)];
+fn request_attributes(summary: &RequestSummary) -> Vec<KeyValue> {
+    let token = summary.token.map(|token| text("memring.key.token", &format!("#{token:016x}")));
+    let attributes = [text("memring.level", summary.level), text("memring.outcome", summary.outcome)];
     attributes.into_iter().chain(token).collect()
 }
 

@@ -18,7 +18,7 @@ const REASON_CHARS_MAX: usize = 300;
 
 /// See the top of the file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Outcome {
+pub(super) struct ExportOutcome {
     /// `None` if there was no response.
     pub(super) status: Option<StatusCode>,
     /// The spans that the receiver has taken.
@@ -31,7 +31,7 @@ pub(super) struct Outcome {
     pub(super) problem: Option<String>,
 }
 
-impl Outcome {
+impl ExportOutcome {
     /// Of a request with so many spans. `now` is the wall clock.
     pub(super) fn of(response: &io::Result<Response<Bytes>>, spans: u64, now: SystemTime) -> Self {
         let failed = Self { status: None, accepted: 0, is_retryable: true, retry_after: None, problem: None };
@@ -89,9 +89,9 @@ fn retry_after(value: &HeaderValue, now: SystemTime) -> Option<Duration> {
 mod tests {
     use super::*;
 
-    fn outcome(status: u16, (name, value): (&str, &str), body: &[u8]) -> Outcome {
+    fn outcome(status: u16, (name, value): (&str, &str), body: &[u8]) -> ExportOutcome {
         let response = Response::builder().status(status).header(name, value).body(Bytes::copy_from_slice(body));
-        Outcome::of(&Ok(response.expect("a response")), 10, SystemTime::UNIX_EPOCH)
+        ExportOutcome::of(&Ok(response.expect("a response")), 10, SystemTime::UNIX_EPOCH)
     }
 
     #[test]

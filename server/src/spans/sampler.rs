@@ -9,40 +9,40 @@ use memring_protocol::text::Command;
 use crate::chance::Chance;
 
 /// One thread's.
-pub(crate) struct Sampler {
+pub(crate) struct TraceSampler {
     /// How many of all requests are traced, from 0 to 1.
-    share: f64,
+    ratio: f64,
     chance: Chance,
     /// Requests that go by before the next one is traced.
-    passing: Cell<u64>,
+    countdown: Cell<u64>,
 }
 
-impl Sampler {
-    pub(crate) fn new(share: f64, seed: u64) -> Self {
-        let sampler = Self { share, chance: Chance::new(seed), passing: Cell::new(0) };
+impl TraceSampler {
+    pub(crate) fn new(ratio: f64, seed: u64) -> Self {
+        let sampler = Self { ratio, chance: Chance::new(seed), countdown: Cell::new(0) };
         sampler.draw();
         sampler
     }
 
     /// Draws how many go by, so that each is traced with the same chance, whatever came before it.
     fn draw(&self) {
-        let passing = match self.share {
+        let countdown = match self.ratio {
             0.0 => u64::MAX,
             1.0 => 0,
             // A float that is too large becomes the largest number.
-            share => (self.chance.share().ln() / (-share).ln_1p()) as u64,
+            ratio => (self.chance.next_fraction().ln() / (-ratio).ln_1p()) as u64,
         };
-        self.passing.set(passing);
+        self.countdown.set(countdown);
     }
 
     /// Whether one of these commands is to be traced.
     pub(super) fn picks_one_of(&self, commands: &[Command<'_>]) -> bool {
-        self.passing.get() < commands.len() as u64 || commands.iter().any(|command| command.trace().is_some())
+        self.countdown.get() < commands.len() as u64 || commands.iter().any(|command| command.trace().is_some())
     }
 
     /// So many requests went by.
     pub(super) fn pass(&self, count: usize) {
-        self.passing.set(self.passing.get().saturating_sub(count as u64));
+        self.countdown.set(self.countdown.get().saturating_sub(count as u64));
     }
 
     /// The trace of a request that is begun now; `None` if it is not traced.
@@ -51,20 +51,20 @@ impl Sampler {
         if marked.is_some() {
             return marked;
         }
-        if self.passing.get() > 0 {
+        if self.countdown.get() > 0 {
             self.pass(1);
             return None;
         }
         self.draw();
         let mut trace = [0; 16];
-        trace[..8].copy_from_slice(&self.chance.number().to_be_bytes());
-        trace[8..].copy_from_slice(&self.span());
+        trace[..8].copy_from_slice(&self.chance.next_u64().to_be_bytes());
+        trace[8..].copy_from_slice(&self.span_id());
         Some(trace)
     }
 
     /// The number of a new span, which is never zero.
-    pub(super) fn span(&self) -> [u8; 8] {
-        self.chance.number().max(1).to_be_bytes()
+    pub(super) fn span_id(&self) -> [u8; 8] {
+        self.chance.next_u64().max(1).to_be_bytes()
     }
 }
 
@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn as_many_are_traced_as_wanted_in_whatever_way_they_come() {
         for (share, expected) in [(0.0, 0..1), (0.01, 800..1200), (1.0, 100_000..100_001)] {
-            let (sampler, mut traced, mut requests) = (Sampler::new(share, 7), 0, 0);
+            let (sampler, mut traced, mut requests) = (TraceSampler::new(share, 7), 0, 0);
             while requests < 100_000 {
                 // Together, as far as none of them is traced.
                 if requests % 3 == 0 && !sampler.picks_one_of(&[COMMAND, COMMAND, COMMAND]) {
@@ -86,7 +86,7 @@ mod tests {
                     continue;
                 }
                 requests += 1;
-                assert_eq!(sampler.picks_one_of(&[COMMAND]), sampler.passing.get() == 0);
+                assert_eq!(sampler.picks_one_of(&[COMMAND]), sampler.countdown.get() == 0);
                 traced += i32::from(sampler.pick(&COMMAND).is_some());
             }
             assert!(expected.contains(&traced), "{traced} of {share}");
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn no_two_have_the_same_numbers() {
-        let sampler = Sampler::new(1.0, 1);
+        let sampler = TraceSampler::new(1.0, 1);
         let mut traces: Vec<_> = (0..1000).filter_map(|_| sampler.pick(&COMMAND)).collect();
         traces.sort_unstable();
         traces.dedup();

@@ -14,7 +14,7 @@ pub(crate) struct Span {
     /// The span that it was done for; `None` for a client's request.
     pub(super) parent: Option<[u8; 8]>,
     pub(super) name: &'static str,
-    pub(super) side: Side,
+    pub(super) role: SpanRole,
     /// By the wall clock, in microseconds since 1970.
     pub(super) begun_us: u64,
     pub(super) ended_us: u64,
@@ -22,18 +22,18 @@ pub(crate) struct Span {
 
 /// Who tells it, and what is to be said of it.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) enum Side {
+pub(super) enum SpanRole {
     /// The node that a client asked.
-    Client(Answered),
+    Coordinator(RequestSummary),
     /// A node that asked another one.
     PeerCall(SocketAddr),
     /// The node that was asked.
-    Answering,
+    PeerHandler,
 }
 
 /// How a client's request went.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Answered {
+pub(super) struct RequestSummary {
     /// What it waited for.
     pub(super) level: &'static str,
     /// As in the histograms.

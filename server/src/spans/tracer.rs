@@ -16,53 +16,53 @@ use memring_protocol::message::{ControlReply, Message, Reply, Request, RequestId
 use memring_protocol::text::Command;
 
 use super::exemplars::{Exemplar, Exemplars};
-use super::export::Outlet;
-use super::sampler::Sampler;
-use super::span::{Answered, Side, Span};
+use super::export::SpanSink;
+use super::sampler::TraceSampler;
+use super::span::{RequestSummary, Span, SpanRole};
 use crate::clock::Clock;
 use crate::machine::Machine;
-use crate::stopwatch::{CommandLabel, Outcome, bucket_of};
+use crate::stopwatch::{CommandLabel, CommandOutcome, bucket_of};
 
 /// Traced requests of a thread at a time, and questions to peers that they cause; more are not traced.
 const REQUESTS_MAX: usize = 64;
-const QUESTIONS_MAX: usize = 512;
+const CALLS_MAX: usize = 512;
 
 /// A peer's request whose answer takes longer has none: its link has ended.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One thread's.
 pub(crate) struct Tracer {
-    sampler: Sampler,
-    outlet: Outlet,
+    sampler: TraceSampler,
+    sink: SpanSink,
     exemplars: Arc<Exemplars>,
     clock: Clock,
     /// Whether anything is under way.
     is_busy: Cell<bool>,
-    open: RefCell<Open>,
+    open: RefCell<OpenSpans>,
 }
 
 #[derive(Default)]
-struct Open {
-    requests: Vec<Traced>,
-    questions: Vec<TracedCall>,
+struct OpenSpans {
+    requests: Vec<TracedRequest>,
+    calls: Vec<TracedCall>,
     /// What was begun in this turn: what the node asks for it may have no other sign of that.
-    begun: Option<Origin>,
+    current: Option<SpanOrigin>,
 }
 
 /// Where a span stands, and how its times are told by the wall clock.
 #[derive(Clone, Copy)]
-struct Origin {
+struct SpanOrigin {
     context: TraceContext,
     /// What the wall clock shows beyond the monotonic one, in microseconds.
-    ahead_us: u64,
+    wall_offset_us: u64,
 }
 
 /// A request, of a client or a peer.
-struct Traced {
+struct TracedRequest {
     cause: Cause,
-    origin: Origin,
+    origin: SpanOrigin,
     parent: Option<[u8; 8]>,
-    begun: Mono,
+    started: Mono,
     /// A client's command, and the token of its first key.
     labels: Option<(CommandLabel, Option<u64>)>,
 }
@@ -74,13 +74,13 @@ struct TracedCall {
     name: &'static str,
     /// Of the span that asks.
     parent: [u8; 8],
-    origin: Origin,
-    begun: Mono,
+    origin: SpanOrigin,
+    started: Mono,
 }
 
 impl Tracer {
-    pub(crate) fn new(sampler: Sampler, outlet: Outlet, exemplars: Arc<Exemplars>, clock: Clock) -> Self {
-        Self { sampler, outlet, exemplars, clock, is_busy: Cell::new(false), open: RefCell::default() }
+    pub(crate) fn new(sampler: TraceSampler, sink: SpanSink, exemplars: Arc<Exemplars>, clock: Clock) -> Self {
+        Self { sampler, sink, exemplars, clock, is_busy: Cell::new(false), open: RefCell::default() }
     }
 
     /// Whether one of these commands is to be traced: they must go the way on which that can be seen.
@@ -109,8 +109,8 @@ impl Tracer {
         let Some(trace) = self.sampler.pick(command) else { return };
         // What is not timed is about the server itself.
         let (Some(labels), token) = labels() else { return };
-        let context = TraceContext { trace, span: self.sampler.span() };
-        self.enter(Cause::Client(ticket), context, None, now, Some((labels, token)));
+        let context = TraceContext { trace, span: self.sampler.span_id() };
+        self.open_request(Cause::Client(ticket), context, None, now, Some((labels, token)));
     }
 
     /// The node has not taken it after all.
@@ -119,26 +119,26 @@ impl Tracer {
     }
 
     /// A peer says that this request, which comes next, belongs to a trace.
-    pub(crate) fn begin_peer(&self, now: Mono, link: LinkId, id: RequestId, by: &TraceContext) {
-        let context = TraceContext { trace: by.trace, span: self.sampler.span() };
-        self.enter(Cause::Peer(link, id), context, Some(by.span), now, None);
+    pub(crate) fn begin_peer(&self, now: Mono, link: LinkId, id: RequestId, parent: &TraceContext) {
+        let context = TraceContext { trace: parent.trace, span: self.sampler.span_id() };
+        self.open_request(Cause::Peer(link, id), context, Some(parent.span), now, None);
     }
 
-    fn enter(
+    fn open_request(
         &self,
         cause: Cause,
         context: TraceContext,
         parent: Option<[u8; 8]>,
-        begun: Mono,
+        started: Mono,
         labels: Option<(CommandLabel, Option<u64>)>,
     ) {
         let open = &mut *self.open.borrow_mut();
         if open.requests.len() >= REQUESTS_MAX {
-            return self.outlet.dropped();
+            return self.sink.count_dropped();
         }
-        let origin = Origin { context, ahead_us: self.clock.unix_us().saturating_sub(self.clock.mono().0) };
-        open.begun = Some(origin);
-        open.requests.push(Traced { cause, origin, parent, begun, labels });
+        let origin = SpanOrigin { context, wall_offset_us: self.clock.unix_us().saturating_sub(self.clock.mono().0) };
+        open.current = Some(origin);
+        open.requests.push(TracedRequest { cause, origin, parent, started, labels });
         self.is_busy.set(true);
     }
 
@@ -163,91 +163,98 @@ impl Tracer {
                 }
                 Effect::Answer(_, Message::Reply(_, Reply::Control(ControlReply::Working))) => {}
                 Effect::Answer(link, Message::Reply(id, reply)) => {
-                    self.end(open, Cause::Peer(*link, *id), name_of_answer(reply), None, now);
+                    self.end(open, Cause::Peer(*link, *id), name_of_reply(reply), None, now);
                 }
                 Effect::Acknowledge(link, id, _) => self.end(open, Cause::Peer(*link, *id), REPLICATE, None, now),
                 Effect::Respond(ticket, response) => {
-                    self.end(open, Cause::Client(*ticket), "", Some(Outcome::of(response)), now);
+                    self.end(open, Cause::Client(*ticket), "", Some(CommandOutcome::of(response)), now);
                 }
                 _ => {}
             }
         }
-        open.begun = None;
-        let answered = open.questions.extract_if(.., |call| !machine.awaits(call.id));
-        answered.for_each(|call| self.outlet.put(call.over(now)));
-        open.requests.retain(|request| now.since(request.begun) < REQUEST_TIMEOUT);
-        self.is_busy.set(!open.requests.is_empty() || !open.questions.is_empty());
+        open.current = None;
+        let answered = open.calls.extract_if(.., |call| !machine.awaits(call.id));
+        answered.for_each(|call| self.sink.put(call.finish(now)));
+        open.requests.retain(|request| now.since(request.started) < REQUEST_TIMEOUT);
+        self.is_busy.set(!open.requests.is_empty() || !open.calls.is_empty());
     }
 
     fn open_call(
         &self,
-        open: &mut Open,
+        open: &mut OpenSpans,
         machine: &impl Machine,
         (peer, id): (SocketAddr, RequestId),
         name: &'static str,
-        begun: Mono,
+        started: Mono,
         propagate: &mut impl FnMut(SocketAddr, RequestId, &TraceContext),
     ) {
         let causes = machine.causes(id);
         let traced = |cause: &Cause| open.requests.iter().find(|request| request.cause == *cause);
         let caller = match causes.iter().find_map(traced) {
             Some(request) => request.origin,
-            None if causes.is_empty() => match open.begun {
+            None if causes.is_empty() => match open.current {
                 Some(origin) => origin,
                 None => return,
             },
             None => return,
         };
-        if open.questions.len() >= QUESTIONS_MAX {
-            return self.outlet.dropped();
+        if open.calls.len() >= CALLS_MAX {
+            return self.sink.count_dropped();
         }
-        let context = TraceContext { span: self.sampler.span(), ..caller.context };
+        let context = TraceContext { span: self.sampler.span_id(), ..caller.context };
         propagate(peer, id, &context);
-        let (parent, origin) = (caller.context.span, Origin { context, ..caller });
-        open.questions.push(TracedCall { id, peer, name, parent, origin, begun });
+        let (parent, origin) = (caller.context.span, SpanOrigin { context, ..caller });
+        open.calls.push(TracedCall { id, peer, name, parent, origin, started });
     }
 
-    fn end(&self, open: &mut Open, cause: Cause, name: &'static str, outcome: Option<Outcome>, now: Mono) {
+    fn end(&self, open: &mut OpenSpans, cause: Cause, name: &'static str, outcome: Option<CommandOutcome>, now: Mono) {
         let Some(request) = open.take(cause) else { return };
-        let Traced { origin, parent, begun, labels, .. } = request;
-        let (name, side) = match (labels, outcome) {
+        let TracedRequest { origin, parent, started, labels, .. } = request;
+        let (name, role) = match (labels, outcome) {
             (Some((labels, token)), Some(outcome)) => {
-                self.exemplify(labels, outcome, &origin, begun, now);
+                self.record_exemplar(labels, outcome, &origin, started, now);
                 let (level, outcome) = (labels.level(), outcome.name());
-                (labels.command(), Side::Client(Answered { level, outcome, token }))
+                (labels.command(), SpanRole::Coordinator(RequestSummary { level, outcome, token }))
             }
-            _ => (name, Side::Answering),
+            _ => (name, SpanRole::PeerHandler),
         };
-        self.outlet.put(origin.span(parent, name, side, begun, now));
+        self.sink.put(origin.span(parent, name, role, started, now));
     }
 
-    fn exemplify(&self, labels: CommandLabel, outcome: Outcome, origin: &Origin, begun: Mono, now: Mono) {
-        let us = now.0.saturating_sub(begun.0);
+    fn record_exemplar(
+        &self,
+        labels: CommandLabel,
+        outcome: CommandOutcome,
+        origin: &SpanOrigin,
+        started: Mono,
+        now: Mono,
+    ) {
+        let us = now.0.saturating_sub(started.0);
         let (command, level, outcome) = (labels.command(), labels.level(), outcome.name());
         let trace = u128::from_be_bytes(origin.context.trace);
         tracing::debug!("trace {trace:032x}: {command} at level {level}, {outcome}, after {us} µs");
-        let exemplar = Exemplar { trace: origin.context.trace, us, at_us: now.0 + origin.ahead_us };
-        self.exemplars.note((command, level, outcome, bucket_of(us)), exemplar);
+        let exemplar = Exemplar { trace: origin.context.trace, us, at_us: now.0 + origin.wall_offset_us };
+        self.exemplars.record((command, level, outcome, bucket_of(us)), exemplar);
     }
 }
 
-impl Open {
-    fn take(&mut self, cause: Cause) -> Option<Traced> {
+impl OpenSpans {
+    fn take(&mut self, cause: Cause) -> Option<TracedRequest> {
         let at = self.requests.iter().position(|request| request.cause == cause)?;
         Some(self.requests.swap_remove(at))
     }
 }
 
 impl TracedCall {
-    fn over(self, now: Mono) -> Span {
-        self.origin.span(Some(self.parent), self.name, Side::PeerCall(self.peer), self.begun, now)
+    fn finish(self, now: Mono) -> Span {
+        self.origin.span(Some(self.parent), self.name, SpanRole::PeerCall(self.peer), self.started, now)
     }
 }
 
-impl Origin {
-    fn span(&self, parent: Option<[u8; 8]>, name: &'static str, side: Side, begun: Mono, ended: Mono) -> Span {
-        let (begun_us, ended_us) = (begun.0 + self.ahead_us, ended.0 + self.ahead_us);
-        Span { context: self.context, parent, name, side, begun_us, ended_us }
+impl SpanOrigin {
+    fn span(&self, parent: Option<[u8; 8]>, name: &'static str, role: SpanRole, started: Mono, ended: Mono) -> Span {
+        let (begun_us, ended_us) = (started.0 + self.wall_offset_us, ended.0 + self.wall_offset_us);
+        Span { context: self.context, parent, name, role, begun_us, ended_us }
     }
 }
 
@@ -270,7 +277,7 @@ fn name_of(request: &Request) -> &'static str {
 }
 
 /// What a peer was asked for, by the answer.
-fn name_of_answer(reply: &Reply) -> &'static str {
+fn name_of_reply(reply: &Reply) -> &'static str {
     match reply {
         Reply::Read(_) => "read",
         Reply::Compare(_) => "compare",

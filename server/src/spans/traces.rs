@@ -8,9 +8,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::export::{Exporter, Outlet};
+use super::export::{SpanExporter, SpanSink};
 use super::messages::ServiceIdentity;
-use super::sampler::Sampler;
+use super::sampler::TraceSampler;
 use super::tracer::Tracer;
 use crate::clock::Clock;
 use crate::config::Config;
@@ -22,7 +22,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 /// See the top of the file.
 pub(crate) struct Traces {
     ratio: f64,
-    outlet: Outlet,
+    sink: SpanSink,
     context: Arc<ServerContext>,
     clock: Clock,
     stopping: watch::Sender<bool>,
@@ -35,13 +35,13 @@ impl Traces {
         config.otlp.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         let export = config.otlp.export.clone()?;
         tracing::info!("sending traces to {}", export.to);
-        let (outlet, waiting) = Outlet::new(&context.spans);
+        let (sink, queue) = SpanSink::new(&context.spans);
         let settings = context.shared.settings();
         let service = ServiceIdentity { node: settings.name.to_string(), cluster: settings.cluster.clone() };
         let (stopping, stopped) = watch::channel(false);
-        let exporter = Exporter::new(export, service, Arc::clone(&context.spans), clock, stopped);
-        let exporter = tokio::task::spawn_local(exporter.run(waiting));
-        Some(Self { ratio: config.traces_ratio, outlet, context: Arc::clone(context), clock, stopping, exporter })
+        let exporter = SpanExporter::new(export, service, Arc::clone(&context.spans), clock, stopped);
+        let exporter = tokio::task::spawn_local(exporter.run(queue));
+        Some(Self { ratio: config.traces_ratio, sink, context: Arc::clone(context), clock, stopping, exporter })
     }
 
     /// Sends the spans that wait, if the node traces. The workers have ended.
@@ -55,7 +55,7 @@ impl Traces {
 
     /// The tracer of one thread. Each needs a seed of its own, or their traces would have the same numbers.
     pub(crate) fn tracer(&self, seed: u64) -> Box<Tracer> {
-        let sampler = Sampler::new(self.ratio, seed);
-        Box::new(Tracer::new(sampler, self.outlet.clone(), Arc::clone(&self.context.exemplars), self.clock))
+        let sampler = TraceSampler::new(self.ratio, seed);
+        Box::new(Tracer::new(sampler, self.sink.clone(), Arc::clone(&self.context.exemplars), self.clock))
     }
 }

@@ -25,18 +25,18 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(2);
 const USER_AGENT: &str = concat!("memring/", env!("CARGO_PKG_VERSION"), " (Rust)");
 
 /// See the top of the file.
-pub(super) struct Transport {
+pub(super) struct OtlpTransport {
     export: TraceExport,
-    idle: Option<Connection>,
+    idle: Option<HttpConnection>,
 }
 
 /// Closed when it is dropped.
-struct Connection {
+struct HttpConnection {
     sender: SendRequest<Body>,
     driver: JoinHandle<()>,
 }
 
-impl Transport {
+impl OtlpTransport {
     pub(super) fn new(export: TraceExport) -> Self {
         Self { export, idle: None }
     }
@@ -57,7 +57,7 @@ impl Transport {
         Ok(Response::from_parts(head, body.unwrap_or_default()))
     }
 
-    async fn send(&mut self, body: &Bytes) -> io::Result<(Connection, Response<Body>)> {
+    async fn send(&mut self, body: &Bytes) -> io::Result<(HttpConnection, Response<Body>)> {
         // The receiver may have closed an idle connection, which is no failure.
         if let Some(mut idle) = self.idle.take()
             && let Ok(response) = idle.send(self.request(body)?).await
@@ -69,16 +69,16 @@ impl Transport {
         Ok((connection, response))
     }
 
-    async fn connect(&self) -> io::Result<Connection> {
+    async fn connect(&self) -> io::Result<HttpConnection> {
         let TraceExport { to, tls, .. } = &self.export;
         let stream = TcpStream::connect((to.host(), to.port)).await?;
         stream.set_nodelay(true)?;
         if !to.is_secure {
-            return Connection::start(stream).await;
+            return HttpConnection::start(stream).await;
         }
         // The files are read for each connection, so that renewed ones count.
         let session = Session::client(client_config(tls)?, server_name(to.host())?)?;
-        Connection::start(SecureStream::establish(stream, session).await?).await
+        HttpConnection::start(SecureStream::establish(stream, session).await?).await
     }
 
     fn request(&self, body: &Bytes) -> io::Result<Request<Body>> {
@@ -97,7 +97,7 @@ impl Transport {
     }
 }
 
-impl Connection {
+impl HttpConnection {
     async fn start(stream: impl AsyncRead + AsyncWrite + Unpin + 'static) -> io::Result<Self> {
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(with_cause)?;
         // The request that is under way gets the connection's error too.
@@ -111,7 +111,7 @@ impl Connection {
     }
 }
 
-impl Drop for Connection {
+impl Drop for HttpConnection {
     fn drop(&mut self) {
         self.driver.abort();
     }

@@ -11,6 +11,6 @@ mod sampler;
 mod window;
 
 pub use self::report::{UsageReport, UsageRow};
-pub(crate) use self::sample::Sample;
+pub(crate) use self::sample::UsageSample;
 pub(crate) use self::sampler::RequestSampler;
-pub(crate) use self::window::Usage;
+pub(crate) use self::window::UsageWindow;

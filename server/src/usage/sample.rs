@@ -16,7 +16,7 @@ const PREFIXES_MAX: usize = 32;
 
 /// What clients have done.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Counts {
+pub(super) struct UsageCounts {
     /// One for each key of a request.
     pub(super) operations: u64,
     /// Of keys and values, in both directions.
@@ -25,7 +25,7 @@ pub(super) struct Counts {
     pub(super) hits: u64,
 }
 
-impl Counts {
+impl UsageCounts {
     pub(super) fn add(&mut self, other: Self, times: u64) {
         self.operations += other.operations * times;
         self.bytes += other.bytes * times;
@@ -36,23 +36,23 @@ impl Counts {
 
 /// A request for keys.
 #[derive(Debug)]
-pub(crate) struct Sample {
+pub(crate) struct UsageSample {
     /// The requests that it stands for.
     pub(super) weight: u64,
     pub(super) client: Endpoint,
     pub(super) user: Option<Arc<[u8]>>,
-    pub(super) total: Counts,
+    pub(super) total: UsageCounts,
     /// Prefixes with their delimiter. Keys without one have the empty prefix.
-    pub(super) prefixes: Vec<(Box<[u8]>, Counts)>,
+    pub(super) prefixes: Vec<(Box<[u8]>, UsageCounts)>,
 }
 
-impl Sample {
+impl UsageSample {
     /// `None` for a command that neither reads nor writes keys.
     pub(crate) fn of(command: &Command<'_>, weight: u64, client: &Endpoint, user: Option<&Arc<[u8]>>) -> Option<Self> {
         let (client, user) = (client.clone(), user.cloned());
-        let mut sample = Self { weight, client, user, total: Counts::default(), prefixes: Vec::new() };
+        let mut sample = Self { weight, client, user, total: UsageCounts::default(), prefixes: Vec::new() };
         let mut add = |key: &[u8], reads: u64, value: &[u8]| {
-            sample.add(key, Counts { operations: 1, bytes: (key.len() + value.len()) as u64, reads, hits: 0 });
+            sample.add(key, UsageCounts { operations: 1, bytes: (key.len() + value.len()) as u64, reads, hits: 0 });
         };
         let scratch = &mut [0; KEY_BYTES_MAX];
         match command {
@@ -107,7 +107,7 @@ impl Sample {
     }
 
     fn hit(&mut self, key: &[u8], value_bytes: usize) {
-        self.add(key, Counts { hits: 1, bytes: value_bytes as u64, ..Counts::default() });
+        self.add(key, UsageCounts { hits: 1, bytes: value_bytes as u64, ..UsageCounts::default() });
     }
 
     /// A hit of a request with one key. The success of a write is no hit.
@@ -117,7 +117,7 @@ impl Sample {
         }
     }
 
-    fn add(&mut self, key: &[u8], counts: Counts) {
+    fn add(&mut self, key: &[u8], counts: UsageCounts) {
         self.total.add(counts, 1);
         let prefix = &key[..key.iter().position(|byte| DELIMITERS.contains(byte)).map_or(0, |at| at + 1)];
         if let Some((_, known)) = self.prefixes.iter_mut().find(|(known, _)| **known == *prefix) {
@@ -130,16 +130,16 @@ impl Sample {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use memring_protocol::text::{Step, TextLimits, parse};
+    use memring_protocol::text::{ParseStep, TextLimits, parse};
 
     use super::*;
 
     /// A request of a client, with its reply.
-    pub(in crate::usage) fn sample(request: &str, reply: &str, weight: u64, client: &str) -> Option<Sample> {
+    pub(in crate::usage) fn sample(request: &str, reply: &str, weight: u64, client: &str) -> Option<UsageSample> {
         let limits = TextLimits { item_bytes_max: 1024, get_line_bytes_max: 1 << 20 };
-        let Step::Command { command, .. } = parse(request.as_bytes(), &limits) else { panic!("{request}") };
+        let ParseStep::Command { command, .. } = parse(request.as_bytes(), &limits) else { panic!("{request}") };
         let client = Endpoint::Tcp(client.parse().expect("an address"));
-        let mut sample = Sample::of(&command, weight, &client, None)?;
+        let mut sample = UsageSample::of(&command, weight, &client, None)?;
         sample.on_text_reply(reply.as_bytes());
         Some(sample)
     }
@@ -160,7 +160,7 @@ pub(super) mod tests {
         ] {
             let sample = sample(request, reply, 1, "127.0.0.1:1").expect("a request for keys");
             let counted = sample.prefixes.iter().map(|(prefix, counts)| {
-                let Counts { operations, bytes, reads, hits } = *counts;
+                let UsageCounts { operations, bytes, reads, hits } = *counts;
                 (std::str::from_utf8(prefix).expect("text"), [operations, bytes, reads, hits])
             });
             assert_eq!(counted.collect::<Vec<_>>(), expected, "{request}");

@@ -11,8 +11,8 @@ use std::time::Duration;
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::Mono;
 
-use super::sample::Sample;
-use super::window::Usage;
+use super::sample::UsageSample;
+use super::window::UsageWindow;
 use crate::chance::Chance;
 
 /// The time between two samples that the gap is adjusted to.
@@ -46,7 +46,7 @@ pub(crate) struct RequestSampler {
     paid_until: Cell<Mono>,
     chance: Chance,
     is_following: Cell<bool>,
-    pending: RefCell<Vec<(Ticket, Sample, Arc<Usage>)>>,
+    pending: RefCell<Vec<(Ticket, UsageSample, Arc<UsageWindow>)>>,
 }
 
 impl RequestSampler {
@@ -112,7 +112,7 @@ impl RequestSampler {
     /// Gaps vary, so that a client's rhythm cannot match them.
     fn begin_gap(&self, mean: u64) {
         let mean = mean.max(1);
-        let weight = mean - mean / 2 + self.chance.number() % (mean / 2 * 2 + 1);
+        let weight = mean - mean / 2 + self.chance.next_u64() % (mean / 2 * 2 + 1);
         self.mean_gap.set(mean);
         self.weight.set(weight);
         self.countdown.set(weight as i64 - 1 - self.offset);
@@ -125,7 +125,7 @@ impl RequestSampler {
     }
 
     /// Keeps a sample until the response for its ticket appears, and then adds it to `usage`.
-    pub(crate) fn await_response(&self, ticket: Ticket, sample: Sample, usage: &Arc<Usage>) {
+    pub(crate) fn await_response(&self, ticket: Ticket, sample: UsageSample, usage: &Arc<UsageWindow>) {
         let mut pending = self.pending.borrow_mut();
         if pending.len() < PENDING_MAX {
             pending.push((ticket, sample, Arc::clone(usage)));

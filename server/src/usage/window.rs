@@ -10,7 +10,7 @@ use memring_engine::now::Mono;
 use parking_lot::Mutex;
 
 use super::report::{UsageReport, UsageRow};
-use super::sample::{Counts, Sample};
+use super::sample::{UsageCounts, UsageSample};
 use crate::readable::readable;
 
 const PERIOD_US: u64 = 5_000_000;
@@ -23,19 +23,19 @@ const NAMES_MAX: usize = 64;
 
 /// The samples of all workers of a process.
 #[derive(Debug, Default)]
-pub(crate) struct Usage(Mutex<VecDeque<Period>>);
+pub(crate) struct UsageWindow(Mutex<VecDeque<Period>>);
 
 #[derive(Clone, Debug, Default)]
 struct Period {
     number: u64,
     /// Clients of Unix sockets have no address.
-    clients: Busiest<Option<IpAddr>>,
-    users: Busiest<Box<[u8]>>,
-    prefixes: Busiest<Box<[u8]>>,
+    clients: TopNames<Option<IpAddr>>,
+    users: TopNames<Box<[u8]>>,
+    prefixes: TopNames<Box<[u8]>>,
 }
 
-impl Usage {
-    pub(crate) fn add(&self, now: Mono, sample: &Sample) {
+impl UsageWindow {
+    pub(crate) fn add(&self, now: Mono, sample: &UsageSample) {
         let (mut periods, number) = (self.0.lock(), now.0 / PERIOD_US);
         if periods.front().is_none_or(|latest| latest.number < number) {
             periods.truncate(PERIODS as usize - 1);
@@ -71,38 +71,38 @@ impl Usage {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Busiest<N>(Vec<Counter<N>>);
+struct TopNames<N>(Vec<NameCounter<N>>);
 
 #[derive(Clone, Debug)]
-struct Counter<N> {
+struct NameCounter<N> {
     name: N,
     /// The rank of the name that this one has replaced.
     inherited: u64,
-    counts: Counts,
+    counts: UsageCounts,
 }
 
-impl<N> Counter<N> {
+impl<N> NameCounter<N> {
     fn rank(&self) -> u64 {
         self.inherited + self.counts.operations
     }
 }
 
-impl<N: Clone + PartialEq> Busiest<N> {
-    fn add(&mut self, name: &N, counts: Counts, weight: u64) {
+impl<N: Clone + PartialEq> TopNames<N> {
+    fn add(&mut self, name: &N, counts: UsageCounts, weight: u64) {
         let index = self.0.iter().position(|counter| counter.name == *name).unwrap_or_else(|| {
             let lowest = (0..self.0.len()).min_by_key(|index| self.0[*index].rank());
             let replaced = lowest.filter(|_| self.0.len() == NAMES_MAX).map(|index| self.0.swap_remove(index));
             let inherited = replaced.map_or(0, |counter| counter.rank());
-            self.0.push(Counter { name: name.clone(), inherited, counts: Counts::default() });
+            self.0.push(NameCounter { name: name.clone(), inherited, counts: UsageCounts::default() });
             self.0.len() - 1
         });
         self.0[index].counts.add(counts, weight);
     }
 
-    fn rows(&self, seconds: f64, shown: impl Fn(&N) -> String) -> Vec<UsageRow> {
-        let row = |Counter { name, counts, .. }: &Counter<N>| {
+    fn rows(&self, seconds: f64, display: impl Fn(&N) -> String) -> Vec<UsageRow> {
+        let row = |NameCounter { name, counts, .. }: &NameCounter<N>| {
             let rates = [counts.operations, counts.bytes, counts.reads, counts.hits];
-            UsageRow::new(shown(name), rates.map(|count| count as f64 / seconds))
+            UsageRow::new(display(name), rates.map(|count| count as f64 / seconds))
         };
         self.0.iter().map(row).collect()
     }
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn weighted_samples_become_rates_and_leave_the_window() {
-        let usage = Usage::default();
+        let usage = UsageWindow::default();
         let hit = sample("get a:1\r\n", "VALUE a:1 0 2\r\nhi\r\nEND\r\n", 30, "10.0.0.1:1").expect("a get");
         usage.add(at(1), &hit);
         usage.add(at(7), &sample("get a:2\r\n", "END\r\n", 10, "10.0.0.1:2").expect("a get"));
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn a_busy_prefix_stays_among_any_number_of_others() {
-        let usage = Usage::default();
+        let usage = UsageWindow::default();
         for number in 0..2000 {
             let key = if number % 10 == 9 { "busy:k".to_owned() } else { format!("{number}:k") };
             let sample = sample(&format!("get {key}\r\n"), "END\r\n", 1, "10.0.0.1:1").expect("a get");

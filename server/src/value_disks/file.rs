@@ -25,11 +25,11 @@ impl ValueFile {
     /// of the disk never is: the node serves from memory.
     pub(super) fn open(path: &Path, bytes: u64, may_fail: bool) -> Result<Self, String> {
         let name = path.display().to_string();
-        let is_trouble =
+        let is_disk_fault =
             |error| matches!(Errno::from_io_error(error), Some(Errno::ROFS | Errno::NOSPC | Errno::DQUOT | Errno::IO));
         let file = open(path, bytes);
         if let Err(error) = &file
-            && !(may_fail || is_trouble(error))
+            && !(may_fail || is_disk_fault(error))
         {
             return Err(format!("cannot use the disk file {name}: {error}"));
         }
@@ -82,13 +82,13 @@ impl DiskFile for ValueFile {
 
     fn write(&self, mut offset: u64, parts: &[&[u8]]) -> io::Result<()> {
         let mut slices: Vec<_> = parts.iter().map(|part| IoSlice::new(part)).collect();
-        let (file, mut left) = (self.file()?, &mut slices[..]);
-        while !left.is_empty() {
-            let written = retry_on_intr(|| pwritev(file, left, offset))?;
+        let (file, mut remaining) = (self.file()?, &mut slices[..]);
+        while !remaining.is_empty() {
+            let written = retry_on_intr(|| pwritev(file, remaining, offset))?;
             if written == 0 {
                 return Err(ErrorKind::WriteZero.into());
             }
-            IoSlice::advance_slices(&mut left, written);
+            IoSlice::advance_slices(&mut remaining, written);
             offset += written as u64;
         }
         Ok(())

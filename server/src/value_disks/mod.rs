@@ -4,7 +4,7 @@
 
 mod file;
 mod queue;
-mod writing;
+mod writer;
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,36 +18,36 @@ use memring_engine::store::{DiskConfig, DiskRead, DiskTier, LoadOutcome};
 use parking_lot::{Condvar, Mutex};
 
 use self::file::ValueFile;
-use self::queue::Queue;
+use self::queue::ReadQueue;
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::threads;
 
 /// How often late reads are looked for.
-const WATCH_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How often the log tells of a slow disk at most.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Where a thread finds what it wanted.
 #[derive(Default)]
-struct Inbox {
-    found: Mutex<Vec<(DiskRead, LoadOutcome)>>,
-    call: OnceLock<Call>,
+struct ReadInbox {
+    completed: Mutex<Vec<(DiskRead, LoadOutcome)>>,
+    wake: OnceLock<WakeFn>,
 }
 
 /// Has a thread look into its inbox.
-type Call = Box<dyn Fn() + Send + Sync>;
+type WakeFn = Box<dyn Fn() + Send + Sync>;
 
 struct Disk {
     tier: Arc<DiskTier>,
     file: Arc<dyn DiskFile>,
     /// None once the file is closed.
     writer: Mutex<Option<DiskWriter>>,
-    queue: Mutex<Queue<DiskRead>>,
+    queue: Mutex<ReadQueue<DiskRead>>,
     has_reads: Condvar,
-    inboxes: Arc<[Inbox]>,
-    is_ending: AtomicBool,
+    inboxes: Arc<[ReadInbox]>,
+    is_stopping: AtomicBool,
     /// See [`disk::Found::stays_closed`].
     stays_closed: AtomicBool,
     /// See [`disk::Found::snapshot`].
@@ -57,7 +57,7 @@ struct Disk {
 /// See the top of the file.
 pub(crate) struct ValueDisks {
     disks: Vec<Arc<Disk>>,
-    inboxes: Arc<[Inbox]>,
+    inboxes: Arc<[ReadInbox]>,
     clock: Clock,
 }
 
@@ -67,11 +67,11 @@ impl ValueDisks {
         if config.disks.is_empty() {
             return Ok(None);
         }
-        memring_engine::passing::share_among_threads();
+        memring_engine::buffer_pool::share_among_threads();
         let configs: Vec<_> =
             config.disks.iter().map(|disk| DiskConfig::new(disk.bytes, config.disk_value_bytes_min)).collect();
         // The last one is the control thread's.
-        let inboxes = (0..=shared.settings().workers).map(|_| Inbox::default()).collect();
+        let inboxes = (0..=shared.settings().workers).map(|_| ReadInbox::default()).collect();
         let mut all = Self { disks: Vec::new(), inboxes, clock };
         for (number, tier) in shared.use_disks(&configs).into_iter().enumerate() {
             let file =
@@ -93,30 +93,30 @@ impl ValueDisks {
             writer: Mutex::new(Some(DiskWriter::new(Arc::clone(shared), Arc::clone(&tier), Arc::clone(&file)))),
             tier,
             file,
-            queue: Mutex::new(Queue::new()),
+            queue: Mutex::new(ReadQueue::new()),
             has_reads: Condvar::new(),
             inboxes: Arc::clone(&self.inboxes),
-            is_ending: AtomicBool::new(false),
+            is_stopping: AtomicBool::new(false),
             stays_closed: AtomicBool::new(false),
             snapshot: AtomicU64::new(0),
         });
         self.disks.push(Arc::clone(&disk));
         for reader in 0..readers {
             let disk = Arc::clone(&disk);
-            threads::spawn(format!("disk-{}-read-{reader}", self.disks.len() - 1), move || disk.keep_reading())?;
+            threads::spawn(format!("disk-{}-read-{reader}", self.disks.len() - 1), move || disk.run_reader())?;
         }
         Ok(())
     }
 
     /// Tells how to call a thread that something was read for: a worker by its number, or the control thread behind them.
-    pub(crate) fn connect(&self, thread: usize, call: Call) {
-        assert!(self.inboxes[thread].call.set(call).is_ok(), "a thread starts once");
+    pub(crate) fn register(&self, thread: usize, wake: WakeFn) {
+        assert!(self.inboxes[thread].wake.set(wake).is_ok(), "a thread starts once");
     }
 
     /// Has something read for a thread.
     pub(crate) fn read(&self, thread: usize, read: DiskRead) {
         let disk = &self.disks[read.disk()];
-        if disk.queue.lock().want(self.clock.mono(), read, thread) {
+        if disk.queue.lock().push(self.clock.mono(), read, thread) {
             disk.has_reads.notify_one();
         } else {
             disk.deliver_late(read, &[thread]);
@@ -124,13 +124,13 @@ impl ValueDisks {
     }
 
     /// For ever answers the reads that have taken too long, and tells of slow disks: their own threads may hang.
-    pub(crate) async fn watch(&self) {
+    pub(crate) async fn expire_reads(&self) {
         let mut warned = vec![(0, Mono(0)); self.disks.len()];
         loop {
-            tokio::time::sleep(WATCH_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let now = self.clock.mono();
             for (disk, (before, next_at)) in self.disks.iter().zip(&mut warned) {
-                let late = disk.queue.lock().give_up(now);
+                let late = disk.queue.lock().expire(now);
                 late.iter().for_each(|(read, threads)| disk.deliver_late(*read, threads));
                 let missed = disk.tier.missed_for_slowness();
                 if missed > *before && now >= *next_at {
@@ -146,8 +146,8 @@ impl ValueDisks {
     }
 
     /// What was read for a thread since the last call.
-    pub(crate) fn take(&self, thread: usize) -> Vec<(DiskRead, LoadOutcome)> {
-        std::mem::take(&mut *self.inboxes[thread].found.lock())
+    pub(crate) fn take_completed(&self, thread: usize) -> Vec<(DiskRead, LoadOutcome)> {
+        std::mem::take(&mut *self.inboxes[thread].completed.lock())
     }
 }
 
@@ -156,24 +156,24 @@ impl Drop for ValueDisks {
     fn drop(&mut self) {
         for disk in &self.disks {
             let _queue = disk.queue.lock();
-            disk.is_ending.store(true, Ordering::Relaxed);
+            disk.is_stopping.store(true, Ordering::Relaxed);
             disk.has_reads.notify_all();
         }
     }
 }
 
 impl Disk {
-    fn keep_reading(&self) {
+    fn run_reader(&self) {
         while let Some(read) = self.next_read() {
             let loaded = disk::read(&self.tier, &*self.file, read);
-            let threads = self.queue.lock().end(read);
+            let threads = self.queue.lock().complete(read);
             self.deliver(read, &loaded, &threads);
         }
     }
 
     fn next_read(&self) -> Option<DiskRead> {
         let mut queue = self.queue.lock();
-        while !self.is_ending.load(Ordering::Relaxed) {
+        while !self.is_stopping.load(Ordering::Relaxed) {
             if let Some(read) = queue.next_read() {
                 return Some(read);
             }
@@ -189,8 +189,8 @@ impl Disk {
 
     fn deliver(&self, read: DiskRead, loaded: &LoadOutcome, threads: &[usize]) {
         for inbox in threads.iter().map(|thread| &self.inboxes[*thread]) {
-            inbox.found.lock().push((read, loaded.clone()));
-            inbox.call.get().inspect(|call| call());
+            inbox.completed.lock().push((read, loaded.clone()));
+            inbox.wake.get().inspect(|wake| wake());
         }
     }
 }

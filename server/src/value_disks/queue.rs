@@ -11,28 +11,28 @@ use memring_engine::now::Mono;
 const READ_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// While a read has not begun for this long, new ones are refused: on a slow disk all would wait as long as they may.
-const BEHIND: Duration = Duration::from_millis(100);
+const QUEUE_DELAY_MAX: Duration = Duration::from_millis(100);
 
 /// See the top of the file.
-pub(super) struct Queue<R> {
+pub(super) struct ReadQueue<R> {
     /// Since when each read is wanted, and by which threads.
     pending: BTreeMap<R, (Mono, Vec<usize>)>,
     /// Those that have not begun, given up or not.
-    line: VecDeque<(Mono, R)>,
+    unstarted: VecDeque<(Mono, R)>,
 }
 
-impl<R: Ord + Copy> Queue<R> {
+impl<R: Ord + Copy> ReadQueue<R> {
     pub(super) fn new() -> Self {
-        Self { pending: BTreeMap::new(), line: VecDeque::new() }
+        Self { pending: BTreeMap::new(), unstarted: VecDeque::new() }
     }
 
     /// False if the disk is behind.
-    pub(super) fn want(&mut self, now: Mono, read: R, thread: usize) -> bool {
-        if self.line.front().is_some_and(|(since, _)| now.since(*since) > BEHIND) {
+    pub(super) fn push(&mut self, now: Mono, read: R, thread: usize) -> bool {
+        if self.unstarted.front().is_some_and(|(since, _)| now.since(*since) > QUEUE_DELAY_MAX) {
             return false;
         }
         let (_, threads) = self.pending.entry(read).or_insert_with(|| {
-            self.line.push_back((now, read));
+            self.unstarted.push_back((now, read));
             (now, Vec::new())
         });
         threads.push(thread);
@@ -40,16 +40,18 @@ impl<R: Ord + Copy> Queue<R> {
     }
 
     pub(super) fn next_read(&mut self) -> Option<R> {
-        std::iter::from_fn(|| self.line.pop_front()).map(|(_, read)| read).find(|read| self.pending.contains_key(read))
+        std::iter::from_fn(|| self.unstarted.pop_front())
+            .map(|(_, read)| read)
+            .find(|read| self.pending.contains_key(read))
     }
 
     /// A read is done: who still wants it.
-    pub(super) fn end(&mut self, read: R) -> Vec<usize> {
+    pub(super) fn complete(&mut self, read: R) -> Vec<usize> {
         self.pending.remove(&read).map(|(_, threads)| threads).unwrap_or_default()
     }
 
     /// Gives up the reads that are late, and says who wanted each.
-    pub(super) fn give_up(&mut self, now: Mono) -> Vec<(R, Vec<usize>)> {
+    pub(super) fn expire(&mut self, now: Mono) -> Vec<(R, Vec<usize>)> {
         let late = self.pending.extract_if(.., |_, (since, _)| now.since(*since) > READ_TIMEOUT);
         late.map(|(read, (_, threads))| (read, threads)).collect()
     }
@@ -61,23 +63,23 @@ mod tests {
 
     #[test]
     fn a_value_is_read_once_for_all_threads() {
-        let mut queue = Queue::new();
-        assert!(queue.want(Mono(0), 'a', 0) && queue.want(Mono(0), 'a', 1));
+        let mut queue = ReadQueue::new();
+        assert!(queue.push(Mono(0), 'a', 0) && queue.push(Mono(0), 'a', 1));
         assert_eq!(queue.next_read(), Some('a'));
-        assert!(queue.want(Mono(1), 'a', 2));
-        assert_eq!((queue.next_read(), queue.end('a')), (None, vec![0, 1, 2]));
+        assert!(queue.push(Mono(1), 'a', 2));
+        assert_eq!((queue.next_read(), queue.complete('a')), (None, vec![0, 1, 2]));
     }
 
     #[test]
     fn nobody_waits_for_a_disk_that_hangs_until_it_reads_again() {
-        let (mut queue, at) = (Queue::new(), |ms: u64| Mono(ms * 1000));
-        assert!(queue.want(at(0), 'a', 0) && queue.want(at(0), 'b', 1));
+        let (mut queue, at) = (ReadQueue::new(), |ms: u64| Mono(ms * 1000));
+        assert!(queue.push(at(0), 'a', 0) && queue.push(at(0), 'b', 1));
         assert_eq!(queue.next_read(), Some('a'));
-        assert!(!queue.want(at(101), 'c', 0));
-        assert_eq!(queue.give_up(at(500)), []);
-        assert_eq!(queue.give_up(at(501)), [('a', vec![0]), ('b', vec![1])]);
-        assert!(!queue.want(at(60_000), 'c', 0));
-        assert_eq!((queue.end('a'), queue.next_read()), (vec![], None));
-        assert!(queue.want(at(60_001), 'c', 0));
+        assert!(!queue.push(at(101), 'c', 0));
+        assert_eq!(queue.expire(at(500)), []);
+        assert_eq!(queue.expire(at(501)), [('a', vec![0]), ('b', vec![1])]);
+        assert!(!queue.push(at(60_000), 'c', 0));
+        assert_eq!((queue.complete('a'), queue.next_read()), (vec![], None));
+        assert!(queue.push(at(60_001), 'c', 0));
     }
 }

@@ -51,7 +51,7 @@ pub(super) fn put_event(event: &Event, line: &mut BytesMut) {
             };
             put(line, format_args!("status={status} clsid={class} cfd={connection} size={size}\n"));
         }
-        Event::Stored { connection, key, status, word, ttl_s, class, size } => {
+        Event::Stored { connection, key, status, verb: word, ttl_s, class, size } => {
             put_key("item_store", key, line);
             let (status, word) = (status_name(*status), word_name(*word));
             put(line, format_args!("status={status} cmd={word} ttl={ttl_s} clsid={class} "));

@@ -46,11 +46,11 @@ pub(crate) enum CloseReason {
 pub(crate) struct Watchers {
     shared: Arc<Shared>,
     clock: Clock,
-    table: Mutex<Table>,
+    table: Mutex<WatcherTable>,
 }
 
 #[derive(Default)]
-struct Table {
+struct WatcherTable {
     /// The number of the last line, or of the last watcher that came.
     gid: u64,
     registrations: Vec<Registration>,
@@ -66,7 +66,7 @@ struct Registration {
     /// Called when there are lines.
     waker: Waker,
     /// Its client has ended its side: it listens, or is gone.
-    is_silent: bool,
+    is_half_closed: bool,
 }
 
 impl Watchers {
@@ -75,17 +75,17 @@ impl Watchers {
     }
 
     /// Adds a watcher, with its `OK` in its buffer; `None` if there are too many. One that may be gone makes way.
-    pub(crate) fn enter(self: &Arc<Self>, kinds: WatchKinds, waker: Waker) -> Option<Watching> {
+    pub(crate) fn register(self: &Arc<Self>, kinds: WatchKinds, waker: Waker) -> Option<WatchHandle> {
         let mut table = self.table.lock();
         if table.registrations.len() >= WATCHERS_MAX {
-            let silent = table.registrations.iter().position(|watcher| watcher.is_silent)?;
-            table.registrations.remove(silent);
+            let half_closed = table.registrations.iter().position(|watcher| watcher.is_half_closed)?;
+            table.registrations.remove(half_closed);
         }
         table.gid += 1;
         let (gid, buffer) = (table.gid, BytesMut::from("OK\r\n"));
-        table.registrations.push(Registration { gid, kinds, buffer, skipped: 0, waker, is_silent: false });
+        table.registrations.push(Registration { gid, kinds, buffer, skipped: 0, waker, is_half_closed: false });
         self.set_watched(&table);
-        Some(Watching { watchers: Arc::clone(self), gid })
+        Some(WatchHandle { watchers: Arc::clone(self), gid })
     }
 
     /// A client has come.
@@ -117,7 +117,7 @@ impl Watchers {
 
     fn put_line(&self, kind: WatchKinds, put: impl FnOnce(&mut BytesMut)) {
         let mut table = self.table.lock();
-        let Table { gid, registrations, line } = &mut *table;
+        let WatcherTable { gid, registrations, line } = &mut *table;
         if !registrations.iter().any(|watcher| watcher.kinds.has(kind)) {
             return;
         }
@@ -131,7 +131,7 @@ impl Watchers {
     }
 
     /// Called with the table locked, so that of two changes the later one holds.
-    fn set_watched(&self, table: &Table) {
+    fn set_watched(&self, table: &WatcherTable) {
         let kinds = table.registrations.iter().fold(WatchKinds::NONE, |kinds, watcher| kinds.with(watcher.kinds));
         self.shared.set_watched(kinds);
     }
@@ -153,12 +153,12 @@ impl Registration {
 }
 
 /// A watcher's place; given up when dropped.
-pub(crate) struct Watching {
+pub(crate) struct WatchHandle {
     watchers: Arc<Watchers>,
     gid: u64,
 }
 
-impl Watching {
+impl WatchHandle {
     /// Moves the next lines to `out`, up to 16 KiB, once it is empty.
     pub(crate) fn take(&self, out: &mut BytesMut) {
         if !out.is_empty() {
@@ -172,13 +172,13 @@ impl Watching {
     }
 
     /// Notes that the client has ended its side.
-    pub(crate) fn fall_silent(&self) {
+    pub(crate) fn mark_half_closed(&self) {
         let mut table = self.watchers.table.lock();
         table
             .registrations
             .iter_mut()
             .filter(|watcher| watcher.gid == self.gid)
-            .for_each(|watcher| watcher.is_silent = true);
+            .for_each(|watcher| watcher.is_half_closed = true);
     }
 
     /// Whether another has taken its place.
@@ -187,7 +187,7 @@ impl Watching {
     }
 }
 
-impl Drop for Watching {
+impl Drop for WatchHandle {
     fn drop(&mut self) {
         let mut table = self.watchers.table.lock();
         table.registrations.retain(|watcher| watcher.gid != self.gid);

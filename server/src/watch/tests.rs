@@ -10,7 +10,7 @@ use memring_engine::store::MissReason;
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::WatchKinds;
 
-use super::{WATCH_BUFFER_BYTES_MAX, WATCHERS_MAX, Watchers, Watching};
+use super::{WATCH_BUFFER_BYTES_MAX, WATCHERS_MAX, WatchHandle, Watchers};
 use crate::clock::Clock;
 use crate::config::{BoundAddresses, Config};
 
@@ -34,7 +34,7 @@ fn lookup(key: &[u8]) -> Event {
 }
 
 /// All that a watcher has waiting.
-fn drain(watching: &Watching) -> String {
+fn drain(watching: &WatchHandle) -> String {
     let mut all = String::new();
     loop {
         let mut out = BytesMut::new();
@@ -50,9 +50,9 @@ fn drain(watching: &Watching) -> String {
 fn only_watched_events_are_created_and_each_watcher_gets_its_kinds() {
     let (shared, watchers) = watchers();
     assert_eq!(shared.watched(), WatchKinds::NONE);
-    let fetchers = watchers.enter(WatchKinds::FETCHERS, Waker::noop().clone()).expect("room");
+    let fetchers = watchers.register(WatchKinds::FETCHERS, Waker::noop().clone()).expect("room");
     let evictions =
-        watchers.enter(WatchKinds::EVICTIONS.with(WatchKinds::DELETIONS), Waker::noop().clone()).expect("room");
+        watchers.register(WatchKinds::EVICTIONS.with(WatchKinds::DELETIONS), Waker::noop().clone()).expect("room");
     let all = WatchKinds::FETCHERS.with(WatchKinds::EVICTIONS).with(WatchKinds::DELETIONS);
     assert_eq!(shared.watched(), all);
     watchers.publish(&lookup(b"a b"));
@@ -78,7 +78,7 @@ fn only_watched_events_are_created_and_each_watcher_gets_its_kinds() {
 fn a_watcher_that_does_not_read_costs_its_buffer_and_learns_what_it_missed() {
     const EVENTS: usize = 10_000;
     let (_shared, watchers) = watchers();
-    let watching = watchers.enter(WatchKinds::FETCHERS, Waker::noop().clone()).expect("room");
+    let watching = watchers.register(WatchKinds::FETCHERS, Waker::noop().clone()).expect("room");
     for _ in 0..EVENTS {
         watchers.publish(&lookup(&[b'k'; 250]));
     }
@@ -95,12 +95,12 @@ fn a_watcher_that_does_not_read_costs_its_buffer_and_learns_what_it_missed() {
 fn the_number_of_watchers_is_limited() {
     let (_shared, watchers) = watchers();
     let mut handles: Vec<_> =
-        (0..WATCHERS_MAX).map(|_| watchers.enter(WatchKinds::NONE, Waker::noop().clone()).expect("room")).collect();
-    assert!(watchers.enter(WatchKinds::NONE, Waker::noop().clone()).is_none());
+        (0..WATCHERS_MAX).map(|_| watchers.register(WatchKinds::NONE, Waker::noop().clone()).expect("room")).collect();
+    assert!(watchers.register(WatchKinds::NONE, Waker::noop().clone()).is_none());
     handles.pop();
-    handles.push(watchers.enter(WatchKinds::NONE, Waker::noop().clone()).expect("room"));
-    handles[7].fall_silent();
-    let newest = watchers.enter(WatchKinds::NONE, Waker::noop().clone()).expect("room: one may be gone");
-    assert!(watchers.enter(WatchKinds::NONE, Waker::noop().clone()).is_none());
+    handles.push(watchers.register(WatchKinds::NONE, Waker::noop().clone()).expect("room"));
+    handles[7].mark_half_closed();
+    let newest = watchers.register(WatchKinds::NONE, Waker::noop().clone()).expect("room: one may be gone");
+    assert!(watchers.register(WatchKinds::NONE, Waker::noop().clone()).is_none());
     assert!(handles[7].is_over() && !handles[8].is_over() && !newest.is_over());
 }

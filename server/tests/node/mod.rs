@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use memring_server::config::{Config, Io};
+use memring_server::config::{Config, IoBackend};
 
 /// Longer than any answer takes on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,10 +30,10 @@ pub(crate) struct OneNode {
 }
 
 /// How all nodes wait in this run of the tests, if `MEMRING_IO` says so.
-fn forced_io() -> Option<Io> {
+fn forced_io() -> Option<IoBackend> {
     match std::env::var_os("MEMRING_IO")?.to_str()? {
-        "epoll" => Some(Io::Epoll),
-        "uring" => Some(Io::Uring),
+        "epoll" => Some(IoBackend::Epoll),
+        "uring" => Some(IoBackend::Uring),
         _ => None,
     }
 }

@@ -74,38 +74,38 @@ fn arguments() -> Result<Arguments, String> {
         memory: Memory::Full,
         logs,
     };
-    let mut found = Arguments { options, scenarios: Vec::new(), inside: None };
-    while let Some(word) = words.next() {
-        let mut value = || words.next().ok_or_else(|| format!("{word} needs a value"));
-        let number = |text: String| text.parse::<u64>().map_err(|_| format!("{word}: {text} is no number"));
-        match word.as_str() {
-            "--binary" => found.options.binary = value()?,
+    let mut parsed = Arguments { options, scenarios: Vec::new(), inside: None };
+    while let Some(arg) = words.next() {
+        let mut value = || words.next().ok_or_else(|| format!("{arg} needs a value"));
+        let number = |text: String| text.parse::<u64>().map_err(|_| format!("{arg}: {text} is no number"));
+        match arg.as_str() {
+            "--binary" => parsed.options.binary = value()?,
             // Earlier releases do not keep the promises about evicted keys.
-            "--older" => (found.options.older, found.options.memory) = (Some((value()?, 1)), Memory::Free),
-            "--free-memory" => found.options.memory = Memory::Free,
-            "--mixed" => match &mut found.options.older {
+            "--older" => (parsed.options.older, parsed.options.memory) = (Some((value()?, 1)), Memory::Free),
+            "--free-memory" => parsed.options.memory = Memory::Free,
+            "--mixed" => match &mut parsed.options.older {
                 Some((_, count)) => *count = number(value()?)? as usize,
                 None => return Err("--mixed needs --older PATH before it".to_owned()),
             },
-            "--logs" => found.options.logs = PathBuf::from(value()?),
-            "--seed" => found.options.seed = number(value()?)?,
-            "--writes" => found.options.writes = number(value()?)?,
-            "--seconds" => found.options.fault = Duration::from_secs(number(value()?)?),
-            "--inside" => found.inside = Some(number(value()?)? as u32),
-            scenario if SCENARIOS.iter().any(|(name, _)| *name == scenario) => found.scenarios.push(word),
+            "--logs" => parsed.options.logs = PathBuf::from(value()?),
+            "--seed" => parsed.options.seed = number(value()?)?,
+            "--writes" => parsed.options.writes = number(value()?)?,
+            "--seconds" => parsed.options.fault = Duration::from_secs(number(value()?)?),
+            "--inside" => parsed.inside = Some(number(value()?)? as u32),
+            scenario if SCENARIOS.iter().any(|(name, _)| *name == scenario) => parsed.scenarios.push(arg),
             _ => {
                 let known = "calm, weak, own, kills, restarts, replace, copies, disks, tls, minority, partitions, relay or upgrade";
-                return Err(format!("{word} is no story: {known}"));
+                return Err(format!("{arg} is no story: {known}"));
             }
         }
     }
-    if found.options.binary.is_empty() {
+    if parsed.options.binary.is_empty() {
         return Err("--binary PATH names the program memring".to_owned());
     }
-    if found.scenarios.is_empty() {
-        found.scenarios = SCENARIOS[BY_DEFAULT].iter().map(|(name, _)| (*name).to_owned()).collect();
+    if parsed.scenarios.is_empty() {
+        parsed.scenarios = SCENARIOS[BY_DEFAULT].iter().map(|(name, _)| (*name).to_owned()).collect();
     }
-    Ok(found)
+    Ok(parsed)
 }
 
 /// How many stories went wrong.
@@ -157,15 +157,15 @@ fn run_scenario(scenario: &str, options: &Options, namespaces: Option<&NetNamesp
 
 /// In a copy of this program: all its threads, and what it starts, are in the hub.
 fn run_in_namespaces(scenario: &str, options: &Options) -> Result<(), String> {
-    let namespaces = Owned::make().map_err(|why| format!("needs root, iproute2 and nftables ({why})"))?;
-    let own = std::env::current_exe().map_err(|error| error.to_string())?;
+    let namespaces = Owned::create().map_err(|why| format!("needs root, iproute2 and nftables ({why})"))?;
+    let current_exe = std::env::current_exe().map_err(|error| error.to_string())?;
     // Caught so that an interrupted run still removes its namespaces; the copy is interrupted by itself.
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
     let _entered = runtime.enter();
     let _interrupt = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::interrupt());
     let mut command = namespaces.in_hub();
-    command.arg(own).args(["--binary", &options.binary, "--inside", &std::process::id().to_string(), scenario]);
+    command.arg(current_exe).args(["--binary", &options.binary, "--inside", &std::process::id().to_string(), scenario]);
     command.args(["--logs", &options.logs.to_string_lossy(), "--seed", &options.seed.to_string()]);
     command.args(["--seconds", &options.fault.as_secs().to_string()]);
     if options.memory == Memory::Free {

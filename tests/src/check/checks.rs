@@ -20,7 +20,7 @@ pub enum Action {
 
 /// What came of it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Outcome {
+pub enum RegisterOutcome {
     /// Not known: no answer, or one that says so.
     InDoubt,
     /// Done.
@@ -32,7 +32,7 @@ pub enum Outcome {
 }
 
 /// One operation of one client.
-pub type Operation = super::Operation<Action, Outcome>;
+pub type Operation = super::Operation<Action, RegisterOutcome>;
 
 /// A promise broken.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -53,21 +53,21 @@ struct WriteSeen {
 }
 
 fn check_register(history: &[Operation], key: usize) -> Vec<Violation> {
-    let of_key = || history.iter().filter(|operation| operation.key == key);
-    let writes: Vec<WriteSeen> = of_key()
+    let key_ops = || history.iter().filter(|operation| operation.key == key);
+    let writes: Vec<WriteSeen> = key_ops()
         .filter_map(|operation| {
             let (number, value) = match operation.action {
                 Action::Write(number) => (number, Some(number)),
                 Action::Delete(number) => (number, None),
                 _ => return None,
             };
-            let acknowledged_us = (operation.outcome == Outcome::Acknowledged).then_some(operation.ended_us);
+            let acknowledged_us = (operation.outcome == RegisterOutcome::Acknowledged).then_some(operation.ended_us);
             Some(WriteSeen { number, value, begun_us: operation.begun_us, acknowledged_us })
         })
         .collect();
     let mut violations = Vec::new();
-    for read in of_key() {
-        let Outcome::Saw(seen) = read.outcome else { continue };
+    for read in key_ops() {
+        let RegisterOutcome::Saw(seen) = read.outcome else { continue };
         let before = |write: &&WriteSeen| write.acknowledged_us.is_some_and(|at| at < read.begun_us);
         let newest = writes.iter().filter(before).max_by_key(|write| write.number);
         let (newest, newest_begun_us) = newest.map_or((0, 0), |write| (write.number, write.begun_us));
@@ -96,14 +96,14 @@ pub fn check_monotonic(history: &[Operation], registers: usize) -> Vec<Violation
             history.iter().any(|operation| {
                 operation.key == key
                     && operation.action == Action::Write(number)
-                    && operation.outcome == Outcome::InDoubt
+                    && operation.outcome == RegisterOutcome::InDoubt
             })
         };
         let mut reads: Vec<(u64, u64, u64)> = history
             .iter()
             .filter(|operation| operation.key == key)
             .filter_map(|operation| match operation.outcome {
-                Outcome::Saw(Some(number)) if !doubtful(number) => {
+                RegisterOutcome::Saw(Some(number)) if !doubtful(number) => {
                     Some((operation.begun_us, operation.ended_us, number))
                 }
                 _ => None,
@@ -125,7 +125,8 @@ pub fn check_counter(history: &[Operation], key: usize, finally: u64) -> Vec<Vio
     let increments =
         || history.iter().filter(|operation| operation.key == key && operation.action == Action::Increment);
     let tried = increments().count() as u64;
-    let acknowledged = increments().filter(|operation| operation.outcome == Outcome::Acknowledged).count() as u64;
+    let acknowledged =
+        increments().filter(|operation| operation.outcome == RegisterOutcome::Acknowledged).count() as u64;
     if (acknowledged..=tried).contains(&finally) {
         Vec::new()
     } else {
@@ -138,16 +139,16 @@ pub fn check_counter(history: &[Operation], key: usize, finally: u64) -> Vec<Vio
 mod tests {
     use super::*;
 
-    fn operation(action: Action, begun_us: u64, ended_us: u64, outcome: Outcome) -> Operation {
+    fn operation(action: Action, begun_us: u64, ended_us: u64, outcome: RegisterOutcome) -> Operation {
         Operation { key: 0, action, node: 0, begun_us, ended_us, outcome }
     }
 
     fn acknowledged(number: u64, begun_us: u64, ended_us: u64) -> Operation {
-        operation(Action::Write(number), begun_us, ended_us, Outcome::Acknowledged)
+        operation(Action::Write(number), begun_us, ended_us, RegisterOutcome::Acknowledged)
     }
 
     fn saw(value: Option<u64>, begun_us: u64, ended_us: u64) -> Operation {
-        operation(Action::Read, begun_us, ended_us, Outcome::Saw(value))
+        operation(Action::Read, begun_us, ended_us, RegisterOutcome::Saw(value))
     }
 
     #[test]
@@ -163,10 +164,10 @@ mod tests {
 
     #[test]
     fn what_was_deleted_must_stay_so_and_what_is_in_doubt_may_be_seen() {
-        let deleted = operation(Action::Delete(2), 20, 30, Outcome::Acknowledged);
+        let deleted = operation(Action::Delete(2), 20, 30, RegisterOutcome::Acknowledged);
         let history = vec![acknowledged(1, 0, 10), deleted, saw(Some(1), 40, 50)];
         assert_eq!(check_registers(&history, 1).len(), 1);
-        let doubtful = operation(Action::Write(2), 20, u64::MAX, Outcome::InDoubt);
+        let doubtful = operation(Action::Write(2), 20, u64::MAX, RegisterOutcome::InDoubt);
         let history = vec![acknowledged(1, 0, 10), doubtful, saw(Some(2), 40, 50), saw(Some(1), 60, 70)];
         assert_eq!(check_registers(&history, 1), []);
         assert_eq!(check_monotonic(&history, 1), []);
@@ -174,9 +175,9 @@ mod tests {
 
     #[test]
     fn what_was_given_up_before_the_newest_write_began_must_not_come_back() {
-        let doubtful = operation(Action::Write(1), 0, u64::MAX, Outcome::InDoubt);
+        let doubtful = operation(Action::Write(1), 0, u64::MAX, RegisterOutcome::InDoubt);
         for (begun_us, bad) in [(SETTLED_US - 1, false), (SETTLED_US, true)] {
-            let deleted = operation(Action::Delete(2), begun_us, begun_us + 5, Outcome::Acknowledged);
+            let deleted = operation(Action::Delete(2), begun_us, begun_us + 5, RegisterOutcome::Acknowledged);
             let history = vec![doubtful.clone(), deleted, saw(Some(1), begun_us + 10, begun_us + 20)];
             assert_eq!(!check_registers(&history, 1).is_empty(), bad, "a delete at {begun_us} us");
         }
@@ -192,8 +193,8 @@ mod tests {
     #[test]
     fn a_counter_that_lost_or_invented_increments_is_caught() {
         let history = vec![
-            operation(Action::Increment, 0, 10, Outcome::Acknowledged),
-            operation(Action::Increment, 0, u64::MAX, Outcome::InDoubt),
+            operation(Action::Increment, 0, 10, RegisterOutcome::Acknowledged),
+            operation(Action::Increment, 0, u64::MAX, RegisterOutcome::InDoubt),
         ];
         assert_eq!([0, 1, 2, 3].map(|finally| check_counter(&history, 0, finally).len()), [1, 0, 0, 1]);
     }

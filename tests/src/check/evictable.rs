@@ -89,10 +89,10 @@ pub fn judge_in<T: OnEvictableKey>(memory: Memory, operations: &[T]) -> Verdict<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::key_order::{Action, Operation, Outcome, Saw, check_keys, flags_of};
+    use crate::check::key_order::{Action, KeyOutcome, Operation, Saw, check_keys, flags_of};
 
-    fn is_explained(memory: Memory, steps: &[(Action, Outcome)]) -> bool {
-        let operation = |(begun_us, (action, outcome)): (u64, &(Action, Outcome))| Operation {
+    fn is_explained(memory: Memory, steps: &[(Action, KeyOutcome)]) -> bool {
+        let operation = |(begun_us, (action, outcome)): (u64, &(Action, KeyOutcome))| Operation {
             key: 0,
             action: *action,
             node: 0,
@@ -105,13 +105,13 @@ mod tests {
 
     #[test]
     fn a_value_may_be_missed_but_never_returns_after_a_newer_write_or_a_write_that_did_not_find_it() {
-        let set = |number| (Action::Set(number), Outcome::Done(None));
+        let set = |number| (Action::Set(number), KeyOutcome::Done(None));
         let saw = Saw { value: "1".to_owned(), flags: flags_of(1), token: 1, expires: false };
-        let (hit, miss) = ((Action::Read, Outcome::Saw(saw)), (Action::Read, Outcome::Missing));
+        let (hit, miss) = ((Action::Read, KeyOutcome::Saw(saw)), (Action::Read, KeyOutcome::Missing));
         let missed_once = [set(1), miss.clone(), hit.clone()];
         assert!(is_explained(Memory::Full, &missed_once) && !is_explained(Memory::Free, &missed_once));
-        assert!(is_explained(Memory::Full, &[set(1), (Action::Touch, Outcome::Missing), miss]));
-        assert!(!is_explained(Memory::Full, &[set(1), (Action::Touch, Outcome::Missing), hit.clone()]));
+        assert!(is_explained(Memory::Full, &[set(1), (Action::Touch, KeyOutcome::Missing), miss]));
+        assert!(!is_explained(Memory::Full, &[set(1), (Action::Touch, KeyOutcome::Missing), hit.clone()]));
         assert!(!is_explained(Memory::Full, &[set(1), set(2), hit]));
     }
 }

@@ -6,7 +6,7 @@ use super::checks::Violation;
 
 /// What a client has asked.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub enum FlushAction {
     /// A set.
     Set,
     /// An append.
@@ -21,7 +21,7 @@ pub enum Kind {
 #[derive(Clone, Debug)]
 pub struct Operation {
     /// What it asked.
-    pub kind: Kind,
+    pub action: FlushAction,
     /// The key, or the prefix of a flush.
     pub key: String,
     /// When it was sent.
@@ -52,10 +52,11 @@ pub struct Checked {
 /// Checks each successful read of the history. The cluster must not evict these keys.
 pub fn check_flushes(history: &[Operation]) -> Checked {
     let mut checked = Checked::default();
-    let of_kind = |kind: Kind| history.iter().filter(|operation| operation.kind == kind).collect::<Vec<_>>();
-    let (all_flushes, all_sets) = (of_kind(Kind::Flush), of_kind(Kind::Set));
+    let of_kind =
+        |action: FlushAction| history.iter().filter(|operation| operation.action == action).collect::<Vec<_>>();
+    let (all_flushes, all_sets) = (of_kind(FlushAction::Flush), of_kind(FlushAction::Set));
     for read in history {
-        let (Kind::Read(parts), Some(answered)) = (&read.kind, read.succeeded) else { continue };
+        let (FlushAction::Read(parts), Some(answered)) = (&read.action, read.succeeded) else { continue };
         let flushes = || all_flushes.iter().filter(|flush| read.key.starts_with(&flush.key));
         let steps: Vec<&Operation> = parts.iter().map(|part| &history[*part]).chain([read]).collect();
         for pair in steps.windows(2) {
@@ -80,18 +81,19 @@ mod tests {
     use super::*;
 
     /// The number of violations if these operations succeed one after the other.
-    fn violations(operations: &[(Kind, &str)]) -> usize {
-        let operation = |(began, (kind, key)): (u64, &(Kind, &str))| {
-            let (kind, key) = (kind.clone(), (*key).to_owned());
-            Operation { kind, key, began, succeeded: Some(began + 1), covers_until: began + 1 }
+    fn violations(operations: &[(FlushAction, &str)]) -> usize {
+        let operation = |(began, (action, key)): (u64, &(FlushAction, &str))| {
+            let (action, key) = (action.clone(), (*key).to_owned());
+            Operation { action, key, began, succeeded: Some(began + 1), covers_until: began + 1 }
         };
         check_flushes(&(0..).step_by(10).zip(operations).map(operation).collect::<Vec<_>>()).violations.len()
     }
 
     #[test]
     fn a_returned_value_and_a_lost_write_are_violations() {
-        let (set, append, flush) = (|| (Kind::Set, "a1"), (Kind::Append, "a1"), |prefix| (Kind::Flush, prefix));
-        let read = |parts: &[usize]| (Kind::Read(parts.to_vec()), "a1");
+        let (set, append, flush) =
+            (|| (FlushAction::Set, "a1"), (FlushAction::Append, "a1"), |prefix| (FlushAction::Flush, prefix));
+        let read = |parts: &[usize]| (FlushAction::Read(parts.to_vec()), "a1");
         assert_eq!(violations(&[set(), flush("b"), read(&[0]), flush("a"), read(&[]), set(), read(&[5])]), 0);
         assert_eq!(violations(&[set(), flush("a"), read(&[0])]), 1);
         assert_eq!(violations(&[set(), flush("a"), append, read(&[0, 2])]), 1);

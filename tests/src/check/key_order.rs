@@ -60,7 +60,7 @@ pub struct Saw {
 
 /// What came of it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Outcome {
+pub enum KeyOutcome {
     /// Not known: no answer, or one that says so.
     InDoubt,
     /// A reader's answer.
@@ -81,7 +81,7 @@ pub enum Outcome {
     Odd,
 }
 
-impl Outcome {
+impl KeyOutcome {
     /// The cas token that was told.
     pub fn token(&self) -> Option<u64> {
         match self {
@@ -93,7 +93,7 @@ impl Outcome {
 }
 
 /// One operation of one client.
-pub type Operation = super::Operation<Action, Outcome>;
+pub type Operation = super::Operation<Action, KeyOutcome>;
 
 /// An item.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -126,20 +126,20 @@ fn stored(number: u64) -> ModelItem {
 
 impl Action {
     /// The key afterwards, and what the client is told, but for tokens and what it sees.
-    fn apply(self, item: Option<&ModelItem>) -> (Option<ModelItem>, Outcome) {
-        let done = |after: ModelItem| (Some(after), Outcome::Done(None));
-        let as_it_was = |outcome: Outcome| (item.cloned(), outcome);
+    fn apply(self, item: Option<&ModelItem>) -> (Option<ModelItem>, KeyOutcome) {
+        let done = |after: ModelItem| (Some(after), KeyOutcome::Done(None));
+        let as_it_was = |outcome: KeyOutcome| (item.cloned(), outcome);
         let missing = match self {
-            Self::Replace(_) | Self::Append(_) | Self::Prepend(_) => Outcome::NotStored,
-            _ => Outcome::Missing,
+            Self::Replace(_) | Self::Append(_) | Self::Prepend(_) => KeyOutcome::NotStored,
+            _ => KeyOutcome::Missing,
         };
         match (self, item) {
             (Self::Set(number), _) | (Self::Add(number), None) => done(stored(number)),
             (_, None) => as_it_was(missing),
-            (Self::Add(_), Some(_)) => as_it_was(Outcome::NotStored),
+            (Self::Add(_), Some(_)) => as_it_was(KeyOutcome::NotStored),
             (Self::Replace(number), Some(_)) => done(stored(number)),
             (Self::Swap { to, token }, Some(item)) if item.token == Some(token) => done(stored(to)),
-            (Self::Swap { .. }, Some(_)) => as_it_was(Outcome::Exists),
+            (Self::Swap { .. }, Some(_)) => as_it_was(KeyOutcome::Exists),
             (Self::Append(number), Some(item)) => {
                 done(ModelItem { value: format!("{}{}", item.value, piece(number)), token: None, ..item.clone() })
             }
@@ -151,19 +151,19 @@ impl Action {
             (Self::Touch, Some(item)) => done(ModelItem { expires: true, ..item.clone() }),
             (Self::ReadAndTouch, Some(item)) => done(ModelItem { expires: true, ..item.clone() }),
             (Self::Read, Some(item)) => done(item.clone()),
-            (Self::Delete, Some(_)) => (None, Outcome::Done(None)),
+            (Self::Delete, Some(_)) => (None, KeyOutcome::Done(None)),
         }
     }
 }
 
 /// A number ends at the first space. The text never gets shorter: spaces fill it up.
-fn count(item: &ModelItem, step: impl Fn(u64) -> u64) -> (Option<ModelItem>, Outcome) {
+fn count(item: &ModelItem, step: impl Fn(u64) -> u64) -> (Option<ModelItem>, KeyOutcome) {
     let digits = item.value.split(' ').next().unwrap_or_default();
     let Ok(number) = digits.parse().map(step) else {
-        return (Some(item.clone()), Outcome::NotNumeric);
+        return (Some(item.clone()), KeyOutcome::NotNumeric);
     };
     let value = format!("{:<width$}", number, width = item.value.len());
-    (Some(ModelItem { value, token: None, ..item.clone() }), Outcome::Counted(number, None))
+    (Some(ModelItem { value, token: None, ..item.clone() }), KeyOutcome::Counted(number, None))
 }
 
 impl Linearizable for Operation {
@@ -178,20 +178,20 @@ impl Linearizable for Operation {
     }
 
     fn is_doubtful(&self) -> bool {
-        self.outcome == Outcome::InDoubt
+        self.outcome == KeyOutcome::InDoubt
     }
 
     fn changed_nothing(&self) -> bool {
         match self.outcome {
-            Outcome::Saw(_) => self.action == Action::Read,
-            Outcome::Missing | Outcome::NotStored | Outcome::Exists | Outcome::NotNumeric => true,
+            KeyOutcome::Saw(_) => self.action == Action::Read,
+            KeyOutcome::Missing | KeyOutcome::NotStored | KeyOutcome::Exists | KeyOutcome::NotNumeric => true,
             _ => false,
         }
     }
 
     fn retry(&self) -> Option<Self> {
         let repeated = matches!(self.action, Action::Set(_) | Action::Delete | Action::Touch | Action::ReadAndTouch);
-        repeated.then(|| Self { outcome: Outcome::InDoubt, ..self.clone() })
+        repeated.then(|| Self { outcome: KeyOutcome::InDoubt, ..self.clone() })
     }
 
     /// Nodes try again after each of three doubts.
@@ -202,12 +202,12 @@ impl Linearizable for Operation {
     fn effect(&self, item: &Self::State) -> Option<Self::State> {
         let (after, expected_outcome) = self.action.apply(item.as_ref());
         let explained = match (&self.outcome, &expected_outcome) {
-            (Outcome::InDoubt, _) => return Some(after),
+            (KeyOutcome::InDoubt, _) => return Some(after),
             // One that was tried again says so whatever it met the second time.
-            (Outcome::Done(_), Outcome::Missing) => return (self.action == Action::Delete).then_some(None),
-            (Outcome::Done(_), Outcome::Done(_)) => !matches!(self.action, Action::Read | Action::ReadAndTouch),
-            (Outcome::Counted(number, _), Outcome::Counted(expected, _)) => number == expected,
-            (Outcome::Saw(saw), Outcome::Done(_)) => after.as_ref().is_some_and(|item| self.shows(item, saw)),
+            (KeyOutcome::Done(_), KeyOutcome::Missing) => return (self.action == Action::Delete).then_some(None),
+            (KeyOutcome::Done(_), KeyOutcome::Done(_)) => !matches!(self.action, Action::Read | Action::ReadAndTouch),
+            (KeyOutcome::Counted(number, _), KeyOutcome::Counted(expected, _)) => number == expected,
+            (KeyOutcome::Saw(saw), KeyOutcome::Done(_)) => after.as_ref().is_some_and(|item| self.shows(item, saw)),
             (outcome, other) => outcome == other,
         };
         let token = self.outcome.token();
@@ -226,7 +226,7 @@ impl Operation {
 
 impl OnEvictableKey for Operation {
     fn is_read_miss(&self) -> bool {
-        self.action == Action::Read && self.outcome == Outcome::Missing
+        self.action == Action::Read && self.outcome == KeyOutcome::Missing
     }
 }
 
@@ -262,7 +262,7 @@ fn check_tokens(key: usize, operations: &[Operation]) -> Vec<Violation> {
     let mut values = BTreeMap::new();
     let mut violations = Vec::new();
     for operation in operations {
-        let Outcome::Saw(saw) = &operation.outcome else { continue };
+        let KeyOutcome::Saw(saw) = &operation.outcome else { continue };
         let shown = (saw.value.clone(), saw.flags);
         let before = values.entry(saw.token).or_insert_with(|| shown.clone());
         if *before != shown {
@@ -278,7 +278,7 @@ fn check_tokens(key: usize, operations: &[Operation]) -> Vec<Violation> {
 mod tests {
     use super::*;
 
-    type Line = (Action, u64, u64, Outcome);
+    type Line = (Action, u64, u64, KeyOutcome);
 
     fn check(lines: &[Line], legal: bool) {
         let history: Vec<Operation> = lines
@@ -297,67 +297,68 @@ mod tests {
     }
 
     fn done(action: Action, at: u64) -> Line {
-        (action, at, at + 5, Outcome::Done(None))
+        (action, at, at + 5, KeyOutcome::Done(None))
     }
 
-    fn not(action: Action, at: u64, outcome: Outcome) -> Line {
+    fn not(action: Action, at: u64, outcome: KeyOutcome) -> Line {
         (action, at, at + 5, outcome)
     }
 
     fn doubtful(action: Action, at: u64) -> Line {
-        (action, at, u64::MAX, Outcome::InDoubt)
+        (action, at, u64::MAX, KeyOutcome::InDoubt)
     }
 
     fn saw(value: &str, number: u64, token: u64, at: u64) -> Line {
         let (flags, expires) = (flags_of(number), expires(number));
-        not(Action::Read, at, Outcome::Saw(Saw { value: value.to_owned(), flags, token, expires }))
+        not(Action::Read, at, KeyOutcome::Saw(Saw { value: value.to_owned(), flags, token, expires }))
     }
 
     #[test]
     fn of_two_swaps_of_one_token_one_wins() {
         let (first, second) = (Action::Swap { to: 2, token: 9 }, Action::Swap { to: 4, token: 9 });
         let begin = || vec![done(Action::Add(1), 0), saw("1", 1, 9, 10)];
-        let with =
-            |one: Outcome, other: Outcome| [begin(), vec![(first, 20, 30, one), (second, 20, 30, other)]].concat();
-        check(&with(Outcome::Done(None), Outcome::Exists), true);
-        check(&with(Outcome::Done(None), Outcome::Done(None)), false);
-        check(&with(Outcome::Exists, Outcome::Exists), false);
+        let with = |one: KeyOutcome, other: KeyOutcome| {
+            [begin(), vec![(first, 20, 30, one), (second, 20, 30, other)]].concat()
+        };
+        check(&with(KeyOutcome::Done(None), KeyOutcome::Exists), true);
+        check(&with(KeyOutcome::Done(None), KeyOutcome::Done(None)), false);
+        check(&with(KeyOutcome::Exists, KeyOutcome::Exists), false);
     }
 
     #[test]
     fn what_is_in_doubt_explains_what_comes_after_and_may_never_have_been() {
         let doubt = doubtful(Action::Add(1), 0);
-        check(&[doubt.clone(), not(Action::Add(2), 10, Outcome::NotStored)], true);
+        check(&[doubt.clone(), not(Action::Add(2), 10, KeyOutcome::NotStored)], true);
         check(&[doubt, done(Action::Add(2), 10)], true);
-        check(&[not(Action::Add(2), 10, Outcome::NotStored)], false);
+        check(&[not(Action::Add(2), 10, KeyOutcome::NotStored)], false);
     }
 
     #[test]
     fn an_add_does_not_come_true_beside_what_is_there_and_a_delete_is_seen() {
         let begin = || vec![done(Action::Add(1), 0), done(Action::Delete, 10)];
         check(&[begin(), vec![saw("1", 1, 9, 30)]].concat(), false);
-        check(&[begin(), vec![not(Action::Read, 30, Outcome::Missing), saw("1", 1, 9, 40)]].concat(), false);
-        check(&[begin(), vec![not(Action::Delete, 30, Outcome::Missing)]].concat(), true);
+        check(&[begin(), vec![not(Action::Read, 30, KeyOutcome::Missing), saw("1", 1, 9, 40)]].concat(), false);
+        check(&[begin(), vec![not(Action::Delete, 30, KeyOutcome::Missing)]].concat(), true);
         check(&[done(Action::Add(1), 0), done(Action::Add(2), 10)], false);
-        check(&[done(Action::Add(1), 0), not(Action::Replace(2), 10, Outcome::NotStored)], false);
+        check(&[done(Action::Add(1), 0), not(Action::Replace(2), 10, KeyOutcome::NotStored)], false);
     }
 
     #[test]
     fn counts_and_pieces_are_neither_lost_nor_doubled() {
-        let counted = |by: u64, number: u64, at: u64| not(Action::Increment(by), at, Outcome::Counted(number, None));
+        let counted = |by: u64, number: u64, at: u64| not(Action::Increment(by), at, KeyOutcome::Counted(number, None));
         let begin = || vec![done(Action::Set(10), 0)];
         check(&[begin(), vec![counted(1, 11, 10), counted(1, 12, 20)]].concat(), true);
         check(&[begin(), vec![counted(1, 11, 10), counted(1, 11, 20)]].concat(), false);
         check(&[begin(), vec![doubtful(Action::Increment(1), 10), counted(1, 12, 20)]].concat(), true);
         check(&[begin(), vec![doubtful(Action::Increment(1), 10), counted(1, 13, 20)]].concat(), false);
-        let fewer = not(Action::Decrement(1), 10, Outcome::Counted(9, None));
+        let fewer = not(Action::Decrement(1), 10, KeyOutcome::Counted(9, None));
         check(&[begin(), vec![fewer.clone(), saw("9 ", 10, 5, 20)]].concat(), true);
         check(&[begin(), vec![fewer, saw("9", 10, 5, 20)]].concat(), false);
         let joined = || [begin(), vec![done(Action::Append(4), 10), done(Action::Prepend(5), 20)]].concat();
         check(&[joined(), vec![saw("<5>10<4>", 10, 5, 30)]].concat(), true);
         check(&[joined(), vec![saw("<5>10<4><4>", 10, 5, 30)]].concat(), false);
         check(&[joined(), vec![saw("10<4>", 10, 5, 30)]].concat(), false);
-        check(&[joined(), vec![not(Action::Increment(1), 30, Outcome::NotNumeric)]].concat(), true);
+        check(&[joined(), vec![not(Action::Increment(1), 30, KeyOutcome::NotNumeric)]].concat(), true);
     }
 
     #[test]

@@ -87,7 +87,7 @@ pub struct Saw {
 
 /// What came of it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Outcome {
+pub enum LeaseOutcome {
     /// Not known: no answer, or one that says so.
     InDoubt,
     /// A reader's answer.
@@ -102,7 +102,7 @@ pub enum Outcome {
     Odd,
 }
 
-impl Outcome {
+impl LeaseOutcome {
     /// The cas token that was told.
     pub fn token(self) -> Option<u64> {
         match self {
@@ -114,7 +114,7 @@ impl Outcome {
 }
 
 /// One operation of one client.
-pub type Operation = super::Operation<Action, Outcome>;
+pub type Operation = super::Operation<Action, LeaseOutcome>;
 
 /// An item.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -145,13 +145,13 @@ impl Linearizable for Operation {
     }
 
     fn is_doubtful(&self) -> bool {
-        self.outcome == Outcome::InDoubt
+        self.outcome == LeaseOutcome::InDoubt
     }
 
     fn changed_nothing(&self) -> bool {
         match self.outcome {
-            Outcome::Saw(saw) => !saw.won && self.action != Action::Read(Reader::Touches),
-            outcome => matches!(outcome, Outcome::Differs | Outcome::Missing),
+            LeaseOutcome::Saw(saw) => !saw.won && self.action != Action::Read(Reader::Touches),
+            outcome => matches!(outcome, LeaseOutcome::Differs | LeaseOutcome::Missing),
         }
     }
 
@@ -160,11 +160,11 @@ impl Linearizable for Operation {
             Action::Store { .. } | Action::Remove | Action::Read(Reader::Touches) => true,
             // Who may have won before is not told to wait for another.
             Action::Read(Reader::Plain | Reader::Creates | Reader::Recaches) => {
-                !matches!(self.outcome, Outcome::Saw(Saw { lost: true, .. }))
+                !matches!(self.outcome, LeaseOutcome::Saw(Saw { lost: true, .. }))
             }
             _ => false,
         };
-        repeated.then(|| Self { outcome: Outcome::InDoubt, ..self.clone() })
+        repeated.then(|| Self { outcome: LeaseOutcome::InDoubt, ..self.clone() })
     }
 
     /// Nodes try what may be repeated again after each of three doubts.
@@ -174,15 +174,15 @@ impl Linearizable for Operation {
 
     fn effect(&self, item: &Self::State) -> Option<Self::State> {
         let store = |after: ModelLease| match self.outcome {
-            Outcome::Done(token) => Some(Some(ModelLease { token, ..after })),
-            Outcome::InDoubt => Some(Some(after)),
+            LeaseOutcome::Done(token) => Some(Some(ModelLease { token, ..after })),
+            LeaseOutcome::InDoubt => Some(Some(after)),
             _ => None,
         };
-        let refused = |outcome: Outcome| (self.outcome == outcome).then(|| item.clone());
+        let refused = |outcome: LeaseOutcome| (self.outcome == outcome).then(|| item.clone());
         match (self.action, item) {
             (Action::Read(reader), _) => self.read(reader, item),
             (Action::Store { number, expires, .. }, _) => store(ModelLease::new(number, None, expires)),
-            (Action::StoreIf { .. }, None) => refused(Outcome::Missing),
+            (Action::StoreIf { .. }, None) => refused(LeaseOutcome::Missing),
             (Action::StoreIf { number, token, older, expires }, Some(item)) => {
                 if item.token == Some(token) {
                     store(ModelLease::new(number, None, expires))
@@ -190,19 +190,21 @@ impl Linearizable for Operation {
                     // Tokens rise, and one that nobody was told is newer than one that somebody was.
                     store(ModelLease { stale: true, won: item.won, ..ModelLease::new(number, None, item.expires) })
                 } else {
-                    refused(Outcome::Differs)
+                    refused(LeaseOutcome::Differs)
                 }
             }
             (Action::Add { number }, None) => store(ModelLease::new(number, None, false)),
-            (Action::Add { .. }, Some(_)) => refused(Outcome::Differs),
-            (Action::Invalidate { .. } | Action::Remove, None) if self.outcome == Outcome::Missing => Some(None),
+            (Action::Add { .. }, Some(_)) => refused(LeaseOutcome::Differs),
+            (Action::Invalidate { .. } | Action::Remove, None) if self.outcome == LeaseOutcome::Missing => Some(None),
             (Action::Invalidate { .. }, None) => None,
             (Action::Invalidate { expires }, Some(item)) => {
                 let expires = expires || item.expires;
                 store(ModelLease { stale: true, won: false, expires, token: None, ..item.clone() })
             }
             // A delete that was tried again says HD whatever it met the second time.
-            (Action::Remove, _) => matches!(self.outcome, Outcome::Done(_) | Outcome::InDoubt).then_some(None),
+            (Action::Remove, _) => {
+                matches!(self.outcome, LeaseOutcome::Done(_) | LeaseOutcome::InDoubt).then_some(None)
+            }
         }
     }
 }
@@ -212,7 +214,7 @@ impl Operation {
         let (before, creates) = match (item, reader) {
             (Some(item), _) => (item.clone(), false),
             (None, Reader::Creates) => (ModelLease::new(0, None, true), true),
-            (None, _) => return matches!(self.outcome, Outcome::Missing | Outcome::InDoubt).then_some(None),
+            (None, _) => return matches!(self.outcome, LeaseOutcome::Missing | LeaseOutcome::InDoubt).then_some(None),
         };
         let cause = creates || before.stale || (reader == Reader::Recaches && before.expires);
         let blind = matches!(reader, Reader::Classic | Reader::Touches);
@@ -220,8 +222,8 @@ impl Operation {
         let expires = before.expires || reader == Reader::Touches;
         let after = ModelLease { won: before.won || wins, expires, ..before.clone() };
         match self.outcome {
-            Outcome::InDoubt => Some(Some(after)),
-            Outcome::Saw(saw) => {
+            LeaseOutcome::InDoubt => Some(Some(after)),
+            LeaseOutcome::Saw(saw) => {
                 let marks = if blind { (false, false, false) } else { (wins, before.stale, before.won) };
                 let explained = (saw.number, (saw.won, saw.stale, saw.lost)) == (before.number, marks)
                     && before.token.is_none_or(|token| token == saw.token);
@@ -234,7 +236,8 @@ impl Operation {
 
 impl OnEvictableKey for Operation {
     fn is_read_miss(&self) -> bool {
-        matches!(self.action, Action::Read(reader) if reader != Reader::Touches) && self.outcome == Outcome::Missing
+        matches!(self.action, Action::Read(reader) if reader != Reader::Touches)
+            && self.outcome == LeaseOutcome::Missing
     }
 
     fn changes_or_creates(&self) -> bool {

@@ -57,7 +57,7 @@ const BITS: usize = 256;
 struct OpSet([u64; BITS / 64]);
 
 impl OpSet {
-    fn has(&self, bit: usize) -> bool {
+    fn contains(&self, bit: usize) -> bool {
         self.0[bit / 64] >> (bit % 64) & 1 == 1
     }
 
@@ -97,7 +97,7 @@ fn judge_with<T: Linearizable>(history: &[T], retries_max: usize) -> Verdict<T> 
     const ENDS: u8 = 1;
     const RETRY_ENDS: u8 = 2;
     // What is done once more ends with the operation that it is part of.
-    let (retries, repeated): (Vec<T>, Vec<u64>) = history
+    let (retries, retry_ends_us): (Vec<T>, Vec<u64>) = history
         .iter()
         .filter_map(|one| Some(((one.retry()?, one.ended_us()), one.repeats_max().min(retries_max))))
         .flat_map(|(repeat, count)| std::iter::repeat_n(repeat, count))
@@ -108,7 +108,7 @@ fn judge_with<T: Linearizable>(history: &[T], retries_max: usize) -> Verdict<T> 
         events.push((operation.begun_us(), BEGINS, index));
         let (ended_us, event) = match index.checked_sub(history.len()) {
             None => (operation.ended_us(), ENDS),
-            Some(repeat) => (repeated[repeat], RETRY_ENDS),
+            Some(repeat) => (retry_ends_us[repeat], RETRY_ENDS),
         };
         if ended_us != u64::MAX {
             events.push((ended_us, event, index));
@@ -173,7 +173,7 @@ impl<'a, T: Linearizable> Search<'a, T> {
             numbers: BTreeMap::new(),
             effects: Vec::new(),
         };
-        search.number(T::State::default());
+        search.intern(T::State::default());
         search
     }
 
@@ -195,7 +195,7 @@ impl<'a, T: Linearizable> Search<'a, T> {
         bit
     }
 
-    fn number(&mut self, state: T::State) -> u32 {
+    fn intern(&mut self, state: T::State) -> u32 {
         if let Some(number) = self.numbers.get(&state) {
             return *number;
         }
@@ -209,7 +209,7 @@ impl<'a, T: Linearizable> Search<'a, T> {
     fn effect(&mut self, state: u32, index: usize) -> Option<u32> {
         if self.effects[state as usize][index] == Effect::Unasked {
             let after = self.operations[index].effect(&self.states[state as usize]);
-            let effect = after.map_or(Effect::None, |after| Effect::To(self.number(after)));
+            let effect = after.map_or(Effect::None, |after| Effect::To(self.intern(after)));
             self.effects[state as usize][index] = effect;
         }
         match self.effects[state as usize][index] {
@@ -236,13 +236,13 @@ impl<'a, T: Linearizable> Search<'a, T> {
         let mut seen: BTreeSet<Reached> = states.into_iter().map(|state| self.apply_no_ops(&open, state)).collect();
         let mut unexplored: Vec<Reached> = seen.iter().copied().collect();
         while let Some((state, done)) = unexplored.pop() {
-            if done.has(ending.1) {
+            if done.contains(ending.1) {
                 ended.insert(state, done.without(ending.1));
                 continue;
             }
-            for (index, bit) in open.iter().filter(|(_, bit)| !done.has(*bit)) {
+            for (index, bit) in open.iter().filter(|(_, bit)| !done.contains(*bit)) {
                 let Some(after) = self.effect(state, *index) else { continue };
-                if self.doubtful.has(*bit) && after == state {
+                if self.doubtful.contains(*bit) && after == state {
                     continue;
                 }
                 let reached = self.apply_no_ops(&open, (after, done.with(*bit)));

@@ -38,12 +38,12 @@ pub fn pause(time: Duration) {
 }
 
 /// Asks again and again until `wanted` has an answer; after `most` its last reason why not.
-pub fn wait_for<T>(most: Duration, mut poll: impl FnMut() -> Result<T, String>) -> Result<T, String> {
-    let deadline = Deadline::after(most);
+pub fn wait_for<T>(timeout: Duration, mut poll: impl FnMut() -> Result<T, String>) -> Result<T, String> {
+    let deadline = Deadline::after(timeout);
     loop {
         match poll() {
             Ok(answer) => return Ok(answer),
-            Err(why) if deadline.is_over() => return Err(format!("not within {} s: {why}", most.as_secs())),
+            Err(why) if deadline.is_over() => return Err(format!("not within {} s: {why}", timeout.as_secs())),
             Err(_) => pause(Duration::from_millis(20)),
         }
     }

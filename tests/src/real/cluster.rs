@@ -46,7 +46,7 @@ pub fn relay_address(node: usize) -> Ipv4Addr {
 
 /// A cluster.
 #[derive(Debug)]
-pub struct Cluster {
+pub struct RealCluster {
     /// Its nodes.
     pub nodes: Vec<Node>,
     /// Where their logs are.
@@ -55,12 +55,12 @@ pub struct Cluster {
     pub peer_ports: Vec<u16>,
 }
 
-impl Cluster {
+impl RealCluster {
     /// Nodes of these programs, told only where they are and whom to join, and `more`. None runs yet.
     pub fn new(
         programs: [&str; NODES],
         networking: Networking<'_>,
-        more: &[&str],
+        extra_args: &[&str],
         logs: &Path,
         random: &mut StdRng,
     ) -> Result<Self, String> {
@@ -73,35 +73,35 @@ impl Cluster {
             Networking::Namespaces(_) => vec![base; NODES],
             _ => (0..NODES as u16).map(|node| base + PORTS_A_NODE * node).collect(),
         };
-        let known: Vec<IpAddr> = (0..NODES).map(|node| known_address(networking, node)).collect();
-        let join: Vec<String> = known.iter().zip(&ports).map(|(ip, port)| format!("{ip}:{}", port + 1)).collect();
+        let advertised: Vec<IpAddr> = (0..NODES).map(|node| known_address(networking, node)).collect();
+        let join: Vec<String> = advertised.iter().zip(&ports).map(|(ip, port)| format!("{ip}:{}", port + 1)).collect();
         let mut nodes = Vec::new();
         for (number, port) in ports.iter().copied().enumerate() {
             let (client, peer) = match networking {
                 Networking::Relayed => (Ipv4Addr::LOCALHOST.into(), IpAddr::from(peer_address(number))),
-                _ => (known[number], known[number]),
+                _ => (advertised[number], advertised[number]),
             };
             let command = match networking {
                 Networking::Namespaces(namespaces) => namespaces.inside(number),
                 _ => Vec::new(),
             };
-            let addresses = NodeAddresses { client, peer, known: known[number], port };
-            nodes.push(addresses.node(number, command, programs[number], &join, more, logs));
+            let addresses = NodeAddresses { client, peer, advertised: advertised[number], port };
+            nodes.push(addresses.node(number, command, programs[number], &join, extra_args, logs));
         }
         let peer_ports = ports.iter().map(|port| port + 1).collect();
         Ok(Self { nodes, logs: logs.to_owned(), peer_ports })
     }
 
     /// One more node on loopback, which joins the others. It does not run yet.
-    pub fn add(&mut self, program: &str, more: &[&str]) -> Result<&mut Node, String> {
+    pub fn add(&mut self, program: &str, extra_args: &[&str]) -> Result<&mut Node, String> {
         let after = self.nodes.iter().map(|node| node.client.port()).max().unwrap_or_default();
         let is_free = |port: &u16| (*port..port + 3).all(|port| is_free_on(Ipv4Addr::LOCALHOST, port));
         let mut ports = (1..100).map(|number| after + PORTS_A_NODE * number);
         let port = ports.find(is_free).ok_or("no free ports found")?;
         let join: Vec<String> = self.peer_ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         let here = IpAddr::from(Ipv4Addr::LOCALHOST);
-        let addresses = NodeAddresses { client: here, peer: here, known: here, port };
-        self.nodes.push(addresses.node(self.nodes.len(), Vec::new(), program, &join, more, &self.logs));
+        let addresses = NodeAddresses { client: here, peer: here, advertised: here, port };
+        self.nodes.push(addresses.node(self.nodes.len(), Vec::new(), program, &join, extra_args, &self.logs));
         self.peer_ports.push(port + 1);
         Ok(self.nodes.last_mut().expect("it was just added"))
     }
@@ -136,7 +136,7 @@ struct NodeAddresses {
     client: IpAddr,
     peer: IpAddr,
     /// Where the others think it is.
-    known: IpAddr,
+    advertised: IpAddr,
     /// The clients'; those of peers and admin follow it.
     port: u16,
 }
@@ -149,7 +149,7 @@ impl NodeAddresses {
         mut command: Vec<String>,
         program: &str,
         join: &[String],
-        more: &[&str],
+        extra_args: &[&str],
         logs: &Path,
     ) -> Node {
         let (name, port) = (format!("n{}", number + 1), self.port);
@@ -157,7 +157,7 @@ impl NodeAddresses {
             ("--name", name.clone()),
             ("--listen", self.client.to_string()),
             ("--peer-listen", self.peer.to_string()),
-            ("--advertise", self.known.to_string()),
+            ("--advertise", self.advertised.to_string()),
             ("--port", port.to_string()),
             ("--peer-port", (port + 1).to_string()),
             ("--admin-port", (port + 2).to_string()),
@@ -166,7 +166,7 @@ impl NodeAddresses {
         ];
         command.extend([&ENDS_WITH_US[..], &[program, "serve"]].concat().into_iter().map(str::to_owned));
         command.extend(options.into_iter().flat_map(|(option, value)| [option.to_owned(), value]));
-        command.extend(more.iter().map(|&word| word.to_owned()));
+        command.extend(extra_args.iter().map(|&word| word.to_owned()));
         let (client, admin) = (SocketAddr::new(self.client, port), SocketAddr::new(self.peer, port + 2));
         Node::new(name, client, admin, command, logs)
     }

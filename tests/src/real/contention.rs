@@ -10,7 +10,7 @@ use rand::{RngExt, SeedableRng};
 use super::clock::{now_us, pause};
 use super::context::{ClientContext, Unmet};
 use super::wire::{Framing, Reply, Wire};
-use crate::check::key_order::{Action, Operation, Outcome};
+use crate::check::key_order::{Action, KeyOutcome, Operation};
 use crate::sim::contention::{classic, meta, meta_outcome, mixed};
 use crate::sim::meta::MetaAnswer;
 
@@ -33,7 +33,7 @@ const TOKENS_A_KEY: usize = 3;
 const RETRY_AFTER: std::time::Duration = std::time::Duration::from_millis(20);
 
 #[derive(Debug, Default)]
-struct Key {
+struct ContendedKey {
     number: usize,
     operations: usize,
     doubts: usize,
@@ -42,7 +42,7 @@ struct Key {
 
 #[derive(Debug)]
 struct Ring {
-    keys: Vec<Key>,
+    keys: Vec<ContendedKey>,
     created: usize,
     /// Values that were stored have numbers up to this.
     numbers: u64,
@@ -54,7 +54,7 @@ pub struct ContendedKeys(Mutex<Ring>);
 
 impl Default for ContendedKeys {
     fn default() -> Self {
-        let keys = (0..KEYS).map(|number| Key { number, ..Key::default() }).collect();
+        let keys = (0..KEYS).map(|number| ContendedKey { number, ..ContendedKey::default() }).collect();
         Self(Mutex::new(Ring { keys, created: KEYS, numbers: 0 }))
     }
 }
@@ -66,8 +66,8 @@ impl ContendedKeys {
     }
 
     /// The history of one rival, who works until the scene is over.
-    pub fn work(&self, ctx: &ClientContext, rival: usize) -> Vec<Operation> {
-        let mut random = StdRng::seed_from_u64(ctx.seed ^ 0x7269_7600 ^ rival as u64);
+    pub fn work(&self, ctx: &ClientContext, contender: usize) -> Vec<Operation> {
+        let mut random = StdRng::seed_from_u64(ctx.seed ^ 0x7269_7600 ^ contender as u64);
         let mut wires: Vec<Option<Wire>> = ctx.clients.iter().map(|_| None).collect();
         let mut history = Vec::new();
         while !ctx.is_over() {
@@ -79,18 +79,18 @@ impl ContendedKeys {
             let (slot, key, action) = self.choose(&mut random);
             let begun_us = now_us();
             let reply = request(&mut wire, &format!("contest-{key}"), action, random.random_bool(0.5));
-            let mut outcome = reply.as_ref().map_or(Outcome::InDoubt, |reply| outcome_of(action, reply));
+            let mut outcome = reply.as_ref().map_or(KeyOutcome::InDoubt, |reply| outcome_of(action, reply));
             if reply.is_ok() {
                 wires[node] = Some(wire);
             }
             // `mg` touches, too.
             let may_miss = matches!(action, Action::Read | Action::ReadAndTouch | Action::Touch);
-            if may_miss && outcome == Outcome::Missing && ctx.unmet == Unmet::Miss {
-                outcome = Outcome::InDoubt;
+            if may_miss && outcome == KeyOutcome::Missing && ctx.unmet == Unmet::Miss {
+                outcome = KeyOutcome::InDoubt;
             }
-            let ended_us = if outcome == Outcome::InDoubt { u64::MAX } else { now_us() };
+            let ended_us = if outcome == KeyOutcome::InDoubt { u64::MAX } else { now_us() };
             let operation = Operation { key, action, node, begun_us, ended_us, outcome };
-            self.note(slot, &operation);
+            self.record(slot, &operation);
             history.push(operation);
         }
         history
@@ -106,20 +106,20 @@ impl ContendedKeys {
         (slot, key.number, mixed(random, number, token))
     }
 
-    fn note(&self, slot: usize, operation: &Operation) {
+    fn record(&self, slot: usize, operation: &Operation) {
         let ring = &mut *self.0.lock();
         let key = &mut ring.keys[slot];
         if key.number != operation.key {
             return;
         }
-        key.doubts += usize::from(operation.outcome == Outcome::InDoubt && operation.action != Action::Read);
+        key.doubts += usize::from(operation.outcome == KeyOutcome::InDoubt && operation.action != Action::Read);
         if let Some(token) = operation.outcome.token().filter(|token| !key.tokens.contains(token)) {
             key.tokens.push(token);
             let surplus = key.tokens.len().saturating_sub(TOKENS_A_KEY);
             key.tokens.drain(..surplus);
         }
         if key.operations >= OPERATIONS_A_KEY || key.doubts >= DOUBTS_A_KEY {
-            *key = Key { number: ring.created, ..Key::default() };
+            *key = ContendedKey { number: ring.created, ..ContendedKey::default() };
             ring.created += 1;
         }
     }
@@ -132,19 +132,19 @@ fn request(wire: &mut Wire, key: &str, action: Action, is_meta: bool) -> std::io
     wire.request(&request, Framing::AtOnce)
 }
 
-fn outcome_of(action: Action, reply: &Reply) -> Outcome {
+fn outcome_of(action: Action, reply: &Reply) -> KeyOutcome {
     let number = reply.line.parse::<u64>();
     match (reply.line.as_str(), number) {
-        (line, _) if line.starts_with("SERVER_ERROR") => Outcome::InDoubt,
-        (line, _) if line.starts_with("CLIENT_ERROR cannot increment") => Outcome::NotNumeric,
-        ("STORED" | "TOUCHED" | "DELETED", _) => Outcome::Done(None),
-        ("NOT_STORED", _) => Outcome::NotStored,
-        ("EXISTS", _) => Outcome::Exists,
-        ("NOT_FOUND", _) => Outcome::Missing,
-        (_, Ok(number)) => Outcome::Counted(number, None),
+        (line, _) if line.starts_with("SERVER_ERROR") => KeyOutcome::InDoubt,
+        (line, _) if line.starts_with("CLIENT_ERROR cannot increment") => KeyOutcome::NotNumeric,
+        ("STORED" | "TOUCHED" | "DELETED", _) => KeyOutcome::Done(None),
+        ("NOT_STORED", _) => KeyOutcome::NotStored,
+        ("EXISTS", _) => KeyOutcome::Exists,
+        ("NOT_FOUND", _) => KeyOutcome::Missing,
+        (_, Ok(number)) => KeyOutcome::Counted(number, None),
         (line, _) => {
             let response = Response::Meta(MetaLine::from_slice(line.as_bytes()), reply.block.clone().map(Bytes::from));
-            MetaAnswer::read(&response).map_or(Outcome::Odd, |answer| meta_outcome(action, &answer))
+            MetaAnswer::read(&response).map_or(KeyOutcome::Odd, |answer| meta_outcome(action, &answer))
         }
     }
 }

@@ -79,7 +79,7 @@ impl ClientContext {
     }
 
     /// Clients end what they are at, and stop.
-    pub fn end(&self) {
+    pub fn stop(&self) {
         self.is_over.store(true, Ordering::Relaxed);
     }
 

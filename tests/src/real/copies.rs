@@ -8,7 +8,7 @@ use super::clock::{now_us, pause, seconds_since};
 use super::history::counters;
 use super::registers::{ClientLog, REGISTERS, key_name, outcome_of_read};
 use super::wire::{Framing, Reply, Wire};
-use crate::check::checks::{Action, Operation, Outcome};
+use crate::check::checks::{Action, Operation, RegisterOutcome};
 use crate::check::evictable::Memory;
 
 /// How long after a fault all copies must be equal.
@@ -104,9 +104,9 @@ pub fn read_everything(nodes: &[SocketAddr]) -> Result<ClientLog, String> {
         for (key, reply) in read(*node, 0..counters().end, "v f")?.iter().enumerate() {
             let outcome = outcome_of_read(key, reply).unwrap_or_else(|torn| {
                 seen.torn.push(torn);
-                Outcome::Unread
+                RegisterOutcome::Unread
             });
-            if outcome == Outcome::Unread {
+            if outcome == RegisterOutcome::Unread {
                 seen.odd.push(format!("a calm cluster answered a read of {}: {}", key_name(key), reply.line));
             }
             let ended_us = now_us();

@@ -7,13 +7,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::clock::{Deadline, now_us, pause};
-use super::cluster::{Cluster, NODES, Networking};
+use super::cluster::{NODES, Networking, RealCluster};
 use super::context::Unmet;
 use super::history::Findings;
 use super::registers::{ClientLog, key_name};
 use super::scenarios::Options;
 use super::wire::{Framing, Wire};
-use crate::check::checks::{Action, Operation, Outcome};
+use crate::check::checks::{Action, Operation, RegisterOutcome};
 use crate::check::evictable::Memory;
 
 /// With [`VALUE_BYTES`]: sixteen times what a node's memory holds of its share.
@@ -32,7 +32,7 @@ const SPREAD: Duration = Duration::from_secs(1);
 /// See the top of the file.
 pub fn disks(options: &Options) -> Result<(), String> {
     let (more, logs) = (["--replicas", "2", "--memory-limit", "16m", "-I", "1m"], options.logs.join("disks"));
-    let mut cluster = Cluster::new(
+    let mut cluster = RealCluster::new(
         [options.binary.as_str(); NODES],
         Networking::Loopback,
         &more,
@@ -47,9 +47,9 @@ pub fn disks(options: &Options) -> Result<(), String> {
     outcome
 }
 
-fn run_scenario(cluster: &mut Cluster) -> Result<(), Box<dyn std::error::Error>> {
+fn run_scenario(cluster: &mut RealCluster) -> Result<(), Box<dyn std::error::Error>> {
     cluster.start()?;
-    let mut client = Client { nodes: cluster.clients(), seen: ClientLog::default() };
+    let mut client = DiskClient { nodes: cluster.clients(), seen: ClientLog::default() };
     client.run(0, (0..KEYS).map(|key| (key, Action::Write(1))))?;
     pause(SPREAD);
     for (round, how) in ["SIGTERM", "kill -9"].into_iter().enumerate() {
@@ -82,18 +82,18 @@ fn run_scenario(cluster: &mut Cluster) -> Result<(), Box<dyn std::error::Error>>
             return Err("more than a hundredth was fetched".into());
         }
     }
-    let found = Findings::of(vec![client.seen], &[], 0, (Unmet::Miss, Memory::Free), u64::MAX);
+    let found = Findings::check(vec![client.seen], &[], 0, (Unmet::Miss, Memory::Free), u64::MAX);
     let hits = 100.0 - found.misses as f64 * 100.0 / found.reads as f64;
     println!("disks: hits {hits:.2} %; {found}");
     if hits < 99.0 || found.violations() > 0 { Err(found.first_details().into()) } else { Ok(()) }
 }
 
-struct Client {
+struct DiskClient {
     nodes: Vec<SocketAddr>,
     seen: ClientLog,
 }
 
-impl Client {
+impl DiskClient {
     fn read_all(&mut self, node: usize) -> io::Result<()> {
         self.run(node, (0..KEYS).map(|key| (key, Action::Read)))
     }
@@ -109,11 +109,11 @@ impl Client {
             };
             let reply = wire.request(&request, Framing::AtOnce)?;
             let outcome = match (reply.line.as_str(), &reply.block) {
-                ("HD" | "NF", _) => Outcome::Acknowledged,
-                ("EN", _) => Outcome::Saw(None),
+                ("HD" | "NF", _) => RegisterOutcome::Acknowledged,
+                ("EN", _) => RegisterOutcome::Saw(None),
                 (_, Some(value)) => {
                     let number = (1..=2).find(|number| *value == value_of(key, *number).as_bytes());
-                    Outcome::Saw(Some(number.ok_or_else(|| io::Error::other(format!("{name} is torn")))?))
+                    RegisterOutcome::Saw(Some(number.ok_or_else(|| io::Error::other(format!("{name} is torn")))?))
                 }
                 (line, None) => return Err(io::Error::other(format!("{name}: {line}"))),
             };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::clock::{Deadline, pause};
-use super::cluster::{Cluster, NODES};
+use super::cluster::{NODES, RealCluster};
 
 pub(super) const MIB: u64 = 1024 * 1024;
 
@@ -23,18 +23,18 @@ pub(super) struct Gauges {
     pub(super) resident_bytes: u64,
     pub(super) hint_bytes: u64,
     pub(super) evictions: u64,
-    unmet: [Counter; NODES],
-    refounded: [Counter; NODES],
+    unmet: [RunningTotal; NODES],
+    refounded: [RunningTotal; NODES],
 }
 
 /// A counter that starts again with its process.
 #[derive(Clone, Copy, Debug, Default)]
-struct Counter {
+struct RunningTotal {
     last: u64,
     sum: u64,
 }
 
-impl Counter {
+impl RunningTotal {
     fn read(&mut self, now: u64) {
         self.sum += now.checked_sub(self.last).unwrap_or(now);
         self.last = now;
@@ -43,23 +43,23 @@ impl Counter {
 
 impl Gauges {
     /// Of a cluster that has just begun: what its start has counted is not counted here.
-    pub(super) fn of(cluster: &Cluster) -> Self {
+    pub(super) fn new(cluster: &RealCluster) -> Self {
         let mut gauges = Self::default();
-        gauges.look(cluster);
+        gauges.sample(cluster);
         for counter in gauges.unmet.iter_mut().chain(&mut gauges.refounded) {
             counter.sum = 0;
         }
         gauges
     }
 
-    pub(super) fn look(&mut self, cluster: &Cluster) {
+    pub(super) fn sample(&mut self, cluster: &RealCluster) {
         for number in 0..NODES {
             self.sample_node(cluster, number);
         }
     }
 
     /// A node that does not answer now is looked at the next time.
-    fn sample_node(&mut self, cluster: &Cluster, number: usize) {
+    fn sample_node(&mut self, cluster: &RealCluster, number: usize) {
         let node = &cluster.nodes[number];
         self.resident_bytes = self.resident_bytes.max(node.resident_bytes());
         let Ok(stats) = node.stats() else { return };
@@ -71,10 +71,10 @@ impl Gauges {
     }
 
     /// Looks again and again for so long.
-    pub(super) fn watch(&mut self, cluster: &Cluster, time: Duration) {
+    pub(super) fn watch(&mut self, cluster: &RealCluster, time: Duration) {
         let deadline = Deadline::after(time);
         while !deadline.is_over() {
-            self.look(cluster);
+            self.sample(cluster);
             pause(LOOK_EVERY.min(time));
         }
     }
@@ -85,7 +85,7 @@ impl Gauges {
     }
 
     /// The last look before a node's process ends.
-    pub(super) fn look_last(&mut self, cluster: &Cluster, number: usize) {
+    pub(super) fn look_last(&mut self, cluster: &RealCluster, number: usize) {
         self.sample_node(cluster, number);
         self.unmet[number].last = 0;
         self.refounded[number].last = 0;

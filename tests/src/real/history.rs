@@ -4,7 +4,9 @@ use std::fmt;
 
 use super::context::Unmet;
 use super::registers::{COUNTERS, ClientLog, REGISTERS, key_name};
-use crate::check::checks::{Action, Operation, Outcome, Violation, check_counter, check_monotonic, check_registers};
+use crate::check::checks::{
+    Action, Operation, RegisterOutcome, Violation, check_counter, check_monotonic, check_registers,
+};
 use crate::check::evictable::Memory;
 use crate::check::key_order::{Operation as Contested, check_keys};
 
@@ -53,36 +55,36 @@ pub struct Findings {
 
 impl Findings {
     /// Judges all that clients saw. With free memory, from `calm_us` on a miss says that nothing is there.
-    pub fn of(
+    pub fn check(
         seen: Vec<ClientLog>,
         contested: &[Contested],
         keys: usize,
         (unmet, memory): (Unmet, Memory),
         calm_us: u64,
     ) -> Self {
-        let mut found = Self { contested: keys, rivalries: contested.len(), ..Self::default() };
+        let mut report = Self { contested: keys, rivalries: contested.len(), ..Self::default() };
         let mut history = Vec::new();
         for seen in seen {
-            found.torn += seen.torn.len();
-            found.odd += seen.odd.len();
-            found.details.extend(seen.torn.into_iter().map(|text| format!("torn: {text}")));
-            found.details.extend(seen.odd.into_iter().map(|text| format!("odd: {text}")));
+            report.torn += seen.torn.len();
+            report.odd += seen.odd.len();
+            report.details.extend(seen.torn.into_iter().map(|text| format!("torn: {text}")));
+            report.details.extend(seen.odd.into_iter().map(|text| format!("odd: {text}")));
             history.extend(seen.history);
         }
-        history.retain(|operation| memory == Memory::Free || operation.outcome != Outcome::Saw(None));
+        history.retain(|operation| memory == Memory::Free || operation.outcome != RegisterOutcome::Saw(None));
         history.sort_by_key(|operation| operation.key);
-        for of_key in history.chunk_by(|one, other| one.key == other.key) {
-            found.count(of_key);
-            if of_key[0].key < REGISTERS {
-                found.judge_register(of_key, unmet, calm_us);
+        for key_ops in history.chunk_by(|one, other| one.key == other.key) {
+            report.count(key_ops);
+            if key_ops[0].key < REGISTERS {
+                report.judge_register(key_ops, unmet, calm_us);
             } else {
-                found.judge_counter(of_key, calm_us);
+                report.judge_counter(key_ops, calm_us);
             }
         }
         let (disorder, unjudged) = check_keys(contested, keys, memory);
-        (found.disordered, found.unjudged) = (disorder.len(), unjudged);
-        found.details.extend(disorder.into_iter().map(|violation| violation.0));
-        found
+        (report.disordered, report.unjudged) = (disorder.len(), unjudged);
+        report.details.extend(disorder.into_iter().map(|violation| violation.0));
+        report
     }
 
     /// Promises broken; misses that unmet reads may explain are not among them.
@@ -96,19 +98,19 @@ impl Findings {
         self.details.iter().take(DETAILS_MAX).map(|detail| format!("  {detail}\n")).collect()
     }
 
-    fn count(&mut self, of_key: &[Operation]) {
-        for operation in of_key {
+    fn count(&mut self, key_ops: &[Operation]) {
+        for operation in key_ops {
             match (operation.action, operation.outcome) {
-                (_, Outcome::Saw(_)) => self.reads += 1,
-                (Action::Write(_) | Action::Delete(_), Outcome::Acknowledged) => self.writes += 1,
+                (_, RegisterOutcome::Saw(_)) => self.reads += 1,
+                (Action::Write(_) | Action::Delete(_), RegisterOutcome::Acknowledged) => self.writes += 1,
                 (Action::Write(_) | Action::Delete(_), _) => self.in_doubt += 1,
                 _ => {}
             }
         }
     }
 
-    fn judge_register(&mut self, of_key: &[Operation], unmet: Unmet, calm_us: u64) {
-        let (name, history) = (key_name(of_key[0].key), first_key(of_key));
+    fn judge_register(&mut self, key_ops: &[Operation], unmet: Unmet, calm_us: u64) {
+        let (name, history) = (key_name(key_ops[0].key), first_key(key_ops));
         for violation in check_monotonic(&history, 1) {
             self.backward += 1;
             self.details.push(format!("back in time: {name}: {}", violation.0));
@@ -116,12 +118,12 @@ impl Findings {
         if check_registers(&history, 1).is_empty() {
             return;
         }
-        let is_read = |operation: &&Operation| matches!(operation.outcome, Outcome::Saw(_));
+        let is_read = |operation: &&Operation| matches!(operation.outcome, RegisterOutcome::Saw(_));
         let writes: Vec<Operation> = history.iter().filter(|operation| !is_read(operation)).cloned().collect();
         for read in history.iter().filter(is_read) {
             let with_it = [writes.clone(), vec![read.clone()]].concat();
             let Some(violation) = check_registers(&with_it, 1).into_iter().next() else { continue };
-            let kind = if read.outcome != Outcome::Saw(None) {
+            let kind = if read.outcome != RegisterOutcome::Saw(None) {
                 let newest = newest_before(&writes, read.begun_us);
                 let deleted = newest.is_some_and(|write| matches!(write.action, Action::Delete(_)));
                 let count = if deleted { &mut self.resurrected } else { &mut self.stale };
@@ -138,12 +140,12 @@ impl Findings {
         }
     }
 
-    fn judge_counter(&mut self, of_key: &[Operation], calm_us: u64) {
-        let (name, history) = (key_name(of_key[0].key), first_key(of_key));
+    fn judge_counter(&mut self, key_ops: &[Operation], calm_us: u64) {
+        let (name, history) = (key_name(key_ops[0].key), first_key(key_ops));
         for read in history.iter().filter(|operation| operation.begun_us >= calm_us) {
             let violations = match read.outcome {
-                Outcome::Saw(Some(finally)) => check_counter(&history, 0, finally),
-                Outcome::Saw(None) => vec![Violation("it is gone".to_owned())],
+                RegisterOutcome::Saw(Some(finally)) => check_counter(&history, 0, finally),
+                RegisterOutcome::Saw(None) => vec![Violation("it is gone".to_owned())],
                 _ => continue,
             };
             self.miscounted += violations.len();
@@ -157,15 +159,15 @@ pub fn counters() -> std::ops::Range<usize> {
     REGISTERS..REGISTERS + COUNTERS
 }
 
-fn first_key(of_key: &[Operation]) -> Vec<Operation> {
+fn first_key(key_ops: &[Operation]) -> Vec<Operation> {
     let mut history: Vec<Operation> =
-        of_key.iter().map(|operation| Operation { key: 0, ..operation.clone() }).collect();
+        key_ops.iter().map(|operation| Operation { key: 0, ..operation.clone() }).collect();
     history.sort_by_key(|operation| operation.begun_us);
     history
 }
 
 fn newest_before(writes: &[Operation], begun_us: u64) -> Option<&Operation> {
-    let before = |write: &&Operation| write.outcome == Outcome::Acknowledged && write.ended_us < begun_us;
+    let before = |write: &&Operation| write.outcome == RegisterOutcome::Acknowledged && write.ended_us < begun_us;
     writes.iter().filter(before).max_by_key(|write| match write.action {
         Action::Write(number) | Action::Delete(number) => number,
         _ => 0,
@@ -207,43 +209,49 @@ impl fmt::Display for Findings {
 mod tests {
     use super::*;
 
-    fn operation(action: Action, begun_us: u64, outcome: Outcome) -> Operation {
+    fn operation(action: Action, begun_us: u64, outcome: RegisterOutcome) -> Operation {
         Operation { key: 7, action, node: 0, begun_us, ended_us: begun_us + 5, outcome }
     }
 
-    fn judged(read: Outcome, unmet: Unmet) -> Findings {
+    fn judged(read: RegisterOutcome, unmet: Unmet) -> Findings {
         let history = vec![
-            operation(Action::Write(1), 0, Outcome::Acknowledged),
-            operation(Action::Delete(2), 10, Outcome::Acknowledged),
+            operation(Action::Write(1), 0, RegisterOutcome::Acknowledged),
+            operation(Action::Delete(2), 10, RegisterOutcome::Acknowledged),
             operation(Action::Read, 20, read),
-            operation(Action::Write(3), 30, Outcome::Acknowledged),
+            operation(Action::Write(3), 30, RegisterOutcome::Acknowledged),
             operation(Action::Read, 40, read),
         ];
-        Findings::of(vec![ClientLog { history, ..ClientLog::default() }], &[], 0, (unmet, Memory::Free), 100)
+        Findings::check(vec![ClientLog { history, ..ClientLog::default() }], &[], 0, (unmet, Memory::Free), 100)
     }
 
     #[test]
     fn what_was_seen_is_counted_by_the_promise_that_it_breaks() {
-        let old = judged(Outcome::Saw(Some(1)), Unmet::Error);
+        let old = judged(RegisterOutcome::Saw(Some(1)), Unmet::Error);
         assert_eq!((old.resurrected, old.stale, old.lost, old.violations()), (1, 1, 0, 2));
-        let gone = judged(Outcome::Saw(None), Unmet::Error);
+        let gone = judged(RegisterOutcome::Saw(None), Unmet::Error);
         assert_eq!((gone.resurrected, gone.stale, gone.lost, gone.violations()), (0, 0, 1, 1));
-        let perhaps = judged(Outcome::Saw(None), Unmet::Miss);
+        let perhaps = judged(RegisterOutcome::Saw(None), Unmet::Miss);
         assert_eq!((perhaps.lost, perhaps.misses), (0, 1));
     }
 
     #[test]
     fn a_counter_is_read_when_all_is_calm() {
-        let counted = |read: Outcome| {
+        let counted = |read: RegisterOutcome| {
             let mut history = vec![
-                operation(Action::Increment, 0, Outcome::Acknowledged),
-                operation(Action::Read, 20, Outcome::Saw(Some(9))),
+                operation(Action::Increment, 0, RegisterOutcome::Acknowledged),
+                operation(Action::Read, 20, RegisterOutcome::Saw(Some(9))),
                 operation(Action::Read, 200, read),
             ];
             history.iter_mut().for_each(|operation| operation.key = REGISTERS);
-            Findings::of(vec![ClientLog { history, ..ClientLog::default() }], &[], 0, (Unmet::Miss, Memory::Free), 100)
-                .miscounted
+            Findings::check(
+                vec![ClientLog { history, ..ClientLog::default() }],
+                &[],
+                0,
+                (Unmet::Miss, Memory::Free),
+                100,
+            )
+            .miscounted
         };
-        assert_eq!([Some(1), Some(0), Some(2), None].map(|read| counted(Outcome::Saw(read))), [0, 1, 1, 1]);
+        assert_eq!([Some(1), Some(0), Some(2), None].map(|read| counted(RegisterOutcome::Saw(read))), [0, 1, 1, 1]);
     }
 }

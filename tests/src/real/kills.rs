@@ -7,7 +7,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::clock::{Deadline, now_us, pause, seconds_since};
-use super::cluster::{Cluster, NODES, Networking};
+use super::cluster::{NODES, Networking, RealCluster};
 use super::context::Unmet;
 use super::copies::create_counters;
 use super::gauges::Gauges;
@@ -40,7 +40,7 @@ struct Strikes {
 }
 
 impl Strikes {
-    fn freeze(&mut self, cluster: &Cluster, random: &mut StdRng) -> Result<(), String> {
+    fn freeze(&mut self, cluster: &RealCluster, random: &mut StdRng) -> Result<(), String> {
         let node = &cluster.nodes[random.random_range(0..NODES)];
         node.freeze()?;
         pause(between(random, 300, 4000));
@@ -49,7 +49,7 @@ impl Strikes {
     }
 
     /// Kills a node, and waits until it is whole again. No other one dies meanwhile: that is more than is promised for.
-    fn kill(&mut self, cluster: &mut Cluster, gauges: &mut Gauges, random: &mut StdRng) -> Result<(), String> {
+    fn kill(&mut self, cluster: &mut RealCluster, gauges: &mut Gauges, random: &mut StdRng) -> Result<(), String> {
         let victim = random.random_range(0..NODES);
         let other = (victim + random.random_range(1..NODES)) % NODES;
         let (during_recovery, beside) = (self.rounds % 3 == 1, self.rounds % 3 == 2);
@@ -85,7 +85,7 @@ pub fn kills(options: &Options) -> Result<(), String> {
     let ctx = options.context(&cluster, Unmet::Miss).paced(KILLS_WRITES_PER_S);
     create_counters(ctx.clients[0])?;
     let kills_min = KILLS_MIN.max(options.writes / WRITES_A_KILL);
-    let (mut random, mut gauges, begin_us) = (options.random("kills"), Gauges::of(&cluster), now_us());
+    let (mut random, mut gauges, begin_us) = (options.random("kills"), Gauges::new(&cluster), now_us());
     let mut strikes = Strikes::default();
     let (tale, ()) = with_clients(&ctx, || {
         let deadline = Deadline::after(RUN_MAX);

@@ -181,7 +181,7 @@ async fn get_everywhere(
         };
         client.get_or_load(key, loading, load).await
     };
-    all(clients, get).await
+    in_all_tasks(clients, get).await
 }
 
 /// The same for values of a type.
@@ -194,11 +194,11 @@ async fn get_typed_everywhere(clients: &[Client], key: &'static str, loading: Lo
         };
         client.typed().get_or_load(key, loading, load).await
     };
-    all(clients, get).await
+    in_all_tasks(clients, get).await
 }
 
 /// Asks in all tasks of all clients.
-async fn all<T: Send + 'static, F: Future<Output = Result<T, Infallible>> + Send + 'static>(
+async fn in_all_tasks<T: Send + 'static, F: Future<Output = Result<T, Infallible>> + Send + 'static>(
     clients: &[Client],
     get: impl Fn(Client, Arc<AtomicUsize>) -> F,
 ) -> (usize, Vec<T>) {

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::clock::{now_us, pause, seconds_since};
-use super::cluster::Cluster;
+use super::cluster::RealCluster;
 use super::copies::{Equal, wait_equal};
 use super::namespaces::NetNamespaces;
 use super::wire::{Framing, Wire};
@@ -89,7 +89,7 @@ const COMMANDS: &[Case] = &[
 ];
 
 /// Tells both sides' answers, and how soon all copies are equal after the heal.
-pub fn run(cluster: &mut Cluster, namespaces: &NetNamespaces, memory: Memory) -> Result<(), String> {
+pub fn run(cluster: &mut RealCluster, namespaces: &NetNamespaces, memory: Memory) -> Result<(), String> {
     let nodes = cluster.clients();
     fill(nodes[0], "before", 0)?;
     let tokens = prepare(nodes[0])?;
@@ -295,7 +295,7 @@ fn query_majority(majority: &[SocketAddr], cut_us: u64) -> Result<Vec<String>, S
 }
 
 /// A flush, last of all: one in doubt may come true later and leave nothing to compare.
-fn flush(cluster: &mut Cluster, namespaces: &NetNamespaces) -> Result<Vec<String>, String> {
+fn flush(cluster: &mut RealCluster, namespaces: &NetNamespaces) -> Result<Vec<String>, String> {
     let nodes = cluster.clients();
     cut_off(namespaces)?;
     let mut wrong = Vec::new();

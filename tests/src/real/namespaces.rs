@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 use super::cluster::{ENDS_WITH_US, NODES};
 
 /// Where the kernel's namespaces have their names.
-const FOLDER: &str = "/run/netns";
+const NETNS_DIR: &str = "/run/netns";
 
 /// The namespaces of one process.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ pub struct Owned(NetNamespaces);
 
 impl Owned {
     /// Makes them, after removing those of processes that are gone.
-    pub fn make() -> Result<Self, String> {
+    pub fn create() -> Result<Self, String> {
         remove_left_over();
         let guard = Self(NetNamespaces::made_by(std::process::id()));
         guard.0.build()?;
@@ -59,7 +59,7 @@ impl NetNamespaces {
 
     /// What stands before a command that is to run in a node's namespace.
     pub fn inside(&self, node: usize) -> Vec<String> {
-        ["ip", "netns", "exec", &self.of(node)].map(str::to_owned).to_vec()
+        ["ip", "netns", "exec", &self.name(node)].map(str::to_owned).to_vec()
     }
 
     /// Nothing that `from` sends arrives at `to`.
@@ -126,7 +126,7 @@ impl NetNamespaces {
         format!("memring-{}-hub", self.made_by)
     }
 
-    fn of(&self, node: usize) -> String {
+    fn name(&self, node: usize) -> String {
         format!("memring-{}-n{}", self.made_by, node + 1)
     }
 
@@ -139,7 +139,7 @@ impl NetNamespaces {
             ip(&["-n", &hub, "link", "set", link, "up"])?;
         }
         for node in 0..NODES {
-            let (namespace, plug) = (self.of(node), format!("plug{node}"));
+            let (namespace, plug) = (self.name(node), format!("plug{node}"));
             ip(&["netns", "add", &namespace])?;
             ip(&["-n", &hub, "link", "add", &plug, "type", "veth", "peer", "name", "cable", "netns", &namespace])?;
             ip(&["-n", &hub, "link", "set", &plug, "master", "bridge", "up"])?;
@@ -152,8 +152,8 @@ impl NetNamespaces {
     }
 
     fn remove(&self) {
-        let names = (0..NODES).map(|node| self.of(node)).chain([self.hub()]);
-        for name in names.filter(|name| Path::new(FOLDER).join(name).exists()) {
+        let names = (0..NODES).map(|node| self.name(node)).chain([self.hub()]);
+        for name in names.filter(|name| Path::new(NETNS_DIR).join(name).exists()) {
             if let Err(why) = ip(&["netns", "delete", &name]) {
                 eprintln!("faults: {why}");
             }
@@ -163,7 +163,7 @@ impl NetNamespaces {
 
 /// What a killed run could not remove.
 fn remove_left_over() {
-    let Ok(names) = std::fs::read_dir(FOLDER) else { return };
+    let Ok(names) = std::fs::read_dir(NETNS_DIR) else { return };
     for name in names.flatten().filter_map(|entry| entry.file_name().into_string().ok()) {
         let parts: Vec<&str> = name.split('-').collect();
         let ["memring", process, "hub" | "n1" | "n2" | "n3"] = parts[..] else { continue };

@@ -28,7 +28,7 @@ pub struct Node {
     /// What it is started with, the program first.
     command: Vec<String>,
     /// Options that it has besides, or instead of the same ones.
-    more: Vec<String>,
+    overrides: Vec<String>,
     log: PathBuf,
     process: Option<Child>,
 }
@@ -37,7 +37,7 @@ impl Node {
     /// A node that is not running yet.
     pub fn new(name: String, client: SocketAddr, admin: SocketAddr, command: Vec<String>, logs: &Path) -> Self {
         let log = logs.join(format!("{name}.log"));
-        Self { name, client, admin, command, more: Vec::new(), log, process: None }
+        Self { name, client, admin, command, overrides: Vec::new(), log, process: None }
     }
 
     /// Starts it. It ends with the thread that calls this, at the latest.
@@ -47,13 +47,13 @@ impl Node {
         let mut command = Command::new(&self.command[0]);
         let mut words = self.command[1..].iter();
         while let Some(word) = words.next() {
-            if word.starts_with("--") && self.more.contains(word) {
+            if word.starts_with("--") && self.overrides.contains(word) {
                 words.next();
             } else {
                 command.arg(word);
             }
         }
-        command.args(&self.more).stdin(Stdio::null());
+        command.args(&self.overrides).stdin(Stdio::null());
         command.stdout(log.try_clone().map_err(describe)?).stderr(log);
         self.process = Some(command.spawn().map_err(describe)?);
         Ok(())
@@ -90,8 +90,8 @@ impl Node {
     }
 
     /// From its next start on it has these options besides, or instead of the same ones.
-    pub fn set_overrides(&mut self, more: Vec<String>) {
-        self.more = more;
+    pub fn set_overrides(&mut self, overrides: Vec<String>) {
+        self.overrides = overrides;
     }
 
     /// It has these options in every start from now on.

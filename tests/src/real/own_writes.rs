@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 
 use super::clock::{now_us, seconds_since};
-use super::cluster::{Cluster, NODES, Networking};
+use super::cluster::{NODES, Networking, RealCluster};
 use super::scenarios::Options;
 use super::wire::{Framing, Reply, Wire};
 
@@ -31,7 +31,8 @@ pub fn own_writes(options: &Options) -> Result<(), String> {
     let mut random = options.random("own");
     let logs = options.logs.join("own");
     let more = ["--replicas", "2"];
-    let mut cluster = Cluster::new([options.binary.as_str(); NODES], Networking::Loopback, &more, &logs, &mut random)?;
+    let mut cluster =
+        RealCluster::new([options.binary.as_str(); NODES], Networking::Loopback, &more, &logs, &mut random)?;
     options.start(&mut cluster)?;
     for _ in 0..MORE_NODES {
         cluster.add(&options.binary, &more)?.start()?;

@@ -6,7 +6,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::clock::pause;
-use super::cluster::{Cluster, NODES};
+use super::cluster::{NODES, RealCluster};
 use super::context::ClientContext;
 use super::wire::{Framing, Wire};
 
@@ -21,7 +21,7 @@ const KEYS: usize = 2400;
 const REQUEST_EVERY: std::time::Duration = std::time::Duration::from_millis(3);
 
 /// Gives the nodes little memory, from their next start on.
-pub(super) fn limit_memory(cluster: &mut Cluster) {
+pub(super) fn limit_memory(cluster: &mut RealCluster) {
     for (node, megabytes) in cluster.nodes.iter_mut().zip(MEGABYTES.into_iter().cycle()) {
         node.add_options(["-m".to_owned(), megabytes.to_string()]);
     }

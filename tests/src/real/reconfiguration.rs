@@ -13,7 +13,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::clock::{now_us, pause, seconds_since, wait_for};
-use super::cluster::{Cluster, NODES, Networking};
+use super::cluster::{NODES, Networking, RealCluster};
 use super::node::Node;
 use super::scenarios::Options;
 use super::wire::{Framing, Wire};
@@ -38,7 +38,7 @@ const HIT_LOSS_MAX: f64 = 2.0;
 
 /// What the client has seen since the last step.
 #[derive(Clone, Default)]
-struct Counts {
+struct ReadCounts {
     reads: u64,
     hits: u64,
     /// Requests on a connection that a stopping node closed.
@@ -47,7 +47,7 @@ struct Counts {
     errors: Vec<String>,
 }
 
-impl Counts {
+impl ReadCounts {
     fn hit_rate(&self) -> f64 {
         self.hits as f64 * 100.0 / self.reads.max(1) as f64
     }
@@ -58,7 +58,7 @@ impl Counts {
 struct Load {
     /// The nodes that the client uses, and whether each is stopping.
     targets: Mutex<BTreeMap<SocketAddr, bool>>,
-    counts: Mutex<Counts>,
+    counts: Mutex<ReadCounts>,
     is_over: AtomicBool,
 }
 
@@ -103,11 +103,12 @@ fn under_load(
     name: &str,
     replicas: &str,
     options: &Options,
-    steps: impl FnOnce(&mut Cluster, &Load, f64) -> Result<(), String>,
+    steps: impl FnOnce(&mut RealCluster, &Load, f64) -> Result<(), String>,
 ) -> Result<(), String> {
     let (more, logs) = (["--replicas", replicas, "-m", MEMORY], options.logs.join(name));
     let mut random = options.random(name);
-    let mut cluster = Cluster::new([options.binary.as_str(); NODES], Networking::Loopback, &more, &logs, &mut random)?;
+    let mut cluster =
+        RealCluster::new([options.binary.as_str(); NODES], Networking::Loopback, &more, &logs, &mut random)?;
     cluster.start()?;
     let mut wire = Wire::connect(cluster.nodes[0].client).map_err(|error| error.to_string())?;
     (0..FILLERS).try_for_each(|key| store(&mut wire, &format!("filler-{key}"))).map_err(|error| error.to_string())?;
@@ -169,7 +170,7 @@ impl Load {
 
     fn calm_hit_rate(&self) -> Result<f64, String> {
         self.read_on(CALM_READS)?;
-        *self.counts.lock() = Counts::default();
+        *self.counts.lock() = ReadCounts::default();
         self.read_on(CALM_READS / 2)?;
         Ok(std::mem::take(&mut *self.counts.lock()).hit_rate())
     }
@@ -196,7 +197,7 @@ impl Load {
     /// Judges what the client has seen since the last call.
     fn check(&self, step: &str, calm: f64) -> Result<(), String> {
         let counts = std::mem::take(&mut *self.counts.lock());
-        let Counts { reads, interrupted, errors, .. } = &counts;
+        let ReadCounts { reads, interrupted, errors, .. } = &counts;
         let (rate, failed) = (counts.hit_rate(), errors.len());
         println!(
             "{step}: {rate:.1} % hits of {reads} reads; {interrupted} requests interrupted by a stop, {failed} others failed"

@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng};
 use super::clock::{now_us, pause};
 use super::context::ClientContext;
 use super::wire::{Framing, Reply, Wire};
-use crate::check::checks::{Action, Operation, Outcome};
+use crate::check::checks::{Action, Operation, RegisterOutcome};
 use crate::check::evictable::Memory;
 use crate::check::key_order::flags_of;
 
@@ -64,7 +64,7 @@ struct PlannedOp {
 }
 
 /// One client.
-pub struct Client<'a> {
+pub struct RegisterClient<'a> {
     ctx: &'a ClientContext,
     number: usize,
     random: StdRng,
@@ -75,7 +75,7 @@ pub struct Client<'a> {
     log: ClientLog,
 }
 
-impl<'a> Client<'a> {
+impl<'a> RegisterClient<'a> {
     /// Client number so and so of [`CLIENTS`].
     pub fn new(ctx: &'a ClientContext, number: usize) -> Self {
         let random = StdRng::seed_from_u64(ctx.seed ^ 0x7265_6700 ^ number as u64);
@@ -174,17 +174,17 @@ impl<'a> Client<'a> {
             };
             let outcome = match &reply {
                 Ok(reply) => self.outcome_of(one, reply),
-                Err(_) if one.action == Action::Read => Outcome::Unread,
-                Err(_) => Outcome::InDoubt,
+                Err(_) if one.action == Action::Read => RegisterOutcome::Unread,
+                Err(_) => RegisterOutcome::InDoubt,
             };
             state = reply.map(|_| ());
-            self.note(one, node, begun_us, outcome);
+            self.record(one, node, begun_us, outcome);
         }
         state
     }
 
-    fn note(&mut self, one: PlannedOp, node: usize, begun_us: u64, outcome: Outcome) {
-        let is_known = !matches!(outcome, Outcome::InDoubt | Outcome::Unread);
+    fn record(&mut self, one: PlannedOp, node: usize, begun_us: u64, outcome: RegisterOutcome) {
+        let is_known = !matches!(outcome, RegisterOutcome::InDoubt | RegisterOutcome::Unread);
         if matches!(one.action, Action::Write(_) | Action::Delete(_)) {
             let count = if is_known { &self.ctx.acknowledged } else { &self.ctx.in_doubt };
             count.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
@@ -198,30 +198,34 @@ impl<'a> Client<'a> {
         self.log.history.push(Operation { key, action, node, begun_us, ended_us, outcome });
     }
 
-    fn outcome_of(&mut self, one: PlannedOp, reply: &Reply) -> Outcome {
+    fn outcome_of(&mut self, one: PlannedOp, reply: &Reply) -> RegisterOutcome {
         if reply.is_doubtful() {
-            return if one.action == Action::Read { Outcome::Unread } else { Outcome::InDoubt };
+            return if one.action == Action::Read { RegisterOutcome::Unread } else { RegisterOutcome::InDoubt };
         }
         let word = reply.words().next().unwrap_or_default();
         match (one.action, word, &reply.block) {
             (Action::Read, ..) => read_outcome(one.key, reply).unwrap_or_else(|torn| {
                 self.log.torn.push(torn);
-                Outcome::Unread
+                RegisterOutcome::Unread
             }),
-            (Action::Write(_), "STORED" | "HD", _) | (Action::Delete(_), "DELETED" | "HD", _) => Outcome::Acknowledged,
+            (Action::Write(_), "STORED" | "HD", _) | (Action::Delete(_), "DELETED" | "HD", _) => {
+                RegisterOutcome::Acknowledged
+            }
             (Action::Delete(number), "NOT_FOUND" | "NF", _) => {
                 if self.written[one.key / CLIENTS].1 && self.ctx.memory == Memory::Free {
                     let name = key_name(one.key);
                     self.log.odd.push(format!("{name}: delete {number} was told {word} of what was stored before"));
                 }
-                Outcome::Acknowledged
+                RegisterOutcome::Acknowledged
             }
-            (Action::Increment, number, _) if number == "HD" || number.parse::<u64>().is_ok() => Outcome::Acknowledged,
+            (Action::Increment, number, _) if number == "HD" || number.parse::<u64>().is_ok() => {
+                RegisterOutcome::Acknowledged
+            }
             // The counter was evicted.
-            (Action::Increment, "NOT_FOUND" | "NF", _) if self.ctx.memory == Memory::Full => Outcome::InDoubt,
+            (Action::Increment, "NOT_FOUND" | "NF", _) if self.ctx.memory == Memory::Full => RegisterOutcome::InDoubt,
             _ => {
                 self.log.odd.push(format!("{}: {:?} was answered {:?}", key_name(one.key), one.action, reply.line));
-                Outcome::InDoubt
+                RegisterOutcome::InDoubt
             }
         }
     }
@@ -266,24 +270,28 @@ fn checksum(bytes: &[u8]) -> u64 {
 }
 
 /// What a reader of a register saw; or how the value is torn.
-fn read_outcome(key: usize, reply: &Reply) -> Result<Outcome, String> {
+fn read_outcome(key: usize, reply: &Reply) -> Result<RegisterOutcome, String> {
     let Some(block) = &reply.block else {
         let is_miss = matches!(reply.line.as_str(), "END" | "EN");
-        return if is_miss { Ok(Outcome::Saw(None)) } else { Err(format!("{}: {}", key_name(key), reply.line)) };
+        return if is_miss {
+            Ok(RegisterOutcome::Saw(None))
+        } else {
+            Err(format!("{}: {}", key_name(key), reply.line))
+        };
     };
     let flags = reply.words().find_map(|word| word.strip_prefix('f')).or(reply.words().nth(2));
     let number = if key < REGISTERS { number_of(key, block) } else { count_of(block) };
     match number {
         Some(number) if key >= REGISTERS || flags == Some(&flags_of(number).to_string()) => {
-            Ok(Outcome::Saw(Some(number)))
+            Ok(RegisterOutcome::Saw(Some(number)))
         }
         _ => Err(format!("{}: {} {}", key_name(key), reply.line, String::from_utf8_lossy(block))),
     }
 }
 
 /// What a reader of a register or counter saw.
-pub fn outcome_of_read(key: usize, reply: &Reply) -> Result<Outcome, String> {
-    if reply.is_doubtful() { Ok(Outcome::Unread) } else { read_outcome(key, reply) }
+pub fn outcome_of_read(key: usize, reply: &Reply) -> Result<RegisterOutcome, String> {
+    if reply.is_doubtful() { Ok(RegisterOutcome::Unread) } else { read_outcome(key, reply) }
 }
 
 fn number_of(key: usize, block: &[u8]) -> Option<u64> {
@@ -311,7 +319,7 @@ mod tests {
     #[test]
     fn a_value_made_of_two_writes_is_torn() {
         let (one, two) = (value_of(5, 8, 2), value_of(5, 9, 2));
-        assert_eq!(read_outcome(5, &shown(5, 8, &one)), Ok(Outcome::Saw(Some(8))));
+        assert_eq!(read_outcome(5, &shown(5, 8, &one)), Ok(RegisterOutcome::Saw(Some(8))));
         assert!(read_outcome(6, &shown(6, 8, &one)).is_err(), "another key's value");
         assert!(read_outcome(5, &shown(5, 9, &one)).is_err(), "flags of another write");
         let mixed = format!("{}{}", &one[..20], &two[20..]);

@@ -148,12 +148,12 @@ impl Route {
                     return;
                 }
                 let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
-                let there = Lane { weather, seed, node: Some(node), switch };
-                let back = Lane { seed: !seed, node: None, ..there.clone() };
+                let inbound = Lane { weather, seed, node: Some(node), switch };
+                let outbound = Lane { seed: !seed, node: None, ..inbound.clone() };
                 // Whichever direction ends first ends both: a peer that is gone is gone for good.
                 tokio::select! {
-                    () = there.carry(near_in, far_out) => {}
-                    () = back.carry(far_in, near_out) => {}
+                    () = inbound.carry(near_in, far_out) => {}
+                    () = outbound.carry(far_in, near_out) => {}
                 }
             });
         }

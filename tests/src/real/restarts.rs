@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::clock::{now_us, pause, seconds_since, wait_for};
-use super::cluster::{Cluster, NODES, Networking};
+use super::cluster::{NODES, Networking, RealCluster};
 use super::scenarios::Options;
 use super::wire::{Framing, Wire};
 
@@ -34,7 +34,8 @@ pub fn restarts(options: &Options) -> Result<(), String> {
     let mut random = options.random("restarts");
     let more = ["--replicas", "1", "--memory-limit", "512m"];
     let logs = options.logs.join("restarts");
-    let mut cluster = Cluster::new([options.binary.as_str(); NODES], Networking::Loopback, &more, &logs, &mut random)?;
+    let mut cluster =
+        RealCluster::new([options.binary.as_str(); NODES], Networking::Loopback, &more, &logs, &mut random)?;
     cluster.start()?;
     fill(cluster.nodes[0].client).map_err(|error| format!("filling: {error}"))?;
     for number in 0..NODES {
@@ -71,7 +72,7 @@ pub fn restarts(options: &Options) -> Result<(), String> {
 }
 
 /// A node that cannot lend, for nobody answers, waits; told again, it stops at once.
-fn second_signal(cluster: &mut Cluster) -> Result<(), String> {
+fn second_signal(cluster: &mut RealCluster) -> Result<(), String> {
     cluster.nodes[1].freeze()?;
     cluster.nodes[2].freeze()?;
     let node = &mut cluster.nodes[0];

@@ -9,7 +9,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::clock::{now_us, pause, seconds_since, wait_for};
-use super::cluster::{Cluster, NODES, Networking};
+use super::cluster::{NODES, Networking, RealCluster};
 use super::contention::{ContendedKeys, RIVALS};
 use super::context::{ClientContext, Unmet};
 use super::copies::{Equal, create_counters, read_everything, values_that_differ, wait_equal};
@@ -18,7 +18,7 @@ use super::history::Findings;
 use super::minority;
 use super::namespaces::NetNamespaces;
 use super::pressure;
-use super::registers::{CLIENTS, Client, ClientLog};
+use super::registers::{CLIENTS, ClientLog, RegisterClient};
 use super::relay::{self, Switch, Weather};
 use crate::check::evictable::Memory;
 use crate::check::key_order::Operation as Contested;
@@ -46,16 +46,16 @@ pub struct Options {
 }
 
 impl Options {
-    pub(super) fn cluster(&self, name: &str, networking: Networking<'_>, unmet: Unmet) -> Result<Cluster, String> {
+    pub(super) fn cluster(&self, name: &str, networking: Networking<'_>, unmet: Unmet) -> Result<RealCluster, String> {
         let more: &[&str] = if unmet == Unmet::Error { &["--unmet", "error"] } else { &[] };
         let mut random = StdRng::seed_from_u64(self.seed ^ u64::from(std::process::id()));
-        let mut cluster = Cluster::new(self.programs(), networking, more, &self.logs.join(name), &mut random)?;
+        let mut cluster = RealCluster::new(self.programs(), networking, more, &self.logs.join(name), &mut random)?;
         self.start(&mut cluster)?;
         Ok(cluster)
     }
 
     /// Starts the nodes, and fills them if memory is to be full.
-    pub(super) fn start(&self, cluster: &mut Cluster) -> Result<(), String> {
+    pub(super) fn start(&self, cluster: &mut RealCluster) -> Result<(), String> {
         if self.memory == Memory::Free {
             return cluster.start();
         }
@@ -64,7 +64,7 @@ impl Options {
         pressure::fill(cluster.nodes[0].client).map_err(|error| format!("filling the memory: {error}"))
     }
 
-    pub(super) fn context(&self, cluster: &Cluster, unmet: Unmet) -> ClientContext {
+    pub(super) fn context(&self, cluster: &RealCluster, unmet: Unmet) -> ClientContext {
         ClientContext::new(cluster.clients(), unmet, self.seed).with(self.memory)
     }
 
@@ -96,17 +96,18 @@ pub(super) fn with_clients<T>(
 ) -> Result<(Tale, T), String> {
     let keys = ContendedKeys::default();
     std::thread::scope(|scope| {
-        let clients: Vec<_> = (0..CLIENTS).map(|number| scope.spawn(move || Client::new(ctx, number).work())).collect();
+        let clients: Vec<_> =
+            (0..CLIENTS).map(|number| scope.spawn(move || RegisterClient::new(ctx, number).work())).collect();
         let keys = &keys;
-        let contenders: Vec<_> = (0..RIVALS).map(|rival| scope.spawn(move || keys.work(ctx, rival))).collect();
+        let contenders: Vec<_> = (0..RIVALS).map(|contender| scope.spawn(move || keys.work(ctx, contender))).collect();
         if ctx.memory == Memory::Full {
             scope.spawn(|| pressure::keep_full(ctx));
         }
         let outcome = faults();
-        ctx.end();
+        ctx.stop();
         let seen = clients.into_iter().map(|client| client.join().expect("a client does not panic")).collect();
         let contested =
-            contenders.into_iter().flat_map(|rival| rival.join().expect("a rival does not panic")).collect();
+            contenders.into_iter().flat_map(|contender| contender.join().expect("a rival does not panic")).collect();
         Ok((Tale { seen, contested, keys: keys.keys() }, outcome?))
     })
 }
@@ -114,7 +115,7 @@ pub(super) fn with_clients<T>(
 /// Judges a run after its last fault.
 pub(super) fn conclude(
     name: &str,
-    cluster: &mut Cluster,
+    cluster: &mut RealCluster,
     ctx: &ClientContext,
     mut tale: Tale,
     mut gauges: Gauges,
@@ -126,7 +127,7 @@ pub(super) fn conclude(
         "{name}: {items} items equal on {NODES} nodes {seconds:.1} s after the last client, {} of them not at once",
         differed.len()
     );
-    gauges.look(cluster);
+    gauges.sample(cluster);
     let unmet = gauges.unmet();
     let (calm_us, finally) = wait_for(CALM_WITHIN, || {
         let before = unmet_now(cluster)?;
@@ -136,12 +137,12 @@ pub(super) fn conclude(
     })?;
     let differing = values_that_differ(&nodes, ctx.memory)?;
     tale.seen.push(finally);
-    let found = Findings::of(tale.seen, &tale.contested, tale.keys, (ctx.unmet, ctx.memory), calm_us);
-    println!("{name}: {found}");
+    let report = Findings::check(tale.seen, &tale.contested, tale.keys, (ctx.unmet, ctx.memory), calm_us);
+    println!("{name}: {report}");
     if ctx.unmet == Unmet::Miss && ctx.memory == Memory::Free {
         println!(
             "{name}: {} misses during faults; nodes counted {unmet} reads that too few copies answered",
-            found.misses
+            report.misses
         );
     }
     let (resident, hints) = (gauges.resident_bytes / MIB, gauges.hint_bytes);
@@ -151,11 +152,11 @@ pub(super) fn conclude(
         gauges.refounded()
     );
     let mut broken = Vec::new();
-    if found.violations() > 0 {
-        broken.push(format!("{} promises broken:\n{}", found.violations(), found.first_details()));
+    if report.violations() > 0 {
+        broken.push(format!("{} promises broken:\n{}", report.violations(), report.first_details()));
     }
-    if found.misses > unmet {
-        broken.push(format!("{} reads missed what was acknowledged, and only {unmet} were unmet", found.misses));
+    if report.misses > unmet {
+        broken.push(format!("{} reads missed what was acknowledged, and only {unmet} were unmet", report.misses));
     }
     if differing > 0 {
         broken.push(format!("{differing} keys have different values on different nodes"));
@@ -176,7 +177,7 @@ pub(super) fn conclude(
     Err(format!("{}; logs: {}", broken.join("; "), cluster.logs.display()))
 }
 
-fn unmet_now(cluster: &Cluster) -> Result<u64, String> {
+fn unmet_now(cluster: &RealCluster) -> Result<u64, String> {
     let of = |stats: std::collections::BTreeMap<String, u64>| stats.get("reads_unmet").copied().unwrap_or_default();
     cluster.nodes.iter().map(|node| node.stats().map(of)).sum()
 }
@@ -190,7 +191,7 @@ pub fn calm(options: &Options) -> Result<(), String> {
     let mut cluster = options.cluster("calm", Networking::Loopback, Unmet::Miss)?;
     let ctx = options.context(&cluster, Unmet::Miss);
     create_counters(ctx.clients[0])?;
-    let (mut gauges, begin_us) = (Gauges::of(&cluster), now_us());
+    let (mut gauges, begin_us) = (Gauges::new(&cluster), now_us());
     let (tale, seconds) = with_clients(&ctx, || {
         gauges.watch(&cluster, options.fault * 2);
         Ok(seconds_since(begin_us))
@@ -213,9 +214,9 @@ pub fn weak(options: &Options) -> Result<(), String> {
             pause(Duration::from_millis(2000));
             Ok(())
         })?;
-        let found = Findings::of(tale.seen, &tale.contested, tale.keys, (ctx.unmet, ctx.memory), now_us());
-        println!("weak: {found}");
-        if found.stale == 0 || found.disordered == 0 {
+        let report = Findings::check(tale.seen, &tale.contested, tale.keys, (ctx.unmet, ctx.memory), now_us());
+        println!("weak: {report}");
+        if report.stale == 0 || report.disordered == 0 {
             return Err("the checkers see nothing where less is promised".to_owned());
         }
         println!("weak: ok, the checkers see what level one does not promise");
@@ -243,7 +244,7 @@ pub fn partitions(options: &Options, namespaces: &NetNamespaces) -> Result<(), S
     let mut cluster = options.cluster("partitions", Networking::Namespaces(namespaces), Unmet::Error)?;
     let ctx = options.context(&cluster, Unmet::Error);
     create_counters(ctx.clients[0])?;
-    let (mut random, mut gauges) = (options.random("partitions"), Gauges::of(&cluster));
+    let (mut random, mut gauges) = (options.random("partitions"), Gauges::new(&cluster));
     let (tale, ()) = with_clients(&ctx, || {
         for fault in ["a one-way cut", "a bridge", "10 % loss"] {
             let from = random.random_range(0..NODES);
@@ -293,11 +294,11 @@ fn behind_relay(
     name: &str,
     more: &[&str],
     weather: Weather,
-    live: impl FnOnce(&mut Cluster, &Switch) -> Result<(), String>,
+    live: impl FnOnce(&mut RealCluster, &Switch) -> Result<(), String>,
 ) -> Result<(), String> {
     let folder = options.logs.join(name);
     let mut ports = StdRng::seed_from_u64(options.seed ^ u64::from(std::process::id()));
-    let mut cluster = Cluster::new(options.programs(), Networking::Relayed, more, &folder, &mut ports)?;
+    let mut cluster = RealCluster::new(options.programs(), Networking::Relayed, more, &folder, &mut ports)?;
     let (switch, is_over, is_ready) = (Arc::new(Switch::new(NODES)), AtomicBool::new(false), AtomicBool::new(false));
     std::thread::scope(|scope| {
         let (peer_ports, seed, ready, over) = (cluster.peer_ports.clone(), options.seed, &is_ready, &is_over);
@@ -318,13 +319,13 @@ fn behind_relay(
 
 fn live_with_relay(
     options: &Options,
-    cluster: &mut Cluster,
+    cluster: &mut RealCluster,
     switch: &Switch,
     random: &mut StdRng,
 ) -> Result<(), String> {
     let ctx = options.context(cluster, Unmet::Error);
     create_counters(ctx.clients[0])?;
-    let mut gauges = Gauges::of(cluster);
+    let mut gauges = Gauges::new(cluster);
     let begin_us = now_us();
     let (tale, ()) = with_clients(&ctx, || {
         gauges.watch(cluster, options.fault);

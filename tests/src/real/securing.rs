@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 
 use super::clock::{now_us, seconds_since, wait_for};
-use super::cluster::{Cluster, NODES, Networking, sees_all_whole};
+use super::cluster::{NODES, Networking, RealCluster, sees_all_whole};
 use super::scenarios::Options;
 use crate::check::evictable::Memory;
 
@@ -69,7 +69,7 @@ struct MigrationLoad {
 pub fn securing(options: &Options) -> Result<(), String> {
     let logs = options.logs.join("tls");
     let plain = options.older.as_ref().map_or(&options.binary, |(older, _)| older);
-    let mut cluster = Cluster::new([plain; NODES], Networking::Loopback, &[], &logs, &mut options.random("tls"))?;
+    let mut cluster = RealCluster::new([plain; NODES], Networking::Loopback, &[], &logs, &mut options.random("tls"))?;
     let folder = logs.join("certificates");
     memring(options, &["certs", "create", &folder.to_string_lossy(), "--node", "n1", "--node", "n2", "--node", "n3"])?;
     options.start(&mut cluster)?;
@@ -113,7 +113,7 @@ struct Moves<'a> {
     /// The program without TLS.
     plain: &'a str,
     folder: &'a Path,
-    cluster: &'a mut Cluster,
+    cluster: &'a mut RealCluster,
     links: [Links; NODES],
     work: &'a MigrationLoad,
 }
@@ -214,9 +214,9 @@ async fn connect(to: SocketAddr, access: &Access) -> Result<Connection, memring_
 fn has_whole_ring(node: SocketAddr) -> Result<(), String> {
     let reply = runtime()?.block_on(async { connect(node, &Access::default()).await?.ring().await });
     let ring = reply.map_err(|error| format!("{node}: {error}"))?.ok_or_else(|| format!("{node} has no ring"))?;
-    let whole =
+    let healthy =
         ring.members.iter().filter(|one| one.state == MemberState::Alive && one.synced_permille == 1000).count();
-    if whole == NODES { Ok(()) } else { Err(format!("{node} sees {whole} nodes whole")) }
+    if healthy == NODES { Ok(()) } else { Err(format!("{node} sees {healthy} nodes whole")) }
 }
 
 fn key(number: usize) -> String {

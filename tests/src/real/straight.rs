@@ -16,7 +16,7 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
 use super::clock::{now_us, seconds_since, wait_for};
-use super::cluster::{Cluster, NODES, Networking};
+use super::cluster::{NODES, Networking, RealCluster};
 use super::node::Node;
 
 /// Keys of all runs.
@@ -64,7 +64,7 @@ pub fn straight(binary: &str, logs: &Path) -> Result<(), String> {
 }
 
 /// Reads every key some times, and asks the nodes how many they had to forward.
-fn check_round(what: &str, runtime: &Runtime, client: &Client, cluster: &Cluster) -> Result<(), String> {
+fn check_round(what: &str, runtime: &Runtime, client: &Client, cluster: &RealCluster) -> Result<(), String> {
     let counts = || -> Result<(u64, u64), String> {
         let mut sums = (0, 0);
         for node in &cluster.nodes {
@@ -282,9 +282,9 @@ pub fn every_call(binary: &str, logs: &Path) -> Result<(), String> {
     })
 }
 
-pub(super) fn started(binary: &str, more: &[&str], logs: &Path) -> Result<Cluster, String> {
+pub(super) fn started(binary: &str, more: &[&str], logs: &Path) -> Result<RealCluster, String> {
     let mut random = StdRng::seed_from_u64(u64::from(std::process::id()) ^ now_us());
-    let mut cluster = Cluster::new([binary; NODES], Networking::Loopback, more, logs, &mut random)?;
+    let mut cluster = RealCluster::new([binary; NODES], Networking::Loopback, more, logs, &mut random)?;
     cluster.start()?;
     Ok(cluster)
 }
@@ -293,7 +293,7 @@ pub(super) fn runtime() -> Result<Runtime, String> {
     tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())
 }
 
-fn connect(runtime: &Runtime, cluster: &Cluster) -> Result<Client, String> {
+fn connect(runtime: &Runtime, cluster: &RealCluster) -> Result<Client, String> {
     // One node is enough to find the others.
     runtime.block_on(Client::connect([cluster.nodes[0].client.to_string()])).map_err(error_text)
 }

@@ -38,7 +38,7 @@ fn replace(options: &Options, name: &str, (from, to): (&str, &str), order: &[usi
     let mut cluster = all_from.cluster(name, Networking::Loopback, Unmet::Miss)?;
     let ctx = options.context(&cluster, Unmet::Miss).paced(WRITES_PER_S);
     create_counters(ctx.clients[0])?;
-    let (mut gauges, begin_us) = (Gauges::of(&cluster), now_us());
+    let (mut gauges, begin_us) = (Gauges::new(&cluster), now_us());
     let (tale, ()) = with_clients(&ctx, || {
         for node in order {
             gauges.watch(&cluster, MIXED_FOR);

@@ -63,15 +63,15 @@ impl Wire {
     }
 
     /// Sends one request and reads its reply.
-    pub fn request(&mut self, request: &str, ends: Framing) -> io::Result<Reply> {
+    pub fn request(&mut self, request: &str, framing: Framing) -> io::Result<Reply> {
         self.send(format!("{request}\r\n").as_bytes())?;
-        self.read(ends)
+        self.read(framing)
     }
 
     /// The next reply. Of several values the first.
-    pub fn read(&mut self, ends: Framing) -> io::Result<Reply> {
+    pub fn read(&mut self, framing: Framing) -> io::Result<Reply> {
         let first = self.read_one()?;
-        if ends == Framing::WithEnd && is_followed(&first) {
+        if framing == Framing::WithEnd && is_followed(&first) {
             while is_followed(&self.read_one()?) {}
         }
         Ok(first)

@@ -21,7 +21,7 @@ use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::Level;
 use memring_protocol::message::{ControlReply, ControlRequest, Message, Refusal, Reply, Request};
 use memring_protocol::ring::NodeName;
-use memring_protocol::text::{Command, ReplyLine, ReplyStep, Response, Step, TextLimits, parse, parse_reply};
+use memring_protocol::text::{Command, ParseStep, ReplyLine, ReplyStep, Response, TextLimits, parse, parse_reply};
 use memring_protocol::version::{Slot, Version};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -158,14 +158,14 @@ enum Event {
     HintDisk { node: usize, generation: u64, answer: HintDiskResult },
     DiskRead { to: Thread, read: DiskRead, loaded: LoadOutcome },
     Depart { node: usize, generation: u64 },
-    End { node: usize, generation: u64 },
+    Exit { node: usize, generation: u64 },
     GiveWay { node: usize, generation: u64 },
     Pressure,
 }
 
 /// An answer to a client.
 #[derive(Clone, Debug)]
-pub struct Answered {
+pub struct ClientReply {
     /// The node that answered.
     pub node: usize,
     /// What it was asked, by [`Cluster::request`].
@@ -182,11 +182,11 @@ pub struct Cluster {
     queue: BTreeMap<(u64, u64), Event>,
     hosts: Vec<SimHost>,
     links: BTreeMap<Thread, LinkId>,
-    ends: BTreeMap<LinkId, Thread>,
+    link_owners: BTreeMap<LinkId, Thread>,
     /// The network, for faults to play with.
     pub network: Network,
     random: StdRng,
-    answers: Vec<Answered>,
+    answers: Vec<ClientReply>,
     calls: u64,
     read_messages: u64,
     comparisons: u64,
@@ -247,7 +247,7 @@ impl Cluster {
             queue: BTreeMap::new(),
             hosts: (0..options.nodes).map(|_| host()).collect(),
             links: BTreeMap::new(),
-            ends: BTreeMap::new(),
+            link_owners: BTreeMap::new(),
             network: Network::new(seed ^ 0x006e_6574),
             random: StdRng::seed_from_u64(seed),
             answers: Vec::new(),
@@ -399,7 +399,7 @@ impl Cluster {
             seed: self.random.random(),
             workers: self.options.workers as u16,
             weight: self.weights[node],
-            ..Settings::alone(self.name(node))
+            ..Settings::single_node(self.name(node))
         };
         (self.options.adjust)(&mut settings);
         settings
@@ -410,7 +410,7 @@ impl Cluster {
         if let Some(disk) = &mut self.disks[node] {
             disk.crash();
         }
-        self.end(node);
+        self.exit(node);
     }
 
     /// Has a node leave all values on its disk.
@@ -439,10 +439,10 @@ impl Cluster {
         if let Some(disk) = self.hosts[node].running.as_mut().and_then(|running| running.values.take()) {
             disk.close(self.node_now(node));
         }
-        self.end(node);
+        self.exit(node);
     }
 
-    fn end(&mut self, node: usize) {
+    fn exit(&mut self, node: usize) {
         self.hosts[node].running = None;
         self.reset_links_to(node);
     }
@@ -526,7 +526,7 @@ impl Cluster {
                 control.stop(now, effects);
             }
         });
-        self.push(FAREWELL_US, Event::End { node, generation });
+        self.push(FAREWELL_US, Event::Exit { node, generation });
     }
 
     /// Gives a node the result of a lookup of its `--join`, unless it is paused.
@@ -557,12 +557,12 @@ impl Cluster {
     pub fn operate<T>(
         &mut self,
         node: usize,
-        call: impl FnOnce(&mut Control, Now, &mut Vec<Effect>) -> T,
+        action: impl FnOnce(&mut Control, Now, &mut Vec<Effect>) -> T,
     ) -> Option<T> {
         let (generation, mut result) = (self.hosts[node].generation, None);
         self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
             if let Machine::Control(control) = machine {
-                result = Some(call(control, now, effects));
+                result = Some(action(control, now, effects));
             }
         });
         result
@@ -655,7 +655,7 @@ impl Cluster {
     }
 
     /// When a node's own copy of an item ends; `None` if it has none.
-    pub fn ends(&self, node: usize, key: &str) -> Option<Expiry> {
+    pub fn expiry(&self, node: usize, key: &str) -> Option<Expiry> {
         self.items(node).get(key.as_bytes()).map(|(_, expiry, _)| *expiry)
     }
 
@@ -740,7 +740,7 @@ impl Cluster {
         machine.hold_queries();
         for (operation, line) in (first..).zip(lines) {
             let line = format!("{line}\r\n");
-            let Step::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else {
+            let ParseStep::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else {
                 panic!("not a command: {line:?}")
             };
             machine.on_request(now, Ticket { connection: operation, sequence: 0 }, &command, &mut effects);
@@ -792,17 +792,19 @@ impl Cluster {
             pressure.on_request(line);
         }
         let line = format!("{line}\r\n");
-        let Step::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("not a command: {line:?}") };
+        let ParseStep::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else {
+            panic!("not a command: {line:?}")
+        };
         self.request(node, operation, &command)
     }
 
     /// What clients were answered since the last call.
-    pub fn take_answers(&mut self) -> Vec<Answered> {
+    pub fn take_answers(&mut self) -> Vec<ClientReply> {
         std::mem::take(&mut self.answers)
     }
 
     /// Those of them to operations with these numbers.
-    pub fn take_answers_to(&mut self, operations: std::ops::Range<u64>) -> Vec<Answered> {
+    pub fn take_answers_to(&mut self, operations: std::ops::Range<u64>) -> Vec<ClientReply> {
         self.answers.extract_if(.., |answer| operations.contains(&answer.operation)).collect()
     }
 
@@ -853,7 +855,7 @@ impl Cluster {
             | Event::HintDisk { node, .. }
             | Event::Depart { node, .. }
             | Event::GiveWay { node, .. }
-            | Event::End { node, .. } => *node,
+            | Event::Exit { node, .. } => *node,
             Event::Frame { to, .. } | Event::Packet { to, .. } => *to,
             Event::Answer { to, .. } | Event::Lost { to, .. } | Event::DiskRead { to, .. } => to.node,
         };
@@ -883,12 +885,12 @@ impl Cluster {
                 });
             }
             Event::Depart { node, generation } => self.on_depart(node, generation),
-            Event::End { node, generation } if self.hosts[node].generation == generation => self.shut_down(node),
+            Event::Exit { node, generation } if self.hosts[node].generation == generation => self.shut_down(node),
             Event::GiveWay { node, generation } if self.hosts[node].generation == generation => {
                 self.gave_way.push((node, self.now_us));
                 self.crash(node);
             }
-            Event::End { .. } | Event::GiveWay { .. } | Event::Pressure => {}
+            Event::Exit { .. } | Event::GiveWay { .. } | Event::Pressure => {}
             Event::Frame { link, from, ring, to, to_generation, bytes } => {
                 self.on_frame(link, (from, ring), to, to_generation, bytes)
             }
@@ -1091,13 +1093,15 @@ impl Cluster {
                 Effect::Respond(ticket, _) if ticket.connection == pressure::UNANSWERED => {}
                 Effect::Respond(ticket, response) => {
                     let response = as_received(response);
-                    self.answers.push(Answered { node, operation: ticket.connection, response });
+                    self.answers.push(ClientReply { node, operation: ticket.connection, response });
                 }
                 Effect::Send(peer, message) => self.send(from, peer, &message),
                 Effect::Answer(link, message) => {
-                    let ends =
-                        self.ends.get(&link).map_or(ExpiryFormat::Seconds, |to| self.expiry_precision(node, to.node));
-                    self.answer(node, link, &encode(&message, ends));
+                    let precision = self
+                        .link_owners
+                        .get(&link)
+                        .map_or(ExpiryFormat::Seconds, |to| self.expiry_precision(node, to.node));
+                    self.answer(node, link, &encode(&message, precision));
                 }
                 Effect::Replicate(receivers, replicate) => {
                     for (peer, id) in receivers {
@@ -1107,7 +1111,7 @@ impl Cluster {
                 Effect::Acknowledge(link, id, acks) => {
                     let (mut batch, mut bytes) = (AckBatch::default(), BytesMut::new());
                     batch.push(id, acks, &mut bytes);
-                    batch.end(&mut bytes);
+                    batch.flush(&mut bytes);
                     self.answer(node, link, &bytes);
                 }
                 Effect::HintDisk(call) => {
@@ -1126,7 +1130,7 @@ impl Cluster {
                     }
                 }
                 Effect::Event(event) => panic!("nobody watches, and yet: {event:?}"),
-                Effect::End(_) => {
+                Effect::Exit(_) => {
                     let takes = self.random.random_range(0..5_000);
                     self.push(takes, Event::GiveWay { node, generation });
                 }
@@ -1145,7 +1149,7 @@ impl Cluster {
     }
 
     fn answer(&mut self, node: usize, link: LinkId, bytes: &BytesMut) {
-        let Some(to) = self.ends.get(&link).copied() else { return };
+        let Some(to) = self.link_owners.get(&link).copied() else { return };
         match self.network.frame(node, to.node) {
             Fate::Arrives(delays) => {
                 for delay in delays {
@@ -1202,7 +1206,7 @@ impl Cluster {
     fn link(&mut self, from: Thread, _to: usize) -> LinkId {
         let next = LinkId(self.links.len() as u64 + 1);
         let link = *self.links.entry(from).or_insert(next);
-        self.ends.insert(link, from);
+        self.link_owners.insert(link, from);
         link
     }
 
@@ -1272,12 +1276,12 @@ enum Machine<'a> {
 }
 
 /// A peer without milliseconds is of an earlier release, so it knows no eviction marks or prefix flushes either.
-fn encode(message: &Message, ends: ExpiryFormat) -> BytesMut {
-    let plain = if ends == ExpiryFormat::Milliseconds { None } else { message.without_eviction_fields() };
+fn encode(message: &Message, precision: ExpiryFormat) -> BytesMut {
+    let plain = if precision == ExpiryFormat::Milliseconds { None } else { message.without_eviction_fields() };
     let message = plain.as_ref().unwrap_or(message);
-    let plain = if ends == ExpiryFormat::Milliseconds { None } else { message.without_prefix_fields() };
+    let plain = if precision == ExpiryFormat::Milliseconds { None } else { message.without_prefix_fields() };
     let message = plain.as_ref().unwrap_or(message);
     let mut bytes = BytesMut::new();
-    frame::encode_unfragmented(message, ends, &mut bytes).expect("every message of a machine fits its frame");
+    frame::encode_unfragmented(message, precision, &mut bytes).expect("every message of a machine fits its frame");
     bytes
 }

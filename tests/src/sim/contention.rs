@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
 use super::meta::MetaAnswer;
-use crate::check::key_order::{Action, Operation, Outcome, Saw, expires, flags_of, piece};
+use crate::check::key_order::{Action, KeyOutcome, Operation, Saw, expires, flags_of, piece};
 
 /// How long a client waits before it counts its operation as in doubt; longer than any node tries.
 const TIMEOUT_US: u64 = 6_000_000;
@@ -36,7 +36,7 @@ const NUMBERED_FROM: u64 = 1 << 40;
 const TTL: &str = "8000";
 
 #[derive(Default)]
-struct Key {
+struct ActiveKey {
     number: usize,
     operations: usize,
     doubts: usize,
@@ -47,7 +47,7 @@ struct Key {
 pub struct KeyWorkload {
     random: StdRng,
     next: u64,
-    keys: Vec<Key>,
+    keys: Vec<ActiveKey>,
     keys_made: usize,
     open: BTreeMap<u64, Operation>,
     /// All ended operations.
@@ -57,7 +57,7 @@ pub struct KeyWorkload {
 impl KeyWorkload {
     /// Clients whose choices follow from `seed`.
     pub fn new(seed: u64) -> Self {
-        let keys = (0..KEYS).map(|number| Key { number, ..Key::default() }).collect();
+        let keys = (0..KEYS).map(|number| ActiveKey { number, ..ActiveKey::default() }).collect();
         let random = StdRng::seed_from_u64(seed);
         Self { random, next: 0, keys, keys_made: KEYS, open: BTreeMap::new(), history: Vec::new() }
     }
@@ -115,7 +115,7 @@ impl KeyWorkload {
     fn start(&mut self, cluster: &mut Cluster, key: usize, action: Action, node: usize) {
         self.next += 1;
         let begun_us = cluster.now_us();
-        let operation = Operation { key, action, node, begun_us, ended_us: u64::MAX, outcome: Outcome::InDoubt };
+        let operation = Operation { key, action, node, begun_us, ended_us: u64::MAX, outcome: KeyOutcome::InDoubt };
         let name = format!("contest-{key}");
         let line = if self.random.random_bool(0.5) { meta(&name, action) } else { classic(&name, action) };
         if cluster.request_line(node, NUMBERED_FROM + self.next, &line) {
@@ -128,10 +128,10 @@ impl KeyWorkload {
         for answer in cluster.take_answers_to(NUMBERED_FROM..2 * NUMBERED_FROM) {
             let Some(mut operation) = self.open.remove(&(answer.operation - NUMBERED_FROM)) else { continue };
             operation.outcome = outcome_of(operation.action, &answer.response);
-            if operation.outcome != Outcome::InDoubt {
+            if operation.outcome != KeyOutcome::InDoubt {
                 operation.ended_us = cluster.now_us();
             }
-            self.end(operation);
+            self.record(operation);
         }
         let now = cluster.now_us();
         let is_lost =
@@ -140,20 +140,20 @@ impl KeyWorkload {
             self.open.iter().filter(|(_, operation)| is_lost(operation)).map(|(number, _)| *number).collect();
         for number in lost {
             let operation = self.open.remove(&number).expect("just listed");
-            self.end(operation);
+            self.record(operation);
         }
     }
 
-    fn end(&mut self, operation: Operation) {
+    fn record(&mut self, operation: Operation) {
         if let Some(key) = self.keys.iter_mut().find(|key| key.number == operation.key) {
-            key.doubts += usize::from(operation.outcome == Outcome::InDoubt && operation.action != Action::Read);
+            key.doubts += usize::from(operation.outcome == KeyOutcome::InDoubt && operation.action != Action::Read);
             if let Some(token) = operation.outcome.token().filter(|token| !key.tokens.contains(token)) {
                 key.tokens.push(token);
                 let surplus = key.tokens.len().saturating_sub(TOKENS_A_KEY);
                 key.tokens.drain(..surplus);
             }
             if key.operations >= OPERATIONS_A_KEY || key.doubts >= DOUBTS_A_KEY {
-                *key = Key { number: self.keys_made, ..Key::default() };
+                *key = ActiveKey { number: self.keys_made, ..ActiveKey::default() };
                 self.keys_made += 1;
             }
         }
@@ -224,42 +224,42 @@ pub(crate) fn meta(key: &str, action: Action) -> String {
     }
 }
 
-fn outcome_of(action: Action, response: &Response) -> Outcome {
+fn outcome_of(action: Action, response: &Response) -> KeyOutcome {
     match (action, response) {
-        (_, Response::ServerError(_) | Response::Unmet(_)) => Outcome::InDoubt,
-        (_, Response::Failed(ErrorReply::NonNumeric)) => Outcome::NotNumeric,
-        (_, Response::Values { values, .. }) => values.first().map_or(Outcome::Missing, |(_, item)| {
+        (_, Response::ServerError(_) | Response::Unmet(_)) => KeyOutcome::InDoubt,
+        (_, Response::Failed(ErrorReply::NonNumeric)) => KeyOutcome::NotNumeric,
+        (_, Response::Values { values, .. }) => values.first().map_or(KeyOutcome::Missing, |(_, item)| {
             let value = String::from_utf8_lossy(&item.value).into_owned();
             let expires = item.expiry.unix_seconds().is_some();
-            Outcome::Saw(Saw { value, flags: item.flags, token: item.cas, expires })
+            KeyOutcome::Saw(Saw { value, flags: item.flags, token: item.cas, expires })
         }),
-        (_, Response::Stored | Response::Touched | Response::Deleted) => Outcome::Done(None),
-        (_, Response::NotStored) => Outcome::NotStored,
-        (_, Response::Exists) => Outcome::Exists,
-        (_, Response::NotFound) => Outcome::Missing,
-        (_, Response::Number(number)) => Outcome::Counted(*number, None),
-        _ => MetaAnswer::read(response).map_or(Outcome::Odd, |answer| meta_outcome(action, &answer)),
+        (_, Response::Stored | Response::Touched | Response::Deleted) => KeyOutcome::Done(None),
+        (_, Response::NotStored) => KeyOutcome::NotStored,
+        (_, Response::Exists) => KeyOutcome::Exists,
+        (_, Response::NotFound) => KeyOutcome::Missing,
+        (_, Response::Number(number)) => KeyOutcome::Counted(*number, None),
+        _ => MetaAnswer::read(response).map_or(KeyOutcome::Odd, |answer| meta_outcome(action, &answer)),
     }
 }
 
-pub(crate) fn meta_outcome(action: Action, answer: &MetaAnswer) -> Outcome {
+pub(crate) fn meta_outcome(action: Action, answer: &MetaAnswer) -> KeyOutcome {
     match (action, answer.code.as_str(), &answer.value) {
         (Action::Increment(_) | Action::Decrement(_), "VA", Some(value)) => {
             let number = std::str::from_utf8(value).ok().and_then(|text| text.trim_end().parse().ok());
-            number.map_or(Outcome::Odd, |number| Outcome::Counted(number, answer.token))
+            number.map_or(KeyOutcome::Odd, |number| KeyOutcome::Counted(number, answer.token))
         }
         (Action::Read | Action::ReadAndTouch, "VA", Some(value)) => match (answer.token, answer.flags, answer.ttl_s) {
             (Some(token), Some(flags), Some(ttl_s)) => {
                 let value = String::from_utf8_lossy(value).into_owned();
-                Outcome::Saw(Saw { value, flags, token, expires: ttl_s >= 0 })
+                KeyOutcome::Saw(Saw { value, flags, token, expires: ttl_s >= 0 })
             }
-            _ => Outcome::Odd,
+            _ => KeyOutcome::Odd,
         },
-        (_, "EN" | "NF", _) => Outcome::Missing,
-        (_, "NS", _) => Outcome::NotStored,
-        (_, "EX", _) => Outcome::Exists,
-        (Action::Read | Action::ReadAndTouch, ..) => Outcome::Odd,
-        (_, "HD", _) => Outcome::Done(answer.token),
-        _ => Outcome::Odd,
+        (_, "EN" | "NF", _) => KeyOutcome::Missing,
+        (_, "NS", _) => KeyOutcome::NotStored,
+        (_, "EX", _) => KeyOutcome::Exists,
+        (Action::Read | Action::ReadAndTouch, ..) => KeyOutcome::Odd,
+        (_, "HD", _) => KeyOutcome::Done(answer.token),
+        _ => KeyOutcome::Odd,
     }
 }

@@ -15,7 +15,7 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::{Cluster, ClusterOptions};
 use super::network::{Met, Weather};
 use super::pressure::{Pressure, memory_of};
-use super::runs::{Clients, Ending, Report, conclude};
+use super::runs::{Clients, Ending, SimReport, conclude};
 
 /// A cluster of which every node is a home of half the keys.
 const SIX: usize = 6;
@@ -96,7 +96,7 @@ impl Event {
 /// What else is wrong meanwhile.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Trouble {
-    Nothing,
+    NoFault,
     Storm,
     Slow(usize, u64),
     Isolated(usize),
@@ -108,7 +108,7 @@ enum Trouble {
 impl Trouble {
     fn kind(self) -> &'static str {
         match self {
-            Self::Nothing => "nothing else",
+            Self::NoFault => "nothing else",
             Self::Storm => "storm",
             Self::Slow(..) => "slow node",
             Self::Isolated(_) => "isolation",
@@ -138,21 +138,21 @@ pub const KINDS: [&str; 14] = [
 ];
 
 /// Six nodes through two events.
-pub fn six_nodes(seed: u64) -> Report {
+pub fn six_nodes(seed: u64) -> SimReport {
     live_through_events(SIX, 2, seed)
 }
 
 /// Thirty nodes through one event.
-pub fn thirty_nodes(seed: u64) -> Report {
+pub fn thirty_nodes(seed: u64) -> SimReport {
     live_through_events(THIRTY, 1, seed)
 }
 
 /// A hundred nodes through one event.
-pub fn hundred_nodes(seed: u64) -> Report {
+pub fn hundred_nodes(seed: u64) -> SimReport {
     live_through_events(HUNDRED, 1, seed)
 }
 
-fn live_through_events(nodes: usize, count: usize, seed: u64) -> Report {
+fn live_through_events(nodes: usize, count: usize, seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x6576_656e_7473);
     let events: Vec<Event> = (0..count).map(|_| EVENTS[random.random_range(0..EVENTS.len())]).collect();
     // Tombstones are forgotten after ten minutes.
@@ -228,7 +228,7 @@ impl EventRun {
     }
 
     /// Checks all that the clients have seen, and what the nodes hold.
-    pub(super) fn conclude(self, seed: u64, with_tombstones: bool) -> Report {
+    pub(super) fn conclude(self, seed: u64, with_tombstones: bool) -> SimReport {
         let Self { mut cluster, mut clients, members, past, met, .. } = self;
         let ending = Ending { members: members.into_iter().collect(), with_tombstones, past: format!("{past:?}"), met };
         conclude(seed, &mut cluster, &ending, &mut clients)
@@ -243,7 +243,7 @@ impl EventRun {
         all[self.random.random_range(0..all.len())]
     }
 
-    pub(super) fn note(&mut self, what: &'static str, text: String) {
+    pub(super) fn record(&mut self, what: &'static str, text: String) {
         *self.met.entry(what).or_default() += 1;
         self.past.push((self.cluster.now_us() / 1000, text));
     }
@@ -259,7 +259,7 @@ impl EventRun {
         let others: Vec<usize> = self.all().into_iter().filter(|other| *other != node).collect();
         let other = others[self.random.random_range(0..others.len())];
         let trouble = match self.random.random_range(0..8) {
-            0 => Trouble::Nothing,
+            0 => Trouble::NoFault,
             1 | 2 => Trouble::Storm,
             3 => Trouble::Slow(node, self.random.random_range(1_000..300_000)),
             4 => Trouble::Isolated(node),
@@ -298,7 +298,7 @@ impl EventRun {
         let everyone: Vec<usize> = (0..self.cluster.size()).collect();
         let network = &mut self.cluster.network;
         match trouble {
-            Trouble::Nothing => {}
+            Trouble::NoFault => {}
             Trouble::Storm => network.weather = Weather::foul(),
             Trouble::Slow(node, extra_us) => network.slow_down(node, extra_us),
             Trouble::Isolated(node) => {
@@ -312,7 +312,7 @@ impl EventRun {
             Trouble::Frozen(_) => self.trouble = None,
         }
         if let Some((_, _, trouble)) = self.trouble {
-            self.note(trouble.kind(), format!("{trouble:?}"));
+            self.record(trouble.kind(), format!("{trouble:?}"));
         } else {
             self.in_trouble = false;
         }
@@ -349,7 +349,7 @@ impl EventRun {
     }
 
     fn happen(&mut self, event: Event) {
-        self.note(event.kind(), format!("{event:?}"));
+        self.record(event.kind(), format!("{event:?}"));
         match event {
             Event::Kill => self.kill(),
             Event::Pause => self.pause(),

@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
 use super::meta::MetaAnswer;
-use crate::check::lease_order::{Action, Operation, Outcome, Reader, Saw};
+use crate::check::lease_order::{Action, LeaseOutcome, Operation, Reader, Saw};
 
 /// How long a client waits before it counts its operation as in doubt; longer than any node tries.
 const TIMEOUT_US: u64 = 6_000_000;
@@ -30,7 +30,7 @@ const DOUBTS_A_KEY: usize = 2;
 const TOKENS_A_KEY: usize = 4;
 
 #[derive(Default)]
-struct Key {
+struct LeasedKey {
     number: usize,
     operations: usize,
     doubts: usize,
@@ -41,7 +41,7 @@ struct Key {
 pub struct Leases {
     random: StdRng,
     next: u64,
-    keys: Vec<Key>,
+    keys: Vec<LeasedKey>,
     keys_made: usize,
     open: BTreeMap<u64, Operation>,
     /// All ended operations.
@@ -51,7 +51,7 @@ pub struct Leases {
 impl Leases {
     /// Clients whose choices follow from `seed`.
     pub fn new(seed: u64) -> Self {
-        let keys = (0..KEYS).map(|number| Key { number, ..Key::default() }).collect();
+        let keys = (0..KEYS).map(|number| LeasedKey { number, ..LeasedKey::default() }).collect();
         let random = StdRng::seed_from_u64(seed);
         Self { random, next: 0, keys, keys_made: KEYS, open: BTreeMap::new(), history: Vec::new() }
     }
@@ -121,7 +121,7 @@ impl Leases {
     fn start(&mut self, cluster: &mut Cluster, key: usize, action: Action, node: usize) {
         self.next += 1;
         let begun_us = cluster.now_us();
-        let operation = Operation { key, action, node, begun_us, ended_us: u64::MAX, outcome: Outcome::InDoubt };
+        let operation = Operation { key, action, node, begun_us, ended_us: u64::MAX, outcome: LeaseOutcome::InDoubt };
         if cluster.request_line(node, self.next, &line(&format!("lease-{key}"), action)) {
             self.open.insert(self.next, operation);
         }
@@ -131,10 +131,10 @@ impl Leases {
         for answer in cluster.take_answers() {
             let Some(mut operation) = self.open.remove(&answer.operation) else { continue };
             operation.outcome = outcome_of(operation.action, &answer.response);
-            if operation.outcome != Outcome::InDoubt {
+            if operation.outcome != LeaseOutcome::InDoubt {
                 operation.ended_us = cluster.now_us();
             }
-            self.end(operation);
+            self.record(operation);
         }
         let now = cluster.now_us();
         let is_lost =
@@ -143,20 +143,20 @@ impl Leases {
             self.open.iter().filter(|(_, operation)| is_lost(operation)).map(|(number, _)| *number).collect();
         for number in lost {
             let operation = self.open.remove(&number).expect("just listed");
-            self.end(operation);
+            self.record(operation);
         }
     }
 
-    fn end(&mut self, operation: Operation) {
+    fn record(&mut self, operation: Operation) {
         if let Some(key) = self.keys.iter_mut().find(|key| key.number == operation.key) {
-            key.doubts += usize::from(operation.outcome == Outcome::InDoubt);
+            key.doubts += usize::from(operation.outcome == LeaseOutcome::InDoubt);
             if let Some(token) = operation.outcome.token().filter(|token| !key.tokens.contains(token)) {
                 key.tokens.push(token);
                 let surplus = key.tokens.len().saturating_sub(TOKENS_A_KEY);
                 key.tokens.drain(..surplus);
             }
             if key.operations >= OPERATIONS_A_KEY || key.doubts >= DOUBTS_A_KEY {
-                *key = Key { number: self.keys_made, ..Key::default() };
+                *key = LeasedKey { number: self.keys_made, ..LeasedKey::default() };
                 self.keys_made += 1;
             }
         }
@@ -212,31 +212,35 @@ fn number_of(value: &[u8]) -> Option<u64> {
     (spelled(number) == text).then_some(number)
 }
 
-fn outcome_of(action: Action, response: &Response) -> Outcome {
+fn outcome_of(action: Action, response: &Response) -> LeaseOutcome {
     let saw = |value: &[u8], token, answer: &MetaAnswer| match number_of(value) {
-        Some(number) => Outcome::Saw(Saw { number, token, won: answer.won, stale: answer.stale, lost: answer.lost }),
-        None => Outcome::Odd,
+        Some(number) => {
+            LeaseOutcome::Saw(Saw { number, token, won: answer.won, stale: answer.stale, lost: answer.lost })
+        }
+        None => LeaseOutcome::Odd,
     };
     if let Response::ServerError(_) | Response::Unmet(_) = response {
-        return Outcome::InDoubt;
+        return LeaseOutcome::InDoubt;
     }
     if let Response::Values { values, .. } = response {
-        return values.first().map_or(Outcome::Missing, |(_, item)| saw(&item.value, item.cas, &MetaAnswer::default()));
+        return values
+            .first()
+            .map_or(LeaseOutcome::Missing, |(_, item)| saw(&item.value, item.cas, &MetaAnswer::default()));
     }
     if *response == Response::Stored {
-        return Outcome::Done(None);
+        return LeaseOutcome::Done(None);
     }
-    let Some(answer) = MetaAnswer::read(response) else { return Outcome::Odd };
+    let Some(answer) = MetaAnswer::read(response) else { return LeaseOutcome::Odd };
     match (action, answer.code.as_str()) {
         (Action::Read(_), "VA") => match (&answer.value, answer.token) {
             (Some(value), Some(token)) => saw(value, token, &answer),
-            _ => Outcome::Odd,
+            _ => LeaseOutcome::Odd,
         },
-        (Action::Read(_), "EN") | (_, "NF") => Outcome::Missing,
-        (Action::Read(_), _) => Outcome::Odd,
-        (_, "HD") => Outcome::Done(answer.token),
-        (_, "EX" | "NS") => Outcome::Differs,
-        _ => Outcome::Odd,
+        (Action::Read(_), "EN") | (_, "NF") => LeaseOutcome::Missing,
+        (Action::Read(_), _) => LeaseOutcome::Odd,
+        (_, "HD") => LeaseOutcome::Done(answer.token),
+        (_, "EX" | "NS") => LeaseOutcome::Differs,
+        _ => LeaseOutcome::Odd,
     }
 }
 

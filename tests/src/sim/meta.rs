@@ -36,14 +36,14 @@ impl MetaAnswer {
                 "W" => answer.won = true,
                 "X" => answer.stale = true,
                 "Z" => answer.lost = true,
-                _ => answer.take(word),
+                _ => answer.parse_flag(word),
             }
         }
         Some(answer)
     }
 
     /// A word with a number.
-    fn take(&mut self, word: &str) {
+    fn parse_flag(&mut self, word: &str) {
         match word.split_at_checked(1) {
             Some(("c", token)) => self.token = token.parse().ok(),
             Some(("f", flags)) => self.flags = flags.parse().ok(),

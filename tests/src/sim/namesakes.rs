@@ -11,7 +11,7 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::{Cluster, ClusterOptions};
 use super::network::{Met, Weather};
 use super::pressure::{Pressure, memory_of};
-use super::runs::{Clients, Ending, Report, conclude};
+use super::runs::{Clients, Ending, SimReport, conclude};
 use crate::check::checks::Violation;
 
 /// How long a name may have two processes that run, or none, after all else is well.
@@ -63,7 +63,7 @@ impl DuplicateCause {
 }
 
 /// A whole ring, a second process of one of its names, and clients at work all the time.
-pub fn one_name_twice(seed: u64) -> Report {
+pub fn one_name_twice(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x6e61_6d65);
     let members = [3, 3, 4, 5][random.random_range(0..4)];
     // The last place is the second process's.

@@ -14,7 +14,7 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::{Cluster, ClusterOptions};
 use super::network::{Met, Weather};
 use super::pressure::{Pressure, memory_of};
-use super::runs::Report;
+use super::runs::SimReport;
 use crate::check::checks::Violation;
 
 /// What a long run of seeds has met.
@@ -35,7 +35,7 @@ const WHOLE_WITHIN_US: u64 = 90_000_000;
 const OPERATIONS: u64 = 1 << 32;
 
 /// Restarts nodes of both clusters at free addresses, with clients at work. Every fourth seed lasts long enough for a merge.
-pub fn exchange_addresses(seed: u64) -> Report {
+pub fn exchange_addresses(seed: u64) -> SimReport {
     let options = ClusterOptions {
         nodes: ADDRESSES,
         workers: 1,
@@ -52,7 +52,7 @@ pub fn exchange_addresses(seed: u64) -> Report {
         lookups_us: [0; ADDRESSES],
         last_owners: [None; ADDRESSES],
         rings: [String::new(), String::new()],
-        report: Report { violations: Vec::new(), done: 0, failed: 0, searched: 0, unjudged: 0, met: Met::new() },
+        report: SimReport { violations: Vec::new(), done: 0, failed: 0, searched: 0, unjudged: 0, met: Met::new() },
     };
     for (side, hosts) in hosts.into_iter().enumerate() {
         hosts.into_iter().enumerate().for_each(|(member, host)| world.start(side, member, host));
@@ -89,7 +89,7 @@ struct World {
     /// The cluster and member that last ran at each place.
     last_owners: [Option<(usize, usize)>; ADDRESSES],
     rings: [String; 2],
-    report: Report,
+    report: SimReport,
 }
 
 impl World {

@@ -140,7 +140,7 @@ impl Network {
         }
         let delay = self.delay_between(from, to);
         if self.random.random_bool(self.weather.duplicate) {
-            self.note("messages doubled");
+            self.record("messages doubled");
             return Fate::Arrives(vec![delay, self.delay_between(from, to)]);
         }
         Fate::Arrives(vec![delay])
@@ -153,16 +153,16 @@ impl Network {
             return Fate::Vanishes;
         }
         if self.random.random_bool(weather.frame_loss) {
-            self.note("frames lost");
+            self.record("frames lost");
             return Fate::Vanishes;
         }
         let delay = self.delay_between(from, to);
         if self.random.random_bool(weather.reset) {
-            self.note("links reset");
+            self.record("links reset");
             return Fate::Resets(delay);
         }
         if self.random.random_bool(weather.duplicate) {
-            self.note("messages doubled");
+            self.record("messages doubled");
             return Fate::Arrives(vec![delay, self.delay_between(from, to)]);
         }
         Fate::Arrives(vec![delay])
@@ -174,11 +174,11 @@ impl Network {
         let overtakes = at_us < *last_us;
         *last_us = at_us.max(*last_us);
         if overtakes {
-            self.note("frames overtaken");
+            self.record("frames overtaken");
         }
     }
 
-    fn note(&mut self, what: &'static str) {
+    fn record(&mut self, what: &'static str) {
         *self.met.entry(what).or_default() += 1;
     }
 

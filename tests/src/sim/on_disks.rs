@@ -8,10 +8,10 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::Cluster;
 use super::network::Met;
 use super::pressure::{Pressure, memory_of};
-use super::runs::{Clients, Ending, Report, begin, check_bounds, conclude, live, print_violations};
+use super::runs::{Clients, Ending, SimReport, begin, check_bounds, conclude, live, print_violations};
 use super::value_disk::DiskFault;
 use super::workload::Workload;
-use crate::check::checks::{Outcome, check_monotonic, check_registers};
+use crate::check::checks::{RegisterOutcome, check_monotonic, check_registers};
 
 /// What a long run of seeds has met on bad disks.
 pub const KINDS: [&str; 6] = ["slow disk", "torn disk", "lost disk", "full disk", "values moved", "bytes restored"];
@@ -19,14 +19,14 @@ pub const KINDS: [&str; 6] = ["slow disk", "torn disk", "lost disk", "full disk"
 const FAULTS: [DiskFault; 4] = [DiskFault::Slow, DiskFault::Torn, DiskFault::Lost, DiskFault::Full];
 
 /// With disks that have room and no fault: all promises hold.
-pub fn live_on_disks(seed: u64) -> Report {
+pub fn live_on_disks(seed: u64) -> SimReport {
     let (mut cluster, ending, mut clients) =
         live_putting_away(seed, 1024, Clients::new(seed, memory_of(seed)), |_, _| {});
     conclude(seed, &mut cluster, &ending, &mut clients)
 }
 
 /// With small disks that have faults, all at a time too. Any read may miss, but none sees what was overwritten or deleted.
-pub fn live_on_bad_disks(seed: u64) -> Report {
+pub fn live_on_bad_disks(seed: u64) -> SimReport {
     let (mut met, mut clients) = (Met::new(), Clients::new(seed, memory_of(seed)));
     // No counters: one that is lost counts no further.
     clients.workload = Workload::new(12, 0, seed);
@@ -41,10 +41,10 @@ pub fn live_on_bad_disks(seed: u64) -> Report {
     let workload = &mut clients.workload;
     workload.finish(&mut cluster);
     workload.read_everything(&mut cluster);
-    let is_failed = |outcome| matches!(outcome, Outcome::InDoubt | Outcome::Unread);
+    let is_failed = |outcome| matches!(outcome, RegisterOutcome::InDoubt | RegisterOutcome::Unread);
     let failed = workload.history.iter().filter(|operation| is_failed(operation.outcome)).count();
     let done = workload.history.len() - failed;
-    workload.history.retain(|operation| operation.outcome != Outcome::Saw(None));
+    workload.history.retain(|operation| operation.outcome != RegisterOutcome::Saw(None));
     let mut violations = check_registers(&workload.history, workload.registers());
     violations.extend(check_monotonic(&workload.history, workload.read_by_quorum()));
     violations.extend(check_bounds(&mut cluster, &ending.members));
@@ -52,7 +52,7 @@ pub fn live_on_bad_disks(seed: u64) -> Report {
     for (kind, name) in KINDS[FAULTS.len()..].iter().zip(["extstore_compact_rescues", "disk_restored_bytes"]) {
         met.insert(kind, ending.members.iter().filter_map(|node| cluster.stat(*node, name)).sum());
     }
-    Report { violations, done, failed, searched: 0, unjudged: 0, met }
+    SimReport { violations, done, failed, searched: 0, unjudged: 0, met }
 }
 
 fn live_putting_away(

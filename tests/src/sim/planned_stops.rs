@@ -16,7 +16,7 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::{Cluster, ClusterOptions};
 use super::network::{Met, Weather};
 use super::pressure::{Pressure, memory_of};
-use super::runs::Report;
+use super::runs::SimReport;
 use crate::check::checks::Violation;
 use crate::check::evictable::Memory;
 
@@ -68,12 +68,12 @@ struct Run {
     random: StdRng,
     mode: Mode,
     keys: BTreeMap<String, ExpectedValue>,
-    report: Report,
+    report: SimReport,
     written: u64,
 }
 
 /// Runs one seed.
-pub fn stop_and_return(seed: u64) -> Report {
+pub fn stop_and_return(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x7761_726d);
     let (mode, kind, adjust): (_, _, fn(&mut Settings)) = match seed / 2 % 3 {
         0 => (Mode::Quorum, "quorum", |settings| settings.namespaces.clear()),
@@ -99,7 +99,7 @@ pub fn stop_and_return(seed: u64) -> Report {
     };
     let cluster = Cluster::started_with(options, memory_of(seed), seed);
     let met = Met::from([(kind, 1)]);
-    let report = Report { violations: Vec::new(), done: 0, failed: 0, searched: 0, unjudged: 0, met };
+    let report = SimReport { violations: Vec::new(), done: 0, failed: 0, searched: 0, unjudged: 0, met };
     let mut run = Run { cluster, random, mode, keys: BTreeMap::new(), report, written: 0 };
     for episode in 0..EPISODES {
         run.write(2 * KEYS);

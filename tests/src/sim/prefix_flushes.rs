@@ -11,10 +11,10 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::{Cluster, ClusterOptions};
 use super::faults::Troubles;
 use super::pressure::Pressure;
-use super::runs::{Ending, Report, check_bounds, print_violations};
+use super::runs::{Ending, SimReport, check_bounds, print_violations};
 use crate::check::checks::Violation;
 use crate::check::evictable::Memory;
-use crate::check::flushes::{Kind, Operation, check_flushes};
+use crate::check::flushes::{FlushAction, Operation, check_flushes};
 
 /// What a long run of seeds has met.
 pub const KINDS: [&str; 6] = [
@@ -41,7 +41,7 @@ const CLOCKS_APART_US: u64 = 200_000;
 const UNANSWERED_US: u64 = 12_000_000;
 
 /// Runs a cluster through the faults that `seed` chooses.
-pub fn flush_prefixes_through_faults(seed: u64) -> Report {
+pub fn flush_prefixes_through_faults(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x7072_6566_6978);
     let mut cluster = start(&mut random, seed);
     let mut troubles = Troubles::new(&mut cluster, (0..3).collect(), 3);
@@ -65,7 +65,7 @@ pub fn flush_prefixes_through_faults(seed: u64) -> Report {
     violations.extend(checked.violations);
     print_violations(seed, &violations, &ending);
     let succeeded = || clients.history.iter().filter(|operation| operation.succeeded.is_some());
-    let flushes = succeeded().filter(|operation| operation.kind == Kind::Flush);
+    let flushes = succeeded().filter(|operation| operation.action == FlushAction::Flush);
     // Only a flush that misses a member takes more than a second.
     let slow = flushes.clone().filter(|flush| flush.succeeded > Some(flush.began + 1_000_000));
     let from_disk = ending.members.iter().filter_map(|node| cluster.stat(*node, "get_extstore")).sum();
@@ -73,7 +73,7 @@ pub fn flush_prefixes_through_faults(seed: u64) -> Report {
     let counts = [flushes, slow, clients.ended, checked.flushed_misses, checked.hits_after_flush, from_disk];
     ending.met.extend(KINDS.into_iter().zip(counts));
     let (done, searched) = (succeeded().count(), GROUPS.len() * KEYS_PER_GROUP);
-    Report { violations, done, failed: clients.history.len() - done, searched, unjudged: 0, met: ending.met }
+    SimReport { violations, done, failed: clients.history.len() - done, searched, unjudged: 0, met: ending.met }
 }
 
 /// Three members with full memory and disks. In some seeds a fourth node may join.
@@ -125,11 +125,11 @@ impl Clients {
             let key = format!("{group}{}", self.random.random_range(0..KEYS_PER_GROUP));
             let (kind, key) = match self.random.random_range(0..10) {
                 _ if self.random.random_bool(self.flush_chance) => {
-                    (Kind::Flush, PREFIXES[self.random.random_range(0..PREFIXES.len())].to_owned())
+                    (FlushAction::Flush, PREFIXES[self.random.random_range(0..PREFIXES.len())].to_owned())
                 }
-                0..3 => (Kind::Set, key),
-                3..5 => (Kind::Append, key),
-                _ => (Kind::Read(Vec::new()), key),
+                0..3 => (FlushAction::Set, key),
+                3..5 => (FlushAction::Append, key),
+                _ => (FlushAction::Read(Vec::new()), key),
             };
             self.send(cluster, node, kind, key);
             if self.random.random_bool(0.02) {
@@ -146,23 +146,29 @@ impl Clients {
     fn read_all(&mut self, cluster: &mut Cluster, members: &[usize]) {
         for (group, number) in GROUPS.iter().flat_map(|group| (0..KEYS_PER_GROUP).map(move |number| (group, number))) {
             for node in members {
-                self.send(cluster, *node, Kind::Read(Vec::new()), format!("{group}{number}"));
+                self.send(cluster, *node, FlushAction::Read(Vec::new()), format!("{group}{number}"));
             }
             self.wait(cluster, 5_000);
         }
         self.wait(cluster, 100_000);
     }
 
-    fn send(&mut self, cluster: &mut Cluster, node: usize, kind: Kind, key: String) {
+    fn send(&mut self, cluster: &mut Cluster, node: usize, kind: FlushAction, key: String) {
         let (number, began) = (self.history.len(), cluster.now_us());
         let line = match kind {
-            Kind::Set => format!("set {key} 0 0 8\r\n{number:7},"),
-            Kind::Append => format!("append {key} 0 0 8\r\n{number:7},"),
-            Kind::Read(_) => format!("get {key}"),
-            Kind::Flush => format!("flush_prefix {key}"),
+            FlushAction::Set => format!("set {key} 0 0 8\r\n{number:7},"),
+            FlushAction::Append => format!("append {key} 0 0 8\r\n{number:7},"),
+            FlushAction::Read(_) => format!("get {key}"),
+            FlushAction::Flush => format!("flush_prefix {key}"),
         };
         if cluster.request_line(node, number as u64, &line) {
-            self.history.push(Operation { kind, key, began, succeeded: None, covers_until: began + UNANSWERED_US });
+            self.history.push(Operation {
+                action: kind,
+                key,
+                began,
+                succeeded: None,
+                covers_until: began + UNANSWERED_US,
+            });
         }
     }
 
@@ -180,7 +186,7 @@ impl Clients {
                 Response::Values { values, .. } => {
                     let text: String = values.iter().map(|(_, item)| String::from_utf8_lossy(&item.value)).collect();
                     let parts = text.split_terminator(',').map(|part| part.trim().parse().expect("a write's number"));
-                    (operation.kind, operation.succeeded) = (Kind::Read(parts.collect()), Some(now - 1));
+                    (operation.action, operation.succeeded) = (FlushAction::Read(parts.collect()), Some(now - 1));
                 }
                 _ => {}
             }

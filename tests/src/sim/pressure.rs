@@ -15,7 +15,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
-use super::seeds::number;
+use super::seeds::env_number;
 use crate::check::checks::Violation;
 use crate::check::evictable::Memory;
 
@@ -57,7 +57,7 @@ pub fn neighbour(name: &str) -> &'static str {
 
 /// Every other seed of a scenario runs with full memory, and with `SIM_FULL=1` every seed.
 pub fn memory_of(seed: u64) -> Memory {
-    if seed.is_multiple_of(2) || number("SIM_FULL") == Some(1) { Memory::Full } else { Memory::Free }
+    if seed.is_multiple_of(2) || env_number("SIM_FULL") == Some(1) { Memory::Full } else { Memory::Free }
 }
 
 /// The load that keeps the memory of a cluster full.

@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::{Cluster, ClusterOptions};
 use super::events::EventRun;
 use super::pressure::{Pressure, memory_of};
-use super::runs::Report;
+use super::runs::SimReport;
 
 /// `--stop-wait`. No stop in these scenarios may take so long.
 const STOP_WAIT: Duration = Duration::from_secs(120);
@@ -46,12 +46,12 @@ fn prepared(hosts: usize, members: usize, replicas: u8, seed: u64) -> Cluster {
 }
 
 /// Replaces every node of a ring of two or three. The ring must keep its majority, and all promises.
-pub fn replace_all(seed: u64) -> Report {
+pub fn replace_all(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x7265_706c_6163);
     let (size, replicas) = [(3, 3), (3, 3), (3, 2), (2, 3)][random.random_range(0..4)];
     let order = ORDERS[seed as usize % ORDERS.len()];
     let mut run = EventRun::started(prepared(2 * size, size, replicas, seed), (0..size).collect(), random, seed);
-    run.note(order, format!("{order}: {size} nodes, {replicas} replicas"));
+    run.record(order, format!("{order}: {size} nodes, {replicas} replicas"));
     run.plan_trouble();
     if order == ORDERS[2] {
         (size..2 * size).for_each(|new| add(&mut run, new));
@@ -121,7 +121,7 @@ fn until(run: &mut EventRun, what: &str, is_done: impl Fn(&Cluster) -> bool) {
 }
 
 /// Changes the number of replicas by the last restart of a rolling one: the other nodes have the new number already.
-pub fn change_replicas(seed: u64) -> Report {
+pub fn change_replicas(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x636f_7069_6573);
     let changes = [(3, 2, 3), (3, 3, 2), (4, 3, 4), (3, 3, 1), (3, 1, 3), (4, 3, 2), (4, 2, 3), (4, 4, 3)];
     let (size, from, to): (usize, u8, u8) = changes[seed as usize % changes.len()];
@@ -131,9 +131,9 @@ pub fn change_replicas(seed: u64) -> Report {
     cluster.given_replicas[0] = Some(from);
     let crashes = from.min(to) > 1 && random.random_bool(0.4);
     let mut run = EventRun::started(cluster, (0..size).collect(), random, seed);
-    run.note(CHANGES[usize::from(to < from)], format!("{size} nodes, {from} to {to} replicas"));
+    run.record(CHANGES[usize::from(to < from)], format!("{size} nodes, {from} to {to} replicas"));
     if from.abs_diff(to) > 1 {
-        run.note(CHANGES[2], String::new());
+        run.record(CHANGES[2], String::new());
     }
     run.pass(Duration::from_secs(2));
     assert_eq!(replicas(&run.cluster, 1), (from, None), "one member has not asked for the change");
@@ -145,7 +145,7 @@ pub fn change_replicas(seed: u64) -> Report {
     if crashes {
         until(&mut run, "the first node's copies", |cluster| has_restored(cluster, 0));
         let node = run.victim();
-        run.note(CHANGES[3], format!("crash {node}"));
+        run.record(CHANGES[3], format!("crash {node}"));
         run.cluster.crash(node);
         let away = run.random.random_range(300..13_000);
         run.pass(Duration::from_millis(away));

@@ -19,7 +19,7 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::Cluster;
 use super::network::{Met, Weather};
 use super::pressure::{Pressure, memory_of};
-use super::runs::{self, Clients, Ending, Report, conclude};
+use super::runs::{self, Clients, Ending, SimReport, conclude};
 use crate::check::checks::Violation;
 use crate::check::evictable::Memory;
 
@@ -76,7 +76,7 @@ pub fn are_the_ring(cluster: &Cluster, nodes: &[usize]) -> bool {
 }
 
 /// One seed: one of the three operations.
-pub fn operate_through_faults(seed: u64) -> Report {
+pub fn operate_through_faults(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x7265_6d6f_7665);
     let (mut cluster, mut troubles) = runs::begin(&mut random, seed, memory_of(seed), None);
     let mut clients = Clients::new(seed, memory_of(seed));
@@ -103,7 +103,7 @@ pub fn operate_through_faults(seed: u64) -> Report {
     violations.iter().for_each(|violation| eprintln!("seed {seed}: {}", violation.0));
     let mut report = match clients {
         Some(mut clients) => conclude(seed, &mut cluster, &ending, &mut clients),
-        None => Report { violations: Vec::new(), done: 0, failed: 0, searched: 0, unjudged: 0, met: ending.met },
+        None => SimReport { violations: Vec::new(), done: 0, failed: 0, searched: 0, unjudged: 0, met: ending.met },
     };
     report.violations.append(&mut violations);
     report
@@ -126,7 +126,7 @@ impl RemovalRun {
     fn remove_one(&mut self, nodes: &[usize]) {
         let (victim, rest) = (nodes[0], &nodes[1..]);
         let is_cut_off = self.random.random_bool(0.5);
-        self.note(if is_cut_off { "removed while cut off" } else { "removed after a crash" });
+        self.record(if is_cut_off { "removed while cut off" } else { "removed after a crash" });
         if is_cut_off {
             self.cluster.network.split(&[victim], rest);
             self.cluster.unreachable.insert(victim);
@@ -164,7 +164,7 @@ impl RemovalRun {
     /// A majority crashes after all copies have become equal. The survivors must then keep all that they hold.
     fn force(&mut self, nodes: &[usize]) {
         let (survivors, lost) = nodes.split_at(self.random.random_range(1..=nodes.len() - majority(nodes.len())));
-        self.note(if survivors.len() == 1 { "forced, one survivor" } else { "forced, several survivors" });
+        self.record(if survivors.len() == 1 { "forced, one survivor" } else { "forced, several survivors" });
         let markers: Vec<String> = (0..MARKERS).map(|number| format!("all:marker-{number}")).collect();
         if let Some(clients) = &mut self.clients {
             self.violations.extend(conclude(self.seed, &mut self.cluster, &self.ending, clients).violations);
@@ -213,11 +213,11 @@ impl RemovalRun {
         let epoch = |cluster: &Cluster| cluster.view(node).map_or(0, |view| view.epoch);
         let (before, trouble) = (epoch(&self.cluster), self.random.random_range(0..3));
         if trouble == 0 {
-            self.note("cancelled with a member down");
+            self.record("cancelled with a member down");
             self.cluster.freeze(other);
             self.wait("it is down", |cluster| is_seen(cluster, node, other, "failed"));
         } else if trouble == 1 && self.cluster.memory() == Memory::Free {
-            self.note("cancelled beside an earlier release");
+            self.record("cancelled beside an earlier release");
             self.cluster.in_seconds[other] = true;
         }
         self.maybe_storm();
@@ -233,13 +233,13 @@ impl RemovalRun {
         self.cluster.network.weather = Weather::fair();
         self.wait("it is a member", |cluster| are_the_ring(cluster, nodes));
         match epoch(&self.cluster) - before {
-            2 => self.note("leave taken back"),
-            4 => self.note("left and joined again"),
+            2 => self.record("leave taken back"),
+            4 => self.record("left and joined again"),
             _ => {}
         }
     }
 
-    fn note(&mut self, kind: &'static str) {
+    fn record(&mut self, kind: &'static str) {
         self.ending.met.extend(Met::from([(kind, 1)]));
         self.ending.past.push_str(&format!(", {kind}"));
     }

@@ -13,10 +13,10 @@ use super::leases::Leases;
 use super::network::Met;
 use super::pressure::{Pressure, check_agreement, check_hits, memory_of};
 use super::workload::Workload;
-use crate::check::checks::{Outcome, Violation, check_counter, check_monotonic, check_registers};
+use crate::check::checks::{RegisterOutcome, Violation, check_counter, check_monotonic, check_registers};
 use crate::check::evictable::Memory;
-use crate::check::key_order::{Outcome as KeyOutcome, check_keys};
-use crate::check::lease_order::{Operation as LeaseOperation, Outcome as LeaseOutcome, check_leases};
+use crate::check::key_order::{KeyOutcome, check_keys};
+use crate::check::lease_order::{LeaseOutcome, Operation as LeaseOperation, check_leases};
 
 /// Longer than any operation lives.
 const QUIET: Duration = Duration::from_secs(6);
@@ -50,7 +50,7 @@ const RIVALRIES: usize = 8;
 
 /// What a run showed.
 #[derive(Debug)]
-pub struct Report {
+pub struct SimReport {
     /// Promises broken.
     pub violations: Vec<Violation>,
     /// Operations that were answered well.
@@ -126,12 +126,12 @@ pub(super) fn begin(
 }
 
 /// Runs a cluster through a handful of faults chosen by `seed`, with clients at work all the time.
-pub fn live_through_faults(seed: u64) -> Report {
+pub fn live_through_faults(seed: u64) -> SimReport {
     live_through_faults_with(memory_of(seed), seed)
 }
 
 /// The same, with free or with full memory.
-pub fn live_through_faults_with(memory: Memory, seed: u64) -> Report {
+pub fn live_through_faults_with(memory: Memory, seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x0066_6175_6c74);
     let (mut cluster, mut troubles) = begin(&mut random, seed, memory, None);
     let mut clients = Clients::new(seed, memory);
@@ -175,7 +175,7 @@ impl Clients {
 }
 
 /// The same with clients of leases.
-pub fn lease_through_faults(seed: u64) -> Report {
+pub fn lease_through_faults(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x006c_6561_7365);
     let (mut cluster, mut troubles) = begin(&mut random, seed, memory_of(seed), None);
     let mut leases = Leases::new(seed ^ 0x776f_726b);
@@ -185,7 +185,7 @@ pub fn lease_through_faults(seed: u64) -> Report {
 
 /// Lets clients contest keys in a stable cluster, then through the majority's side of a split, then, with clients on both
 /// sides, while several homes at a time take themselves for the leader. Where a cluster is stable nothing is in doubt.
-pub fn contest_through_splits(seed: u64) -> Report {
+pub fn contest_through_splits(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x0073_706c_6974);
     let nodes = [3, 3, 5][random.random_range(0..3)];
     let options = ClusterOptions { nodes, replicas: nodes as u8, expect: Some(nodes), ..ClusterOptions::default() };
@@ -225,7 +225,7 @@ pub fn contest_through_splits(seed: u64) -> Report {
     violations.iter().for_each(|violation| eprintln!("seed {seed}: {}", violation.0));
     let failed = contention.history.iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt).count();
     let done = contention.history.len() - failed;
-    Report { violations, done, failed, searched: contention.keys(), unjudged, met: cluster.network.met.clone() }
+    SimReport { violations, done, failed, searched: contention.keys(), unjudged, met: cluster.network.met.clone() }
 }
 
 fn contend(contention: &mut KeyWorkload, cluster: &mut Cluster, random: &mut StdRng, nodes: &[usize], time: Duration) {
@@ -252,7 +252,7 @@ pub(super) fn live(cluster: &mut Cluster, troubles: &mut Troubles, random: &mut 
 
 /// What is asked of a cluster in the end: every answer its clients ever got, all they can read now, what each node keeps,
 /// and whether copies are equal.
-pub(super) fn conclude(seed: u64, cluster: &mut Cluster, ending: &Ending, clients: &mut Clients) -> Report {
+pub(super) fn conclude(seed: u64, cluster: &mut Cluster, ending: &Ending, clients: &mut Clients) -> SimReport {
     let Clients { workload, contention, .. } = clients;
     Pressure::end(cluster);
     workload.finish(cluster);
@@ -261,7 +261,8 @@ pub(super) fn conclude(seed: u64, cluster: &mut Cluster, ending: &Ending, client
     workload.read_everything(cluster);
     contention.read_everything(cluster);
     let may_miss = cluster.memory() == Memory::Full;
-    let checked = workload.history.iter().filter(|operation| !may_miss || operation.outcome != Outcome::Saw(None));
+    let checked =
+        workload.history.iter().filter(|operation| !may_miss || operation.outcome != RegisterOutcome::Saw(None));
     let mut violations = check_registers(&checked.cloned().collect::<Vec<_>>(), workload.registers());
     violations.extend(check_monotonic(&workload.history, workload.read_by_quorum()));
     let (disordered, unjudged) = check_keys(&contention.history, contention.keys(), cluster.memory());
@@ -273,26 +274,26 @@ pub(super) fn conclude(seed: u64, cluster: &mut Cluster, ending: &Ending, client
     violations.extend(avoidable_misses);
     for operation in &workload.history[before..] {
         match operation.outcome {
-            Outcome::Saw(Some(finally)) if operation.key >= workload.registers() => {
+            RegisterOutcome::Saw(Some(finally)) if operation.key >= workload.registers() => {
                 violations.extend(check_counter(&workload.history, operation.key, finally));
             }
-            Outcome::Saw(_) if operation.key < workload.registers() => {}
+            RegisterOutcome::Saw(_) if operation.key < workload.registers() => {}
             _ => violations.push(Violation(format!("a calm cluster did not answer: {operation:?}"))),
         }
     }
     let unanswered = contention.history[contest_before..].iter().filter(|op| op.outcome == KeyOutcome::InDoubt);
     violations.extend(unanswered.map(|op| Violation(format!("a calm cluster did not answer: {op:?}"))));
     print_violations(seed, &violations, ending);
-    let doubtful = |outcome: Outcome| matches!(outcome, Outcome::InDoubt | Outcome::Unread);
+    let doubtful = |outcome: RegisterOutcome| matches!(outcome, RegisterOutcome::InDoubt | RegisterOutcome::Unread);
     let failed = workload.history.iter().filter(|operation| doubtful(operation.outcome)).count()
         + contention.history.iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt).count();
     let done = workload.history.len() + contention.history.len() - failed;
     let (searched, mut met) = (contention.keys(), met(cluster, ending));
     met.insert("calm reads that had to hit", reads);
-    Report { violations, done, failed, searched, unjudged, met }
+    SimReport { violations, done, failed, searched, unjudged, met }
 }
 
-fn conclude_leases(seed: u64, cluster: &mut Cluster, ending: &Ending, leases: &mut Leases) -> Report {
+fn conclude_leases(seed: u64, cluster: &mut Cluster, ending: &Ending, leases: &mut Leases) -> SimReport {
     Pressure::end(cluster);
     leases.finish(cluster);
     // The first readers settle who is leader, in each other's way: one that may have won meanwhile is not answered.
@@ -311,7 +312,7 @@ fn conclude_leases(seed: u64, cluster: &mut Cluster, ending: &Ending, leases: &m
     print_violations(seed, &violations, ending);
     let failed = leases.history.iter().filter(doubtful).count();
     let (done, searched, met) = (leases.history.len() - failed, leases.keys(), met(cluster, ending));
-    Report { violations, done, failed, searched, unjudged, met }
+    SimReport { violations, done, failed, searched, unjudged, met }
 }
 
 /// What went wrong, with the hints that found no room on nodes that have not restarted since.
@@ -347,14 +348,16 @@ pub(super) fn check_bounds(cluster: &mut Cluster, members: &[usize]) -> Vec<Viol
         violations.push(Violation(format!("operations never forgotten, by node: {left:?}")));
     }
     for node in members.iter().copied() {
-        let (hints, most) = (cluster.stat(node, "hint_bytes"), cluster.options().hint_memory_bytes as u64);
+        let (hints, limit_bytes) = (cluster.stat(node, "hint_bytes"), cluster.options().hint_memory_bytes as u64);
         let (disk, disk_most) = (cluster.stat(node, "hint_disk_bytes"), cluster.options().hint_disk_bytes);
         if disk.is_none_or(|bytes| bytes > disk_most) {
             violations.push(Violation(format!("node {node} keeps {disk:?} bytes of hints on a disk of {disk_most}")));
         }
         let (bytes, limit) = (cluster.stat(node, "bytes"), cluster.stat(node, "limit_maxbytes"));
-        if hints.is_none_or(|hints| hints > most) || bytes.zip(limit).is_none_or(|(bytes, limit)| bytes > limit) {
-            let text = format!("node {node} keeps {hints:?} bytes of hints of {most}, {bytes:?} of items of {limit:?}");
+        if hints.is_none_or(|hints| hints > limit_bytes) || bytes.zip(limit).is_none_or(|(bytes, limit)| bytes > limit)
+        {
+            let text =
+                format!("node {node} keeps {hints:?} bytes of hints of {limit_bytes}, {bytes:?} of items of {limit:?}");
             violations.push(Violation(text));
         }
     }

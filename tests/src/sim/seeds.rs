@@ -6,13 +6,13 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::network::Met;
-use super::runs::Report;
+use super::runs::SimReport;
 use super::trace;
 
 /// The number that an environment variable says.
 #[expect(clippy::disallowed_methods, reason = "a test's own knobs")]
 #[must_use]
-pub fn number(name: &str) -> Option<u64> {
+pub fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
@@ -21,9 +21,9 @@ const PROGRESS_EVERY: u64 = 500;
 
 /// Lives through so many seeds on all cores; with `SIM_SEED` through that one. Prints one line, which begins with `name`,
 /// and gives back what the seeds met.
-pub fn live(name: &str, count: u64, scenario: fn(u64) -> Report) -> Met {
-    let from = number("SIM_FROM").unwrap_or(0).min(count);
-    let (first, count) = number("SIM_SEED").map_or((from, count - from), |seed| (seed, 1));
+pub fn live(name: &str, count: u64, scenario: fn(u64) -> SimReport) -> Met {
+    let from = env_number("SIM_FROM").unwrap_or(0).min(count);
+    let (first, count) = env_number("SIM_SEED").map_or((from, count - from), |seed| (seed, 1));
     let next = AtomicU64::new(first);
     let broken = AtomicU64::new(u64::MAX);
     let worker = || {
@@ -77,5 +77,5 @@ pub fn must_have_met(name: &str, met: &Met, all: &[&str], enough: bool) {
     let counts: Vec<String> = met.iter().map(|(what, count)| format!("{what} {count}")).collect();
     println!("{name} met: {}", counts.join("; "));
     let unmet: Vec<&&str> = all.iter().filter(|kind| met.get(**kind).is_none_or(|count| *count == 0)).collect();
-    assert!(!enough || number("SIM_SEED").is_some() || unmet.is_empty(), "no seed has met {unmet:?}");
+    assert!(!enough || env_number("SIM_SEED").is_some() || unmet.is_empty(), "no seed has met {unmet:?}");
 }

@@ -15,7 +15,7 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::{Cluster, ClusterOptions};
 use super::network::{Met, Weather};
 use super::pressure::{Pressure, memory_of};
-use super::runs::Report;
+use super::runs::SimReport;
 use crate::check::checks::Violation;
 use crate::check::evictable::Memory;
 
@@ -56,7 +56,7 @@ struct Write {
 }
 
 /// Lets rings form apart and merge, with clients at work.
-pub fn split_and_merge(seed: u64) -> Report {
+pub fn split_and_merge(seed: u64) -> SimReport {
     let mut world = World::apart(seed);
     world.cluster.unreachable = if world.others == OtherRingLoad::Write { BTreeSet::new() } else { world.silent() };
     Pressure::begin(&mut world.cluster);
@@ -89,7 +89,7 @@ pub fn split_and_merge(seed: u64) -> Report {
     world.check_reads();
     world.violations.iter().for_each(|violation| eprintln!("seed {seed}: {}", violation.0));
     let done = world.writes.iter().filter(|write| write.acknowledged_us.is_some()).count();
-    Report {
+    SimReport {
         violations: world.violations,
         done,
         failed: world.writes.len() - done,

@@ -37,9 +37,9 @@ impl FormatTime for SimulatedTime {
 
 /// Lines about a key, or all.
 #[derive(Clone)]
-struct Lines(Option<String>);
+struct TraceFilter(Option<String>);
 
-impl Lines {
+impl TraceFilter {
     fn accepts(&self, line: &str) -> bool {
         let Some(key) = &self.0 else { return true };
         let request = question_of(line);
@@ -68,7 +68,7 @@ fn question_of(line: &str) -> Option<String> {
     Some(rest.split_once(')')?.0.to_owned())
 }
 
-impl Write for Lines {
+impl Write for TraceFilter {
     /// The lines come one by one, each whole.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(line);
@@ -90,6 +90,6 @@ pub(super) fn traced<R>(scenario: impl FnOnce() -> R) -> R {
     let key = (filter != "all").then(|| format!("#{:016x}", Token::of(filter.as_bytes()).0));
     let lines = tracing_subscriber::fmt().with_max_level(LevelFilter::TRACE).with_timer(SimulatedTime);
     let lines = lines.with_ansi(false).with_target(false).with_level(false);
-    let lines = lines.with_writer(move || Lines(key.clone())).finish();
+    let lines = lines.with_writer(move || TraceFilter(key.clone())).finish();
     tracing::subscriber::with_default(lines, scenario)
 }

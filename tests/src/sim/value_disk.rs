@@ -130,8 +130,8 @@ impl ValueDisk {
     pub(super) fn read(&self, read: DiskRead) -> (u64, LoadOutcome) {
         let loaded = disk::read(&self.tier, &*self.file, read);
         let mut platter = self.file.0.lock();
-        let most = if platter.fault == Some(DiskFault::Slow) { 2 * READ_TIMEOUT_US } else { 20_000 };
-        let takes = platter.random.random_range(20..most);
+        let max_us = if platter.fault == Some(DiskFault::Slow) { 2 * READ_TIMEOUT_US } else { 20_000 };
+        let takes = platter.random.random_range(20..max_us);
         if takes < READ_TIMEOUT_US { (takes, loaded) } else { (READ_TIMEOUT_US, LoadOutcome::TimedOut) }
     }
 }

@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
 use super::meta::MetaAnswer;
-use crate::check::checks::{Action, Operation, Outcome};
+use crate::check::checks::{Action, Operation, RegisterOutcome};
 
 /// Operations are numbered below this, apart from those of other clients.
 const NUMBERED_BELOW: u64 = 1 << 40;
@@ -108,7 +108,7 @@ impl Workload {
     fn send(&mut self, cluster: &mut Cluster, key: usize, action: Action, node: usize, line: &str) {
         self.next += 1;
         let begun_us = cluster.now_us();
-        let outcome = if action == Action::Read { Outcome::Unread } else { Outcome::InDoubt };
+        let outcome = if action == Action::Read { RegisterOutcome::Unread } else { RegisterOutcome::InDoubt };
         let operation = Operation { key, action, node, begun_us, ended_us: u64::MAX, outcome };
         if matches!(action, Action::Write(_) | Action::Delete(_)) {
             self.writing[key] = true;
@@ -133,7 +133,7 @@ impl Workload {
             let Some(mut operation) = self.open.remove(&answer.operation) else { continue };
             operation.ended_us = cluster.now_us();
             operation.outcome = outcome_of(operation.action, &answer.response);
-            if matches!(operation.outcome, Outcome::InDoubt | Outcome::Unread) {
+            if matches!(operation.outcome, RegisterOutcome::InDoubt | RegisterOutcome::Unread) {
                 operation.ended_us = u64::MAX;
             }
             self.release(&operation);
@@ -194,27 +194,27 @@ fn meta(name: &str, action: Action) -> String {
     }
 }
 
-fn outcome_of(action: Action, response: &Response) -> Outcome {
+fn outcome_of(action: Action, response: &Response) -> RegisterOutcome {
     if let Some(answer) = MetaAnswer::read(response) {
         return meta_outcome(action, &answer);
     }
     match (action, response) {
         (Action::Read, Response::Values { values, .. }) => {
-            Outcome::Saw(values.first().map(|(_, item)| number_of(&item.value)))
+            RegisterOutcome::Saw(values.first().map(|(_, item)| number_of(&item.value)))
         }
-        (Action::Read, _) => Outcome::Unread,
+        (Action::Read, _) => RegisterOutcome::Unread,
         (Action::Write(_), Response::Stored)
         | (Action::Delete(_), Response::Deleted | Response::NotFound)
-        | (Action::Increment, Response::Number(_)) => Outcome::Acknowledged,
+        | (Action::Increment, Response::Number(_)) => RegisterOutcome::Acknowledged,
         (Action::Increment, Response::NotFound) => panic!("a counter was lost"),
-        _ => Outcome::InDoubt,
+        _ => RegisterOutcome::InDoubt,
     }
 }
 
-fn meta_outcome(action: Action, answer: &MetaAnswer) -> Outcome {
+fn meta_outcome(action: Action, answer: &MetaAnswer) -> RegisterOutcome {
     match (action, answer.code.as_str()) {
-        (Action::Read, _) => Outcome::Saw(answer.value.as_deref().map(number_of)),
-        (_, "HD" | "VA") | (Action::Delete(_), "NF") => Outcome::Acknowledged,
+        (Action::Read, _) => RegisterOutcome::Saw(answer.value.as_deref().map(number_of)),
+        (_, "HD" | "VA") | (Action::Delete(_), "NF") => RegisterOutcome::Acknowledged,
         (_, code) => panic!("{action:?} was answered {code}"),
     }
 }

@@ -6,24 +6,24 @@ use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
 use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
 use rustls::unbuffered::{ConnectionState, EncodeError, InsufficientSizeError, UnbufferedStatus};
 
-use super::{End, Sink, Step};
+use super::{DriveState, Endpoint, PlaintextSink};
 use crate::TlsError;
 
 /// What both of rustls's types can do.
-pub(super) trait Half {
+pub(super) trait Unbuffered {
     type Data;
 
-    fn next<'c, 'i>(&'c mut self, sealed: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data>;
+    fn next<'c, 'i>(&'c mut self, ciphertext: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data>;
 
     /// Whether rustls has a message of its own to send.
     fn has_message(&self) -> bool;
 }
 
-impl Half for UnbufferedServerConnection {
+impl Unbuffered for UnbufferedServerConnection {
     type Data = ServerConnectionData;
 
-    fn next<'c, 'i>(&'c mut self, sealed: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
-        self.process_tls_records(sealed)
+    fn next<'c, 'i>(&'c mut self, ciphertext: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
+        self.process_tls_records(ciphertext)
     }
 
     fn has_message(&self) -> bool {
@@ -31,11 +31,11 @@ impl Half for UnbufferedServerConnection {
     }
 }
 
-impl Half for UnbufferedClientConnection {
+impl Unbuffered for UnbufferedClientConnection {
     type Data = ClientConnectionData;
 
-    fn next<'c, 'i>(&'c mut self, sealed: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
-        self.process_tls_records(sealed)
+    fn next<'c, 'i>(&'c mut self, ciphertext: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
+        self.process_tls_records(ciphertext)
     }
 
     fn has_message(&self) -> bool {
@@ -44,75 +44,87 @@ impl Half for UnbufferedClientConnection {
 }
 
 /// How far rustls got.
-pub(super) struct Outcome {
+pub(super) struct Processed {
     /// Sealed bytes that it needs no more.
     pub(super) consumed: usize,
-    pub(super) step: Result<Step, TlsError>,
+    pub(super) step: Result<DriveState, TlsError>,
 }
 
-impl End {
-    pub(super) fn process(&mut self, sealed: &mut [u8], outgoing: &mut Vec<u8>, sink: &mut Sink<'_>) -> Outcome {
+impl Endpoint {
+    pub(super) fn process(
+        &mut self,
+        ciphertext: &mut [u8],
+        outgoing: &mut Vec<u8>,
+        sink: &mut PlaintextSink<'_>,
+    ) -> Processed {
         match self {
-            Self::Server(server) => process(&mut **server, sealed, outgoing, sink),
-            Self::Client(client) => process(&mut **client, sealed, outgoing, sink),
+            Self::Server(server) => process(&mut **server, ciphertext, outgoing, sink),
+            Self::Client(client) => process(&mut **client, ciphertext, outgoing, sink),
         }
     }
 }
 
 /// Lets rustls do all that it can with these bytes.
-fn process(half: &mut impl Half, sealed: &mut [u8], outgoing: &mut Vec<u8>, sink: &mut Sink<'_>) -> Outcome {
+fn process(
+    connection: &mut impl Unbuffered,
+    ciphertext: &mut [u8],
+    outgoing: &mut Vec<u8>,
+    sink: &mut PlaintextSink<'_>,
+) -> Processed {
     let mut consumed = 0;
     loop {
-        let UnbufferedStatus { discard, state, .. } = half.next(&mut sealed[consumed..]);
+        let UnbufferedStatus { discard, state, .. } = connection.next(&mut ciphertext[consumed..]);
         let step = advance(state, outgoing, sink);
         consumed += discard;
         match step {
-            Ok(Step::Again) => {}
+            Ok(DriveState::Continue) => {}
             Err(error) => {
                 // An alert may tell the other side. Asked for more, rustls would read the bad record again.
-                while half.has_message() {
-                    let UnbufferedStatus { state: Ok(state), .. } = half.next(&mut sealed[consumed..]) else { break };
+                while connection.has_message() {
+                    let UnbufferedStatus { state: Ok(state), .. } = connection.next(&mut ciphertext[consumed..]) else {
+                        break;
+                    };
                     if advance(Ok(state), outgoing, sink).is_err() {
                         break;
                     }
                 }
-                return Outcome { consumed, step: Err(error) };
+                return Processed { consumed, step: Err(error) };
             }
-            step => return Outcome { consumed, step },
+            step => return Processed { consumed, step },
         }
     }
 }
 
-pub(super) fn seal(
-    half: &mut impl Half,
+pub(super) fn encrypt(
+    connection: &mut impl Unbuffered,
     partial: &mut [u8],
     plain: &[u8],
     cuts: &[usize],
-    sealed: &mut [u8],
+    ciphertext: &mut [u8],
     outgoing: &mut Vec<u8>,
 ) -> Result<Option<usize>, TlsError> {
     // Nothing is received here: what is whole of it was processed when it came.
     while outgoing.is_empty() {
-        match half.next(partial).state? {
+        match connection.next(partial).state? {
             ConnectionState::WriteTraffic(mut traffic) => {
                 let (mut start, mut written) = (0, 0);
                 for end in cuts.iter().map(|cut| plain.len().min(*cut)).chain([plain.len()]) {
-                    let count = traffic.encrypt(&plain[start..end], &mut sealed[written..]);
+                    let count = traffic.encrypt(&plain[start..end], &mut ciphertext[written..]);
                     written += count.map_err(|error| rustls::Error::General(error.to_string()))?;
                     start = end;
                 }
                 return Ok(Some(written));
             }
             ConnectionState::Closed => return Err(rustls::Error::General("the connection is closed".to_owned()).into()),
-            state => settle(state, outgoing)?,
+            state => handle_control(state, outgoing)?,
         };
     }
     Ok(None)
 }
 
-pub(super) fn say_end(half: &mut impl Half, partial: &mut [u8], outgoing: &mut Vec<u8>) {
+pub(super) fn queue_close_notify(connection: &mut impl Unbuffered, partial: &mut [u8], outgoing: &mut Vec<u8>) {
     let mut notice = [0; 64];
-    if let Ok(ConnectionState::WriteTraffic(mut traffic)) = half.next(partial).state {
+    if let Ok(ConnectionState::WriteTraffic(mut traffic)) = connection.next(partial).state {
         // Without it the other side learns the end from the socket.
         let written = traffic.queue_close_notify(&mut notice).unwrap_or(0);
         outgoing.extend_from_slice(&notice[..written]);
@@ -123,21 +135,21 @@ pub(super) fn say_end(half: &mut impl Half, partial: &mut [u8], outgoing: &mut V
 fn advance<Data>(
     state: Result<ConnectionState<'_, '_, Data>, rustls::Error>,
     outgoing: &mut Vec<u8>,
-    sink: &mut Sink<'_>,
-) -> Result<Step, TlsError> {
+    sink: &mut PlaintextSink<'_>,
+) -> Result<DriveState, TlsError> {
     match state? {
         ConnectionState::ReadTraffic(mut traffic) => {
             while let Some(record) = traffic.next_record() {
                 sink.put(record?.payload);
             }
-            Ok(Step::Again)
+            Ok(DriveState::Continue)
         }
-        state => settle(state, outgoing),
+        state => handle_control(state, outgoing),
     }
 }
 
 /// The same where nothing was received.
-fn settle<Data>(state: ConnectionState<'_, '_, Data>, outgoing: &mut Vec<u8>) -> Result<Step, TlsError> {
+fn handle_control<Data>(state: ConnectionState<'_, '_, Data>, outgoing: &mut Vec<u8>) -> Result<DriveState, TlsError> {
     match state {
         ConnectionState::EncodeTlsData(mut data) => {
             let start = outgoing.len();
@@ -147,7 +159,7 @@ fn settle<Data>(state: ConnectionState<'_, '_, Data>, outgoing: &mut Vec<u8>) ->
                 match data.encode(&mut outgoing[start..]) {
                     Ok(count) => {
                         outgoing.truncate(start + count);
-                        return Ok(Step::Again);
+                        return Ok(DriveState::Continue);
                     }
                     Err(EncodeError::InsufficientSize(InsufficientSizeError { required_size })) => size = required_size,
                     Err(error) => return Err(rustls::Error::General(error.to_string()).into()),
@@ -156,11 +168,11 @@ fn settle<Data>(state: ConnectionState<'_, '_, Data>, outgoing: &mut Vec<u8>) ->
         }
         ConnectionState::TransmitTlsData(data) => {
             data.done();
-            Ok(Step::Again)
+            Ok(DriveState::Continue)
         }
-        ConnectionState::BlockedHandshake => Ok(Step::Blocked),
-        ConnectionState::WriteTraffic(_) => Ok(Step::Established),
-        ConnectionState::PeerClosed | ConnectionState::Closed => Ok(Step::Ended),
+        ConnectionState::BlockedHandshake => Ok(DriveState::Blocked),
+        ConnectionState::WriteTraffic(_) => Ok(DriveState::Established),
+        ConnectionState::PeerClosed | ConnectionState::Closed => Ok(DriveState::Closed),
         // No configuration of ours allows early data.
         _ => Err(rustls::Error::General("unexpected state".to_owned()).into()),
     }

@@ -11,11 +11,11 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 
 use super::*;
-use crate::certificate::Fields;
+use crate::certificate::CertificateFields;
 use crate::der::{BIT_STRING, SEQUENCE, encode};
 use crate::identity::Identity;
-use crate::known::{Known, Whose};
-use crate::trust::Trusted;
+use crate::trust::TrustStore;
+use crate::verifier::{ExpectedServer, ServerVerifier};
 
 const HOST: &str = "cache.example";
 const ESTABLISHED: &str = "established";
@@ -54,7 +54,7 @@ fn issue(params: CertificateParams, issuer: Option<&Issued>) -> Issued {
 /// The same as version 1, which rcgen does not make.
 fn issue_v1(params: CertificateParams, issuer: Option<&Issued>) -> Issued {
     let issued = issue(params, issuer);
-    let fields = Fields::of(&issued.der).expect("a certificate");
+    let fields = CertificateFields::parse(&issued.der).expect("a certificate");
     let signed = encode(SEQUENCE, &[fields.required]);
     let signature = issuer.unwrap_or(&issued).key.sign(&signed).expect("signed");
     let der =
@@ -145,7 +145,10 @@ impl Setup {
                 false => (&usual, Verify::Require, "ca.crt", Some(&identity)),
             };
             let mut server = Arc::unwrap_or_clone(server_config(files, verify, MinVersion::V1_2).expect("a server"));
-            let known = Known::new(Whose::Named(Vec::new()), Arc::new(Trusted::read(&folder.path(ca)).expect("a CA")));
+            let known = ServerVerifier::new(
+                ExpectedServer::Named(Vec::new()),
+                Arc::new(TrustStore::read(&folder.path(ca)).expect("a CA")),
+            );
             let mut client = client::config(known, own, &[version]).expect("a client");
             match (stolen, by_server) {
                 (true, true) => server.cert_resolver = thief(),
@@ -314,8 +317,8 @@ fn no_changed_byte_of_a_certificate_is_accepted_or_panics() {
     let now = rustls::pki_types::UnixTime::now();
     for form in [Form::Version1, Form::SelfSignedCa] {
         let setup = Setup::of(form, |_| {});
-        let trusted = Trusted::read(&setup.write(&folder).ca.expect("a CA")).expect("read");
-        let is_accepted = |der: Vec<u8>| trusted.verify(&der.into(), &[], leaf::Usage::Server, now).is_ok();
+        let trusted = TrustStore::read(&setup.write(&folder).ca.expect("a CA")).expect("read");
+        let is_accepted = |der: Vec<u8>| trusted.verify(&der.into(), &[], leaf::CertificateUsage::Server, now).is_ok();
         assert!(is_accepted(setup.leaf.der.clone()) && !is_accepted([&setup.leaf.der[..], &[0]].concat()));
         for (index, bit) in (0..setup.leaf.der.len()).flat_map(|index| [(index, 0x01), (index, 0x80)]) {
             let mut changed = setup.leaf.der.clone();

@@ -31,7 +31,7 @@ impl Scenario {
     /// A socket of this number, and its other end.
     fn socket(&mut self, index: usize) -> (UnixStream, UnixStream) {
         let (ours, theirs) = UnixStream::pair().expect("two sockets");
-        self.ring.enter(index, &ours);
+        self.ring.register(index, &ours);
         self.ring.begin(index);
         (ours, theirs)
     }
@@ -141,7 +141,7 @@ fn a_socket_that_closes_while_it_waits_for_a_buffer_leaves_nothing_to_its_succes
     while let Some(Happened::Readable(index)) = scenario.ring.take_next() {
         scenario.read(index, 10);
     }
-    let index = scenario.ring.ends.iter().position(|end| end.receive == Receive::Queued).expect("one has no buffer");
+    let index = scenario.ring.sockets.iter().position(|end| end.receive == Receive::Queued).expect("one has no buffer");
     assert_eq!(scenario.ring.take_rest(index, &mut Vec::new(), 10), None, "its owner must not read past the ring");
     scenario.ring.leave(index);
     sockets[index] = scenario.socket(index);
@@ -161,13 +161,13 @@ fn a_client_that_does_not_read_holds_up_its_own_writes_alone() {
     let Some(mut scenario) = scenario() else { return };
     let ((_slow, mut client), (_quick, mut other)) = (scenario.socket(0), scenario.socket(1));
     let (piece, mut sent) = (vec![b'x'; WRITE_BYTES_MAX], 0);
-    assert_eq!(scenario.ring.write(0, &vec![0; WRITE_BYTES_MAX + 1]), Written::Declined);
-    while scenario.ring.write(0, &piece) == Written::Queued {
+    assert_eq!(scenario.ring.write(0, &vec![0; WRITE_BYTES_MAX + 1]), WriteResult::Declined);
+    while scenario.ring.write(0, &piece) == WriteResult::Queued {
         sent += piece.len();
         scenario.ring.wait(Duration::ZERO).expect("a wait");
         assert_eq!(scenario.ring.take_next(), None);
     }
-    assert!(!scenario.ring.is_flushed(0) && scenario.ring.write(1, b"hello") == Written::Queued);
+    assert!(!scenario.ring.is_flushed(0) && scenario.ring.write(1, b"hello") == WriteResult::Queued);
     scenario.ring.wait(Duration::ZERO).expect("a wait");
     let mut heard = [0; 5];
     other.read_exact(&mut heard).expect("an answer");
@@ -184,7 +184,7 @@ fn a_socket_that_is_closed_gives_back_what_it_had() {
         let (ours, mut client) = scenario.socket(0);
         client.write_all(b"unread").expect("sent");
         assert_eq!(scenario.next(), Happened::Readable(0));
-        while scenario.ring.write(0, &[0; WRITE_BYTES_MAX]) == Written::Queued {
+        while scenario.ring.write(0, &[0; WRITE_BYTES_MAX]) == WriteResult::Queued {
             scenario.ring.wait(Duration::ZERO).expect("a wait");
             assert_eq!(scenario.ring.take_next(), None);
         }
@@ -196,11 +196,11 @@ fn a_socket_that_is_closed_gives_back_what_it_had() {
         scenario.drain(&mut client, usize::MAX);
     }
     let (_ours, mut client) = scenario.socket(0);
-    assert_eq!(scenario.ring.write(0, b"hello"), Written::Queued);
+    assert_eq!(scenario.ring.write(0, b"hello"), WriteResult::Queued);
     scenario.ring.wait(Duration::ZERO).expect("a wait");
     scenario.drain(&mut client, 5);
     while scenario.ring.take_next().is_some() {}
-    assert!(scenario.ring.left.is_empty());
+    assert!(scenario.ring.orphaned_writes.is_empty());
 }
 
 #[test]
@@ -254,7 +254,7 @@ impl Talk {
             }
             2 => {
                 let len = len.min(WRITE_BYTES_MAX);
-                if scenario.ring.write(index, &counting(self.written, len)) == Written::Queued {
+                if scenario.ring.write(index, &counting(self.written, len)) == WriteResult::Queued {
                     self.written += len;
                 }
             }

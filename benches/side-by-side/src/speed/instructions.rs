@@ -6,7 +6,7 @@ use std::io::{Error, Result};
 use std::process::{Command, Stdio};
 
 use crate::report::{Table, verdict};
-use crate::servers::{Contestant, Kind};
+use crate::servers::{Contestant, ServerKind};
 
 /// Requests of the shorter run; the other has twice as many, and the difference is what they cost.
 const REQUESTS: u64 = 2000;
@@ -44,7 +44,7 @@ fn each(contestant: &Contestant, counter: &str, verb: &str) -> Result<u64> {
 
 fn counted(contestant: &Contestant, counter: &str, verb: &str, requests: u64) -> Result<u64> {
     let out = std::env::temp_dir().join(format!("side-by-side-{}-{verb}-{requests}", std::process::id()));
-    let server = if contestant.kind == Kind::Memring { "memring" } else { "memcached" };
+    let server = if contestant.kind == ServerKind::Memring { "memring" } else { "memcached" };
     let mut command = Command::new(counter);
     command.arg(&out).arg(server).arg(contestant.binary()).args([verb, &requests.to_string(), "1"]);
     let output = command.stdin(Stdio::null()).stderr(Stdio::null()).output()?;

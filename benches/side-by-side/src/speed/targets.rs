@@ -10,7 +10,7 @@ use std::process;
 use std::time::Duration;
 
 use crate::clock::{Deadline, pause};
-use crate::servers::{Contestant, Kind, STARTS_MAX, Server, Settings, free_ports, free_ports_of, launch};
+use crate::servers::{Contestant, STARTS_MAX, Server, ServerKind, Settings, free_ports, free_ports_of, launch};
 use crate::speed::generator::{Generator, Keys};
 use crate::speed::replies::Order;
 use crate::speed::workloads::{Command, Items, Workload};
@@ -48,7 +48,7 @@ impl Target {
     pub(crate) fn alone_with(contestant: &Contestant, settings: &Settings, more: &str) -> Result<Self> {
         let server = contestant.start(settings, more)?;
         let target = Self::of(contestant.name.clone(), vec![server.address()], vec![server], Order::AsRequested);
-        Ok(Self { is_redis: contestant.kind == Kind::Redis, ..target })
+        Ok(Self { is_redis: contestant.kind == ServerKind::Redis, ..target })
     }
 
     /// So many nodes with three copies of each item, told `more` besides.

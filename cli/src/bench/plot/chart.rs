@@ -2,7 +2,7 @@
 //!
 //! Must not know files or formats.
 
-use super::super::report::Report;
+use super::super::report::BenchReport;
 use super::font::Font;
 use super::heat_map;
 use super::picture::{Anchor, Area, Ink, Picture, Shape};
@@ -42,7 +42,7 @@ const COLUMNS: [(f64, &str); 6] =
 #[derive(Clone, PartialEq, Debug)]
 pub(in super::super) struct Run {
     pub(in super::super) name: String,
-    pub(in super::super) report: Report,
+    pub(in super::super) report: BenchReport,
 }
 
 /// Draws from the top to the bottom.
@@ -55,7 +55,7 @@ struct Chart<'a> {
 }
 
 /// One picture of one or two runs.
-pub(super) fn of(runs: &[Run]) -> Picture {
+pub(super) fn draw(runs: &[Run]) -> Picture {
     let latencies = runs.iter().flat_map(|run| run.report.percentiles.iter().map(|(_, us)| *us));
     let latency = Latency::over(latencies);
     let mut chart = Chart { runs, font: Font::new(), latency, shapes: Vec::new(), y: EDGE };
@@ -113,7 +113,7 @@ impl Chart<'_> {
         self.text(EDGE, self.y, Anchor::Start, Ink::Text, "Latency by percentile");
         self.y += 16.0;
         let requests = |run: &Run| run.report.operations;
-        let scale = Percentile::of(self.runs.iter().map(requests).max().unwrap_or(0));
+        let scale = Percentile::new(self.runs.iter().map(requests).max().unwrap_or(0));
         let area = Area { left: LEFT, top: self.y, right: RIGHT, bottom: self.y + PERCENTILES_HEIGHT };
         self.latencies(area, true);
         self.bottom(area, &scale.marks());
@@ -132,7 +132,7 @@ impl Chart<'_> {
         self.text(EDGE, self.y, Anchor::Start, Ink::Text, "Latency over time");
         self.legend();
         self.y += 16.0;
-        let scale = Time::of(self.runs.iter().map(|run| run.report.seconds).fold(0.0, f64::max));
+        let scale = Time::new(self.runs.iter().map(|run| run.report.seconds).fold(0.0, f64::max));
         let count = self.runs.len() as f64;
         let width = (RIGHT - LEFT - GAP * (count - 1.0)) / count;
         for (at, run) in self.runs.iter().enumerate() {
@@ -254,7 +254,7 @@ pub(super) mod tests {
     #[test]
     fn everything_lies_on_the_paper() {
         for runs in [&[run("a")][..], &[run(&"long ".repeat(100)), run("b")]] {
-            let (picture, font) = (of(runs), Font::new());
+            let (picture, font) = (draw(runs), Font::new());
             let is_within = |x: f64, y: f64| {
                 (0.0..=f64::from(picture.width)).contains(&x) && (0.0..=f64::from(picture.height)).contains(&y)
             };
@@ -277,7 +277,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_run_has_its_numbers_and_both_plots_their_ticks() {
-        let picture = of(&[run("one")]);
+        let picture = draw(&[run("one")]);
         let texts = texts(&picture);
         for text in ["one", "12,346", "61.5 µs", "900 µs", "1 ms", "90 %", "100 µs", "10 s", "Latency over time"] {
             assert!(texts.contains(&text), "{text} in {texts:?}");
@@ -289,7 +289,7 @@ pub(super) mod tests {
         let (fast, mut slow) = (run("fast"), run("slow"));
         slow.report.percentiles[3].1 = 90_000.0;
         slow.report.seconds = 100.0;
-        let picture = of(&[fast, slow]);
+        let picture = draw(&[fast, slow]);
         let mut curves = Vec::new();
         for shape in &picture.shapes {
             match shape {

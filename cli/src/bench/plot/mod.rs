@@ -83,7 +83,7 @@ impl Plots {
         if self.0.is_empty() {
             return Ok(());
         }
-        let picture = chart::of(runs);
+        let picture = chart::draw(runs);
         for (format, output) in self.0 {
             match format {
                 Format::Svg => output.write(svg::write(&picture).as_bytes())?,

@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn a_picture_is_a_png_with_the_colours_of_its_runs() {
-        let picture = chart::of(&[chart::tests::run("a"), chart::tests::run("b")]);
+        let picture = chart::draw(&[chart::tests::run("a"), chart::tests::run("b")]);
         let png = write(&picture).expect("written");
         let mut reader = png::Decoder::new(Cursor::new(png)).read_info().expect("a PNG");
         let mut pixels = vec![0; reader.output_buffer_size().expect("small")];

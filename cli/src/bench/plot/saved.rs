@@ -7,7 +7,7 @@ use std::io::Read;
 use std::path::Path;
 
 use super::super::heat::{COLUMNS_MAX, HeatMap, ROWS};
-use super::super::report::Report;
+use super::super::report::BenchReport;
 use super::{NOTHING, Run};
 
 /// The largest file: a day with a row for each second has a fifth of it.
@@ -26,7 +26,7 @@ const VALUE_MAX: f64 = 1e10;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// What of UTF-16 a file begins with: some shells of Windows write it.
-const OTHER_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
+const UTF16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 
 /// The runs of these files, each named after its file.
 pub(super) fn read(paths: &[&Path]) -> Result<Vec<Run>, String> {
@@ -52,15 +52,15 @@ fn text(path: &Path) -> Result<Vec<u8>, String> {
     Ok(text)
 }
 
-fn parse(text: &[u8]) -> Result<Report, String> {
-    if OTHER_MARKS.iter().any(|mark| text.starts_with(mark)) {
+fn parse(text: &[u8]) -> Result<BenchReport, String> {
+    if UTF16_MARKS.iter().any(|mark| text.starts_with(mark)) {
         return Err("saved as UTF-16: save it as UTF-8".to_owned());
     }
     let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
     if text.trim_ascii().is_empty() {
         return Err("the file is empty".to_owned());
     }
-    let report: Report =
+    let report: BenchReport =
         serde_json::from_slice(text).map_err(|error| format!("not a result of memring bench --json: {error}"))?;
     if !report.has_answers() {
         return Err(NOTHING.to_owned());
@@ -75,7 +75,7 @@ fn parse(text: &[u8]) -> Result<Report, String> {
 }
 
 /// Whether the figures are of a size that loads have.
-fn is_in_range(report: &Report) -> bool {
+fn is_in_range(report: &BenchReport) -> bool {
     let felt = report.felt();
     let values = [report.seconds, report.operations_per_second, felt.p50, felt.p99, felt.p99_9, felt.max];
     report.seconds <= SECONDS_MAX && values.iter().all(|value| (0.0..=VALUE_MAX).contains(value))

@@ -51,14 +51,14 @@ impl Latency {
     pub(super) fn marks(&self) -> Marks {
         let is_fine = self.to - self.from <= FINE_DECADES_MAX;
         let is_within = |us: &f64| (self.from - 1e-9..=self.to + 1e-9).contains(&us.log10());
-        let is_wanted = |us: &f64| is_fine || (us.log10() - us.log10().round()).abs() < 1e-9;
-        rounds().filter(is_within).filter(is_wanted).map(|us| (self.at(us), latency(us))).collect()
+        let is_tick = |us: &f64| is_fine || (us.log10() - us.log10().round()).abs() < 1e-9;
+        rounds().filter(is_within).filter(is_tick).map(|us| (self.at(us), latency(us))).collect()
     }
 }
 
 impl Percentile {
     /// For so many requests: the slowest of them lies at the end.
-    pub(super) fn of(requests: u64) -> Self {
+    pub(super) fn new(requests: u64) -> Self {
         Self { nines: (requests.max(10) as f64).log10() }
     }
 
@@ -81,7 +81,7 @@ impl Percentile {
 }
 
 impl Time {
-    pub(super) fn of(seconds: f64) -> Self {
+    pub(super) fn new(seconds: f64) -> Self {
         Self { seconds: seconds.max(0.001) }
     }
 
@@ -90,9 +90,9 @@ impl Time {
     }
 
     /// At most so many, and the beginning.
-    pub(super) fn marks(&self, most: usize) -> Marks {
+    pub(super) fn marks(&self, ticks_max: usize) -> Marks {
         // Answers that came late make a load a little longer.
-        let is_wide = |step: &f64| self.seconds / step <= most as f64 + 0.1;
+        let is_wide = |step: &f64| self.seconds / step <= ticks_max as f64 + 0.1;
         let step = STEPS_S.into_iter().find(is_wide).unwrap_or(STEPS_S[19]);
         let (unit_s, unit) = match step {
             step if step < 60.0 => (1.0, "s"),
@@ -150,25 +150,25 @@ mod tests {
 
     #[test]
     fn each_nine_has_the_same_length() {
-        let scale = Percentile::of(100_000);
+        let scale = Percentile::new(100_000);
         assert_eq!(texts(&scale.marks()), ["0 %", "50 %", "90 %", "99 %", "99.9 %", "99.99 %", "99.999 %"]);
         let near = |percent, requests, expected: f64| (scale.at(percent, requests) - expected).abs() < 1e-9;
         assert!(near(90.0, 100_000, 0.2) && near(99.0, 100_000, 0.4) && near(100.0, 100_000, 1.0));
         assert!(near(100.0, 1000, 0.6), "the slowest of a thousand is their 99.9 %");
-        assert_eq!(texts(&Percentile::of(1).marks()), ["0 %", "50 %", "90 %"]);
+        assert_eq!(texts(&Percentile::new(1).marks()), ["0 %", "50 %", "90 %"]);
     }
 
     #[test]
     fn time_is_counted_as_people_do() {
         assert_eq!(
-            texts(&Time::of(10.0).marks(10)),
+            texts(&Time::new(10.0).marks(10)),
             ["0 s", "1 s", "2 s", "3 s", "4 s", "5 s", "6 s", "7 s", "8 s", "9 s", "10 s"]
         );
-        assert_eq!(texts(&Time::of(0.35).marks(4)), ["0 s", "0.1 s", "0.2 s", "0.3 s"]);
-        assert_eq!(texts(&Time::of(300.0).marks(6)), ["0 min", "1 min", "2 min", "3 min", "4 min", "5 min"]);
-        assert_eq!(texts(&Time::of(86_400.0).marks(5)), ["0 h", "6 h", "12 h", "18 h", "24 h"]);
-        assert_eq!(texts(&Time::of(10.02).marks(5)), ["0 s", "2 s", "4 s", "6 s", "8 s", "10 s"]);
-        assert_eq!(texts(&Time::of(0.0).marks(5)), ["0 s"]);
+        assert_eq!(texts(&Time::new(0.35).marks(4)), ["0 s", "0.1 s", "0.2 s", "0.3 s"]);
+        assert_eq!(texts(&Time::new(300.0).marks(6)), ["0 min", "1 min", "2 min", "3 min", "4 min", "5 min"]);
+        assert_eq!(texts(&Time::new(86_400.0).marks(5)), ["0 h", "6 h", "12 h", "18 h", "24 h"]);
+        assert_eq!(texts(&Time::new(10.02).marks(5)), ["0 s", "2 s", "4 s", "6 s", "8 s", "10 s"]);
+        assert_eq!(texts(&Time::new(0.0).marks(5)), ["0 s"]);
     }
 
     #[test]

@@ -107,7 +107,7 @@ mod tests {
     #[test]
     fn a_picture_is_xml_and_names_are_text_whatever_they_are() {
         let name = "<script>alert('1')</script> & \"]]>\u{1b}[2J\0\u{ffff}\r\n昨日";
-        let svg = write(&chart::of(&[chart::tests::run(name), chart::tests::run("b")]));
+        let svg = write(&chart::draw(&[chart::tests::run(name), chart::tests::run("b")]));
         let document = Document::parse(&svg).expect("XML");
         let names: Vec<&str> = document.root_element().children().map(|element| element.tag_name().name()).collect();
         assert!(names.iter().all(|name| ["", "title", "style", "rect", "text", "path"].contains(name)), "{names:?}");

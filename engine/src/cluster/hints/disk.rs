@@ -10,7 +10,7 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::ring::RingConfig;
 use memring_protocol::version::Slot;
 
-use super::segment::{Found, SegmentError, SegmentId};
+use super::segment::{SegmentError, SegmentId, SegmentSummary};
 
 /// A call about the files of segments.
 #[derive(Clone, PartialEq, Debug)]
@@ -33,7 +33,7 @@ pub enum HintDiskResult {
     /// All segments with their sizes in bytes. None if they cannot be listed.
     Listed(Vec<(SegmentId, u64)>),
     /// The content of a segment.
-    Scanned(SegmentId, Result<Found, SegmentError>),
+    Scanned(SegmentId, Result<SegmentSummary, SegmentError>),
     /// Whether everything was written. If not, the segment is unchanged or ends with a part of it.
     Appended(SegmentId, bool),
     /// The bytes; `None` if they cannot be read.

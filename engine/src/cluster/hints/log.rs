@@ -16,7 +16,7 @@ use memring_protocol::version::{Slot, Version};
 
 use super::disk::{DiskContext, HintDiskCall};
 use super::segment::{
-    Found, HEADER_BYTES_MAX, ParsedRecord, SegmentError, SegmentHeader, SegmentId, parse_record, record_bytes,
+    HEADER_BYTES_MAX, ParsedRecord, SegmentError, SegmentHeader, SegmentId, SegmentSummary, parse_record, record_bytes,
     write_record,
 };
 use super::target_log::{HintSegment, PendingWrite, TargetLog, WriteBuffer};
@@ -51,7 +51,7 @@ pub(super) struct HintLog {
     scanning: bool,
     sizes: BTreeMap<SegmentId, u64>,
     /// Segments that are checked but not assigned yet, because the ring is unknown.
-    unassigned: BTreeMap<SegmentId, Found>,
+    unassigned: BTreeMap<SegmentId, SegmentSummary>,
     targets: BTreeMap<Slot, TargetLog>,
     removals: Vec<(SegmentId, u64)>,
     removing: BTreeMap<SegmentId, u64>,
@@ -141,14 +141,14 @@ impl HintLog {
 
     /// Assigns the segments of earlier runs to their targets. Drops segments of another ring or for no member.
     fn assign_inherited(&mut self, config: &RingConfig, me: Option<Slot>) {
-        for (id, found) in std::mem::take(&mut self.unassigned) {
-            let of_ring = found.header.ring == config.ring_id;
-            let member = config.member_named(&found.header.target).filter(|_| of_ring).map(|member| member.slot);
-            match member.filter(|slot| Some(*slot) != me && found.hints > 0) {
+        for (id, summary) in std::mem::take(&mut self.unassigned) {
+            let of_ring = summary.header.ring == config.ring_id;
+            let member = config.member_named(&summary.header.target).filter(|_| of_ring).map(|member| member.slot);
+            match member.filter(|slot| Some(*slot) != me && summary.hints > 0) {
                 Some(slot) => {
-                    self.targets.entry(slot).or_default().segments.insert(id, HintSegment::inherited(found));
+                    self.targets.entry(slot).or_default().segments.insert(id, HintSegment::inherited(summary));
                 }
-                None => self.removals.push((id, found.file_bytes)),
+                None => self.removals.push((id, summary.file_bytes)),
             }
         }
     }
@@ -166,7 +166,7 @@ impl HintLog {
             };
             for (id, segment) in log.segments.extract_if(.., is_old) {
                 self.lost.extend(segment.partitions.iter().map(|partition| (*slot, partition)));
-                self.lost_hints += segment.left;
+                self.lost_hints += segment.undelivered;
                 self.removals.push((id, segment.file_bytes));
             }
         }
@@ -207,7 +207,7 @@ impl HintLog {
             // A segment is never written after its first read.
             segment.open = false;
             log.reading = Some(*id);
-            let length = (segment.ends - segment.read_to).min(READ_BYTES as u64) as usize;
+            let length = (segment.records_end - segment.read_to).min(READ_BYTES as u64) as usize;
             calls.push(HintDiskCall::Read(*id, segment.read_to, length));
         }
     }
@@ -221,16 +221,20 @@ impl HintLog {
     }
 
     /// Returns what is wrong with the segment, if anything.
-    pub(super) fn on_scanned(&mut self, id: SegmentId, found: Result<Found, SegmentError>) -> Option<SegmentError> {
+    pub(super) fn on_scanned(
+        &mut self,
+        id: SegmentId,
+        summary: Result<SegmentSummary, SegmentError>,
+    ) -> Option<SegmentError> {
         self.scanning = false;
         let listed = self.sizes.remove(&id).unwrap_or_default();
-        match found {
-            Ok(mut found) => {
-                let trouble = found.is_corrupt.then_some(SegmentError::CorruptAt(found.ends));
-                self.damaged += u64::from(found.is_corrupt);
+        match summary {
+            Ok(mut summary) => {
+                let trouble = summary.is_corrupt.then_some(SegmentError::CorruptAt(summary.records_end));
+                self.damaged += u64::from(summary.is_corrupt);
                 // So that its removal subtracts what was counted.
-                found.file_bytes = listed;
-                self.unassigned.insert(id, found);
+                summary.file_bytes = listed;
+                self.unassigned.insert(id, summary);
                 trouble
             }
             Err(error) => {
@@ -261,20 +265,20 @@ impl HintLog {
             return;
         }
         if let Some((header, created)) = begins {
-            log.segments.insert(id, HintSegment::begun(created, header));
+            log.segments.insert(id, HintSegment::new(created, header));
         }
         let Some(segment) = log.segments.get_mut(&id) else { return };
-        segment.ends += bytes as u64;
+        segment.records_end += bytes as u64;
         segment.file_bytes += bytes as u64;
-        segment.left += hints;
+        segment.undelivered += hints;
         partitions.iter().for_each(|partition| segment.partitions.insert(partition));
     }
 
     /// Returns the hints that were read, which are now settled one by one, and what is wrong with the segment, if
     /// anything.
     pub(super) fn on_read(&mut self, id: SegmentId, bytes: Option<&Bytes>) -> (HintBatch, Option<SegmentError>) {
-        let found = self.targets.iter_mut().find(|(_, log)| log.reading == Some(id));
-        let Some((slot, log)) = found else { return (HintBatch::default(), None) };
+        let target = self.targets.iter_mut().find(|(_, log)| log.reading == Some(id));
+        let Some((slot, log)) = target else { return (HintBatch::default(), None) };
         let slot = *slot;
         log.reading = None;
         let Some(segment) = log.segments.get_mut(&id) else { return (HintBatch::default(), None) };
@@ -287,7 +291,7 @@ impl HintLog {
             rest = &rest[length..];
         }
         segment.outstanding += batch.hints.len() as u64;
-        let is_whole = segment.read_to == segment.ends;
+        let is_whole = segment.read_to == segment.records_end;
         let is_corrupt = !is_whole && (parse_record(rest) == ParsedRecord::Corrupt || segment.read_to == start);
         segment.is_read = is_whole || is_corrupt;
         let mut trouble = None;
@@ -295,8 +299,8 @@ impl HintLog {
             trouble = Some(bytes.map_or(SegmentError::Unreadable, |_| SegmentError::CorruptAt(segment.read_to)));
             self.damaged += 1;
             self.lost.extend(segment.partitions.iter().map(|partition| (slot, partition)));
-            self.lost_hints += segment.left - segment.outstanding;
-            segment.left = segment.outstanding;
+            self.lost_hints += segment.undelivered - segment.outstanding;
+            segment.undelivered = segment.outstanding;
         }
         self.drop_delivered(slot, id);
         (batch, trouble)
@@ -310,11 +314,11 @@ impl HintLog {
     }
 
     /// One hint of a segment that was read is delivered, or a newer one exists.
-    pub(super) fn settle(&mut self, target: Slot, id: SegmentId) {
+    pub(super) fn mark_delivered(&mut self, target: Slot, id: SegmentId) {
         let log = self.targets.get_mut(&target);
         if let Some(segment) = log.and_then(|log| log.segments.get_mut(&id)) {
             segment.outstanding -= 1;
-            segment.left -= 1;
+            segment.undelivered -= 1;
             self.drop_delivered(target, id);
         }
     }
@@ -360,7 +364,7 @@ impl HintLog {
 
     /// The number of hints that are not delivered.
     pub(super) fn len(&self) -> u64 {
-        let unassigned: u64 = self.unassigned.values().map(|found| found.hints).sum();
+        let unassigned: u64 = self.unassigned.values().map(|summary| summary.hints).sum();
         unassigned + self.targets.values().map(TargetLog::len).sum::<u64>()
     }
 

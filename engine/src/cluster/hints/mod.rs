@@ -28,8 +28,8 @@ pub use self::disk::{DiskContext, HintDiskCall, HintDiskResult};
 pub use self::log::UNWRITTEN_BYTES_MAX;
 use self::log::{HintBatch, HintLog};
 pub use self::segment::{
-    Found, HEADER_BYTES_MAX, ParsedRecord, PartitionSet, RECORD_BYTES_MAX, SEGMENT_BYTES_MAX, SegmentError,
-    SegmentHeader, SegmentId, parse_record, scan, write_record,
+    HEADER_BYTES_MAX, ParsedRecord, PartitionSet, RECORD_BYTES_MAX, SEGMENT_BYTES_MAX, SegmentError, SegmentHeader,
+    SegmentId, SegmentSummary, parse_record, scan, write_record,
 };
 
 /// The memory that a hint takes besides its key: its part of tree nodes, its version, the allocation.
@@ -57,7 +57,7 @@ pub struct Hint {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Kept {
+struct StoredHint {
     version: Version,
     /// The segment from which it was read. It stays on disk until it is settled.
     read_from: Option<SegmentId>,
@@ -67,7 +67,7 @@ struct Kept {
 /// The hints for one target.
 #[derive(Debug, Default)]
 struct Waiting {
-    hints: BTreeMap<Key, Kept>,
+    hints: BTreeMap<Key, StoredHint>,
     /// Their number for each partition.
     partitions: BTreeMap<Partition, usize>,
     /// The bytes of those that are only in memory.
@@ -80,18 +80,18 @@ struct Waiting {
 }
 
 impl Waiting {
-    fn insert(&mut self, key: Key, kept: Kept) {
-        match kept.read_from {
+    fn insert(&mut self, key: Key, stored: StoredHint) {
+        match stored.read_from {
             Some(_) => (self.read_bytes, self.read) = (self.read_bytes + cost(&key), self.read + 1),
             None => self.bytes += cost(&key),
         }
         *self.partitions.entry(key.partition()).or_default() += 1;
-        self.hints.insert(key, kept);
+        self.hints.insert(key, stored);
     }
 
-    fn remove(&mut self, key: &Key) -> Option<Kept> {
-        let kept = self.hints.remove(key)?;
-        match kept.read_from {
+    fn remove(&mut self, key: &Key) -> Option<StoredHint> {
+        let stored = self.hints.remove(key)?;
+        match stored.read_from {
             Some(_) => (self.read_bytes, self.read) = (self.read_bytes - cost(key), self.read - 1),
             None => self.bytes -= cost(key),
         }
@@ -101,16 +101,16 @@ impl Waiting {
         if *left == 0 {
             self.partitions.remove(&partition);
         }
-        Some(kept)
+        Some(stored)
     }
 
     /// The next hints that are only in memory, round after round.
     fn next_to_spill(&mut self) -> Vec<(Key, Version)> {
         for _ in 0..2 {
             let from = self.spilled_to.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-            let behind = self.hints.range((from, Bound::Unbounded));
-            let own = behind.filter(|(_, kept)| kept.read_from.is_none()).take(SPILLED_AT_ONCE);
-            let found: Vec<(Key, Version)> = own.map(|(key, kept)| (key.clone(), kept.version)).collect();
+            let rest = self.hints.range((from, Bound::Unbounded));
+            let own = rest.filter(|(_, stored)| stored.read_from.is_none()).take(SPILLED_AT_ONCE);
+            let found: Vec<(Key, Version)> = own.map(|(key, stored)| (key.clone(), stored.version)).collect();
             self.spilled_to = found.last().map(|(key, _)| key.clone());
             if !found.is_empty() {
                 return found;
@@ -145,11 +145,11 @@ impl Hints {
 
     /// Notes that `target` has missed this version. False if there was no room.
     pub fn keep(&mut self, target: Slot, key: &Key, version: Version) -> bool {
-        let waiting = self.by_target.entry(target).or_default();
-        match waiting.hints.get_mut(key) {
-            Some(kept) if kept.version >= version => return true,
-            Some(kept) if kept.read_from.is_none() => {
-                kept.version = version;
+        let queue = self.by_target.entry(target).or_default();
+        match queue.hints.get_mut(key) {
+            Some(stored) if stored.version >= version => return true,
+            Some(stored) if stored.read_from.is_none() => {
+                stored.version = version;
                 return true;
             }
             // The hint from the disk is outdated, and the new one is not on disk.
@@ -163,8 +163,8 @@ impl Hints {
         }
         if self.bytes + cost <= self.limit_bytes {
             self.bytes += cost;
-            let kept = Kept { version, read_from: None, inherited: false };
-            self.by_target.entry(target).or_default().insert(key.detached(), kept);
+            let stored = StoredHint { version, read_from: None, inherited: false };
+            self.by_target.entry(target).or_default().insert(key.detached(), stored);
             return true;
         }
         self.forget_empty(target);
@@ -176,16 +176,16 @@ impl Hints {
     /// Moves some hints of the target that takes most memory to the disk. False if that was not possible.
     fn spill(&mut self) -> bool {
         let Some(log) = &mut self.log else { return false };
-        let Some((slot, waiting)) = self.by_target.iter_mut().max_by_key(|(_, waiting)| waiting.bytes) else {
+        let Some((slot, queue)) = self.by_target.iter_mut().max_by_key(|(_, queue)| queue.bytes) else {
             return false;
         };
         let target = *slot;
         let mut moved = false;
-        for (key, version) in waiting.next_to_spill() {
+        for (key, version) in queue.next_to_spill() {
             if !log.put(target, &key, version) {
                 break;
             }
-            waiting.remove(&key);
+            queue.remove(&key);
             self.bytes -= cost(&key);
             moved = true;
         }
@@ -207,37 +207,38 @@ impl Hints {
 
     /// Up to `count` hints for `target`, in the order of keys after `after`.
     pub fn batch(&self, target: Slot, after: Option<&Key>, count: usize) -> Vec<Hint> {
-        let Some(waiting) = self.by_target.get(&target) else { return Vec::new() };
+        let Some(queue) = self.by_target.get(&target) else { return Vec::new() };
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let behind = waiting.hints.range((from, Bound::Unbounded)).take(count);
-        behind.map(|(key, kept)| Hint { key: key.clone(), version: kept.version, inherited: kept.inherited }).collect()
+        let rest = queue.hints.range((from, Bound::Unbounded)).take(count);
+        rest.map(|(key, stored)| Hint { key: key.clone(), version: stored.version, inherited: stored.inherited })
+            .collect()
     }
 
     /// Whether `target` has hints in this partition.
     pub fn has_any(&self, target: Slot, partition: Partition) -> bool {
-        self.by_target.get(&target).is_some_and(|waiting| waiting.partitions.contains_key(&partition))
+        self.by_target.get(&target).is_some_and(|queue| queue.partitions.contains_key(&partition))
             || self.log.as_ref().is_some_and(|log| log.has_any(target, partition))
     }
 
     /// The target has `version` of the key or a newer one, or needs nothing any more.
     pub fn settle(&mut self, target: Slot, key: &Key, version: Version) {
-        let waiting = self.by_target.get(&target);
-        if waiting.and_then(|waiting| waiting.hints.get(key)).is_some_and(|kept| kept.version <= version) {
+        let queue = self.by_target.get(&target);
+        if queue.and_then(|queue| queue.hints.get(key)).is_some_and(|stored| stored.version <= version) {
             self.release(target, key);
             self.forget_empty(target);
         }
     }
 
     fn release(&mut self, target: Slot, key: &Key) {
-        let Some(kept) = self.by_target.get_mut(&target).and_then(|waiting| waiting.remove(key)) else { return };
-        match (kept.read_from, &mut self.log) {
-            (Some(segment), Some(log)) => log.settle(target, segment),
+        let Some(stored) = self.by_target.get_mut(&target).and_then(|queue| queue.remove(key)) else { return };
+        match (stored.read_from, &mut self.log) {
+            (Some(segment), Some(log)) => log.mark_delivered(target, segment),
             _ => self.bytes -= cost(key),
         }
     }
 
     fn forget_empty(&mut self, target: Slot) {
-        if self.by_target.get(&target).is_some_and(|waiting| waiting.hints.is_empty()) {
+        if self.by_target.get(&target).is_some_and(|queue| queue.hints.is_empty()) {
             self.by_target.remove(&target);
         }
     }
@@ -245,7 +246,7 @@ impl Hints {
     /// Drops all hints for a target that has left the ring.
     pub fn forget(&mut self, target: Slot) {
         self.since.remove(&target);
-        self.bytes -= self.by_target.remove(&target).map_or(0, |waiting| waiting.bytes);
+        self.bytes -= self.by_target.remove(&target).map_or(0, |queue| queue.bytes);
         if let Some(log) = &mut self.log {
             log.forget(target);
         }
@@ -254,7 +255,7 @@ impl Hints {
     /// What to do on disk next. `standing` names the targets that can be given hints.
     pub fn poll_disk(&mut self, ctx: &DiskContext<'_>) -> Vec<HintDiskCall> {
         let Some(log) = &mut self.log else { return Vec::new() };
-        let read_bytes = |slot: &Slot| self.by_target.get(slot).map_or(0, |waiting| waiting.read_bytes);
+        let read_bytes = |slot: &Slot| self.by_target.get(slot).map_or(0, |queue| queue.read_bytes);
         let all_read_bytes: usize = self.by_target.keys().map(read_bytes).sum();
         let has_capacity =
             |slot: &&Slot| read_bytes(slot) < TARGET_READ_AHEAD_BYTES && all_read_bytes < TOTAL_READ_AHEAD_BYTES;
@@ -263,9 +264,9 @@ impl Hints {
     }
 
     /// The result of a call from [`Hints::poll_disk`]. Returns the segment if it is damaged.
-    pub fn on_disk(&mut self, answer: HintDiskResult) -> Option<(SegmentId, SegmentError)> {
+    pub fn on_disk(&mut self, result: HintDiskResult) -> Option<(SegmentId, SegmentError)> {
         let log = self.log.as_mut()?;
-        match answer {
+        match result {
             HintDiskResult::Listed(segments) => log.on_listed(segments),
             HintDiskResult::Scanned(id, found) => return log.on_scanned(id, found).map(|error| (id, error)),
             HintDiskResult::Appended(id, is_written) => log.on_appended(id, is_written),
@@ -284,16 +285,16 @@ impl Hints {
         let Some(target) = batch.target else { return };
         for (key, version) in batch.hints {
             self.note_age(target, version);
-            let waiting = self.by_target.entry(target).or_default();
-            if waiting.hints.get(&key).is_some_and(|kept| kept.version >= version) {
+            let queue = self.by_target.entry(target).or_default();
+            if queue.hints.get(&key).is_some_and(|stored| stored.version >= version) {
                 if let Some(log) = &mut self.log {
-                    log.settle(target, id);
+                    log.mark_delivered(target, id);
                 }
                 continue;
             }
             self.release(target, &key);
-            let kept = Kept { version, read_from: Some(id), inherited: batch.inherited };
-            self.by_target.entry(target).or_default().insert(key, kept);
+            let stored = StoredHint { version, read_from: Some(id), inherited: batch.inherited };
+            self.by_target.entry(target).or_default().insert(key, stored);
         }
     }
 
@@ -310,7 +311,7 @@ impl Hints {
     }
 
     fn has_hints_for(&self, target: Slot) -> bool {
-        self.by_target.get(&target).is_some_and(|waiting| !waiting.hints.is_empty())
+        self.by_target.get(&target).is_some_and(|queue| !queue.hints.is_empty())
             || self.log.as_ref().is_some_and(|log| log.has_hints_for(target))
     }
 
@@ -332,7 +333,7 @@ impl Hints {
 
     /// The number of hints in memory, with those read from the disk.
     pub fn len(&self) -> usize {
-        self.by_target.values().map(|waiting| waiting.hints.len() - waiting.read).sum()
+        self.by_target.values().map(|queue| queue.hints.len() - queue.read).sum()
     }
 
     /// Whether there are none in memory.

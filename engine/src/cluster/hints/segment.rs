@@ -179,13 +179,13 @@ pub fn parse_record(bytes: &[u8]) -> ParsedRecord {
 
 /// The content of a whole segment, without its keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Found {
+pub struct SegmentSummary {
     /// The target.
     pub header: SegmentHeader,
     /// Where the header ends.
     pub records_start: u64,
     /// Where the last valid record ends.
-    pub ends: u64,
+    pub records_end: u64,
     /// How many records there are.
     pub hints: u64,
     /// Partitions of their keys.
@@ -197,7 +197,7 @@ pub struct Found {
 }
 
 /// Checks all bytes of a segment.
-pub fn scan(bytes: &[u8]) -> Result<Found, SegmentError> {
+pub fn scan(bytes: &[u8]) -> Result<SegmentSummary, SegmentError> {
     let (header, records_start) = SegmentHeader::read(bytes)?;
     let (mut at, mut hints, mut partitions) = (records_start, 0, PartitionSet::default());
     let is_corrupt = loop {
@@ -211,8 +211,8 @@ pub fn scan(bytes: &[u8]) -> Result<Found, SegmentError> {
             ParsedRecord::Corrupt => break true,
         }
     };
-    let (records_start, ends, file_bytes) = (records_start as u64, at as u64, bytes.len() as u64);
-    Ok(Found { header, records_start, ends, hints, partitions, is_corrupt, file_bytes })
+    let (records_start, records_end, file_bytes) = (records_start as u64, at as u64, bytes.len() as u64);
+    Ok(SegmentSummary { header, records_start, records_end, hints, partitions, is_corrupt, file_bytes })
 }
 
 /// A set of partitions. It always takes 2 KiB.
@@ -318,7 +318,7 @@ mod tests {
             let (read, end) = records(&bytes[records_start..cut]);
             assert_eq!((read.as_slice(), end), (&all[..read.len()], ParsedRecord::End));
             assert_eq!((found.hints, found.is_corrupt), (read.len() as u64, false), "cut at {cut}");
-            assert_eq!(found.ends as usize, segment(&read).len());
+            assert_eq!(found.records_end as usize, segment(&read).len());
         }
     }
 
@@ -349,11 +349,11 @@ mod tests {
     #[test]
     fn zeros_behind_the_records_are_their_end() {
         let mut bytes = segment(&hints(3));
-        let ends = bytes.len();
-        bytes.resize(ends + 4096, 0);
+        let records_end = bytes.len();
+        bytes.resize(records_end + 4096, 0);
         let found = scan(&bytes).expect("a segment");
-        assert_eq!((found.hints, found.ends as usize, found.is_corrupt), (3, ends, false));
-        bytes[ends + 100] = 1;
+        assert_eq!((found.hints, found.records_end as usize, found.is_corrupt), (3, records_end, false));
+        bytes[records_end + 100] = 1;
         assert!(scan(&bytes).expect("a segment").is_corrupt);
     }
 
@@ -401,7 +401,7 @@ mod tests {
             let mut behind = header().to_bytes();
             behind.extend_from_slice(&bytes);
             let found = scan(&behind).expect("a segment");
-            prop_assert!(found.records_start <= found.ends && found.ends <= found.file_bytes);
+            prop_assert!(found.records_start <= found.records_end && found.records_end <= found.file_bytes);
         }
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Partition;
 
-use super::segment::{Found, PartitionSet, SEGMENT_BYTES_MAX, SegmentId};
+use super::segment::{PartitionSet, SEGMENT_BYTES_MAX, SegmentId, SegmentSummary};
 
 /// How long a segment is written to, so that its hints are of similar age.
 const SEGMENT_OPEN_TIME: Duration = Duration::from_secs(60);
@@ -17,7 +17,7 @@ const SEGMENT_OPEN_TIME: Duration = Duration::from_secs(60);
 pub(super) struct HintSegment {
     pub(super) created: UnixMillis,
     /// Where its records end.
-    pub(super) ends: u64,
+    pub(super) records_end: u64,
     pub(super) file_bytes: u64,
     /// Whether more may be written to it.
     pub(super) open: bool,
@@ -25,7 +25,7 @@ pub(super) struct HintSegment {
     pub(super) inherited: bool,
     pub(super) partitions: PartitionSet,
     /// Hints that are not delivered.
-    pub(super) left: u64,
+    pub(super) undelivered: u64,
     /// Where the next read begins.
     pub(super) read_to: u64,
     /// Whether everything readable has been read.
@@ -36,15 +36,15 @@ pub(super) struct HintSegment {
 
 impl HintSegment {
     /// A new segment.
-    pub(super) fn begun(created: UnixMillis, header_bytes: u64) -> Self {
+    pub(super) fn new(created: UnixMillis, header_bytes: u64) -> Self {
         Self {
             created,
-            ends: header_bytes,
+            records_end: header_bytes,
             file_bytes: header_bytes,
             open: true,
             inherited: false,
             partitions: PartitionSet::default(),
-            left: 0,
+            undelivered: 0,
             read_to: header_bytes,
             is_read: false,
             outstanding: 0,
@@ -52,16 +52,16 @@ impl HintSegment {
     }
 
     /// A segment from an earlier run.
-    pub(super) fn inherited(found: Found) -> Self {
+    pub(super) fn inherited(summary: SegmentSummary) -> Self {
         Self {
-            created: found.header.created,
-            ends: found.ends,
-            file_bytes: found.file_bytes,
+            created: summary.header.created,
+            records_end: summary.records_end,
+            file_bytes: summary.file_bytes,
             open: false,
             inherited: true,
-            partitions: found.partitions,
-            left: found.hints,
-            read_to: found.records_start,
+            partitions: summary.partitions,
+            undelivered: summary.hints,
+            read_to: summary.records_start,
             is_read: false,
             outstanding: 0,
         }
@@ -105,7 +105,7 @@ impl TargetLog {
     pub(super) fn open_for(&self, bytes: usize, now: UnixMillis) -> Option<SegmentId> {
         let (id, last) = self.segments.last_key_value()?;
         let is_young = u128::from(now.0.saturating_sub(last.created.0)) < SEGMENT_OPEN_TIME.as_millis();
-        let has_capacity = last.ends + bytes as u64 <= SEGMENT_BYTES_MAX as u64;
+        let has_capacity = last.records_end + bytes as u64 <= SEGMENT_BYTES_MAX as u64;
         (last.open && is_young && has_capacity).then_some(*id)
     }
 
@@ -119,6 +119,6 @@ impl TargetLog {
     /// Hints that are not delivered.
     pub(super) fn len(&self) -> u64 {
         let writing = self.writing.as_ref().map_or(0, |writing| writing.hints);
-        self.unwritten.hints + writing + self.segments.values().map(|segment| segment.left).sum::<u64>()
+        self.unwritten.hints + writing + self.segments.values().map(|segment| segment.undelivered).sum::<u64>()
     }
 }

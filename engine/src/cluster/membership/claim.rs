@@ -32,7 +32,7 @@ const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(3);
 const QUERY_PERIOD: Duration = Duration::from_millis(250);
 
 /// The silence is counted in questions. A node that slept between two of them could hear nobody.
-const QUESTIONS_MAX: u32 = (TAKEOVER_TIMEOUT.as_millis() / QUERY_PERIOD.as_millis()) as u32;
+const QUERIES_MAX: u32 = (TAKEOVER_TIMEOUT.as_millis() / QUERY_PERIOD.as_millis()) as u32;
 
 /// From this question on the others' word counts that they hear the process: it is then about the time since the first
 /// question.
@@ -66,7 +66,7 @@ pub(super) struct NameClaim {
 #[derive(Debug)]
 struct NameConflict {
     holder: NodeId,
-    questions: u32,
+    queries: u32,
 }
 
 impl NameClaim {
@@ -159,7 +159,7 @@ impl Membership {
         self.start_conflict(now, holder, out);
         let answers_others = self.claim.conflict.as_ref().is_some_and(|conflict| {
             conflict.holder.peer == holder.peer
-                && conflict.questions >= INDIRECT_REPORTS_FROM
+                && conflict.queries >= INDIRECT_REPORTS_FROM
                 && remarks.has(PacketFlags::RECENTLY_HEARD)
         });
         if answers_others {
@@ -175,7 +175,7 @@ impl Membership {
                 conflict.holder = holder.clone();
                 return;
             }
-            conflict => *conflict = Some(NameConflict { holder: holder.clone(), questions: 0 }),
+            conflict => *conflict = Some(NameConflict { holder: holder.clone(), queries: 0 }),
         }
         if self.claim.is_held() {
             out.push(MembershipEffect::NameContested(holder.clone()));
@@ -185,7 +185,7 @@ impl Membership {
 
     fn query_holder(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
         let Some(conflict) = &mut self.claim.conflict else { return };
-        conflict.questions += 1;
+        conflict.queries += 1;
         let hosts = self.claim.hosts.iter().map(|host| host.peer);
         let peers: Vec<SocketAddr> = hosts.chain([conflict.holder.peer]).collect();
         for peer in peers {
@@ -197,7 +197,7 @@ impl Membership {
     /// Time has passed while the name was not certain.
     pub(super) fn on_claim_due(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
         match &self.claim.conflict {
-            Some(conflict) if conflict.questions >= QUESTIONS_MAX => {
+            Some(conflict) if conflict.queries >= QUERIES_MAX => {
                 let silent = conflict.holder.clone();
                 self.take_over_name(now, &silent, out);
             }

@@ -51,7 +51,7 @@ pub struct JoinList {
 
 /// The latest answer from an address.
 #[derive(Clone, Debug)]
-pub(super) struct Answer {
+pub(super) struct ProbeAnswer {
     pub(super) probe: Probe,
     pub(super) tag: RingTag,
     /// Since when this process has answered for this ring without a break.
@@ -59,7 +59,7 @@ pub(super) struct Answer {
     last: Mono,
 }
 
-impl Answer {
+impl ProbeAnswer {
     /// The ring, if a member has answered. Other nodes may name a ring that no longer exists.
     pub(super) fn ring(&self) -> Option<RingId> {
         self.probe.report.and(self.tag.ring)
@@ -77,7 +77,7 @@ pub(super) struct Discovery {
     /// The addresses that lead to this node.
     own: BTreeSet<SocketAddr>,
     /// By address. Those that are not in `addresses` are invitations: rings that list this node.
-    answers: BTreeMap<SocketAddr, Answer>,
+    answers: BTreeMap<SocketAddr, ProbeAnswer>,
     /// The last ring whose `--join` has led to this node, and when.
     probed_by: Option<(RingId, Mono)>,
 }
@@ -136,11 +136,11 @@ impl Discovery {
     pub(super) fn note_answer(&mut self, now: Mono, tag: RingTag, probe: Probe) {
         let via = probe.via;
         let before = self.answers.remove(&via);
-        let mut answer = Answer { probe, tag, since: now, last: now };
+        let mut answer = ProbeAnswer { probe, tag, since: now, last: now };
         if !self.addresses.contains_key(&via) && !self.is_invitation(&answer) {
             return;
         }
-        let process = |answer: &Answer| (answer.probe.from.name.clone(), answer.probe.started, answer.tag.ring);
+        let process = |answer: &ProbeAnswer| (answer.probe.from.name.clone(), answer.probe.started, answer.tag.ring);
         if let Some(before) = before.filter(|old| process(old) == process(&answer) && now.since(old.last) < ANSWER_TTL)
         {
             answer.since = before.since;
@@ -149,7 +149,7 @@ impl Discovery {
     }
 
     /// A node that `--join` leads nowhere can only be found by its ring.
-    fn is_invitation(&self, answer: &Answer) -> bool {
+    fn is_invitation(&self, answer: &ProbeAnswer) -> bool {
         let is_probed =
             self.probed_by.is_some_and(|(ring, at)| Some(ring) == answer.ring() && answer.last.since(at) < ANSWER_TTL);
         let is_invited = match answer.probe.report.map_or(RingListing::No, |report| report.listed) {
@@ -168,16 +168,16 @@ impl Discovery {
         self.answers.retain(|_, answer| now.since(answer.last) < ANSWER_TTL);
     }
 
-    pub(super) fn answer_at(&self, via: SocketAddr) -> Option<&Answer> {
+    pub(super) fn answer_at(&self, via: SocketAddr) -> Option<&ProbeAnswer> {
         self.answers.get(&via)
     }
 
-    pub(super) fn all_answers(&self) -> impl Iterator<Item = &Answer> {
+    pub(super) fn all_answers(&self) -> impl Iterator<Item = &ProbeAnswer> {
         self.answers.values()
     }
 
     /// For how long `--join` has led to the process of this answer. A name counts only up to its last lookup.
-    pub(super) fn reached_for(&self, answer: &Answer) -> Duration {
+    pub(super) fn reached_for(&self, answer: &ProbeAnswer) -> Duration {
         match self.kind_of(answer.probe.via) {
             Some(JoinKind::Host | JoinKind::Service) => answer.last.min(self.resolved_at).since(answer.since),
             Some(JoinKind::Address) | None => answer.last.since(answer.since),
@@ -185,7 +185,7 @@ impl Discovery {
     }
 
     /// Whether this node may join the node that has answered.
-    pub(super) fn is_trusted(&self, answer: &Answer) -> bool {
+    pub(super) fn is_trusted(&self, answer: &ProbeAnswer) -> bool {
         let is_same_join = self.has_same_join(answer);
         match self.kind_of(answer.probe.via) {
             Some(JoinKind::Address) => true,
@@ -199,12 +199,12 @@ impl Discovery {
     }
 
     /// Whether another address leads to another ring that is at least as likely to be the right one.
-    fn is_contradicted(&self, answer: &Answer) -> bool {
+    fn is_contradicted(&self, answer: &ProbeAnswer) -> bool {
         let mut others = self.answers.values().filter(|other| other.ring().is_some() && other.ring() != answer.ring());
         others.any(|other| self.has_same_join(other) || !self.has_same_join(answer))
     }
 
-    fn has_same_join(&self, answer: &Answer) -> bool {
+    fn has_same_join(&self, answer: &ProbeAnswer) -> bool {
         self.digest.is_some() && answer.probe.join_digest == self.digest
     }
 }

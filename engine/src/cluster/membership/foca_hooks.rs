@@ -20,7 +20,7 @@ impl BroadcastHandler<NodeId> for RumourHandler {
 
     fn receive_item(&mut self, bytes: &[u8], sender: Option<&NodeId>) -> Result<Option<Rumour>, GossipError> {
         let rumour = Rumour::from_bytes(bytes)?;
-        let is_new = self.0.lock().hear(&rumour, sender.is_none());
+        let is_new = self.0.lock().on_rumour(&rumour, sender.is_none());
         Ok(is_new.then_some(rumour))
     }
 }

@@ -146,9 +146,9 @@ impl Membership {
             return true;
         }
         let mut output = FocaOutput::default();
-        let taken = self.foca.announce(host, &mut output).is_ok();
-        self.settle(now, output, out);
-        taken
+        let is_accepted = self.foca.announce(host, &mut output).is_ok();
+        self.apply_foca_output(now, output, out);
+        is_accepted
     }
 
     /// The others know an earlier life at this address. If its clock was ahead, its generation is higher, and this node
@@ -169,6 +169,6 @@ impl Membership {
         // This fails only if the identity stays the same.
         let _ = self.foca.change_identity(later, &mut output);
         output.is_active = Some(false);
-        self.settle(now, output, out);
+        self.apply_foca_output(now, output, out);
     }
 }

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 
 use foca::{Member, State};
-use memring_protocol::gossip::{Envelope, GossipSummary, NodeId, Origin, Packet, PacketFlags, RingTag};
+use memring_protocol::gossip::{Envelope, GossipSummary, NodeId, Packet, PacketFlags, PacketOrigin, RingTag};
 
 use super::claim::later_rival;
 use super::foca_hooks::FocaOutput;
@@ -30,17 +30,17 @@ impl Membership {
             _ => None,
         };
         let knows_tags = match Envelope::origin(bytes) {
-            Origin::Fallback => return,
-            Origin::Tagged(tag) if !self.filter_by_ring(now, from, tag, &packet, sender.as_ref(), out) => return,
-            Origin::Tagged(_) => true,
-            Origin::EarlierRelease => false,
+            PacketOrigin::Fallback => return,
+            PacketOrigin::Tagged(tag) if !self.filter_by_ring(now, from, tag, &packet, sender.as_ref(), out) => return,
+            PacketOrigin::Tagged(_) => true,
+            PacketOrigin::EarlierRelease => false,
         };
         self.releases.note_release(from, knows_tags);
         if let Some(sender) = sender.as_ref().filter(|_| Envelope::is_from_stopping(bytes)) {
             let changed = self.roster.lock().note_stopping(sender);
             out.extend(changed.map(|(id, state)| MembershipEffect::Changed(id, state)));
         }
-        let taken = match packet {
+        let is_accepted = match packet {
             Packet::Gossip(body) => self.on_gossip(now, body, out),
             Packet::Hello(greeter) => self.on_hello(now, from, &greeter, out),
             Packet::Welcome { from, known_as: yours } => self.on_welcome(now, from, yours, PacketFlags::of(bytes), out),
@@ -50,7 +50,7 @@ impl Membership {
         };
         // Last, because news of a member resets what is known of its release.
         self.releases.note_release(sender.map_or(from, |sender| sender.peer), knows_tags);
-        self.packets_refused += u64::from(!taken);
+        self.packets_refused += u64::from(!is_accepted);
     }
 
     /// Handles the packets that concern rings. True for any other packet of this node's own ring.
@@ -108,8 +108,8 @@ impl Membership {
             self.send_hello(summary.sender.peer, out);
         }
         let mut output = FocaOutput::default();
-        let taken = self.foca.handle_data(&body, &mut output).is_ok();
-        self.settle(now, output, out);
+        let is_accepted = self.foca.handle_data(&body, &mut output).is_ok();
+        self.apply_foca_output(now, output, out);
 
         let GossipSummary { sender, incarnation, .. } = summary;
         let is_suspect = {
@@ -122,7 +122,7 @@ impl Membership {
             self.timers.disarm(&TimerKind::Verdict(sender.name.clone()));
             self.send(sender.peer, &Packet::Suspicion { of: sender, incarnation }, out);
         }
-        taken
+        is_accepted
     }
 
     /// Whether foca's list stays within [`MEMBERS_MAX`] with this packet.
@@ -143,8 +143,8 @@ impl Membership {
         }
         let mut output = FocaOutput::default();
         let suspected = Member::new(of, incarnation, State::Suspect);
-        let taken = self.foca.apply_many([suspected].into_iter(), true, &mut output).is_ok();
-        self.settle(now, output, out);
-        taken
+        let is_accepted = self.foca.apply_many([suspected].into_iter(), true, &mut output).is_ok();
+        self.apply_foca_output(now, output, out);
+        is_accepted
     }
 }

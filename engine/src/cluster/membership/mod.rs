@@ -50,7 +50,7 @@ use self::identity::{RingIdentity, TagSupport};
 use self::rings::MergeState;
 pub use self::roster::MemberView;
 use self::roster::{Liveness, Roster};
-pub use self::split::{Flush, MERGE_AFTER, OtherRing, RingMerge};
+pub use self::split::{MERGE_AFTER, MergeFlush, OtherRing, RingMerge};
 use self::timers::{DueTimer, MembershipTimers, TimerKind};
 use crate::now::Mono;
 
@@ -189,7 +189,7 @@ impl Membership {
     /// Does everything that is due, however late.
     pub fn on_timer(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
         while let Some(due) = self.timers.pop_due(now) {
-            match due.slot {
+            match due.kind {
                 TimerKind::Greet => self.greet(now, out),
                 TimerKind::ProbeJoin => self.probe_join(now, out),
                 TimerKind::Claim => self.on_claim_due(now, out),
@@ -226,7 +226,7 @@ impl Membership {
             let _ = self.foca.add_broadcast(&rumour.to_bytes());
             let _ = self.foca.leave_cluster(&mut output);
             let mut last_packets = Vec::new();
-            self.settle(now, output, &mut last_packets);
+            self.apply_foca_output(now, output, &mut last_packets);
             last_packets.retain(|effect| matches!(effect, MembershipEffect::Send { .. }));
             self.goodbye = Some(last_packets);
             self.timers.clear();
@@ -244,7 +244,7 @@ impl Membership {
         let mut output = FocaOutput::default();
         let _ = self.foca.handle_timer(foca::Timer::RemoveDown(id.clone()), &mut output);
         self.roster.lock().remove(&id.name);
-        self.settle(now, output, out);
+        self.apply_foca_output(now, output, out);
     }
 
     /// Starts again with the next generation, as a process that knows nobody and has not claimed its name.
@@ -265,7 +265,7 @@ impl Membership {
             let mut output = FocaOutput::default();
             // The only possible error is a probe that was cut short, and foca recovers from it.
             let _ = self.foca.handle_timer(timer, &mut output);
-            self.settle(now, output, out);
+            self.apply_foca_output(now, output, out);
         }
     }
 
@@ -281,7 +281,7 @@ impl Membership {
     }
 
     /// Runs after every call of foca: does what it wants, copies its list, and reports changes.
-    fn settle(&mut self, now: Mono, mut output: FocaOutput, out: &mut Vec<MembershipEffect>) {
+    fn apply_foca_output(&mut self, now: Mono, mut output: FocaOutput, out: &mut Vec<MembershipEffect>) {
         for (after, timer) in output.timers.drain(..) {
             self.arm_foca(now.after(after), timer);
         }

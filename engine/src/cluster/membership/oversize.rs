@@ -21,18 +21,18 @@ pub(super) fn truncate(body: &[u8]) -> Result<Cow<'_, [u8]>, GossipError> {
     if header.message != foca::Message::Broadcast
         && let Ok(count) = rest.try_get_u16()
     {
-        for whole in 0..count {
+        for decoded in 0..count {
             let end = GOSSIP_BYTES_MAX - rest.len();
             if GossipCodec.decode_member(&mut rest).is_err() {
-                kept[count_at..][..2].copy_from_slice(&whole.to_be_bytes());
+                kept[count_at..][..2].copy_from_slice(&decoded.to_be_bytes());
                 kept.truncate(end);
                 return Ok(Cow::Owned(kept));
             }
         }
     }
     // Each rumour follows its length.
-    while let Some((length, behind)) = rest.split_first_chunk()
-        && let Some(next) = behind.get(usize::from(u16::from_be_bytes(*length))..)
+    while let Some((length, after)) = rest.split_first_chunk()
+        && let Some(next) = after.get(usize::from(u16::from_be_bytes(*length))..)
     {
         rest = next;
     }

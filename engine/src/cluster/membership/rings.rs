@@ -18,8 +18,8 @@ use memring_protocol::gossip::{MergeNotice, NodeId, Packet, Probe, RingListing, 
 use memring_protocol::level::majority;
 use memring_protocol::ring::{Epoch, RingConfig, RingId};
 
-use super::discovery::{ANSWER_TTL, Answer};
-use super::split::{Flush, MERGE_AFTER, OtherRing, RingMerge, Side};
+use super::discovery::{ANSWER_TTL, ProbeAnswer};
+use super::split::{MERGE_AFTER, MergeFlush, MergeSide, OtherRing, RingMerge};
 use super::timers::TimerKind;
 use super::{Membership, MembershipEffect};
 use crate::now::Mono;
@@ -77,7 +77,7 @@ impl Membership {
     /// The nodes that have answered through `--join` and are not part of this node's ring or search for one.
     pub fn foreign_nodes(&self) -> impl Iterator<Item = &NodeId> {
         let is_untrusted =
-            |answer: &&Answer| !self.identity.accepts_tag(answer.tag) || !self.discovery.is_trusted(answer);
+            |answer: &&ProbeAnswer| !self.identity.accepts_tag(answer.tag) || !self.discovery.is_trusted(answer);
         self.discovery.all_answers().filter(is_untrusted).map(|answer| &answer.probe.from)
     }
 
@@ -131,8 +131,8 @@ impl Membership {
             self.discovery.others().filter(|address| !live.contains(address)).chain(answered).collect();
         targets.into_iter().for_each(|address| self.send_probe(now, address, out));
         // The member that reaches the other ring may not be one that the other ring reaches.
-        let is_due = |answer: &&Answer| self.discovery.reached_for(answer) >= MERGE_AFTER;
-        if let Some(ring) = self.discovery.all_answers().filter(is_due).find_map(Answer::ring) {
+        let is_due = |answer: &&ProbeAnswer| self.discovery.reached_for(answer) >= MERGE_AFTER;
+        if let Some(ring) = self.discovery.all_answers().filter(is_due).find_map(ProbeAnswer::ring) {
             let rotation = live.iter().cycle().skip(self.merges.notices_sent % live.len().max(1));
             rotation
                 .take(NOTICE_FANOUT.min(live.len()))
@@ -177,18 +177,18 @@ impl Membership {
         let report = self.report_to(now, tag.ring, Some(&probe.from));
         self.send_tagged(from, &Packet::ProbeReply(self.probe_with(probe.via, probe.via_join, report)), out);
         let Some((own, theirs)) = self.sides(now, tag, probe) else { return };
-        let is_wanted = probe.via_join && self.discovery.resolves_only_to_self();
-        if is_wanted && own.yields_to(&theirs) {
-            out.push(merge(&theirs, probe, Flush::Never));
+        let is_invited = probe.via_join && self.discovery.resolves_only_to_self();
+        if is_invited && own.yields_to(&theirs) {
+            out.push(merge(&theirs, probe, MergeFlush::Never));
         } else if own.merges_into(&theirs) {
-            out.push(merge(&theirs, probe, Flush::IfWritten));
+            out.push(merge(&theirs, probe, MergeFlush::IfWritten));
         }
     }
 
     /// A ring whose `--join` leads here may list this node, which has no other way to find it.
     pub(super) fn note_invitation(&mut self, now: Mono, tag: RingTag, probe: &Probe, out: &mut Vec<MembershipEffect>) {
-        let is_wanted = probe.via_join && probe.report.is_some() && self.discovery.resolves_only_to_self();
-        if let Some(ring) = tag.ring.filter(|_| is_wanted && !self.identity.accepts_tag(tag)) {
+        let is_invited = probe.via_join && probe.report.is_some() && self.discovery.resolves_only_to_self();
+        if let Some(ring) = tag.ring.filter(|_| is_invited && !self.identity.accepts_tag(tag)) {
             self.discovery.note_probed_by(now, ring);
             self.send_probe(now, probe.from.peer, out);
         }
@@ -221,12 +221,12 @@ impl Membership {
         let Some((own, theirs)) = self.sides(now, tag, probe) else { return };
         if is_trusted && theirs.report.listed != RingListing::No && self.has_just_founded_alone(now) {
             // A node without `--join` founds a ring at every start, which must not cost its ring the cache.
-            let flush = if self.discovery.join_digest().is_none() { Flush::Never } else { Flush::IfWritten };
+            let flush = if self.discovery.join_digest().is_none() { MergeFlush::Never } else { MergeFlush::IfWritten };
             out.push(merge(&theirs, probe, flush));
         } else if is_trusted && own.yields_to(&theirs) {
-            out.push(merge(&theirs, probe, Flush::Never));
+            out.push(merge(&theirs, probe, MergeFlush::Never));
         } else if own.merges_into(&theirs) {
-            out.push(merge(&theirs, probe, Flush::IfWritten));
+            out.push(merge(&theirs, probe, MergeFlush::IfWritten));
         }
     }
 
@@ -239,19 +239,19 @@ impl Membership {
         let is_peer = self.roster.lock().id_of(&notice.from.name).is_some_and(|known| known.peer == notice.from.peer);
         let is_own_ring = self.identity.ring_tag().ring == Some(notice.ring);
         if let Some(into) = tag.ring.filter(|into| is_peer && is_own_ring && *into != notice.ring) {
-            let flush = if notice.flush { Flush::Always } else { Flush::IfWritten };
+            let flush = if notice.flush { MergeFlush::Always } else { MergeFlush::IfWritten };
             out.push(MembershipEffect::Merge(RingMerge { into, via: notice.via, time_ms: notice.time_ms, flush }));
         }
     }
 
     fn send_dissolved(&self, now: Mono, to: SocketAddr, out: &mut Vec<MembershipEffect>) {
         let Some((ring, merge)) = self.merges.left else { return };
-        let (from, flush, time_ms) = (self.me.clone(), merge.flush == Flush::Always, self.time_ms(now));
+        let (from, flush, time_ms) = (self.me.clone(), merge.flush == MergeFlush::Always, self.time_ms(now));
         self.send_tagged(to, &Packet::Dissolved(MergeNotice { from, ring, via: merge.via, flush, time_ms }), out);
     }
 
     fn send_probe(&self, now: Mono, to: SocketAddr, out: &mut Vec<MembershipEffect>) {
-        let report = self.report_to(now, self.discovery.answer_at(to).and_then(Answer::ring), None);
+        let report = self.report_to(now, self.discovery.answer_at(to).and_then(ProbeAnswer::ring), None);
         self.send_tagged(to, &Packet::Probe(self.probe_with(to, self.discovery.kind_of(to).is_some(), report)), out);
     }
 
@@ -261,11 +261,17 @@ impl Membership {
     }
 
     /// This node's ring and the sender's, if both are members and the rings differ.
-    fn sides(&self, now: Mono, tag: RingTag, probe: &Probe) -> Option<(Side, Side)> {
+    fn sides(&self, now: Mono, tag: RingTag, probe: &Probe) -> Option<(MergeSide, MergeSide)> {
         let own = self.identity.ring_tag();
-        let theirs =
-            Side { id: tag.ring.filter(|_| tag.ring != own.ring)?, has_writes: tag.has_writes, report: probe.report? };
-        Some((Side { id: own.ring?, has_writes: own.has_writes, report: self.report_to(now, tag.ring, None)? }, theirs))
+        let theirs = MergeSide {
+            id: tag.ring.filter(|_| tag.ring != own.ring)?,
+            has_writes: tag.has_writes,
+            report: probe.report?,
+        };
+        Some((
+            MergeSide { id: own.ring?, has_writes: own.has_writes, report: self.report_to(now, tag.ring, None)? },
+            theirs,
+        ))
     }
 
     /// What this node tells a node of another ring; `None` if it is not a member.
@@ -315,6 +321,6 @@ impl Membership {
     }
 }
 
-fn merge(theirs: &Side, probe: &Probe, flush: Flush) -> MembershipEffect {
+fn merge(theirs: &MergeSide, probe: &Probe, flush: MergeFlush) -> MembershipEffect {
     MembershipEffect::Merge(RingMerge { into: theirs.id, via: probe.from.peer, time_ms: theirs.report.time_ms, flush })
 }

@@ -37,7 +37,7 @@ pub(super) enum Liveness {
 }
 
 #[derive(Debug)]
-struct Known {
+struct RosterEntry {
     id: NodeId,
     incarnation: u16,
     liveness: Liveness,
@@ -62,7 +62,7 @@ struct FailureReports {
     by: Vec<NodeName>,
 }
 
-impl Known {
+impl RosterEntry {
     fn state(&self) -> MemberState {
         match self.liveness {
             Liveness::Alive => MemberState::Alive,
@@ -82,7 +82,7 @@ impl Known {
 #[derive(Debug)]
 pub(super) struct Roster {
     me: NodeName,
-    members: BTreeMap<NodeName, Known>,
+    members: BTreeMap<NodeName, RosterEntry>,
 }
 
 impl Roster {
@@ -101,7 +101,7 @@ impl Roster {
         let mut is_new = false;
         let known = self.members.entry(id.name.clone()).or_insert_with(|| {
             is_new = true;
-            Known {
+            RosterEntry {
                 id: id.clone(),
                 incarnation,
                 liveness,
@@ -132,7 +132,7 @@ impl Roster {
     }
 
     /// Takes in a rumour from another node or from this one. Returns whether to pass it on.
-    pub(super) fn hear(&mut self, rumour: &Rumour, is_own: bool) -> bool {
+    pub(super) fn on_rumour(&mut self, rumour: &Rumour, is_own: bool) -> bool {
         match rumour {
             Rumour::Report { subject, generation, incarnation, reporter } => {
                 (is_own || self.is_active(reporter))
@@ -249,7 +249,7 @@ impl Roster {
 
     /// Everyone, in the order of names.
     pub(super) fn views(&self) -> Vec<MemberView> {
-        let view = |known: &Known| MemberView {
+        let view = |known: &RosterEntry| MemberView {
             id: known.id.clone(),
             state: known.state(),
             is_stopping: known.stopping == Some(known.id.generation),

@@ -24,12 +24,12 @@ pub struct RingMerge {
     /// That ring's time, in unix milliseconds.
     pub time_ms: u64,
     /// Whether that ring must be flushed.
-    pub flush: Flush,
+    pub flush: MergeFlush,
 }
 
 /// Whether a merge flushes the ring that remains.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Flush {
+pub enum MergeFlush {
     /// A single node returns to its ring after a restart, or runs with `--rejoin-empty`.
     Never,
     /// If clients have written to the ring that ends.
@@ -57,13 +57,13 @@ pub struct OtherRing {
 
 /// One of two rings that have met.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Side {
+pub(super) struct MergeSide {
     pub(super) id: RingId,
     pub(super) has_writes: bool,
     pub(super) report: RingReport,
 }
 
-impl Side {
+impl MergeSide {
     /// Whether this ring merges into the other one now.
     pub(super) fn merges_into(&self, other: &Self) -> bool {
         let is_mutual = self.has_reached(other) && other.has_reached(self);

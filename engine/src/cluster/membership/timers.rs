@@ -49,7 +49,7 @@ impl TimerKind {
 pub(super) struct DueTimer {
     /// When it was due, which may be a while ago.
     pub(super) at: Mono,
-    pub(super) slot: TimerKind,
+    pub(super) kind: TimerKind,
     /// The timer to pass to foca, if it is foca's.
     pub(super) timer: Option<foca::Timer<NodeId>>,
 }
@@ -67,17 +67,17 @@ pub(super) struct MembershipTimers {
 
 impl MembershipTimers {
     /// Sets a timer in a slot, instead of the one there.
-    pub(super) fn arm(&mut self, slot: TimerKind, at: Mono, timer: Option<foca::Timer<NodeId>>) {
-        self.disarm(&slot);
+    pub(super) fn arm(&mut self, kind: TimerKind, at: Mono, timer: Option<foca::Timer<NodeId>>) {
+        self.disarm(&kind);
         self.armed_ever += 1;
         let key = (at, self.armed_ever);
-        self.queue.insert(key, slot.clone());
-        self.armed.insert(slot, (key, timer));
+        self.queue.insert(key, kind.clone());
+        self.armed.insert(kind, (key, timer));
     }
 
     /// Empties a slot.
-    pub(super) fn disarm(&mut self, slot: &TimerKind) {
-        if let Some((key, _timer)) = self.armed.remove(slot) {
+    pub(super) fn disarm(&mut self, kind: &TimerKind) {
+        if let Some((key, _timer)) = self.armed.remove(kind) {
             self.queue.remove(&key);
         }
     }
@@ -96,8 +96,8 @@ impl MembershipTimers {
     }
 
     /// What a slot holds, and when it is due.
-    pub(super) fn armed(&self, slot: &TimerKind) -> Option<(Mono, Option<&foca::Timer<NodeId>>)> {
-        self.armed.get(slot).map(|((at, _), timer)| (*at, timer.as_ref()))
+    pub(super) fn armed(&self, kind: &TimerKind) -> Option<(Mono, Option<&foca::Timer<NodeId>>)> {
+        self.armed.get(kind).map(|((at, _), timer)| (*at, timer.as_ref()))
     }
 
     /// When the next timer is due.
@@ -108,8 +108,8 @@ impl MembershipTimers {
     /// Takes the earliest timer that is due at `now`.
     pub(super) fn pop_due(&mut self, now: Mono) -> Option<DueTimer> {
         let (at, _) = *self.queue.keys().next().filter(|(at, _)| *at <= now)?;
-        let (_key, slot) = self.queue.pop_first()?;
-        let (_key, timer) = self.armed.remove(&slot)?;
-        Some(DueTimer { at, slot, timer })
+        let (_key, kind) = self.queue.pop_first()?;
+        let (_key, timer) = self.armed.remove(&kind)?;
+        Some(DueTimer { at, kind, timer })
     }
 }

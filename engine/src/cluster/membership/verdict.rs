@@ -32,11 +32,11 @@ impl Membership {
         let _ = self.foca.apply_many([suspected].into_iter(), true, &mut output);
         let verdict = foca::Timer::ChangeSuspectToDown { member_id, incarnation, token };
         output.timers.push((self.config.suspect_after, verdict));
-        self.settle(now, output, out);
+        self.apply_foca_output(now, output, out);
     }
 
     /// This node's own probe has failed. foca asks for a verdict later, and the others hear of the failure now.
-    pub(super) fn suspect(&mut self, slot: TimerKind, at: Mono, timer: foca::Timer<NodeId>) {
+    pub(super) fn suspect(&mut self, kind: TimerKind, at: Mono, timer: foca::Timer<NodeId>) {
         let foca::Timer::ChangeSuspectToDown { member_id, incarnation, .. } = &timer else {
             return;
         };
@@ -50,8 +50,8 @@ impl Membership {
         let _ = self.foca.add_broadcast(&report.to_bytes());
         // Each failed probe asks for a verdict again. The time of the first one counts, unless it was for another
         // incarnation, or from before this node got a new identity (the token).
-        let earlier = self.timers.armed(&slot).filter(|(_, held)| *held == Some(&timer)).map(|(held_at, _)| held_at);
-        self.timers.arm(slot, earlier.unwrap_or(at), Some(timer));
+        let earlier = self.timers.armed(&kind).filter(|(_, held)| *held == Some(&timer)).map(|(held_at, _)| held_at);
+        self.timers.arm(kind, earlier.unwrap_or(at), Some(timer));
     }
 
     /// foca would now count a suspect as down. It learns of the timer only once enough members report the same
@@ -73,11 +73,11 @@ impl Membership {
         }
         if now.since(due.at) > self.config.probe_rtt {
             // This node slept. The suspect's refutation may wait in the socket: read first, then judge.
-            self.timers.arm(due.slot, now.after(self.config.probe_period), due.timer);
+            self.timers.arm(due.kind, now.after(self.config.probe_period), due.timer);
         } else if is_confirmed {
             self.fire_foca_timer(now, due, out);
         } else {
-            self.timers.arm(due.slot, now.after(self.config.recheck_after), due.timer);
+            self.timers.arm(due.kind, now.after(self.config.recheck_after), due.timer);
         }
     }
 }

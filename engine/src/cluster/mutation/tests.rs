@@ -30,29 +30,29 @@ fn cas(mode: StoreMode, token: u64) -> Mutation {
     Mutation::Store(StoreMutation { compare: Some(token), ..StoreMutation::plain(mode, new("b")) })
 }
 
-fn apply(mutation: &Mutation, held: Option<&Item>) -> (Outcome, Change) {
+fn apply(mutation: &Mutation, held: Option<&Item>) -> (MutationOutcome, KeyChange) {
     mutate(mutation, held, AccessInfo::default(), LIMIT)
 }
 
-fn put_of(change: Change) -> NewItem {
+fn put_of(change: KeyChange) -> NewItem {
     match change {
-        Change::Put(put) => put,
+        KeyChange::Put(put) => put,
         other => panic!("{other:?}"),
     }
 }
 
 /// `expected` is the outcome, its token left out, and the value afterwards (`None`: unchanged).
-fn check(mutation: &Mutation, held: Option<&'static str>, expected: (Outcome, Option<&str>)) {
+fn check(mutation: &Mutation, held: Option<&'static str>, expected: (MutationOutcome, Option<&str>)) {
     let (outcome, change) = apply(mutation, held.map(item).as_ref());
     let value = match &change {
-        Change::Put(put) => Some(std::str::from_utf8(&put.item.value).unwrap()),
+        KeyChange::Put(put) => Some(std::str::from_utf8(&put.item.value).unwrap()),
         _ => None,
     };
     assert_eq!((outcome, value), expected, "{mutation:?} on {held:?}");
 }
 
-fn stored(bytes: u32) -> Outcome {
-    Outcome::Stored { token: 0, bytes }
+fn stored(bytes: u32) -> MutationOutcome {
+    MutationOutcome::Stored { token: 0, bytes }
 }
 
 #[test]
@@ -61,24 +61,24 @@ fn storage_commands_look_at_presence_and_token() {
     check(&plain(Set, "b"), None, (stored(1), Some("b")));
     check(&plain(Set, "b"), Some("a"), (stored(1), Some("b")));
     check(&plain(Add, "b"), None, (stored(1), Some("b")));
-    check(&plain(Add, "b"), Some("a"), (Outcome::NotStored, None));
-    check(&plain(Replace, "b"), None, (Outcome::NotStored, None));
+    check(&plain(Add, "b"), Some("a"), (MutationOutcome::NotStored, None));
+    check(&plain(Replace, "b"), None, (MutationOutcome::NotStored, None));
     check(&plain(Replace, "b"), Some("a"), (stored(1), Some("b")));
     check(&plain(Append, "z"), Some("a"), (stored(2), Some("az")));
     check(&plain(Prepend, "z"), Some("a"), (stored(2), Some("za")));
-    check(&plain(Append, "z"), None, (Outcome::NotStored, None));
-    check(&plain(Append, "zzzzzzzzzzzzzzzzzzzz"), Some("a"), (Outcome::NotStored, None));
-    check(&plain(Set, "123456789012345678901"), Some("a"), (Outcome::TooLarge, None));
+    check(&plain(Append, "z"), None, (MutationOutcome::NotStored, None));
+    check(&plain(Append, "zzzzzzzzzzzzzzzzzzzz"), Some("a"), (MutationOutcome::NotStored, None));
+    check(&plain(Set, "123456789012345678901"), Some("a"), (MutationOutcome::TooLarge, None));
     for (mode, token, on_item, on_nothing) in [
-        (Set, 42, stored(1), Outcome::NotFound),
-        (Set, 0, Outcome::Exists, Outcome::NotFound),
-        (Set, 41, Outcome::Exists, Outcome::NotFound),
-        (Replace, 42, stored(1), Outcome::NotFound),
-        (Replace, 43, Outcome::Exists, Outcome::NotFound),
-        (Append, 42, stored(2), Outcome::NotStored),
-        (Append, 0, stored(2), Outcome::NotStored),
-        (Append, 41, Outcome::Exists, Outcome::NotStored),
-        (Add, 41, Outcome::NotStored, stored(1)),
+        (Set, 42, stored(1), MutationOutcome::NotFound),
+        (Set, 0, MutationOutcome::Exists, MutationOutcome::NotFound),
+        (Set, 41, MutationOutcome::Exists, MutationOutcome::NotFound),
+        (Replace, 42, stored(1), MutationOutcome::NotFound),
+        (Replace, 43, MutationOutcome::Exists, MutationOutcome::NotFound),
+        (Append, 42, stored(2), MutationOutcome::NotStored),
+        (Append, 0, stored(2), MutationOutcome::NotStored),
+        (Append, 41, MutationOutcome::Exists, MutationOutcome::NotStored),
+        (Add, 41, MutationOutcome::NotStored, stored(1)),
     ] {
         assert_eq!(apply(&cas(mode, token), Some(&item("a"))).0, on_item, "{mode:?} {token} on an item");
         assert_eq!(apply(&cas(mode, token), None).0, on_nothing, "{mode:?} {token} on nothing");
@@ -108,11 +108,11 @@ fn an_older_token_is_taken_only_with_leave_and_makes_the_value_stale() {
     let held = marked(Marks::WON.with(Marks::STALE));
     let (outcome, change) = apply(&older(41), Some(&held));
     let put = put_of(change);
-    assert_eq!(outcome, Outcome::Stored { token: 99, bytes: 1 });
+    assert_eq!(outcome, MutationOutcome::Stored { token: 99, bytes: 1 });
     assert_eq!((put.item.expiry, put.item.cas, put.stamped), (held.expiry, 99, false));
     assert_eq!(put.item.marks, Marks::WON.with(Marks::STALE));
-    assert_eq!(apply(&older(43), Some(&held)).0, Outcome::Exists);
-    assert_eq!(apply(&older(0), Some(&held)).0, Outcome::Exists);
+    assert_eq!(apply(&older(43), Some(&held)).0, MutationOutcome::Exists);
+    assert_eq!(apply(&older(0), Some(&held)).0, MutationOutcome::Exists);
     let put = put_of(apply(&older(42), Some(&held)).1);
     assert_eq!((put.item.marks, put.item.expiry), (Marks::NONE, Expiry::NEVER), "the right token: a plain set");
 }
@@ -121,10 +121,10 @@ fn an_older_token_is_taken_only_with_leave_and_makes_the_value_stale() {
 fn counters_wrap_stop_at_zero_and_never_get_shorter() {
     let at = |value, number, after| {
         let expiry = item(value).expiry;
-        (Outcome::Number(ArithmeticResult { number, token: 0, before: expiry, expiry }), Some(after))
+        (MutationOutcome::Number(ArithmeticResult { number, token: 0, old_expiry: expiry, expiry }), Some(after))
     };
-    let incr = |by| Mutation::Arithmetic(ArithmeticMutation::plain(Step::Up(by)));
-    let decr = |by| Mutation::Arithmetic(ArithmeticMutation::plain(Step::Down(by)));
+    let incr = |by| Mutation::Arithmetic(ArithmeticMutation::plain(ArithmeticStep::Up(by)));
+    let decr = |by| Mutation::Arithmetic(ArithmeticMutation::plain(ArithmeticStep::Down(by)));
     for (mutation, value, number, after) in [
         (incr(1), "99", 100, "100"),
         (decr(1), "100", 99, "99 "),
@@ -138,9 +138,9 @@ fn counters_wrap_stop_at_zero_and_never_get_shorter() {
         check(&mutation, Some(value), at(value, number, after));
     }
     for text in ["", "hi", "5a", "-5", "1.5", "18446744073709551616", "+", " "] {
-        check(&incr(1), Some(text), (Outcome::NonNumeric, None));
+        check(&incr(1), Some(text), (MutationOutcome::NonNumeric, None));
     }
-    check(&incr(1), None, (Outcome::NotFound, None));
+    check(&incr(1), None, (MutationOutcome::NotFound, None));
 }
 
 #[test]
@@ -149,32 +149,35 @@ fn a_counter_is_created_checked_and_marked_as_its_flags_say() {
     let create = ArithmeticMutation {
         create: Some((13, Expiry::at(9))),
         token: Some(5),
-        ..ArithmeticMutation::plain(Step::Up(1))
+        ..ArithmeticMutation::plain(ArithmeticStep::Up(1))
     };
     let (outcome, change) = apply(&count(create), None);
-    assert_eq!(outcome, Outcome::Stored { token: 5, bytes: 2 });
+    assert_eq!(outcome, MutationOutcome::Stored { token: 5, bytes: 2 });
     let put = put_of(change);
     assert_eq!((&put.item.value[..], put.item.expiry, put.item.cas), (&b"13"[..], Expiry::at(9), 5));
 
     let number = Item { value: Bytes::from_static(b"9"), ..marked(Marks::STALE) };
-    let mismatch = ArithmeticMutation { compare: Some(41), ..ArithmeticMutation::plain(Step::Up(1)) };
-    assert_eq!(apply(&count(mismatch), Some(&number)), (Outcome::Exists, Change::Keep));
+    let mismatch = ArithmeticMutation { compare: Some(41), ..ArithmeticMutation::plain(ArithmeticStep::Up(1)) };
+    assert_eq!(apply(&count(mismatch), Some(&number)), (MutationOutcome::Exists, KeyChange::Keep));
     let grown = put_of(
         apply(
-            &count(ArithmeticMutation { expiry: Some(Expiry::at(7)), ..ArithmeticMutation::plain(Step::Up(1)) }),
+            &count(ArithmeticMutation {
+                expiry: Some(Expiry::at(7)),
+                ..ArithmeticMutation::plain(ArithmeticStep::Up(1))
+            }),
             Some(&number),
         )
         .1,
     );
     assert_eq!((grown.is_update, grown.item.marks, grown.item.expiry), (false, Marks::NONE, Expiry::at(7)));
-    let updated = put_of(apply(&count(ArithmeticMutation::plain(Step::Down(1))), Some(&number)).1);
+    let updated = put_of(apply(&count(ArithmeticMutation::plain(ArithmeticStep::Down(1))), Some(&number)).1);
     assert_eq!((updated.is_update, updated.item.marks), (true, Marks::STALE));
 }
 
 #[test]
 fn the_first_to_fetch_a_stale_soon_gone_or_absent_item_wins_and_nobody_after_it() {
-    let won = |outcome: &Outcome| match outcome {
-        Outcome::Item(fetched) => fetched.won,
+    let won = |outcome: &MutationOutcome| match outcome {
+        MutationOutcome::Item(fetched) => fetched.won,
         other => panic!("{other:?}"),
     };
     let plain = GetMutation::default();
@@ -206,10 +209,10 @@ fn the_first_to_fetch_a_stale_soon_gone_or_absent_item_wins_and_nobody_after_it(
     let stub = put_of(change);
     assert!(won(&outcome) && stub.stamped && stub.item.value.is_empty());
     assert_eq!((stub.item.marks, stub.item.expiry), (Marks::WON, Expiry::at(30)));
-    assert_eq!(apply(&Mutation::MetaGet(plain), None), (Outcome::Miss, Change::Keep));
-    assert_eq!(apply(&Mutation::MetaGet(plain), Some(&item("a"))).1, Change::MarkRead);
+    assert_eq!(apply(&Mutation::MetaGet(plain), None), (MutationOutcome::Miss, KeyChange::Keep));
+    assert_eq!(apply(&Mutation::MetaGet(plain), Some(&item("a"))).1, KeyChange::MarkRead);
     let unnoticed = GetMutation { is_peek: true, ..plain };
-    assert_eq!(apply(&Mutation::MetaGet(unnoticed), Some(&item("a"))).1, Change::Keep);
+    assert_eq!(apply(&Mutation::MetaGet(unnoticed), Some(&item("a"))).1, KeyChange::Keep);
 }
 
 #[test]
@@ -220,18 +223,18 @@ fn a_gat_leaves_the_win_to_readers_that_can_be_notified() {
         let after = put_of(change);
         assert_eq!((after.item.marks, after.item.expiry), (marks, Expiry::at(1_999_999_999)));
         assert!(after.is_update && after.counts_as_read && !after.stamped);
-        assert!(matches!(outcome, Outcome::Item(ItemResult { item, won: false, .. }) if item == after.item));
+        assert!(matches!(outcome, MutationOutcome::Item(ItemResult { item, won: false, .. }) if item == after.item));
     }
-    assert_eq!(apply(&touch, None), (Outcome::Miss, Change::Keep));
+    assert_eq!(apply(&touch, None), (MutationOutcome::Miss, KeyChange::Keep));
 }
 
 #[test]
 fn a_delete_can_leave_the_item_stale_or_empty() {
     let remove = |compare, instead| Mutation::Remove(RemoveMutation { compare, invalidate: instead });
-    assert_eq!(apply(&remove(None, None), Some(&item("a"))), (Outcome::Deleted, Change::Delete));
-    assert_eq!(apply(&remove(Some(42), None), Some(&item("a"))), (Outcome::Deleted, Change::Delete));
-    assert_eq!(apply(&remove(Some(0), None), Some(&item("a"))), (Outcome::Exists, Change::Keep));
-    assert_eq!(apply(&remove(None, None), None), (Outcome::NotFound, Change::Keep));
+    assert_eq!(apply(&remove(None, None), Some(&item("a"))), (MutationOutcome::Deleted, KeyChange::Delete));
+    assert_eq!(apply(&remove(Some(42), None), Some(&item("a"))), (MutationOutcome::Deleted, KeyChange::Delete));
+    assert_eq!(apply(&remove(Some(0), None), Some(&item("a"))), (MutationOutcome::Exists, KeyChange::Keep));
+    assert_eq!(apply(&remove(None, None), None), (MutationOutcome::NotFound, KeyChange::Keep));
 
     let stale = Invalidate { stale: true, expiry: Some(Expiry::at(5)), ..Invalidate::default() };
     let put = put_of(apply(&remove(None, Some(stale)), Some(&marked(Marks::WON))).1);
@@ -255,13 +258,13 @@ fn touches_and_confirmations_keep_the_value() {
     let at = Expiry::at(1_900_000_000);
     let (outcome, change) = apply(&Mutation::Touch(at), Some(&marked(Marks::WON)));
     let put = put_of(change);
-    assert_eq!((outcome, put.item), (Outcome::Touched, Item { expiry: at, ..marked(Marks::WON) }));
+    assert_eq!((outcome, put.item), (MutationOutcome::Touched, Item { expiry: at, ..marked(Marks::WON) }));
     assert!(!put.stamped && put.is_update);
-    assert_eq!(apply(&Mutation::Touch(at), None), (Outcome::NotFound, Change::Keep));
+    assert_eq!(apply(&Mutation::Touch(at), None), (MutationOutcome::NotFound, KeyChange::Keep));
     let (outcome, change) = apply(&Mutation::Confirm, Some(&item("a")));
-    assert!(matches!(outcome, Outcome::Item(fetched) if fetched.item == item("a")));
-    assert_eq!(change, Change::Keep);
-    assert_eq!(apply(&Mutation::Confirm, None), (Outcome::Miss, Change::Keep));
+    assert!(matches!(outcome, MutationOutcome::Item(fetched) if fetched.item == item("a")));
+    assert_eq!(change, KeyChange::Keep);
+    assert_eq!(apply(&Mutation::Confirm, None), (MutationOutcome::Miss, KeyChange::Keep));
 }
 
 #[test]
@@ -271,17 +274,17 @@ fn a_number_may_stand_before_much_space_but_not_too_much() {
         value[0] = b'9';
         let held = Item { value: Bytes::from(value.clone()), ..item("") };
         let (outcome, change) = mutate(
-            &Mutation::Arithmetic(ArithmeticMutation::plain(Step::Up(1))),
+            &Mutation::Arithmetic(ArithmeticMutation::plain(ArithmeticStep::Up(1))),
             Some(&held),
             AccessInfo::default(),
             1 << 20,
         );
         if counts {
             value[..2].copy_from_slice(b"10");
-            assert!(matches!(outcome, Outcome::Number(counted) if counted.number == 10));
+            assert!(matches!(outcome, MutationOutcome::Number(counted) if counted.number == 10));
             assert!(put_of(change).item.value == value, "{len} bytes");
         } else {
-            assert_eq!((outcome, change), (Outcome::NonNumeric, Change::Keep));
+            assert_eq!((outcome, change), (MutationOutcome::NonNumeric, KeyChange::Keep));
         }
     }
 }

@@ -9,36 +9,36 @@ use crate::now::Mono;
 
 /// What a home has given of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Given {
+pub(super) enum Transfer {
     /// Nothing yet, or a part: continue at this cursor.
     Upto(u64),
     /// All of it.
     Complete,
     /// Nothing: its own copy is incomplete.
-    Nothing,
+    Unavailable,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Source {
+pub(super) struct RecoverySource {
     pub(super) slot: Slot,
-    pub(super) transfer: Given,
+    pub(super) transfer: Transfer,
     /// The buckets in which it differs from this copy, once it has said so.
     pub(super) differing: Option<u64>,
     pub(super) request_at: Mono,
     pub(super) copy: SourceCopy,
 }
 
-impl Source {
+impl RecoverySource {
     pub(super) fn new(slot: Slot) -> Self {
-        Self { slot, transfer: Given::Upto(0), differing: None, request_at: Mono(0), copy: SourceCopy::default() }
+        Self { slot, transfer: Transfer::Upto(0), differing: None, request_at: Mono(0), copy: SourceCopy::default() }
     }
 
     /// Where to continue; `None` when it has given all.
     pub(super) fn next_cursor(&self) -> Option<u64> {
         match self.transfer {
-            Given::Upto(cursor) => Some(cursor),
-            Given::Nothing => Some(0),
-            Given::Complete => None,
+            Transfer::Upto(cursor) => Some(cursor),
+            Transfer::Unavailable => Some(0),
+            Transfer::Complete => None,
         }
     }
 }
@@ -58,7 +58,7 @@ pub(super) struct Progress {
     pub(super) attempt: u64,
     /// The source that is being asked.
     pub(super) claimed_by: Option<Slot>,
-    pub(super) sources: SmallVec<[Source; 4]>,
+    pub(super) sources: SmallVec<[RecoverySource; 4]>,
 }
 
 impl Progress {
@@ -68,22 +68,24 @@ impl Progress {
 
     /// Whether a source in this state has more to give.
     pub(super) fn awaits(&self, status: SourceStatus, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
-        self.sources.iter().any(|source| matches!(source.transfer, Given::Upto(_)) && status_of(source.slot) == status)
+        self.sources
+            .iter()
+            .any(|source| matches!(source.transfer, Transfer::Upto(_)) && status_of(source.slot) == status)
     }
 
     /// The sources that have given all and that count.
-    pub(super) fn complete(&self) -> impl Iterator<Item = &Source> {
+    pub(super) fn complete(&self) -> impl Iterator<Item = &RecoverySource> {
         let counts = |slot| self.cover.as_ref().is_none_or(|cover| cover.replicas.contains(&slot));
-        self.sources.iter().filter(move |source| source.transfer == Given::Complete && counts(source.slot))
+        self.sources.iter().filter(move |source| source.transfer == Transfer::Complete && counts(source.slot))
     }
 
     /// Whether a copy that started empty is complete, or as complete as it will get.
     pub(super) fn is_copied(&self, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
         let are_sources_exhausted = self.sources.iter().all(|source| {
             let has_answered = match source.transfer {
-                Given::Complete => true,
-                Given::Nothing => !self.is_incoming,
-                Given::Upto(_) => false,
+                Transfer::Complete => true,
+                Transfer::Unavailable => !self.is_incoming,
+                Transfer::Upto(_) => false,
             };
             has_answered || status_of(source.slot) == SourceStatus::Gone
         });

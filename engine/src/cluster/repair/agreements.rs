@@ -17,7 +17,7 @@ pub struct Agreements {
 impl Agreements {
     /// Sets the other homes of a partition; none if this node is not a home. Returns up to where all of them agree. A
     /// new home agrees with nothing yet.
-    pub fn share(&mut self, partition: Partition, others: impl Iterator<Item = Slot>) -> Stamp {
+    pub fn set_replicas(&mut self, partition: Partition, others: impl Iterator<Item = Slot>) -> Stamp {
         let before = self.partitions.remove(&partition).unwrap_or_default();
         let known = |slot: Slot| before.iter().find(|(of, _)| *of == slot).map_or(Stamp::ZERO, |(_, upto)| *upto);
         let others: SmallVec<[(Slot, Stamp); 2]> = others.map(|slot| (slot, known(slot))).collect();
@@ -30,7 +30,7 @@ impl Agreements {
 
     /// Sets up to where one of them agrees now, which may be lower than before. Returns up to where all of them do;
     /// `None` if it is not one of them.
-    pub fn note(&mut self, partition: Partition, other: Slot, upto: Stamp) -> Option<Stamp> {
+    pub fn set_agreed(&mut self, partition: Partition, other: Slot, upto: Stamp) -> Option<Stamp> {
         let others = self.partitions.get_mut(&partition)?;
         others.iter_mut().find(|(slot, _)| *slot == other)?.1 = upto;
         Some(least(others))
@@ -49,14 +49,14 @@ mod tests {
     fn what_all_agree_upon_is_what_the_last_of_them_does() {
         let (mut agreements, partition) = (Agreements::default(), Partition::new(7).unwrap());
         let [one, two, three] = [1, 2, 3].map(|slot| Slot::new(slot).unwrap());
-        assert_eq!(agreements.share(partition, [].into_iter()), Stamp::MAX, "there is nobody else");
-        assert_eq!(agreements.note(partition, one, Stamp(5)), None);
-        assert_eq!(agreements.share(partition, [one, two].into_iter()), Stamp::ZERO);
-        assert_eq!(agreements.note(partition, one, Stamp(5)), Some(Stamp::ZERO));
-        assert_eq!(agreements.note(partition, two, Stamp(3)), Some(Stamp(3)));
-        assert_eq!(agreements.note(partition, three, Stamp(9)), None);
-        assert_eq!(agreements.share(partition, [one, three].into_iter()), Stamp::ZERO, "the third is new");
-        assert_eq!(agreements.share(partition, [one].into_iter()), Stamp(5));
-        assert_eq!(agreements.note(partition, one, Stamp(2)), Some(Stamp(2)), "its copy was made anew");
+        assert_eq!(agreements.set_replicas(partition, [].into_iter()), Stamp::MAX, "there is nobody else");
+        assert_eq!(agreements.set_agreed(partition, one, Stamp(5)), None);
+        assert_eq!(agreements.set_replicas(partition, [one, two].into_iter()), Stamp::ZERO);
+        assert_eq!(agreements.set_agreed(partition, one, Stamp(5)), Some(Stamp::ZERO));
+        assert_eq!(agreements.set_agreed(partition, two, Stamp(3)), Some(Stamp(3)));
+        assert_eq!(agreements.set_agreed(partition, three, Stamp(9)), None);
+        assert_eq!(agreements.set_replicas(partition, [one, three].into_iter()), Stamp::ZERO, "the third is new");
+        assert_eq!(agreements.set_replicas(partition, [one].into_iter()), Stamp(5));
+        assert_eq!(agreements.set_agreed(partition, one, Stamp(2)), Some(Stamp(2)), "its copy was made anew");
     }
 }

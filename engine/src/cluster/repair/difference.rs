@@ -21,9 +21,9 @@ pub struct ListDiff {
 
 /// Compares another home's list with this home's entries in the same range, both in the order of tokens. This home may
 /// have evicted entries up to the stamp `evicted`.
-pub fn differing(list: &List, mine: &[ListedVersion], evicted: Stamp) -> ListDiff {
+pub fn diff_lists(list: &List, mine: &[ListedVersion], evicted: Stamp) -> ListDiff {
     let mut found = ListDiff::default();
-    let horizon = Gone { local: list.agreed.max(evicted), there: list.agreed.max(list.evicted) };
+    let horizon = Gone { local: list.agreed.max(evicted), remote: list.agreed.max(list.evicted) };
     let (mut theirs, mut mine) = (&list.entries[..], mine);
     loop {
         let token = match (theirs.first(), mine.first()) {
@@ -42,7 +42,7 @@ pub fn differing(list: &List, mine: &[ListedVersion], evicted: Stamp) -> ListDif
 #[derive(Clone, Copy)]
 struct Gone {
     local: Stamp,
-    there: Stamp,
+    remote: Stamp,
 }
 
 impl ListDiff {
@@ -54,7 +54,7 @@ impl ListDiff {
             (Some(one), Some(other)) if theirs.len().max(mine.len()) > 1 => {
                 self.classify(upto, one, absent_up_to(mine, horizon.local), |found| found.lacks.push(token));
                 return self
-                    .classify(upto, other, absent_up_to(theirs, horizon.there), |found| found.gives.push(token));
+                    .classify(upto, other, absent_up_to(theirs, horizon.remote), |found| found.gives.push(token));
             }
             (their_newest, my_newest) => their_newest.max(my_newest),
         };
@@ -62,7 +62,7 @@ impl ListDiff {
         if newer == their_newest {
             self.classify(upto, version, absent_up_to(mine, horizon.local), |found| found.lacks.push(token));
         } else {
-            self.classify(upto, version, absent_up_to(theirs, horizon.there), |found| found.gives.push(token));
+            self.classify(upto, version, absent_up_to(theirs, horizon.remote), |found| found.gives.push(token));
         }
     }
 
@@ -116,7 +116,7 @@ mod tests {
             all: false,
             entries: theirs.to_vec(),
         };
-        let ListDiff { lacks, gives, young } = differing(&list, mine, Stamp(15));
+        let ListDiff { lacks, gives, young } = diff_lists(&list, mine, Stamp(15));
         (lacks, gives, young)
     }
 

@@ -25,9 +25,9 @@
 //! exactly once. Must not know the store, nor how messages travel.
 
 mod agreements;
-mod answers;
 mod difference;
 mod pair;
+mod replies;
 #[cfg(test)]
 mod tests;
 
@@ -38,7 +38,7 @@ use memring_protocol::key::Partition;
 use memring_protocol::version::Slot;
 
 pub use self::agreements::Agreements;
-pub use self::difference::{ListDiff, differing};
+pub use self::difference::{ListDiff, diff_lists};
 pub use self::pair::{ListSpec, QueuedEntries, RepairQuery, ReplicaPair};
 use crate::now::Mono;
 
@@ -54,10 +54,10 @@ pub struct RepairScheduler {
 impl RepairScheduler {
     /// The partitions that this node shares from now on with each home that it asks. Pairs that continue keep what they
     /// have agreed.
-    pub fn share(&mut self, now: Mono, shared: BTreeMap<Slot, BTreeSet<Partition>>) {
+    pub fn set_shared(&mut self, now: Mono, shared: BTreeMap<Slot, BTreeSet<Partition>>) {
         self.pairs.retain(|slot, _| shared.contains_key(slot));
         for (slot, partitions) in shared {
-            self.pairs.entry(slot).or_default().share(now, &partitions);
+            self.pairs.entry(slot).or_default().set_shared(now, &partitions);
         }
     }
 

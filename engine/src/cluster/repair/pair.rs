@@ -66,7 +66,7 @@ pub struct ListSpec {
 
 /// What the pair knows of a partition.
 #[derive(Clone, Copy, Default, Debug)]
-pub(super) struct Memory {
+pub(super) struct PairPartition {
     /// The number of the other home's copy.
     pub(super) copy_id: u64,
     /// Everything up to this stamp was offered.
@@ -83,9 +83,9 @@ pub struct QueuedEntries {
     /// The number of entries.
     pub count: u32,
     /// How many it leaves to their makers.
-    pub left: u32,
+    pub deferred: u32,
     /// Whether all entries to send found room.
-    pub whole: bool,
+    pub is_complete: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -110,15 +110,15 @@ pub(super) struct RepairPass {
     /// Whether any entry was too young.
     pub(super) has_young: bool,
     /// Whether any entry was left to its maker.
-    pub(super) left: bool,
+    pub(super) has_deferred: bool,
     /// Whether all entries to deliver found room.
-    pub(super) whole: bool,
+    pub(super) is_complete: bool,
 }
 
 /// See the top of the file.
 #[derive(Debug, Default)]
 pub struct ReplicaPair {
-    pub(super) partitions: BTreeMap<Partition, Memory>,
+    pub(super) partitions: BTreeMap<Partition, PairPartition>,
     pub(super) marked: BTreeSet<Partition>,
     pub(super) waiting: BTreeSet<Partition>,
     /// The stamp that the waiting partitions wait for.
@@ -141,7 +141,7 @@ pub struct ReplicaPair {
 
 impl ReplicaPair {
     /// The partitions that the two homes share from now on. New ones are compared soon.
-    pub fn share(&mut self, now: Mono, partitions: &BTreeSet<Partition>) {
+    pub fn set_shared(&mut self, now: Mono, partitions: &BTreeSet<Partition>) {
         for removed in
             self.partitions.keys().filter(|partition| !partitions.contains(*partition)).copied().collect::<Vec<_>>()
         {
@@ -177,7 +177,7 @@ impl ReplicaPair {
     /// This node's copy was made anew: its agreement is void.
     pub fn forget_agreed(&mut self, partition: Partition) {
         if let Some(state) = self.partitions.get_mut(&partition) {
-            *state = Memory { copy_id: state.copy_id, ..Memory::default() };
+            *state = PairPartition { copy_id: state.copy_id, ..PairPartition::default() };
             self.passes.remove(&partition);
         }
     }

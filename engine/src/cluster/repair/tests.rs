@@ -11,7 +11,7 @@ use memring_protocol::version::{Slot, Stamp};
 use super::{QueuedEntries, RepairQuery, RepairScheduler, ReplicaPair, SETTLED_AFTER};
 use crate::now::Mono;
 
-const NOTHING: QueuedEntries = QueuedEntries { count: 0, left: 0, whole: true };
+const NOTHING: QueuedEntries = QueuedEntries { count: 0, deferred: 0, is_complete: true };
 
 fn partition(number: u16) -> Partition {
     Partition::new(number).unwrap()
@@ -32,7 +32,7 @@ struct Scenario {
 impl Scenario {
     fn new(partitions: u16) -> Self {
         let mut pair = ReplicaPair::default();
-        pair.share(Mono(0), &(0..partitions).map(partition).collect());
+        pair.set_shared(Mono(0), &(0..partitions).map(partition).collect());
         Self { pair, now: Mono(0), latest: 0 }
     }
 
@@ -100,8 +100,8 @@ impl Scenario {
     }
 }
 
-fn whole() -> CopyDifference {
-    CopyDifference { whole: true, ..CopyDifference::default() }
+fn is_complete() -> CopyDifference {
+    CopyDifference { is_complete: true, ..CopyDifference::default() }
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_stamp_settles_before_anything_is_judged_by_it() {
     assert_eq!(scenario.digests(), [(0, 0)]);
     scenario.differ(&[0], (7, 8));
     assert_eq!(scenario.reach_lists(0), (0, 0, false), "nothing is old enough yet");
-    scenario.found(0, CopyDifference { too_recent: 3, ..whole() }, NOTHING);
+    scenario.found(0, CopyDifference { too_recent: 3, ..is_complete() }, NOTHING);
     scenario.wait(SETTLED_AFTER);
     assert_eq!(scenario.digests(), [(0, 0)]);
     scenario.differ(&[0], (7, 8));
@@ -124,7 +124,7 @@ fn what_was_offered_is_agreed_upon_when_it_is_delivered_and_not_before() {
     assert_eq!(scenario.digests(), [(0, 0)]);
     scenario.differ(&[0], (7, 8));
     scenario.reach_lists(0);
-    scenario.found(0, CopyDifference { to_send: 2, ..whole() }, QueuedEntries { count: 1, ..NOTHING });
+    scenario.found(0, CopyDifference { to_send: 2, ..is_complete() }, QueuedEntries { count: 1, ..NOTHING });
     for _ in 0..3 {
         assert_eq!(scenario.digests(), [(0, 0)]);
         scenario.answered();
@@ -143,7 +143,7 @@ fn copies_that_differ_by_evictions_alone_are_listed_once() {
     scenario.digests();
     scenario.differ(&[0], (7, 8));
     scenario.reach_lists(0);
-    scenario.found(0, whole(), NOTHING);
+    scenario.found(0, is_complete(), NOTHING);
     for _ in 0..3 {
         scenario.digests();
         scenario.differ(&[0], (7, 8));
@@ -161,14 +161,14 @@ fn what_another_replica_has_made_is_left_to_it_and_looked_at_again_later() {
     scenario.digests();
     scenario.differ(&[0], (7, 8));
     scenario.reach_lists(0);
-    scenario.found(0, CopyDifference { left: 1, ..whole() }, NOTHING);
+    scenario.found(0, CopyDifference { deferred: 1, ..is_complete() }, NOTHING);
     assert_eq!(scenario.pair.agreed(partition(0)), Some(Stamp::ZERO));
     scenario.pair.mark(partition(0));
     scenario.digests();
     scenario.differ(&[0], (7, 8));
     let (_, _, all) = scenario.reach_lists(0);
     assert!(!all, "there is a new reason");
-    scenario.found(0, CopyDifference { left: 1, ..whole() }, NOTHING);
+    scenario.found(0, CopyDifference { deferred: 1, ..is_complete() }, NOTHING);
     let since = scenario.now;
     loop {
         scenario.digests();
@@ -180,7 +180,7 @@ fn what_another_replica_has_made_is_left_to_it_and_looked_at_again_later() {
     assert!(scenario.now.since(since) >= Duration::from_secs(15));
     let (_, _, all) = scenario.reach_lists(0);
     assert!(all, "whoever holds it sends it");
-    scenario.found(0, whole(), QueuedEntries { count: 1, ..NOTHING });
+    scenario.found(0, is_complete(), QueuedEntries { count: 1, ..NOTHING });
     scenario.digests();
     scenario.differ(&[0], (8, 8));
     assert!(scenario.pair.agreed(partition(0)) > Some(Stamp::ZERO));
@@ -192,7 +192,7 @@ fn what_did_not_fit_is_not_agreed_upon_and_compared_again_soon() {
     scenario.digests();
     scenario.differ(&[0], (7, 8));
     scenario.reach_lists(0);
-    scenario.found(0, CopyDifference { to_send: 1, whole: false, ..CopyDifference::default() }, NOTHING);
+    scenario.found(0, CopyDifference { to_send: 1, is_complete: false, ..CopyDifference::default() }, NOTHING);
     scenario.digests();
     scenario.answered();
     scenario.pair.on_digest(scenario.now, partition(0), 8, theirs(8));
@@ -258,11 +258,11 @@ fn all_partitions_are_gone_through_in_slices() {
 fn pairs_come_and_go_with_the_placement() {
     let (mut repair, peers) = (RepairScheduler::default(), [2, 3].map(|number| Slot::new(number).unwrap()));
     let shared = |partitions: &[u16]| partitions.iter().copied().map(partition).collect::<BTreeSet<_>>();
-    repair.share(Mono(0), BTreeMap::from([(peers[0], shared(&[1, 2])), (peers[1], shared(&[1]))]));
+    repair.set_shared(Mono(0), BTreeMap::from([(peers[0], shared(&[1, 2])), (peers[1], shared(&[1]))]));
     assert_eq!(repair.peers(), peers);
     repair.pair(peers[0]).unwrap().mark_all();
     assert_eq!(repair.pending(), 2);
-    repair.share(Mono(0), BTreeMap::from([(peers[0], shared(&[2, 5]))]));
+    repair.set_shared(Mono(0), BTreeMap::from([(peers[0], shared(&[2, 5]))]));
     assert_eq!((repair.peers(), repair.pending()), (vec![peers[0]], 1));
     assert!(repair.pair(peers[1]).is_none());
     assert_eq!(repair.pair(peers[0]).unwrap().agreed(partition(1)), None);

@@ -65,12 +65,12 @@ pub(super) enum VotingRight {
 /// The memories of the other voters, as far as they have arrived.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct VoterRecovery {
-    replies: BTreeMap<NodeName, Memory>,
+    replies: BTreeMap<NodeName, VoterReply>,
 }
 
 /// One other voter's answer.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) struct Memory {
+pub(super) struct VoterReply {
     /// The life that answered.
     pub(super) generation: u64,
     /// What it remembers; `None` when it may not vote itself.
@@ -79,7 +79,7 @@ pub(super) struct Memory {
 
 impl VoterRecovery {
     /// Takes an answer of one of the voters.
-    pub(super) fn note(&mut self, from: NodeName, reply: Memory) {
+    pub(super) fn record(&mut self, from: NodeName, reply: VoterReply) {
         self.replies.insert(from, reply);
     }
 
@@ -96,7 +96,7 @@ impl VoterRecovery {
     pub(super) fn verdict(&self, others: &[NodeName], generations: &BTreeMap<NodeName, u64>) -> Option<Acceptor> {
         let voters = others.len() + 1;
         let needed = voters - majority(voters) + 1;
-        let answers: Vec<&Memory> = others
+        let answers: Vec<&VoterReply> = others
             .iter()
             .filter_map(|voter| self.replies.get(voter).filter(|reply| is_current(reply, voter, generations)))
             .collect();
@@ -110,7 +110,7 @@ impl VoterRecovery {
     }
 }
 
-fn is_current(reply: &Memory, voter: &NodeName, generations: &BTreeMap<NodeName, u64>) -> bool {
+fn is_current(reply: &VoterReply, voter: &NodeName, generations: &BTreeMap<NodeName, u64>) -> bool {
     generations.get(voter).is_none_or(|latest| reply.generation >= *latest)
 }
 

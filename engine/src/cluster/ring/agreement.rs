@@ -166,7 +166,7 @@ impl RingKeeper {
             None => VoteStep::Prepare(ballot),
             Some(config) => VoteStep::Accept { ballot, config: config.clone() },
         };
-        let missing = ring.voters().into_iter().filter(|name| !proposal.has(name, &ring.generations));
+        let missing = ring.voters().into_iter().filter(|name| !proposal.has_voted(name, &ring.generations));
         let message = cancel::message(&ring.config, self.cancels(ring), step);
         out.extend(missing.filter(|name| *name != self.own.name).map(|name| send(&name, message.clone())));
     }
@@ -176,7 +176,7 @@ impl RingKeeper {
         let cancels = self.ring.as_ref().is_some_and(|ring| self.cancels(ring));
         let carried = |ring: &Ring| {
             let proposal = ring.proposal.as_ref()?;
-            let promises = || ring.voters().iter().filter(|voter| proposal.has(voter, &ring.generations)).count();
+            let promises = || ring.voters().iter().filter(|voter| proposal.has_voted(voter, &ring.generations)).count();
             if cancels && proposal.value.is_none() && !cancel::is_allowed(&ring.config, promises()) {
                 return None;
             }
@@ -249,7 +249,7 @@ impl RingKeeper {
             }
             VoteStep::Rejected(promised) => self.on_outbid(now, promised),
             VoteStep::Recover { generation } => self.on_recover(from, generation, out),
-            VoteStep::Memory { generation: requester, may_vote, promised, accepted, generations } => {
+            VoteStep::RecoverReply { generation: requester, may_vote, promised, accepted, generations } => {
                 self.note_generations(&generations);
                 let accepted = accepted.filter(|(_, config)| self.is_next(config));
                 let acceptor = may_vote.then_some(Acceptor { promised, accepted });

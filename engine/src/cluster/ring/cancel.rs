@@ -29,7 +29,7 @@ pub(super) fn message(config: &RingConfig, cancels: bool, step: VoteStep) -> Rin
         VoteStep::Prepare(_) => cancels,
         VoteStep::Accept { config: next, .. }
         | VoteStep::Promise { accepted: Some((_, next)), .. }
-        | VoteStep::Memory { accepted: Some((_, next)), .. } => keeps_leaver(next),
+        | VoteStep::RecoverReply { accepted: Some((_, next)), .. } => keeps_leaver(next),
         _ => false,
     };
     let (ring, epoch) = (config.ring_id, config.epoch);

@@ -29,7 +29,7 @@ mod successor;
 #[cfg(test)]
 mod tests;
 mod voter_recovery;
-mod waiting;
+mod wait_reason;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -45,7 +45,7 @@ use self::bootstrap::RingSearch;
 use self::replica_count::ReplicaCount;
 use self::state::Ring;
 pub use self::successor::inherits_copies;
-pub use self::waiting::Waiting;
+pub use self::wait_reason::Waiting;
 use crate::now::Mono;
 
 /// How often a member tells a few others its config.

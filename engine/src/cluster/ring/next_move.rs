@@ -35,8 +35,8 @@ impl RingKeeper {
     }
 
     /// Whether this node is about to stop and wants the ring to remove absent members first, without waiting for `--remove-after`.
-    pub fn replace_absent(&mut self, is_wanted: bool) {
-        self.replaces_absent = is_wanted && self.own.remove_after.is_some();
+    pub fn replace_absent(&mut self, is_enabled: bool) {
+        self.replaces_absent = is_enabled && self.own.remove_after.is_some();
     }
 
     /// The nodes that have stopped as planned and have not returned. Call it before [`RingKeeper::on_members`].

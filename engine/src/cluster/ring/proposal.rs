@@ -56,13 +56,13 @@ impl Proposal {
     }
 
     /// Whether a voter's vote in this phase has arrived.
-    pub(super) fn has(&self, voter: &NodeName, generations: &BTreeMap<NodeName, u64>) -> bool {
+    pub(super) fn has_voted(&self, voter: &NodeName, generations: &BTreeMap<NodeName, u64>) -> bool {
         self.votes().get(voter).is_some_and(|vote| vote.counts(voter, generations))
     }
 
     /// Whether this phase has its majority.
     pub(super) fn has_majority(&self, voters: &[NodeName], generations: &BTreeMap<NodeName, u64>) -> bool {
-        voters.iter().filter(|voter| self.has(voter, generations)).count() >= majority(voters.len())
+        voters.iter().filter(|voter| self.has_voted(voter, generations)).count() >= majority(voters.len())
     }
 
     /// The value that the promises oblige the proposer to propose.

@@ -141,7 +141,7 @@ impl RingKeeper {
                 self.send_epoch(from, out);
             }
             Some(ring)
-                if !self.gives_way()
+                if !self.yields()
                     && !self.returns_to(&config)
                     && !successor::follows(&self.own.name, &ring.config, &config) =>
             {
@@ -193,7 +193,7 @@ impl RingKeeper {
         let own = ring.config.epoch;
         if ring.config.ring_id != ring_id {
             let was_forced = successor::is_successor(ring.config.ring_id, ring_id);
-            if self.gives_way() || self.has_just_founded_alone() || was_forced {
+            if self.yields() || self.has_just_founded_alone() || was_forced {
                 out.push(self.query(from));
             } else if ring.config.member_named(from).is_some() {
                 // That node does not know yet that it belongs here. If it stays in its ring, it says so.
@@ -356,7 +356,7 @@ impl RingKeeper {
 
     /// Whether this node leaves its ring for another one that it hears of: if it is not a member and sees none, or if
     /// it is alone in the ring and was started with `--rejoin-empty`.
-    fn gives_way(&self) -> bool {
+    fn yields(&self) -> bool {
         let Some(ring) = &self.ring else { return true };
         if self.is_member() {
             return self.own.rejoin_empty && ring.config.members.len() == 1;

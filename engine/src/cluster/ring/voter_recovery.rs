@@ -6,7 +6,7 @@
 use memring_protocol::ring::NodeName;
 use memring_protocol::ring_message::{Generations, VoteStep};
 
-use super::acceptor::{Acceptor, Memory, VotingRight};
+use super::acceptor::{Acceptor, VoterReply, VotingRight};
 use super::agreement::{RESEND_PERIOD, vote};
 use super::{RingEffect, RingKeeper};
 use crate::now::Mono;
@@ -54,7 +54,7 @@ impl RingKeeper {
         out.push(vote(
             ring,
             from,
-            VoteStep::Memory { generation: generation, may_vote, promised, accepted, generations },
+            VoteStep::RecoverReply { generation: generation, may_vote, promised, accepted, generations },
         ));
     }
 
@@ -71,7 +71,7 @@ impl RingKeeper {
         if let (VotingRight::Recovering(recovery), Some(generation), true) =
             (&mut ring.voting_right, generation, requester == self.generation)
         {
-            recovery.note(from.clone(), Memory { generation, acceptor });
+            recovery.record(from.clone(), VoterReply { generation, acceptor });
             self.finish_voter_recovery();
         }
     }

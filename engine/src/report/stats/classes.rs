@@ -9,7 +9,7 @@ use bytes::{BufMut, BytesMut};
 use memring_protocol::entry::{Marks, UnixMillis};
 use memring_protocol::text::{ErrorReply, Response, put_key_as_sent};
 
-use super::Lines;
+use super::ReportLines;
 use crate::state::Shared;
 use crate::store::{CLASSES, ClassStats, class_bytes};
 
@@ -29,8 +29,8 @@ fn numbered(stats: &[ClassStats]) -> impl Iterator<Item = (u32, &ClassStats)> {
     (1..).zip(stats)
 }
 
-pub(super) fn items(shared: &Shared, now: UnixMillis) -> Lines {
-    let mut lines = Lines::new();
+pub(super) fn items(shared: &Shared, now: UnixMillis) -> ReportLines {
+    let mut lines = ReportLines::new();
     for (number, class) in numbered(&shared.store.class_stats(now)).filter(|(_, class)| class.number > 0) {
         let mut put = |name: &str, value: u64| {
             lines.push((Cow::Owned(format!("items:{number}:{name}")), value.to_string()));
@@ -67,8 +67,8 @@ pub(super) fn items(shared: &Shared, now: UnixMillis) -> Lines {
     lines
 }
 
-pub(super) fn slabs(shared: &Shared, now: UnixMillis) -> Lines {
-    let mut lines = Lines::new();
+pub(super) fn slabs(shared: &Shared, now: UnixMillis) -> ReportLines {
+    let mut lines = ReportLines::new();
     let (stats, counters) = (shared.store.class_stats(now), shared.counters.sums());
     for (number, class) in numbered(&stats).filter(|(_, class)| class.used > 0) {
         let counters = counters.class(number);

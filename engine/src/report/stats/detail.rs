@@ -4,7 +4,7 @@ use bytes::{BufMut, BytesMut};
 use memring_protocol::text::{ErrorReply, Response};
 
 use crate::state::Shared;
-use crate::state::details::Tally;
+use crate::state::details::PrefixCounts;
 
 /// `stats detail on|off|dump`.
 pub(super) fn respond(shared: &Shared, word: Option<&[u8]>) -> Response {
@@ -19,7 +19,7 @@ pub(super) fn respond(shared: &Shared, word: Option<&[u8]>) -> Response {
 
 fn dump(shared: &Shared) -> Response {
     let mut out = BytesMut::new();
-    shared.details.each(|prefix, Tally { gets, hits, sets, deletes }| {
+    shared.details.each(|prefix, PrefixCounts { gets, hits, sets, deletes }| {
         out.put_slice(b"PREFIX ");
         out.put_slice(prefix);
         out.put_slice(format!(" get {gets} hit {hits} set {sets} del {deletes}\r\n").as_bytes());

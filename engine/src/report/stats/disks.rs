@@ -2,12 +2,12 @@
 //!
 //! Its pages are our segments. Must not know how values get to a disk.
 
-use super::{Lines, put};
+use super::{ReportLines, put};
 use crate::state::Shared;
 use crate::store::DiskStats;
 
 /// Behind the other figures of gets.
-pub(super) fn get_lines(shared: &Shared, lines: &mut Lines) {
+pub(super) fn get_lines(shared: &Shared, lines: &mut ReportLines) {
     let Some(DiskStats { reads, moved, late_reads, failed_reads, damaged, .. }) = shared.store.disk_stats() else {
         return;
     };
@@ -19,7 +19,7 @@ pub(super) fn get_lines(shared: &Shared, lines: &mut Lines) {
     put(lines, "badcrc_from_extstore", damaged);
 }
 
-pub(super) fn lines(shared: &Shared, lines: &mut Lines) {
+pub(super) fn lines(shared: &Shared, lines: &mut ReportLines) {
     let Some(disks) = shared.store.disk_stats() else { return };
     for (name, count) in [
         ("extstore_compact_lost", 0),

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::PARTITIONS;
 
-use super::{Lines, VERSION, disks, put};
+use super::{ReportLines, VERSION, disks, put};
 use crate::state::Shared;
 use crate::store::StoreStats;
 
@@ -86,8 +86,8 @@ pub(super) fn is_summed(name: &str) -> bool {
     ![NOT_SUMMED, BUFFERS, SLAB_MOVES, THREADS, NETWORK_QUEUES].iter().any(|names| names.contains(&name))
 }
 
-pub(super) fn lines(shared: &Shared, now: UnixMillis) -> Lines {
-    let mut lines = Lines::new();
+pub(super) fn lines(shared: &Shared, now: UnixMillis) -> ReportLines {
+    let mut lines = ReportLines::new();
     let store = shared.store.stats();
     process_lines(shared, &mut lines);
     command_lines(shared, &store, &mut lines);
@@ -102,7 +102,7 @@ pub(super) fn lines(shared: &Shared, now: UnixMillis) -> Lines {
     lines
 }
 
-fn process_lines(shared: &Shared, lines: &mut Lines) {
+fn process_lines(shared: &Shared, lines: &mut ReportLines) {
     let (process, before) = (shared.process.load(), shared.process_at_reset.load());
     let cpu = |us: u64| format!("{}.{:06}", us / 1_000_000, us % 1_000_000);
     put(lines, "pid", process.pid);
@@ -124,7 +124,7 @@ fn process_lines(shared: &Shared, lines: &mut Lines) {
     }
 }
 
-fn command_lines(shared: &Shared, store: &StoreStats, lines: &mut Lines) {
+fn command_lines(shared: &Shared, store: &StoreStats, lines: &mut ReportLines) {
     let counters = shared.counters.sums();
     for (name, count) in [
         ("cmd_get", counters.cmd_get.value()),
@@ -159,7 +159,7 @@ fn command_lines(shared: &Shared, store: &StoreStats, lines: &mut Lines) {
     }
 }
 
-fn traffic_lines(shared: &Shared, store: &StoreStats, lines: &mut Lines) {
+fn traffic_lines(shared: &Shared, store: &StoreStats, lines: &mut ReportLines) {
     let (process, before) = (shared.process.load(), shared.process_at_reset.load());
     put(lines, "auth_cmds", process.auth_cmds.saturating_sub(before.auth_cmds));
     put(lines, "auth_errors", process.auth_errors.saturating_sub(before.auth_errors));
@@ -181,7 +181,7 @@ fn traffic_lines(shared: &Shared, store: &StoreStats, lines: &mut Lines) {
 }
 
 /// Figures of features that memring lacks, and of the crawler.
-fn absent_lines(shared: &Shared, lines: &mut Lines) {
+fn absent_lines(shared: &Shared, lines: &mut ReportLines) {
     for &name in SLAB_MOVES {
         put(lines, name, 0);
     }
@@ -196,7 +196,7 @@ fn absent_lines(shared: &Shared, lines: &mut Lines) {
 }
 
 /// As in memcached, only with TLS.
-fn tls_lines(shared: &Shared, lines: &mut Lines) {
+fn tls_lines(shared: &Shared, lines: &mut ReportLines) {
     if shared.settings().tls.cert.is_some() {
         let process = shared.process.load();
         put(lines, "ssl_handshake_errors", process.tls_handshake_errors);
@@ -205,7 +205,7 @@ fn tls_lines(shared: &Shared, lines: &mut Lines) {
     }
 }
 
-fn item_lines(store: &StoreStats, lines: &mut Lines) {
+fn item_lines(store: &StoreStats, lines: &mut ReportLines) {
     for (name, count) in [
         ("bytes", store.bytes),
         ("curr_items", store.curr_items),
@@ -231,7 +231,7 @@ fn item_lines(store: &StoreStats, lines: &mut Lines) {
 }
 
 /// The progress of the last paced flush, and the number of pending prefix flushes.
-fn flush_lines(shared: &Shared, now: UnixMillis, lines: &mut Lines) {
+fn flush_lines(shared: &Shared, now: UnixMillis, lines: &mut ReportLines) {
     let flush = shared.store.flush();
     let done = flush.paced_partitions(now);
     put(lines, "flush_over_partitions", done);
@@ -240,7 +240,7 @@ fn flush_lines(shared: &Shared, now: UnixMillis, lines: &mut Lines) {
 }
 
 /// memring's own figures.
-fn own_lines(shared: &Shared, store: &StoreStats, lines: &mut Lines) {
+fn own_lines(shared: &Shared, store: &StoreStats, lines: &mut ReportLines) {
     let counters = shared.counters.sums();
     put(lines, "clock_offset_ms", shared.clock_offset_ms.load(Ordering::Relaxed));
     put(lines, "ring_epoch", shared.topology().epoch().0);

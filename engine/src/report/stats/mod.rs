@@ -31,9 +31,9 @@ use crate::state::list_version::{self, ListVersion};
 /// own version.
 pub const VERSION: &str = "1.6.45";
 
-type Lines = Vec<(Cow<'static, str>, String)>;
+type ReportLines = Vec<(Cow<'static, str>, String)>;
 
-fn put(lines: &mut Lines, name: &'static str, value: impl ToString) {
+fn put(lines: &mut ReportLines, name: &'static str, value: impl ToString) {
     lines.push((Cow::Borrowed(name), value.to_string()));
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn respond(shared: &Shared, now: UnixMillis, arguments: &[u8]) -> Res
         Some(b"slabs") => Response::Stats(classes::slabs(shared, now)),
         Some(b"sizes") => Response::Stats(vec![(Cow::Borrowed("sizes_status"), "disabled".to_owned())]),
         // memring has no such storage. memcached answers the same if it was built for it and runs without.
-        Some(b"extstore") => Response::Stats(Lines::new()),
+        Some(b"extstore") => Response::Stats(ReportLines::new()),
         Some(b"reset") => {
             reset(shared);
             Response::Reset
@@ -69,7 +69,7 @@ pub(crate) fn respond(shared: &Shared, now: UnixMillis, arguments: &[u8]) -> Res
 pub fn stat_lines(shared: &Shared, now: UnixMillis, arguments: &str) -> Vec<(Cow<'static, str>, String)> {
     match respond(shared, now, arguments.as_bytes()) {
         Response::Stats(lines) => lines,
-        _ => Lines::new(),
+        _ => ReportLines::new(),
     }
 }
 

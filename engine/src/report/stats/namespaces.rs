@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::Lines;
+use super::ReportLines;
 use crate::state::{NamespaceReport, Shared};
 use crate::store::Share;
 
@@ -53,7 +53,7 @@ fn counts_of(namespace: &NamespaceReport) -> impl Iterator<Item = (&'static str,
 }
 
 /// `stats namespaces`: numbered from 0, the keys without a namespace, on, as `stats items` numbers its classes.
-pub(super) fn lines(shared: &Shared) -> Lines {
+pub(super) fn lines(shared: &Shared) -> ReportLines {
     let stats = namespace_stats(shared);
     let lines = stats.iter().enumerate().flat_map(|(number, namespace)| {
         let prefix = Some(prefix_of(namespace)).filter(|prefix| !prefix.is_empty());

@@ -5,12 +5,12 @@
 
 use std::sync::atomic::Ordering;
 
-use super::{Lines, put, yes_no};
+use super::{ReportLines, put, yes_no};
 use crate::state::Shared;
 use crate::store::class_bytes;
 
-pub(super) fn lines(shared: &Shared) -> Lines {
-    let mut lines = Lines::new();
+pub(super) fn lines(shared: &Shared) -> ReportLines {
+    let mut lines = ReportLines::new();
     front_lines(shared, &mut lines);
     store_lines(shared, &mut lines);
     absent_lines(shared, &mut lines);
@@ -28,7 +28,7 @@ fn word(text: &str) -> String {
     text.chars().map(|letter| if letter.is_whitespace() || letter.is_control() { '_' } else { letter }).collect()
 }
 
-fn front_lines(shared: &Shared, lines: &mut Lines) {
+fn front_lines(shared: &Shared, lines: &mut ReportLines) {
     let (settings, process) = (shared.settings(), shared.process.load());
     put(lines, "maxbytes", shared.store.limit_bytes());
     put(lines, "maxconns", process.max_connections);
@@ -48,16 +48,16 @@ fn front_lines(shared: &Shared, lines: &mut Lines) {
     put(lines, "stat_key_prefix", ":");
     put(lines, "detail_enabled", yes_no(shared.details.is_on()));
     put(lines, "reqs_per_event", 0);
-    put(lines, "cas_enabled", yes_no(settings.repeated.cas_enabled));
-    put(lines, "tcp_backlog", settings.repeated.backlog);
-    put(lines, "binding_protocol", settings.repeated.protocol);
-    put(lines, "auth_enabled_sasl", yes_no(settings.auth_file.is_some() && settings.repeated.protocol != "ascii"));
+    put(lines, "cas_enabled", yes_no(settings.compat.cas_enabled));
+    put(lines, "tcp_backlog", settings.compat.backlog);
+    put(lines, "binding_protocol", settings.compat.protocol);
+    put(lines, "auth_enabled_sasl", yes_no(settings.auth_file.is_some() && settings.compat.protocol != "ascii"));
     put(lines, "auth_enabled_ascii", settings.auth_file.as_deref().map_or("no".to_owned(), word));
     put(lines, "item_size_max", settings.item_bytes_max);
     put(lines, "maxconns_fast", "yes");
 }
 
-fn store_lines(shared: &Shared, lines: &mut Lines) {
+fn store_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "hashpower_init", 0);
     put(lines, "slab_reassign", "no");
     put(lines, "slab_automove", 0);
@@ -84,7 +84,7 @@ fn store_lines(shared: &Shared, lines: &mut Lines) {
     put(lines, "idle_timeout", settings.idle_timeout_s);
 }
 
-fn absent_lines(shared: &Shared, lines: &mut Lines) {
+fn absent_lines(shared: &Shared, lines: &mut ReportLines) {
     for (name, value) in [
         // How much a watcher may leave unread.
         ("watcher_logbuf_size", "262144"),
@@ -108,7 +108,7 @@ fn absent_lines(shared: &Shared, lines: &mut Lines) {
     }
 }
 
-fn tls_lines(shared: &Shared, lines: &mut Lines) {
+fn tls_lines(shared: &Shared, lines: &mut ReportLines) {
     let tls = &shared.settings().tls;
     put(lines, "ssl_enabled", yes_no(tls.cert.is_some()));
     put(lines, "ssl_chain_cert", tls.cert.as_deref().map_or("(null)".to_owned(), word));
@@ -126,13 +126,13 @@ fn tls_lines(shared: &Shared, lines: &mut Lines) {
     put(lines, "ssl_min_version", if tls.requires_v1_3 { "tlsv1.3" } else { "tlsv1.2" });
 }
 
-fn closing_lines(lines: &mut Lines) {
+fn closing_lines(lines: &mut ReportLines) {
     put(lines, "num_napi_ids", 0);
     put(lines, "memory_file", "(null)");
     put(lines, "client_flags_size", 4);
 }
 
-fn own_lines(shared: &Shared, lines: &mut Lines) {
+fn own_lines(shared: &Shared, lines: &mut ReportLines) {
     let (settings, topology) = (shared.settings(), shared.topology());
     put(lines, "node_version", env!("CARGO_PKG_VERSION"));
     put(lines, "node_name", &settings.name);

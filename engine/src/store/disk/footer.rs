@@ -77,7 +77,7 @@ impl FooterChain {
         bytes.put_u64_le(label.closed_by);
         bytes.put_u8(label.promoted.into());
         bytes.put_u32_le(stubs_len as u32);
-        *self = self.behind(&bytes[END_BYTES..]);
+        *self = self.extended(&bytes[END_BYTES..]);
         bytes.put_u32_le(self.crc);
         bytes
     }
@@ -92,21 +92,21 @@ impl FooterChain {
         let (label, mut fields) = (decode_label(end), &end[END_BYTES - 8..]);
         let (len, crc) = (fields.get_u32_le() as usize + END_BYTES, fields.get_u32_le());
         let Some(start) = rest.len().checked_sub(len) else { return Next::Needs(self.len + len) };
-        let behind = self.behind(&rest[start..rest.len() - 4]);
-        if behind.crc != crc || label.segment >= DiskAddr::SEGMENTS_END {
+        let extended = self.extended(&rest[start..rest.len() - 4]);
+        if extended.crc != crc || label.segment >= DiskAddr::SEGMENTS_END {
             return Next::Damaged;
         }
         let (mut bytes, mut stubs) = (Bytes::copy_from_slice(&rest[start..rest.len() - END_BYTES]), Vec::new());
         while !bytes.is_empty() {
-            let Some(stub) = take(&mut bytes, disk, label.segment) else { return Next::Damaged };
+            let Some(stub) = decode_stub(&mut bytes, disk, label.segment) else { return Next::Damaged };
             stubs.push(stub);
         }
-        *self = behind;
+        *self = extended;
         Next::Block(label, stubs)
     }
 
     /// With one more block, given without its checksum.
-    fn behind(self, block: &[u8]) -> Self {
+    fn extended(self, block: &[u8]) -> Self {
         let mut crc = Hasher::new_with_initial(self.crc);
         crc.update(block);
         Self { len: self.len + block.len() + 4, crc: crc.finalize() }
@@ -124,7 +124,7 @@ fn put(Stub { key, version, item, at }: &Stub, into: &mut Vec<u8>) {
     into.put_slice(key);
 }
 
-fn take(bytes: &mut Bytes, disk: u8, segment: u64) -> Option<Stub> {
+fn decode_stub(bytes: &mut Bytes, disk: u8, segment: u64) -> Option<Stub> {
     if bytes.len() < STUB_BYTES + usize::from(bytes[0]) {
         return None;
     }

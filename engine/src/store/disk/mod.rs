@@ -9,15 +9,15 @@
 
 mod address;
 pub(crate) mod footer;
-mod left;
 mod space;
 mod stats;
 mod tier;
+mod unverified;
 
 pub(crate) use self::address::{DiskAddr, Extent, Stub};
 pub use self::address::{DiskRead, LoadOutcome};
-pub(crate) use self::left::UnverifiedValue;
-pub(crate) use self::space::{HEAD_BYTES, Stream, Victim};
+pub(crate) use self::space::{HEADER_BYTES, Stream, Victim};
 pub use self::stats::DiskStats;
 pub use self::tier::{DiskConfig, DiskTier};
 pub(crate) use self::tier::{Disks, ValueLocation, WriteReason};
+pub(crate) use self::unverified::UnverifiedValue;

@@ -11,7 +11,7 @@ use super::footer::END_BYTES;
 use crate::store::shares::Share;
 
 /// Bytes of a segment before its values.
-pub(crate) const HEAD_BYTES: usize = 4096;
+pub(crate) const HEADER_BYTES: usize = 4096;
 
 /// Segments that are kept free: for new values, and for those that cleaning moves.
 const FREE_MIN: usize = 2;
@@ -38,7 +38,7 @@ pub(crate) struct DiskSegment {
 
 /// A segment that takes values.
 #[derive(Clone, Copy)]
-struct Open {
+struct OpenSegment {
     number: u64,
     offset: usize,
     remaining: usize,
@@ -58,7 +58,7 @@ pub(crate) struct DiskSpace {
     segment_bytes: usize,
     /// By their numbers: the oldest first.
     pub(super) segments: BTreeMap<u64, DiskSegment>,
-    open: BTreeMap<Stream, Open>,
+    open: BTreeMap<Stream, OpenSegment>,
     free: BTreeSet<u32>,
     /// The file system has no room for the slots from this one on.
     pub(crate) slots_end: u32,
@@ -77,7 +77,7 @@ impl DiskSpace {
 
     /// Bytes of a segment for values and their part of the footer.
     pub(super) fn capacity(&self) -> usize {
-        self.segment_bytes - HEAD_BYTES - END_BYTES
+        self.segment_bytes - HEADER_BYTES - END_BYTES
     }
 
     /// Takes a segment of an earlier run. False if its number is taken.
@@ -107,11 +107,12 @@ impl DiskSpace {
     }
 
     /// Segment and offset for `len` bytes, with `footer` bytes more in the footer. `None` if no slot is free.
-    pub(super) fn take(&mut self, stream: Stream, len: usize, footer: usize, now_s: u32) -> Option<(u64, u32)> {
+    pub(super) fn allocate(&mut self, stream: Stream, len: usize, footer: usize, now_s: u32) -> Option<(u64, u32)> {
         if self.open.get(&stream).is_none_or(|open| open.remaining < len + footer) {
             let slot = *self.free.range(..self.slots_end).next().filter(|_| self.next < DiskAddr::SEGMENTS_END)?;
             self.free.remove(&slot);
-            self.open.insert(stream, Open { number: self.next, offset: HEAD_BYTES, remaining: self.capacity() });
+            self.open
+                .insert(stream, OpenSegment { number: self.next, offset: HEADER_BYTES, remaining: self.capacity() });
             self.inherit(self.next, slot, stream, now_s);
         }
         let open = self.open.get_mut(&stream).expect("it was opened");
@@ -152,7 +153,7 @@ impl DiskSpace {
         let is_promoted_only = |pool: &usize| {
             let must_shrink = (free <= FREE_MIN && sparse.is_none() && victim_pool == Some(*pool))
                 || excess(*pool, self.segment_bytes) > 0;
-            must_shrink && pools[*pool].next.is_some_and(|(is_wanted, _)| is_wanted)
+            must_shrink && pools[*pool].next.is_some_and(|(is_hot, _)| is_hot)
         };
         self.promoted_only = (0..pools.len()).filter(is_promoted_only).collect();
         let candidate = victim_pool.and_then(|pool| pools[pool].next).map(|(_, number)| number);

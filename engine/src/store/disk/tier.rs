@@ -11,9 +11,9 @@ use memring_protocol::key::{PARTITIONS, Partition};
 
 use super::address::{DiskAddr, Extent, OFFSET_BITS, Stub, TRAILER_BYTES};
 use super::footer;
-use super::left::UnverifiedValues;
-use super::space::{DiskSpace, HEAD_BYTES, Stream};
+use super::space::{DiskSpace, HEADER_BYTES, Stream};
 use super::stats::DiskStats;
+use super::unverified::UnverifiedValues;
 use crate::store::sync::{Mutex, MutexGuard};
 
 /// The part of what may wait that is worth a write: 1 MiB.
@@ -82,20 +82,20 @@ pub struct DiskTier {
     pub(crate) number: u8,
     pub(crate) config: DiskConfig,
     state: Mutex<State>,
-    call: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
 pub(crate) struct State {
     pub(crate) space: DiskSpace,
     pub(crate) stats: DiskStats,
-    waiting: BTreeMap<DiskAddr, Stub>,
+    pending: BTreeMap<DiskAddr, Stub>,
     batch_bytes: u64,
 }
 
 impl DiskTier {
     /// Has `call` called whenever enough waits to be written. It must not block.
-    pub fn on_work(&self, call: impl Fn() + Send + Sync + 'static) {
-        assert!(self.call.set(Box::new(call)).is_ok(), "a disk has one writer");
+    pub fn on_work(&self, wake: impl Fn() + Send + Sync + 'static) {
+        assert!(self.wake.set(Box::new(wake)).is_ok(), "a disk has one writer");
     }
 
     /// Counts a read that was answered as late.
@@ -129,10 +129,10 @@ impl DiskTier {
     /// Takes a stub with its value, and gives it a place, which counts as held once. `None` if no segment is free.
     pub(crate) fn append(&self, stream: Stream, mut stub: Stub, reason: WriteReason, now_s: u32) -> Option<Extent> {
         let mut state = self.lock();
-        let State { space, stats, waiting, .. } = &mut *state;
+        let State { space, stats, pending, .. } = &mut *state;
         let (key_len, value_len) = (stub.key.len(), stub.item.value.len());
         let Some((segment, offset)) =
-            space.take(stream, value_len + TRAILER_BYTES, footer::bytes_per_value(key_len), now_s)
+            space.allocate(stream, value_len + TRAILER_BYTES, footer::bytes_per_value(key_len), now_s)
         else {
             // A full disk is not a slow one.
             stats.refused += u64::from(stats.full == 0);
@@ -143,15 +143,15 @@ impl DiskTier {
             WriteReason::Moved => (&mut stats.moved, &mut stats.moved_bytes),
         };
         (*count, *bytes) = (*count + 1, *bytes + (key_len + value_len) as u64);
-        stats.opened_segments += u64::from(offset as usize == HEAD_BYTES);
+        stats.opened_segments += u64::from(offset as usize == HEADER_BYTES);
         stats.waiting_bytes += value_len as u64;
         let at = Extent { addr: DiskAddr::new(self.number, segment, offset), value_len: value_len as u32 };
         stub.at = at;
-        waiting.insert(at.addr, stub);
+        pending.insert(at.addr, stub);
         let has_work = state.has_work();
         drop(state);
-        if let Some(call) = self.call.get().filter(|_| has_work) {
-            call();
+        if let Some(wake) = self.wake.get().filter(|_| has_work) {
+            wake();
         }
         Some(at)
     }
@@ -162,7 +162,7 @@ impl DiskTier {
         let Some(segment) = state.space.segments.get_mut(&at.addr.segment()) else { return ValueLocation::Lost };
         segment.used_at_s = read_at_s.unwrap_or(segment.used_at_s);
         state
-            .waiting
+            .pending
             .get(&at.addr)
             .map_or(ValueLocation::Written, |stub| ValueLocation::Pending(stub.item.value.clone()))
     }
@@ -178,7 +178,7 @@ impl DiskTier {
             used_segments: used as u64,
             used_bytes: self.config.start_of(used as u32),
             live_bytes: live.sum(),
-            waiting: state.waiting.len() as u64,
+            waiting: state.pending.len() as u64,
             ..state.stats
         }
     }
@@ -191,14 +191,14 @@ impl State {
     }
 
     /// All that waits, in the order of its places.
-    pub(crate) fn waiting(&self) -> Vec<Stub> {
-        self.waiting.values().cloned().collect()
+    pub(crate) fn pending(&self) -> Vec<Stub> {
+        self.pending.values().cloned().collect()
     }
 
     /// These values are written, or never will be.
     pub(crate) fn complete(&mut self, stubs: &[Stub]) {
         for stub in stubs {
-            self.waiting.remove(&stub.at.addr);
+            self.pending.remove(&stub.at.addr);
             self.stats.waiting_bytes -= u64::from(stub.at.value_len);
         }
     }
@@ -217,10 +217,10 @@ impl Disks {
             let state = State {
                 space: DiskSpace::new(config.segment_bytes),
                 stats: DiskStats::default(),
-                waiting: BTreeMap::new(),
+                pending: BTreeMap::new(),
                 batch_bytes: (config.waiting_bytes_max / WRITE_BATCH_DIVISOR) as u64,
             };
-            Arc::new(DiskTier { number, config: *config, state: Mutex::new(state), call: OnceLock::new() })
+            Arc::new(DiskTier { number, config: *config, state: Mutex::new(state), wake: OnceLock::new() })
         };
         Self { tiers: (0..).zip(configs).map(tier).collect(), unverified: Mutex::new(UnverifiedValues::default()) }
     }
@@ -231,7 +231,7 @@ impl Disks {
     }
 
     /// The disk that takes a partition's values: each has partitions in proportion to its size.
-    pub(crate) fn of(&self, partition: Partition) -> &DiskTier {
+    pub(crate) fn tier_for(&self, partition: Partition) -> &DiskTier {
         let point = self.file_bytes() / u64::from(PARTITIONS) * partition.index() as u64;
         let mut end = 0;
         let covers = |tier: &&Arc<DiskTier>| {

@@ -9,7 +9,9 @@ use memring_protocol::key::{Key, Partition};
 use memring_protocol::version::{Ballot, Stamp, Version};
 
 use super::{at, ballot, check_sound, config_of, item, item_of, key, store_of, tombstone, value_of, version_at};
-use crate::store::{ApplyOutcome, Change, MEMORY_LIMIT_MIN_BYTES, Store, StoreConfig, TOMBSTONE_TTL_MS, UpdateOutcome};
+use crate::store::{
+    ApplyOutcome, EntryChange, MEMORY_LIMIT_MIN_BYTES, Store, StoreConfig, TOMBSTONE_TTL_MS, UpdateOutcome,
+};
 
 #[test]
 fn an_item_comes_back_with_all_that_was_stored() {
@@ -108,14 +110,14 @@ fn an_expired_item_is_absent_but_its_version_is_held_until_reclaimed() {
     store.apply(at(0), &name, None, &item_of(version_at(at(0)), b"v", Expiry::at(second)));
     assert!(store.get(UnixMillis(at(10).0 - 1), &name).is_some());
     let ((_, seen), current) = (
-        store.update(at(10), &name, |current| (Change::Keep, (current.entry(), current.version()))),
+        store.update(at(10), &name, |current| (EntryChange::Keep, (current.entry(), current.version()))),
         store.stats().curr_items,
     );
     assert_eq!((seen, current), ((None, Some(version_at(at(0)))), 1));
     assert_eq!(store.get(at(10), &name), None);
     let stats = store.stats();
     assert_eq!((stats.curr_items, stats.get_expired, stats.reclaimed, stats.expired_unfetched), (0, 2, 1, 0));
-    let (_, version) = store.update(at(10), &name, |current| (Change::Keep, current.version()));
+    let (_, version) = store.update(at(10), &name, |current| (EntryChange::Keep, current.version()));
     assert_eq!(version, None);
 }
 
@@ -125,12 +127,12 @@ fn an_update_sees_what_is_held_and_puts_what_it_decides() {
     let name = key("a");
     store.raise_promised(name.partition(), ballot(6));
     let (updated, seen) = store.update(at(0), &name, |current| {
-        (Change::Put(item(at(0), b"1")), (current.entry(), current.version(), current.promised()))
+        (EntryChange::Put(item(at(0), b"1")), (current.entry(), current.version(), current.promised()))
     });
     assert_eq!((updated, seen), (UpdateOutcome::Put, (None, None, ballot(6))));
-    let (updated, seen) = store.update(at(1), &name, |current| (Change::Keep, current.entry()));
+    let (updated, seen) = store.update(at(1), &name, |current| (EntryChange::Keep, current.entry()));
     assert_eq!((updated, seen), (UpdateOutcome::Kept, Some(item(at(0), b"1"))));
-    let (updated, ()) = store.update(at(1), &name, |_| (Change::Put(tombstone(at(1))), ()));
+    let (updated, ()) = store.update(at(1), &name, |_| (EntryChange::Put(tombstone(at(1))), ()));
     assert_eq!((updated, store.peek(at(1), &name)), (UpdateOutcome::Put, Some(tombstone(at(1)))));
 }
 
@@ -139,7 +141,7 @@ fn an_update_sees_what_is_held_and_puts_what_it_decides() {
 fn an_update_that_loses_the_order_of_writes_is_our_own_bug() {
     let store = store_of(1 << 20);
     store.apply(at(1), &key("a"), None, &item(at(1), b"v"));
-    store.update(at(1), &key("a"), |_| (Change::Put(item(at(1), b"w")), ()));
+    store.update(at(1), &key("a"), |_| (EntryChange::Put(item(at(1), b"w")), ()));
 }
 
 #[test]
@@ -147,7 +149,7 @@ fn an_item_over_the_limit_is_refused_and_leaves_nothing_stale() {
     let store = Store::new(StoreConfig { item_bytes_max: 100, ..config_of(1 << 20) });
     let name = key("a");
     assert_eq!(store.apply(at(0), &name, None, &item(at(0), &[0; 99])), ApplyOutcome::Stored, "key and value");
-    let (updated, ()) = store.update(at(1), &name, |_| (Change::Put(item(at(1), &[0; 100])), ()));
+    let (updated, ()) = store.update(at(1), &name, |_| (EntryChange::Put(item(at(1), &[0; 100])), ()));
     assert_eq!(updated, UpdateOutcome::TooLarge);
     assert_eq!(store.peek(at(1), &name), Some(item(at(0), &[0; 99])), "an update decides itself what to do then");
     assert_eq!(store.apply(at(2), &name, None, &item(at(2), &[0; 100])), ApplyOutcome::TooLarge);
@@ -412,7 +414,7 @@ fn an_update_decides_once() {
     let calls = RefCell::new(0);
     store.update(at(0), &key("a"), |_| {
         *calls.borrow_mut() += 1;
-        (Change::Put(item(at(0), b"v")), ())
+        (EntryChange::Put(item(at(0), b"v")), ())
     });
     assert_eq!(calls.into_inner(), 1);
 }

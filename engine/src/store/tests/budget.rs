@@ -1,7 +1,7 @@
 //! Large values in a store of many shards: they share all of its memory, and small ones get their share back.
 
 use super::*;
-use crate::store::{ApplyOutcome, Change, UpdateOutcome};
+use crate::store::{ApplyOutcome, EntryChange, UpdateOutcome};
 
 const MIB: usize = 1 << 20;
 
@@ -96,7 +96,7 @@ fn a_store_that_may_drop_nothing_is_filled_too() {
     let kept = (0..100).take_while(|&number| put(&store, &block, number, 2 * MIB) == ApplyOutcome::Stored).count();
     assert!(kept >= 29, "{kept}");
     let now = at(1000);
-    let refused = store.update(now, &key("other"), |_| (Change::Put(item(now, &block[..3 * MIB])), ())).0;
+    let refused = store.update(now, &key("other"), |_| (EntryChange::Put(item(now, &block[..3 * MIB])), ())).0;
     assert_eq!((refused, store.stats().curr_items as usize), (UpdateOutcome::OutOfMemory, kept));
     store.apply(now, &key("large-0"), None, &tombstone(now));
     assert_eq!(put(&store, &block, 2000, 2 * MIB), ApplyOutcome::Stored);

@@ -5,7 +5,7 @@ use memring_protocol::key::Partition;
 use memring_protocol::version::Ballot;
 
 use super::{at, check_sound, config_of, item, item_of, key, store_of, tombstone, version_at};
-use crate::store::{ApplyOutcome, Change, Store, StoreConfig, UpdateOutcome};
+use crate::store::{ApplyOutcome, EntryChange, Store, StoreConfig, UpdateOutcome};
 
 /// Writes `count` items of 100 bytes that nobody reads.
 fn scan(store: &Store, name: &str, count: usize) {
@@ -152,7 +152,7 @@ fn without_eviction_a_full_store_refuses_and_a_delete_or_an_expiry_frees_memory(
         }
     }
     assert!(current > 500 && store.stats().evictions == 0 && store.stats().curr_items == current);
-    let put = |now, name: &str| store.update(now, &key(name), |_| (Change::Put(item(now, &[b'w'; 1000])), ())).0;
+    let put = |now, name: &str| store.update(now, &key(name), |_| (EntryChange::Put(item(now, &[b'w'; 1000])), ())).0;
     // Items without an expiry cost less, so a few of them may still fit.
     assert!((0..10).any(|n| put(at(1), &format!("e{n}")) == UpdateOutcome::OutOfMemory));
     assert_eq!(put(at(1), "new"), UpdateOutcome::OutOfMemory);
@@ -172,7 +172,7 @@ fn an_overwrite_that_fits_nowhere_changes_nothing_in_an_update() {
     let store = Store::new(StoreConfig { item_bytes_max: 8 << 20, ..config_of(1 << 20) });
     scan(&store, "k", 10);
     let entry = item(at(1), &vec![0; 2 << 20]);
-    let (updated, ()) = store.update(at(1), &key("k-1"), |_| (Change::Put(entry.clone()), ()));
+    let (updated, ()) = store.update(at(1), &key("k-1"), |_| (EntryChange::Put(entry.clone()), ()));
     assert_eq!((updated, live_of(&store, "k", 10)), (UpdateOutcome::OutOfMemory, 10));
     assert_eq!(store.apply(at(1), &key("k-1"), None, &entry), ApplyOutcome::OutOfMemory);
     assert_eq!((live_of(&store, "k", 10), store.stats().out_of_memory), (9, 2));

@@ -12,7 +12,7 @@ use proptest::{prop_assert, prop_assert_eq, prop_oneof, proptest};
 
 use super::model::{What, entry_of, slot, what};
 use super::{at, ballot, check_sound, config_of, key};
-use crate::store::{ApplyOutcome, Change, Store, StoreConfig, UpdateOutcome};
+use crate::store::{ApplyOutcome, EntryChange, Store, StoreConfig, UpdateOutcome};
 
 #[derive(Clone, Debug)]
 enum Call {
@@ -81,7 +81,7 @@ impl World {
             assert!(current.version().is_none() || current.version() == taken.as_ref().map(|taken| taken.version));
             let stamp = Stamp::at(now.0, slot(2)).max(current.version().unwrap_or_default().stamp).next(slot(2));
             let entry = entry_of(what, Version { ballot: ballot(1), stamp }, now);
-            (Change::Put(entry.clone()), entry)
+            (EntryChange::Put(entry.clone()), entry)
         });
         match updated {
             UpdateOutcome::Put => drop(self.taken.insert(number, entry)),

@@ -15,7 +15,7 @@ use proptest::test_runner::TestCaseError;
 use proptest::{prop_assert_eq, prop_oneof, proptest};
 
 use super::{at, ballot, check_sound, config_of, key};
-use crate::store::{ApplyOutcome, Change, Store, StoreConfig, TOMBSTONE_TTL_MS, UpdateOutcome};
+use crate::store::{ApplyOutcome, EntryChange, Store, StoreConfig, TOMBSTONE_TTL_MS, UpdateOutcome};
 
 /// Key and value of an item in these stories.
 const ITEM_BYTES_MAX: usize = 64;
@@ -319,7 +319,7 @@ fn step_update(
         .next(slot(2));
     let top = current.as_ref().map_or(Ballot::NONE, |current| current.version.ballot).max(promised);
     let put = what.map(|what| entry_of(what, Version { ballot: top, stamp }, now));
-    let change = put.clone().map_or(Change::Keep, Change::Put);
+    let change = put.clone().map_or(EntryChange::Keep, EntryChange::Put);
     let (updated, seen) =
         store.update(now, key, |current| (change, (current.version(), current.entry(), current.promised())));
     let live = current.clone().filter(|current| !model.is_dead(now, key, current));

@@ -8,7 +8,7 @@ use memring_protocol::key::Partition;
 use memring_protocol::version::{Stamp, Version};
 
 use super::{at, check_sound, config_of, item, key};
-use crate::store::{ApplyOutcome, Change, Store};
+use crate::store::{ApplyOutcome, EntryChange, Store};
 
 const ROUNDS: u64 = 3000;
 
@@ -22,7 +22,7 @@ fn threads_that_count_the_same_keys_lose_no_step() {
             let current = current.version().unwrap_or_default();
             let mut entry = item(now, &(count + 1).to_le_bytes());
             entry.version = Version { ballot: entry.version.ballot, stamp: Stamp(current.stamp.0 + 1) };
-            (Change::Put(entry), ())
+            (EntryChange::Put(entry), ())
         });
     };
     thread::scope(|scope| {

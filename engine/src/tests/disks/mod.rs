@@ -16,7 +16,7 @@ use memring_protocol::text::Response;
 use parking_lot::Mutex;
 
 use super::{START, SingleNode, found_on};
-use crate::disk::{self, DiskFile, DiskWriter, Found};
+use crate::disk::{self, DiskFile, DiskScan, DiskWriter};
 use crate::now::{Mono, Now};
 use crate::state::{Settings, Shared};
 use crate::store::{DiskConfig, DiskStats, DiskTier, LoadOutcome};
@@ -76,7 +76,7 @@ struct Run {
     tier: Arc<DiskTier>,
     file: Arc<File>,
     writer: DiskWriter,
-    found: Found,
+    found: DiskScan,
 }
 
 impl Run {

@@ -3,7 +3,7 @@
 use memring_protocol::message::{
     FetchRange, FetchRequest, Message, ReadMode, ReadRequest, ReadResult, Reply, Request, RequestId,
 };
-use memring_protocol::text::{Response, Step, parse};
+use memring_protocol::text::{ParseStep, Response, parse};
 
 use super::{Run, key_of};
 use crate::disk;
@@ -21,7 +21,7 @@ fn filled() -> Run {
 fn after_one_read(run: &mut Run, lines: &[&str], loaded: Option<LoadOutcome>) -> Vec<Response> {
     let mut effects = Vec::new();
     for (sequence, line) in (0..).zip(lines) {
-        let Step::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("{line}") };
+        let ParseStep::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("{line}") };
         run.alone.node.on_request(run.alone.now, Ticket { connection: 1, sequence }, &command, &mut effects);
     }
     let [Effect::ReadDisk(read)] = std::mem::take(&mut effects)[..] else { panic!("not one read") };
@@ -88,7 +88,7 @@ fn a_peer_gets_versions_and_what_is_in_memory_without_waiting_for_the_disk() {
     let epoch = run.alone.shared.topology().epoch();
     let mut read = |want, keys: &[&str]| {
         let keys = keys.iter().map(|key| key_of(key)).collect();
-        match as_peer(&mut run, Request::Read(ReadRequest { epoch, want, is_access: true, keys })).remove(0) {
+        match as_peer(&mut run, Request::Read(ReadRequest { epoch, mode: want, is_access: true, keys })).remove(0) {
             Effect::Answer(_, Message::Reply(_, Reply::Read(results))) => Ok(results),
             other => Err(matches!(other, Effect::ReadDisk(_))),
         }

@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::message::{ControlReply, ControlRequest, Message, Reply, Request};
 use memring_protocol::ring::{MemberState, NodeName};
-use memring_protocol::text::{Command, Crawler, ErrorReply, LineScanner, Response, Step, TextLimits};
+use memring_protocol::text::{Command, Crawler, ErrorReply, LineScanner, ParseStep, Response, TextLimits};
 use memring_protocol::version::STAMP_EPOCH_UNIX_MS;
 
 use super::found;
@@ -43,7 +43,7 @@ impl Alone {
 
     fn with(change: impl FnOnce(&mut Settings)) -> Self {
         let name = NodeName::new("n1").expect("a legal name");
-        let mut settings = Settings { memory_limit_bytes: 64 << 20, ..Settings::alone(name) };
+        let mut settings = Settings { memory_limit_bytes: 64 << 20, ..Settings::single_node(name) };
         change(&mut settings);
         let (shared, control, now) = found(settings, UnixMillis(STAMP_EPOCH_UNIX_MS + 1_000_000_000));
         Self { node: Node::new(Arc::clone(&shared), 0), shared, now, sequence: 0, _control: control }
@@ -64,12 +64,12 @@ impl Alone {
         let ticket = Ticket { connection: 1, sequence: self.sequence };
         let mut effects = Vec::new();
         match LineScanner::default().parse(bytes, &LIMITS) {
-            Step::Command { command: Command::Quit, .. } => panic!("nobody quits"),
-            Step::Command { command, .. } => self.node.on_request(self.now, ticket, &command, &mut effects),
-            Step::TooLarge { key, removes, .. } => {
+            ParseStep::Command { command: Command::Quit, .. } => panic!("nobody quits"),
+            ParseStep::Command { command, .. } => self.node.on_request(self.now, ticket, &command, &mut effects),
+            ParseStep::TooLarge { key, removes, .. } => {
                 self.node.on_rejected_value(self.now, ticket, RejectReason::TooLarge, &key, removes, &mut effects);
             }
-            Step::Reject { error, .. } => {
+            ParseStep::Reject { error, .. } => {
                 if error == ErrorReply::BadDataChunk {
                     self.node.on_bad_chunk();
                 }
@@ -290,7 +290,7 @@ fn a_node_that_is_no_member_is_one_node_more_in_the_sum() {
     let member = Peer { name, address, state: MemberState::Alive };
     alone.shared.set_topology(Topology::default().with_layout(layout, &outsider).with_peers(&[(slot, member)]));
 
-    let Step::Command { command, .. } = LineScanner::default().parse(b"stats cluster\r\n", &LIMITS) else {
+    let ParseStep::Command { command, .. } = LineScanner::default().parse(b"stats cluster\r\n", &LIMITS) else {
         panic!("not a command")
     };
     let ticket = Ticket { connection: 1, sequence: 1 };

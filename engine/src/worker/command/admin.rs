@@ -8,7 +8,7 @@ use std::time::Duration;
 use memring_protocol::text::{Command, Crawler, ErrorReply, Response};
 
 use super::Commands;
-use super::sum::SumFormat;
+use super::cluster_stats::SumFormat;
 use crate::effect::{Effect, Ticket};
 use crate::report::discovery::advertised_ring;
 use crate::report::stats;

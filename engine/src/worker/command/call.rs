@@ -11,13 +11,13 @@ use crate::store::MissReason;
 #[derive(Clone, Debug)]
 pub(crate) struct MetaCall {
     pub(super) ticket: Ticket,
-    pub(super) kind: Kind,
+    pub(super) kind: MetaKind,
     pub(super) echo: EchoFlags,
     pub(super) quiet: bool,
     /// `v`.
     pub(super) wants_value: bool,
     /// `C` of mg: the value is not sent again if it still has this token.
-    pub(super) known: Option<u64>,
+    pub(super) known_token: Option<u64>,
     /// `T`.
     pub(super) touched: Option<Expiry>,
     /// `N`.
@@ -36,7 +36,7 @@ pub(crate) struct MetaCall {
 
 /// The meta command, with what its answer needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Kind {
+pub(super) enum MetaKind {
     Get,
     /// The number of bytes sent.
     Set(usize),
@@ -48,14 +48,19 @@ pub(super) enum Kind {
 
 impl MetaCall {
     /// `expiry` interprets exptimes.
-    pub(super) fn new(ticket: Ticket, kind: Kind, request: &MetaRequest<'_>, expiry: impl Fn(i64) -> Expiry) -> Self {
+    pub(super) fn new(
+        ticket: Ticket,
+        kind: MetaKind,
+        request: &MetaRequest<'_>,
+        expiry: impl Fn(i64) -> Expiry,
+    ) -> Self {
         Self {
             ticket,
             kind,
             echo: request.echo(),
             quiet: request.is_quiet(),
             wants_value: request.wants_value(),
-            known: request.compare(),
+            known_token: request.compare(),
             touched: request.exptime().map(&expiry),
             vivified: request.vivify().map(&expiry),
             unnoticed: request.is_peek(),
@@ -73,11 +78,11 @@ impl MetaCall {
 
     /// Whether it answers with the item that it finds, even if it changes the item.
     pub(super) fn is_read(&self) -> bool {
-        matches!(self.kind, Kind::Get | Kind::Debug)
+        matches!(self.kind, MetaKind::Get | MetaKind::Debug)
     }
 
     /// Whether copies count this read.
     pub(crate) fn is_noticed(&self) -> bool {
-        !self.unnoticed && self.kind != Kind::Debug
+        !self.unnoticed && self.kind != MetaKind::Debug
     }
 }

@@ -2,7 +2,7 @@
 
 use memring_protocol::entry::{Expiry, UnixMillis};
 use memring_protocol::key::Key;
-use memring_protocol::message::{Mutation, Outcome, RemoveMutation, StoreMode, StoreMutation};
+use memring_protocol::message::{Mutation, MutationOutcome, RemoveMutation, StoreMode, StoreMutation};
 use memring_protocol::text::WatchKinds;
 
 use super::parent::{RejectReason, Requester, WriteParent};
@@ -19,9 +19,9 @@ pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &Write<WriteParent>, end:
     if ctx.shared.watched() == WatchKinds::NONE {
         return;
     }
-    let (Some(ticket), WriteResult::Done(outcome)) = (write.parent.who.ticket(), end) else { return };
+    let (Some(ticket), WriteResult::Done(outcome)) = (write.parent.requester.ticket(), end) else { return };
     let (key, before) = (&write.key, &write.parent.before);
-    if let Requester::Refused(_, reason) = write.parent.who {
+    if let Requester::Refused(_, reason) = write.parent.requester {
         emit_rejected(ctx, ticket, key.clone(), reason, StoreCommand::Set);
         ctx.emit_lookup(ticket, key, before);
         return;
@@ -34,7 +34,7 @@ pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &Write<WriteParent>, end:
                 ctx.emit_store(ticket, key, (status, event_verb(&write.mutation, store.mode)), (size, ttl_s));
             }
         }
-        (Mutation::Arithmetic(_), Outcome::Stored { bytes, .. }) => {
+        (Mutation::Arithmetic(_), MutationOutcome::Stored { bytes, .. }) => {
             // memcached looks the key up again before it adds, and sets the expiry afterwards.
             ctx.emit_lookup(ticket, key, before);
             if matches!(before, PriorState::Missing(_)) {
@@ -42,13 +42,13 @@ pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &Write<WriteParent>, end:
             }
             ctx.emit_store(ticket, key, (StoreStatus::Stored, StoreCommand::Add), (*bytes as usize, 0));
         }
-        (Mutation::Remove(remove), Outcome::Deleted) => emit_removal(ctx, ticket, write, remove),
-        (Mutation::MetaGet(fetch), Outcome::Item(fetched)) => {
+        (Mutation::Remove(remove), MutationOutcome::Deleted) => emit_removal(ctx, ticket, write, remove),
+        (Mutation::MetaGet(fetch), MutationOutcome::Item(fetched)) => {
             let size = fetched.item.value.len();
             let created = fetch.create.is_some() && fetched.won && size == 0 && !before.is_held();
             ctx.emit_fetch(ticket, key, if created { Err(before.missing()) } else { Ok(size) });
         }
-        (Mutation::GetAndTouch(_), Outcome::Item(fetched)) => {
+        (Mutation::GetAndTouch(_), MutationOutcome::Item(fetched)) => {
             ctx.emit_fetch(ticket, key, Ok(fetched.item.value.len()));
         }
         (Mutation::MetaGet(_) | Mutation::GetAndTouch(_), _) => {
@@ -74,7 +74,7 @@ fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &Write<WriteParent
         let size = if empties { Some(0) } else { before.size() };
         let deleted = Event::Deleted {
             key: key.to_bytes(),
-            meta: matches!(write.parent.who, Requester::Meta(_)),
+            meta: matches!(write.parent.requester, Requester::Meta(_)),
             class: size.map_or(0, |size| class(key, size)),
             size: size.unwrap_or(0),
         };
@@ -83,7 +83,7 @@ fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &Write<WriteParent
 }
 
 /// Tells of a value that was not received.
-pub(crate) fn emit_rejected(ctx: &mut Context<'_>, ticket: Ticket, key: Key, reason: RejectReason, word: StoreCommand) {
+pub(crate) fn emit_rejected(ctx: &mut Context<'_>, ticket: Ticket, key: Key, reason: RejectReason, verb: StoreCommand) {
     if ctx.shared.watched().has(WatchKinds::MUTATIONS) {
         let stored = Event::Stored {
             connection: ticket.connection,
@@ -92,7 +92,7 @@ pub(crate) fn emit_rejected(ctx: &mut Context<'_>, ticket: Ticket, key: Key, rea
                 RejectReason::TooLarge => StoreStatus::TooLarge,
                 RejectReason::NoMemory => StoreStatus::NoMemory,
             },
-            word,
+            verb,
             ttl_s: 0,
             class: 0,
             size: 0,
@@ -118,26 +118,26 @@ fn event_verb(mutation: &Mutation, mode: StoreMode) -> StoreCommand {
 }
 
 /// The result of a store command, and the size of its item.
-fn stored_size(store: &StoreMutation, outcome: &Outcome) -> Option<(StoreStatus, usize)> {
+fn stored_size(store: &StoreMutation, outcome: &MutationOutcome) -> Option<(StoreStatus, usize)> {
     let sent = store.new.value.len();
     Some(match outcome {
-        Outcome::Stored { bytes, .. } => (StoreStatus::Stored, *bytes as usize),
-        Outcome::NotStored => (StoreStatus::NotStored, sent),
-        Outcome::Exists => (StoreStatus::Exists, sent),
-        Outcome::NotFound => (StoreStatus::NotFound, sent),
-        Outcome::TooLarge => (StoreStatus::TooLarge, sent),
-        Outcome::OutOfMemory => (StoreStatus::NoMemory, sent),
+        MutationOutcome::Stored { bytes, .. } => (StoreStatus::Stored, *bytes as usize),
+        MutationOutcome::NotStored => (StoreStatus::NotStored, sent),
+        MutationOutcome::Exists => (StoreStatus::Exists, sent),
+        MutationOutcome::NotFound => (StoreStatus::NotFound, sent),
+        MutationOutcome::TooLarge => (StoreStatus::TooLarge, sent),
+        MutationOutcome::OutOfMemory => (StoreStatus::NoMemory, sent),
         _ => return None,
     })
 }
 
 /// The expiry of a store command's item. An item that was extended, or replaced by an older state, keeps its own.
-fn stored_expiry(store: &StoreMutation, outcome: &Outcome, before: &PriorState) -> Expiry {
-    let joins = matches!(store.mode, StoreMode::Append | StoreMode::Prepend);
+fn stored_expiry(store: &StoreMutation, outcome: &MutationOutcome, before: &PriorState) -> Expiry {
+    let concatenates = matches!(store.mode, StoreMode::Append | StoreMode::Prepend);
     match before {
-        PriorState::Held(item) if matches!(outcome, Outcome::Stored { .. }) => {
+        PriorState::Held(item) if matches!(outcome, MutationOutcome::Stored { .. }) => {
             let older = store.accept_older && store.compare.is_some_and(|token| token < item.cas);
-            if joins || older { item.expiry } else { store.new.expiry }
+            if concatenates || older { item.expiry } else { store.new.expiry }
         }
         _ => store.new.expiry,
     }

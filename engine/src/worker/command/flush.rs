@@ -49,7 +49,7 @@ pub(crate) enum FlushSchedule {
 
 /// A flush on its way.
 #[derive(Debug)]
-pub(crate) struct Flush {
+pub(crate) struct FlushOp {
     ticket: Ticket,
     schedule: FlushSchedule,
     highest: Stamp,
@@ -57,7 +57,7 @@ pub(crate) struct Flush {
     /// The number of ring members when this round began.
     members: usize,
     /// Members that have answered in this round, this node included.
-    took: Slots,
+    acked: Slots,
     waiting: Slots,
     committing: bool,
     support: SupportCheck,
@@ -79,7 +79,7 @@ impl Commands {
         let needed = majority(members);
         let waiting = others_up(ctx, layout, me);
         let highest = ctx.shared.clock.latest();
-        let took = Slots::from_slice(&[me]);
+        let acked = Slots::from_slice(&[me]);
         let mut support = SupportCheck::default();
         let probe = if matches!(schedule, FlushSchedule::Prefix(..)) {
             support.on_report(&ctx.shared.prefix_support.of_members(&layout.config));
@@ -87,7 +87,7 @@ impl Commands {
         } else {
             Request::Control(ControlRequest::FlushProbe)
         };
-        let flush = Flush { ticket, schedule, highest, needed, members, took, waiting, committing: false, support };
+        let flush = FlushOp { ticket, schedule, highest, needed, members, acked, waiting, committing: false, support };
         let id = self.flushes.insert(flush);
         self.flushes.set_timer(ctx.mono().after(PROBE_TIMEOUT), id, ctx);
         self.send_flush_round(ctx, id, &probe);
@@ -122,17 +122,17 @@ impl Commands {
         match reply {
             Some(Reply::Control(ControlReply::FlushStamp(stamp))) => {
                 flush.highest = flush.highest.max(stamp);
-                flush.took.push(from);
+                flush.acked.push(from);
             }
             Some(Reply::Prefixes(reply)) if !committing => {
                 ctx.shared.merge_prefix_reply(&reply);
                 flush.support.on_report(&reply.support);
                 flush.highest = flush.highest.max(reply.latest);
-                flush.took.push(from);
+                flush.acked.push(from);
             }
             Some(Reply::Control(ControlReply::Refused(_))) => flush.support.on_refused(from),
             Some(Reply::Control(ControlReply::Done) | Reply::Prefixes(_)) => {
-                flush.took.push(from);
+                flush.acked.push(from);
                 self.flushes.set_timer(ctx.mono().after(COMMIT_TIMEOUT), id, ctx);
             }
             _ => {}
@@ -146,7 +146,7 @@ impl Commands {
     fn check_flush(&mut self, ctx: &mut Context<'_>, id: OpId) {
         if let Some(flush) = self.flushes.get(id)
             && flush.waiting.is_empty()
-            && (!flush.committing || flush.took.len() == flush.members)
+            && (!flush.committing || flush.acked.len() == flush.members)
         {
             self.end_flush_round(ctx, id);
         }
@@ -158,7 +158,7 @@ impl Commands {
         if let Some(refusal) = ctx.topology.layout().and_then(|layout| flush.unsupported(layout)) {
             return self.refuse_flush(ctx, id, refusal);
         }
-        if flush.took.len() < flush.needed || flush.committing {
+        if flush.acked.len() < flush.needed || flush.committing {
             self.finish_flush(ctx, id);
             return;
         }
@@ -166,7 +166,7 @@ impl Commands {
         let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else { return };
         flush.committing = true;
         flush.members = layout.config.members.len();
-        flush.took = Slots::from_slice(&[me]);
+        flush.acked = Slots::from_slice(&[me]);
         flush.waiting = others_up(ctx, layout, me);
         ctx.shared.clock.observe(highest);
         let stamp = ctx.shared.clock.stamp(ctx.cluster(), me, highest);
@@ -191,24 +191,24 @@ impl Commands {
     /// Answers OK if no read at quorum can miss the flush, on any node.
     fn finish_flush(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(flush) = self.flushes.close(id, ctx) else { return };
-        let Flush { took, needed, committing, ticket, .. } = flush;
+        let FlushOp { acked, needed, committing, ticket, .. } = flush;
         let refused = |text: String| Response::ServerError(text);
         let response = match ctx.topology.layout() {
-            Some(layout) if committing && took.len() >= needed => {
-                if is_on_each_majority(layout, &took) {
+            Some(layout) if committing && acked.len() >= needed => {
+                if is_on_each_majority(layout, &acked) {
                     Response::Ok
                 } else {
                     let members = layout.config.members.len();
-                    refused(format!("flushed on {} of {members} nodes, on the others when they return", took.len()))
+                    refused(format!("flushed on {} of {members} nodes, on the others when they return", acked.len()))
                 }
             }
-            _ => Response::Unmet(format!("quorum not reached ({} of {needed})", took.len())),
+            _ => Response::Unmet(format!("quorum not reached ({} of {needed})", acked.len())),
         };
         ctx.effects.push(Effect::Respond(ticket, response));
     }
 }
 
-impl Flush {
+impl FlushOp {
     /// Why the members cannot apply this flush, at the end of its first round.
     fn unsupported(&self, layout: &Layout) -> Option<String> {
         if self.committing || !matches!(self.schedule, FlushSchedule::Prefix(..)) {
@@ -216,8 +216,8 @@ impl Flush {
         }
         // Without a majority, the missing quorum is the better explanation.
         let unknown =
-            || self.support.unknown_release(&layout.config, &self.took).filter(|_| self.took.len() >= self.needed);
-        self.support.earlier_release(&layout.config, &self.took).or_else(unknown)
+            || self.support.unknown_release(&layout.config, &self.acked).filter(|_| self.acked.len() >= self.needed);
+        self.support.earlier_release(&layout.config, &self.acked).or_else(unknown)
     }
 }
 
@@ -247,11 +247,11 @@ fn others_up(ctx: &Context<'_>, layout: &Layout, me: Slot) -> Slots {
 
 /// Whether these nodes include a majority of the homes of every partition. A majority of the ring is not enough: in a
 /// larger cluster a partition's homes may all be among the others.
-fn is_on_each_majority(layout: &Layout, took: &[Slot]) -> bool {
-    let mut taken = vec![false; usize::from(SLOTS_MAX)];
-    took.iter().for_each(|slot| taken[slot.index()] = true);
+fn is_on_each_majority(layout: &Layout, acked: &[Slot]) -> bool {
+    let mut has_acked = vec![false; usize::from(SLOTS_MAX)];
+    acked.iter().for_each(|slot| has_acked[slot.index()] = true);
     let is_majority = |replicas: &[Slot]| {
-        replicas.iter().filter(|replica| taken[replica.index()]).count() >= majority(replicas.len())
+        replicas.iter().filter(|replica| has_acked[replica.index()]).count() >= majority(replicas.len())
     };
     Partition::all().all(|partition| {
         is_majority(layout.replicas(partition)) && layout.next_replicas(partition).is_none_or(is_majority)

@@ -7,14 +7,14 @@
 use memring_protocol::entry::{AccessInfo, Expiry, Item, Marks};
 use memring_protocol::key::Key;
 use memring_protocol::message::{
-    ArithmeticMutation, GetMutation, Invalidate, ItemResult, Mutation, NewValue, Outcome, RemoveMutation, Step,
-    StoreMode, StoreMutation,
+    ArithmeticMutation, ArithmeticStep, GetMutation, Invalidate, ItemResult, Mutation, MutationOutcome, NewValue,
+    RemoveMutation, StoreMode, StoreMutation,
 };
 use memring_protocol::text::{
     Direction, EchoFlags, MetaCode, MetaKey, MetaReplyFields, MetaRequest, Response, meta_line,
 };
 
-use super::call::{Kind, MetaCall};
+use super::call::{MetaCall, MetaKind};
 use super::meta_answers::{debug_response, hit_response, respond};
 use super::{Commands, Requester};
 use crate::cluster::mutation::counts_as_cas;
@@ -28,7 +28,7 @@ use crate::worker::write::{Target, WriteResult};
 impl Commands {
     pub(crate) fn start_meta_get(&mut self, ctx: &mut Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) {
         let expiry = ctx.shared.exptimes(ctx.cluster());
-        let call = MetaCall::new(ticket, Kind::Get, request, expiry);
+        let call = MetaCall::new(ticket, MetaKind::Get, request, expiry);
         let target = Target::at(request.key().to_key(), request.level());
         if request.has_any(b"NRT") {
             let touched = request.exptime().map(expiry);
@@ -50,11 +50,11 @@ impl Commands {
     pub(crate) fn start_meta_debug(&mut self, ctx: &mut Context<'_>, ticket: Ticket, key: MetaKey<'_>) {
         let call = MetaCall {
             ticket,
-            kind: Kind::Debug,
+            kind: MetaKind::Debug,
             echo: EchoFlags::default(),
             quiet: false,
             wants_value: false,
-            known: None,
+            known_token: None,
             touched: None,
             vivified: None,
             unnoticed: true,
@@ -104,7 +104,7 @@ impl Commands {
                 ctx.emit_fetch(call.ticket, &key, size.ok_or(call.missing));
                 let fetched = found.map(|(item, seen)| {
                     let before = item.expiry;
-                    ItemResult { item, access: seen, before, won: false, created: false }
+                    ItemResult { item, access: seen, old_expiry: before, won: false, created: false }
                 });
                 self.answer_fetched(ctx, &key, &call, fetched);
             }
@@ -123,9 +123,9 @@ impl Commands {
         let target = Target::at(request.key().to_key(), request.level());
         ctx.tally.count_store(target.key.len(), value.len());
         let expiry = ctx.shared.exptimes(ctx.cluster());
-        let call = MetaCall::new(ticket, Kind::Set(value.len()), request, expiry);
-        let joins = matches!(mode, StoreMode::Append | StoreMode::Prepend);
-        let exptime = if joins { request.vivify() } else { request.exptime() };
+        let call = MetaCall::new(ticket, MetaKind::Set(value.len()), request, expiry);
+        let concatenates = matches!(mode, StoreMode::Append | StoreMode::Prepend);
+        let exptime = if concatenates { request.vivify() } else { request.exptime() };
         let new = NewValue {
             value: ctx.owned(value),
             flags: request.flags(),
@@ -139,7 +139,7 @@ impl Commands {
             accept_older: request.invalidates(),
             // For memcached a token of 0 means none.
             token: request.token().filter(|&token| token != 0),
-            create: joins && request.vivify().is_some(),
+            create: concatenates && request.vivify().is_some(),
         };
         self.start_write(ctx, target, Mutation::Store(store), Requester::Meta(call), None);
     }
@@ -154,7 +154,7 @@ impl Commands {
             token: request.token(),
         });
         let remove = RemoveMutation { compare: request.compare(), invalidate: instead };
-        let call = MetaCall::new(ticket, Kind::Delete(request.invalidates()), request, expiry);
+        let call = MetaCall::new(ticket, MetaKind::Delete(request.invalidates()), request, expiry);
         let target = Target::at(request.key().to_key(), request.level());
         self.start_write(ctx, target, Mutation::Remove(remove), Requester::Meta(call), None);
     }
@@ -171,15 +171,15 @@ impl Commands {
         let created = |exptime| created_expiry(request, expiry(exptime), touched);
         let count = ArithmeticMutation {
             step: match direction {
-                Direction::Increase => Step::Up(request.delta()),
-                Direction::Decrease => Step::Down(request.delta()),
+                Direction::Increase => ArithmeticStep::Up(request.delta()),
+                Direction::Decrease => ArithmeticStep::Down(request.delta()),
             },
             compare: request.compare(),
             token: request.token(),
             expiry: touched,
             create: request.vivify().map(|exptime| (request.initial(), created(exptime))),
         };
-        let call = MetaCall::new(ticket, Kind::Arithmetic, request, expiry);
+        let call = MetaCall::new(ticket, MetaKind::Arithmetic, request, expiry);
         let target = Target::at(request.key().to_key(), request.level());
         self.start_write(ctx, target, Mutation::Arithmetic(count), Requester::Meta(call), None);
     }
@@ -203,8 +203,8 @@ impl Commands {
             }
         };
         match outcome {
-            Outcome::Item(fetched) => self.answer_fetched(ctx, key, call, Some(fetched)),
-            Outcome::Miss => self.answer_fetched(ctx, key, call, None),
+            MutationOutcome::Item(fetched) => self.answer_fetched(ctx, key, call, Some(fetched)),
+            MutationOutcome::Miss => self.answer_fetched(ctx, key, call, None),
             outcome => {
                 count_meta(ctx, mutation, call.kind, &outcome);
                 let response = respond(ctx.cluster(), key, call, mutation, &outcome);
@@ -228,8 +228,8 @@ impl Commands {
 
     fn answer_fetched(&mut self, ctx: &mut Context<'_>, key: &Key, call: &MetaCall, fetched: Option<ItemResult>) {
         let response = match (call.kind, fetched) {
-            (Kind::Debug, Some(fetched)) => debug_response(ctx.cluster(), key, &fetched),
-            (Kind::Debug, None) => {
+            (MetaKind::Debug, Some(fetched)) => debug_response(ctx.cluster(), key, &fetched),
+            (MetaKind::Debug, None) => {
                 Response::Meta(meta_line(MetaCode::Miss, &EchoFlags::default(), &MetaReplyFields::default()), None)
             }
             (_, Some(fetched)) => {
@@ -258,14 +258,14 @@ impl Commands {
     }
 }
 
-fn count_meta(ctx: &Context<'_>, mutation: &Mutation, kind: Kind, outcome: &Outcome) {
+fn count_meta(ctx: &Context<'_>, mutation: &Mutation, kind: MetaKind, outcome: &MutationOutcome) {
     match (kind, outcome) {
-        (_, Outcome::OutOfMemory) => ctx.tally.count_write(mutation, outcome),
+        (_, MutationOutcome::OutOfMemory) => ctx.tally.count_write(mutation, outcome),
         // An invalidated item is not deleted.
-        (Kind::Delete(true), Outcome::Deleted) => {}
-        (Kind::Delete(_), Outcome::Exists) => ctx.counters.delete_misses.increment(),
-        (Kind::Arithmetic, Outcome::Exists) => {}
-        (Kind::Set(_), _) if !counts_as_cas(mutation) => {}
+        (MetaKind::Delete(true), MutationOutcome::Deleted) => {}
+        (MetaKind::Delete(_), MutationOutcome::Exists) => ctx.counters.delete_misses.increment(),
+        (MetaKind::Arithmetic, MutationOutcome::Exists) => {}
+        (MetaKind::Set(_), _) if !counts_as_cas(mutation) => {}
         _ => ctx.tally.count_write(mutation, outcome),
     }
 }

@@ -5,10 +5,10 @@
 use bytes::Bytes;
 use memring_protocol::entry::{Expiry, Marks, UnixMillis};
 use memring_protocol::key::{KEY_BYTES_MAX, Key};
-use memring_protocol::message::{ItemResult, Mutation, Outcome};
+use memring_protocol::message::{ItemResult, Mutation, MutationOutcome};
 use memring_protocol::text::{ErrorReply, MetaCode, MetaReplyFields, Response, meta_line, put_key_as_sent};
 
-use super::call::{Kind, MetaCall};
+use super::call::{MetaCall, MetaKind};
 
 /// Whole seconds left; -1 for ever, 0 for the past.
 pub(crate) fn ttl(expiry: Expiry, now: UnixMillis) -> i64 {
@@ -17,7 +17,7 @@ pub(crate) fn ttl(expiry: Expiry, now: UnixMillis) -> i64 {
 
 /// The answer to an mg that found an item.
 pub(super) fn hit_response(now: UnixMillis, key: &Key, call: &MetaCall, fetched: ItemResult) -> Response {
-    let ItemResult { item, access: seen, before, won, created } = fetched;
+    let ItemResult { item, access: seen, old_expiry: before, won, created } = fetched;
     let seen = call.seen.unwrap_or(seen);
     let fields = MetaReplyFields {
         key: key.as_bytes(),
@@ -34,7 +34,7 @@ pub(super) fn hit_response(now: UnixMillis, key: &Key, call: &MetaCall, fetched:
         stale: item.marks.has(Marks::STALE),
         won,
     };
-    let sends_value = call.wants_value && call.known != Some(item.cas);
+    let sends_value = call.wants_value && call.known_token != Some(item.cas);
     if sends_value {
         Response::Meta(meta_line(MetaCode::Value(item.value.len()), &call.echo, &fields), Some(item.value))
     } else {
@@ -43,9 +43,15 @@ pub(super) fn hit_response(now: UnixMillis, key: &Key, call: &MetaCall, fetched:
 }
 
 /// The answer to ms, md and ma.
-pub(super) fn respond(now: UnixMillis, key: &Key, call: &MetaCall, mutation: &Mutation, outcome: &Outcome) -> Response {
+pub(super) fn respond(
+    now: UnixMillis,
+    key: &Key,
+    call: &MetaCall,
+    mutation: &Mutation,
+    outcome: &MutationOutcome,
+) -> Response {
     let mut fields = MetaReplyFields { key: key.as_bytes(), ..MetaReplyFields::default() };
-    if let Kind::Set(bytes) = call.kind {
+    if let MetaKind::Set(bytes) = call.kind {
         fields.size = Some(bytes);
         fields.token = Some(0);
     }
@@ -58,31 +64,33 @@ pub(super) fn respond(now: UnixMillis, key: &Key, call: &MetaCall, mutation: &Mu
         _ => None,
     };
     let (code, value) = match outcome {
-        Outcome::Stored { token, .. } if let Some((number, _)) = created => {
+        MutationOutcome::Stored { token, .. } if let Some((number, _)) = created => {
             fields.token = Some(*token);
             fields.ttl = Some(ttl(Expiry::NEVER, now));
             fields.ttl_touched = call.touched.map(|expiry| ttl(expiry, now));
             fields.ttl_created = call.vivified.map(|expiry| ttl(expiry, now));
             numbered(number)
         }
-        Outcome::Stored { token, bytes } => {
+        MutationOutcome::Stored { token, bytes } => {
             fields.size = Some(*bytes as usize);
             fields.token = Some(*token);
             (MetaCode::Done, None)
         }
-        Outcome::Number(counted) => {
+        MutationOutcome::Number(counted) => {
             fields.token = Some(counted.token);
-            fields.ttl = Some(ttl(counted.before, now));
+            fields.ttl = Some(ttl(counted.old_expiry, now));
             fields.ttl_touched = call.touched.map(|expiry| ttl(expiry, now));
             numbered(counted.number)
         }
-        Outcome::Deleted | Outcome::Touched | Outcome::Item(_) | Outcome::Miss => (MetaCode::Done, None),
-        Outcome::NotStored => (MetaCode::NotStored, None),
-        Outcome::Exists => (MetaCode::Exists, None),
-        Outcome::NotFound => (MetaCode::NotFound, None),
-        Outcome::NonNumeric => return Response::Failed(ErrorReply::NonNumeric),
-        Outcome::TooLarge => return Response::Failed(ErrorReply::ObjectTooLarge),
-        Outcome::OutOfMemory => return Response::Failed(ErrorReply::OutOfMemoryStoring),
+        MutationOutcome::Deleted | MutationOutcome::Touched | MutationOutcome::Item(_) | MutationOutcome::Miss => {
+            (MetaCode::Done, None)
+        }
+        MutationOutcome::NotStored => (MetaCode::NotStored, None),
+        MutationOutcome::Exists => (MetaCode::Exists, None),
+        MutationOutcome::NotFound => (MetaCode::NotFound, None),
+        MutationOutcome::NonNumeric => return Response::Failed(ErrorReply::NonNumeric),
+        MutationOutcome::TooLarge => return Response::Failed(ErrorReply::ObjectTooLarge),
+        MutationOutcome::OutOfMemory => return Response::Failed(ErrorReply::OutOfMemoryStoring),
     };
     if call.quiet && matches!(code, MetaCode::Done | MetaCode::Value(_)) {
         return Response::Hidden;

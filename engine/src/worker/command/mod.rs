@@ -4,6 +4,7 @@
 
 mod admin;
 mod call;
+mod cluster_stats;
 mod events;
 mod explain;
 mod flush;
@@ -12,25 +13,24 @@ mod meta;
 pub(crate) mod meta_answers;
 mod node_list;
 mod parent;
-mod sum;
 
 use bytes::Bytes;
 use memring_protocol::entry::Expiry;
 use memring_protocol::key::Key;
 use memring_protocol::message::{
-    ArithmeticMutation, Mutation, NewValue, Outcome, RemoveMutation, Step, StoreMode, StoreMutation,
+    ArithmeticMutation, ArithmeticStep, Mutation, MutationOutcome, NewValue, RemoveMutation, StoreMode, StoreMutation,
 };
 use memring_protocol::text::{Command, Direction, ErrorReply, Keys, MetaKey, Response, StoreVerb};
 
 use self::admin::StoreTask;
 use self::call::MetaCall;
+use self::cluster_stats::SumOp;
 use self::events::{emit_rejected, emit_write};
 use self::explain::ExplainOps;
-use self::flush::{Flush, FlushSchedule};
+use self::flush::{FlushOp, FlushSchedule};
 use self::node_list::NodeListOp;
 pub use self::parent::RejectReason;
 pub(crate) use self::parent::{Requester, WriteParent};
-use self::sum::SumOp;
 use super::read::{Read, Reads, ReplyShape, key_of};
 use super::runtime::context::Context;
 use super::runtime::ops::Ops;
@@ -47,7 +47,7 @@ use crate::report::{StatusFormatter, VERSION};
 pub(crate) struct Commands {
     pub(crate) reads: Reads<MetaCall>,
     pub(crate) writes: Writes<WriteParent>,
-    flushes: Ops<Flush>,
+    flushes: Ops<FlushOp>,
     sums: Ops<SumOp>,
     lists: Ops<NodeListOp>,
     pub(crate) explains: ExplainOps,
@@ -111,25 +111,26 @@ impl Commands {
         ctx: &mut Context<'_>,
         target: Target,
         mutation: Mutation,
-        who: Requester,
+        requester: Requester,
         deadline: Option<Mono>,
     ) {
-        let before = if who.ticket().is_some() { ctx.prior_state(&target.key) } else { PriorState::Unknown };
-        self.writes.start(ctx, target, mutation, WriteParent { who, before }, deadline);
+        let before = if requester.ticket().is_some() { ctx.prior_state(&target.key) } else { PriorState::Unknown };
+        self.writes.start(ctx, target, mutation, WriteParent { requester, before }, deadline);
     }
 
     /// Tells a client how its write ended, or a read what its leader has found.
     pub(crate) fn end_write(&mut self, ctx: &mut Context<'_>, write: Write<WriteParent>, end: WriteResult) {
-        if let (Requester::Client(_) | Requester::Meta(_), WriteResult::Done(outcome)) = (&write.parent.who, &end) {
+        if let (Requester::Client(_) | Requester::Meta(_), WriteResult::Done(outcome)) = (&write.parent.requester, &end)
+        {
             ctx.tally.count_cas(write.key.len(), &write.mutation, outcome);
         } else if let (Requester::Client(_) | Requester::Meta(_), Mutation::Store(_)) =
-            (&write.parent.who, &write.mutation)
+            (&write.parent.requester, &write.mutation)
         {
             ctx.shared.failed_writes.note_unmet(&write.key, ctx.cluster());
         }
         emit_write(ctx, &write, &end);
         let Write { key, mutation, parent, .. } = write;
-        match parent.who {
+        match parent.requester {
             Requester::Client(ticket) => answer_write(ctx, ticket, &mutation, end),
             Requester::Meta(call) => self.answer_meta(ctx, &key, &mutation, &call, end),
             Requester::Refused(ticket, reason) => answer_rejected(ctx, ticket, reason),
@@ -142,7 +143,7 @@ impl Commands {
             }
             Requester::Gather(read_id) => {
                 let result = match end {
-                    WriteResult::Done(Outcome::Item(fetched)) => Ok(Some((fetched.item, fetched.access))),
+                    WriteResult::Done(MutationOutcome::Item(fetched)) => Ok(Some((fetched.item, fetched.access))),
                     WriteResult::Done(_) => Ok(None),
                     WriteResult::Unmet(..) => Err(()),
                 };
@@ -171,8 +172,8 @@ impl Commands {
             }
             Command::Arithmetic { direction, key, delta, .. } => {
                 let step = match direction {
-                    Direction::Increase => Step::Up(*delta),
-                    Direction::Decrease => Step::Down(*delta),
+                    Direction::Increase => ArithmeticStep::Up(*delta),
+                    Direction::Decrease => ArithmeticStep::Down(*delta),
                 };
                 let mutation = Mutation::Arithmetic(ArithmeticMutation::plain(step));
                 self.start_write(ctx, Target::of(key_of(key)), mutation, client, None);
@@ -345,17 +346,17 @@ fn store_of(verb: StoreVerb, flags: u32, expiry: Expiry, value: Bytes) -> StoreM
     StoreMutation { compare, ..StoreMutation::plain(mode, new) }
 }
 
-fn response_to(outcome: Outcome) -> Response {
+fn response_to(outcome: MutationOutcome) -> Response {
     match outcome {
-        Outcome::Stored { .. } => Response::Stored,
-        Outcome::NotStored => Response::NotStored,
-        Outcome::Exists => Response::Exists,
-        Outcome::NotFound | Outcome::Miss => Response::NotFound,
-        Outcome::Deleted => Response::Deleted,
-        Outcome::Touched | Outcome::Item(_) => Response::Touched,
-        Outcome::Number(counted) => Response::Number(counted.number),
-        Outcome::NonNumeric => Response::Failed(ErrorReply::NonNumeric),
-        Outcome::TooLarge => Response::Failed(ErrorReply::ObjectTooLarge),
-        Outcome::OutOfMemory => Response::Failed(ErrorReply::OutOfMemoryStoring),
+        MutationOutcome::Stored { .. } => Response::Stored,
+        MutationOutcome::NotStored => Response::NotStored,
+        MutationOutcome::Exists => Response::Exists,
+        MutationOutcome::NotFound | MutationOutcome::Miss => Response::NotFound,
+        MutationOutcome::Deleted => Response::Deleted,
+        MutationOutcome::Touched | MutationOutcome::Item(_) => Response::Touched,
+        MutationOutcome::Number(counted) => Response::Number(counted.number),
+        MutationOutcome::NonNumeric => Response::Failed(ErrorReply::NonNumeric),
+        MutationOutcome::TooLarge => Response::Failed(ErrorReply::ObjectTooLarge),
+        MutationOutcome::OutOfMemory => Response::Failed(ErrorReply::OutOfMemoryStoring),
     }
 }

@@ -52,7 +52,7 @@ impl Commands {
             && advertised.digest == digest_of(&list)
             && ctx.mono().since(queried_at) < QUERY_INTERVAL
         {
-            ctx.effects.push(Effect::Respond(ticket, listed(advertised.version, &list)));
+            ctx.effects.push(Effect::Respond(ticket, list_response(advertised.version, &list)));
             return;
         }
         let members = ctx.topology.layout().map_or(&[][..], |layout| &layout.config.members[..]);
@@ -95,7 +95,7 @@ impl Commands {
         let queried_at = if waiting.is_empty() { ctx.mono() } else { Mono(0) };
         *last = AdvertisedList { list: advertised, queried_at };
         drop(last);
-        ctx.effects.push(Effect::Respond(ticket, listed(advertised.version, &list)));
+        ctx.effects.push(Effect::Respond(ticket, list_response(advertised.version, &list)));
     }
 }
 
@@ -118,7 +118,7 @@ fn digest_of(list: &str) -> u64 {
     Token::of(list.as_bytes()).0
 }
 
-fn listed(version: u32, list: &str) -> Response {
+fn list_response(version: u32, list: &str) -> Response {
     config_text("cluster", &format!("{version}\n{list}\n"))
 }
 

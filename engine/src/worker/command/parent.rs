@@ -17,7 +17,7 @@ pub enum RejectReason {
 /// Who waits, and what the key held when the write came, if somebody watches.
 #[derive(Debug)]
 pub(crate) struct WriteParent {
-    pub(crate) who: Requester,
+    pub(crate) requester: Requester,
     pub(crate) before: PriorState,
 }
 

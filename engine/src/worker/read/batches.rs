@@ -91,7 +91,7 @@ impl<M> Reads<M> {
         let mut batches = std::mem::take(&mut self.queries.batches);
         for QueryBatch { slot, options: ReadOptions { epoch, want, noticed }, keys, read_ids, .. } in batches.drain(..)
         {
-            let request = Request::Read(ReadRequest { epoch, want, is_access: noticed, keys });
+            let request = Request::Read(ReadRequest { epoch, mode: want, is_access: noticed, keys });
             if let Err(Purpose::Read(read_ids)) = ctx.try_call(slot, Purpose::Read(read_ids), request) {
                 for read_id in read_ids {
                     self.on_lost(ctx, read_id, slot);

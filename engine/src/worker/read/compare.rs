@@ -37,7 +37,7 @@ pub(crate) struct ComparedGet {
     blocks: BytesMut,
     /// All keys, one after the other.
     keys: Bytes,
-    rows: Vec<Row>,
+    rows: Vec<ComparedKey>,
     /// Messages without an answer so far.
     waiting: usize,
 }
@@ -50,7 +50,7 @@ impl ComparedGet {
 
 /// One key of a get.
 #[derive(Clone, Copy, Debug)]
-struct Row {
+struct ComparedKey {
     key_len: u8,
     /// Bytes of the value; `None` if there is none.
     found: Option<u32>,
@@ -141,7 +141,7 @@ impl<M> Reads<M> {
         };
         self.spare.put_back(blocks);
         let mut at = 0;
-        let read = |row: &Row| {
+        let read = |row: &ComparedKey| {
             let bytes = keys.slice(at..at + usize::from(row.key_len));
             at += bytes.len();
             Read::of(Key::new(bytes).expect("it was a key when it was asked for"))
@@ -158,7 +158,7 @@ struct Reader<'a, 't> {
     ctx: &'a Context<'t>,
     with_cas: bool,
     blocks: BytesMut,
-    rows: Vec<Row>,
+    rows: Vec<ComparedKey>,
     batches: CompareBatches,
     keys_bytes: &'a Bytes,
     /// Where the next key begins.
@@ -205,7 +205,7 @@ impl Reader<'_, '_> {
             return false;
         }
         self.at += key.len();
-        self.rows.push(Row { key_len: key.len() as u8, found });
+        self.rows.push(ComparedKey { key_len: key.len() as u8, found });
         true
     }
 

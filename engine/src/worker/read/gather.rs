@@ -25,7 +25,7 @@ use crate::worker::runtime::purpose::KeyReadId;
 pub(super) const NEVER: Mono = Mono(u64::MAX);
 
 /// A key's item, and how the copy that answered had been read before.
-pub(crate) type Found = Option<(Item, AccessInfo)>;
+pub(crate) type ReadHit = Option<(Item, AccessInfo)>;
 
 /// A client's read, with the results so far.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ pub(crate) struct Gather<M> {
     pub(super) waiting: usize,
     pub(super) unmet: bool,
     /// When other homes were asked.
-    pub(super) begun: Option<Mono>,
+    pub(super) started_at: Option<Mono>,
     pub(super) deadline: Mono,
 }
 
@@ -66,7 +66,7 @@ pub(crate) enum Progress {
     Confirming(Option<(u64, AccessInfo)>),
     /// A write gives the result.
     Written,
-    Done(Found),
+    Done(ReadHit),
 }
 
 /// The next step for a key.
@@ -102,10 +102,10 @@ impl Reader<'_> {
         let replicas = layout.map_or(&[][..], |layout| layout.replicas(partition));
         let level = level.unwrap_or_else(|| shared.read_level(topology, read.key.as_bytes()));
         let needed = level.needed(replicas.len());
-        let alone = shared.can_read_locally(topology, (&read.key).into(), Some(level));
+        let is_local = shared.can_read_locally(topology, (&read.key).into(), Some(level));
         // One copy is enough, and it is here: the store counts this as a client's read.
-        let found = if alone { self.fetch(&read.key) } else { None };
-        if found.is_some() || (alone && replicas.len() == 1) {
+        let found = if is_local { self.fetch(&read.key) } else { None };
+        if found.is_some() || (is_local && replicas.len() == 1) {
             read.state = Progress::Done(found);
             return Next::Done;
         }
@@ -128,7 +128,7 @@ impl Reader<'_> {
     }
 
     /// Reads this node's own copy.
-    fn fetch(&self, key: &Key) -> Found {
+    fn fetch(&self, key: &Key) -> ReadHit {
         match self.from_disk {
             Some((entry, seen)) => Some((entry.clone().into_live_item(self.now.cluster)?, *seen)),
             None => self.shared.store.fetch(self.now.cluster, key, self.noticed),
@@ -199,7 +199,7 @@ impl Reader<'_> {
         read.hedge_at = NEVER;
         let Progress::Querying(op) = &mut read.state else { return Next::Wait };
         if op.has_missed() {
-            op.settle();
+            op.stop_waiting();
         } else if op.spare().is_some_and(|slot| self.shared.is_usable(self.topology, slot)) {
             if !hedging.spend() {
                 counters.hedges_refused.increment();

@@ -48,7 +48,7 @@ impl<M> Reads<M> {
     }
 
     /// A part of a large answer has moved: wait longer, and ask no other home before `look_after`.
-    pub(crate) fn moved(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, hedge_after: Duration) {
+    pub(crate) fn on_progress(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, hedge_after: Duration) {
         let Some(gather) = self.gathers.get_mut(read_id.gather) else { return };
         gather.deadline = gather.deadline.max(ctx.mono().after(READ_TIMEOUT));
         if let Some(read) = gather.reads.get_mut(read_id.index as usize)

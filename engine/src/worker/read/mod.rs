@@ -17,14 +17,14 @@ use std::time::Duration;
 use memring_protocol::entry::AccessInfo;
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
-use memring_protocol::message::{Outcome, ReadMode, ReadResult, Refusal, Reply};
+use memring_protocol::message::{MutationOutcome, ReadMode, ReadResult, Refusal, Reply};
 use memring_protocol::text::{Keys, Response, WatchKinds};
 use memring_protocol::version::Slot;
 
 use self::batches::QueryBatches;
 use self::compare::ComparedGet;
-pub(crate) use self::gather::{Found, KeyReads, Read};
 use self::gather::{Gather, Next, Progress, Reader};
+pub(crate) use self::gather::{KeyReads, Read, ReadHit};
 use self::hedging::{HEDGE_AFTER_MAX, Hedging};
 pub(crate) use self::values::key_of;
 use self::values::{reads_of, values_response};
@@ -65,7 +65,7 @@ pub(crate) struct DisputedRead {
 }
 
 /// The result of a meta command's read; `Err` when too few homes could answer.
-pub(crate) type Ended<M> = (Key, M, Result<Found, ()>);
+pub(crate) type MetaReadResult<M> = (Key, M, Result<ReadHit, ()>);
 
 /// The reads that a thread coordinates.
 #[derive(Debug)]
@@ -76,7 +76,7 @@ pub(crate) struct Reads<M> {
     queries: QueryBatches,
     spare: ReplyBuffers,
     pub(crate) disputed: VecDeque<DisputedRead>,
-    pub(crate) ended: VecDeque<Ended<M>>,
+    pub(crate) ended: VecDeque<MetaReadResult<M>>,
 }
 
 impl<M> Reads<M> {
@@ -182,7 +182,7 @@ impl<M> Reads<M> {
         if gather.waiting == 0 {
             return self.finish_gather(ctx, id);
         }
-        gather.begun = Some(ctx.mono());
+        gather.started_at = Some(ctx.mono());
         self.hedging.on_begun(gather.waiting);
         self.gathers.set_timer(hedge_at, id, ctx);
         for read_id in disputed {
@@ -208,13 +208,13 @@ impl<M> Reads<M> {
         let watched_reads = if watched { &reads[..] } else { &[] };
         let missing = watched_reads.iter().map(|read| ctx.miss_reason(&read.key)).collect();
         let (waiting, deadline) = (reads.len(), ctx.mono().after(READ_TIMEOUT));
-        Gather { shape, level, noticed, reads, missing, waiting, unmet: false, begun: None, deadline }
+        Gather { shape, level, noticed, reads, missing, waiting, unmet: false, started_at: None, deadline }
     }
 
     /// Reads this node's own copy if one copy is enough, and the copy is complete and has the item. `None`: ask others.
-    pub(crate) fn read_at_once(&self, ctx: &Context<'_>, target: &Target, noticed: bool) -> Found {
-        let alone = ctx.shared.can_read_locally(ctx.topology, (&target.key).into(), target.level);
-        if alone { ctx.shared.store.fetch(ctx.cluster(), &target.key, noticed) } else { None }
+    pub(crate) fn read_at_once(&self, ctx: &Context<'_>, target: &Target, noticed: bool) -> ReadHit {
+        let is_local = ctx.shared.can_read_locally(ctx.topology, (&target.key).into(), target.level);
+        if is_local { ctx.shared.store.fetch(ctx.cluster(), &target.key, noticed) } else { None }
     }
 
     pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, read_ids: &[KeyReadId], from: Slot, reply: Reply) {
@@ -286,14 +286,14 @@ impl<M> Reads<M> {
     }
 
     /// The leader has made the homes agree, or could not.
-    pub(crate) fn on_confirmed(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, outcome: Option<Outcome>) {
+    pub(crate) fn on_confirmed(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, outcome: Option<MutationOutcome>) {
         let Some(gather) = self.gathers.get(read_id.gather) else { return };
         let before = match gather.reads.get(read_id.index as usize).map(|read| &read.state) {
             Some(Progress::Confirming(before)) => *before,
             _ => return,
         };
         let result = match outcome {
-            Some(Outcome::Item(fetched)) => {
+            Some(MutationOutcome::Item(fetched)) => {
                 // The homes have counted this read before the leader looked. A copy without the value had not been
                 // read.
                 let seen = match before {
@@ -309,7 +309,7 @@ impl<M> Reads<M> {
     }
 
     /// The result of a key that a write has read; `Err` when too few homes could answer.
-    pub(crate) fn set_result(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, result: Result<Found, ()>) {
+    pub(crate) fn set_result(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, result: Result<ReadHit, ()>) {
         let Some(gather) = self.gathers.get_mut(read_id.gather) else { return };
         let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return };
         if matches!(read.state, Progress::Done(_)) {
@@ -335,9 +335,9 @@ impl<M> Reads<M> {
 
     fn finish_gather(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(gather) = self.gathers.close(id, ctx) else { return };
-        let Gather { shape, mut reads, missing, unmet, begun, .. } = gather;
-        if let Some(begun) = begun {
-            self.hedging.on_ended(ctx.mono().since(begun));
+        let Gather { shape, mut reads, missing, unmet, started_at, .. } = gather;
+        if let Some(started_at) = started_at {
+            self.hedging.on_ended(ctx.mono().since(started_at));
         }
         match shape {
             ReplyShape::Values { ticket, with_cas, touching } => {

@@ -42,7 +42,7 @@ const DEADLINES_SWEPT_ABOVE: usize = 1024;
 
 /// One open request.
 #[derive(Clone, Debug)]
-pub(crate) struct Call {
+pub(crate) struct PeerCall {
     pub(crate) slot: Slot,
     pub(crate) peer: SocketAddr,
     pub(crate) purpose: Purpose,
@@ -50,10 +50,10 @@ pub(crate) struct Call {
 
 /// A call, when it was made, and whether anything of it has moved.
 #[derive(Debug)]
-struct Open {
-    call: Call,
+struct OpenCall {
+    call: PeerCall,
     sent_at: Mono,
-    moved: bool,
+    has_progressed: bool,
     is_large: bool,
 }
 
@@ -61,7 +61,7 @@ struct Open {
 #[derive(Debug)]
 pub(crate) struct Calls {
     thread: u64,
-    open: Slab<Open>,
+    open: Slab<OpenCall>,
     /// In order of time. The call of the first one is still open.
     deadlines: VecDeque<(Mono, RequestId)>,
     /// When the waiting calls were last checked.
@@ -78,7 +78,7 @@ impl Calls {
     }
 
     /// Opens a call and returns its id. Gives the call back if too many are open.
-    pub(crate) fn open(&mut self, now: Mono, call: Call) -> Result<RequestId, Call> {
+    pub(crate) fn open(&mut self, now: Mono, call: PeerCall) -> Result<RequestId, PeerCall> {
         if self.open.len() >= CALLS_MAX {
             return Err(call);
         }
@@ -87,7 +87,7 @@ impl Calls {
         } else if call.purpose.is_rerouted() {
             self.replies.on_relied_on(call.slot, now);
         }
-        let key = self.open.insert(Open { call, sent_at: now, moved: false, is_large: false });
+        let key = self.open.insert(OpenCall { call, sent_at: now, has_progressed: false, is_large: false });
         let id = RequestId(self.thread | u64::from(key.generation) << GENERATION_SHIFT | u64::from(key.index));
         let deadlines = self.deadlines.len();
         if deadlines == self.deadlines.capacity() && deadlines > DEADLINES_SWEPT_ABOVE + 2 * self.open.len() {
@@ -98,8 +98,8 @@ impl Calls {
     }
 
     /// Takes out the call that this reply answers, if the reply comes from the peer that was asked.
-    pub(crate) fn answered(&mut self, now: Mono, from: SocketAddr, id: RequestId) -> Option<Call> {
-        self.named(id).filter(|open| open.call.peer == from)?;
+    pub(crate) fn answered(&mut self, now: Mono, from: SocketAddr, id: RequestId) -> Option<PeerCall> {
+        self.find_mut(id).filter(|open| open.call.peer == from)?;
         let open = self.open.remove(slab_key(id))?;
         if open.call.purpose.is_prompt() {
             self.replies.on_answered(open.call.slot, open.sent_at, now, !open.is_large);
@@ -109,7 +109,7 @@ impl Calls {
     }
 
     /// The call with this id, if it is still open. A later call in the same place has another id.
-    fn named(&mut self, id: RequestId) -> Option<&mut Open> {
+    fn find_mut(&mut self, id: RequestId) -> Option<&mut OpenCall> {
         if id.0 >> THREAD_SHIFT == self.thread >> THREAD_SHIFT { self.open.get_mut(slab_key(id)) } else { None }
     }
 
@@ -126,29 +126,30 @@ impl Calls {
     }
 
     /// A part of the request has gone to that peer, or a part of the answer has come. Returns the purpose of the call.
-    pub(crate) fn moved(&mut self, now: Mono, from: SocketAddr, id: RequestId) -> Option<(Slot, Purpose)> {
-        let open = self.named(id).filter(|open| open.call.peer == from)?;
-        (open.moved, open.is_large) = (true, true);
+    pub(crate) fn on_progress(&mut self, now: Mono, from: SocketAddr, id: RequestId) -> Option<(Slot, Purpose)> {
+        let open = self.find_mut(id).filter(|open| open.call.peer == from)?;
+        (open.has_progressed, open.is_large) = (true, true);
         let (slot, purpose) = (open.call.slot, open.call.purpose.clone());
         self.replies.on_progress(slot, now);
         Some((slot, purpose))
     }
 
     /// Takes out the calls that a lost link leaves without an answer.
-    pub(crate) fn take_lost(&mut self, peer: SocketAddr) -> Vec<Call> {
+    pub(crate) fn take_lost(&mut self, peer: SocketAddr) -> Vec<PeerCall> {
         let lost = self.open.remove_where(|open| open.call.peer == peer);
-        self.give_up(lost)
+        self.abandon(lost)
     }
 
     /// Takes out the calls to a silent peer for which others can be asked. A large message that has moved keeps its own
     /// patience.
-    pub(crate) fn take_reroutable(&mut self, peer: SocketAddr) -> Vec<Call> {
-        let is_reroutable = |open: &Open| open.call.peer == peer && !open.is_large && open.call.purpose.is_rerouted();
+    pub(crate) fn take_reroutable(&mut self, peer: SocketAddr) -> Vec<PeerCall> {
+        let is_reroutable =
+            |open: &OpenCall| open.call.peer == peer && !open.is_large && open.call.purpose.is_rerouted();
         let take_reroutable = self.open.remove_where(is_reroutable);
-        self.give_up(take_reroutable)
+        self.abandon(take_reroutable)
     }
 
-    fn give_up(&mut self, calls: Vec<Open>) -> Vec<Call> {
+    fn abandon(&mut self, calls: Vec<OpenCall>) -> Vec<PeerCall> {
         self.drop_answered();
         for open in calls.iter().filter(|open| open.call.purpose.is_prompt()) {
             self.replies.on_abandoned(open.call.slot);
@@ -171,17 +172,17 @@ impl Calls {
     }
 
     /// Takes out the calls that have waited too long.
-    pub(crate) fn expired(&mut self, now: Mono) -> Vec<Call> {
+    pub(crate) fn expired(&mut self, now: Mono) -> Vec<PeerCall> {
         let mut calls = Vec::new();
         while let Some((_, id)) = self.deadlines.pop_front_if(|(deadline, _)| *deadline <= now) {
-            if let Some(open) = self.named(id).filter(|open| open.moved) {
-                open.moved = false;
+            if let Some(open) = self.find_mut(id).filter(|open| open.has_progressed) {
+                open.has_progressed = false;
                 self.deadlines.push_back((now.after(CALL_TIMEOUT), id));
                 continue;
             }
             calls.extend(self.open.remove(slab_key(id)));
         }
-        self.give_up(calls)
+        self.abandon(calls)
     }
 
     /// When to check the calls again; no call expires before.
@@ -209,7 +210,7 @@ impl Context<'_> {
     pub(crate) fn open_call(&mut self, slot: Slot, purpose: Purpose) -> Result<(SocketAddr, RequestId), Purpose> {
         let Some(peer) = self.topology.peer(slot).map(|peer| peer.address) else { return Err(purpose) };
         let hops = hops_of(self.counters, &purpose);
-        let id = self.calls.open(self.mono(), Call { slot, peer, purpose }).map_err(|call| call.purpose)?;
+        let id = self.calls.open(self.mono(), PeerCall { slot, peer, purpose }).map_err(|call| call.purpose)?;
         hops.increment();
         Ok((peer, id))
     }
@@ -234,14 +235,16 @@ mod tests {
         let (slot, peer) = (Slot::new(1).unwrap(), SocketAddr::from(([127, 0, 0, 1], 1)));
         let other = SocketAddr::from(([127, 0, 0, 1], 2));
         let mut calls = calls_of(0);
-        let call = |op| Call { slot, peer, purpose: Purpose::Replicate(op) };
+        let call = |op| PeerCall { slot, peer, purpose: Purpose::Replicate(op) };
         let (still, moving) = (calls.open(Mono(0), call(1)).unwrap(), calls.open(Mono(0), call(2)).unwrap());
-        assert!(calls.moved(Mono(0), peer, moving).is_some() && calls.moved(Mono(0), other, still).is_none());
+        assert!(
+            calls.on_progress(Mono(0), peer, moving).is_some() && calls.on_progress(Mono(0), other, still).is_none()
+        );
         let mut now = Mono(0);
         for expected in [1, 0] {
             now = now.after(CALL_TIMEOUT);
             assert_eq!(calls.expired(now).len(), expected, "a call that has moved is not lost");
-            assert!(calls.moved(Mono(0), peer, moving).is_some());
+            assert!(calls.on_progress(Mono(0), peer, moving).is_some());
         }
         now = now.after(CALL_TIMEOUT);
         assert_eq!(calls.expired(now).len(), 0);
@@ -253,7 +256,7 @@ mod tests {
     fn an_answer_finds_its_own_call_and_no_later_one() {
         let (slot, peer) = (Slot::new(1).unwrap(), SocketAddr::from(([127, 0, 0, 1], 1)));
         let mut calls = calls_of(7);
-        let call = |op| Call { slot, peer, purpose: Purpose::Replicate(op) };
+        let call = |op| PeerCall { slot, peer, purpose: Purpose::Replicate(op) };
         let first = calls.open(Mono(0), call(1)).unwrap();
         assert_eq!(first.0 >> THREAD_SHIFT, 7);
         assert!(calls.answered(Mono(0), SocketAddr::from(([127, 0, 0, 1], 2)), first).is_none(), "another peer's");
@@ -261,7 +264,7 @@ mod tests {
         assert!(calls.answered(Mono(0), peer, first).is_some());
         let second = calls.open(Mono(0), call(2)).unwrap();
         assert_ne!(first, second);
-        assert!(calls.answered(Mono(0), peer, first).is_none() && calls.moved(Mono(0), peer, first).is_none());
+        assert!(calls.answered(Mono(0), peer, first).is_none() && calls.on_progress(Mono(0), peer, first).is_none());
         assert_eq!(calls.take_lost(peer).len(), 1);
         assert!(calls.answered(Mono(0), peer, second).is_none() && calls.next_deadline().is_none());
     }
@@ -270,7 +273,7 @@ mod tests {
     fn deadlines_of_answered_calls_do_not_pile_up_behind_an_open_one() {
         let (slot, peer) = (Slot::new(1).unwrap(), SocketAddr::from(([127, 0, 0, 1], 1)));
         let mut calls = calls_of(0);
-        let call = || Call { slot, peer, purpose: Purpose::Replicate(1) };
+        let call = || PeerCall { slot, peer, purpose: Purpose::Replicate(1) };
         calls.open(Mono(0), call()).unwrap();
         for at in 1..20_000 {
             let id = calls.open(Mono(at), call()).unwrap();
@@ -285,7 +288,7 @@ mod tests {
         let peers = PeerHealth::default();
         let mut calls = Calls::new(0, peers.replies_of(0));
         let of = |number: u16| (Slot::new(number).unwrap(), SocketAddr::from(([127, 0, 0, 1], number)));
-        let call = |number, purpose| Call { slot: of(number).0, peer: of(number).1, purpose };
+        let call = |number, purpose| PeerCall { slot: of(number).0, peer: of(number).1, purpose };
         for number in [1, 2] {
             calls.open(Mono(1_000), call(number, Purpose::Replicate(7))).unwrap();
             calls.open(Mono(2_000), call(number, Purpose::FlushProbe(8))).unwrap();
@@ -294,7 +297,7 @@ mod tests {
                 .unwrap();
         }
         let large = calls.open(Mono(4_000), call(1, Purpose::Replicate(10))).unwrap();
-        assert!(calls.moved(Mono(5_000), of(1).1, large).is_some());
+        assert!(calls.on_progress(Mono(5_000), of(1).1, large).is_some());
         let wake_at = calls.next_deadline().unwrap();
         assert_eq!(wake_at, Mono(1_000).after(CHECK_AFTER));
         assert_eq!(calls.overdue(Mono(2_000)).len(), 0);

@@ -6,7 +6,7 @@ use memring_protocol::key::Key;
 
 use super::calls::Calls;
 use super::loads::{DiskLoads, Waiter};
-use super::tally::Tally;
+use super::tally::CommandCounters;
 use super::timers::Timers;
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
@@ -21,7 +21,7 @@ pub(crate) struct Context<'a> {
     pub(crate) worker: u16,
     /// This thread's own.
     pub(crate) counters: &'a Counters,
-    pub(crate) tally: Tally<'a>,
+    pub(crate) tally: CommandCounters<'a>,
     pub(crate) timers: &'a mut Timers,
     pub(crate) calls: &'a mut Calls,
     pub(crate) loads: &'a mut DiskLoads,

@@ -95,26 +95,26 @@ impl<T> Slab<T> {
 
     #[inline]
     pub(crate) fn get_mut(&mut self, key: SlabKey) -> Option<&mut T> {
-        self.named(key)?.as_mut()
+        self.find_mut(key)?.as_mut()
     }
 
     #[inline]
     pub(crate) fn remove(&mut self, key: SlabKey) -> Option<T> {
-        let value = self.named(key)?.take();
+        let value = self.find_mut(key)?.take();
         self.vacate(key);
         value
     }
 
     /// Drops a thing in place, because moving a large one costs time. False if it is gone.
     pub(crate) fn discard(&mut self, key: SlabKey) -> bool {
-        let Some(value) = self.named(key) else { return false };
+        let Some(value) = self.find_mut(key) else { return false };
         *value = None;
         self.vacate(key);
         true
     }
 
     /// The thing, if it is still there.
-    fn named(&mut self, key: SlabKey) -> Option<&mut Option<T>> {
+    fn find_mut(&mut self, key: SlabKey) -> Option<&mut Option<T>> {
         let chunk = self.chunks.get_mut(key.index as usize / CHUNK_SLOTS)?;
         let slot = chunk.slots.get_mut(key.index as usize % CHUNK_SLOTS)?;
         (slot.generation == key.generation && slot.value.is_some()).then_some(&mut slot.value)

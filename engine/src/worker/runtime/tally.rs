@@ -3,7 +3,7 @@
 //! Must not know the answers. The node that takes a command counts it. Only the node that orders a write knows the size
 //! class of the old item, so it counts those hits.
 
-use memring_protocol::message::{ArithmeticMutation, Mutation, Outcome, Step};
+use memring_protocol::message::{ArithmeticMutation, ArithmeticStep, Mutation, MutationOutcome};
 
 use crate::cluster::mutation::counts_as_cas;
 use crate::state::{Counters, NamespaceReads, Shared};
@@ -11,13 +11,13 @@ use crate::store::item_size;
 
 /// The counters of one thread.
 #[derive(Clone, Copy)]
-pub(crate) struct Tally<'a> {
+pub(crate) struct CommandCounters<'a> {
     pub(crate) shared: &'a Shared,
     pub(crate) counters: &'a Counters,
     pub(crate) namespace_reads: &'a NamespaceReads,
 }
 
-impl Tally<'_> {
+impl CommandCounters<'_> {
     /// A storage command whose value was read. It counts whatever the outcome.
     #[inline]
     pub(crate) fn count_store(self, key_len: usize, value_len: usize) {
@@ -46,29 +46,33 @@ impl Tally<'_> {
         if touching { class.touch_hits.increment() } else { class.get_hits.increment() }
     }
 
-    pub(crate) fn count_write(self, mutation: &Mutation, outcome: &Outcome) {
+    pub(crate) fn count_write(self, mutation: &Mutation, outcome: &MutationOutcome) {
         let counters = self.counters;
         let found = match outcome {
-            Outcome::NonNumeric | Outcome::TooLarge => return,
-            Outcome::OutOfMemory => {
+            MutationOutcome::NonNumeric | MutationOutcome::TooLarge => return,
+            MutationOutcome::OutOfMemory => {
                 counters.store_no_memory.increment();
                 return;
             }
             // A number that was created was neither found nor missed.
-            Outcome::Stored { .. } if matches!(mutation, Mutation::Arithmetic(_)) => return,
-            outcome => *outcome != Outcome::NotFound,
+            MutationOutcome::Stored { .. } if matches!(mutation, Mutation::Arithmetic(_)) => return,
+            outcome => *outcome != MutationOutcome::NotFound,
         };
         let counter = match mutation {
-            Mutation::Arithmetic(ArithmeticMutation { step: Step::Up(_), .. }) if found => &counters.incr_hits,
-            Mutation::Arithmetic(ArithmeticMutation { step: Step::Up(_), .. }) => &counters.incr_misses,
-            Mutation::Arithmetic(ArithmeticMutation { step: Step::Down(_), .. }) if found => &counters.decr_hits,
-            Mutation::Arithmetic(ArithmeticMutation { step: Step::Down(_), .. }) => &counters.decr_misses,
+            Mutation::Arithmetic(ArithmeticMutation { step: ArithmeticStep::Up(_), .. }) if found => {
+                &counters.incr_hits
+            }
+            Mutation::Arithmetic(ArithmeticMutation { step: ArithmeticStep::Up(_), .. }) => &counters.incr_misses,
+            Mutation::Arithmetic(ArithmeticMutation { step: ArithmeticStep::Down(_), .. }) if found => {
+                &counters.decr_hits
+            }
+            Mutation::Arithmetic(ArithmeticMutation { step: ArithmeticStep::Down(_), .. }) => &counters.decr_misses,
             Mutation::Touch(_) if found => &counters.touch_hits,
             Mutation::Touch(_) => &counters.touch_misses,
             Mutation::Remove(_) if found => &counters.delete_hits,
             Mutation::Remove(_) => &counters.delete_misses,
             Mutation::Store(_) if !counts_as_cas(mutation) => return,
-            Mutation::Store(_) if *outcome == Outcome::Exists => &counters.cas_badval,
+            Mutation::Store(_) if *outcome == MutationOutcome::Exists => &counters.cas_badval,
             Mutation::Store(_) if found => &counters.cas_hits,
             Mutation::Store(_) => &counters.cas_misses,
             Mutation::MetaGet(_) | Mutation::GetAndTouch(_) | Mutation::Confirm => return,
@@ -77,15 +81,25 @@ impl Tally<'_> {
     }
 
     /// Counts an ordered mutation in the size class of the old item.
-    pub(crate) fn count_ordered(self, key_len: usize, mutation: &Mutation, held_len: Option<usize>, outcome: &Outcome) {
+    pub(crate) fn count_ordered(
+        self,
+        key_len: usize,
+        mutation: &Mutation,
+        held_len: Option<usize>,
+        outcome: &MutationOutcome,
+    ) {
         let class = |value_len| self.counters.class_of(item_size(key_len, value_len));
         match (mutation, outcome, held_len) {
-            (Mutation::Arithmetic(ArithmeticMutation { step: Step::Up(_), .. }), Outcome::Number(_), Some(held)) => {
+            (
+                Mutation::Arithmetic(ArithmeticMutation { step: ArithmeticStep::Up(_), .. }),
+                MutationOutcome::Number(_),
+                Some(held),
+            ) => {
                 class(held).incr_hits.increment();
             }
-            (Mutation::Arithmetic(_), Outcome::Number(_), Some(held)) => class(held).decr_hits.increment(),
-            (Mutation::Touch(_), Outcome::Touched, Some(held)) => class(held).touch_hits.increment(),
-            (Mutation::Remove(remove), Outcome::Deleted, Some(held))
+            (Mutation::Arithmetic(_), MutationOutcome::Number(_), Some(held)) => class(held).decr_hits.increment(),
+            (Mutation::Touch(_), MutationOutcome::Touched, Some(held)) => class(held).touch_hits.increment(),
+            (Mutation::Remove(remove), MutationOutcome::Deleted, Some(held))
                 if remove.invalidate.is_none_or(|it| !it.stale) =>
             {
                 class(held).delete_hits.increment();
@@ -95,15 +109,15 @@ impl Tally<'_> {
     }
 
     /// Counts a cas in the size class of the new value, at the node that took it. So no class has more cas than sets.
-    pub(crate) fn count_cas(self, key_len: usize, mutation: &Mutation, outcome: &Outcome) {
+    pub(crate) fn count_cas(self, key_len: usize, mutation: &Mutation, outcome: &MutationOutcome) {
         let Mutation::Store(store) = mutation else { return };
         if !counts_as_cas(mutation) {
             return;
         }
         let class = self.counters.class_of(item_size(key_len, store.new.value.len()));
         match outcome {
-            Outcome::Stored { .. } => class.cas_hits.increment(),
-            Outcome::Exists => class.cas_badval.increment(),
+            MutationOutcome::Stored { .. } => class.cas_hits.increment(),
+            MutationOutcome::Exists => class.cas_badval.increment(),
             _ => {}
         }
     }

@@ -98,13 +98,13 @@ impl Context<'_> {
         &mut self,
         ticket: Ticket,
         key: &Key,
-        (status, word): (StoreStatus, StoreCommand),
+        (status, verb): (StoreStatus, StoreCommand),
         (size, ttl_s): (usize, u32),
     ) {
         if self.shared.watched().has(WatchKinds::MUTATIONS) {
             let (connection, class) = (ticket.connection, class(key, size));
             let key = key.to_bytes();
-            self.effects.push(Effect::Event(Event::Stored { connection, key, status, word, ttl_s, class, size }));
+            self.effects.push(Effect::Event(Event::Stored { connection, key, status, verb, ttl_s, class, size }));
         }
     }
 }

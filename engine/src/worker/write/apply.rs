@@ -9,13 +9,13 @@
 
 use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
 use memring_protocol::key::Key;
-use memring_protocol::message::{Mutation, Outcome, WriteRequest};
+use memring_protocol::message::{Mutation, MutationOutcome, WriteRequest};
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 
 use super::order::Order;
-use crate::cluster::look::{LeaderCopy, QuorumLookup};
-use crate::cluster::mutation::{Change, NewItem, is_blind, is_unordered_at_one, mutate, with_token};
+use crate::cluster::lookup::{LeaderCopy, QuorumLookup};
+use crate::cluster::mutation::{KeyChange, NewItem, is_blind, is_unordered_at_one, mutate, with_token};
 use crate::state::roles::Term;
 use crate::store::{self, CurrentEntry, UpdateOutcome};
 use crate::worker::runtime::context::Context;
@@ -29,13 +29,13 @@ pub(crate) enum ApplyResult {
     /// The value is needed, and on disk.
     OnDisk,
     /// The key has this new entry, which the other replicas must hold.
-    Changed(Outcome, Entry),
+    Changed(MutationOutcome, Entry),
     /// Nothing has changed. The other replicas must confirm the term, and hold the entry, which was the newest at this stamp.
-    Unchanged(Outcome, Option<(Entry, Stamp)>),
+    Unchanged(MutationOutcome, Option<(Entry, Stamp)>),
     /// A read has found no provable version, although one may exist on a replica that has not answered.
-    Undecided(Outcome),
+    Undecided(MutationOutcome),
     /// No replica has the key. All have just confirmed the term, so the outcome is final.
-    Absent(Outcome),
+    Absent(MutationOutcome),
 }
 
 /// A look at the other replicas, and the state of the leader when it began.
@@ -86,9 +86,9 @@ enum Certainty {
 pub(crate) fn apply_ordered(ctx: &Context<'_>, order: &Order, term: Term) -> ApplyResult {
     let (shared, request, now) = (ctx.shared, &order.request, ctx.cluster());
     let (me, partition, blind) = (own_slot(ctx), request.key.partition(), is_blind(&request.mutation));
-    let decide = |held: &CurrentEntry<'_>| -> (store::Change<'_>, ApplyResult) {
+    let decide = |held: &CurrentEntry<'_>| -> (store::EntryChange<'_>, ApplyResult) {
         if held.promised() != term.ballot {
-            return (store::Change::Keep, ApplyResult::Deposed);
+            return (store::EntryChange::Keep, ApplyResult::Deposed);
         }
         let (certainty, found) = if blind || knows_newest(ctx, request, held, term) {
             (Certainty::Newest, None)
@@ -97,12 +97,12 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, order: &Order, term: Term) -> App
             let found = lookup.look.newest().filter(|entry| held.version() < Some(entry.version));
             (weigh(ctx, request, lookup, held), found)
         } else {
-            return (store::Change::Keep, ApplyResult::NeedsLookup);
+            return (store::EntryChange::Keep, ApplyResult::NeedsLookup);
         };
         let is_proven = certainty == Certainty::Newest;
         // A plain delete does not look at the value.
         if is_proven && !blind && held.is_on_disk_only() && !is_unordered_at_one(&request.mutation) {
-            return (store::Change::Keep, ApplyResult::OnDisk);
+            return (store::EntryChange::Keep, ApplyResult::OnDisk);
         }
         let base = if is_proven && !blind { newest(held.entry(), found.cloned()) } else { None };
         let item = base.as_ref().and_then(|entry| entry.live_item(now));
@@ -115,14 +115,14 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, order: &Order, term: Term) -> App
             Certainty::Incomplete => request.mutation != Mutation::Confirm,
         };
         let (change, is_dropped) =
-            if must_stay_absent && change == Change::Keep { (Change::Delete, true) } else { (change, false) };
+            if must_stay_absent && change == KeyChange::Keep { (KeyChange::Delete, true) } else { (change, false) };
         let floor = held.version().max(found.map(|entry| entry.version)).unwrap_or_default().stamp;
-        if matches!(change, Change::Put(_) | Change::Delete) {
+        if matches!(change, KeyChange::Put(_) | KeyChange::Delete) {
             shared.roles.begin_change(partition);
         }
-        let noticed = change == Change::MarkRead;
+        let noticed = change == KeyChange::MarkRead;
         let version = |stamp| Version { ballot: term.ballot, stamp };
-        match make(&request.mutation, outcome, change, || version(shared.clock.stamp(now, me, floor))) {
+        match build_update(&request.mutation, outcome, change, || version(shared.clock.stamp(now, me, floor))) {
             // A touch counts as a change too: a client may see its effect, whatever a later attempt meets.
             KeyUpdate::New(outcome, change, entry) => {
                 if is_dropped {
@@ -131,10 +131,10 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, order: &Order, term: Term) -> App
                 (change, ApplyResult::Changed(outcome, entry))
             }
             KeyUpdate::Same(outcome) if certainty == Certainty::NoCopy => {
-                (store::Change::Keep, ApplyResult::Absent(outcome))
+                (store::EntryChange::Keep, ApplyResult::Absent(outcome))
             }
             KeyUpdate::Same(outcome) if certainty == Certainty::Incomplete => {
-                (store::Change::Keep, ApplyResult::Undecided(outcome))
+                (store::EntryChange::Keep, ApplyResult::Undecided(outcome))
             }
             KeyUpdate::Same(outcome) => {
                 let entry = base.map(|entry| Entry { version: version(entry.version.stamp), ..entry });
@@ -147,8 +147,8 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, order: &Order, term: Term) -> App
     };
     let (outcome, applied) = match shared.store.update(now, &request.key, decide) {
         (UpdateOutcome::Kept | UpdateOutcome::Put, applied) => return applied,
-        (UpdateOutcome::TooLarge, applied) => (Outcome::TooLarge, applied),
-        (UpdateOutcome::OutOfMemory, applied) => (Outcome::OutOfMemory, applied),
+        (UpdateOutcome::TooLarge, applied) => (MutationOutcome::TooLarge, applied),
+        (UpdateOutcome::OutOfMemory, applied) => (MutationOutcome::OutOfMemory, applied),
     };
     if matches!(applied, ApplyResult::Changed(..)) {
         shared.roles.end_change(partition);
@@ -157,22 +157,22 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, order: &Order, term: Term) -> App
 }
 
 /// What the store does with the entry of a write that has changed nothing.
-fn unchanged<'a>(held: &CurrentEntry<'_>, entry: Option<&Entry>, noticed: bool) -> store::Change<'a> {
+fn unchanged<'a>(held: &CurrentEntry<'_>, entry: Option<&Entry>, noticed: bool) -> store::EntryChange<'a> {
     match entry {
         // The same entry, in this term: replicas with an older entry must take it.
         Some(entry) if held.version() < Some(entry.version) => {
-            store::Change::Amend { entry: entry.clone(), bump: noticed }
+            store::EntryChange::Amend { entry: entry.clone(), bump: noticed }
         }
-        _ if noticed => store::Change::Bump,
-        _ => store::Change::Keep,
+        _ if noticed => store::EntryChange::Bump,
+        _ => store::EntryChange::Keep,
     }
 }
 
 /// Whether the leader knows the newest version of a key without asking. Every write of its term has passed through its store.
 fn knows_newest(ctx: &Context<'_>, request: &WriteRequest, held: &CurrentEntry<'_>, term: Term) -> bool {
     match held.version() {
-        Some(version) => term.whole || version.ballot == term.ballot,
-        None => term.whole && (held.eviction_mark() == EvictionMark::NONE || !has_other_replicas(ctx, request)),
+        Some(version) => term.digests_match || version.ballot == term.ballot,
+        None => term.digests_match && (held.eviction_mark() == EvictionMark::NONE || !has_other_replicas(ctx, request)),
     }
 }
 
@@ -208,7 +208,7 @@ pub(super) fn confirm_again_later(ctx: &Context<'_>, order: &Order, ballot: Ball
 
 /// Applies a set or delete at level one. This home makes the stamp, and versions alone decide between writes. Returns
 /// the entry that the others must hold, if anything changed.
-pub(crate) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (Outcome, Option<Entry>) {
+pub(crate) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (MutationOutcome, Option<Entry>) {
     let (shared, now, me) = (ctx.shared, ctx.cluster(), own_slot(ctx));
     let decide = |held: &CurrentEntry<'_>| {
         let entry = if is_blind(&request.mutation) { None } else { held.entry() };
@@ -218,15 +218,15 @@ pub(crate) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (Out
         let version = held.version().unwrap_or_default();
         let ballot = held.promised().max(version.ballot);
         let next = || Version { ballot, stamp: shared.clock.stamp(now, me, version.stamp) };
-        match make(&request.mutation, outcome, change, next) {
+        match build_update(&request.mutation, outcome, change, next) {
             KeyUpdate::New(outcome, change, entry) => (change, (outcome, Some(entry))),
-            KeyUpdate::Same(outcome) => (store::Change::Keep, (outcome, None)),
+            KeyUpdate::Same(outcome) => (store::EntryChange::Keep, (outcome, None)),
         }
     };
     match shared.store.update(now, &request.key, decide) {
         (UpdateOutcome::Kept | UpdateOutcome::Put, applied) => applied,
-        (UpdateOutcome::TooLarge, _) => (Outcome::TooLarge, None),
-        (UpdateOutcome::OutOfMemory, _) => (Outcome::OutOfMemory, None),
+        (UpdateOutcome::TooLarge, _) => (MutationOutcome::TooLarge, None),
+        (UpdateOutcome::OutOfMemory, _) => (MutationOutcome::OutOfMemory, None),
     }
 }
 
@@ -238,12 +238,12 @@ pub(crate) fn apply_stamped(ctx: &Context<'_>, key: &Key, mutation: &Mutation, s
         let before = held.version().unwrap_or_default();
         let version = Version { ballot: held.promised().max(before.ballot), stamp };
         if version <= before {
-            return (store::Change::Keep, ());
+            return (store::EntryChange::Keep, ());
         }
         let (outcome, change) = mutate(mutation, None, held.seen(), ctx.shared.settings().item_bytes_max);
-        match make(mutation, outcome, change, || version) {
+        match build_update(mutation, outcome, change, || version) {
             KeyUpdate::New(_, change, _) => (change, ()),
-            KeyUpdate::Same(_) => (store::Change::Keep, ()),
+            KeyUpdate::Same(_) => (store::EntryChange::Keep, ()),
         }
     };
     let (updated, ()) = ctx.shared.store.update(ctx.cluster(), key, decide);
@@ -265,30 +265,30 @@ fn own_slot(ctx: &Context<'_>) -> Slot {
 /// The effect of a change on a key.
 enum KeyUpdate<'a> {
     /// A new version.
-    New(Outcome, store::Change<'a>, Entry),
+    New(MutationOutcome, store::EntryChange<'a>, Entry),
     /// No new version.
-    Same(Outcome),
+    Same(MutationOutcome),
 }
 
-fn make(
+fn build_update(
     mutation: &Mutation,
-    outcome: Outcome,
-    change: Change,
+    outcome: MutationOutcome,
+    change: KeyChange,
     next_version: impl FnOnce() -> Version,
 ) -> KeyUpdate<'_> {
     match change {
-        Change::Keep | Change::MarkRead => KeyUpdate::Same(outcome),
-        Change::Delete => {
+        KeyChange::Keep | KeyChange::MarkRead => KeyUpdate::Same(outcome),
+        KeyChange::Delete => {
             let entry = Entry { version: next_version(), body: Body::Tombstone };
-            KeyUpdate::New(outcome, store::Change::Put(entry.clone()), entry)
+            KeyUpdate::New(outcome, store::EntryChange::Put(entry.clone()), entry)
         }
-        Change::Put(put) => {
+        KeyChange::Put(put) => {
             let version = next_version();
             let (amends, noticed) = (put.is_update, put.counts_as_read);
             let (outcome, item) = stamped(outcome, put, version.stamp);
             let entry = Entry { version, body: Body::Item(item) };
             let change = if amends || noticed {
-                store::Change::Amend { entry: entry.clone(), bump: noticed }
+                store::EntryChange::Amend { entry: entry.clone(), bump: noticed }
             } else {
                 borrowing_change(mutation, &entry)
             };
@@ -299,18 +299,18 @@ fn make(
 
 /// The change that stores the entry. It borrows the value from the mutation if possible: the most frequent write then
 /// shares no memory.
-fn borrowing_change<'a>(mutation: &'a Mutation, entry: &Entry) -> store::Change<'a> {
+fn borrowing_change<'a>(mutation: &'a Mutation, entry: &Entry) -> store::EntryChange<'a> {
     match (mutation, &entry.body) {
         (Mutation::Store(store), Body::Item(item)) if item.value.as_ptr_range() == store.new.value.as_ptr_range() => {
             let Item { flags, cas, expiry, marks, .. } = *item;
-            let item = ItemRef { value: ValueRef::Whole(&store.new.value), flags, cas, expiry, marks };
-            store::Change::Write(EntryRef { version: entry.version, body: BodyRef::Item(item) })
+            let item = ItemRef { value: ValueRef::Shared(&store.new.value), flags, cas, expiry, marks };
+            store::EntryChange::Write(EntryRef { version: entry.version, body: BodyRef::Item(item) })
         }
-        _ => store::Change::Put(entry.clone()),
+        _ => store::EntryChange::Put(entry.clone()),
     }
 }
 
-fn stamped(outcome: Outcome, put: NewItem, stamp: Stamp) -> (Outcome, Item) {
+fn stamped(outcome: MutationOutcome, put: NewItem, stamp: Stamp) -> (MutationOutcome, Item) {
     if put.stamped { (with_token(outcome, stamp.0), Item { cas: stamp.0, ..put.item }) } else { (outcome, put.item) }
 }
 

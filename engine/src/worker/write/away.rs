@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use memring_protocol::message::{Acknowledgement, Mutation, Outcome, Refusal, Replicate, Reply, Request};
+use memring_protocol::message::{Acknowledgement, Mutation, MutationOutcome, Refusal, Replicate, Reply, Request};
 use memring_protocol::version::{Slot, Version};
 
 use super::order::{Order, Orders, WritePhase};
@@ -60,14 +60,14 @@ impl Orders {
         let Some(made) = spread.version() else { return };
         let held = ctx.shared.store.peek(ctx.cluster(), &request.key);
         let entry = held.filter(|entry| entry.version >= made && entry.version.ballot == made.ballot);
-        let whole = Replicate {
+        let replicate = Replicate {
             epoch: ctx.topology.epoch(),
             fence: Some(made.ballot),
             key: request.key.clone(),
             entry,
             resend: None,
         };
-        if whole.entry.is_none() || !ctx.call(to, Purpose::Replicate(id), Request::Replicate(whole)) {
+        if replicate.entry.is_none() || !ctx.call(to, Purpose::Replicate(id), Request::Replicate(replicate)) {
             self.on_replicate_lost(ctx, id, to);
         }
     }
@@ -87,6 +87,6 @@ fn touch(ctx: &Context<'_>, order: &Order, term: Term) -> Option<(Version, Versi
         shared.roles.end_change(request.key.partition());
         return None;
     }
-    ctx.tally.count_ordered(request.key.len(), &request.mutation, Some(value_len), &Outcome::Touched);
+    ctx.tally.count_ordered(request.key.len(), &request.mutation, Some(value_len), &MutationOutcome::Touched);
     Some((from, to))
 }

@@ -48,7 +48,7 @@ impl Orders {
         let now = ctx.mono();
         self.flush_sync.queried.retain(|(_, at)| now.since(*at) < QUERY_RETRY_AFTER);
         for replica in ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(partition)) {
-            let is_known = Some(*replica) == ctx.topology.me() || ctx.shared.flush_sync.is(now, *replica);
+            let is_known = Some(*replica) == ctx.topology.me() || ctx.shared.flush_sync.is_fresh(now, *replica);
             if is_known || self.flush_sync.has_queried(*replica) || !ctx.shared.can_answer(ctx.topology, *replica) {
                 continue;
             }
@@ -63,7 +63,8 @@ impl Orders {
     fn can_sync_flushes(&self, ctx: &Context<'_>, partition: Partition) -> bool {
         let replicas = ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
         let counts = |replica: &&Slot| {
-            let is_synced = Some(**replica) == ctx.topology.me() || ctx.shared.flush_sync.is(ctx.mono(), **replica);
+            let is_synced =
+                Some(**replica) == ctx.topology.me() || ctx.shared.flush_sync.is_fresh(ctx.mono(), **replica);
             is_synced || self.flush_sync.has_queried(**replica)
         };
         replicas.iter().filter(counts).count() >= majority(replicas.len())

@@ -23,12 +23,12 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use memring_protocol::level::Level;
-use memring_protocol::message::{COPIES_ALL, Mutation, Outcome, Refusal, Request, WriteReply, WriteRequest};
+use memring_protocol::message::{COPIES_ALL, Mutation, MutationOutcome, Refusal, Request, WriteReply, WriteRequest};
 use memring_protocol::version::{Ballot, Slot};
 
 pub(crate) use self::operation::{Target, Write, WriteResult};
 use self::operation::{after_doubt, extra_timeout, is_unordered};
-use self::order::{Orders, Origin, WRITE_TIMEOUT};
+use self::order::{Orders, WRITE_TIMEOUT, WriteOrigin};
 use self::own_copy::OwnCopyFetch;
 use self::takeover::round_at;
 use super::runtime::context::Context;
@@ -121,7 +121,7 @@ impl<P> Writes<P> {
             replica_count: replicas as u8,
             sent_to: None,
             tried: Slots::new(),
-            named: None,
+            redirect: None,
             not_found_at: 0,
             is_background,
             redirects: 0,
@@ -149,10 +149,10 @@ impl<P> Writes<P> {
             self.end(write, WriteResult::Unmet(0, needed));
             return;
         }
-        let named = write.named.filter(|slot| ctx.shared.is_usable(ctx.topology, *slot));
-        let target = named.map(|slot| (slot, false)).or_else(|| self.leader_for(ctx, write));
+        let redirect = write.redirect.filter(|slot| ctx.shared.is_usable(ctx.topology, *slot));
+        let target = redirect.map(|slot| (slot, false)).or_else(|| self.leader_for(ctx, write));
         let Some(write) = self.writes.get_mut(id) else { return };
-        write.named = None;
+        write.redirect = None;
         let Some((slot, takeover)) = target else {
             write.tried.clear();
             write.sent_to = None;
@@ -180,7 +180,7 @@ impl<P> Writes<P> {
         };
         self.writes.set_timer(ctx.mono().after(ATTEMPT_TIMEOUT.min(timeout)), id, ctx);
         if Some(slot) == ctx.topology.me() {
-            self.orders.start(ctx, Origin::Local(attempt), request);
+            self.orders.start(ctx, WriteOrigin::Local(attempt), request);
         } else if !ctx.call(slot, Purpose::Write(attempt), Request::Write(request)) {
             self.on_lost(ctx, attempt, slot, false);
         }
@@ -195,7 +195,7 @@ impl<P> Writes<P> {
         if !awaited {
             return;
         }
-        if matches!(reply, WriteReply::Done(Outcome::NotFound)) && self.deletes_elsewhere(ctx, id, from) {
+        if matches!(reply, WriteReply::Done(MutationOutcome::NotFound)) && self.deletes_elsewhere(ctx, id, from) {
             return self.attempt(ctx, id);
         }
         let Some(write) = self.writes.get_mut(id) else { return };
@@ -247,10 +247,10 @@ impl<P> Writes<P> {
         write.sent_to = None;
         if ctx.shared.is_usable(ctx.topology, holder) && !write.tried.contains(&holder) {
             write.takeover = false;
-            write.named = Some(holder);
+            write.redirect = Some(holder);
         } else {
             write.takeover = true;
-            write.named = Some(from);
+            write.redirect = Some(from);
         }
         self.retry_redirected(ctx, id);
     }
@@ -260,7 +260,7 @@ impl<P> Writes<P> {
         let Some(write) = self.writes.get_mut(id) else { return };
         write.upto = write.upto.max(ballot);
         write.sent_to = None;
-        write.named = Some(from);
+        write.redirect = Some(from);
         self.retry_redirected(ctx, id);
     }
 
@@ -335,7 +335,7 @@ impl<P> Writes<P> {
     }
 
     /// A part of this attempt's request or answer has moved. Returns who waits for the write.
-    pub(crate) fn moved(&mut self, ctx: &Context<'_>, attempt: Attempt, from: Slot) -> Option<&P> {
+    pub(crate) fn on_progress(&mut self, ctx: &Context<'_>, attempt: Attempt, from: Slot) -> Option<&P> {
         let write = self.writes.get_mut(attempt.write)?;
         if write.sent_to != Some(from) || write.attempt != attempt.number {
             return None;

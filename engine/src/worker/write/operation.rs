@@ -7,7 +7,7 @@ use std::time::Duration;
 use memring_protocol::entry::Marks;
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
-use memring_protocol::message::{Mutation, Outcome, RemoveMutation};
+use memring_protocol::message::{Mutation, MutationOutcome, RemoveMutation};
 use memring_protocol::version::{Ballot, Slot};
 
 use crate::cluster::mutation::is_unordered_at_one;
@@ -55,7 +55,7 @@ pub(crate) struct Write<P> {
     /// Homes that could not take the write. They are asked again only when no other home is left.
     pub(super) tried: Slots,
     /// The home that another home named as the leader.
-    pub(super) named: Option<Slot>,
+    pub(super) redirect: Option<Slot>,
     /// The replicas at which a delete has found nothing: a bit for each, by its position among the key's replicas.
     pub(super) not_found_at: u64,
     pub(super) is_background: bool,
@@ -76,7 +76,7 @@ pub(crate) struct Write<P> {
 /// How a write ended.
 #[derive(Debug)]
 pub(crate) enum WriteResult {
-    Done(Outcome),
+    Done(MutationOutcome),
     /// In doubt, with how many copies are known and how many are needed.
     Unmet(usize, usize),
 }
@@ -102,18 +102,21 @@ pub(super) fn extra_timeout(mutation: &Mutation) -> Duration {
 }
 
 /// The answer to the client when an earlier attempt may have been applied too.
-pub(super) fn after_doubt<P>(write: &Write<P>, outcome: Outcome) -> WriteResult {
+pub(super) fn after_doubt<P>(write: &Write<P>, outcome: MutationOutcome) -> WriteResult {
     match (&write.mutation, outcome) {
         // An earlier attempt of this delete has most likely removed the key.
-        (Mutation::Remove(remove), Outcome::NotFound) if *remove == RemoveMutation::default() => {
-            WriteResult::Done(Outcome::Deleted)
+        (Mutation::Remove(remove), MutationOutcome::NotFound) if *remove == RemoveMutation::default() => {
+            WriteResult::Done(MutationOutcome::Deleted)
         }
         // If this miss comes from a write in doubt, the item may return, and the earlier attempt may have touched it.
-        (Mutation::Touch(_) | Mutation::GetAndTouch(_) | Mutation::MetaGet(_), Outcome::NotFound | Outcome::Miss) => {
-            WriteResult::Unmet(0, write.copies)
-        }
+        (
+            Mutation::Touch(_) | Mutation::GetAndTouch(_) | Mutation::MetaGet(_),
+            MutationOutcome::NotFound | MutationOutcome::Miss,
+        ) => WriteResult::Unmet(0, write.copies),
         // The earlier attempt may have won the lease. The client must not be told to wait for itself.
-        (Mutation::MetaGet(_), Outcome::Item(fetched)) if fetched.item.marks.has(Marks::WON) && !fetched.won => {
+        (Mutation::MetaGet(_), MutationOutcome::Item(fetched))
+            if fetched.item.marks.has(Marks::WON) && !fetched.won =>
+        {
             WriteResult::Unmet(0, write.copies)
         }
         (_, outcome) => WriteResult::Done(outcome),

@@ -19,7 +19,7 @@ use super::apply::{ApplyResult, LeaderLookup, apply_ordered, apply_unordered, co
 use super::flush_sync::FlushSyncQueue;
 use super::spread::Spread;
 use super::takeover::Takeover;
-use crate::cluster::look::QuorumLookup;
+use crate::cluster::lookup::QuorumLookup;
 use crate::cluster::mutation::is_unordered_at_one;
 use crate::cluster::quorum::Verdict;
 use crate::effect::{Effect, LinkId};
@@ -53,7 +53,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(1000);
 
 /// Who asked for the order.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Origin {
+pub(crate) enum WriteOrigin {
     /// A write that this thread coordinates.
     Local(Attempt),
     /// A peer.
@@ -79,7 +79,7 @@ pub(crate) enum WritePhase {
 /// A write being ordered.
 #[derive(Debug)]
 pub(crate) struct Order {
-    pub(crate) origin: Origin,
+    pub(crate) origin: WriteOrigin,
     pub(crate) request: WriteRequest,
     pub(crate) phase: WritePhase,
     /// What the last look found.
@@ -112,12 +112,12 @@ impl Orders {
     }
 
     /// Who asked for an order.
-    pub(crate) fn origin(&self, id: OpId) -> Option<Origin> {
+    pub(crate) fn origin(&self, id: OpId) -> Option<WriteOrigin> {
         self.orders.get(id).map(|order| order.origin)
     }
 
     /// Orders a write, or names the node that can.
-    pub(crate) fn start(&mut self, ctx: &mut Context<'_>, origin: Origin, request: WriteRequest) {
+    pub(crate) fn start(&mut self, ctx: &mut Context<'_>, origin: WriteOrigin, request: WriteRequest) {
         let partition = request.key.partition();
         let admitted = match (ctx.topology.layout(), ctx.topology.me()) {
             (Some(layout), Some(me)) if layout.replicas(partition).contains(&me) => Ok(()),
@@ -130,7 +130,7 @@ impl Orders {
             Some(refusal)
         } else if !ctx.shared.counts_in_quorum(ctx.topology, request.key.partition()) {
             Some(Refusal::Recovering)
-        } else if matches!(origin, Origin::Remote(..)) && self.orders.len() >= WRITES_MAX {
+        } else if matches!(origin, WriteOrigin::Remote(..)) && self.orders.len() >= WRITES_MAX {
             Some(Refusal::Busy)
         } else {
             None
@@ -270,7 +270,7 @@ impl Orders {
         for slot in layout.replicas(key.partition()).iter().copied().filter(|slot| *slot != me) {
             let request = Request::Read(ReadRequest {
                 epoch,
-                want: ReadMode::Lookup(ballot),
+                mode: ReadMode::Lookup(ballot),
                 is_access: false,
                 keys: vec![key.clone()],
             });
@@ -369,17 +369,17 @@ impl Orders {
         }
     }
 
-    pub(crate) fn answer(&mut self, ctx: &mut Context<'_>, origin: Origin, reply: WriteReply) {
+    pub(crate) fn answer(&mut self, ctx: &mut Context<'_>, origin: WriteOrigin, reply: WriteReply) {
         match origin {
-            Origin::Local(attempt) => self.local_replies.push_back((attempt, reply)),
-            Origin::Remote(link, id) => {
+            WriteOrigin::Local(attempt) => self.local_replies.push_back((attempt, reply)),
+            WriteOrigin::Remote(link, id) => {
                 ctx.effects.push(Effect::Answer(link, Message::Reply(id, Reply::Write(reply))));
             }
         }
     }
 
     /// A part of a large value has moved, so the order waits longer. Returns who asked, and whether to tell them now.
-    pub(crate) fn moved(&mut self, ctx: &mut Context<'_>, id: OpId) -> Option<(Origin, bool)> {
+    pub(crate) fn on_progress(&mut self, ctx: &mut Context<'_>, id: OpId) -> Option<(WriteOrigin, bool)> {
         let order = self.orders.get_mut(id)?;
         let now = ctx.mono();
         order.progress_at = Some(now);

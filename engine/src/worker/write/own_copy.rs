@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use memring_protocol::level::majority;
 use memring_protocol::message::{
-    ArithmeticResult, ItemResult, Mutation, Outcome, ReadMode, ReadRequest, ReadResult, Reply, Request, StoreMutation,
+    ArithmeticResult, ItemResult, Mutation, MutationOutcome, ReadMode, ReadRequest, ReadResult, Reply, Request,
+    StoreMutation,
 };
 use memring_protocol::version::{Slot, Stamp};
 
@@ -29,18 +30,18 @@ const FETCH_TIMEOUT: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) struct OwnCopyFetch<P> {
     write: Write<P>,
-    outcome: Outcome,
+    outcome: MutationOutcome,
 }
 
 impl<P> Writes<P> {
     /// Ends a write that another home has done. If clients read the key here, this copy gets it first.
-    pub(crate) fn end_remote(&mut self, ctx: &mut Context<'_>, write: Write<P>, from: Slot, outcome: Outcome) {
+    pub(crate) fn end_remote(&mut self, ctx: &mut Context<'_>, write: Write<P>, from: Slot, outcome: MutationOutcome) {
         if !self.is_read_here(ctx, &write) || self.shows(ctx, &write, &outcome) {
             return self.end(write, WriteResult::Done(outcome));
         }
         let (epoch, keys) = (ctx.topology.epoch(), vec![write.key.clone()]);
         let id = self.fetches.insert(Box::new(OwnCopyFetch { write, outcome }));
-        let request = Request::Read(ReadRequest { epoch, want: ReadMode::Value, is_access: false, keys });
+        let request = Request::Read(ReadRequest { epoch, mode: ReadMode::Value, is_access: false, keys });
         if ctx.call(from, Purpose::Fetch(id), request) {
             self.fetches.set_timer(ctx.mono().after(FETCH_TIMEOUT), id, ctx);
         } else {
@@ -82,8 +83,8 @@ impl<P> Writes<P> {
 
     /// Whether a read through this node shows the write. If it is a set, it does after this call. If this copy has no
     /// item, reads ask the home that did the write.
-    fn shows(&self, ctx: &Context<'_>, write: &Write<P>, outcome: &Outcome) -> bool {
-        if let (Outcome::Stored { token, .. }, Mutation::Store(StoreMutation { token: None, .. })) =
+    fn shows(&self, ctx: &Context<'_>, write: &Write<P>, outcome: &MutationOutcome) -> bool {
+        if let (MutationOutcome::Stored { token, .. }, Mutation::Store(StoreMutation { token: None, .. })) =
             (outcome, &write.mutation)
             && is_unordered(write)
             && is_plausible_stamp(ctx.cluster(), Stamp(*token))
@@ -99,10 +100,12 @@ impl<P> Writes<P> {
         };
         match (outcome, &write.mutation) {
             (_, Mutation::Confirm) => true,
-            (Outcome::Stored { token, .. } | Outcome::Number(ArithmeticResult { token, .. }), _) => held.0 == *token,
-            (Outcome::Item(ItemResult { item, .. }), _) => held == (item.cas, item.expiry, item.marks),
-            (Outcome::Touched, Mutation::Touch(expiry)) => held.1 == *expiry,
-            (Outcome::Deleted, _) => false,
+            (MutationOutcome::Stored { token, .. } | MutationOutcome::Number(ArithmeticResult { token, .. }), _) => {
+                held.0 == *token
+            }
+            (MutationOutcome::Item(ItemResult { item, .. }), _) => held == (item.cas, item.expiry, item.marks),
+            (MutationOutcome::Touched, Mutation::Touch(expiry)) => held.1 == *expiry,
+            (MutationOutcome::Deleted, _) => false,
             _ => true,
         }
     }

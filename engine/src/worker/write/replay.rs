@@ -81,8 +81,8 @@ struct Pace {
 
 impl Pace {
     /// Fills the bucket up to `now`, at this rate.
-    fn fill(&mut self, now: Mono, bytes_a_second: u64) {
-        let worth = |time: Duration| (u128::from(bytes_a_second) * time.as_micros() / 1_000_000) as i64;
+    fn fill(&mut self, now: Mono, bytes_per_second: u64) {
+        let worth = |time: Duration| (u128::from(bytes_per_second) * time.as_micros() / 1_000_000) as i64;
         let since = self.filled_at.map_or(BURST, |at| now.since(at).min(BURST));
         let more = worth(since);
         // At a low rate a short moment earns less than one byte. It must not be lost.

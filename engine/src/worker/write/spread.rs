@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use memring_protocol::entry::Entry;
 use memring_protocol::message::{
-    Acknowledgement, Mutation, Outcome, Refusal, Replicate, Request, Resend, TouchRequest, WriteReply, WriteRequest,
+    Acknowledgement, Mutation, MutationOutcome, Refusal, Replicate, Request, Resend, TouchRequest, WriteReply,
+    WriteRequest,
 };
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
@@ -38,7 +39,7 @@ const RESENDS_MAX: u8 = 60;
 pub(crate) struct Spread {
     quorum: Quorum,
     fence: Option<Ballot>,
-    outcome: Outcome,
+    outcome: MutationOutcome,
     entry: Option<Entry>,
     /// In the place of the entry: the old and the new version of a touch whose value is on disk.
     touched: Option<Box<(Version, Version)>>,
@@ -56,7 +57,7 @@ pub(crate) struct Spread {
 
 impl Spread {
     /// A change that nobody has acknowledged yet.
-    fn new(quorum: Quorum, fence: Option<Ballot>, outcome: Outcome, entry: Option<Entry>) -> Self {
+    fn new(quorum: Quorum, fence: Option<Ballot>, outcome: MutationOutcome, entry: Option<Entry>) -> Self {
         let (changed, answered, outdated, fenced, resends) = (true, false, false, false, 0);
         Self {
             quorum,
@@ -86,7 +87,7 @@ impl Orders {
         ctx: &mut Context<'_>,
         id: OpId,
         ballot: Ballot,
-        outcome: Outcome,
+        outcome: MutationOutcome,
         entry: Entry,
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
@@ -99,7 +100,7 @@ impl Orders {
         ctx: &mut Context<'_>,
         id: OpId,
         ballot: Ballot,
-        outcome: Outcome,
+        outcome: MutationOutcome,
         newest: Option<(Entry, Stamp)>,
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
@@ -113,7 +114,7 @@ impl Orders {
         &mut self,
         ctx: &mut Context<'_>,
         id: OpId,
-        outcome: Outcome,
+        outcome: MutationOutcome,
         entry: Entry,
         answered: bool,
     ) {
@@ -128,7 +129,7 @@ impl Orders {
         self.send_replication(
             ctx,
             id,
-            Spread { touched, ..Spread::new(quorum, Some(to.ballot), Outcome::Touched, None) },
+            Spread { touched, ..Spread::new(quorum, Some(to.ballot), MutationOutcome::Touched, None) },
         );
     }
 

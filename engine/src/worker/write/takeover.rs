@@ -36,7 +36,7 @@ pub(crate) fn round_at(now: UnixMillis) -> u64 {
 pub(crate) struct Takeover {
     ballot: Ballot,
     digest: u64,
-    whole: bool,
+    digests_match: bool,
     quorum: Quorum,
     waiting: Vec<OpId>,
 }
@@ -73,7 +73,8 @@ impl Orders {
         let mut quorum = Quorum::for_promises(layout.replicas(partition), layout.next_replicas(partition));
         quorum.yes(me, true);
         let others: Vec<Slot> = quorum.replicas().into_iter().filter(|slot| *slot != me).collect();
-        self.takeovers.insert(partition, Takeover { ballot, digest, whole: true, quorum, waiting: vec![waiting] });
+        self.takeovers
+            .insert(partition, Takeover { ballot, digest, digests_match: true, quorum, waiting: vec![waiting] });
         ctx.timers.insert(ctx.mono().after(TAKEOVER_TIMEOUT), Timer::Takeover(partition, ballot));
         for slot in others {
             let prepare = ControlRequest::Prepare { epoch: ctx.topology.epoch(), proposals: vec![(partition, ballot)] };
@@ -107,7 +108,7 @@ impl Orders {
         match promise {
             Some(PromiseReply::Promised { synced, digest, stamp }) => {
                 ctx.shared.clock.observe(stamp);
-                takeover.whole &= digest == takeover.digest;
+                takeover.digests_match &= digest == takeover.digest;
                 takeover.quorum.yes(from, synced);
             }
             Some(PromiseReply::Rejected(higher)) => {
@@ -126,7 +127,7 @@ impl Orders {
         match verdict {
             Verdict::Pending if !outbid => {}
             Verdict::Reached if !outbid => {
-                let term = Term { ballot: takeover.ballot, whole: takeover.whole };
+                let term = Term { ballot: takeover.ballot, digests_match: takeover.digests_match };
                 ctx.shared.roles.set_term(partition, term);
                 ctx.counters.takeovers.increment();
                 self.end_takeover(ctx, partition, Duration::ZERO);

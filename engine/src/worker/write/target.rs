@@ -49,7 +49,7 @@ impl<P> Writes<P> {
         write.not_found_at |= 1 << position;
         let others = replicas.iter().enumerate().filter(|(position, _)| write.not_found_at >> position & 1 == 0);
         let others = others.map(|(_, slot)| *slot).filter(|slot| ctx.shared.is_usable(ctx.topology, *slot));
-        (write.sent_to, write.named) = (None, others.min_by_key(|slot| Some(*slot) != ctx.topology.me()));
-        write.named.is_some()
+        (write.sent_to, write.redirect) = (None, others.min_by_key(|slot| Some(*slot) != ctx.topology.me()));
+        write.redirect.is_some()
     }
 }

@@ -9,9 +9,10 @@ fn check(flags: &[(&str, &str)], variables: &[(&str, &str)], file: &str) -> Resu
     let find = |pairs: &[(&str, &str)], name: &str| {
         pairs.iter().find(|(known, _)| *known == name).map(|(_, text)| (*text).to_owned())
     };
-    let file = File { path: "memring.toml".to_owned(), text: file.to_owned() };
-    let flag =
-        |choice: &Choice| Some(Given { source: Source::Flag, name: choice.name, text: find(flags, choice.name)? });
+    let file = ConfigFile { path: "memring.toml".to_owned(), text: file.to_owned() };
+    let flag = |choice: &OptionSpec| {
+        Some(ProvidedValue { source: ValueSourceKind::Flag, name: choice.name, text: find(flags, choice.name)? })
+    };
     let merged = merge(Config::default(), &flag, &|variable| find(variables, variable), Some(&file), &[]);
     merged.map(|(config, _)| config).map_err(|error| error.to_string())
 }
@@ -171,10 +172,10 @@ fn an_auth_file_is_read_at_the_start() {
 fn flags_can_be_handed_on() {
     let command = command(Command::new("serve"));
     let matches = command.clone().try_get_matches_from(["serve", "-m", "100", "-vv", "--rejoin-empty"]).expect("legal");
-    let words: Vec<String> = given_flags(&matches).into_iter().flat_map(|(_, words)| words).collect();
+    let words: Vec<String> = forwarded_flags(&matches).into_iter().flat_map(|(_, words)| words).collect();
     assert_eq!(words, ["--memory-limit", "100", "--rejoin-empty", "--verbose", "--verbose"]);
     let matches =
         command.try_get_matches_from(["serve", "-l", "a", "--listen", "b:1,c", "--join", "d"]).expect("legal");
-    let words: Vec<String> = given_flags(&matches).into_iter().flat_map(|(_, words)| words).collect();
+    let words: Vec<String> = forwarded_flags(&matches).into_iter().flat_map(|(_, words)| words).collect();
     assert_eq!(words, ["--listen", "a,b:1,c", "--join", "d"]);
 }

@@ -20,7 +20,7 @@ struct Mapping<'a> {
 }
 
 /// Finds what it can. Where there is no name, that of the file has to do.
-pub(super) fn of_functions(addresses: &BTreeSet<u64>) -> BTreeMap<u64, Arc<str>> {
+pub(super) fn resolve(addresses: &BTreeSet<u64>) -> BTreeMap<u64, Arc<str>> {
     let maps = fs::read_to_string("/proc/self/maps").unwrap_or_default();
     let mappings: Vec<_> = maps.lines().filter_map(Mapping::parse).collect();
     let mut names = BTreeMap::new();
@@ -47,9 +47,9 @@ fn read_symbols(
     let file = object::File::parse(&bytes)?;
     // Addresses in the file count from there.
     let first = file.segments().map(|segment| segment.address()).min().unwrap_or(0);
-    let moved = head.addresses.start.wrapping_sub(first);
+    let load_bias = head.addresses.start.wrapping_sub(first);
     for symbol in file.symbols().chain(file.dynamic_symbols()).filter(|symbol| symbol.kind() == SymbolKind::Text) {
-        let start = symbol.address().wrapping_add(moved);
+        let start = symbol.address().wrapping_add(load_bias);
         for address in addresses.range(start..start.saturating_add(symbol.size())) {
             // Without the hash at its end.
             names.entry(*address).or_insert(format!("{:#}", rustc_demangle::demangle(symbol.name()?)).into());
@@ -84,8 +84,8 @@ mod tests {
 
     #[test]
     fn functions_of_the_program_and_of_libraries_have_names() {
-        let ours = of_functions as fn(&BTreeSet<u64>) -> BTreeMap<u64, Arc<str>> as usize as u64;
-        let names = of_functions(&BTreeSet::from([ours, 1]));
+        let ours = resolve as fn(&BTreeSet<u64>) -> BTreeMap<u64, Arc<str>> as usize as u64;
+        let names = resolve(&BTreeSet::from([ours, 1]));
         assert!(names.get(&ours).is_some_and(|name| name.ends_with("::names::of_functions")), "{names:?}");
         assert_eq!(names.get(&1), None);
     }

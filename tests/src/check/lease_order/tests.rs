@@ -1,13 +1,13 @@
 //! Histories that keep the promises of leases, and histories that break them.
 
-use super::{Action, Operation, Outcome, Reader, Saw, check_leases};
+use super::{Action, LeaseOutcome, Operation, Reader, Saw, check_leases};
 use crate::check::evictable::Memory;
 
 const PLAIN: Action = Action::Read(Reader::Plain);
 const CREATES: Action = Action::Read(Reader::Creates);
 const STALE: Action = Action::Invalidate { expires: false };
 
-type Line = (Action, u64, u64, Outcome);
+type Line = (Action, u64, u64, LeaseOutcome);
 
 fn check(lines: &[Line], legal: bool) {
     let history: Vec<Operation> = lines
@@ -22,17 +22,17 @@ fn check(lines: &[Line], legal: bool) {
 
 fn store(number: u64, token: u64, begun_us: u64, ended_us: u64) -> Line {
     let action = Action::Store { number, classic: false, expires: false };
-    (action, begun_us, ended_us, Outcome::Done(Some(token)))
+    (action, begun_us, ended_us, LeaseOutcome::Done(Some(token)))
 }
 
 fn invalidate(begun_us: u64, ended_us: u64) -> Line {
-    (STALE, begun_us, ended_us, Outcome::Done(None))
+    (STALE, begun_us, ended_us, LeaseOutcome::Done(None))
 }
 
 /// A read that shows this number, this token, and these of `W`, `X`, `Z`.
 fn read(action: Action, number: u64, token: u64, marks: &str, begun_us: u64, ended_us: u64) -> Line {
     let (won, stale, lost) = (marks.contains('W'), marks.contains('X'), marks.contains('Z'));
-    (action, begun_us, ended_us, Outcome::Saw(Saw { number, token, won, stale, lost }))
+    (action, begun_us, ended_us, LeaseOutcome::Saw(Saw { number, token, won, stale, lost }))
 }
 
 fn stale_item() -> Vec<Line> {
@@ -57,8 +57,8 @@ fn one_reader_of_a_stale_item_wins() {
 fn one_reader_creates_an_absent_item() {
     check(&[read(CREATES, 0, 9, "W", 0, 9), read(CREATES, 0, 9, "Z", 0, 9), read(PLAIN, 0, 9, "Z", 10, 19)], true);
     check(&[read(CREATES, 0, 9, "W", 0, 9), read(CREATES, 0, 9, "W", 0, 9)], false);
-    check(&[read(CREATES, 0, 9, "W", 0, 9), (PLAIN, 10, 19, Outcome::Missing)], false);
-    check(&[(CREATES, 0, 9, Outcome::Missing)], false);
+    check(&[read(CREATES, 0, 9, "W", 0, 9), (PLAIN, 10, 19, LeaseOutcome::Missing)], false);
+    check(&[(CREATES, 0, 9, LeaseOutcome::Missing)], false);
 }
 
 #[test]
@@ -67,10 +67,10 @@ fn a_loser_has_a_winner_before_it_or_one_in_doubt() {
     after_stale(&[loser], false);
     after_stale(&[loser, read(PLAIN, 1, 20, "WX", 60, 70)], false);
     after_stale(&[loser, read(PLAIN, 1, 20, "WX", 45, 70)], true);
-    after_stale(&[(PLAIN, 20, u64::MAX, Outcome::InDoubt), loser], true);
+    after_stale(&[(PLAIN, 20, u64::MAX, LeaseOutcome::InDoubt), loser], true);
     // One in doubt, which may have been tried again three times, is at most four winners.
     let losers = |count: u64| {
-        let mut lines = vec![(PLAIN, 20, u64::MAX, Outcome::InDoubt)];
+        let mut lines = vec![(PLAIN, 20, u64::MAX, LeaseOutcome::InDoubt)];
         for at in (1..=count).map(|round| 100 * round) {
             lines.extend([read(PLAIN, 1, at, "ZX", at, at + 10), invalidate(at + 20, at + 30)]);
         }
@@ -100,10 +100,10 @@ fn a_stale_value_is_served_as_such_until_it_is_stored() {
 fn what_the_winner_stores_counts_only_for_its_own_lease() {
     let winner = read(PLAIN, 1, 20, "WX", 20, 30);
     let fill = |token, older, outcome| (Action::StoreIf { number: 2, token, older, expires: false }, 40, 50, outcome);
-    let done = Outcome::Done(Some(40));
+    let done = LeaseOutcome::Done(Some(40));
     after_stale(&[winner, fill(20, false, done), read(PLAIN, 2, 40, "", 60, 70)], true);
     after_stale(&[winner, fill(20, false, done), read(PLAIN, 2, 40, "ZX", 60, 70)], false);
-    after_stale(&[winner, invalidate(32, 35), fill(20, false, Outcome::Differs)], true);
+    after_stale(&[winner, invalidate(32, 35), fill(20, false, LeaseOutcome::Differs)], true);
     after_stale(&[winner, invalidate(32, 35), fill(20, false, done)], false);
     let refilled = [winner, invalidate(32, 35), fill(20, true, done)];
     after_stale(&[&refilled[..], &[read(PLAIN, 2, 40, "WX", 60, 70)]].concat(), true);
@@ -113,7 +113,7 @@ fn what_the_winner_stores_counts_only_for_its_own_lease() {
 #[test]
 fn an_item_that_ends_is_won_by_a_reader_that_wants_it_longer() {
     let recaches = Action::Read(Reader::Recaches);
-    let ending = (Action::Store { number: 1, classic: false, expires: true }, 0, 5, Outcome::Done(Some(10)));
+    let ending = (Action::Store { number: 1, classic: false, expires: true }, 0, 5, LeaseOutcome::Done(Some(10)));
     check(&[ending, read(recaches, 1, 10, "W", 10, 20), read(PLAIN, 1, 10, "Z", 30, 40)], true);
     check(&[ending, read(recaches, 1, 10, "W", 10, 20), read(recaches, 1, 10, "W", 30, 40)], false);
     check(&[store(1, 10, 0, 5), read(recaches, 1, 10, "W", 10, 20)], false);

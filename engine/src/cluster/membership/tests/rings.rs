@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use memring_protocol::gossip::{Envelope, Origin, Packet};
+use memring_protocol::gossip::{Envelope, Packet, PacketOrigin};
 use memring_protocol::ring::{Epoch, MemberStatus, RingConfig, RingId, RingMember, Share};
 use memring_protocol::version::Slot;
 
-use super::super::{Flush, JoinKind, JoinList, Membership, MembershipConfig, MembershipEffect};
+use super::super::{JoinKind, JoinList, Membership, MembershipConfig, MembershipEffect, MergeFlush};
 use super::{address, at, id, name};
 use crate::now::Mono;
 
@@ -168,7 +168,7 @@ fn of_two_single_nodes_with_rejoin_empty_one_joins_the_other_without_a_flush() {
     });
     let mut merges: Vec<_> = merges.collect();
     merges.dedup();
-    assert_eq!(merges, [(1, RingId(1), Flush::Never)]);
+    assert_eq!(merges, [(1, RingId(1), MergeFlush::Never)]);
 }
 
 #[test]
@@ -183,5 +183,5 @@ fn an_earlier_release_is_answered_without_a_tag() {
         }
         _ => None,
     });
-    assert_eq!(welcomes.collect::<Vec<_>>(), [Origin::Fallback]);
+    assert_eq!(welcomes.collect::<Vec<_>>(), [PacketOrigin::Fallback]);
 }

@@ -6,7 +6,7 @@ use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingId};
 use memring_protocol::ring_message::{RingBallot, RingMessage, VoteStep};
 use memring_protocol::version::Slot;
 
-use super::super::acceptor::{Acceptor, Memory, VoterRecovery};
+use super::super::acceptor::{Acceptor, VoterRecovery, VoterReply};
 use super::super::change::{self, RingMove};
 use super::super::proposal::Proposal;
 use super::super::{KeeperConfig, RingEffect, RingKeeper, VisibleNode};
@@ -66,20 +66,20 @@ fn a_restarted_voter_queries_all_but_a_minority_of_one_less() {
     let others = ["n2", "n3", "n4", "n5"].map(name);
     let remembers = |round| {
         let acceptor = Acceptor { promised: ballot(round), accepted: None };
-        Memory { generation: 1, acceptor: Some(acceptor) }
+        VoterReply { generation: 1, acceptor: Some(acceptor) }
     };
     let mut generations: BTreeMap<NodeName, u64> = others.iter().map(|voter| (voter.clone(), 1)).collect();
     let mut recovery = VoterRecovery::default();
-    recovery.note(name("n2"), remembers(3));
-    recovery.note(name("n3"), remembers(7));
+    recovery.record(name("n2"), remembers(3));
+    recovery.record(name("n3"), remembers(7));
     assert_eq!(recovery.verdict(&others, &generations), None, "two of five others may all have missed a decision");
-    recovery.note(name("n4"), Memory { generation: 1, acceptor: None });
+    recovery.record(name("n4"), VoterReply { generation: 1, acceptor: None });
     assert_eq!(recovery.verdict(&others, &generations), None, "n4 has forgotten itself");
     let mut all = recovery.clone();
-    all.note(name("n5"), Memory { generation: 1, acceptor: None });
+    all.record(name("n5"), VoterReply { generation: 1, acceptor: None });
     let rest = all.verdict(&others, &generations).expect("nobody else can be asked: what is left is the truth");
     assert_eq!(rest.promised, ballot(7));
-    recovery.note(name("n5"), remembers(5));
+    recovery.record(name("n5"), remembers(5));
     assert_eq!(recovery.verdict(&others, &generations).map(|acceptor| acceptor.promised), Some(ballot(7)));
     generations.insert(name("n3"), 2);
     assert_eq!(recovery.verdict(&others, &generations), None, "the n3 that answered has forgotten since");
@@ -99,7 +99,8 @@ fn a_voter_recovers_again_when_it_may_have_voted_further_on() {
         for other in ["n1", "n2"] {
             assert!(!votes(keeper, &first));
             let (accepted, generations) = (accepted.clone(), generations.clone());
-            let step = VoteStep::Memory { generation: 1, may_vote: true, promised: ballot(1), accepted, generations };
+            let step =
+                VoteStep::RecoverReply { generation: 1, may_vote: true, promised: ballot(1), accepted, generations };
             answers(keeper, SECOND, other, RingMessage::Vote { ring: first.ring_id, epoch: Epoch(1), step });
         }
         assert!(votes(keeper, &first));

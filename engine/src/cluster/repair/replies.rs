@@ -9,7 +9,7 @@ use memring_protocol::limits::BUCKETS;
 use memring_protocol::message::{CopyDifference, CopyDigest, Refusal};
 use memring_protocol::version::Stamp;
 
-use super::pair::{Memory, PassStage, QueuedEntries, RepairPass, ReplicaPair};
+use super::pair::{PairPartition, PassStage, QueuedEntries, RepairPass, ReplicaPair};
 use crate::now::Mono;
 
 /// How long to wait before asking a home again that did not answer.
@@ -72,10 +72,10 @@ impl ReplicaPair {
         };
         let pass = self.passes.remove(&partition);
         if state.copy_id != theirs.copy_id {
-            *state = Memory { copy_id: theirs.copy_id, ..Memory::default() };
+            *state = PairPartition { copy_id: theirs.copy_id, ..PairPartition::default() };
         } else if let Some(pass) = pass {
             state.conclude(now, &pass);
-            if !pass.whole {
+            if !pass.is_complete {
                 self.marked.insert(partition);
             }
         }
@@ -118,7 +118,7 @@ impl ReplicaPair {
     }
 
     /// The question lists this many entries. The next one waits accordingly.
-    pub fn listed(&mut self, now: Mono, entries: usize) {
+    pub fn throttle(&mut self, now: Mono, entries: usize) {
         let micros = (entries * LISTED_ENTRY_BYTES) as u64 * 1_000_000 / LIST_BYTES_PER_SECOND;
         self.throttled_until = now.after(Duration::from_micros(micros));
     }
@@ -141,33 +141,33 @@ impl ReplicaPair {
         };
         pass.has_deliveries |= found.to_send > 0 || queued.count > 0;
         pass.has_young |= found.too_recent > 0;
-        pass.left |= found.left > 0 || queued.left > 0;
-        pass.whole &= found.whole && queued.whole;
+        pass.has_deferred |= found.deferred > 0 || queued.deferred > 0;
+        pass.is_complete &= found.is_complete && queued.is_complete;
         if let Some(next) = next {
             pass.stage = PassStage::Lists(next);
             return;
         }
-        if pass.has_deliveries || !pass.whole {
+        if pass.has_deliveries || !pass.is_complete {
             pass.stage = PassStage::Delivering(now.after(DELIVERY_POLL));
             return;
         }
         let pass = self.passes.remove(&partition);
         if let (Some(pass), Some(state)) = (pass, self.partitions.get_mut(&partition)) {
             state.conclude(now, &pass);
-            state.clean_digests = (!pass.has_young && !pass.left).then_some(pass.digests);
+            state.clean_digests = (!pass.has_young && !pass.has_deferred).then_some(pass.digests);
         }
     }
 }
 
-impl Memory {
+impl PairPartition {
     /// A pass is over, and its entries are delivered.
     fn conclude(&mut self, now: Mono, pass: &RepairPass) {
-        if pass.left {
+        if pass.has_deferred {
             self.recheck_at = Some(now.after(DEFERRED_TIMEOUT));
             return;
         }
         self.recheck_at = None;
-        if pass.whole {
+        if pass.is_complete {
             self.agreed = self.agreed.max(pass.upto);
         }
     }
@@ -176,6 +176,15 @@ impl Memory {
 impl RepairPass {
     fn new(upto: Stamp, digests: (u64, u64)) -> Self {
         let stage = PassStage::Buckets;
-        Self { stage, buckets: 0, upto, digests, has_deliveries: false, has_young: false, left: false, whole: true }
+        Self {
+            stage,
+            buckets: 0,
+            upto,
+            digests,
+            has_deliveries: false,
+            has_young: false,
+            has_deferred: false,
+            is_complete: true,
+        }
     }
 }

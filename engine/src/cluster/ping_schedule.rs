@@ -31,7 +31,7 @@ pub struct PingCandidate<T> {
     /// Whether it is avoided, or has a ping without an answer, which may be lost.
     pub is_doubted: bool,
     /// Whether it must hear of this node, or be heard, soon.
-    pub is_wanted: bool,
+    pub is_urgent: bool,
 }
 
 /// The state of the turns.
@@ -46,7 +46,7 @@ impl PingSchedule {
     pub fn due<T: Copy>(&mut self, now: Mono, peers: &[PingCandidate<T>]) -> Vec<T> {
         let is_ready = |peer: &&PingCandidate<T>| peer.last_ping.is_none_or(|last| now.since(last) >= PING_EVERY);
         let mut due: Vec<T> = peers.iter().filter(is_ready).filter(|peer| peer.is_used).map(|peer| peer.peer).collect();
-        let is_fast = peers.iter().any(|peer| peer.is_doubted || peer.is_wanted);
+        let is_fast = peers.iter().any(|peer| peer.is_doubted || peer.is_urgent);
         let every = if is_fast { FAST_PING_EVERY } else { IDLE_PING_EVERY };
         let rotates = self.rotated_at.is_none_or(|at| now.since(at) >= every);
         if !is_fast && !rotates {
@@ -57,7 +57,7 @@ impl PingSchedule {
         due.extend(others.iter().filter(|peer| peer.is_doubted).take(DOUBTED_AT_A_TIME).map(|peer| peer.peer));
         others.retain(|peer| !peer.is_doubted);
         if rotates {
-            let next = others.iter().find(|peer| peer.is_wanted).or(others.first());
+            let next = others.iter().find(|peer| peer.is_urgent).or(others.first());
             self.rotated_at = Some(now);
             due.extend(next.map(|peer| peer.peer));
         }
@@ -76,14 +76,14 @@ mod tests {
             let now = Mono(tick as u64 * 50_000);
             for peer in rounds.due(now, peers) {
                 counts[peer] += 1;
-                (peers[peer].last_ping, peers[peer].is_wanted) = (Some(now), false);
+                (peers[peer].last_ping, peers[peer].is_urgent) = (Some(now), false);
             }
         }
         counts.into_iter().map(|count| f64::from(count) / seconds as f64).collect()
     }
 
     fn idle(count: usize) -> Vec<PingCandidate<usize>> {
-        let idle = |peer| PingCandidate { peer, last_ping: None, is_used: false, is_doubted: false, is_wanted: false };
+        let idle = |peer| PingCandidate { peer, last_ping: None, is_used: false, is_doubted: false, is_urgent: false };
         (0..count).map(idle).collect()
     }
 
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn news_reach_everybody_once_in_a_quick_round() {
         let mut peers = idle(60);
-        peers.iter_mut().for_each(|peer| peer.is_wanted = true);
+        peers.iter_mut().for_each(|peer| peer.is_urgent = true);
         let rates = rates(&mut peers, 3);
         assert!(rates.iter().all(|rate| *rate > 0.3 && *rate < 0.4), "{rates:?}");
     }

@@ -19,64 +19,64 @@ const VERSION_ALONE: u16 = 2;
 const VERSION_MEMBER: u16 = 3;
 
 /// Where it is noted how often reading was begun: what ends the process each time must not do so for ever.
-pub(super) const READINGS_AT: u64 = 18;
+pub(super) const ATTEMPTS_OFFSET: u64 = 18;
 
 /// See [`READINGS_AT`].
-const READINGS_MAX: u16 = 3;
+const ATTEMPTS_MAX: u16 = 3;
 
 /// Bytes of a head of version 1, and of what all versions have.
-const FIRST_BYTES: usize = 36;
+const V1_BYTES: usize = 36;
 
 /// Bytes of a head of later versions.
 pub(super) const BYTES: usize = 96;
 
 /// What of a head its checksum is of.
-const SUMMED: std::ops::Range<usize> = 20..92;
+const CHECKSUMMED: std::ops::Range<usize> = 20..92;
 
 /// Why a file is left aside.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Aside {
+pub(super) enum SnapshotRejection {
     #[error("it is not a snapshot")]
-    Stranger,
+    BadMagic,
     #[error("it has version {0}, and this node reads versions up to {VERSION_MEMBER}")]
     Version(u16),
     #[error("its header is damaged")]
     Damaged,
     #[error("it belongs to another cluster")]
-    Cluster,
+    WrongCluster,
     #[error("it is {} s old, more than --remove-after ({} s)", .0.as_secs(), .1.as_secs())]
-    Old(Duration, Duration),
+    TooOld(Duration, Duration),
     #[error("it contains a pending flush, which must not reach the nodes that this node joins")]
-    Flush,
+    PendingFlush,
     #[error("the process ended {0} times while reading it")]
-    Deadly(u16),
+    CrashLoop(u16),
     #[error("another run has read it, or has used the disk file without it")]
-    Used,
+    AlreadyUsed,
 }
 
 /// See the top of the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Head {
+pub(super) struct SnapshotHeader {
     pub(super) version: u16,
     /// How often reading it was begun.
-    pub(super) readings: u16,
+    pub(super) attempts: u16,
     pub(super) cluster: u64,
-    pub(super) written: UnixMillis,
+    pub(super) written_at: UnixMillis,
     /// Items that were held when it was written; version 1 does not say.
     pub(super) items: Option<u64>,
     pub(super) flush: FlushState,
 }
 
-impl Head {
+impl SnapshotHeader {
     /// Of a snapshot that is written now.
-    pub(super) fn new(cluster: &str, written: UnixMillis, items: u64, flush: FlushState) -> Self {
+    pub(super) fn new(cluster: &str, written_at: UnixMillis, items: u64, flush: FlushState) -> Self {
         let cluster = cluster_hash(cluster);
-        Self { version: VERSION_ALONE, readings: 0, cluster, written, items: Some(items), flush }
+        Self { version: VERSION_ALONE, attempts: 0, cluster, written_at, items: Some(items), flush }
     }
 
     /// The same for a member of a larger ring. Its flushes are in its sections.
-    pub(super) fn of_member(cluster: &str, written: UnixMillis, items: u64) -> Self {
-        Self { version: VERSION_MEMBER, ..Self::new(cluster, written, items, FlushState::default()) }
+    pub(super) fn of_member(cluster: &str, written_at: UnixMillis, items: u64) -> Self {
+        Self { version: VERSION_MEMBER, ..Self::new(cluster, written_at, items, FlushState::default()) }
     }
 
     pub(super) fn is_of_member(&self) -> bool {
@@ -85,7 +85,7 @@ impl Head {
 
     /// What tells this snapshot from the node's others.
     pub(super) fn id(&self) -> u64 {
-        self.written.0
+        self.written_at.0
     }
 
     pub(super) fn to_bytes(self) -> [u8; BYTES] {
@@ -93,34 +93,35 @@ impl Head {
         let FlushState { floor, pending, paced } = self.flush;
         let (requested, at) = pending.unwrap_or_default();
         let paced = paced.map_or([0; 3], |PacedFlush { stamp, from, over_ms }| [stamp.0, from.0, over_ms]);
-        let numbers = [self.cluster, self.written.0, self.items.unwrap_or(0), floor.0, requested.0, at.0];
+        let numbers = [self.cluster, self.written_at.0, self.items.unwrap_or(0), floor.0, requested.0, at.0];
         bytes[..16].copy_from_slice(&MAGIC);
         bytes[16..18].copy_from_slice(&self.version.to_le_bytes());
-        bytes[18..20].copy_from_slice(&self.readings.to_le_bytes());
-        for (into, number) in bytes[SUMMED].chunks_exact_mut(8).zip(numbers.into_iter().chain(paced)) {
+        bytes[18..20].copy_from_slice(&self.attempts.to_le_bytes());
+        for (into, number) in bytes[CHECKSUMMED].chunks_exact_mut(8).zip(numbers.into_iter().chain(paced)) {
             into.copy_from_slice(&number.to_le_bytes());
         }
-        let sum = crc32fast::hash(&bytes[SUMMED]);
-        bytes[SUMMED.end..].copy_from_slice(&sum.to_le_bytes());
+        let sum = crc32fast::hash(&bytes[CHECKSUMMED]);
+        bytes[CHECKSUMMED.end..].copy_from_slice(&sum.to_le_bytes());
         bytes
     }
 
     /// Reads the head that a file begins with; of a file that is shorter than [`BYTES`], all of it.
-    pub(super) fn parse(bytes: &[u8]) -> Result<Self, Aside> {
-        let first = bytes.get(..FIRST_BYTES).filter(|first| first.starts_with(&MAGIC)).ok_or(Aside::Stranger)?;
+    pub(super) fn parse(bytes: &[u8]) -> Result<Self, SnapshotRejection> {
+        let first =
+            bytes.get(..V1_BYTES).filter(|first| first.starts_with(&MAGIC)).ok_or(SnapshotRejection::BadMagic)?;
         let short = |at: usize| u16::from_le_bytes([first[at], first[at + 1]]);
         let number = |at: usize| u64::from_le_bytes(std::array::from_fn(|byte| bytes[at + byte]));
-        let (version, readings) = (short(16), short(18));
-        let (cluster, written) = (number(20), UnixMillis(number(28)));
-        let head = Self { version, readings, cluster, written, items: None, flush: FlushState::default() };
+        let (version, attempts) = (short(16), short(18));
+        let (cluster, written_at) = (number(20), UnixMillis(number(28)));
+        let header = Self { version, attempts, cluster, written_at, items: None, flush: FlushState::default() };
         match version {
-            1 => return Ok(head),
+            1 => return Ok(header),
             VERSION_ALONE | VERSION_MEMBER => {}
-            _ => return Err(Aside::Version(version)),
+            _ => return Err(SnapshotRejection::Version(version)),
         }
-        let sum = bytes.get(SUMMED.end..BYTES).ok_or(Aside::Damaged)?;
-        if crc32fast::hash(&bytes[SUMMED]).to_le_bytes() != *sum {
-            return Err(Aside::Damaged);
+        let sum = bytes.get(CHECKSUMMED.end..BYTES).ok_or(SnapshotRejection::Damaged)?;
+        if crc32fast::hash(&bytes[CHECKSUMMED]).to_le_bytes() != *sum {
+            return Err(SnapshotRejection::Damaged);
         }
         let (requested, paced) = (Stamp(number(52)), Stamp(number(68)));
         let flush = FlushState {
@@ -132,42 +133,42 @@ impl Head {
                 over_ms: number(84),
             }),
         };
-        Ok(Self { items: Some(number(36)), flush, ..head })
+        Ok(Self { items: Some(number(36)), flush, ..header })
     }
 
     /// Its length in the file.
     pub(super) fn len(&self) -> u64 {
-        if self.version == 1 { FIRST_BYTES as u64 } else { BYTES as u64 }
+        if self.version == 1 { V1_BYTES as u64 } else { BYTES as u64 }
     }
 
     /// Whether a node with these settings may read the file now.
-    pub(super) fn check(&self, settings: &Settings, now: UnixMillis) -> Result<(), Aside> {
+    pub(super) fn check(&self, settings: &Settings, now: UnixMillis) -> Result<(), SnapshotRejection> {
         if self.cluster != cluster_hash(&settings.cluster) {
-            return Err(Aside::Cluster);
+            return Err(SnapshotRejection::WrongCluster);
         }
-        if settings.joining && self.has_flush_to_come() {
-            return Err(Aside::Flush);
+        if settings.joining && self.has_pending_flush() {
+            return Err(SnapshotRejection::PendingFlush);
         }
-        if self.is_of_member() && self.readings > 0 {
-            return Err(Aside::Used);
+        if self.is_of_member() && self.attempts > 0 {
+            return Err(SnapshotRejection::AlreadyUsed);
         }
-        if self.readings >= READINGS_MAX {
-            return Err(Aside::Deadly(self.readings));
+        if self.attempts >= ATTEMPTS_MAX {
+            return Err(SnapshotRejection::CrashLoop(self.attempts));
         }
         // A clock that was set back meanwhile makes it no older.
-        let age = Duration::from_millis(now.0.abs_diff(self.written.0));
+        let age = Duration::from_millis(now.0.abs_diff(self.written_at.0));
         match settings.remove_after {
-            Some(remove_after) if age > remove_after => Err(Aside::Old(age, remove_after)),
+            Some(remove_after) if age > remove_after => Err(SnapshotRejection::TooOld(age, remove_after)),
             _ => Ok(()),
         }
     }
 }
 
-impl Head {
+impl SnapshotHeader {
     /// Whether something in it was to be flushed later. Version 1 tells it with the items: it may be so.
-    fn has_flush_to_come(&self) -> bool {
-        let pending = self.flush.pending.is_some_and(|(_, at)| at > self.written);
-        self.version == 1 || pending || self.flush.running(self.written).is_some()
+    fn has_pending_flush(&self) -> bool {
+        let pending = self.flush.pending.is_some_and(|(_, at)| at > self.written_at);
+        self.version == 1 || pending || self.flush.running(self.written_at).is_some()
     }
 }
 
@@ -180,19 +181,19 @@ mod tests {
         let pending = Some((Stamp(5), UnixMillis(6)));
         let paced = Some(PacedFlush { stamp: Stamp(7), from: UnixMillis(8), over_ms: 9 });
         for flush in [FlushState::default(), FlushState { floor: Stamp(4), pending, paced }] {
-            let head = Head::new("a cluster", UnixMillis(1_800_000_000_000), 1 << 40, flush);
-            let bytes = head.to_bytes();
-            assert_eq!(Head::parse(&bytes).expect("whole"), head);
+            let header = SnapshotHeader::new("a cluster", UnixMillis(1_800_000_000_000), 1 << 40, flush);
+            let bytes = header.to_bytes();
+            assert_eq!(SnapshotHeader::parse(&bytes).expect("whole"), header);
             for at in 0..BYTES {
                 let mut changed = bytes;
                 changed[at] ^= 1;
-                let parsed = Head::parse(&changed);
-                let is_counted = (READINGS_AT as usize..SUMMED.start).contains(&at);
+                let parsed = SnapshotHeader::parse(&changed);
+                let is_counted = (ATTEMPTS_OFFSET as usize..CHECKSUMMED.start).contains(&at);
                 // The pages of either version are refused by the reader of the other.
-                let is_other_version = parsed.as_ref().is_ok_and(Head::is_of_member);
+                let is_other_version = parsed.as_ref().is_ok_and(SnapshotHeader::is_of_member);
                 assert_eq!(parsed.is_ok(), is_counted || is_other_version, "byte {at}: {parsed:?}");
             }
-            assert!((0..BYTES).all(|length| Head::parse(&bytes[..length]).is_err()));
+            assert!((0..BYTES).all(|length| SnapshotHeader::parse(&bytes[..length]).is_err()));
         }
     }
 }

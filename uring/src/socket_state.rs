@@ -7,7 +7,7 @@ use crate::writes::WriteSlice;
 
 /// A socket.
 #[derive(Default)]
-pub(crate) struct End {
+pub(crate) struct SocketState {
     /// Which of the sockets of this number it is: answers to those before may come late.
     pub(crate) generation: u32,
     pub(crate) fd: RawFd,
@@ -27,7 +27,7 @@ pub(crate) struct End {
     pub(crate) awaits_writable: bool,
 }
 
-impl End {
+impl SocketState {
     /// Whether a read finds something without asking the kernel.
     pub(crate) fn has_news(&self) -> bool {
         self.piece.is_some() || !self.held.is_empty() || self.has_ended || self.error.is_some()

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::io::{self, IoSlice};
 use std::rc::Rc;
 
-use memring_tls::{PLAIN_BYTES_MAX, RECORD_OVERHEAD_BYTES, SEALED_BYTES_MAX, Session, TlsError};
+use memring_tls::{CIPHERTEXT_BYTES_MAX, PLAIN_BYTES_MAX, RECORD_OVERHEAD_BYTES, Session, TlsError};
 use smallvec::SmallVec;
 
 use super::socket::{Arrived, Socket};
@@ -25,13 +25,13 @@ const CUTS_MAX: usize = 256;
 pub(crate) struct Scratch {
     arrived: RefCell<Vec<u8>>,
     gathered: RefCell<Vec<u8>>,
-    sealed: RefCell<Vec<u8>>,
+    encrypted: RefCell<Vec<u8>>,
 }
 
 impl Scratch {
     /// Takes no memory before the first secure connection.
     pub(super) fn new() -> Self {
-        Self { arrived: RefCell::default(), gathered: RefCell::default(), sealed: RefCell::default() }
+        Self { arrived: RefCell::default(), gathered: RefCell::default(), encrypted: RefCell::default() }
     }
 }
 
@@ -40,12 +40,12 @@ pub(super) struct Sealed {
     session: Session,
     scratch: Rc<Scratch>,
     /// Plain bytes that are sealed, but not sent whole; 0 if there are none.
-    begun: usize,
+    pending: usize,
 }
 
 impl Sealed {
     pub(super) fn new(session: Session, scratch: &Rc<Scratch>) -> Self {
-        Self { session, scratch: Rc::clone(scratch), begun: 0 }
+        Self { session, scratch: Rc::clone(scratch), pending: 0 }
     }
 
     pub(super) fn session(&self) -> &Session {
@@ -54,11 +54,11 @@ impl Sealed {
 
     /// Reads once. `socket` is the one below.
     pub(super) fn read(&mut self, socket: &mut Socket, buffer: &mut [u8]) -> io::Result<Arrived> {
-        if self.session.has_opened() {
+        if self.session.has_plaintext() {
             return Ok(Arrived::Bytes(self.session.take(buffer)));
         }
-        if self.session.is_ended() {
-            return Ok(Arrived::End);
+        if self.session.is_peer_closed() {
+            return Ok(Arrived::Eof);
         }
         let mut arrived = self.scratch.arrived.borrow_mut();
         // Not much more than is asked for: the rest would have to be kept.
@@ -70,30 +70,25 @@ impl Sealed {
             Arrived::Bytes(count) => count,
             nothing_or_end => return Ok(nothing_or_end),
         };
-        let opened = self.session.open(&mut arrived[..count], buffer);
+        let decrypted = self.session.decrypt(&mut arrived[..count], buffer);
         drop(arrived);
         // Answers of TLS's own, and what is wrong.
         self.flush(socket)?;
-        match opened.map_err(wrong)? {
-            0 if self.session.is_ended() => Ok(Arrived::End),
-            0 => Ok(Arrived::Nothing),
+        match decrypted.map_err(wrong)? {
+            0 if self.session.is_peer_closed() => Ok(Arrived::Eof),
+            0 => Ok(Arrived::WouldBlock),
             count => Ok(Arrived::Bytes(count)),
         }
     }
 
     /// Reads at most so much, behind what is in `buffer`.
-    pub(super) fn read_behind(
-        &mut self,
-        socket: &mut Socket,
-        buffer: &mut Vec<u8>,
-        most: usize,
-    ) -> io::Result<Arrived> {
+    pub(super) fn read_behind(&mut self, socket: &mut Socket, buffer: &mut Vec<u8>, max: usize) -> io::Result<Arrived> {
         let scratch = Rc::clone(&self.scratch);
         let mut gathered = scratch.gathered.borrow_mut();
         gathered.resize(PLAIN_BYTES_MAX, 0);
         let before = buffer.len();
-        while buffer.len() - before < most {
-            let len = (most - (buffer.len() - before)).min(PLAIN_BYTES_MAX);
+        while buffer.len() - before < max {
+            let len = (max - (buffer.len() - before)).min(PLAIN_BYTES_MAX);
             match self.read(socket, &mut gathered[..len])? {
                 Arrived::Bytes(count) => buffer.extend_from_slice(&gathered[..count]),
                 // What was read before is there; the end is found again.
@@ -114,23 +109,23 @@ impl Sealed {
             if !self.flush(socket)? {
                 return Ok(None);
             }
-            if self.begun > 0 {
-                return Ok(Some(std::mem::take(&mut self.begun)));
+            if self.pending > 0 {
+                return Ok(Some(std::mem::take(&mut self.pending)));
             }
-            let mut sealed = self.scratch.sealed.borrow_mut();
-            sealed.resize(SEALED_BYTES_MAX + CUTS_MAX * RECORD_OVERHEAD_BYTES, 0);
-            let Some(count) = self.session.seal_records(plain, cuts, &mut sealed).map_err(wrong)? else {
+            let mut encrypted = self.scratch.encrypted.borrow_mut();
+            encrypted.resize(CIPHERTEXT_BYTES_MAX + CUTS_MAX * RECORD_OVERHEAD_BYTES, 0);
+            let Some(count) = self.session.encrypt_records(plain, cuts, &mut encrypted).map_err(wrong)? else {
                 if self.session.is_established() {
                     continue;
                 }
                 return Ok(None);
             };
-            let sent = socket.write(&sealed[..count])?.unwrap_or(0);
+            let sent = socket.write(&encrypted[..count])?.unwrap_or(0);
             if sent == count {
                 return Ok(Some(plain.len()));
             }
-            self.session.send_later(&sealed[sent..count]);
-            self.begun = plain.len();
+            self.session.send_later(&encrypted[sent..count]);
+            self.pending = plain.len();
         }
     }
 
@@ -168,8 +163,8 @@ impl Sealed {
     }
 
     /// Says that no more will be sent.
-    pub(super) fn end(&mut self, socket: &mut Socket) -> io::Result<()> {
-        self.session.end();
+    pub(super) fn close(&mut self, socket: &mut Socket) -> io::Result<()> {
+        self.session.close();
         self.flush(socket).map(drop)
     }
 }
@@ -195,7 +190,7 @@ mod tests {
         // From 2020 for a hundred years.
         let validity = Validity {
             now: UNIX_EPOCH + Duration::from_secs(1_577_836_800),
-            lasts: Duration::from_secs(100 * 365 * 24 * 60 * 60),
+            duration: Duration::from_secs(100 * 365 * 24 * 60 * 60),
         };
         let (authority, ca) = Authority::new(validity).expect("a CA");
         let own = authority.sign(&["localhost".to_owned()], validity).expect("signed");
@@ -215,7 +210,7 @@ mod tests {
         while !(socket.is_established().expect("a handshake") && client.is_established()) {
             if client.outgoing().is_empty() {
                 let count = theirs.read(&mut sealed).expect("an answer");
-                client.open(&mut sealed[..count], &mut []).expect("opened");
+                client.decrypt(&mut sealed[..count], &mut []).expect("opened");
             }
             theirs.write_all(client.outgoing()).expect("sent");
             client.sent(client.outgoing().len());
@@ -240,8 +235,8 @@ mod tests {
                 }
             }
             let count = theirs.read(&mut sealed).expect("there is something");
-            let opened = client.open(&mut sealed[..count], &mut plain).expect("opened");
-            read.extend_from_slice(&plain[..opened]);
+            let decrypted = client.decrypt(&mut sealed[..count], &mut plain).expect("opened");
+            read.extend_from_slice(&plain[..decrypted]);
             // At most two records are on their way and not counted.
             assert!(read.len() <= written + PLAIN_BYTES_MAX);
         }
@@ -263,11 +258,11 @@ mod tests {
                 }
             }
             let count = theirs.read(&mut sealed).expect("there is something");
-            let mut opened = client.open(&mut sealed[..count], &mut plain).expect("opened");
-            while opened > 0 {
-                assert_eq!(opened, 50);
-                read += opened;
-                opened = client.take(&mut plain);
+            let mut decrypted = client.decrypt(&mut sealed[..count], &mut plain).expect("opened");
+            while decrypted > 0 {
+                assert_eq!(decrypted, 50);
+                read += decrypted;
+                decrypted = client.take(&mut plain);
             }
         }
     }
@@ -275,10 +270,10 @@ mod tests {
     #[test]
     fn what_came_with_the_handshake_can_be_read() {
         let (mut socket, _theirs, mut client) = sockets();
-        let mut sealed = vec![0; SEALED_BYTES_MAX];
-        let count = client.seal(b"get a", &mut sealed).expect("sealed").expect("established");
-        let Some(mut before) = socket.sealed.take() else { panic!("it is secure") };
-        before.session.open(&mut sealed[..count], &mut []).expect("opened");
+        let mut sealed = vec![0; CIPHERTEXT_BYTES_MAX];
+        let count = client.encrypt(b"get a", &mut sealed).expect("sealed").expect("established");
+        let Some(mut before) = socket.tls.take() else { panic!("it is secure") };
+        before.session.decrypt(&mut sealed[..count], &mut []).expect("opened");
         let Sealed { session, scratch, .. } = *before;
         let mut socket = socket.secured(session, &scratch);
         let mut words = [0; 10];
@@ -291,9 +286,9 @@ mod tests {
     fn a_large_block_is_read_behind_what_is_there() {
         let (mut socket, mut theirs, mut client) = sockets();
         let words: Vec<u8> = (0..200_000_u32).map(|number| (number / 11) as u8).collect();
-        let (mut sealed, mut read) = (vec![0; SEALED_BYTES_MAX], Vec::with_capacity(words.len()));
+        let (mut sealed, mut read) = (vec![0; CIPHERTEXT_BYTES_MAX], Vec::with_capacity(words.len()));
         for plain in words.chunks(PLAIN_BYTES_MAX) {
-            let count = client.seal(plain, &mut sealed).expect("sealed").expect("established");
+            let count = client.encrypt(plain, &mut sealed).expect("sealed").expect("established");
             theirs.write_all(&sealed[..count]).expect("sent");
             let before = read.len();
             while read.len() < before + plain.len() {
@@ -301,8 +296,8 @@ mod tests {
             }
         }
         assert!(read == words);
-        client.end();
+        client.close();
         theirs.write_all(client.outgoing()).expect("sent");
-        assert_eq!(socket.read(&mut [0; 10]).expect("read"), Arrived::End);
+        assert_eq!(socket.read(&mut [0; 10]).expect("read"), Arrived::Eof);
     }
 }

@@ -9,58 +9,58 @@ use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 
-use crate::leaf::{Leaf, Usage, verify_tls12, verify_tls13};
+use crate::leaf::{CertificateUsage, Leaf, verify_tls12, verify_tls13};
 use crate::provider;
-use crate::trust::Trusted;
+use crate::trust::TrustStore;
 
 /// Whom a certificate must belong to.
 #[derive(Debug)]
-pub(crate) enum Whose {
+pub(crate) enum ExpectedServer {
     /// A server with the name that was asked for. Where that is none of these, which people gave, one of these will do: nodes
     /// tell of each other by address.
     Named(Vec<ServerName<'static>>),
     /// A node of the cluster with the name that was asked for. Its common name does not count.
     Peer,
     /// Whoever has this certificate, or another one of the same CA: files may be newer than what the node has read.
-    Itself(CertificateDer<'static>),
+    Local(CertificateDer<'static>),
 }
 
 /// See the top of the file.
 #[derive(Debug)]
-pub(crate) struct Known {
-    whose: Whose,
-    trusted: Arc<Trusted>,
+pub(crate) struct ServerVerifier {
+    expected: ExpectedServer,
+    trusted: Arc<TrustStore>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl Known {
-    pub(crate) fn new(whose: Whose, trusted: Arc<Trusted>) -> Arc<Self> {
-        Arc::new(Self { whose, trusted, algorithms: provider().signature_verification_algorithms })
+impl ServerVerifier {
+    pub(crate) fn new(expected: ExpectedServer, trusted: Arc<TrustStore>) -> Arc<Self> {
+        Arc::new(Self { expected, trusted, algorithms: provider().signature_verification_algorithms })
     }
 }
 
-impl ServerCertVerifier for Known {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         server_name: &ServerName<'_>,
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if matches!(&self.whose, Whose::Itself(own) if own == certificate) {
+        if matches!(&self.expected, ExpectedServer::Local(own) if own == certificate) {
             return Ok(ServerCertVerified::assertion());
         }
-        let leaf = self.trusted.verify(certificate, between, Usage::Server, now)?;
-        match &self.whose {
-            Whose::Named(names) => {
+        let leaf = self.trusted.verify(certificate, intermediates, CertificateUsage::Server, now)?;
+        match &self.expected {
+            ExpectedServer::Named(names) => {
                 let is_advertised = !names.iter().any(|name| name == server_name);
                 if !(is_advertised && names.iter().any(|name| leaf.verify_name(name).is_ok())) {
                     leaf.verify_name(server_name)?;
                 }
             }
-            Whose::Peer => Leaf::as_issued(certificate)?.verify_name(server_name)?,
-            Whose::Itself(_) => {}
+            ExpectedServer::Peer => Leaf::as_issued(certificate)?.verify_name(server_name)?,
+            ExpectedServer::Local(_) => {}
         }
         Ok(ServerCertVerified::assertion())
     }

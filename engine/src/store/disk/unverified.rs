@@ -26,8 +26,8 @@ pub(crate) struct UnverifiedValues {
 }
 
 impl UnverifiedValues {
-    pub(crate) fn add(&mut self, left: UnverifiedValue) {
-        self.partitions.entry(left.token.partition()).or_default().push(left);
+    pub(crate) fn add(&mut self, value: UnverifiedValue) {
+        self.partitions.entry(value.token.partition()).or_default().push(value);
     }
 
     pub(crate) fn sort(&mut self) {
@@ -38,8 +38,8 @@ impl UnverifiedValues {
     }
 
     /// Those of a partition from a token on.
-    pub(crate) fn of(&self, partition: Partition, first: Token) -> &[UnverifiedValue] {
-        self.partitions.get(&partition).map_or(&[], |list| &list[list.partition_point(|left| left.token < first)..])
+    pub(crate) fn starting_at(&self, partition: Partition, first: Token) -> &[UnverifiedValue] {
+        self.partitions.get(&partition).map_or(&[], |list| &list[list.partition_point(|value| value.token < first)..])
     }
 
     /// Takes out those of one partition that is not awaited.

@@ -8,7 +8,7 @@ use memring_protocol::key::KeyRef;
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 use memring_protocol::text::{MetaCode, MetaReplyFields, MetaRequest, Response, VALUE_OVERHEAD, put_meta_line};
 
-use super::{AnswerStatus, Answered, BorrowedValue, FastPath, SetError, is_only_copy};
+use super::{AnswerStatus, BorrowedValue, FastAnswer, FastPath, SetError, is_only_copy};
 use crate::store::{ItemLookup, ItemView};
 use crate::worker::command::meta_answers::ttl;
 
@@ -19,7 +19,12 @@ const RARE_GET_FLAGS: &[u8] = b"NRTCL";
 const RARE_SET_FLAGS: &[u8] = b"CEILN";
 
 impl FastPath<'_> {
-    pub(super) fn meta_get(&self, request: &MetaRequest<'_>, key: KeyRef<'_>, out: &mut BytesMut) -> Option<Answered> {
+    pub(super) fn meta_get(
+        &self,
+        request: &MetaRequest<'_>,
+        key: KeyRef<'_>,
+        out: &mut BytesMut,
+    ) -> Option<FastAnswer> {
         let now = self.now;
         if request.has_any(RARE_GET_FLAGS) {
             return None;
@@ -57,14 +62,14 @@ impl FastPath<'_> {
             }
             Some(value_len)
         };
-        match self.shared.store.look(now, key, !request.is_peek(), put) {
+        match self.shared.store.lookup(now, key, !request.is_peek(), put) {
             ItemLookup::Declined => None,
             ItemLookup::Absent if !is_only_copy(self.topology, key.partition()) => None,
             ItemLookup::Found(value_len) => {
                 self.tally.count_reads(false, 1, 0);
                 self.tally.count_hit(false, key.len(), value_len);
                 self.tally.count_in_namespace(key.as_bytes(), true);
-                Some(Answered { status: AnswerStatus::Hit, level: Some(level) })
+                Some(FastAnswer { status: AnswerStatus::Hit, level: Some(level) })
             }
             ItemLookup::Absent => {
                 self.tally.count_reads(false, 0, 1);
@@ -73,7 +78,7 @@ impl FastPath<'_> {
                     let fields = MetaReplyFields { key: key.as_bytes(), ..MetaReplyFields::default() };
                     put_meta_line(MetaCode::Miss, request, &fields, out);
                 }
-                Some(Answered { status: AnswerStatus::Miss, level: Some(level) })
+                Some(FastAnswer { status: AnswerStatus::Miss, level: Some(level) })
             }
         }
     }
@@ -84,7 +89,7 @@ impl FastPath<'_> {
         key: KeyRef<'_>,
         value: &[u8],
         out: &mut BytesMut,
-    ) -> Option<Answered> {
+    ) -> Option<FastAnswer> {
         if request.has_any(RARE_SET_FLAGS) {
             return None;
         }
@@ -101,9 +106,9 @@ impl FastPath<'_> {
             Err(SetError::Declined) => return None,
             Err(SetError::Refused(error)) => {
                 Response::Failed(error).encode(out);
-                return Some(Answered { status: AnswerStatus::Error, level: Some(level) });
+                return Some(FastAnswer { status: AnswerStatus::Error, level: Some(level) });
             }
         }
-        Some(Answered { status: AnswerStatus::Hit, level: Some(level) })
+        Some(FastAnswer { status: AnswerStatus::Hit, level: Some(level) })
     }
 }

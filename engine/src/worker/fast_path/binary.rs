@@ -7,19 +7,19 @@ use memring_protocol::binary::{FastGet, FastRequest, FastSet};
 use memring_protocol::key::KeyRef;
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 
-use super::{AnswerStatus, Answered, BorrowedValue, FastPath, is_only_copy};
+use super::{AnswerStatus, BorrowedValue, FastAnswer, FastPath, is_only_copy};
 use crate::store::{ItemLookup, ItemView};
 
 impl FastPath<'_> {
     /// Appends the answer to `out`. `None` if the request must take the long way.
-    pub(crate) fn answer_binary(&self, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<Answered> {
+    pub(crate) fn answer_binary(&self, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<FastAnswer> {
         match request {
             FastRequest::Get(get) => self.get_binary(get, out),
             FastRequest::Set(set) => self.set_binary(set, out),
         }
     }
 
-    fn get_binary(&self, get: &FastGet<'_>, out: &mut BytesMut) -> Option<Answered> {
+    fn get_binary(&self, get: &FastGet<'_>, out: &mut BytesMut) -> Option<FastAnswer> {
         let key = KeyRef::new(get.key).ok()?;
         let level = self.shared.read_level(self.topology, get.key);
         if !self.shared.can_read_locally(self.topology, key, Some(level)) {
@@ -34,7 +34,7 @@ impl FastPath<'_> {
             item.copy_value(out);
             Some(value_len)
         };
-        let status = match self.shared.store.look(self.now, key, true, put) {
+        let status = match self.shared.store.lookup(self.now, key, true, put) {
             ItemLookup::Found(value_len) => {
                 self.tally.count_reads(false, 1, 0);
                 self.tally.count_hit(false, key.len(), value_len);
@@ -48,10 +48,10 @@ impl FastPath<'_> {
             ItemLookup::Absent | ItemLookup::Declined => return None,
         };
         self.tally.count_in_namespace(get.key, status == AnswerStatus::Hit);
-        Some(Answered { status, level: Some(level) })
+        Some(FastAnswer { status, level: Some(level) })
     }
 
-    fn set_binary(&self, set: &FastSet<'_>, out: &mut BytesMut) -> Option<Answered> {
+    fn set_binary(&self, set: &FastSet<'_>, out: &mut BytesMut) -> Option<FastAnswer> {
         let key = KeyRef::new(set.key).ok()?;
         let level = self.shared.write_level(self.topology, set.key);
         let expiry = self.shared.exptimes(self.now)(set.exptime);
@@ -59,6 +59,6 @@ impl FastPath<'_> {
         // An error takes the long way too, where it is found again.
         let cas = self.store_value(key, level, &new).ok()?;
         set.put_stored(cas, out);
-        Some(Answered { status: AnswerStatus::Hit, level: Some(level) })
+        Some(FastAnswer { status: AnswerStatus::Hit, level: Some(level) })
     }
 }

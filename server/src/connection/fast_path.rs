@@ -11,7 +11,7 @@ use bytes::{Buf, BytesMut};
 use memring_engine::now::Now;
 use memring_protocol::binary::plain;
 use memring_protocol::key::KeyRef;
-use memring_protocol::text::{Command, Step, parse, peek_key};
+use memring_protocol::text::{Command, ParseStep, parse, peek_key};
 
 use super::ahead::PrefetchIndex;
 use super::input::Input;
@@ -57,7 +57,7 @@ impl Connection {
         }
         let clients = &self.thread.handler;
         let bytes = input.bytes();
-        let Step::Command { consumed, command } = parse(bytes, &clients.limits) else { return Ok(None) };
+        let ParseStep::Command { consumed, command } = parse(bytes, &clients.limits) else { return Ok(None) };
         if consumed < bytes.len() {
             return Ok(None);
         }
@@ -115,7 +115,7 @@ impl Connection {
         self.is_resting = true;
         if self.socket.is_readable() {
             // More has come since, or the client has ended its side.
-            return Ok(Some(Next::Again));
+            return Ok(Some(Next::Yield));
         }
         self.timeout = clients.context.idle_timeout.map(|timeout| (now.mono.after(timeout), Timeout::Idle));
         Ok(Some(Next::Wait(self.timeout.map(|(at, _)| at))))

@@ -65,7 +65,7 @@ pub struct Evictions {
 
 impl Evictions {
     /// Notes an item; tombstones are `None`, and are nobody's business.
-    pub(super) fn note(&mut self, listing: Option<ItemMetadata>) {
+    pub(super) fn record(&mut self, listing: Option<ItemMetadata>) {
         let Some(listing) = listing else { return };
         if self.items.len() < EVICTIONS_MAX {
             self.items.push(listing);

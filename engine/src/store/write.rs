@@ -9,7 +9,7 @@ use memring_protocol::version::{Stamp, Version};
 
 use super::counters::ItemFootprint;
 use super::disk::Extent;
-use super::layout::{RecordLayout, ValueStorage, Written};
+use super::layout::{HeadFields, RecordLayout, ValueStorage};
 use super::queue::Queue;
 use super::record::{AccessHistory, Record, TermRef, second_of};
 use super::reserve::SpaceRequest;
@@ -32,12 +32,12 @@ struct Draft<'a> {
 
 impl Draft<'_> {
     fn write_head(&self, into: &mut [u8], storage: ValueStorage) {
-        let written = Written { term: self.term, storage, disk: self.disk, history: self.history };
-        self.layout.write_head(into, self.key, self.entry, &written);
+        let fields = HeadFields { term: self.term, storage, disk: self.disk, history: self.history };
+        self.layout.write_head(into, self.key, self.entry, &fields);
     }
 
     /// What is counted of the item once it is written.
-    fn counted(&self, queue: Queue) -> ItemFootprint {
+    fn footprint(&self, queue: Queue) -> ItemFootprint {
         let value_len = self.entry.value_len();
         ItemFootprint {
             size: super::item_size(self.key.len(), value_len),
@@ -58,7 +58,7 @@ impl Shard {
     /// Keeps an entry in place of `held`, the record of its key and its version, and says where. If it `amends` a live
     /// item, it is that item changed in place: how it was read goes on, and it does not count as stored. On an error
     /// nothing is changed but what had to go for room, which may be `held` itself.
-    pub(super) fn keep(
+    pub(super) fn put(
         &mut self,
         ctx: AccessContext,
         key: &KeyRef<'_>,
@@ -114,9 +114,9 @@ impl Shard {
         let log = &mut self.logs[queue];
         log.overwrite(&mut self.segments, addr, layout.head_len, write_head, &item.value);
         self.index.replace_in_digest(key.digest().token(), version, entry.version);
-        self.count_overwrite(addr, &from, &draft.counted(queue));
+        self.count_overwrite(addr, &from, &draft.footprint(queue));
         self.stats.total_items += u64::from(!amends);
-        self.settle(ctx, addr, &draft);
+        self.schedule_reclaim(ctx, addr, &draft);
         Some(addr)
     }
 
@@ -137,7 +137,7 @@ impl Shard {
         let history = history(ctx, current_item, amends);
         let is_large = entry.value_len() > self.log_value_max;
         let ballot = entry.version.ballot;
-        let term = self.terms.enter(ballot).map_or(TermRef::Whole(ballot), TermRef::Number);
+        let term = self.terms.acquire(ballot).map_or(TermRef::Inline(ballot), TermRef::Number);
         let layout = RecordLayout::of(key, entry, term, is_large);
         let layout = if disk.is_some() { layout.on_disk(key, entry.value_len() == 0) } else { layout };
         let mut draft = Draft { key, entry, term, layout, is_large, amends, disk, history };
@@ -187,7 +187,7 @@ impl Shard {
         } else {
             self.index.insert(&self.segments, addr);
         }
-        self.settle(ctx, addr, draft);
+        self.schedule_reclaim(ctx, addr, draft);
         Some(addr)
     }
 
@@ -213,7 +213,7 @@ impl Shard {
 
     /// Notes of a record that has just been written when it will be over.
     #[inline(always)]
-    fn settle(&mut self, ctx: AccessContext, addr: u32, draft: &Draft<'_>) {
+    fn schedule_reclaim(&mut self, ctx: AccessContext, addr: u32, draft: &Draft<'_>) {
         if draft.layout.expires() {
             self.track_expiry(addr, second_of(ctx.now));
             self.unmap_excess();

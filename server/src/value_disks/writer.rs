@@ -6,25 +6,25 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use memring_engine::disk::Found;
+use memring_engine::disk::DiskScan;
 use memring_engine::now::Mono;
 use parking_lot::Mutex;
 
 use super::{Disk, ValueDisks};
 use crate::attending::{Attempt, Progress, Waiting};
 use crate::clock::Clock;
-use crate::snapshot::Kept;
+use crate::snapshot::SnapshotContent;
 use crate::threads;
 
 /// Values wait so long at most for more to be written with: what a crash costs.
-const WRITE_EVERY: Duration = Duration::from_millis(200);
+const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The time for footers if `--stop-wait` is over already. Without them a node that is alone loses all.
 const CLOSING_MIN: Duration = Duration::from_secs(2);
 
 impl ValueDisks {
     /// Reads back what the files hold, and has them written from then on. False if the node is to stop instead.
-    pub(crate) async fn take_back(&self, progress: &Progress, mut waiting: Waiting<'_>) -> Result<bool, String> {
+    pub(crate) async fn restore(&self, progress: &Progress, mut waiting: Waiting<'_>) -> Result<bool, String> {
         let no_thread = |error| format!("cannot start a thread: {error}");
         if !waiting.restore(progress, self.on_each(Disk::open)).await.map_err(no_thread)? {
             return Ok(false);
@@ -39,7 +39,7 @@ impl ValueDisks {
         for (number, disk) in self.disks.iter().enumerate() {
             let (own, clock) = (Arc::clone(disk), self.clock);
             let writer =
-                threads::spawn(format!("disk-{number}-write"), move || own.keep_writing(clock)).map_err(no_thread)?;
+                threads::spawn(format!("disk-{number}-write"), move || own.run_writer(clock)).map_err(no_thread)?;
             disk.tier.on_work(move || writer.thread().unpark());
         }
         Ok(true)
@@ -52,19 +52,19 @@ impl ValueDisks {
 
     /// Leaves the files for the next run, until a moment or the next reason to stop. The values in memory are written too, unless
     /// a snapshot holds them.
-    pub(crate) async fn keep(&self, until: Mono, kept: Kept, mut waiting: Waiting<'_>) {
-        let until = until.max(self.clock.mono().after(CLOSING_MIN));
-        let saved = waiting.save(self.on_each(move |disk, attempt| disk.close(attempt, until, kept)));
-        if tokio::time::timeout(self.clock.until(until) + CLOSING_MIN, saved).await.is_err() {
+    pub(crate) async fn save(&self, deadline: Mono, snapshot_content: SnapshotContent, mut waiting: Waiting<'_>) {
+        let deadline = deadline.max(self.clock.mono().after(CLOSING_MIN));
+        let saved = waiting.save(self.on_each(move |disk, attempt| disk.close(attempt, deadline, snapshot_content)));
+        if tokio::time::timeout(self.clock.until(deadline) + CLOSING_MIN, saved).await.is_err() {
             tracing::error!("a disk for values does not answer; exiting without it");
         }
     }
 
     /// Work for all disks at a time.
     fn on_each<F: Fn(&Disk, &Attempt) + Send + Sync>(&self, work: F) -> impl FnOnce(&Attempt) + use<F> {
-        let (count, left) = (self.disks.len() as u16, Mutex::new(self.disks.clone()));
+        let (count, remaining) = (self.disks.len() as u16, Mutex::new(self.disks.clone()));
         move |attempt| {
-            let next = || left.lock().pop();
+            let next = || remaining.lock().pop();
             threads::together("disk", count, || std::iter::from_fn(next).for_each(|disk| work(&disk, attempt)));
         }
     }
@@ -77,10 +77,10 @@ impl Disk {
             !attempt.is_called_off()
         };
         let found = self.writer.lock().as_mut().and_then(|writer| writer.open(attempt.clock.now(), on_progress));
-        let Some(Found { count, is_trusted, damaged, stays_closed, snapshot }) = found else { return };
+        let Some(DiskScan { count, is_trusted, damaged, stays_closed, snapshot }) = found else { return };
         self.snapshot.store(snapshot, Ordering::Relaxed);
         self.stays_closed.store(stays_closed, Ordering::Relaxed);
-        let (name, took) = (self.file.name(), attempt.took().as_millis());
+        let (name, took) = (self.file.name(), attempt.elapsed().as_millis());
         if damaged > 0 {
             tracing::warn!("{damaged} segments of {name} are damaged or not this node's; their values are lost");
         }
@@ -91,34 +91,36 @@ impl Disk {
         }
     }
 
-    fn keep_writing(&self, clock: Clock) {
+    fn run_writer(&self, clock: Clock) {
         let work = || self.writer.lock().as_mut().map(|writer| writer.work(clock.now()));
-        while !self.is_ending.load(Ordering::Relaxed) && work().is_some() {
-            std::thread::park_timeout(WRITE_EVERY);
+        while !self.is_stopping.load(Ordering::Relaxed) && work().is_some() {
+            std::thread::park_timeout(WRITE_INTERVAL);
         }
     }
 
-    fn close(&self, attempt: &Attempt, until: Mono, kept: Kept) {
+    fn close(&self, attempt: &Attempt, deadline: Mono, snapshot_content: SnapshotContent) {
         let Some(mut writer) = self.writer.lock().take() else { return };
         let (clock, name) = (attempt.clock, self.file.name());
         // Each of the two parts has half of the time and of the progress.
-        let on_progress = |from: u64, until: Mono| {
+        let on_progress = |from: u64, deadline: Mono| {
             move |done: u64, total: u64| {
                 attempt.set_progress(from + done * 50 / total.max(1), 100);
-                !attempt.is_called_off() && clock.mono() < until
+                !attempt.is_called_off() && clock.mono() < deadline
             }
         };
-        match kept {
-            Kept::Nothing => writer.write_out(clock.now(), on_progress(0, clock.mono().after(clock.until(until) / 2))),
-            Kept::Items => {}
-            Kept::Copies(snapshot) => {
+        match snapshot_content {
+            SnapshotContent::Nothing => {
+                writer.write_out(clock.now(), on_progress(0, clock.mono().after(clock.until(deadline) / 2)))
+            }
+            SnapshotContent::Items => {}
+            SnapshotContent::Copies(snapshot) => {
                 if let Err(error) = writer.record_snapshot(snapshot) {
                     tracing::error!("cannot write to {name}: {error}");
                 }
             }
         }
-        match writer.close(clock.now(), on_progress(50, until)) {
-            Ok(0) => tracing::info!("closed {name} in {} ms", attempt.took().as_millis()),
+        match writer.close(clock.now(), on_progress(50, deadline)) {
+            Ok(0) => tracing::info!("closed {name} in {} ms", attempt.elapsed().as_millis()),
             Ok(left) => tracing::warn!("no time to close the {left} oldest segments of {name}; raise --stop-wait"),
             Err(error) => tracing::error!("cannot close {name}: {error}"),
         }

@@ -31,7 +31,7 @@ impl Connection {
         while stall == Stall::Input && read.is_ok() {
             self.mailbox.replies.borrow_mut().end_record();
             // A large data block is read from the socket, and so takes turns with other clients.
-            if self.ending || input.has_block() || !self.socket.has_opened() {
+            if self.ending || input.has_block() || !self.socket.has_decrypted() {
                 break;
             }
             self.thread.start_batch();
@@ -91,9 +91,9 @@ impl Connection {
         self.thread.handler.traffic.count_written(sent);
         self.unsent_share.is_now(unsent);
         if unsent == 0 {
-            self.taken = None;
-        } else if sent > 0 || self.taken.is_none() {
-            self.taken = Some(now.mono);
+            self.last_write = None;
+        } else if sent > 0 || self.last_write.is_none() {
+            self.last_write = Some(now.mono);
         }
     }
 }

@@ -24,12 +24,12 @@ pub struct Waiting {
     /// The reason, short enough for a client's error line.
     pub reason: String,
     /// The nodes' names, and what happens next.
-    pub more: String,
+    pub details: String,
 }
 
 impl fmt::Display for Waiting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", self.reason, self.more)
+        write!(f, "{}{}", self.reason, self.details)
     }
 }
 
@@ -41,7 +41,7 @@ impl RingKeeper {
             let members = ring.config.members.iter().map(|member| &member.name);
             let (all, present) = (members.clone().count(), members.filter(|name| self.is_alive(name)).count());
             let everybody = self.alive().chain([&self.own.name]).cloned().collect();
-            let (reason, more) = if present < majority(all) {
+            let (reason, details) = if present < majority(all) {
                 (
                     format!("{present} of the ring's {all} members {} here", are(present)),
                     "; only a majority can admit a node",
@@ -49,7 +49,7 @@ impl RingKeeper {
             } else {
                 ("the ring has not admitted this node yet".to_owned(), "; it changes by one node at a time")
             };
-            return Some(Waiting { knows_ring: true, present: everybody, reason, more: more.to_owned() });
+            return Some(Waiting { knows_ring: true, present: everybody, reason, details: details.to_owned() });
         }
         let mut names = self.other_joiners();
         names.push(self.own.name.clone());
@@ -72,7 +72,7 @@ impl RingKeeper {
             (false, None) => "a node with --join founds no ring alone (--expect 1 allows it)".to_owned(),
         };
         let named = if reason.starts_with("no ") { String::new() } else { format!(": {}", listed(&names)) };
-        Some(Waiting { knows_ring: false, present: names, reason, more: format!("{named}; {next}") })
+        Some(Waiting { knows_ring: false, present: names, reason, details: format!("{named}; {next}") })
     }
 }
 

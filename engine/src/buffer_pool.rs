@@ -41,13 +41,13 @@ impl AsRef<[u8]> for PooledBuffer {
 impl Drop for PooledBuffer {
     fn drop(&mut self) {
         if let Some(shared) = SHARED.get() {
-            let oldest = keep(&mut shared.lock(), std::mem::take(&mut self.0), SHARED_BYTES_MAX);
+            let oldest = recycle(&mut shared.lock(), std::mem::take(&mut self.0), SHARED_BYTES_MAX);
             // Not under the lock: that takes a system call.
             return drop(oldest);
         }
         // A thread that ends keeps none.
         let _ =
-            THREAD_POOL.try_with(|kept| keep(&mut kept.borrow_mut(), std::mem::take(&mut self.0), THREAD_BYTES_MAX));
+            THREAD_POOL.try_with(|pool| recycle(&mut pool.borrow_mut(), std::mem::take(&mut self.0), THREAD_BYTES_MAX));
     }
 }
 
@@ -66,7 +66,7 @@ pub fn buffer(bytes: usize) -> Option<Vec<u8>> {
             return Some(buffer);
         }
     } else if POOLED_BYTES.contains(&bytes)
-        && let Some(buffer) = THREAD_POOL.with_borrow_mut(|kept| take(kept, bytes))
+        && let Some(buffer) = THREAD_POOL.with_borrow_mut(|pool| take(pool, bytes))
     {
         return Some(buffer);
     }
@@ -95,28 +95,28 @@ fn shared_for(bytes: usize) -> Option<&'static Mutex<Vec<Vec<u8>>>> {
 }
 
 /// Takes the smallest buffer that has room for this many bytes, and not for twice as many.
-fn take_nearest(kept: &mut Vec<Vec<u8>>, bytes: usize) -> Option<Vec<u8>> {
-    let fitting = (0..kept.len()).filter(|at| (bytes..2 * bytes).contains(&kept[*at].capacity()));
-    fitting.min_by_key(|at| kept[*at].capacity()).map(|at| kept.remove(at))
+fn take_nearest(pool: &mut Vec<Vec<u8>>, bytes: usize) -> Option<Vec<u8>> {
+    let fitting = (0..pool.len()).filter(|at| (bytes..2 * bytes).contains(&pool[*at].capacity()));
+    fitting.min_by_key(|at| pool[*at].capacity()).map(|at| pool.remove(at))
 }
 
 /// Takes the last used buffer that has room for this many bytes, and not for twice as many.
-fn take(kept: &mut Vec<Vec<u8>>, bytes: usize) -> Option<Vec<u8>> {
-    let at = kept.iter().rposition(|buffer| (bytes..2 * bytes).contains(&buffer.capacity()))?;
-    Some(kept.remove(at))
+fn take(pool: &mut Vec<Vec<u8>>, bytes: usize) -> Option<Vec<u8>> {
+    let at = pool.iter().rposition(|buffer| (bytes..2 * bytes).contains(&buffer.capacity()))?;
+    Some(pool.remove(at))
 }
 
 /// Returns those that have no room any more.
-fn keep(kept: &mut Vec<Vec<u8>>, mut buffer: Vec<u8>, bytes_max: usize) -> Vec<Vec<u8>> {
+fn recycle(pool: &mut Vec<Vec<u8>>, mut buffer: Vec<u8>, bytes_max: usize) -> Vec<Vec<u8>> {
     buffer.clear();
-    kept.push(buffer);
+    pool.push(buffer);
     let mut bytes = 0;
     let mut fits = |buffer: &Vec<u8>| {
         bytes += buffer.capacity();
         bytes <= bytes_max
     };
-    let newest = kept.iter().rev().take_while(|buffer| fits(buffer)).count();
-    kept.drain(..kept.len() - newest).collect()
+    let newest = pool.iter().rev().take_while(|buffer| fits(buffer)).count();
+    pool.drain(..pool.len() - newest).collect()
 }
 
 #[cfg(test)]
@@ -125,10 +125,10 @@ mod tests {
 
     #[test]
     fn of_shared_buffers_the_nearest_in_size_is_taken_and_the_oldest_go() {
-        let mut kept = Vec::new();
-        let gone = [110, 190, 120, 90, 200].map(|bytes| keep(&mut kept, Vec::with_capacity(bytes), 600).len());
+        let mut pool = Vec::new();
+        let gone = [110, 190, 120, 90, 200].map(|bytes| recycle(&mut pool, Vec::with_capacity(bytes), 600).len());
         assert_eq!(gone, [0, 0, 0, 0, 1]);
-        let taken = [(); 3].map(|()| take_nearest(&mut kept, 100).map(|buffer| buffer.capacity()));
+        let taken = [(); 3].map(|()| take_nearest(&mut pool, 100).map(|buffer| buffer.capacity()));
         assert_eq!(taken, [Some(120), Some(190), None]);
     }
 
@@ -150,15 +150,15 @@ mod tests {
 
     #[test]
     fn what_is_kept_fits_and_is_bounded() {
-        let mut kept = Vec::new();
+        let mut pool = Vec::new();
         for kilobytes in [100, 300, 400, 500, 64] {
-            keep(&mut kept, Vec::with_capacity(kilobytes << 10), THREAD_BYTES_MAX);
+            recycle(&mut pool, Vec::with_capacity(kilobytes << 10), THREAD_BYTES_MAX);
         }
-        assert_eq!(kept.iter().map(Vec::capacity).collect::<Vec<_>>(), [400 << 10, 500 << 10, 64 << 10]);
-        assert_eq!(take(&mut kept, 450 << 10).map(|buffer| buffer.capacity()), Some(500 << 10));
-        assert_eq!((take(&mut kept, 450 << 10), take(&mut kept, 100 << 10)), (None, None));
-        assert!(take(&mut kept, 33 << 10).is_some() && kept.len() == 1);
-        keep(&mut kept, Vec::with_capacity(THREAD_BYTES_MAX), THREAD_BYTES_MAX);
-        assert_eq!(kept.len(), 1);
+        assert_eq!(pool.iter().map(Vec::capacity).collect::<Vec<_>>(), [400 << 10, 500 << 10, 64 << 10]);
+        assert_eq!(take(&mut pool, 450 << 10).map(|buffer| buffer.capacity()), Some(500 << 10));
+        assert_eq!((take(&mut pool, 450 << 10), take(&mut pool, 100 << 10)), (None, None));
+        assert!(take(&mut pool, 33 << 10).is_some() && pool.len() == 1);
+        recycle(&mut pool, Vec::with_capacity(THREAD_BYTES_MAX), THREAD_BYTES_MAX);
+        assert_eq!(pool.len(), 1);
     }
 }

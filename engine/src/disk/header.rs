@@ -17,12 +17,12 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::flush::FlushState;
 
 use crate::state::Settings;
-use crate::store::disk::HEAD_BYTES;
+use crate::store::disk::HEADER_BYTES;
 
 /// One sector: it is written whole or not at all.
 pub(super) const BYTES: usize = 512;
 
-const _: () = assert!(BYTES <= HEAD_BYTES);
+const _: () = assert!(BYTES <= HEADER_BYTES);
 
 const MAGIC: &[u8; 14] = b"memring values";
 const VERSION: u16 = 1;
@@ -56,7 +56,7 @@ impl FileIdentity {
         self.crc_with(&slot.to_le_bytes())
     }
 
-    pub(super) fn head(&self, closed: Option<CleanShutdown>, snapshot: u64) -> Vec<u8> {
+    pub(super) fn encode_header(&self, closed: Option<CleanShutdown>, snapshot: u64) -> Vec<u8> {
         let mut rest = Vec::new();
         let closed = closed.map(|closed| (closed.run, closed.at, closed.flush));
         codec::encode(&(closed, snapshot), &mut rest).expect("a few numbers");
@@ -65,9 +65,9 @@ impl FileIdentity {
     }
 
     /// What a head of [`BYTES`] says, or what is wrong with it.
-    pub(super) fn read(&self, head: &[u8]) -> Result<(Option<CleanShutdown>, u64), &'static str> {
+    pub(super) fn read(&self, header: &[u8]) -> Result<(Option<CleanShutdown>, u64), &'static str> {
         const DAMAGED: &str = "its head is damaged";
-        if head.iter().all(|byte| *byte == 0) {
+        if header.iter().all(|byte| *byte == 0) {
             return Ok((None, 0));
         }
         let fields = [
@@ -76,11 +76,11 @@ impl FileIdentity {
             (SEGMENT_BYTES_AT, "it is of another node or cluster"),
             (CRC_AT, "it was made for another size"),
         ];
-        if let Some((_, reason)) = fields.iter().find(|(end, _)| head[..*end] != self.0[..*end]) {
+        if let Some((_, reason)) = fields.iter().find(|(end, _)| header[..*end] != self.0[..*end]) {
             return Err(reason);
         }
-        let mut rest = &head[CLOSED_AT..];
-        if head[CRC_AT..CLOSED_AT] != self.crc_with(rest).to_le_bytes() {
+        let mut rest = &header[CLOSED_AT..];
+        if header[CRC_AT..CLOSED_AT] != self.crc_with(rest).to_le_bytes() {
             return Err(DAMAGED);
         }
         let (closed, snapshot): (Option<_>, u64) = codec::decode(&mut rest).map_err(|_| DAMAGED)?;

@@ -19,7 +19,7 @@ use memring_protocol::version::{Slot, Version};
 use smallvec::SmallVec;
 
 use super::runtime::block::put_block;
-use super::runtime::tally::Tally;
+use super::runtime::tally::CommandCounters;
 use crate::state::{Layout, Shared, Topology};
 use crate::store::{self, ItemLookup, ItemView, PREFETCH_KEYS_MAX, UpdateOutcome};
 
@@ -27,7 +27,7 @@ use crate::store::{self, ItemLookup, ItemView, PREFETCH_KEYS_MAX, UpdateOutcome}
 pub(crate) struct FastPath<'a> {
     pub(crate) topology: &'a Topology,
     pub(crate) shared: &'a Shared,
-    pub(crate) tally: Tally<'a>,
+    pub(crate) tally: CommandCounters<'a>,
     pub(crate) now: UnixMillis,
     pub(crate) reply_bytes_max: usize,
 }
@@ -45,7 +45,7 @@ pub enum AnswerStatus {
 
 /// A command that was answered at once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Answered {
+pub struct FastAnswer {
     /// How it ended.
     pub status: AnswerStatus,
     /// The level of the answer; `None` if the command has no level.
@@ -53,7 +53,7 @@ pub struct Answered {
 }
 
 /// A get on its way, with the results so far.
-struct Answering {
+struct PartialGet {
     with_cas: bool,
     /// Where its reply begins.
     start: usize,
@@ -94,12 +94,12 @@ impl FastPath<'_> {
     pub(crate) fn answer_all<'c>(
         &self,
         commands: &[Command<'c>],
-        known: Option<KeyRef<'_>>,
+        hashed_key: Option<KeyRef<'_>>,
         out: &mut BytesMut,
-        mut on_answered: impl FnMut(&Command<'c>, Answered),
+        mut on_answered: impl FnMut(&Command<'c>, FastAnswer),
     ) -> usize {
         if let [command] = commands {
-            let hashed = |bytes: &'c [u8]| match known {
+            let hashed = |bytes: &'c [u8]| match hashed_key {
                 Some(key) if std::ptr::eq(key.as_bytes(), bytes) => key,
                 _ => key_of(bytes),
             };
@@ -125,7 +125,7 @@ impl FastPath<'_> {
         command: &Command<'c>,
         key: Option<KeyRef<'_>>,
         out: &mut BytesMut,
-        on_answered: &mut impl FnMut(&Command<'c>, Answered),
+        on_answered: &mut impl FnMut(&Command<'c>, FastAnswer),
     ) -> bool {
         let start = out.len();
         if start > self.reply_bytes_max {
@@ -139,7 +139,7 @@ impl FastPath<'_> {
         true
     }
 
-    fn answer_one(&self, command: &Command<'_>, key: Option<KeyRef<'_>>, out: &mut BytesMut) -> Option<Answered> {
+    fn answer_one(&self, command: &Command<'_>, key: Option<KeyRef<'_>>, out: &mut BytesMut) -> Option<FastAnswer> {
         match (command, key) {
             (Command::Get { keys, with_cas }, _) => self.get(keys, key, *with_cas, out),
             (Command::MetaGet(request), Some(key)) => self.meta_get(request, key, out),
@@ -150,19 +150,19 @@ impl FastPath<'_> {
             (Command::MetaSet { request, value, .. }, Some(key)) => self.meta_set(request, key, value, out),
             (Command::MetaNoop, _) => {
                 Response::MetaNoop.encode(out);
-                Some(Answered { status: AnswerStatus::Hit, level: None })
+                Some(FastAnswer { status: AnswerStatus::Hit, level: None })
             }
             _ => None,
         }
     }
 
     /// `only` is the key with its hash, if there is exactly one.
-    fn get(&self, keys: &Keys<'_>, only: Option<KeyRef<'_>>, with_cas: bool, out: &mut BytesMut) -> Option<Answered> {
+    fn get(&self, keys: &Keys<'_>, only: Option<KeyRef<'_>>, with_cas: bool, out: &mut BytesMut) -> Option<FastAnswer> {
         let start = out.len();
         let level = self.shared.read_level(self.topology, keys.iter().next().unwrap_or_default());
         let is_shared = only.is_some() || self.tally.namespace_reads.is_empty();
         let (hits, misses, namespace_hits) = (0, 0, Vec::new());
-        let mut get = Answering { with_cas, start, level: is_shared.then_some(level), hits, misses, namespace_hits };
+        let mut get = PartialGet { with_cas, start, level: is_shared.then_some(level), hits, misses, namespace_hits };
         if let Some(key) = only {
             if let Some(value_len) = self.put_value(&mut get, key, out)? {
                 self.tally.count_hit(false, key.len(), value_len);
@@ -177,12 +177,15 @@ impl FastPath<'_> {
         for (index, is_hit) in get.namespace_hits {
             self.tally.namespace_reads.count(index, is_hit);
         }
-        Some(Answered { status: if get.hits > 0 { AnswerStatus::Hit } else { AnswerStatus::Miss }, level: Some(level) })
+        Some(FastAnswer {
+            status: if get.hits > 0 { AnswerStatus::Hit } else { AnswerStatus::Miss },
+            level: Some(level),
+        })
     }
 
     /// The values of a get of several keys. False if this node cannot answer all of them alone.
     #[inline(never)]
-    fn put_values(&self, get: &mut Answering, keys: &Keys<'_>, out: &mut BytesMut) -> bool {
+    fn put_values(&self, get: &mut PartialGet, keys: &Keys<'_>, out: &mut BytesMut) -> bool {
         let (mut rest, mut found) = (keys.iter(), Sizes::new());
         loop {
             let together: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> =
@@ -203,7 +206,7 @@ impl FastPath<'_> {
     }
 
     /// Appends one value, unless it is a miss, and returns its length. `None` if this node cannot answer alone.
-    fn put_value(&self, get: &mut Answering, key: KeyRef<'_>, out: &mut BytesMut) -> Option<Option<usize>> {
+    fn put_value(&self, get: &mut PartialGet, key: KeyRef<'_>, out: &mut BytesMut) -> Option<Option<usize>> {
         if !self.shared.can_read_locally(self.topology, key, get.level) {
             return None;
         }
@@ -216,7 +219,7 @@ impl FastPath<'_> {
             put_block(item, value_len, key, get.with_cas, out);
             Some(value_len)
         };
-        let found = match self.shared.store.look(self.now, key, true, put) {
+        let found = match self.shared.store.lookup(self.now, key, true, put) {
             ItemLookup::Found(value_len) => {
                 get.hits += 1;
                 Some(value_len)
@@ -233,17 +236,17 @@ impl FastPath<'_> {
         Some(found)
     }
 
-    fn set(&self, key: KeyRef<'_>, new: &BorrowedValue<'_>, out: &mut BytesMut) -> Option<Answered> {
+    fn set(&self, key: KeyRef<'_>, new: &BorrowedValue<'_>, out: &mut BytesMut) -> Option<FastAnswer> {
         let level = self.shared.write_level(self.topology, key.as_bytes());
         match self.store_value(key, level, new) {
             Ok(_) => Response::Stored.encode(out),
             Err(SetError::Declined) => return None,
             Err(SetError::Refused(error)) => {
                 Response::Failed(error).encode(out);
-                return Some(Answered { status: AnswerStatus::Error, level: Some(level) });
+                return Some(FastAnswer { status: AnswerStatus::Error, level: Some(level) });
             }
         }
-        Some(Answered { status: AnswerStatus::Hit, level: Some(level) })
+        Some(FastAnswer { status: AnswerStatus::Hit, level: Some(level) })
     }
 
     /// Sets a value as a write at level one does, if this node is the key's only home. Returns the cas token.
@@ -263,7 +266,7 @@ impl FastPath<'_> {
             let version = Version { ballot: held.promised().max(before.ballot), stamp };
             let BorrowedValue { value, flags, expiry } = *new;
             let item = ItemRef { value: ValueRef::Part(value), flags, cas: stamp.0, expiry, marks: Marks::NONE };
-            (store::Change::Write(EntryRef { version, body: BodyRef::Item(item) }), stamp.0)
+            (store::EntryChange::Write(EntryRef { version, body: BodyRef::Item(item) }), stamp.0)
         });
         if !self.shared.is_current(topology) {
             // A new home may have copied the partition before this set. The long way brings the set there.
